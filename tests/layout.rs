@@ -9,19 +9,20 @@ use hotspare_types::testing::repository_root;
 use serde_json::Value;
 
 /// Each crate, and the crates that it may import. The rule also covers its tests.
-const IMPORTS: [(&str, &str); 12] = [
+const IMPORTS: [(&str, &str); 13] = [
     ("types", ""),
     ("system", ""),
-    ("windows", "types"),
+    ("readings", "types"),
+    ("windows", "types readings"),
     ("kafka", "types system"),
     ("replica", "types system kafka"),
     ("cluster", "types system"),
     ("config", "types windows kafka"),
-    ("registry", "types system windows replica config"),
+    ("registry", "types system readings windows replica config"),
     ("api", "types cluster"),
-    ("node", "types system windows kafka replica cluster config registry api"),
-    ("validation", "types system windows kafka replica cluster config registry api"),
-    ("cli", "types system windows kafka replica cluster config registry api node validation"),
+    ("node", "types system readings windows kafka replica cluster config registry api"),
+    ("validation", "types system readings windows kafka replica cluster config registry api"),
+    ("cli", "types system readings windows kafka replica cluster config registry api node validation"),
 ];
 
 fn cargo(arguments: &str) -> String {

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use hotspare_api::Exit;
 use hotspare_config::Sections;
+use hotspare_readings::{Format, SchemaSection};
 use hotspare_types::text_file;
 use hotspare_validation::sample::Source;
-use hotspare_windows::formats::{Format, SchemaSection};
-use hotspare_windows::infer::propose;
+use hotspare_windows::proposal::propose;
 use serde_json::Value;
 
 use crate::failure::{CommandResult, Failure};

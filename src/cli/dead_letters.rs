@@ -5,11 +5,11 @@ use std::io::{self, Write};
 use clap::builder::PossibleValuesParser;
 use hotspare_api::Exit;
 use hotspare_config::Config;
+use hotspare_readings::{Outcome, Reason};
 use hotspare_system::wall_clock_ms;
 use hotspare_types::WallTime;
 use hotspare_types::units::Timespan;
 use hotspare_validation::dead_letters::{self, Letter, Query, ReasonSummary, Summary};
-use hotspare_windows::formats::{Outcome, Reason};
 
 use crate::failure::{CommandResult, Failure};
 use crate::table::Align::{Left, Right};

@@ -254,8 +254,8 @@ impl DeviceIndex {
 mod tests {
     use std::sync::Arc;
 
+    use hotspare_readings::InputRecord;
     use hotspare_types::{Epoch, Offset, PartitionId};
-    use hotspare_windows::formats::InputRecord;
     use hotspare_windows::settings::Semantics;
     use hotspare_windows::store::Store;
 

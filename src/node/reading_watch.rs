@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_cluster::{READINGS_SAMPLE_MIN, ReadingCounts, RecentReadings, RefusingPartitions};
+use hotspare_readings::{Outcome, Reason};
 use hotspare_system::sync::Mutex;
 use hotspare_types::rejection::repair;
 use hotspare_types::{Epoch, PartitionId, Role};
 use hotspare_windows::changelog::Counters;
-use hotspare_windows::formats::{Outcome, Reason};
 
 use crate::replication::{ReplicaStatus, Statuses};
 

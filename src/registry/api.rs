@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use hotspare_config::sections::SchemaRegistrySection;
-use hotspare_windows::formats::{SchemaBundle, SchemaId, SchemaKind};
+use hotspare_readings::{SchemaBundle, SchemaId, SchemaKind};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_config::sections::SchemaRegistrySection;
+use hotspare_readings::{SchemaBundle, SchemaId};
 use hotspare_system::sync::Mutex;
 use hotspare_system::thread;
-use hotspare_windows::formats::{SchemaBundle, SchemaId};
 
 use crate::api;
 use crate::http::RegistryError;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
+use hotspare_readings::{SchemaBundle, SchemaId};
 use hotspare_replica::active::{GateState, InputGate};
 use hotspare_system::mpsc::{Receiver, channel};
 use hotspare_system::thread;
 use hotspare_types::record::InputRecord;
 use hotspare_types::{Offset, Problem};
-use hotspare_windows::formats::{SchemaBundle, SchemaId};
 use hotspare_windows::store::Store;
 
 use crate::api::subject;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use hotspare_config::sections::SchemaRegistrySection;
+use hotspare_readings::{SchemaBundle, SchemaId};
 use hotspare_types::Offset;
 use hotspare_types::record::InputRecord;
-use hotspare_windows::formats::{SchemaBundle, SchemaId};
 use hotspare_windows::store::{Store, StoredSchemas};
 
 use crate::api::subject;

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_config::sections::SchemaRegistrySection;
+use hotspare_readings::SchemaId::{Guid, Number};
 use hotspare_replica::active::{GateState, InputGate as _};
 use hotspare_system::sync::Mutex;
 use hotspare_system::tls::provider;
 use hotspare_types::record::InputRecord;
 use hotspare_types::state_machine::StateMachine as _;
 use hotspare_types::{Epoch, Offset, PartitionId};
-use hotspare_windows::formats::SchemaId::{Guid, Number};
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 use rustls::server::WebPkiClientVerifier;

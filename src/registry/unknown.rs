@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
+use hotspare_readings::SchemaId;
 use hotspare_types::Offset;
-use hotspare_windows::formats::SchemaId;
 
 const REMEMBERED_MAX: usize = 4096;
 /// More different unknown ids than this are a flood.
@@ -77,7 +77,7 @@ impl UnknownIds {
 
 #[cfg(test)]
 mod tests {
-    use hotspare_windows::formats::SchemaId::Number;
+    use hotspare_readings::SchemaId::Number;
 
     use super::*;
 

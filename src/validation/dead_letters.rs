@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
+use hotspare_readings::InputRecord;
 use hotspare_registry::SchemaSource;
 use hotspare_replica::last_commit::effective_settings;
 use hotspare_replica::scan::scan;
 use hotspare_types::{PartitionId, WallTime, rejection};
-use hotspare_windows::formats::InputRecord;
 use hotspare_windows::store::{Store, StoredSchemas};
 pub use letter::{Letter, Refusal};
 use serde::Serialize;

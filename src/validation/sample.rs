@@ -10,13 +10,13 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
+use hotspare_readings::InputRecord;
+use hotspare_readings::text::{as_string, write_string};
 use hotspare_registry::SchemaSource;
 use hotspare_types::{Epoch, Offset, PartitionId, text_file};
 use hotspare_windows::changelog::Counters;
-use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::{Emit, OutputFormat, Semantics};
 use hotspare_windows::store::{Store, StoredSchemas};
-use hotspare_windows::text::{as_string, write_string};
 use hotspare_windows::window::is_final;
 
 use self::lookahead::Lookahead;

@@ -14,8 +14,8 @@ use std::io::{self, BufRead, Read as _, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
+use hotspare_readings::infer::SampleRecord;
 use hotspare_types::{Offset, PartitionId, text_file};
-use hotspare_windows::infer::SampleRecord;
 use hotspare_windows::settings::{Format, InputSection, Semantics};
 pub(crate) use records::{Entry, content_to_json};
 use table::Table;

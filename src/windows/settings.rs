@@ -25,15 +25,14 @@ pub use tables::Difference;
 pub use window::{WindowKind, WindowRules, WindowSection, WindowsSection};
 
 use crate::aggregates::{Aggregates, PartSet};
-pub use crate::checks::SemanticsError;
-pub use crate::formats::{
+use crate::window::Hops;
+pub use crate::window::{CalendarUnit, OutputFormat};
+pub use hotspare_readings::checks::SemanticsError;
+pub use hotspare_readings::{
     DedupSection, DeviceSection, Documents, Encoding, FilterSection, Format, InputSection, InputStart, LabelSection,
     LimitsSection, Literal, SenmlSection, TimeFallback, TimeSection, TimeUnit, ValueSection,
 };
-use crate::formats::{Input, Outcome};
-use crate::window::Hops;
-pub use crate::window::{CalendarUnit, OutputFormat};
-use crate::zones;
+use hotspare_readings::{Input, Outcome, zones};
 
 /// The compiled, immutable `[input]`, `[window]` and `[output]` settings.
 #[derive(Clone, Debug)]
@@ -216,7 +215,7 @@ impl Semantics {
     pub(crate) fn is_dead_letter(&self, outcome: Outcome) -> bool {
         let kind = match outcome {
             Outcome::Counted => return false,
-            Outcome::Rejected(crate::formats::Reason::InternalError) => return true,
+            Outcome::Rejected(hotspare_readings::Reason::InternalError) => return true,
             Outcome::Late => DeadLetterOutcome::Late,
             Outcome::Missing => DeadLetterOutcome::Missing,
             Outcome::Duplicate => DeadLetterOutcome::Duplicate,

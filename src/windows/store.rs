@@ -73,8 +73,8 @@ use crate::changelog::{
     ChangelogError, Counters, EntryKey, Fact, Progress, UnfinishedRecord, decode_log_time, decode_series,
     log_time_value,
 };
-use crate::formats::Reader;
 use crate::settings::{Change, ReconfigureError, Semantics};
+use hotspare_readings::Reader;
 
 pub type RestoreOutcome = hotspare_types::changelog::RestoreOutcome<Counters>;
 pub type Batch = hotspare_types::batch::Batch<Counters>;

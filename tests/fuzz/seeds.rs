@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use base64::Engine;
+use hotspare_readings::InputRecord;
 use hotspare_types::{Epoch, Offset, PartitionId};
-use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 use serde_json::Value;

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
+use hotspare_readings::InputRecord;
 use hotspare_replica::checkpoint::{CheckpointFile, Directory, DirectoryOptions, Header};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::Counters;
-use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{RestoreOutcome, Store};
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use hotspare_config::Config;
 use hotspare_kafka::model::{Kafka, ModelLog, ModelOptions, NewRecord, SeededWorld, TopicConfig, World};
 use hotspare_kafka::{Log, Message, Topic, TopicNames};
+use hotspare_readings::InputRecord;
 use hotspare_replica::machine::Replica;
 use hotspare_replica::reseed::{Limits, reseed_offline};
 use hotspare_system::sync::{Mutex, MutexGuard};
@@ -15,7 +16,6 @@ use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_validation::verify;
 use hotspare_validation::verify::{Options, PartitionReport, VerifyError};
 use hotspare_windows::changelog::{Origin, Progress};
-use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use hotspare_kafka::{CommitResult, Topic};
+use hotspare_readings::InputRecord;
 use hotspare_replica::machine::{Replica, SyncState};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::Progress;
-use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use base64::Engine;
-use hotspare_windows::formats::Reason;
+use hotspare_readings::Reason;
 
 use crate::explain::outcome;
 use crate::{explained, tried};

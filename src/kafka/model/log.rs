@@ -1,7 +1,6 @@
 //! Implements [`Log`] for the in-memory Kafka.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use hotspare_system::sync::Mutex;
 use hotspare_types::{Offset, PartitionId};
@@ -12,7 +11,7 @@ use super::writer::ModelWriter;
 use super::{Bounds, Code, Content, Entry, Kafka, ModelOptions, World};
 use crate::error::LogError;
 use crate::log::{Chunk, FenceResult, Log, LogEntry, LogIdentity, OffsetSpec, Reader, Topics, Writer as _};
-use crate::record::{OwnedRecord, Topic, TopicNames};
+use crate::record::{OwnedRecord, Topic};
 
 /// One node's client for the topics of its hotspare cluster on the in-memory Kafka.
 pub struct ModelLog {

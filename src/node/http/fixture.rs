@@ -9,6 +9,7 @@ use hotspare_cluster::{
     Fault, HistoryEvent, Incident, JoinError, Operation, OperationError, OperationKind, OperationRequest,
     OperationResponse, PartitionSelector, Preflight, Standstill, TokenHash, View,
 };
+use hotspare_readings::InputRecord;
 use hotspare_replica::machine::DigestChecks;
 use hotspare_replica::queries::{QueryError, QueryResponse};
 use hotspare_replica::rate::Rate;
@@ -17,8 +18,6 @@ use hotspare_system::sync::Mutex;
 use hotspare_types::metrics::Meters;
 use hotspare_types::{Epoch, Offset, OperationId, PartitionId, RecentMax, Role, Slot};
 use hotspare_windows::changelog::{Counters, Progress};
-use hotspare_windows::formats;
-use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{Query, StaleCursor, Store};
 use serde_json::value::RawValue;
@@ -31,7 +30,7 @@ use crate::devices::SplitDevice;
 use crate::replication::{DatedResponse, ReplicaStatus};
 
 fn counters() -> Counters {
-    use formats::{Outcome, Reason};
+    use hotspare_readings::{Outcome, Reason};
     let mut counters = Counters {
         records: 5,
         windows_final: 2,

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hotspare_kafka::Record;
+use hotspare_readings::{InputRecord, InspectedValue};
 use hotspare_types::{Offset, PartitionId, WallTime};
-use hotspare_windows::formats::{InputRecord, InspectedValue};
 use serde::Serialize;
 
 /// An input record with readings that did not count.

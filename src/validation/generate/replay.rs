@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_config::Config;
-use hotspare_windows::formats::{Probe, TimeFallback};
-use hotspare_windows::infer::SampleRecord;
+use hotspare_readings::infer::SampleRecord;
+use hotspare_readings::{Probe, TimeFallback};
 use hotspare_windows::settings::{Format, InputSection, Semantics};
 
 use super::locate::locate;

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use hotspare_config::{ConfigErrors, Sections};
 use hotspare_kafka::LogError;
+use hotspare_readings::infer::Sample;
+use hotspare_readings::possible_schema_ids;
 use hotspare_registry::{RegistryError, SchemaSource};
 use hotspare_types::WallTime;
-use hotspare_windows::formats::possible_schema_ids;
-use hotspare_windows::infer::Sample;
 use hotspare_windows::settings::SemanticsError;
 use hotspare_windows::store::StoredSchemas;
 

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use hotspare_config::Sections;
 use hotspare_kafka::{Event, KafkaLog, KafkaOptions, LogError, Topic, Topics as _};
+use hotspare_readings::infer::SampleRecord;
 use hotspare_types::{Offset, PartitionId};
-use hotspare_windows::infer::SampleRecord;
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// The sample ends early when its values reach this size.

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hotspare_readings::infer::SampleRecord;
 use hotspare_types::{Offset, PartitionId};
 use hotspare_windows::changelog::Timestamps;
-use hotspare_windows::infer::SampleRecord;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};

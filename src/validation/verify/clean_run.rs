@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use hotspare_readings::InputRecord;
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset};
-use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::{Change, Emit, Semantics};
 use hotspare_windows::store::{Batch, Store, StoredSchemas};
 

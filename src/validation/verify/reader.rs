@@ -4,8 +4,8 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Event, LogError, Record, Topic, Topics};
+use hotspare_readings::InputRecord;
 use hotspare_types::{Offset, PartitionId};
-use hotspare_windows::formats::InputRecord;
 
 use super::{VerifyError, is_stopped};
 

@@ -2,9 +2,9 @@ use std::borrow::Cow;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use hotspare_readings::InputRecord;
 use hotspare_types::{Offset, PartitionId};
 use hotspare_windows::changelog::Progress;
-use hotspare_windows::formats::InputRecord;
 use hotspare_windows::settings::{OutputFormat, Semantics};
 use hotspare_windows::store::{Batch, DeadLetter, Store};
 

@@ -11,7 +11,7 @@ use super::exact_sum::ExactSum;
 use super::fields::{FieldSink, Value, name};
 use super::part::{Part, Sample};
 use super::per_metric::PerMetric;
-use crate::fingerprint::Canonical;
+use hotspare_readings::canonical::Canonical;
 
 /// `[output.circular_mean]`: the mean of directions, such as those of the wind. The mean of 350° and 20° is 5°.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! Typed output fields. Aggregates produce them and output formats consume them, so neither depends on the other.
 
-use crate::text::{as_string, write_string};
+use hotspare_readings::text::{as_string, write_string};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Value<'a> {

@@ -7,8 +7,8 @@ use super::exact_sum::ExactSum;
 use super::fields::{FieldSink, Value, name};
 use super::per_metric::PerMetric;
 use super::timeline::{Bounds, Fold, Point};
-use crate::checks::Errors;
-use crate::fingerprint::Canonical;
+use hotspare_readings::canonical::Canonical;
+use hotspare_readings::checks::Errors;
 
 pub(super) const FIELDS: &[&str] = &["increase"];
 

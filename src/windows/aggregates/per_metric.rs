@@ -1,6 +1,6 @@
 //! The `metrics` setting, which restricts an aggregate to some metrics.
 
-use crate::fingerprint::{Canonical, signed};
+use hotspare_readings::canonical::{Canonical, signed};
 
 #[derive(Clone, Debug)]
 pub(crate) struct PerMetric<Settings> {

@@ -7,9 +7,9 @@ use super::basic::Basic;
 use super::fields::{FieldSink, OwnedName, Value};
 use super::part::{Part, Sample};
 use super::per_metric::PerMetric;
-use crate::checks::Errors;
-use crate::fingerprint::Canonical;
-use crate::text::{as_string, write_double};
+use hotspare_readings::canonical::Canonical;
+use hotspare_readings::checks::Errors;
+use hotspare_readings::text::{as_string, write_double};
 
 /// `[output.percentiles]`: percentiles of the values, with a relative error of at most 0.4 %.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

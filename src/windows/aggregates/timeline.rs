@@ -7,11 +7,18 @@ use hotspare_types::bytes::{Reader, write_f64, write_signed, write_varint};
 
 use super::fields::FieldSink;
 use super::part::{Part, Sample};
+use hotspare_readings::Reading;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Point {
     pub(crate) time_ms: i64,
     pub(crate) value: f64,
+}
+
+impl Point {
+    pub(crate) fn of(reading: &Reading<'_>) -> Self {
+        Self { time_ms: reading.time_ms, value: reading.value }
+    }
 }
 
 /// The half-open time range of a window.

@@ -13,7 +13,7 @@ use super::basic::Basic;
 use super::exact_sum::{round, write_canonical};
 use super::fields::{FieldSink, Value, name};
 use super::part::{Part, Sample};
-use crate::fingerprint::Canonical;
+use hotspare_readings::canonical::Canonical;
 
 pub(super) const FIELDS: &[&str] = &["variance", "stddev"];
 

@@ -1,6 +1,6 @@
 //! Exact counters of a partition.
 
-use crate::formats::{Outcome, Reason};
+use hotspare_readings::{Outcome, Reason};
 
 /// The counters of a partition since its first record. They are stored in the progress record, so they survive
 /// failovers.
@@ -90,7 +90,7 @@ impl Counters {
 #[cfg(test)]
 mod tests {
     use super::Counters;
-    use crate::formats::{Outcome, Reason};
+    use hotspare_readings::{Outcome, Reason};
 
     #[test]
     fn every_outcome_is_consumed_once() {

@@ -5,9 +5,9 @@ use hotspare_types::bytes::{Reader, write_bytes};
 use super::series::{self, SeriesKey};
 use super::{ChangelogError, EXTENDED_VERSION, Fact, VERSION, kind, strip_version};
 use crate::aggregates::{EncodedBasic, PartSet, Parts};
-use crate::formats::Identity;
-use crate::scan::short_text;
 use crate::window::{Accumulator, Shape};
+use hotspare_readings::Identity;
+use hotspare_readings::scan::short_text;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WindowKey<'a> {

@@ -4,7 +4,7 @@ use hotspare_types::bytes::{Reader, write_varint};
 use hotspare_types::changelog::{COUNTER_MAX, ProgressCounters};
 
 use super::Counters;
-use crate::formats::Reason;
+use hotspare_readings::Reason;
 
 pub type Progress = hotspare_types::changelog::Progress<Counters>;
 
@@ -77,7 +77,7 @@ mod tests {
 
     use super::Progress;
     use crate::changelog::{ChangelogError, Counters, VERSION};
-    use crate::formats::{Outcome, Reason};
+    use hotspare_readings::{Outcome, Reason};
 
     fn progress() -> Progress {
         let mut counters =

@@ -4,8 +4,8 @@ use hotspare_types::bytes::{Reader, write_bytes, write_varint};
 
 use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
 use crate::aggregates::Point;
-use crate::formats::Identity;
-use crate::scan::short_text;
+use hotspare_readings::Identity;
+use hotspare_readings::scan::short_text;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SeriesKey<'a> {
@@ -218,7 +218,7 @@ mod tests {
     };
     use crate::aggregates::Point;
     use crate::changelog::EntryKey;
-    use crate::formats::Identity;
+    use hotspare_readings::Identity;
 
     const KEY: SeriesKey<'static> = SeriesKey { device: "é1", metric: "temp" };
     fn metadata() -> SeriesMetadata {

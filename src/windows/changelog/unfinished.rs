@@ -3,7 +3,7 @@
 use hotspare_types::bytes::{Reader, write_bytes, write_signed};
 
 use super::{ChangelogError, VERSION, strip_version};
-use crate::formats::{Outcome, Reason};
+use hotspare_readings::{Outcome, Reason};
 
 /// How far a record has been applied. The series, if it is named, has yet to close or revise more windows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -4,8 +4,8 @@ use super::eras::Eras;
 use super::output::OutputRules;
 use super::rules::Rules;
 use super::{Emit, OutputSection, Semantics, SemanticsError, WindowKind, WindowsSection, fingerprint, tables, window};
-use crate::checks::Errors;
-use crate::formats::{Input, InputSection};
+use hotspare_readings::checks::Errors;
+use hotspare_readings::{Input, InputSection};
 
 pub(super) fn compile(
     input: &InputSection,

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::tables::Tables;
 use super::{InputSection, OutputSection, Semantics, ValueSection};
 use crate::aggregates::Aggregates;
-use crate::formats::Input;
+use hotspare_readings::Input;
 
 /// Bounds the work for a record without a valid time, which every mapping tries to read.
 const MAPPINGS_MAX: usize = 8;

@@ -7,8 +7,8 @@ use jiff::civil::Time;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{DeadLetterOutcome, Emit, Semantics};
-use crate::fingerprint::Canonical;
 use crate::window::Shape;
+use hotspare_readings::canonical::Canonical;
 
 pub(super) fn hash(semantics: &Semantics) -> u64 {
     let mut canonical = Canonical::default();
@@ -18,7 +18,7 @@ pub(super) fn hash(semantics: &Semantics) -> u64 {
         if let Some(name) = &rules.name {
             canonical.text("window.name", name);
         }
-        canonical.shape(&rules.shape);
+        add_shape(&mut canonical, &rules.shape);
         canonical.number("window.grace", rules.grace_ms, 0);
         canonical.number("window.idle_close", rules.idle_close_ms.unwrap_or(0), 0);
         canonical.number("window.idle_close_early", rules.closes_early.into(), 0);
@@ -31,45 +31,43 @@ pub(super) fn hash(semantics: &Semantics) -> u64 {
         Emit::OnTime => canonical.text("output.emit", "on_time"),
     }
     semantics.output.fingerprint(&mut canonical);
-    canonical.dead_letter(&semantics.dead_letter);
+    add_dead_letter(&mut canonical, &semantics.dead_letter);
     xxh3_64(&canonical.0)
 }
 
-impl Canonical {
-    fn shape(&mut self, shape: &Shape) {
-        match shape {
-            Shape::Tumbling { size_ms, offset_ms } => {
-                self.number("window.size", *size_ms, 3_600_000);
-                self.number("window.offset", *offset_ms, 0);
-            }
-            Shape::Hopping { size_ms, advance_ms, offset_ms } => {
-                self.number("window.size", *size_ms, 3_600_000);
-                self.number("window.advance", *advance_ms, 0);
-                self.number("window.offset", *offset_ms, 0);
-            }
-            Shape::Session { gap_ms } => self.number("window.gap", *gap_ms, 0),
-            Shape::Calendar(calendar) => {
-                self.text("window.unit", &format!("{:?}", calendar.unit));
-                self.text("window.zone", &calendar.zone_name);
-                self.text("zone rules", crate::zones::baseline_version());
-                if calendar.starts != [Time::midnight()] {
-                    calendar.starts.iter().for_each(|start| self.text("window.starts_at", &start.to_string()));
-                }
+fn add_shape(canonical: &mut Canonical, shape: &Shape) {
+    match shape {
+        Shape::Tumbling { size_ms, offset_ms } => {
+            canonical.number("window.size", *size_ms, 3_600_000);
+            canonical.number("window.offset", *offset_ms, 0);
+        }
+        Shape::Hopping { size_ms, advance_ms, offset_ms } => {
+            canonical.number("window.size", *size_ms, 3_600_000);
+            canonical.number("window.advance", *advance_ms, 0);
+            canonical.number("window.offset", *offset_ms, 0);
+        }
+        Shape::Session { gap_ms } => canonical.number("window.gap", *gap_ms, 0),
+        Shape::Calendar(calendar) => {
+            canonical.text("window.unit", &format!("{:?}", calendar.unit));
+            canonical.text("window.zone", &calendar.zone_name);
+            canonical.text("zone rules", hotspare_readings::zones::baseline_version());
+            if calendar.starts != [Time::midnight()] {
+                calendar.starts.iter().for_each(|start| canonical.text("window.starts_at", &start.to_string()));
             }
         }
     }
+}
 
-    fn dead_letter(&mut self, outcomes: &[DeadLetterOutcome]) {
-        let all = [
-            (DeadLetterOutcome::Late, "late", true),
-            (DeadLetterOutcome::Rejected, "rejected", true),
-            (DeadLetterOutcome::Missing, "missing", false),
-            (DeadLetterOutcome::Duplicate, "duplicate", false),
-            (DeadLetterOutcome::NullRecord, "null_record", false),
-        ];
-        for (outcome, name, default) in all {
-            self.number(&format!("output.dead_letter.{name}"), outcomes.contains(&outcome).into(), default.into());
-        }
+fn add_dead_letter(canonical: &mut Canonical, outcomes: &[DeadLetterOutcome]) {
+    let all = [
+        (DeadLetterOutcome::Late, "late", true),
+        (DeadLetterOutcome::Rejected, "rejected", true),
+        (DeadLetterOutcome::Missing, "missing", false),
+        (DeadLetterOutcome::Duplicate, "duplicate", false),
+        (DeadLetterOutcome::NullRecord, "null_record", false),
+    ];
+    for (outcome, name, default) in all {
+        canonical.number(&format!("output.dead_letter.{name}"), outcomes.contains(&outcome).into(), default.into());
     }
 }
 

@@ -9,10 +9,10 @@ use crate::aggregates::increase::IncreaseSection;
 use crate::aggregates::percentiles::PercentilesSection;
 use crate::aggregates::time_weighted_mean::TimeWeightedMeanSection;
 use crate::aggregates::variance::Variance;
-use crate::checks::Errors;
-use crate::fingerprint::Canonical;
-use crate::formats::LabelSection;
 use crate::window::{OutputFormat, WindowView};
+use hotspare_readings::LabelSection;
+use hotspare_readings::canonical::Canonical;
+use hotspare_readings::checks::Errors;
 
 /// `[output]`: the content and format of the results. Must be the same on all nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

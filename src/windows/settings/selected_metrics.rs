@@ -7,13 +7,6 @@ use super::{Semantics, ValueSection};
 /// The number of metric names that a warning lists.
 const LISTED_MAX: usize = 10;
 
-impl ValueSection {
-    /// The name of the metric, unless the data can name it.
-    pub(super) fn fixed_name(&self) -> Option<String> {
-        (!self.members && self.name_pointer.is_none() && self.name_from.is_none()).then(|| self.name.clone())
-    }
-}
-
 impl Semantics {
     /// The names of all metrics, or `None` if names can come from the data.
     #[must_use]

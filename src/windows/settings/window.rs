@@ -9,7 +9,7 @@ pub use section::{WindowKind, WindowSection, WindowsSection};
 use serde::{Deserialize, Serialize};
 
 use crate::window::Shape;
-use crate::zones;
+use hotspare_readings::zones;
 
 /// One window definition: a compiled `[[window]]` table. Changelog keys refer to it by index.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use hotspare_types::PartitionId;
 use hotspare_types::record::{ADDED_HEADERS, DeadLetter};
 
-use crate::formats::{InputRecord, Outcome};
-use crate::text::{write_integer, write_string};
+use hotspare_readings::text::{write_integer, write_string};
+use hotspare_readings::{InputRecord, Outcome};
 
 /// The maximum number of readings that one dead letter lists.
 const LISTED_MAX: u64 = 100;
@@ -68,7 +68,7 @@ mod tests {
     use hotspare_types::{Offset, PartitionId};
 
     use super::DeadLetterBuilder;
-    use crate::formats::{InputRecord, Outcome, Reason};
+    use hotspare_readings::{InputRecord, Outcome, Reason};
 
     fn record() -> InputRecord<'static> {
         let headers = vec![("a".into(), None), ("hotspare.topic".into(), Some(&b"x"[..]))];

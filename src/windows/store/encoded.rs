@@ -11,7 +11,7 @@ use hotspare_types::bytes::{Reader, write_bytes, write_signed, write_varint};
 
 use super::ids::{EntryId, Lane};
 use super::work;
-use crate::scan::short_text;
+use hotspare_readings::scan::short_text;
 
 /// Pads a cell after the last entry. No lane has this byte.
 pub(super) const PADDING: u8 = u8::MAX;

@@ -18,8 +18,8 @@ use super::series_table::SeriesTable;
 use super::timers::Timers;
 use crate::aggregates::StepEvent;
 use crate::changelog::{Counters, UnfinishedRecord};
-use crate::formats::{Identity, InputRecord, Outcome, Reading};
 use crate::settings::Semantics;
+use hotspare_readings::{Identity, InputRecord, Outcome, Reading};
 
 /// The mutable part of a store: all series and the open batch.
 #[derive(Debug)]

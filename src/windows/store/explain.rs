@@ -7,8 +7,8 @@ use super::definition::Definition;
 use super::engine::Engine;
 use super::ids::SeriesId;
 use super::lateness::{LateReason, Placement};
-use crate::formats::{Candidate, InputRecord, InspectedValue, Outcome, Reading};
 use crate::settings::Semantics;
+use hotspare_readings::{Candidate, InputRecord, InspectedValue, Outcome, Reading};
 
 /// The maximum number of windows listed for one reading.
 const WINDOWS_SHOWN_MAX: usize = 10;

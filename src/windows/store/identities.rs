@@ -5,7 +5,7 @@ use std::hash::Hash;
 
 use super::ids::SeriesId;
 use super::work;
-use crate::formats::Identity;
+use hotspare_readings::Identity;
 
 /// The memory of a hash map besides its buckets.
 const MAP_OVERHEAD: usize = 48;

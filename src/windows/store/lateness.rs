@@ -3,8 +3,8 @@
 use super::definition::Definition;
 use super::series::Series;
 use crate::aggregates::Bounds;
-use crate::formats::Reading;
 use crate::settings::GivenUp;
+use hotspare_readings::Reading;
 
 /// The reason why a window no longer accepts a reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

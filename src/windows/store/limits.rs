@@ -8,8 +8,8 @@ use super::Store;
 use super::definition::Definition;
 use super::engine::Engine;
 use super::ids::SeriesId;
-use crate::formats::Reason;
 use crate::settings::Semantics;
+use hotspare_readings::Reason;
 
 /// Known series may take the state to this multiple of `max_entries`, so that a flood of new names does not affect them.
 const HEADROOM: u64 = 2;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use hashbrown::HashTable;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::scan::is_equal;
+use hotspare_readings::scan::is_equal;
 
 /// The memory of a name besides its text: the reference counts and the heap's header.
 const NAME_OVERHEAD: usize = 32;

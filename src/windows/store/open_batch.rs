@@ -9,7 +9,7 @@ use hotspare_types::batch::{BatchBuffers, Records};
 use super::DeadLetter;
 use super::ids::{EntryId, SeriesId};
 use crate::changelog::{Fact, Progress};
-use crate::formats::Identity;
+use hotspare_readings::Identity;
 
 /// The approximate size of an entry without its device and metric names.
 const ENTRY_BYTES: usize = 96;

@@ -9,8 +9,8 @@ use super::definition::{Definition, lane};
 use super::open_batch::OpenBatch;
 use super::series::Series;
 use super::value::Value;
-use crate::formats::Reading;
 use crate::window::{Accumulator, Hops};
+use hotspare_readings::Reading;
 
 impl Series {
     /// Adds a reading to its windows from `first_ms` on. Its earlier windows must refuse all future readings too.

@@ -10,8 +10,8 @@ use super::series::Series;
 use super::series_table::SeriesTable;
 use super::{SeriesId, Store};
 use crate::settings::Semantics;
-use crate::text::as_string;
 use crate::window::{Content, OutputFormat, WindowView};
+use hotspare_readings::text::as_string;
 
 /// Selects open windows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -8,10 +8,11 @@ use super::fold::Fold;
 use super::ids::{Lane, SeriesId};
 use super::lateness::Placement;
 use super::series::Series;
+use crate::aggregates::Point;
 use crate::changelog::{PendingPoint, SeriesKey, UnfinishedRecord};
-use crate::formats::{Outcome, Reading};
 use crate::settings::{Emit, Semantics};
 use crate::window::Shape;
+use hotspare_readings::{Outcome, Reading};
 
 impl Engine {
     /// Adds a reading to every window that accepts it, and closes the windows that become due.
@@ -161,7 +162,7 @@ impl Engine {
             for definition in Definition::all(semantics) {
                 let starts_ms: Vec<_> =
                     self.targets.iter().filter(|it| it.0 == definition.index).map(|it| it.1).collect();
-                series.add_to_timelines(definition, &starts_ms, reading.point(), &mut self.open);
+                series.add_to_timelines(definition, &starts_ms, Point::of(reading), &mut self.open);
             }
         }
         let before_ms = series.metadata.watermark_ms;

@@ -7,8 +7,8 @@ use super::dead_letter::DeadLetterBuilder;
 use super::engine::Engine;
 use super::explain::AppliedCandidate;
 use super::state_machine::WINDOWS_PER_PART;
-use crate::formats::{Candidate, Fault, InputRecord, Outcome};
 use crate::settings::Semantics;
+use hotspare_readings::{Candidate, Fault, InputRecord, Outcome};
 
 /// How many timers [`Store::apply_in_steps`] fires in one step.
 const TIMERS_PER_STEP: usize = 256;

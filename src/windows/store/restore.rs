@@ -7,8 +7,8 @@ use super::ids::EntryId;
 use super::restore_buffer::{BufferedEntry, RestoreBuffer};
 use super::series_table::HashedKey;
 use crate::changelog::{Progress, SeriesKey, log_time_value};
-use crate::formats::Identity;
 use crate::settings::Semantics;
+use hotspare_readings::Identity;
 
 /// The capacity of the restore buffer, in records.
 const BUFFERED_MAX: usize = 64;

@@ -11,7 +11,7 @@ use hotspare_types::changelog::{VERSION, strip_version};
 
 use super::Store;
 use crate::changelog::ChangelogError;
-use crate::formats::{InputRecord, SchemaBundle, SchemaId, SchemaKind};
+use hotspare_readings::{InputRecord, SchemaBundle, SchemaId, SchemaKind};
 
 /// A partition accepts no further schema once its schemas have this size.
 const SCHEMAS_BYTES_MAX: usize = 32 << 20;

@@ -15,8 +15,8 @@ use super::pages::{Entries, PAGE_BYTES};
 use super::series::Series;
 use super::storage::SeriesStorage;
 use crate::changelog::SeriesKey;
-use crate::scan::is_equal;
 use crate::settings::WindowRules;
+use hotspare_readings::scan::is_equal;
 
 /// The device and metric of a series, with their precomputed hash.
 #[derive(Clone, Copy, Debug)]

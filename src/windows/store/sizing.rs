@@ -7,9 +7,9 @@ use hotspare_types::{Epoch, Offset, PartitionId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Store;
-use crate::formats::{Identity, Reading};
 use crate::settings::{Emit, Semantics, WindowRules};
 use crate::window::Shape;
+use hotspare_readings::{Identity, Reading};
 
 const DEVICE: &str = "device-000000001";
 const LABEL: &[u8] = b"label-01";

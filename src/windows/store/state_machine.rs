@@ -10,9 +10,9 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::{Backing, Batch, BatchSize, RestoreOutcome, Store};
 use crate::changelog::{ChangelogError, Counters, EntryKey, Fact, Progress};
-use crate::formats::InputRecord;
 use crate::settings::Semantics;
 use crate::window::OutputKey;
+use hotspare_readings::InputRecord;
 
 /// How many windows a record may close or revise before the commit limits are checked. Each part decodes the record again.
 pub(super) const WINDOWS_PER_PART: u64 = 4096;

@@ -3,6 +3,7 @@ mod clocks;
 mod corrections;
 mod crashes;
 mod expiry;
+mod formats;
 mod layouts;
 mod limits;
 mod on_time;
@@ -19,8 +20,8 @@ use hotspare_types::{Epoch, Offset, PartitionId};
 
 use super::{Batch, RestoreOutcome, Store};
 use crate::changelog::{ChangelogError, Counters};
-use crate::formats::{InputRecord, Reason};
 use crate::settings::Semantics;
+use hotspare_readings::{InputRecord, Reason};
 
 const BASE_MS: i64 = 1_704_067_200_000;
 const MINUTE_MS: i64 = 60_000;
@@ -255,7 +256,7 @@ fn a_panic_amid_a_record_is_undone() {
     let record = reading("d", 90, "2");
     store.engine.begin_record(&rules, &record.borrowed(1));
     let time_ms = BASE_MS + 90 * MINUTE_MS;
-    let first = crate::formats::Reading {
+    let first = hotspare_readings::Reading {
         device: "d",
         metric: "a",
         time_ms,

@@ -6,7 +6,7 @@ use std::collections::BinaryHeap;
 use super::identities::Identities;
 use super::ids::SeriesId;
 use super::work;
-use crate::formats::Identity;
+use hotspare_readings::Identity;
 
 const STALE_TIMERS_MIN: u64 = 1024;
 

@@ -9,11 +9,11 @@ use super::ids::{EntryId, Lane};
 use super::open_batch::OpenBatch;
 use super::series::Series;
 use super::value::Value;
-use crate::aggregates::Bounds;
+use crate::aggregates::{Bounds, Point};
 use crate::changelog::{Bookmark, SeriesKey, last_ms_of};
-use crate::formats::Reading;
 use crate::settings::{Semantics, WindowRules};
 use crate::window::{Accumulator, Content, WindowView};
+use hotspare_readings::Reading;
 
 impl Series {
     /// Computes what a freshly loaded series does not store. Without stored metadata, it counts as idle since `since_ms`.
@@ -132,7 +132,7 @@ impl Series {
         open: &mut OpenBatch,
     ) -> bool {
         let Some(Value::Window(accumulator)) = self.get_mut_marked(id, open) else { return false };
-        accumulator.add(reading.point(), reading.labels);
+        accumulator.add(Point::of(reading), reading.labels);
         if accumulator.parts.is_some() && !semantics.is_legacy() {
             accumulator.collapse();
         }
@@ -151,7 +151,8 @@ impl Series {
         if self.add_to_existing(id, semantics, reading, open) {
             return;
         }
-        let accumulator = Accumulator::new(reading.point(), reading.labels, semantics.parts_at(id.1, reading.metric));
+        let accumulator =
+            Accumulator::new(Point::of(reading), reading.labels, semantics.parts_at(id.1, reading.metric));
         self.insert_marked(id, Value::Window(accumulator), open);
         // The windows that this entry opens end after the reading.
         self.due_ms = self.due_ms.min(reading.time_ms + 1);

@@ -108,8 +108,8 @@ mod tests {
     use super::{Content, OutputFormat, OutputKey, WindowView};
     use crate::aggregates::fields::OwnedName;
     use crate::aggregates::{Aggregates, Bounds, Point};
-    use crate::text::as_string;
     use crate::window::accumulator::Accumulator;
+    use hotspare_readings::text::as_string;
 
     fn render(format: OutputFormat, start_ms: i64, values: &[f64], is_final: bool) -> String {
         let aggregates = &Aggregates { labels: ["site", "type"].map(OwnedName::new).into(), ..Aggregates::default() };

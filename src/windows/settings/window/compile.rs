@@ -3,9 +3,9 @@
 use jiff::civil::Time;
 
 use super::{WindowKind, WindowRules, WindowSection, WindowsSection};
-use crate::checks::Errors;
-use crate::fingerprint::signed;
 use crate::window::{Calendar, CalendarUnit, Shape};
+use hotspare_readings::canonical::signed;
+use hotspare_readings::checks::Errors;
 
 /// The maximum number of hopping windows that can contain one reading.
 const WINDOWS_PER_READING_MAX: i64 = 100_000;

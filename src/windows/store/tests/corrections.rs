@@ -7,9 +7,9 @@ use hotspare_types::{Epoch, Offset, OperationId, PartitionId};
 use serde_json::{Value, json};
 
 use crate::changelog::Progress;
-use crate::formats::InputRecord;
 use crate::settings::Semantics;
 use crate::store::{RestoreOutcome, Store};
+use hotspare_readings::InputRecord;
 
 /// 2024-01-01T00:00Z.
 const BEGIN_MS: i64 = 1_704_067_200_000;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use hotspare_types::{Epoch, Offset};
 
 use super::{BASE_MS, MINUTE_MS, Record, semantics, store};
-use crate::formats::InputRecord;
 use crate::store::{Batch, Store};
+use hotspare_readings::InputRecord;
 
 /// Builds a reading of metric `a` from its event time and record timestamp, both in minutes.
 fn at(device: &str, minute: i64, logged_minute: i64) -> Record {

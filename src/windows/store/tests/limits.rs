@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::pair::Pair;
 use super::{reading, semantics};
-use crate::formats::Reason;
+use hotspare_readings::Reason;
 
 fn pair(limit: &str, more: &str) -> Pair {
     Pair::new(&semantics(&format!("[input.limits]\n{limit}\n[window]\nsize = '1m'\n{more}")))

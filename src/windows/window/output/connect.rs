@@ -3,7 +3,7 @@
 use super::json;
 use super::view::Field;
 use crate::aggregates::fields::Value;
-use crate::text::write_string;
+use hotspare_readings::text::write_string;
 
 pub(super) fn write(text: &mut Vec<u8>, fields: &[Field<'_>]) {
     text.extend_from_slice(br#"{"schema":{"type":"struct","name":"hotspare.Window","optional":false,"fields":["#);

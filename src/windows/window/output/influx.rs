@@ -3,7 +3,7 @@
 use super::json;
 use super::view::WindowView;
 use crate::aggregates::fields::Value;
-use crate::text::write_integer;
+use hotspare_readings::text::write_integer;
 
 pub(super) fn label_error(name: &str) -> Option<String> {
     let is_reserved = ["time", "_field", "_measurement"].contains(&name);

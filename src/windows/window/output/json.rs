@@ -2,7 +2,7 @@
 
 use super::view::WindowView;
 use crate::aggregates::fields::{FieldSink, Name, Value};
-use crate::text::{write_double, write_integer, write_string};
+use hotspare_readings::text::{write_double, write_integer, write_string};
 
 pub(super) fn write(text: &mut Vec<u8>, window: &WindowView<'_>) {
     let start = text.len();

@@ -1,0 +1,225 @@
+//! The `[input]` settings, and the decoding of records into readings or rejections.
+//!
+//! Decoding is stateless, and uses no Kafka, no clock and no async runtime.
+//! The checks run in the order of SEMANTICS 4, and the first failure decides the outcome.
+//!
+//! To add a format of nested values, write a module in `codec` that fills a `document::Builder`. A format that defines its
+//! own readings implements `InputFormat`, like `senml.rs`. Both need a [`Format`] and a rejection [`Reason`].
+
+mod body;
+pub mod canonical;
+pub mod checks;
+mod codec;
+mod compile;
+mod document;
+mod document_body;
+mod evidence;
+mod explain;
+mod fault;
+mod fingerprint;
+mod format;
+mod gzip;
+mod hints;
+mod identity;
+pub mod infer;
+mod influx;
+mod input_format;
+mod inspect;
+mod mapping;
+mod number;
+mod outcome;
+mod period;
+mod pointer;
+mod probe;
+mod remap;
+mod repetition;
+mod rules;
+mod scalar;
+pub mod scan;
+mod schema_id;
+mod section;
+mod senml;
+mod source;
+mod start;
+mod tables;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod text;
+mod timestamp;
+mod unnest;
+mod value;
+pub mod zones;
+
+pub use codec::{CsvSection, Framing, SchemaBundle, SchemaKind, SchemaSection, Schemas, possible_schema_ids};
+pub(crate) use codec::{binary_formats, csv_lines, looks_like_protobuf};
+pub(crate) use document::from_base64;
+pub use evidence::{Candidate, Reading};
+pub use fault::{Fault, RecordPart};
+pub use format::Format;
+pub use hotspare_types::record::InputRecord;
+pub use identity::Identity;
+pub(crate) use influx::to_json as influx_to_json;
+use input_format::InputFormat;
+pub use inspect::InspectedValue;
+pub use outcome::{Outcome, Reason};
+pub use probe::Probe;
+pub use rules::InputRules;
+pub(crate) use scalar::base64_decimal;
+pub use schema_id::SchemaId;
+pub use section::{Compression, Documents, InputSection, KeySection};
+pub use senml::SenmlSection;
+pub use start::InputStart;
+pub use tables::{
+    DECOMPRESSED_BYTES_DEFAULT, DedupSection, DeviceSection, Encoding, FilterSection, LabelSection, LimitsSection,
+    Literal, PeriodUnit, TimeFallback, TimeSection, TimeUnit, ValueSection,
+};
+
+use crate::canonical::Canonical;
+use crate::checks::Errors;
+
+const HINTED_BODIES_MAX: u32 = 8;
+
+/// The decoder of the configured format. An enum instead of a trait object, so that the callback for each reading can be inlined.
+#[derive(Clone, Debug)]
+enum Decoder {
+    Mapping(Box<mapping::Mapping>),
+    Senml(senml::Senml),
+    Influx(influx::Influx),
+}
+
+/// Evaluates an expression with the concrete decoder of an [`Input`].
+macro_rules! with_decoder {
+    ($input:expr, |$decoder:ident| $body:expr) => {
+        match &$input.decoder {
+            Decoder::Mapping($decoder) => $body,
+            Decoder::Senml($decoder) => $body,
+            Decoder::Influx($decoder) => $body,
+        }
+    };
+}
+
+/// The compiled `[input]` table.
+#[derive(Clone, Debug)]
+pub struct Input {
+    pub rules: InputRules,
+    format: Format,
+    /// The limit on the decompressed size, if values may be gzip.
+    gzip_bytes_max: Option<u32>,
+    uses_registry: bool,
+    decoder: Decoder,
+}
+
+impl Input {
+    pub fn compile(section: &InputSection, errors: &mut Errors) -> Option<Self> {
+        let format = section.format;
+        let mapping = mapping::Mapping::compile(section, errors);
+        let uses_registry = mapping.as_ref().is_some_and(mapping::Mapping::uses_registry);
+        let senml = senml::Senml::compile(section.senml.as_ref(), format == Format::Senml, errors);
+        let rules = compile::compile(section, errors)?;
+        let decoder = match format {
+            Format::Senml => Decoder::Senml(senml?),
+            Format::Influx => Decoder::Influx(influx::Influx),
+            _ => Decoder::Mapping(Box::new(mapping?.projected(&rules))),
+        };
+        let gzip_bytes_max =
+            (section.compression == Compression::Gzip).then_some(section.limits.max_decompressed_bytes);
+        Some(Self { rules, format, gzip_bytes_max, uses_registry, decoder })
+    }
+
+    /// Whether the schemas of the values or keys come from a schema registry.
+    #[inline]
+    pub fn uses_registry(&self) -> bool {
+        self.uses_registry
+    }
+
+    /// The ids of the registry schemas that the value and the key of a record need.
+    #[inline]
+    pub fn schema_ids(&self, record: &InputRecord<'_>) -> [Option<SchemaId>; 2] {
+        match &self.decoder {
+            Decoder::Mapping(mapping) if record.value.is_some() => {
+                mapping.schema_ids(record, self.gzip_bytes_max.is_some())
+            }
+            _ => [None; 2],
+        }
+    }
+
+    #[inline]
+    fn decompressed<'a>(&self, value: &'a [u8], buffer: &'a mut Vec<u8>) -> Result<&'a [u8], Fault> {
+        self.gzip_bytes_max.map_or(Ok(value), |bytes_max| gzip::decompress(value, bytes_max, buffer))
+    }
+
+    pub fn fingerprint(&self, canonical: &mut Canonical) {
+        with_decoder!(self, |decoder| decoder.fingerprint(canonical));
+        canonical.number("input.compression.gzip", self.gzip_bytes_max.map_or(0, i64::from), 0);
+        canonical.input(&self.rules, self.format.profile());
+    }
+
+    pub fn takes_arrays(&self) -> bool {
+        with_decoder!(self, |decoder| decoder.takes_arrays())
+    }
+
+    /// The name and start time of each `[[input.value]]`. Only windows that start after that time include the metric.
+    pub fn value_start_times(&mut self) -> Vec<(&str, &mut i64)> {
+        self.rules.values.iter_mut().map(|value| (value.name.as_str(), &mut value.numbers.since_ms)).collect()
+    }
+}
+
+impl Candidate<'_> {
+    /// The likely cause of a rejection and its fix, for `hotspare try --explain`.
+    pub fn hint(&self, input: &Input, value: Option<&[u8]>) -> Option<String> {
+        let mut buffer = Vec::new();
+        // A hint reads the whole value again, so only the first bodies get one.
+        self.reading.err().filter(|_| self.body < Some(HINTED_BODIES_MAX))?;
+        let value = if self.metric.is_some() { value? } else { input.decompressed(value?, &mut buffer).ok()? };
+        hints::other_format(self, input.format, value)
+            .or_else(|| with_decoder!(input, |decoder| decoder.hint(self, value)))
+    }
+}
+
+/// Decodes records. Holds the schemas from the registry, and buffers that are reused between records.
+#[derive(Debug, Default)]
+pub struct Reader {
+    pub schemas: Schemas,
+    decompressed: Vec<u8>,
+    mapping: mapping::Scratch,
+    senml: senml::Scratch,
+    influx: influx::Scratch,
+}
+
+impl Reader {
+    /// Decodes a record and emits its candidate readings, valid or not, in order. Every record has at least one.
+    pub fn read(&mut self, input: &Input, record: &InputRecord<'_>, mut visit: impl FnMut(Candidate<'_>)) {
+        let Err(fault) = self.decode(input, record, &mut visit) else { return };
+        let mut candidate = Candidate::whole_record(fault);
+        if let Fault::BadSchema(id) = fault {
+            candidate.evidence = evidence::Evidence::Caused(fault, self.schemas.error(id).unwrap_or_default());
+        }
+        visit(candidate);
+    }
+
+    #[inline]
+    fn decode(
+        &mut self,
+        input: &Input,
+        record: &InputRecord<'_>,
+        visit: &mut impl FnMut(Candidate<'_>),
+    ) -> Result<(), Fault> {
+        let (schemas, rules) = (&self.schemas, &input.rules);
+        let value = input.decompressed(record.value.ok_or(Fault::Null)?, &mut self.decompressed)?;
+        match &input.decoder {
+            Decoder::Mapping(mapping) => mapping.read(&mut self.mapping, schemas, rules, record, value, visit),
+            _ if value.first() == Some(&0) => Err(Fault::Framing(RecordPart::Value)),
+            Decoder::Senml(senml) => senml.read(&mut self.senml, schemas, rules, record, value, visit),
+            Decoder::Influx(influx) => influx.read(&mut self.influx, schemas, rules, record, value, visit),
+        }
+    }
+
+    /// The document of a record's uncompressed value or of its key, as JSON. `None` if it cannot be decoded.
+    pub fn document(&mut self, input: &Input, part: RecordPart, record: &InputRecord<'_>) -> Option<serde_json::Value> {
+        let Decoder::Mapping(mapping) = &input.decoder else { return None };
+        mapping.to_json(&mut self.mapping, &self.schemas, part, record)
+    }
+}
+
+#[cfg(test)]
+mod tests;

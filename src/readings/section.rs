@@ -1,0 +1,201 @@
+//! The `[input]` table of the configuration.
+
+use std::borrow::Cow;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use crate::checks::{Errors, SemanticsError};
+use crate::codec::{CsvSection, SchemaSection};
+use crate::format::Format;
+use crate::senml::SenmlSection;
+use crate::start::InputStart;
+use crate::tables::{
+    DedupSection, DeviceSection, FilterSection, LabelSection, LimitsSection, TimeSection, ValueSection,
+};
+
+/// How many JSON documents a record holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Documents {
+    /// Exactly one document.
+    One,
+    /// One or more concatenated documents.
+    Many,
+}
+
+/// How producers compress each record value. Kafka's own compression needs no setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Compression {
+    /// Values are not compressed.
+    None,
+    /// Values that begin like gzip are decompressed. Others are read as they are.
+    Gzip,
+}
+
+/// `[input.key]`: decodes record keys, so that `from = "key"` can have a `pointer`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct KeySection {
+    /// The format of the keys: `json`, `avro`, `protobuf`, `cbor` or `msgpack`.
+    pub format: Format,
+    /// The framing and schema files of the keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema: Option<SchemaSection>,
+}
+
+impl Default for KeySection {
+    fn default() -> Self {
+        Self { format: Format::Json, schema: None }
+    }
+}
+
+/// `[input]`: the input topic and how its records become readings. Must be the same on all nodes. `docs/guide/mapping-your-data.md` has
+/// examples.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct InputSection {
+    /// The input topic. Required. hotspare never changes this topic.
+    pub topic: String,
+    /// Where a new cluster starts to consume: `earliest`, `latest`, or a time with an offset such as
+    /// `2026-03-01T00:00:00Z`. An existing cluster continues from its stored offsets.
+    pub start: InputStart,
+    /// The format of the record values: `json`, `avro`, `protobuf`, `cbor`, `msgpack`, `csv`, `senml` or `influx`.
+    pub format: Format,
+    /// `gzip` if producers compress each value themselves.
+    pub compression: Compression,
+    /// Pointer to an array of readings. An empty string means that the record itself is the array.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub records: Option<String>,
+    /// Pointer to a string that contains JSON. The parsed JSON replaces the string.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub decode: Option<String>,
+    /// Whether the string at `decode` is base64-encoded.
+    pub decode_base64: bool,
+    /// Whether `records` may point to a single object instead of an array.
+    pub records_object: bool,
+    /// json: `many` if a record may contain several concatenated JSON documents.
+    pub documents: Documents,
+    /// Pointers to arrays that are read side by side, one reading for each position. Objects are read member by member.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unnest: Vec<String>,
+    /// json: whether to decode the decimals that the `schema` of a Kafka Connect envelope declares.
+    pub connect_decimals: bool,
+    /// Numbers that mean "no measurement", such as `-999`.
+    pub missing: Vec<f64>,
+    /// Strings that mean "no measurement", such as `"n/a"`.
+    pub missing_text: Vec<String>,
+    /// Whether true and false count as 1 and 0.
+    pub booleans: bool,
+    /// Whether a string such as `"21.5"` counts as a number.
+    pub numeric_strings: bool,
+    /// Where to find the device name.
+    pub device: DeviceSection,
+    /// Where to find the event time.
+    pub time: TimeSection,
+    /// The values to aggregate, one `[[input.value]]` table each. By default, senml and influx read all numbers,
+    /// and other formats read `/value`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub value: Vec<ValueSection>,
+    /// Only readings that match all of these filters are counted. The others get the outcome `missing`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub keep: Vec<FilterSection>,
+    /// Readings that match any of these filters are not counted. They get the outcome `missing`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub drop: Vec<FilterSection>,
+    /// Input fields to copy into the outputs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub label: Vec<LabelSection>,
+    /// avro, protobuf and json: the framing and schema files of the values.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema: Option<SchemaSection>,
+    /// The format of structured record keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<KeySection>,
+    /// csv: the columns and the delimiter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub csv: Option<CsvSection>,
+    /// senml: how names are split into device and metric.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub senml: Option<SenmlSection>,
+    /// Readings beyond these limits are rejected.
+    pub limits: LimitsSection,
+    /// How duplicate readings are detected.
+    pub dedup: DedupSection,
+}
+
+impl Default for InputSection {
+    fn default() -> Self {
+        Self {
+            topic: String::new(),
+            start: InputStart::Earliest,
+            format: Format::Json,
+            records: None,
+            decode: None,
+            decode_base64: false,
+            records_object: false,
+            documents: Documents::One,
+            missing: Vec::new(),
+            missing_text: Vec::new(),
+            booleans: false,
+            numeric_strings: true,
+            device: DeviceSection::default(),
+            time: TimeSection::default(),
+            value: Vec::new(),
+            keep: Vec::new(),
+            drop: Vec::new(),
+            label: Vec::new(),
+            compression: Compression::None,
+            unnest: Vec::new(),
+            connect_decimals: false,
+            schema: None,
+            key: None,
+            csv: None,
+            senml: None,
+            limits: LimitsSection::default(),
+            dedup: DedupSection::default(),
+        }
+    }
+}
+
+impl InputSection {
+    /// The configured values, or the default value of the format if there are none.
+    pub fn values(&self) -> Cow<'_, [ValueSection]> {
+        let pointer = self.format.profile().value_pointer.map(str::to_owned);
+        if pointer.is_none() || !self.value.is_empty() {
+            return Cow::Borrowed(&self.value);
+        }
+        Cow::Owned(vec![ValueSection { name: "value".to_owned(), pointer, ..ValueSection::default() }])
+    }
+
+    /// Reads the schema files into the settings. Relative paths start at the directory of the configuration file.
+    pub fn load_schemas(&mut self, config_file: Option<&Path>) -> Result<(), Vec<SemanticsError>> {
+        let (directory, mut errors) = (config_file.and_then(Path::parent).unwrap_or(Path::new("")), Errors::default());
+        let key = self.key.as_mut().and_then(|key| key.schema.as_mut());
+        for (table, section) in [("input.schema", self.schema.as_mut()), ("input.key.schema", key)] {
+            if let Some(section) = section {
+                section.load(table, directory, &mut errors);
+            }
+        }
+        if errors.0.is_empty() { Ok(()) } else { Err(errors.0) }
+    }
+
+    /// Copies the settings of `new` that can change without invalidating the existing state.
+    pub fn apply_compatible_changes(&mut self, new: &Self, may_add_values: bool) {
+        self.start = new.start;
+        self.limits.clone_from(&new.limits);
+        self.missing.clone_from(&new.missing);
+        self.missing_text.clone_from(&new.missing_text);
+        self.keep.clone_from(&new.keep);
+        self.drop.clone_from(&new.drop);
+        let (old_values, new_values) = (self.values(), new.values());
+        if may_add_values && !old_values.is_empty() && old_values.iter().all(|value| new_values.contains(value)) {
+            self.value.clone_from(&new.value);
+        }
+    }
+}
