@@ -1,7 +1,5 @@
 //! Nodes that are cut off from Kafka but not from each other, and the other way round.
 
-#![allow(unreachable_pub, reason = "a test")]
-
 use std::time::Duration;
 
 use hotspare_harness::brokers::{BrokerAddress, Brokers};

@@ -1,7 +1,5 @@
 //! `hotspare drill` against real, supervised node processes.
 
-#![allow(unreachable_pub, reason = "a test")]
-
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};

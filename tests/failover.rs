@@ -1,7 +1,5 @@
 //! Nodes are killed at many points, and the result must equal that of a clean run.
 
-#![allow(unreachable_pub, reason = "a test")]
-
 use std::collections::BTreeSet;
 use std::io::Read;
 use std::os::unix::process::ExitStatusExt;

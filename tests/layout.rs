@@ -1,5 +1,7 @@
 //! Checks the structure that `ARCHITECTURE.md` describes.
 
+mod cycles;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -78,52 +80,16 @@ fn the_windows_crate_and_its_tests_need_neither_tokio_nor_a_c_library() {
     assert!(names.is_disjoint(&["tokio", "cc", "cmake", "pkg-config"].into()), "{tree}");
 }
 
-fn identifiers(code: &str) -> impl Iterator<Item = &str> {
-    code.split(|letter: char| !letter.is_alphanumeric() && letter != '_').filter(|word| !word.is_empty())
-}
-
-/// For each top-level module of a crate, the modules that it names in `crate::` paths, outside comments and tests.
-fn module_imports(source: &Path) -> BTreeMap<String, BTreeSet<String>> {
-    let root = fs::read_to_string(source.join("lib.rs")).unwrap();
-    let mut re_exports = BTreeMap::new();
-    for statement in root.split("use ").skip(1).filter_map(|rest| rest.split(';').next()) {
-        let mut names = identifiers(statement).skip_while(|name| ["crate", "self"].contains(name));
-        let module = names.next().unwrap_or_default();
-        re_exports.extend(names.filter(|name| name.starts_with(char::is_uppercase)).map(|name| (name, module)));
-    }
-    let mut imports: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-    for file in files(source.to_owned()).iter().filter(|file| file.extension() == Some("rs".as_ref())) {
-        let modules: Vec<_> = file.strip_prefix(source).unwrap().iter().map(|part| stem(part.as_ref())).collect();
-        if modules.iter().any(|module| module == "tests") {
-            continue;
-        }
-        let text = fs::read_to_string(file).unwrap();
-        let lines = text.lines().take_while(|line| !line.ends_with("mod tests {"));
-        let code: String = lines.filter(|line| !line.trim_start().starts_with("//")).collect();
-        for path in code.split("crate::").skip(1) {
-            let group = path.strip_prefix('{').and_then(|group| group.split(';').next());
-            let paths = group.map_or_else(|| vec![path], |group| group.split(',').collect());
-            let names = paths.into_iter().filter_map(|path| identifiers(path).next());
-            let imported = names.map(|name| (*re_exports.get(name).unwrap_or(&name)).to_owned());
-            imports.entry(modules[0].clone()).or_default().extend(imported.filter(|name| *name != modules[0]));
-        }
-    }
-    imports
-}
-
 #[test]
-fn the_modules_of_a_crate_have_no_import_cycle() {
+fn no_folder_has_an_import_cycle() {
     for (name, source) in crates() {
-        // Remove modules that import no remaining module or that no remaining module imports. Only cycles survive.
-        let mut imports = module_imports(&source);
-        for _ in 0..imports.len() {
-            let before = imports.clone();
-            imports.retain(|module, imported| {
-                imported.retain(|other| before.contains_key(other));
-                !imported.is_empty() && before.values().any(|imported| imported.contains(module))
-            });
-        }
-        assert!(imports.is_empty(), "hotspare-{name} has an import cycle: {imports:?}");
+        let module = |file: &PathBuf| {
+            let path = file.strip_prefix(&source).ok()?.to_str()?.strip_suffix(".rs")?;
+            let name = if path == "lib" { "" } else { path };
+            (!path.split('/').any(|part| part == "tests")).then(|| (name.to_owned(), fs::read_to_string(file).unwrap()))
+        };
+        let cycles = cycles::find(&files(source.clone()).iter().filter_map(module).collect());
+        assert!(cycles.is_empty(), "hotspare-{name} has an import cycle: {cycles:?}");
     }
 }
 

@@ -1,7 +1,5 @@
 //! Nodes come, leave and lose their disks, on real processes and a real Kafka, while readings flow.
 
-#![allow(unreachable_pub, reason = "a test")]
-
 use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;

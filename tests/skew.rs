@@ -1,8 +1,6 @@
 //! Nodes of two versions side by side. The released programs are `COMMIT/hotspare` in the folder `HOTSPARE_TEST_RELEASES`
 //! (default: `../shared/releases`, relative to the checkout).
 
-#![allow(unreachable_pub, reason = "a test")]
-
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

@@ -3,7 +3,7 @@
 //! `cargo run -p hotspare-cluster --example takeover -- [ROUNDS] [PARTITIONS]`. Three processes on loopback; each round kills
 //! one, waits until all its partitions are assigned to survivors, and starts it again. Half of the rounds kill the Raft leader.
 
-#[path = "../tests/common/mod.rs"]
+#[path = "../tests/common.rs"]
 mod common;
 
 use std::io::Write;

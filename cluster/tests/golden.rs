@@ -1,10 +1,8 @@
 //! A node starts from the data folder of an older version.
 
-mod common;
-
 use std::path::Path;
 
-use common::{ClusterSpec, Node, wait};
+use crate::common::{ClusterSpec, Node, wait};
 use hotspare_types::{NodeId, PartitionId};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,10 +1,8 @@
 //! Three agents in this process, on loopback, with a fake data plane.
 
-mod common;
-
 use std::time::Duration;
 
-use common::{ClusterSpec, Node, settled, wait};
+use crate::common::{ClusterSpec, Node, settled, wait};
 use hotspare_cluster::{EventKind, EventResult, Liveness, Reason, StartError};
 use hotspare_types::PartitionId;
 

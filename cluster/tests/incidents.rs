@@ -1,8 +1,6 @@
 //! Incidents reach every node and outlive the node that reported them.
 
-mod common;
-
-use common::{ClusterSpec, Node, settled, wait};
+use crate::common::{ClusterSpec, Node, settled, wait};
 use hotspare_cluster::Options;
 use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId};
 

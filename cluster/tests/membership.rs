@@ -1,10 +1,8 @@
 //! Nodes join, leave and lose their disks. The agents run in this process with a fake data plane.
 
-mod common;
-
 use std::collections::BTreeSet;
 
-use common::{ALICE, ClusterSpec, Node, settled, wait};
+use crate::common::{ALICE, ClusterSpec, Node, settled, wait};
 use hotspare_cluster::{Liveness, OperationError, OperationKind, OperationRequest, OperationResponse, OperationState};
 use hotspare_types::{NodeId, Slot};
 

@@ -1,8 +1,6 @@
 //! The leader authenticates the operations that followers forward.
 
-mod common;
-
-use common::{ALICE, ClusterSpec, Node, wait};
+use crate::common::{ALICE, ClusterSpec, Node, wait};
 use hotspare_cluster::{OperationError, OperationKind, OperationRequest, OperationResponse, Options, TokenHash};
 
 fn pause(dry_run: bool) -> OperationRequest {

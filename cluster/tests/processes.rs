@@ -1,16 +1,14 @@
 //! Nodes as processes of their own, killed with SIGKILL.
 
-mod common;
-
-use common::{ClusterSpec, Process, wait};
+use crate::common::{ClusterSpec, Process, wait};
 use hotspare_cluster::{EventKind, EventResult, HistoryEvent, Reason};
 
-const AS_CHILD: [&str; 3] = ["--exact", "child", "--nocapture"];
+const AS_CHILD: [&str; 3] = ["--exact", "processes::child", "--nocapture"];
 
 /// The entry point of the child processes that other tests start.
 #[test]
 fn child() {
-    common::run_if_child();
+    crate::common::run_if_child();
 }
 
 async fn settled(nodes: &[Process], live: usize) {

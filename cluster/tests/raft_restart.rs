@@ -1,8 +1,6 @@
 //! Raft resumes inside the process after a storage error.
 
-mod common;
-
-use common::{ALICE, ClusterSpec, Node, settled, wait};
+use crate::common::{ALICE, ClusterSpec, Node, settled, wait};
 use hotspare_cluster::{OperationKind, OperationRequest};
 
 async fn pause(node: &Node) -> bool {

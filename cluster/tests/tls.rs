@@ -1,12 +1,10 @@
 //! Mutual TLS over real sockets. A peer needs a certificate that a trusted CA issued for its slot.
 
-mod common;
-
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::{ClusterSpec, Node, wait};
+use crate::common::{ClusterSpec, Node, wait};
 use hotspare_cluster::tls::{NamedFile, PeerFiles, PeerTls};
 use hotspare_cluster::{Liveness, Options};
 use hotspare_types::Slot;

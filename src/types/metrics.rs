@@ -1,15 +1,12 @@
 //! The metric catalogue and the registry in which threads record values.
 
 pub mod catalogue;
-mod checks;
 mod histogram;
 mod meters;
-mod page;
 
 pub use catalogue::{Kind, Label, Metric, Source};
 pub use histogram::{Histogram, PHASE_BOUNDS_S, SHORT_BOUNDS_S, TOTAL_BOUNDS_S};
 pub use meters::{Meters, MetricValues};
-pub use page::markdown;
 
 /// The maximum number of series that do not depend on cluster size. Excludes `process_*` and HTTP series, and counts
 /// one broker and one topic setting.

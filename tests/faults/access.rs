@@ -8,7 +8,7 @@ use hotspare_harness::node::Node;
 use hotspare_harness::ports::Port;
 use hotspare_harness::workload::{MESSY, Workload};
 
-use crate::WITHIN;
+use super::WITHIN;
 
 /// The error of a topic check with these properties. It must not blame an unavailable broker.
 fn refusal(cluster: &TestCluster<'_>, settings: &[(&str, &str)]) -> String {

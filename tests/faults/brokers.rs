@@ -8,7 +8,7 @@ use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
 
-use crate::{WITHIN, commit, feed};
+use super::{WITHIN, commit, feed};
 
 #[test]
 fn the_changelog_moves_to_another_broker_under_load() {

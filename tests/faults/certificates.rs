@@ -9,7 +9,7 @@ use hotspare_harness::workload::{MESSY, Workload};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use tempfile::TempDir;
 
-use crate::WITHIN;
+use super::WITHIN;
 
 /// A CA and the folder with the node certificates.
 struct Certificates {

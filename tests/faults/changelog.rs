@@ -11,7 +11,7 @@ use hotspare_harness::workload::{MESSY, Workload};
 use hotspare_windows::changelog::Progress;
 use serde_json::Value;
 
-use crate::{WITHIN, commit, local, wait_other_active};
+use super::{WITHIN, commit, local, wait_other_active};
 
 fn started() -> TestCluster<'static> {
     TestCluster::of(Broker::shared(), 3, 1).config(MESSY).config("[replication]\nstandbys = 2").start()

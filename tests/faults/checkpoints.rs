@@ -11,7 +11,7 @@ use hotspare_types::PartitionId;
 use hotspare_windows::changelog::Counters;
 use hotspare_windows::store::Store;
 
-use crate::{WITHIN, local};
+use super::{WITHIN, local};
 
 fn folder(cluster: &TestCluster<'_>, node: usize) -> PathBuf {
     cluster.dir().join(format!("hotspare-{node}/data/checkpoints/0"))

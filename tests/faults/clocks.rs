@@ -8,7 +8,7 @@ use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::skip;
 use hotspare_harness::workload::{MESSY, Workload};
 
-use crate::{WITHIN, commit, feed, wait_other_active};
+use super::{WITHIN, commit, feed, wait_other_active};
 
 const DAY_HOURS: i64 = 24;
 

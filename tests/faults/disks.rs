@@ -12,7 +12,7 @@ use hotspare_harness::node::Node;
 use hotspare_harness::skip;
 use hotspare_harness::workload::{MESSY, Workload};
 
-use crate::{WITHIN, commit, local};
+use super::{WITHIN, commit, local};
 
 /// The standby that uses the faulty disk.
 const VICTIM: usize = 2;

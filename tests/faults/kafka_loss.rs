@@ -8,7 +8,7 @@ use hotspare_harness::records::{Failures, Rec, send};
 use rdkafka::producer::Producer as _;
 use serde_json::Value;
 
-use crate::{WITHIN, local};
+use super::{WITHIN, local};
 
 const BASE_MS: i64 = 1_704_067_200_000;
 const HOUR_MS: i64 = 3_600_000;

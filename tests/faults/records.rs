@@ -12,7 +12,7 @@ use hotspare_windows::store::Store;
 use rand::{RngCore, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use crate::WITHIN;
+use super::WITHIN;
 
 fn header(record: &Rec, wanted: &str) -> Option<String> {
     let found = record.headers.iter().rev().find(|(name, _)| name == wanted)?;

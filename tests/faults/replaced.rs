@@ -6,7 +6,7 @@ use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::workload::{MESSY, Workload};
 
-use crate::WITHIN;
+use super::WITHIN;
 
 fn started() -> TestCluster<'static> {
     TestCluster::of(Broker::shared(), 3, 1).config(MESSY).config("[replication]\nstandbys = 2").start()

@@ -8,7 +8,7 @@ use hotspare_harness::node::Node;
 use hotspare_harness::ports::Port;
 use hotspare_harness::workload::{MESSY, Workload};
 
-use crate::WITHIN;
+use super::WITHIN;
 
 fn single() -> ClusterBuilder<'static> {
     TestCluster::of(Broker::shared(), 1, 2).config(MESSY)

@@ -13,7 +13,7 @@ use hotspare_harness::workload::{MESSY, Workload};
 use kafka_protocol::messages::ApiKey;
 use rdkafka::producer::Producer as _;
 
-use crate::{WITHIN, feed, wait_other_active};
+use super::{WITHIN, feed, wait_other_active};
 
 /// A broker with one relayed listener for each test: its port and the relay's.
 static RELAYED: LazyLock<(Broker, [[Port; 2]; 3])> = LazyLock::new(|| {
@@ -175,10 +175,10 @@ fn the_open_transaction_of_another_application_does_not_block_a_failover() {
     let active = cluster.wait_active(0, WITHIN);
     cluster.nodes[active].kill9();
     let successor = wait_other_active(&mut cluster, active);
-    let before = crate::commit(&cluster, successor, 0);
+    let before = super::commit(&cluster, successor, 0);
     cluster.wait_until("the successor commits", WITHIN, |cluster| {
         cluster.broker.produce(&cluster.topic, &workload.chunk(20));
-        (crate::commit(cluster, successor, 0) > before).then_some(())
+        (super::commit(cluster, successor, 0) > before).then_some(())
     });
     // This fails if the transaction has expired, so the successor has not merely outwaited it.
     send(&other, &cluster.output_topic(), &Rec::new(0, "other", "still open"));

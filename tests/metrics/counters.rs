@@ -11,7 +11,7 @@ use hotspare_harness::node::Node;
 use hotspare_harness::workload::{MESSY, Workload};
 use hotspare_types::metrics::{Kind, Source, catalogue};
 
-use crate::scrape::{Series, name, samples};
+use super::scrape::{Series, name, samples};
 
 /// The default number of kills.
 const KILLS: usize = 6;
@@ -96,7 +96,7 @@ fn counters_of_history_and_progress_neither_go_back_nor_jump_over_kills() {
     assert!(followed.iter().all(|followed| followed.scrapes > 20), "each node was scraped");
     let at_rest: Vec<_> = cluster.nodes.iter().map(|node| samples(node).expect("it runs")).collect();
     let all = |name: &str, labels: &str| -> Vec<f64> {
-        let is_it = |series: &&String| crate::scrape::name(series) == name && series.contains(labels);
+        let is_it = |series: &&String| super::scrape::name(series) == name && series.contains(labels);
         at_rest
             .iter()
             .map(|samples| samples.iter().filter(|(series, _)| is_it(series)).map(|(_, value)| value).sum())

@@ -9,7 +9,7 @@ use hotspare_harness::{WITHIN, skip, wait_until_or_explain};
 use hotspare_types::WallTime;
 use serde_json::Value;
 
-use crate::prometheus::{Prometheus, panels};
+use super::prometheus::{Prometheus, panels};
 
 /// The default windows and outputs, and timers under which only the injected faults cause failovers.
 const CONFIG: &str = r#"

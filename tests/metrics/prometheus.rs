@@ -14,7 +14,7 @@ use hotspare_harness::{WITHIN, skip, wait_until};
 use hotspare_validation::local::start_prometheus;
 use serde_json::Value;
 
-use crate::expressions::{check, read, records, rule_expressions};
+use super::expressions::{check, read, records, rule_expressions};
 
 /// The rules, with evaluation interval and subquery step shortened to one second.
 fn quick_rules() -> String {
@@ -75,7 +75,7 @@ fn compared(expression: &str) -> String {
 
 /// All expressions of the dashboards' panels and annotations, with their title.
 pub fn panels() -> Vec<(String, String)> {
-    let folder = crate::expressions::folder().join("grafana");
+    let folder = super::expressions::folder().join("grafana");
     let mut found = Vec::new();
     for file in std::fs::read_dir(folder).expect("dashboards").map(|entry| entry.expect("an entry").path()) {
         if file.extension().is_some_and(|end| end == "json") {

@@ -12,8 +12,8 @@ use rdkafka::producer::Producer as _;
 
 use super::schedule::{Kind, Step, Victim};
 use super::site::{BREAKS, Disks, FULL, Places};
-use crate::ledger::fleet::Reading;
-use crate::{WITHIN, meters};
+use super::{WITHIN, meters};
+use hotspare_devices::ledger::fleet::Reading;
 
 /// The system under test.
 pub struct Scene<'b> {

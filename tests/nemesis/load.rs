@@ -10,7 +10,7 @@ use hotspare_system::sync::{Mutex, MutexGuard};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::{Message, Offset, TopicPartitionList};
 
-use crate::meters::Meters;
+use super::meters::Meters;
 
 /// Readings of one chunk, and the time from one to the next.
 const CHUNK: usize = 10;

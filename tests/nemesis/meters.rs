@@ -6,10 +6,10 @@ use hotspare_system::wall_clock_ms;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
-use crate::ledger::fleet::{Fleet, Reading};
-use crate::ledger::settings::{Definition, Settings};
-use crate::ledger::{Ledger, Sent, Stage};
-use crate::site::PARTITIONS;
+use super::site::PARTITIONS;
+use hotspare_devices::ledger::fleet::{Fleet, Reading};
+use hotspare_devices::ledger::settings::{Definition, Settings};
+use hotspare_devices::ledger::{Ledger, Sent, Stage};
 
 /// The window in which most readings of the messy workload count.
 const WIDE: Definition = Definition {

@@ -5,7 +5,7 @@ use hotspare_harness::cluster::TestCluster;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::operator::{BACKUP, Operator, Readings, commands};
+use super::operator::{BACKUP, Operator, Readings, commands};
 
 const IMPORT: &str = "hotspare state import backup --config new.toml";
 
@@ -96,7 +96,7 @@ fn an_import_names_what_is_damaged_foreign_or_inexact_and_writes_nothing() {
     let group: BaseConsumer = new.broker.client().set("group.id", &new.name).create().expect("a consumer");
     let mut offsets = TopicPartitionList::new();
     offsets.add_partition_offset(&new.topic, 0, Offset::Offset(62)).expect("an offset");
-    hotspare_harness::wait_until("the offset is committed", crate::WITHIN, || {
+    hotspare_harness::wait_until("the offset is committed", super::WITHIN, || {
         group.commit(&offsets, CommitMode::Sync).ok()
     });
     import(&format!("--group {}", new.name), 3, "no offset for partition 1");

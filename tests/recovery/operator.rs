@@ -13,7 +13,7 @@ use hotspare_types::PartitionId;
 use hotspare_windows::changelog::Counters;
 use serde_json::{Value, json};
 
-use crate::WITHIN;
+use super::WITHIN;
 
 pub const RUNBOOKS: &str = include_str!("../../docs/operate/runbooks.md");
 pub const BACKUP: &str = include_str!("../../docs/operate/backup-and-migration.md");

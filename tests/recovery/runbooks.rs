@@ -6,8 +6,8 @@ use hotspare_harness::node::Node;
 use hotspare_replica::checkpoint::{CheckpointFile, Directory};
 use hotspare_windows::changelog::Counters;
 
-use crate::WITHIN;
-use crate::operator::{Operator, RUNBOOKS, Readings, commands};
+use super::WITHIN;
+use super::operator::{Operator, RUNBOOKS, Readings, commands};
 
 const RESEED: &str = "The changelog is lost and no active is left";
 
@@ -78,7 +78,7 @@ fn a_lost_changelog_is_reseeded_from_a_backup() {
     operator.run("hotspare state export backup --config hotspare.toml", 0, &[]);
     readings.close_hour(&mut cluster);
     cluster.nodes[0].kill9();
-    crate::lose(&cluster, 0);
+    super::lose(&cluster, 0);
     cluster.broker.delete_topic(&cluster.changelog_topic());
     operator.run(commands(RUNBOOKS, RESEED), 3, &["has no usable checkpoint"]);
     operator.run("hotspare state reseed backup/1/* --config hotspare.toml", 0, &["partition 1: done"]);

@@ -2,9 +2,9 @@
 
 use std::fmt::Write;
 
-use crate::golden::{nab_files, unpacked};
-use crate::reference::compare_records;
-use crate::{beside, tried};
+use super::golden::{nab_files, unpacked};
+use super::reference::compare_records;
+use super::{beside, tried};
 
 /// Every nth record is duplicated, as by a sender that retries.
 const COPY_EACH: usize = 50;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::messy::Messy;
-use crate::{cases, explained, tried};
+use super::{cases, explained, tried};
+use hotspare_devices::messy::Messy;
 
 /// Splits a line at `; ` outside quotes.
 fn parts(line: &str) -> Vec<&str> {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use base64::Engine;
 use hotspare_readings::Reason;
 
-use crate::explain::outcome;
-use crate::{explained, tried};
+use super::explain::outcome;
+use super::{explained, tried};
 
 /// A configuration of the page and the lines of the table below it: values and outcomes.
 struct Section {

@@ -11,7 +11,7 @@ use hotspare_windows::store::Store;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::beside;
+use super::beside;
 
 /// A partition that is fed record by record and commits now and then.
 struct Run {

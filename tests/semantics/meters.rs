@@ -6,8 +6,8 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 
-use crate::reference::{compare_records, first_seed};
-use crate::{explained, tried};
+use super::reference::{compare_records, first_seed};
+use super::{explained, tried};
 
 const START_MS: i64 = 1_704_067_200_000;
 /// All records arrive at this time, so that only the last windows close for silence.

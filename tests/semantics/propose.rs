@@ -3,13 +3,13 @@
 use hotspare_readings::infer::ProposeError;
 use hotspare_windows::settings::Semantics;
 
-use crate::{beside, cases};
+use super::{beside, cases};
 
 fn propose(file: &[u8], topic: &str) -> Result<String, ProposeError> {
     let saved = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&saved, file).expect("written");
     saved.as_file().set_modified("2027-01-01T00:00Z".parse::<jiff::Timestamp>().expect("a time").into()).expect("set");
-    let (sample, _) = crate::Source::File(saved.path()).collect(&Default::default()).expect("a sample");
+    let (sample, _) = super::Source::File(saved.path()).collect(&Default::default()).expect("a sample");
     hotspare_windows::proposal::propose(&sample, topic)
 }
 
@@ -42,7 +42,7 @@ fn case(name: &str) -> String {
 #[test]
 fn old_readings_in_a_new_file_get_the_setting_that_try_needs() {
     let file = "timestamp,value\n2015-08-31 18:22:00,90\n2015-08-31 18:32:00,80\n2015-08-31 18:42:00,84\n";
-    assert!(crate::tried(&proposed(file), file).contains("\"counted\":3,"));
+    assert!(super::tried(&proposed(file), file).contains("\"counted\":3,"));
 }
 
 #[test]

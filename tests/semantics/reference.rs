@@ -6,8 +6,8 @@ use std::process::Command;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
-use crate::messy::Messy;
-use crate::{beside, tried};
+use super::{beside, tried};
+use hotspare_devices::messy::Messy;
 
 const RECORDS_PER_CONFIG: usize = 500;
 

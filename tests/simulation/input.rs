@@ -8,9 +8,9 @@ use hotspare_kafka::model::NewRecord;
 use hotspare_system::simulation::faults::Dice;
 
 use crate::kafka::BEGIN_MS;
-use crate::messy::Messy;
 use crate::operators::TOKEN;
 use crate::world::{Shape, VOTERS};
+use hotspare_devices::messy::Messy;
 
 /// The hosts' addresses, in the order of their names.
 pub const ADDRESSES: [&str; 12] = [

@@ -9,9 +9,9 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use crate::kafka::BEGIN_MS;
-use crate::ledger::fleet::Fleet;
-use crate::ledger::settings::{Settings, pick};
-use crate::ledger::{Ledger, Stage};
+use hotspare_devices::ledger::fleet::Fleet;
+use hotspare_devices::ledger::settings::{Settings, pick};
+use hotspare_devices::ledger::{Ledger, Stage};
 
 /// How late a timer may fire.
 const TIMER_DELAY_MAX: Duration = Duration::from_secs(3);

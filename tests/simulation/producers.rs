@@ -6,9 +6,9 @@ use hotspare_kafka::model::{Kafka, NewRecord};
 
 use crate::input::Input;
 use crate::kafka::{BEGIN_MS, OpenTransaction};
-use crate::ledger::Sent;
-use crate::ledger::fleet::Reading;
 use crate::oracle::Oracle;
+use hotspare_devices::ledger::Sent;
+use hotspare_devices::ledger::fleet::Reading;
 
 const FEED_BEGIN: Duration = Duration::from_secs(1);
 pub const FEED_END: Duration = Duration::from_millis(13_500);

@@ -6,10 +6,6 @@ mod accidents;
 mod checks;
 mod input;
 mod kafka;
-mod ledger;
-#[allow(dead_code, reason = "shared with the semantics tests, which use more of it")]
-#[path = "../semantics/messy/mod.rs"]
-mod messy;
 mod mistakes;
 mod operators;
 mod oracle;

@@ -24,12 +24,12 @@ use crate::accidents::Scenario;
 use crate::checks::Checks;
 use crate::input::{self, Input};
 use crate::kafka::{self, Weather};
-use crate::ledger::Stage;
 use crate::mistakes::{Mistake, Mistaken};
 use crate::operators;
 use crate::oracle::Oracle;
 use crate::producers::{FEED_END, Producers};
 use crate::storm::{self, Event};
+use hotspare_devices::ledger::Stage;
 
 pub const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
 /// The number of Raft voters. They are the first nodes.

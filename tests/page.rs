@@ -1,6 +1,5 @@
 //! The status page in a real browser, on a real cluster.
 
-#![allow(unreachable_pub, reason = "a test")]
 #![allow(clippy::print_stdout, reason = "what the browser's part says stands with the test's result")]
 
 use std::io::{BufRead, BufReader, Write};

@@ -4,13 +4,9 @@
 //! `tests/nemesis/run` starts longer runs. The variables are `HOTSPARE_NEMESIS_SECONDS`, `_SEED`, `_BROKERS`,
 //! `_FAULTS`, `_SUMMARY` (a file for the summary line) and `_REQUIRED` (fail instead of skipping).
 
-#![allow(unreachable_pub, reason = "a test")]
 #![allow(clippy::print_stderr, reason = "its reader looks there")]
 
 mod faults;
-#[allow(dead_code, reason = "shared with the simulation, which uses more of it")]
-#[path = "../simulation/ledger/mod.rs"]
-mod ledger;
 mod load;
 mod meters;
 mod schedule;
@@ -20,10 +16,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use faults::Scene;
+use hotspare_devices::ledger::Stage;
 use hotspare_harness::network::Network;
 use hotspare_harness::workload::Workload;
 use hotspare_harness::{skip, verdict};
-use ledger::Stage;
 use load::Load;
 use meters::Meters;
 use schedule::{KINDS, Kind, Schedule, Step};

@@ -1,7 +1,5 @@
 //! Faults other than a kill. Each must be reported, and none may lose data.
 
-#![allow(unreachable_pub, reason = "a test")]
-
 mod access;
 mod brokers;
 mod certificates;

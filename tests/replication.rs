@@ -1,7 +1,5 @@
 //! Replicas of the window store on the in-memory Kafka, with failovers, lost requests, and replaced topics and clusters.
 
-#![allow(unreachable_pub, reason = "a test")]
-
 mod losses;
 mod settings;
 mod unreadable;

@@ -224,7 +224,7 @@ fn what_a_killed_test_started_ends_with_it() {
     let dir = tempfile::tempdir().expect("a folder");
     let file = dir.path().join("started");
     let mut test = Command::new(std::env::current_exe().expect("this program"))
-        .args(["--ignored", "--exact", "victim"])
+        .args(["--ignored", "--exact", "harness::victim"])
         .env("VICTIM_FILE", &file)
         .stdout(Stdio::null())
         .stderr(Stdio::null())

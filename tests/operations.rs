@@ -1,7 +1,5 @@
 //! Operations on real processes: switchover, failover, pause, drain, and their authorization.
 
-#![allow(unreachable_pub, reason = "a test")]
-
 mod dead_letters;
 mod input;
 mod past;

@@ -10,7 +10,7 @@ use super::settings::{Definition, HOLD_MS, Settings};
 
 /// The bounds of one `[[window]]` over all settings that the cluster may have had.
 #[derive(Debug, Clone)]
-pub struct Rules {
+pub(super) struct Rules {
     /// The definition with the values that close windows soonest.
     pub strictest: Definition,
     pub grace_max_ms: i64,
@@ -25,7 +25,7 @@ pub struct Rules {
 }
 
 impl Rules {
-    pub fn of(name: &str, all: &[Settings]) -> Option<Self> {
+    pub(super) fn of(name: &str, all: &[Settings]) -> Option<Self> {
         let find = |settings: &Settings| settings.windows.iter().copied().find(|window| window.name == name);
         let versions: Vec<_> = all.iter().filter_map(find).collect();
         let retention_ms = all.iter().filter_map(|settings| settings.retention_ms).min();
@@ -56,7 +56,7 @@ impl Rules {
 }
 
 #[derive(Debug, Default)]
-pub struct Window<'l> {
+pub(super) struct Window<'l> {
     /// The readings that the watermark allows, in the order of their arrival.
     pub readings: Vec<&'l Sent>,
     /// How many of them were sent in time.
@@ -76,7 +76,7 @@ struct Point {
 
 /// The windows of one device in one definition.
 #[derive(Debug, Default)]
-pub struct Expected<'l> {
+pub(super) struct Expected<'l> {
     pub windows: BTreeMap<i64, Window<'l>>,
     /// The latest time of a reading that was sent in time.
     pub watermark_ms: i64,
@@ -85,7 +85,7 @@ pub struct Expected<'l> {
 
 impl<'l> Expected<'l> {
     /// `is_counted` marks the readings that are known to count in some definition. This function adds to the marks.
-    pub fn new(rules: &Rules, readings: &[&'l Sent], is_counted: &mut [bool]) -> Self {
+    pub(super) fn new(rules: &Rules, readings: &[&'l Sent], is_counted: &mut [bool]) -> Self {
         let Definition { size_ms, grace_ms, idle_close_ms, idle_close_early, fill_ms, .. } = rules.strictest;
         let mut this = Self::default();
         // Windows that end at `closable_ms` or before it were allowed to close.
@@ -132,7 +132,7 @@ impl<'l> Expected<'l> {
 
     /// `increase` and `time_weighted_mean` of a window, unless they depend on a reading that was not sent in time or that
     /// `retention` may have forgotten.
-    pub fn in_order(&self, start_ms: i64, end_ms: i64) -> Option<[Option<f64>; 2]> {
+    pub(super) fn in_order(&self, start_ms: i64, end_ms: i64) -> Option<[Option<f64>; 2]> {
         let before = self.points.range(..start_ms).next_back();
         let points: Vec<_> = before.into_iter().chain(self.points.range(start_ms..end_ms)).collect();
         let (first, last) = (points.first()?.1, points.last()?.1);
@@ -150,7 +150,7 @@ impl<'l> Expected<'l> {
 }
 
 /// The fields of an output for these readings. All sums are exact, so each quotient is rounded once, as SEMANTICS 6 demands.
-pub fn aggregates(readings: &[&Sent], with_variance: bool) -> Vec<(&'static str, Option<f64>)> {
+pub(super) fn aggregates(readings: &[&Sent], with_variance: bool) -> Vec<(&'static str, Option<f64>)> {
     let readings = || readings.iter().map(|sent| &sent.reading);
     let values = || readings().map(|reading| reading.value);
     let (count, sum) = (values().map(|_| 1).sum::<i64>(), values().sum::<i64>());

@@ -88,8 +88,8 @@ pub(super) const CHECKS: &[(&str, &str, &str)] = &[
         "tests/faults/checkpoints.rs",
         "a_damaged_checkpoint_is_refused_and_the_next_source_is_used",
     ),
-    ("kafka_errors_total", "tests/faults/main.rs", "nodes_live_through_restarts_and_absence_of_the_broker"),
-    ("fenced_total", "tests/faults/main.rs", "an_active_that_was_frozen_becomes_a_standby_and_never_writes"),
+    ("kafka_errors_total", "tests/faults.rs", "nodes_live_through_restarts_and_absence_of_the_broker"),
+    ("fenced_total", "tests/faults.rs", "an_active_that_was_frozen_becomes_a_standby_and_never_writes"),
     (
         "changelog_unreadable_records",
         "tests/faults/changelog.rs",

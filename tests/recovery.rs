@@ -1,7 +1,5 @@
 //! Recovery from the loss of most or all disks, and from actives that hang.
 
-#![allow(unreachable_pub, reason = "a test")]
-
 mod backup;
 mod operator;
 mod runbooks;

@@ -1,7 +1,5 @@
 //! Tests of the Kafka client. Most scenarios run on both a real broker and the model.
 
-#![allow(unreachable_pub, reason = "a test")]
-
 mod cluster;
 mod late;
 mod losses;

@@ -1,14 +1,11 @@
 //! Checks the semantics against the documented cases, real data and the Python reference.
 
-#![allow(unreachable_pub, reason = "a test")]
-
 mod cases;
 mod data;
 mod explain;
 mod formats;
 mod golden;
 mod large;
-mod messy;
 mod meters;
 mod propose;
 mod reference;

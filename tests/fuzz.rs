@@ -1,8 +1,6 @@
 //! Fuzzing on the stable compiler. Each target mutates its corpus for `HOTSPARE_FUZZ_SECONDS` (default 2). `libfuzzer/`
 //! runs the same targets with `cargo fuzz`.
 
-#![allow(unreachable_pub, reason = "a test")]
-
 mod seeds;
 mod targets;
 

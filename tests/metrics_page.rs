@@ -1,0 +1,180 @@
+//! Generates the metrics reference page from the catalogue.
+
+mod checks;
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use self::checks::CHECKS;
+use hotspare_types::metrics::catalogue::ALL;
+use hotspare_types::metrics::{
+    Kind, Label, Metric, SERIES_FIXED, SERIES_OF_PARTITION, SERIES_OF_PEER, SERIES_OF_ROUTE_AND_CODE, Source,
+};
+use hotspare_types::testing::{assert_up_to_date, repository_root};
+
+fn markdown() -> String {
+    let mut text = String::from(HEAD);
+    for metric in ALL {
+        line(&mut text, metric);
+    }
+    text.push_str(&checked());
+    for metric in ALL {
+        let tests = checks(metric.name).map(|(file, test)| format!("`{file}`: `{test}`"));
+        writeln!(text, "| `hotspare_{}` | {} |", metric.name, tests.collect::<Vec<_>>().join("<br>")).ok();
+    }
+    text
+}
+
+/// The file and name of each test that checks the metric's values.
+fn checks(name: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let is_checked = move |(names, _, _): &&(&str, &str, &str)| names.split_whitespace().any(|found| found == name);
+    CHECKS.iter().filter(is_checked).map(|(_, file, test)| (*file, *test))
+}
+
+fn checked() -> String {
+    let large = SERIES_FIXED + 96 * SERIES_OF_PARTITION + 11 * SERIES_OF_PEER;
+    format!(
+        "
+## How many series
+
+A node exports at most {fixed} fixed series, {partition} per replica, {peer} per peer, {route} per HTTP route and status code, one per broker
+and checked topic setting, and `process_*`. With 96 replicas in a cluster of 12 nodes, that is {large} series plus HTTP. With
+`metrics.per_partition = false`, the number does not grow with the replicas.
+
+How long a scrape takes on a node that is the active of 96 partitions with a million series, 5,985 lines of metrics
+(`cargo test --release --test process -- --ignored --nocapture scrapes_of_a_node`; 2,000 scrapes each, one after the other, node, broker and
+load on two cores, 9 December 2026):
+
+| | median | p99 | max |
+|---|---:|---:|---:|
+| nothing arrives, two runs | 2.2 ms | 4.0 and 4.1 ms | 9.8 ms |
+| 4,000 readings a second, two runs | 2.4 ms | 18 and 19 ms | 52 ms |
+| 4,000 readings a second, the node before the broker and the load (`nice -n -10`) | 2.5 ms | 6.7 ms | 9.3 ms |
+
+Slow scrapes wait for other processes on the same cores.
+
+## Tests
+
+`src/node/http/metrics/tests.rs` checks that each metric is exported with these labels. `tests/metrics/prometheus.rs` checks that all rules and
+dashboards return data, and that kills fire the right alerts. These tests check the values:
+
+| name | test |
+|---|---|
+",
+        fixed = SERIES_FIXED,
+        partition = SERIES_OF_PARTITION,
+        peer = SERIES_OF_PEER,
+        route = SERIES_OF_ROUTE_AND_CODE,
+    )
+}
+
+const HEAD: &str = "# Metrics
+
+Generated from `src/types/metrics/catalogue.rs`; `HOTSPARE_WRITE_DOCS=1 tests/run up_to_date` regenerates this page.
+
+`/metrics` at `http.metrics_listen` in the Prometheus text format. All names begin with `hotspare_`; each series has the labels
+`cluster` and `slot`. Series whose labels are known beforehand are there as 0 from the start, so that `increase()` sees the
+first event; timestamps are absent until there is one. On Linux there is `process_*` too. Sources:
+
+- **H**, the replicated history: every survivor exports the same, and restarts do not reset it. Absent until the node has
+  applied the log up to the commit index that it learnt first. Query: rate first, then `max by (cluster, …)`.
+- **P**, progress records: active and standbys export the same. Absent while the replica restores, so a rebuild never looks
+  like a reset. Query as H, by partition.
+- **L**, the Raft leader alone, while its last quorum answer is under 1 s old. **N**, the node's own.
+
+With `metrics.per_partition = false` the label `partition` is left out, and a node's partitions are summed. Gauges
+marked \"max\" show the largest value instead.
+
+| name | type, source | labels | meaning |
+|---|---|---|---|
+";
+
+fn line(text: &mut String, metric: &Metric) {
+    let partition = metric.labels.iter().any(|label| label.name == "partition");
+    let kind = match metric.kind {
+        Kind::Gauge if partition => "gauge (max)",
+        Kind::Gauge | Kind::GaugeSum => "gauge",
+        Kind::Counter => "counter",
+        Kind::Histogram(_) => "histogram",
+    };
+    let source = match metric.source {
+        Source::History => "H",
+        Source::Progress => "P",
+        Source::Leader => "L",
+        Source::Node => "N",
+    };
+    let label = |label: &Label| match label.values {
+        [] => label.name.to_owned(),
+        values => format!("{}={}", label.name, values.join(", ")),
+    };
+    let labels: Vec<String> = metric.labels.iter().map(label).collect();
+    let labels = if labels.is_empty() { "–".to_owned() } else { labels.join("; ") };
+    let mut help = metric.help.to_owned();
+    if let Kind::Histogram(bounds) = metric.kind {
+        let bounds: Vec<String> = bounds.iter().map(ToString::to_string).collect();
+        write!(help, " le {}", bounds.join(" ")).ok();
+    }
+    writeln!(text, "| `hotspare_{}` | {kind} {source} | {labels} | {help} |", metric.name).ok();
+}
+
+/// Dashboards and alerts depend on these names.
+const RELEASED: &str = "incidents_total incident_last_timestamp_seconds outputs_lost_timestamp_seconds raft_stopped \
+    input_lost_records_total failover_objective_seconds devices_on_two_partitions changelog_unreadable_records \
+    build_info node_info config_info config_mismatch failovers_total failover_duration_seconds \
+    failover_phase_seconds failover_last_duration_seconds failover_last_timestamp_seconds unavailable_seconds_total \
+    false_failovers_total failovers_withheld_total failovers_blocked_no_quorum_total suspicions_total nodes partitions \
+    promotable_standbys under_replicated_partitions failure_tolerance failover_predicted_seconds node_stop_safe paused \
+    pause_end_timestamp_seconds node_draining node_nofailover replica_role active_claims replica_epoch commit_number \
+    changelog_applied_offset changelog_lso_offset digest_checks_total fenced_total standby_lag_records \
+    standby_lag_seconds last_applied_timestamp_seconds last_commit_timestamp_seconds state_entries state_series \
+    state_bytes state_bytes_limit restore_remaining_records checkpoint_last_timestamp_seconds checkpoint_bytes \
+    restore_seconds checkpoint_seconds checkpoint_failures_total checkpoints_discarded_total input_records_total \
+    windows_final_total dead_letters_total consumed_total readings_total readings_rejected_total readings_unaccounted \
+    input_lag_records input_lag_seconds commits_total commit_seconds commit_entries end_to_end_seconds \
+    kafka_errors_total kafka_last_contact_timestamp_seconds kafka_rtt_seconds topic_setting_wrong raft_is_leader \
+    raft_has_leader raft_term raft_committed_index raft_applied_index raft_voters raft_quorum_ack_timestamp_seconds \
+    raft_elections_total raft_leader_changes_total raft_fsync_seconds raft_commit_seconds peer_rtt_seconds \
+    peer_last_heard_timestamp_seconds peer_rejected_total invariant_violations_total runtime_tick_age_seconds \
+    http_requests_total http_request_seconds drill_running drills_total drill_last_timestamp_seconds";
+
+#[test]
+fn names_are_unique_and_no_released_metric_is_missing() {
+    let names: BTreeSet<&str> = ALL.iter().map(|metric| metric.name).collect();
+    assert_eq!(names.len(), ALL.len(), "a name occurs twice");
+    for name in RELEASED.split_whitespace() {
+        assert!(names.contains(name), "{name} is missing");
+    }
+}
+
+#[test]
+fn every_metric_names_an_existing_test() {
+    let root = repository_root();
+    for (names, file, test) in CHECKS {
+        let text = std::fs::read_to_string(root.join(file)).unwrap_or_else(|error| panic!("{file}: {error}"));
+        assert!(text.contains(&format!("#[test]\nfn {test}()")), "{file} has no test {test}");
+        // The metric may be named in the test's golden file instead of its source.
+        let beside = std::fs::read_to_string(root.join(file).with_file_name("golden.txt")).unwrap_or_default();
+        for name in names.split_whitespace() {
+            assert!(ALL.iter().any(|metric| metric.name == name), "{name} is no metric");
+            let constant = name.trim_end_matches("_total").to_uppercase();
+            let is_mentioned = text.contains(name) || text.contains(&constant) || beside.contains(name);
+            assert!(is_mentioned, "{file} does not mention {name}");
+        }
+    }
+    for metric in ALL {
+        assert!(checks(metric.name).next().is_some(), "nothing checks what {} says", metric.name);
+    }
+}
+
+#[test]
+fn names_and_types_follow_the_rules_of_prometheus() {
+    for metric in ALL {
+        assert_eq!(metric.name.ends_with("_total"), metric.kind == Kind::Counter, "{}", metric.name);
+        assert!(metric.help.ends_with('.'), "{}", metric.name);
+    }
+}
+
+#[test]
+fn the_page_of_metrics_is_up_to_date() {
+    assert_up_to_date("docs/reference/metrics.md", &markdown());
+}
