@@ -241,6 +241,11 @@ impl<M: StateMachine> ActiveLoop<M> {
 
     fn first_commit(&mut self, promoted: &PromotionResult, report: &impl Fn(TenureEvent)) -> Result<u64, TenureEnd> {
         self.watch.shared.next_input.store(self.next_input.0, Ordering::Relaxed);
+        // The first records get their arrival time from the wall clock, unless a commit has shown the broker's clock.
+        let (replica, wall_ms) = (&self.owned.0, hotspare_system::wall_clock_ms());
+        if replica.state().clock().is_used && !clock::is_wall_clock_confirmed(wall_ms, replica.followed_commit_ms) {
+            self.commit(true)?;
+        }
         let readings = self.step(FIRST_POLL, true)?;
         self.tenure.statuses.pacer().end_promotion(self.tenure.partition, Instant::now());
         if let Some((operation, restart)) = &promoted.restarted {

@@ -36,6 +36,8 @@ pub struct Replica<M: StateMachine> {
     checks: DigestChecks,
     /// The origin in the last progress record, if it has one.
     origin: Option<Arc<Origin>>,
+    /// The broker's timestamp of the last progress record that the replica has followed.
+    pub(super) followed_commit_ms: Option<i64>,
     /// The origin to record in this tenure's commits.
     tenure_origin: Option<Arc<Origin>>,
     observer: Option<Arc<dyn StateObserver<M>>>,
@@ -118,6 +120,7 @@ impl<M: StateMachine> Replica<M> {
             has_skipped: false,
             checks: DigestChecks::default(),
             origin: None,
+            followed_commit_ms: None,
             tenure_origin: None,
             observer: None,
             poisoned: BTreeSet::new(),

@@ -216,6 +216,7 @@ fn follow<M: StateMachine>(
     }
     if record.key == Some(PROGRESS_KEY) {
         replica.set_origin(Origin::from_headers(&record.headers()));
+        replica.followed_commit_ms = record.is_append_time.then_some(record.timestamp_ms);
     } else if record.key == Some(RESEED_KEY) && record.value.is_some() && retention::is_best_copy(replica, retained) {
         return Err(FollowError::Discontinuity("the changelog is being reseeded".to_owned()));
     }

@@ -8,6 +8,8 @@ use hotspare_types::state_machine::Clock;
 
 /// A record has its timestamp before the followers have it and the high watermark covers it.
 const REPLICATION_MS: i64 = 250;
+/// Longer than a usual failover, so that a busy partition pays no extra commit.
+const CONFIRMED_FOR_MS: i64 = 2_000;
 
 /// The present by the node's two clocks.
 #[derive(Clone, Copy, Debug)]
@@ -20,6 +22,11 @@ impl Now {
     pub(super) fn read() -> Self {
         Self { instant: Instant::now(), wall_ms: hotspare_system::wall_clock_ms() }
     }
+}
+
+/// Whether the node's wall clock is close enough to the broker's timestamp of the last commit to stand in for the broker's clock.
+pub(super) fn is_wall_clock_confirmed(wall_ms: i64, last_commit_ms: Option<i64>) -> bool {
+    last_commit_ms.is_some_and(|commit_ms| (0..=CONFIRMED_FOR_MS).contains(&wall_ms.saturating_sub(commit_ms)))
 }
 
 /// The time at `at` of a clock that showed `time_ms` at `seen_at`.
@@ -122,6 +129,13 @@ mod tests {
         fn proven(&mut self, now: Now, next: i64) -> Option<i64> {
             self.clock.tick(CLOCK, Offset(next), now).map(|ms| (ms + REPLICATION_MS - BEGIN_MS) / 1000)
         }
+    }
+
+    #[test]
+    fn only_a_recent_commit_confirms_the_wall_clock() {
+        let is_confirmed = |ahead_ms| is_wall_clock_confirmed(BEGIN_MS + ahead_ms, Some(BEGIN_MS));
+        assert_eq!([-3_600_000, 60, 86_400_000].map(is_confirmed), [false, true, false]);
+        assert!(!is_wall_clock_confirmed(BEGIN_MS, None));
     }
 
     #[test]
