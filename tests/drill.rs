@@ -132,10 +132,13 @@ fn a_drill_on_quiet_hourly_windows_times_the_faults_and_leaves_no_trace() {
     let mut drill =
         Drill::start(&cluster, &["kill", "kill-successor", "freeze", "--out", &out_text, "--reason", "monthly"]);
     drill.wait_for(&mut cluster, "begins");
-    let (code, printed) = Drill::start(&cluster, &["switchover"]).end(&mut cluster);
-    // Without a leader, which the first drill may just have killed, no node can check the lease.
-    let is_explained = printed.contains("by alice has been running since") || printed.contains("no raft leader");
-    assert!(code == 3 && is_explained, "{code} {printed}");
+    cluster.wait_until("the lease refuses a second drill", WITHIN, |cluster| {
+        let (code, printed) = Drill::start(cluster, &["switchover"]).end(cluster);
+        // Without a leader, which the first drill may just have killed, no node can check the lease.
+        let is_refused = printed.contains("by alice has been running since");
+        assert!(code == 3 && (is_refused || printed.contains("no raft leader")), "{code} {printed}");
+        is_refused.then_some(())
+    });
     let (code, printed) = drill.end(&mut cluster);
     assert_eq!(code, 0, "{printed}");
     let found = report(&out);

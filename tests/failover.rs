@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::collector::Collector;
 use hotspare_harness::records::Rec;
 use hotspare_harness::workload::{MESSY, Workload};
+use hotspare_harness::{WITHIN, budget};
 use hotspare_types::PartitionId;
 use hotspare_windows::store::Store;
 use serde_json::Value;
@@ -43,16 +43,14 @@ fn killed_at_many_positions_of_the_input_the_result_is_that_of_a_clean_run() {
         .config("[replication]\nstandbys = 2\n[output]\nemit = \"changes\"")
         .start();
     let mut workload = Workload::new(1, 2);
-    let (mut kills, mut leaders, mut timed) = (0, 0, 0);
-    for step in 0..13_usize {
+    let (mut failovers, mut timed) = (Vec::new(), 0);
+    let kills = budget(5, 13);
+    for step in 0..kills {
         let partition = step % 2;
         let active = cluster.wait_active(u32::try_from(partition).expect("small"), WITHIN);
         let before = epoch(&cluster, partition, active).expect("an epoch");
-        let leader = cluster.raft_leader();
-        cluster.broker.produce(&cluster.topic, &workload.chunk(150));
+        cluster.broker.produce(&cluster.topic, &workload.chunk(2_000 / kills));
         cluster.nodes[active].kill9();
-        kills += 1;
-        leaders += usize::from(leader == Some(active));
         // In some rounds, restart the node before its death is detected.
         if step % 3 == 0 {
             cluster.nodes[active].start();
@@ -63,6 +61,7 @@ fn killed_at_many_positions_of_the_input_the_result_is_that_of_a_clean_run() {
         assert!(event["phases_ms"]["fence"].is_number(), "{event}");
         // Only the deciding leader can measure the total time, so it is missing if that leader died first.
         timed += usize::from(event["total_ms"].is_number());
+        failovers.push(event);
         if !cluster.nodes[active].is_running() {
             cluster.nodes[active].start();
         }
@@ -73,12 +72,15 @@ fn killed_at_many_positions_of_the_input_the_result_is_that_of_a_clean_run() {
             cluster.broker.produce(&cluster.topic, &workload.chunk(50));
             cluster.nodes[leader].kill9();
             cluster.nodes[leader].start();
-            (kills, leaders) = (kills + 1, leaders + 1);
         }
         cluster.wait_ready();
     }
-    assert!(timed > 6, "most of 13 failovers have a total time, here {timed}");
-    assert!(kills >= 13 && leaders >= 1, "{kills} kills, {leaders} of Raft leaders");
+    assert!(timed > kills / 2, "most of {kills} failovers have a total time, here {timed}");
+    cluster.wait_until("the history has kept every failover through the deaths of leaders", WITHIN, |cluster| {
+        let identity = |event: &Value| ["seq", "partition", "epoch", "result"].map(|field| event[field].clone());
+        let kept: Vec<_> = cluster.history().iter().map(identity).collect();
+        failovers.iter().all(|event| kept.contains(&identity(event))).then_some(())
+    });
     let report = cluster.wait_clean();
     for part in &report.partitions {
         assert!(part.records > 500 && part.windows_final > 50 && part.dead_letters > 20, "{report:?}");

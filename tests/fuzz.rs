@@ -1,12 +1,12 @@
-//! Fuzzing on the stable compiler. Each target mutates its corpus for `HOTSPARE_FUZZ_SECONDS` (default 2). `libfuzzer/`
+//! Fuzzing on the stable compiler. Each target mutates its corpus for `HOTSPARE_FUZZ_ROUNDS`. `libfuzzer/`
 //! runs the same targets with `cargo fuzz`.
 
 mod seeds;
 mod targets;
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
+use hotspare_types::testing::budget;
 use mutatis::check::Check;
 use mutatis::mutators;
 use rand::seq::IndexedRandom;
@@ -43,16 +43,18 @@ fn spliced(random: &mut ChaCha8Rng, inputs: &[Vec<u8>]) -> Vec<u8> {
     [part(true), part(false)].concat()
 }
 
+fn variable(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    Some(text.parse().unwrap_or_else(|error| panic!("{name}={text}: {error}")))
+}
+
 fn fuzz(target: &str) {
     let (_, check) = targets::TARGETS.into_iter().find(|(name, _)| *name == target).expect("a target");
     let inputs = corpus(target);
     inputs.iter().for_each(|input| check(input));
-    let seconds = std::env::var("HOTSPARE_FUZZ_SECONDS").unwrap_or_else(|_| "2".to_owned());
-    let seconds = seconds.parse().unwrap_or_else(|error| panic!("HOTSPARE_FUZZ_SECONDS={seconds}: {error}"));
-    let seed = std::env::var("HOTSPARE_FUZZ_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random);
+    let seed = variable("HOTSPARE_FUZZ_SEED").unwrap_or_else(|| budget(1, rand::random()));
     let mut random = ChaCha8Rng::seed_from_u64(seed);
-    let (began, mut rounds) = (Instant::now(), 0);
-    while rounds == 0 || began.elapsed() < Duration::from_secs(seconds) {
+    for _ in 0..variable("HOTSPARE_FUZZ_ROUNDS").unwrap_or(budget(40, 1_000)) {
         let some = (0..40).map(|_| match random.random_range(0..4) {
             0 => spliced(&mut random, &inputs),
             _ => inputs.choose(&mut random).expect("inputs").clone(),
@@ -78,7 +80,6 @@ fn fuzz(target: &str) {
                 String::from_utf8_lossy(&failure.value)
             );
         }
-        rounds += 1;
     }
 }
 

@@ -230,8 +230,9 @@ fn what_a_killed_test_started_ends_with_it() {
         .stderr(Stdio::null())
         .spawn()
         .expect("this program can be run");
-    let started =
-        wait_until("the victim has started its processes", SECONDS_30, || std::fs::read_to_string(&file).ok());
+    let started = wait_until("the victim has started its processes", hotspare_harness::WITHIN, || {
+        std::fs::read_to_string(&file).ok()
+    });
     let [node, broker, data] = started.split(' ').collect::<Vec<_>>()[..] else { panic!("unexpected: {started}") };
     let (node, broker) = (node.parse().expect("a number"), broker.parse().expect("a number"));
     assert!(is_alive(node) && is_alive(broker));

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
-use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
 use hotspare_harness::node::revive;
 use hotspare_harness::records::Rec;
 use hotspare_harness::workload::{MESSY, Workload};
+use hotspare_harness::{WITHIN, sample_of};
 use serde_json::Value;
 
 const ADMIN: &str = "carol-0123456789-0123456789-0123456789";
@@ -129,11 +129,11 @@ fn from_three_nodes_to_five_and_back_nothing_is_lost_and_a_removed_volume_comes_
 /// id.
 #[test]
 fn a_removal_goes_on_whenever_the_leader_dies() {
-    for step in [
+    for step in sample_of([
         "leader_before_swap=kill;leader_before_retire=kill",
         "leader_after_swap=kill;leader_after_retire=kill",
         "leader_before_tombstone=kill",
-    ] {
+    ]) {
         let operator = Operator::new();
         let mut cluster = operator.plan(Broker::shared(), 4, 1, "[drill]\nenabled = true").prepare();
         cluster.nodes.iter_mut().for_each(|node| node.start_with_env(&[("HOTSPARE_FAILPOINTS", step)]));
@@ -190,7 +190,7 @@ fn a_join_goes_on_whoever_dies_at_any_step_and_no_id_is_given_twice() {
     let mut cluster = operator.plan(Broker::shared(), 4, 1, config).prepare();
     let mut workload = Workload::new(74, 1);
     let mut ids = BTreeSet::new();
-    for point in JOIN_POINTS {
+    for point in sample_of(JOIN_POINTS) {
         let armed = format!("{point}=kill;leader_before_forget=kill");
         let of_leader = point.starts_with("leader");
         for node in &mut cluster.nodes[..3] {

@@ -1,7 +1,7 @@
 //! Injects a seeded sequence of faults into a cluster in its own network. After each fault, the outputs must equal
 //! those of a clean run and agree with the ledger of the devices, and all replicas must have the same digest.
 //!
-//! `tests/nemesis/run` starts longer runs. The variables are `HOTSPARE_NEMESIS_SECONDS`, `_SEED`, `_BROKERS`,
+//! `tests/nemesis/run` runs for a time instead of a number of faults. The variables are `HOTSPARE_NEMESIS_SECONDS`, `_SEED`, `_BROKERS`,
 //! `_FAULTS`, `_SUMMARY` (a file for the summary line) and `_REQUIRED` (fail instead of skipping).
 
 #![allow(clippy::print_stderr, reason = "its reader looks there")]
@@ -19,7 +19,7 @@ use faults::Scene;
 use hotspare_devices::ledger::Stage;
 use hotspare_harness::network::Network;
 use hotspare_harness::workload::Workload;
-use hotspare_harness::{skip, verdict};
+use hotspare_harness::{budget, skip, verdict};
 use load::Load;
 use meters::Meters;
 use schedule::{KINDS, Kind, Schedule, Step};
@@ -149,16 +149,18 @@ fn check_silence(scene: &Scene<'_>, load: &Load) {
     }
 }
 
-fn run(scene: &mut Scene<'_>, load: &Load, tally: &mut Tally, seconds: u64) {
+fn run(scene: &mut Scene<'_>, load: &Load, tally: &mut Tally) {
     check(scene, load, tally);
     load.longest_pause();
     let mut kinds = chosen_kinds();
     kinds.retain(|kind| *kind != Kind::UnreadableInput || tally.brokers == 1);
     assert!(!kinds.is_empty(), "the fault unreadable-input needs a single broker");
-    for step in Schedule::new(tally.seed, PARTITIONS.unsigned_abs(), NODES).filter(|step| kinds.contains(&step.kind)) {
-        if tally.begin.elapsed() >= Duration::from_secs(seconds) {
-            break;
-        }
+    let steps = Schedule::new(tally.seed, PARTITIONS.unsigned_abs(), NODES).filter(|step| kinds.contains(&step.kind));
+    let (begin, seconds) = (tally.begin, number("SECONDS", 0));
+    let goes_on = |(index, _): &(u64, Step)| {
+        if seconds > 0 { begin.elapsed().as_secs() < seconds } else { *index < budget(4, 20) }
+    };
+    for (_, step) in (0..).zip(steps).take_while(goes_on) {
         std::thread::sleep(step.calm);
         tally.say(&step.to_string());
         tally.at = Some(step.clone());
@@ -189,7 +191,7 @@ fn run(scene: &mut Scene<'_>, load: &Load, tally: &mut Tally, seconds: u64) {
 
 #[test]
 fn whatever_fails_the_result_is_that_of_a_clean_run() {
-    let (seconds, seed) = (number("SECONDS", 90), number("SEED", 1));
+    let seed = number("SEED", 1);
     let brokers = usize::try_from(number("BROKERS", 1)).expect("few");
     assert!(brokers == 1 || brokers == 3, "HOTSPARE_NEMESIS_BROKERS={brokers}: it must be 1 or 3");
     let made = Network::new().and_then(|mut network| {
@@ -221,7 +223,7 @@ fn whatever_fails_the_result_is_that_of_a_clean_run() {
         failovers: None,
         readings: 0,
     };
-    tally.say(&format!("seed {seed}, {seconds} s, {brokers} brokers; packets are delayed {}", network.delay()));
+    tally.say(&format!("seed {seed}, {brokers} brokers; packets are delayed {}", network.delay()));
     tally.say(&format!("settings: {}", semantics.replace('\n', "; ")));
     let (topic, changelog) = (scene.cluster.topic.clone(), scene.cluster.changelog_topic());
     std::thread::scope(|scope| {
@@ -234,7 +236,7 @@ fn whatever_fails_the_result_is_that_of_a_clean_run() {
         let _end = End(&load);
         scope.spawn(|| load.feed(&running.all[0], &topic, Workload::new(seed, PARTITIONS)));
         scope.spawn(|| load.watch(&running.all[0], &changelog));
-        run(&mut scene, &load, &mut tally, seconds);
+        run(&mut scene, &load, &mut tally);
     });
     // Stop the nodes before their disks are unmounted.
     scene.cluster.nodes.iter_mut().filter(|node| node.pid().is_some()).for_each(hotspare_harness::node::Node::kill9);

@@ -11,12 +11,12 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
 use hotspare_harness::node::revive;
 use hotspare_harness::records::Rec;
 use hotspare_harness::workload::{MESSY, Workload};
+use hotspare_harness::{WITHIN, sample_of};
 use serde_json::Value;
 
 const ALICE: &str = "alice-0123456789-0123456789-0123456789";
@@ -86,7 +86,7 @@ fn fed<'b, T>(
         scope.spawn(|| {
             while !ended.load(Ordering::Relaxed) {
                 broker.produce(&topic, &workload.chunk(20));
-                std::thread::sleep(Duration::from_millis(10));
+                std::thread::sleep(Duration::from_millis(40));
             }
         });
         // Stop the feeder even if the test panics.
@@ -182,7 +182,7 @@ const POINTS: [&str; 9] = [
 
 #[test]
 fn a_death_at_any_step_of_a_switchover_ends_it_undoes_it_or_is_followed_by_a_failover() {
-    for point in POINTS {
+    for point in sample_of(POINTS) {
         let tokens = Tokens::new();
         // The initial promotion also passes these failpoints, so trigger them at a later hit.
         let action = match point {
@@ -245,7 +245,7 @@ fn a_death_at_any_step_of_a_drain_only_delays_it() {
     let config = "[drill]\nenabled = true\n[failover]\nantiflap_base = \"100ms\"\nantiflap_max = \"100ms\"";
     let mut cluster = tokens.plan(Broker::shared(), 3, 1).config(config).start();
     let mut workload = Workload::new(14, 1);
-    for point in DRAIN_POINTS {
+    for point in sample_of(DRAIN_POINTS) {
         let armed = format!("{point}=kill");
         for node in &mut cluster.nodes {
             node.kill9();

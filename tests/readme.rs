@@ -72,7 +72,8 @@ impl Drop for Terminal<'_> {
 #[test]
 fn the_readme_and_the_guide_lead_from_the_first_window_to_a_passed_drill() {
     let folder = tempfile::tempdir().expect("a folder");
-    let (folder, broker) = (folder.path(), Broker::shared());
+    // The pages name their clusters and topics, so they need a broker of their own.
+    let (folder, broker) = (folder.path(), Broker::start(&[]));
     let ports =
         ["7400", "7401", "7410", "7411", "7420", "7421", "7430", "7431", "7490"].map(|port| (port, Port::reserve()));
     let with_free_ports = |text: &str| {

@@ -8,12 +8,15 @@ jobs:
   tests:
     strategy:
       matrix:
-        command: [.ci/run, tests/run release]
+        command: [.ci/run, tests/run long, tests/run release]
     runs-on: ubuntu-24.04
     permissions:
       contents: read
     steps:
       - uses: actions/checkout@v5
+        with:
+          # The upgrade tests build the released programs from their commits.
+          fetch-depth: 0
       - uses: actions/setup-go@v6
         with:
           go-version: stable

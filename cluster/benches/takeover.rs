@@ -1,6 +1,6 @@
 //! Measures the time from the SIGKILL of a node until its partitions are assigned to other nodes.
 //!
-//! `cargo run -p hotspare-cluster --example takeover -- [ROUNDS] [PARTITIONS]`. Three processes on loopback; each round kills
+//! `cargo bench -p hotspare-cluster --bench takeover -- [ROUNDS] [PARTITIONS]`. Three processes on loopback; each round kills
 //! one, waits until all its partitions are assigned to survivors, and starts it again. Half of the rounds kill the Raft leader.
 
 #[path = "../tests/common.rs"]

@@ -238,7 +238,7 @@ async fn start_control_plane(
 
 /// Runs a node without HTTP servers, signals or topic checks until `stop` resolves. Calls `started` once the control
 /// plane is running.
-#[cfg(feature = "simulated-system")]
+#[cfg(feature = "simulation")]
 pub async fn run_simulated(
     config: &Config,
     log: Arc<dyn Log>,

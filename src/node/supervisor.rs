@@ -451,6 +451,8 @@ impl Supervisor {
         let Some(held) = self.restored_replica(partition) else { return };
         held.rebuild_backoff = next_backoff(held.rebuild_backoff, was_in_sync);
         held.state = State::BackingOff(Instant::now() + held.rebuild_backoff);
+        let backoff_ms = u64::try_from(held.rebuild_backoff.as_millis()).unwrap_or(u64::MAX);
+        tracing::info!(%partition, backoff_ms, "rebuild scheduled");
         if distrust {
             self.options.restore.distrust(partition);
         }

@@ -11,8 +11,8 @@ use jiff::tz::TimeZone;
 ///
 /// A commit that records no data for a zone was computed with this data. Never update the file.
 static BASELINE: LazyLock<String> = LazyLock::new(|| {
-    let decoder = ruzstd::decoding::StreamingDecoder::new(&include_bytes!("baseline-zones.txt.zst")[..]);
-    decoder.ok().and_then(|decoder| std::io::read_to_string(decoder).ok()).unwrap_or_default()
+    let decoder = flate2::bufread::GzDecoder::new(&include_bytes!("baseline-zones.txt.gz")[..]);
+    std::io::read_to_string(decoder).unwrap_or_default()
 });
 
 pub fn baseline_version() -> &'static str {

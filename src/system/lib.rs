@@ -1,7 +1,8 @@
 //! Operating system services: threads, channels, sockets, locks, atomic files and failpoints.
 //!
-//! Threads, channels and sockets are re-exports of std and tokio, unless the `simulation` feature replaces them. Clocks
-//! and random numbers need no wrapper, because the simulation overrides `clock_gettime` and `getrandom`.
+//! Threads, channels and sockets are re-exports of std and tokio. The `simulation` feature wraps them, so that a thread can
+//! run a simulation instead. Clocks and random numbers need no wrapper, because the simulation overrides `clock_gettime` and
+//! `getrandom`.
 
 pub mod atomic_file;
 pub mod failpoints;

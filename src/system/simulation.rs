@@ -5,19 +5,21 @@
 //! block. Nothing runs concurrently, so the same seed gives the same [`Simulation::trace`]. A crashed process is
 //! dropped without unwinding, as by SIGKILL.
 //!
-//! An OS process runs only one simulation, because tokio and std assign process-wide ids.
+//! An OS process runs only one simulation, because tokio and std assign process-wide ids. Outside the thread of
+//! a simulation, [`disk`], [`mpsc`], [`net`] and [`thread`] pass every call to the real system.
 
-mod interpose;
 mod scheduler;
 
 pub mod disk;
 pub mod faults;
+pub mod interpose;
 pub mod mpsc;
 pub mod net;
 pub mod seeds;
 pub mod thread;
 
-use std::{fmt, io};
+use interpose::is_running;
+use tokio::task::JoinError;
 
 pub use scheduler::network::Cut;
 pub use scheduler::{Crash, HostId, Simulation, kill_here};
@@ -25,27 +27,7 @@ pub use scheduler::{Crash, HostId, Simulation, kill_here};
 /// The sequential id of a simulated thread, process or connection.
 type Number = u64;
 
-/// Replaces tokio's `spawn_blocking` and runs the closure inline. The closure must block only on disk IO.
-pub fn spawn_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> std::future::Ready<Result<T, Never>> {
-    std::future::ready(Ok(work()))
-}
-
-/// The error type of [`spawn_blocking`], which cannot fail.
-#[derive(Debug, Clone, Copy)]
-pub enum Never {}
-
-impl fmt::Display for Never {
-    fn fmt(&self, _: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {}
-    }
-}
-
-impl std::error::Error for Never {}
-
-impl From<Never> for io::Error {
-    fn from(never: Never) -> Self {
-        match never {}
-    }
+/// Wraps tokio's `spawn_blocking`. A simulation runs the closure inline, so it must block only on disk IO.
+pub async fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
+    if is_running() { Ok(work()) } else { tokio::task::spawn_blocking(work).await }
 }

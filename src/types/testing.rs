@@ -17,10 +17,7 @@ pub fn assert_up_to_date(file: &str, text: &str) {
         std::fs::write(&path, text).unwrap();
     }
     let found = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(
-        found == text,
-        "{file} is out of date. Repair: HOTSPARE_WRITE_DOCS=1 cargo test --workspace --lib up_to_date"
-    );
+    assert!(found == text, "{file} is out of date. Repair: HOTSPARE_WRITE_DOCS=1 tests/run up_to_date");
 }
 
 /// Reports that this machine cannot run a test. Writes to uncaptured stderr, and to the file in `HOTSPARE_TEST_SKIPPED`
@@ -32,6 +29,11 @@ pub fn skip(what: &str, reason: &str) {
         let file = std::fs::File::options().create(true).append(true).open(path);
         file.and_then(|mut file| file.write_all(line.as_bytes())).expect("the file of skipped tests can be written");
     }
+}
+
+/// How much of something a test does. `tests/run long` takes the second value.
+pub fn budget<T>(usual: T, long: T) -> T {
+    if std::env::var_os("HOTSPARE_TEST_LONG").is_some() { long } else { usual }
 }
 
 /// Runs this many cases, and keeps the seeds of failures in `FILE.regressions` beside the test's `FILE.rs`.

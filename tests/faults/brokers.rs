@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_harness::broker::Broker;
 use hotspare_harness::brokers::{BrokerAddress, Brokers};
+use hotspare_harness::budget;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
@@ -17,7 +18,7 @@ fn the_changelog_moves_to_another_broker_under_load() {
     let mut cluster = plan.config(&brokers.topics_config()).start();
     let mut workload = Workload::new(95, 1);
     feed(&cluster, &mut workload, Duration::from_secs(1));
-    for _ in 0..2 {
+    for _ in 0..budget(1, 2) {
         let old = brokers.leader(&cluster.changelog_topic(), 0);
         brokers.all[old].kill9();
         cluster.wait_until("another broker leads the changelog", WITHIN, |cluster| {

@@ -162,12 +162,16 @@ fn a_replica_that_cannot_be_built_is_not_built_without_pause() {
     let forged = all.into_iter().find(|record| record.key == closed.key && record.value.is_some()).expect("its entry");
     cluster.broker.produce(&cluster.changelog_topic(), &[forged]);
     wait_role(&mut cluster, &others, "divergent", &["digest differs", "rebuilding"]);
-    std::thread::sleep(Duration::from_secs(8));
-    wait_commit(&mut cluster, &mut workload, active);
     for node in others.clone() {
-        let log = cluster.nodes[node].log_text();
-        let times = log.lines().filter(|line| line.contains("rebuilding from the changelog")).count();
-        assert!((2..=6).contains(&times), "rebuilt {times} times; after 0, 1, 2 and 4 s it is expected");
+        // Each failure is followed by one line with the pause before the next rebuild.
+        let pauses = cluster.wait_until("a standby has failed three times", WITHIN, |cluster| {
+            let log = cluster.nodes[node].log_text();
+            let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+            let pauses: Vec<_> = lines.filter_map(|line| line["backoff_ms"].as_u64()).take(3).collect();
+            (pauses.len() == 3).then_some(pauses)
+        });
+        assert_eq!(pauses, [0, 1_000, 2_000]);
+        wait_commit(&mut cluster, &mut workload, active);
         let role = local(&cluster, node, 0).map(|replica| replica["role"].clone());
         assert!(role != Some(Value::from("standby")), "{role:?}");
     }

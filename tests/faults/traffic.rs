@@ -1,7 +1,6 @@
 //! What nodes cost a broker, and what a slow network costs them, seen from a relay between them.
 
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use hotspare_harness::broker::Broker;
@@ -15,19 +14,25 @@ use rdkafka::producer::Producer as _;
 
 use super::{WITHIN, feed, wait_other_active};
 
-/// A broker with one relayed listener for each test: its port and the relay's.
-static RELAYED: LazyLock<(Broker, [[Port; 2]; 3])> = LazyLock::new(|| {
-    let ports: [[Port; 2]; 3] = std::array::from_fn(|_| std::array::from_fn(|_| Port::reserve()));
-    let listener =
-        |(name, [own, relay]): (&str, &[Port; 2])| format!("{name}:PLAINTEXT:{}:{}", own.number, relay.number);
-    let listeners: Vec<_> = ["FAR", "BUSY", "SLOW"].into_iter().zip(&ports).map(listener).collect();
-    (Broker::start_with_listeners(&[], &listeners.iter().map(String::as_str).collect::<Vec<_>>()), ports)
-});
+/// A broker behind a relay.
+struct RelayedBroker {
+    broker: Broker,
+    /// The port of the broker's listener, and that of the relay.
+    ports: [Port; 2],
+}
 
-fn relayed(listener: usize, nodes: usize, partitions: i32) -> (ClusterBuilder<'static>, Relay) {
-    let (broker, [own, relay]) = (&RELAYED.0, &RELAYED.1[listener]);
-    let servers = format!("[kafka.properties]\n\"bootstrap.servers\" = \"127.0.0.1:{}\"", relay.number);
-    (TestCluster::of(broker, nodes, partitions).config(&servers), Relay::start(relay.number, own.number))
+impl RelayedBroker {
+    fn start() -> Self {
+        let ports = [Port::reserve(), Port::reserve()];
+        let listener = format!("RELAYED:PLAINTEXT:{}:{}", ports[0].number, ports[1].number);
+        Self { broker: Broker::start_with_listeners(&[], &[&listener]), ports }
+    }
+
+    fn plan(&self, nodes: usize, partitions: i32) -> (ClusterBuilder<'_>, Relay) {
+        let [own, relay] = &self.ports;
+        let servers = format!("[kafka.properties]\n\"bootstrap.servers\" = \"127.0.0.1:{}\"", relay.number);
+        (TestCluster::of(&self.broker, nodes, partitions).config(&servers), Relay::start(relay.number, own.number))
+    }
 }
 
 fn is(request: &Request, key: ApiKey) -> bool {
@@ -61,7 +66,8 @@ fn round_trips(requests: &[Request], since: Instant) -> usize {
 
 #[test]
 fn a_failover_takes_four_round_trips_from_the_order_to_the_commit() {
-    let (plan, relay) = relayed(0, 3, 1);
+    let relayed = RelayedBroker::start();
+    let (plan, relay) = relayed.plan(3, 1);
     // Without statistics, nodes send no requests for the consumer group.
     let quiet = "[replication]\nstandbys = 2\n[kafka]\nstatistics_interval = \"1h\"";
     let mut cluster = plan.config(MESSY).config(quiet).start();
@@ -101,7 +107,8 @@ fn actives(cluster: &TestCluster<'_>, observer: usize) -> Option<Vec<usize>> {
 #[test]
 fn many_partitions_share_connections_and_commits_wait_for_outputs_and_actives_spread_after_a_failover() {
     const PARTITIONS: i32 = 36;
-    let (plan, relay) = relayed(1, 3, PARTITIONS);
+    let relayed = RelayedBroker::start();
+    let (plan, relay) = relayed.plan(3, PARTITIONS);
     // The defaults for outputs and commits. A busy machine must not cause failovers of its own.
     let settings = "[window]\nsize = \"1h\"\n[replication]\nstandbys = 2\n[planner]\nrebalance_after = \"1s\"\n\
                     [failover]\nsuspect_after = \"5s\"\nstuck_after = \"10s\"\nstalled_after = \"10s\"";
@@ -151,7 +158,8 @@ fn many_partitions_share_connections_and_commits_wait_for_outputs_and_actives_sp
 
 #[test]
 fn a_response_may_take_longer_than_any_timeout_while_its_bytes_arrive() {
-    let (plan, relay) = relayed(2, 1, 1);
+    let relayed = RelayedBroker::start();
+    let (plan, relay) = relayed.plan(1, 1);
     let mut cluster = plan.config("[replication]\nstandbys = 0").prepare();
     let reading = format!(r#"{{"device":"a","ts":1704067200000,"value":1,"note":"{}"}}"#, "x".repeat(1_000));
     cluster.broker.produce(&cluster.topic, &vec![Rec::new(0, "a", reading); 200]);

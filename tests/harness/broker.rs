@@ -39,7 +39,9 @@ impl Default for LaunchOptions {
 
 /// A broker with its own data folder and ports. It is killed when dropped or when the test process exits.
 pub struct Broker {
-    data: TempDir,
+    data: PathBuf,
+    /// `None` if other processes use the broker too.
+    _owned_data: Option<TempDir>,
     properties: Vec<(String, String)>,
     listeners: Vec<String>,
     pub(super) options: LaunchOptions,
@@ -94,20 +96,53 @@ impl Broker {
     /// Starts a broker and waits until it responds. In a cluster, the other brokers must start concurrently.
     pub fn start_at(options: LaunchOptions, properties: &[(&str, &str)], listeners: &[&str]) -> Broker {
         let data = tempfile::Builder::new().prefix("hotspare-kafka-").tempdir().expect("a folder for Kafka's data");
-        let owned = |&(name, value): &(&str, &str)| (name.to_owned(), value.to_owned());
-        let properties: Vec<_> = PROPERTIES.iter().chain(properties).map(owned).collect();
+        let properties = with_defaults(properties);
         let listeners: Vec<String> = listeners.iter().map(|&listener| listener.to_owned()).collect();
         let (running, state) = launch(&options, data.path(), &properties, &listeners);
         let (running, producer) = (Mutex::new(Some(running)), OnceLock::new());
-        Broker { data, properties, listeners, options, state, running, producer }
+        Broker {
+            data: data.path().to_owned(),
+            _owned_data: Some(data),
+            properties,
+            listeners,
+            options,
+            state,
+            running,
+            producer,
+        }
     }
 
-    /// The broker shared by all tests of this binary. A test that stops or pauses a broker must start its own.
+    /// The broker that most tests share. A test that stops or pauses a broker must start its own.
     pub fn shared() -> &'static Broker {
         static SHARED: OnceLock<Broker> = OnceLock::new();
         SHARED.get_or_init(|| {
-            Self::start_at(LaunchOptions { arguments: wanted_security(), ..LaunchOptions::default() }, &[], &[])
+            // One broker has both listeners, so that the secured tests need no second one.
+            let wanted = std::env::var("HOTSPARE_TEST_SECURITY").ok();
+            let security = wanted.as_deref().unwrap_or("sasl_ssl");
+            let options = LaunchOptions { arguments: security_arguments(security), ..LaunchOptions::default() };
+            let mut broker = Self::named(security, options, &[]);
+            broker.state.retain(|name, _| name != "client_properties" || wanted.is_some());
+            broker
         })
+    }
+
+    /// A broker for all test processes that use this name. The first of them starts it in the folder `HOTSPARE_TEST_BROKERS`, and
+    /// `tests/run` stops it. Without that variable, the broker belongs to this process.
+    pub fn named(name: &str, options: LaunchOptions, properties: &[(&str, &str)]) -> Broker {
+        let Some(folder) = std::env::var_os("HOTSPARE_TEST_BROKERS") else {
+            return Self::start_at(options, properties, &[]);
+        };
+        let data = Path::new(&folder).join(name);
+        let lock = std::fs::File::create(data.with_extension("lock")).expect("the folder of the brokers exists");
+        lock.lock().expect("a file can be locked");
+        let (state, properties) = (data.join("broker.state"), with_defaults(properties));
+        if !state.exists() {
+            let output = script(&options, "start", &data, &properties).output().expect("the script runs");
+            assert!(output.status.success(), "no broker was started: {}", String::from_utf8_lossy(&output.stderr));
+        }
+        let state = pairs(&std::fs::read_to_string(state).expect("the state of the broker"));
+        let (running, producer) = (Mutex::new(None), OnceLock::new());
+        Broker { data, _owned_data: None, properties, listeners: Vec::new(), options, state, running, producer }
     }
 
     /// The librdkafka properties for connecting, including credentials for a secured broker.
@@ -130,7 +165,7 @@ impl Broker {
 
     /// The folder with the broker's data, its `server.properties` and `broker.log`.
     pub fn data_dir(&self) -> &Path {
-        self.data.path()
+        &self.data
     }
 
     pub fn pid(&self) -> Option<u32> {
@@ -151,7 +186,7 @@ impl Broker {
     pub fn start_again(&self) {
         let mut running = self.running();
         assert!(running.is_none(), "the broker {} is running", self.bootstrap());
-        let (again, state) = launch(&self.options, self.data.path(), &self.properties, &self.listeners);
+        let (again, state) = launch(&self.options, &self.data, &self.properties, &self.listeners);
         assert_eq!(state["bootstrap"], self.state["bootstrap"], "the broker's port was taken while it was stopped");
         *running = Some(again);
     }
@@ -163,7 +198,7 @@ impl Broker {
 
     /// The current size of a partition on this broker's disk.
     pub fn log_size(&self, topic: &str, partition: i32) -> LogSize {
-        let folder = self.data.path().join(format!("log/{topic}-{partition}"));
+        let folder = self.data.join(format!("log/{topic}-{partition}"));
         let segments = files(&folder).filter(|file| file.extension().is_some_and(|extension| extension == "log"));
         let segment = segments.max().expect("a partition has a segment");
         LogSize { bytes: segment.metadata().expect("the segment exists").len(), segment }
@@ -241,7 +276,7 @@ impl Drop for Broker {
             eprintln!(
                 "--- the end of the log of the broker {}\n{}\n---",
                 self.bootstrap(),
-                tail_of(&self.data.path().join("broker.log"), 30)
+                tail_of(&self.data.join("broker.log"), 30)
             );
         }
         if let Some(mut running) = self.running().take() {
@@ -266,6 +301,24 @@ pub fn wanted_security() -> Vec<String> {
     std::env::var("HOTSPARE_TEST_SECURITY").map_or_else(|_| Vec::new(), |security| security_arguments(&security))
 }
 
+fn with_defaults(properties: &[(&str, &str)]) -> Vec<(String, String)> {
+    PROPERTIES.iter().chain(properties).map(|&(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
+
+/// The command `deploy/kafka/kafka ACTION` for a broker.
+fn script(options: &LaunchOptions, action: &str, data: &Path, properties: &[(String, String)]) -> Command {
+    let script = hotspare_types::testing::repository_root().join("deploy/kafka/kafka");
+    let mut words = options.prefix.iter().map(std::ffi::OsString::from).chain([script.into_os_string()]);
+    let mut command = Command::new(words.next().expect("at least the script"));
+    // Allow for a busy machine.
+    command.env("HOTSPARE_KAFKA_START_TIMEOUT_S", "180");
+    command.args(words).args([action, "--data"]).arg(data).args(&options.arguments);
+    for (name, value) in properties {
+        command.arg("--property").arg(format!("{name}={value}"));
+    }
+    command
+}
+
 /// Runs the launch script and waits until it prints the broker's addresses.
 fn launch(
     options: &LaunchOptions,
@@ -273,17 +326,10 @@ fn launch(
     properties: &[(String, String)],
     listeners: &[String],
 ) -> (BrokerProcess, BTreeMap<String, String>) {
-    let script = hotspare_types::testing::repository_root().join("deploy/kafka/kafka");
     let script_log = data.join("harness.log");
     let script_log_file = std::fs::File::create(&script_log).expect("a file for what the script says");
-    let mut words = options.prefix.iter().map(std::ffi::OsString::from).chain([script.clone().into_os_string()]);
-    let mut command = Command::new(words.next().expect("at least the script"));
-    // Allow for a busy machine.
-    command.env("HOTSPARE_KAFKA_START_TIMEOUT_S", "180");
-    command.args(words).args(["run", "--until-eof", "--remove-data", "--data"]).arg(data).args(&options.arguments);
-    for (name, value) in properties {
-        command.arg("--property").arg(format!("{name}={value}"));
-    }
+    let mut command = script(options, "run", data, properties);
+    command.args(["--until-eof", "--remove-data"]);
     for listener in listeners {
         command.arg("--listener").arg(listener);
     }
@@ -292,7 +338,7 @@ fn launch(
         .stdout(Stdio::piped())
         .stderr(script_log_file)
         .spawn()
-        .unwrap_or_else(|error| panic!("{} cannot be run: {error}", script.display()));
+        .unwrap_or_else(|error| panic!("deploy/kafka/kafka cannot be run: {error}"));
     let watchdog = child.stdin.take().expect("stdin is a pipe");
     let mut printed = String::new();
     let read = child.stdout.take().expect("stdout is a pipe").read_to_string(&mut printed);
@@ -300,7 +346,7 @@ fn launch(
     if !state.contains_key("bootstrap") {
         let _ = child.kill();
         let _ = child.wait();
-        panic!("no broker was started ({read:?}); {} says:\n{}", script.display(), tail_of(&script_log, 40));
+        panic!("no broker was started ({read:?}); deploy/kafka/kafka says:\n{}", tail_of(&script_log, 40));
     }
     (BrokerProcess { child, watchdog }, state)
 }

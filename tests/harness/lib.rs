@@ -26,12 +26,14 @@ pub mod workload;
 
 use std::time::{Duration, Instant};
 
-pub use hotspare_types::testing::skip;
+pub use hotspare_types::testing::{budget, skip};
 pub use hotspare_validation::local::{tail_of, unique_name};
 
 /// A timeout that is generous enough for a busy machine.
 pub const WITHIN: Duration = Duration::from_secs(90);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Polls become rarer during a wait. Otherwise waiting tests take the processor from what they wait for.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(150);
 
 /// Polls until `check` returns a value. Panics after `within`, with `what` in the message.
 pub fn wait_until<T>(what: &str, within: Duration, check: impl FnMut() -> Option<T>) -> T {
@@ -53,8 +55,13 @@ pub fn wait_until_or_explain<T>(
         if start.elapsed() >= within {
             panic!("timed out after {} ms waiting until {what}\n{}", start.elapsed().as_millis(), explain());
         }
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep((start.elapsed() / 4).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX));
     }
+}
+
+/// The failpoints that get real processes: every third, or all in `tests/run long`. The simulation always sweeps all.
+pub fn sample_of<T>(points: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    points.into_iter().step_by(budget(3, 1))
 }
 
 /// The path of the `hotspare` program that Cargo built with the running test.

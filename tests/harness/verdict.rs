@@ -1,21 +1,24 @@
 //! Checks the results of a test cluster against results recomputed from its input.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hotspare_cluster::HistoryEvent;
 use hotspare_config::Config;
-use hotspare_types::invariants;
+use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
+use hotspare_replica::last_commit::last_commit;
 use hotspare_types::invariants::CommitGap;
+use hotspare_types::{PartitionId, invariants};
 use hotspare_validation::verify;
 use hotspare_validation::verify::{Options, Report};
-use hotspare_windows::changelog::Progress;
+use hotspare_windows::changelog::{Counters, Progress};
 use serde_json::Value;
 
+use super::WITHIN;
 use super::cluster::TestCluster;
-use super::wait_until_or_explain;
 
-const CONSUMED_WITHIN: Duration = Duration::from_secs(90);
-const POLL_INTERVAL: Duration = Duration::from_millis(150);
+/// The last commit never reaches the end of an input that ends with control records. Only `verify` can judge that.
+const STANDSTILL_MAX: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl TestCluster<'_> {
     /// Loads the configuration of the first node.
@@ -27,31 +30,16 @@ impl TestCluster<'_> {
     /// Waits until all input is consumed, and returns the verification report.
     pub fn wait_consumed(&mut self) -> Report {
         let config = self.loaded_config();
-        let mut last = String::new();
-        let this = std::cell::RefCell::new((self, &mut last));
-        wait_until_or_explain(
-            "all input is consumed",
-            CONSUMED_WITHIN,
-            || {
-                std::thread::sleep(POLL_INTERVAL);
-                match verify::run(&config, &Options::default()) {
-                    Ok(report) if report.unverified() == 0 => Some(report),
-                    Ok(report) => {
-                        *this.borrow_mut().1 = text(&report);
-                        None
-                    }
-                    Err(error) => {
-                        *this.borrow_mut().1 = error.to_string();
-                        None
-                    }
-                }
-            },
-            || {
-                let mut this = this.borrow_mut();
-                let nodes = this.0.describe();
-                format!("{}\n{nodes}", this.1)
-            },
-        )
+        let (log, deadline) = (KafkaLog::new(config.kafka_options()).expect("a client"), Instant::now() + WITHIN);
+        loop {
+            wait_for_commits(&log, deadline);
+            let missing = match verify::run(&config, &Options::default()) {
+                Ok(report) if report.unverified() == 0 => return report,
+                Ok(report) => text(&report),
+                Err(error) => error.to_string(),
+            };
+            assert!(Instant::now() < deadline, "the input is not consumed after {WITHIN:?}: {missing}");
+        }
     }
 
     /// Waits until all input is consumed. Asserts that all results equal those of an uninterrupted run, that every record is
@@ -106,6 +94,27 @@ impl TestCluster<'_> {
             let slot = status["leader"]["slot"].as_str()?.to_owned();
             self.nodes.iter().position(|node| node.slot == slot)
         })
+    }
+}
+
+/// The number of input offsets after the last commit of each partition.
+fn uncommitted(log: &KafkaLog) -> Result<i64, LogError> {
+    let of = |partition| {
+        let next = last_commit::<Counters>(log, partition)?.map_or(0, |commit| commit.progress.next_input_offset.0);
+        Ok((log.bounds(Topic::Input, partition)?.1.0 - next).max(0))
+    };
+    (0..log.partitions(Topic::Input)?.unwrap_or(0)).map(PartitionId).map(of).sum()
+}
+
+/// Waits until the committed offsets have reached the end of the input, or stand still. That costs far less than a verification.
+fn wait_for_commits(log: &KafkaLog, deadline: Instant) {
+    let (mut left, mut changed_at) = (None, Instant::now());
+    while left != Some(0) && Instant::now() < deadline.min(changed_at + STANDSTILL_MAX) {
+        std::thread::sleep(POLL_INTERVAL);
+        let now_left = uncommitted(log).ok();
+        if now_left != left {
+            (left, changed_at) = (now_left, Instant::now());
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use hotspare_harness::broker::{Broker, LogSize};
+use hotspare_harness::broker::{Broker, LaunchOptions, LogSize};
 use hotspare_harness::records::{Isolation, Rec};
 use hotspare_harness::{unique_name, wait_until};
 use hotspare_kafka::{KafkaLog, KafkaOptions, Log, Properties, TopicNames};
@@ -15,10 +15,9 @@ use super::wire::Wire;
 pub fn broker() -> &'static Broker {
     static BROKER: OnceLock<Broker> = OnceLock::new();
     BROKER.get_or_init(|| {
-        Broker::start(&[
-            ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "50"),
-            ("log.cleaner.backoff.ms", "50"),
-        ])
+        let properties =
+            [("transaction.abort.timed.out.transaction.cleanup.interval.ms", "50"), ("log.cleaner.backoff.ms", "50")];
+        Broker::named("quick-cleaner", LaunchOptions::default(), &properties)
     })
 }
 

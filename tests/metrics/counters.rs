@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
@@ -63,13 +63,15 @@ fn counters_of_history_and_progress_neither_go_back_nor_jump_over_kills() {
     let (followed, produced) = std::thread::scope(|scope| {
         let scraping = scope.spawn(|| {
             let mut followed: Vec<Followed> = watched.iter().map(|_| Followed::default()).collect();
-            while !ended.load(Ordering::Relaxed) {
+            let deadline = Instant::now() + 3 * WITHIN;
+            let needs_more = |all: &[Followed]| all.iter().any(|it| it.scrapes <= 20) && Instant::now() < deadline;
+            while !ended.load(Ordering::Relaxed) || needs_more(&followed) {
                 for (node, followed) in watched.iter().zip(&mut followed) {
                     if let Some(now) = samples(node) {
                         followed.take(&node.slot, now);
                     }
                 }
-                std::thread::sleep(Duration::from_millis(20));
+                std::thread::sleep(Duration::from_millis(50));
             }
             followed
         });

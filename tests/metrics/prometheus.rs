@@ -135,6 +135,9 @@ fn kills_fire_the_alerts_that_they_should_and_every_expression_gives_data() {
         .config("[input.limits]\nmax_series = 1000")
         .start();
     let mut workload = Workload::new(12, 2);
+    let changes_of = |node: &Node| node.metric("hotspare_raft_leader_changes_total", "").expect("a running node");
+    // For each node, the leader changes that Prometheus can see, without those that the running process has counted.
+    let mut leader_changes: Vec<_> = cluster.nodes.iter().map(|node| -changes_of(node)).collect();
     let prometheus = Prometheus::start(&cluster);
     let feed = |cluster: &TestCluster<'_>, workload: &mut Workload| {
         cluster.broker.produce(&cluster.topic, &workload.chunk(50))
@@ -148,6 +151,7 @@ fn kills_fire_the_alerts_that_they_should_and_every_expression_gives_data() {
     for partition in [0, 1] {
         let active = cluster.wait_active(partition, WITHIN);
         let down = format!(r#"up{{job="hotspare",instance="{}"}} == 0"#, cluster.nodes[active].http);
+        leader_changes[active] += changes_of(&cluster.nodes[active]);
         cluster.nodes[active].kill9();
         wait_until("Prometheus sees the dead node, and an alert waits for it to last", WITHIN, || {
             feed(&cluster, &mut workload);
@@ -163,12 +167,14 @@ fn kills_fire_the_alerts_that_they_should_and_every_expression_gives_data() {
     }
     cluster.wait_clean();
     let wanted = expected(&cluster.history());
-    let found = cluster.wait_until("the alerts of the kills have fired", WITHIN, |_| {
-        let mut found = prometheus.alerts(fired);
-        // The number of elections depends on the load of the machine.
-        found.remove("HotspareRaftLeaderChanges");
+    let mut found = cluster.wait_until("the alerts of the kills have fired", WITHIN, |_| {
+        let found = prometheus.alerts(fired);
         wanted.iter().all(|name| found.contains(*name)).then_some(found)
     });
+    // A busy machine can cause more elections. The alert needs four changes, and `increase` can extrapolate three to that.
+    let changes = cluster.nodes.iter().zip(leader_changes).map(|(node, before)| before + changes_of(node));
+    let changes = changes.fold(0.0, f64::max);
+    assert!(!found.remove("HotspareRaftLeaderChanges") || changes >= 3.0, "it fired for {changes} leader changes");
     assert_eq!(found.iter().map(String::as_str).collect::<BTreeSet<_>>(), wanted);
     let unplanned = rule_expressions(&read("prometheus/hotspare.yml"));
     let unplanned =

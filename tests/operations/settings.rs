@@ -160,8 +160,11 @@ fn a_change_of_settings_outlives_whoever_dies_amid_it() {
     cluster.wait_clean();
     for node in 0..3 {
         let slot = cluster.nodes[node].slot.clone();
-        let moved = tokens.taken(&mut cluster, &["switchover", "1", "--to", &slot, "--wait", "90s"]);
-        assert!(moved.0 == 0 || moved.1.contains("already"), "{moved:?}");
+        cluster.wait_until(&format!("{slot} is the active"), WITHIN, |cluster| {
+            let moved = tokens.run(cluster, "alice", &["switchover", "1", "--to", &slot, "--wait", "90s"]);
+            assert!(moved.0 == 0 || moved.1.starts_with("refused: ") || moved.1.contains("already"), "{moved:?}");
+            cluster.nodes[node].is_active(1).then_some(())
+        });
     }
     cluster.broker.produce(&cluster.topic, &workload.chunk(200));
     cluster.wait_clean();

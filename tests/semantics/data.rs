@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use hotspare_harness::budget;
+
 use super::golden::{nab_files, unpacked};
 use super::reference::compare_records;
 use super::{beside, tried};
@@ -33,7 +35,7 @@ fn telemetry(text: &str) -> String {
 fn nab() -> String {
     let (mut records, mut offset) = (String::new(), 0);
     for (device, text) in nab_files() {
-        for (index, line) in text.lines().skip(1).enumerate() {
+        for (index, line) in text.lines().skip(1).take(budget(1_000, usize::MAX)).enumerate() {
             let (time, value) = line.split_once(',').expect("two fields");
             let civil: jiff::civil::DateTime = time.parse().expect("a time");
             let timestamp_ms = jiff::tz::TimeZone::UTC.to_timestamp(civil).expect("a time").as_millisecond();
@@ -67,10 +69,12 @@ fn hopping_windows_of_ten_thousand_records_with_copies() {
 }
 
 #[test]
-fn sessions_of_fifty_thousand_records_with_idle_close() {
+fn sessions_of_real_devices_with_idle_close() {
     let text = unpacked(&beside("data/iot-telemetry/raw_data_xlarge.json.gz"));
     let config = format!("{IOT}[window]\nkind = \"session\"\ngap = \"8s\"\nidle_close = \"1m\"\nretention = \"1h\"\n");
-    compare(&config, &telemetry(&text), "\"records\":");
+    // The time of the reference grows faster than the number of records.
+    let records: String = telemetry(&text).split_inclusive('\n').take(budget(5_000, usize::MAX)).collect();
+    compare(&config, &records, "\"records\":");
 }
 
 #[test]

@@ -4,11 +4,13 @@
 
 mod accidents;
 mod checks;
+mod failpoints;
 mod input;
 mod kafka;
 mod mistakes;
 mod operators;
 mod oracle;
+mod overrides;
 mod producers;
 mod storm;
 mod world;
@@ -23,18 +25,28 @@ use world::{Shape, World};
 
 /// Each injected bug must be detected within this many seeds.
 const FOUND_WITHIN: u64 = 200;
+/// One in this many seeds must reach each failpoint.
+const REACHED_WITHIN: usize = 10;
 
 fn main() -> ExitCode {
+    overrides::keep();
     let arguments = Arguments::parse();
     let mistake = arguments.bug.as_deref().map(|name| Mistake::from_str(name, true).expect("a mistake"));
+    let failpoint = failpoints::all().find(|point| arguments.scenario.as_deref() == Some(point));
     let (shape, scenario) = match arguments.scenario.as_deref() {
         None => (Shape::USUAL, None),
+        Some("medium") => (Shape::MEDIUM, None),
         Some("large") => (Shape::LARGE, None),
+        Some("failpoints") => return sweep_failpoints(&arguments),
+        Some(point) if failpoint.is_some() => (Shape::USUAL, failpoints::scenario(point)),
         Some(name) => {
             let Ok(scenario) = Scenario::from_str(name, true) else {
                 let known = Scenario::value_variants().iter().filter_map(Scenario::to_possible_value);
                 let known: Vec<_> = known.map(|value| value.get_name().to_owned()).collect();
-                seeds::say(&format!("there is no scenario {name}; there are: large, {}", known.join(", ")));
+                seeds::say(&format!(
+                    "there is no scenario {name}; there are: medium, large, failpoints, {}",
+                    known.join(", ")
+                ));
                 return ExitCode::FAILURE;
             };
             (Shape::USUAL, Some(scenario))
@@ -47,11 +59,33 @@ fn main() -> ExitCode {
             let filter = tracing_subscriber::EnvFilter::from_default_env();
             tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr).init();
             // A Kafka accident could hide an injected bug or be mistaken for one.
-            let drawn = Scenario::of_seed(seed).filter(|_| mistake.is_none() && shape == Shape::USUAL);
-            seeds::run_here(seed, |seed| World::new(seed, shape, scenario.or(drawn), mistake).run())
+            let drawn =
+                Scenario::of_seed(seed).filter(|_| mistake.is_none() && failpoint.is_none() && shape == Shape::USUAL);
+            seeds::run_here(seed, |seed| World::new(seed, shape, scenario.or(drawn), mistake).run(failpoint))
         }
         None => seeds::run_all(&arguments, "tests/simulate"),
     }
+}
+
+/// Runs, for each failpoint, as many seeds as asked for in which a process dies there.
+fn sweep_failpoints(arguments: &Arguments) -> ExitCode {
+    let sweep = |(index, point): (u64, &str)| {
+        let arguments = Arguments { scenario: Some(point.to_owned()), ..arguments.clone() };
+        // The points get different seeds, and so different settings.
+        let seeds = (arguments.first_seed + index..).take(REACHED_WITHIN * arguments.seeds as usize);
+        let runs = seeds.map(|seed| (seed, seeds::run_in_child(seed, &arguments, None).failure));
+        let reached = runs.filter(|(_, failure)| failure.as_deref() != Some(failpoints::NOT_REACHED));
+        let reached: Vec<_> = reached.take(arguments.seeds as usize).collect();
+        match reached.iter().find_map(|(seed, failure)| Some((seed, failure.as_ref()?))) {
+            Some((seed, failure)) => {
+                Some(format!("{point} failed: {failure}\n  replay: tests/simulate --scenario {point} --seed {seed}"))
+            }
+            None => (reached.len() < arguments.seeds as usize).then(|| format!("{point}: too few seeds reach it")),
+        }
+    };
+    let failed = (0..).zip(failpoints::all()).filter_map(sweep).inspect(|failure| seeds::say(failure)).count();
+    seeds::say(&format!("{} failpoints, {failed} failed", failpoints::all().count()));
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Tests all injected bugs in parallel and reports how many seeds it took to detect each.

@@ -1,33 +1,17 @@
 //! Simulated operator activity during faults: operations, planned stops, and crashes in the middle of them.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hotspare_cluster::{OperationKind, OperationRequest, PartitionSelector, TokenHash, View};
+use hotspare_system::simulation::HostId;
 use hotspare_system::simulation::faults::Dice;
-use hotspare_system::simulation::{self, HostId};
 use hotspare_types::{PartitionId, Slot, WallTime};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
+use crate::failpoints;
 use crate::input::FIRST_MS;
 use crate::world::{NAMES, STORM_BEGIN, STORM_END, Shape};
-
-/// Failpoints at which the old active, its successor or the Raft leader can be killed.
-const POINTS: [&str; 11] = [
-    "leader_before_switchover",
-    "leader_after_switchover",
-    "handover_before_ready",
-    "handover_after_ready",
-    "handover_before_last_commit",
-    "handover_after_last_commit",
-    "handover_after_left",
-    "after_fence",
-    "between_fence_and_catch_up",
-    "before_settings_commit",
-    "after_settings_commit",
-];
 
 #[derive(Debug, Clone)]
 pub enum Deed {
@@ -58,7 +42,7 @@ pub fn draw(seed: u64, shape: Shape) -> Vec<(Duration, Deed)> {
             ) | Deed::Stop(_)
         );
         if moves && dice.chance(400) {
-            drawn.push((at, Deed::KillAt(dice.pick(&POINTS))));
+            drawn.push((at, Deed::KillAt(dice.pick(&failpoints::OF_OPERATIONS))));
         } else if dice.chance(150) {
             drawn.push((at + dice.time(Duration::ZERO, Duration::from_millis(60)), Deed::KillLeader));
         }
@@ -163,23 +147,6 @@ pub fn token_hash() -> TokenHash {
 
 pub fn request(kind: OperationKind) -> OperationRequest {
     OperationRequest { kind, by: "alice".to_owned(), reason: "simulated".to_owned(), request_id: None, dry_run: false }
-}
-
-/// Arms a failpoint to kill the first process that reaches it.
-pub fn kill_at(point: &'static str) {
-    let done = Arc::new(AtomicBool::new(false));
-    let kill = move || {
-        if !done.swap(true, Ordering::Relaxed) {
-            tracing::info!(point, "dies here");
-            simulation::kill_here();
-        }
-    };
-    fail::cfg_callback(point, kill).expect("a callback is a valid action");
-}
-
-/// Disarms all kill failpoints.
-pub fn disarm() {
-    POINTS.iter().for_each(fail::remove);
 }
 
 /// The operations that end all remaining pauses and drains.

@@ -22,10 +22,10 @@ use tokio::sync::oneshot;
 
 use crate::accidents::Scenario;
 use crate::checks::Checks;
+use crate::failpoints;
 use crate::input::{self, Input};
 use crate::kafka::{self, Weather};
 use crate::mistakes::{Mistake, Mistaken};
-use crate::operators;
 use crate::oracle::Oracle;
 use crate::producers::{FEED_END, Producers};
 use crate::storm::{self, Event};
@@ -56,6 +56,8 @@ impl Shape {
     pub const USUAL: Self = Self { nodes: 3, partitions: 2 };
     /// The cluster size for the scenario that loses a node with many actives.
     pub const LARGE: Self = Self { nodes: 12, partitions: 96 };
+    /// The same scenario at a fraction of the cost.
+    pub const MEDIUM: Self = Self { nodes: 6, partitions: 24 };
 
     fn hosts(self) -> impl Iterator<Item = HostId> {
         (0..self.nodes).map(HostId)
@@ -137,10 +139,11 @@ impl World {
         }
     }
 
-    pub fn run(mut self) -> SeedResult {
+    /// With a failpoint, the seed takes the tour that leads there instead of a storm.
+    pub fn run(mut self, failpoint: Option<&'static str>) -> SeedResult {
         self.shape.hosts().for_each(|host| self.start(host));
         match self.shape {
-            Shape::USUAL => self.storm(),
+            Shape::USUAL => self.storm(failpoint),
             _ => self.lose_a_node(),
         }
         self.calm(STORM_END + BACK_WITHIN);
@@ -149,11 +152,19 @@ impl World {
             self.calm(self.simulation.now() + BACK_WITHIN);
         }
         self.await_silence();
+        if failpoint.is_some() && !failpoints::is_reached() {
+            self.checks.failures.push(failpoints::NOT_REACHED.to_owned());
+        }
         self.judge()
     }
 
-    fn storm(&mut self) {
-        let events = storm::draw(self.seed, self.shape, self.scenario, self.producers.oracle.is_some());
+    fn storm(&mut self, failpoint: Option<&'static str>) {
+        let mut events = storm::draw(self.seed, self.shape, self.scenario, self.producers.oracle.is_some());
+        if let Some(point) = failpoint {
+            events.retain(|(_, event)| matches!(event, Event::Accident(_)));
+            events.extend(failpoints::tour(self.seed, self.shape, point));
+            events.sort_by_key(|(at, _)| *at);
+        }
         let mut events = events.into_iter().peekable();
         while self.simulation.now() < STORM_END && self.checks.failures.is_empty() {
             if self.simulation.now() == STORM_BEGIN {
@@ -165,7 +176,7 @@ impl World {
             self.go_on();
         }
         events.filter(|(_, event)| !matches!(event, Event::Deed(_))).for_each(|(_, event)| self.happen(event));
-        operators::disarm();
+        failpoints::disarm();
     }
 
     /// The node with the most actives loses its power, and comes back a while after.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fail::fail_point;
 use hotspare_types::{Offset, PartitionId};
 
 use super::link::{Failure, Link};
@@ -197,6 +198,7 @@ impl ModelWriter {
                 Ok(offset) => next[index_of(topic)] = Some(offset),
                 Err(error) => first_error = first_error.or(Some(error)),
             }
+            fail_point!("mid_produce");
         }
         first_error.map_or(Ok(next), Err)
     }
@@ -231,7 +233,9 @@ impl ModelWriter {
     fn attempt(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
         match self.send(messages) {
             Ok(next) => {
+                fail_point!("before_commit");
                 self.end_transaction(true).map_err(fatal)?;
+                fail_point!("after_commit");
                 if self.unanswered.get() && !self.keeps_epoch {
                     self.bump_epoch().map_err(fatal)?;
                 }

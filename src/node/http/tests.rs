@@ -74,7 +74,9 @@ impl Server {
         stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         stream.write_all(request.as_bytes()).unwrap();
         let mut response = Vec::new();
-        stream.read_to_end(&mut response).ok();
+        // The server may reset the connection, but it must not leave it open.
+        let ended = stream.read_to_end(&mut response).map_err(|error| error.kind());
+        assert_ne!(ended, Err(std::io::ErrorKind::WouldBlock), "the server keeps the connection open");
         String::from_utf8_lossy(&response).into_owned()
     }
 
@@ -304,21 +306,19 @@ fn a_request_too_large_or_too_slow_is_cut_off() {
     let response =
         server.raw(&format!("GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\nLong: {longer}\r\n\r\n"));
     assert!(!response.contains("200 OK"), "{response}");
-    let started = std::time::Instant::now();
-    let response = server.raw("GET /livez HTTP/1.1\r\nHost: a\r\n");
-    assert!(response.is_empty() && started.elapsed() < Duration::from_secs(10), "{response}");
+    assert_eq!(server.raw("GET /livez HTTP/1.1\r\nHost: a\r\n"), "");
 }
 
 #[test]
 fn an_open_connection_does_not_block_shutdown() {
-    let mut server = Server::start(fixture::options());
+    // Only the shutdown can end the connection.
+    let mut server = Server::start(ServerOptions { header_timeout: Duration::from_hours(24), ..fixture::options() });
     let mut held = TcpStream::connect(server.address).unwrap();
     held.write_all(b"GET /livez HTTP/1.1\r\n").unwrap();
     assert_eq!(server.get("/livez").status, 200);
-    let started = std::time::Instant::now();
     server.end.take().unwrap().send(()).unwrap();
     server.thread.take().unwrap().join().unwrap();
-    assert!(started.elapsed() < Duration::from_secs(4), "{:?}", started.elapsed());
+    assert!(TcpStream::connect(server.address).is_err(), "the server still listens");
 }
 
 #[test]

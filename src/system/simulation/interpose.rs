@@ -1,4 +1,4 @@
-//! Overrides libc's clocks and random numbers in the simulation thread.
+//! Replacements for libc's clocks and random numbers. Only the program that simulates exports them under libc's names.
 #![allow(unsafe_code)]
 
 use std::cell::{Cell, RefCell};
@@ -23,10 +23,14 @@ thread_local! {
 
 /// Switches this thread to the simulated clock and seeded randomness.
 pub(super) fn begin(seed: u64) {
-    let (clock, random) = (clock_gettime as *const (), getrandom as *const ());
-    std::hint::black_box((clock, random)); // or the linker would take libc's
     ENTROPY.set(Some(ChaCha8Rng::seed_from_u64(seed)));
     NOW.set(Some(Duration::ZERO));
+    assert_eq!(std::time::UNIX_EPOCH.elapsed().ok(), Some(WALL_BEGIN), "this program does not export clock_gettime");
+}
+
+/// Whether this thread runs a simulation.
+pub(super) fn is_running() -> bool {
+    NOW.get().is_some()
 }
 
 pub(super) fn set_now(now: Duration) {
@@ -39,8 +43,7 @@ pub(super) fn set_wall_offset_ms(offset_ms: i64) {
 
 /// # Safety
 /// `to` must be valid for writes.
-#[unsafe(no_mangle)]
-unsafe extern "C" fn clock_gettime(clock: c_int, to: *mut libc::timespec) -> c_int {
+pub unsafe fn clock_gettime(clock: c_int, to: *mut libc::timespec) -> c_int {
     let Some(now) = NOW.get() else {
         // SAFETY: the caller guarantees that `to` is writable.
         return unsafe { libc::syscall(libc::SYS_clock_gettime, c_long::from(clock), to) } as c_int;
@@ -61,8 +64,7 @@ unsafe extern "C" fn clock_gettime(clock: c_int, to: *mut libc::timespec) -> c_i
 
 /// # Safety
 /// `buffer` must be valid for writes of `length` bytes.
-#[unsafe(no_mangle)]
-unsafe extern "C" fn getrandom(buffer: *mut c_void, length: usize, flags: c_uint) -> isize {
+pub unsafe fn getrandom(buffer: *mut c_void, length: usize, flags: c_uint) -> isize {
     ENTROPY.with_borrow_mut(|entropy| match entropy {
         Some(_) if length == 0 => 0,
         Some(entropy) => {

@@ -23,7 +23,7 @@ pub struct SeedResult {
     pub failure: Option<String>,
 }
 
-#[derive(Debug, Parser)]
+#[derive(Debug, Clone, Parser)]
 pub struct Arguments {
     /// The number of seeds.
     #[arg(long, default_value_t = 20)]

@@ -1,16 +1,16 @@
-//! `std::thread` for simulated processes.
+//! `std::thread`, or coroutines in a simulation.
 
 use std::any::Any;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Number, scheduler};
+use super::{Number, is_running, scheduler};
 use crate::sync::Mutex;
 
 #[derive(Debug, Default)]
 pub struct Builder {
-    name: String,
+    name: Option<String>,
 }
 
 impl Builder {
@@ -21,39 +21,47 @@ impl Builder {
 
     #[must_use]
     pub fn name(self, name: String) -> Self {
-        Self { name }
+        Self { name: Some(name) }
     }
 
     pub fn spawn<T: Send + 'static>(self, body: impl FnOnce() -> T + Send + 'static) -> io::Result<JoinHandle<T>> {
+        if !is_running() {
+            let builder = self.name.into_iter().fold(std::thread::Builder::new(), std::thread::Builder::name);
+            return builder.spawn(body).map(JoinHandle::Real);
+        }
         let result = Arc::new(Mutex::new(None));
         let told = Arc::clone(&result);
-        let number = scheduler::spawn(self.name, move || {
+        let number = scheduler::spawn(self.name.unwrap_or_default(), move || {
             let value = body();
             *told.lock() = Some(value);
         });
-        Ok(JoinHandle { number, result })
+        Ok(JoinHandle::Simulated { number, result })
     }
 }
 
 pub fn spawn<T: Send + 'static>(body: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    Builder::new().spawn(body).expect("a simulated thread always starts")
+    Builder::new().spawn(body).expect("the system has no thread left")
 }
 
 pub fn sleep(time: Duration) {
-    scheduler::pause(time);
+    if is_running() { scheduler::pause(time) } else { std::thread::sleep(time) }
 }
 
 #[derive(Debug)]
-pub struct JoinHandle<T> {
-    number: Number,
-    result: Arc<Mutex<Option<T>>>,
+pub enum JoinHandle<T> {
+    Real(std::thread::JoinHandle<T>),
+    Simulated { number: Number, result: Arc<Mutex<Option<T>>> },
 }
 
 impl<T> JoinHandle<T> {
-    /// Waits for the thread. A caller that cannot yield runs the thread to completion instead.
+    /// Waits for the thread. A simulated caller that cannot yield runs the thread to completion instead.
     pub fn join(self) -> Result<T, Box<dyn Any + Send>> {
-        scheduler::finish(self.number);
-        let result = self.result.lock().take();
-        result.ok_or_else(|| Box::new("panicked") as Box<dyn Any + Send>)
+        match self {
+            Self::Real(thread) => thread.join(),
+            Self::Simulated { number, result } => {
+                scheduler::finish(number);
+                result.lock().take().ok_or_else(|| Box::new("panicked") as Box<dyn Any + Send>)
+            }
+        }
     }
 }

@@ -38,9 +38,9 @@ pub fn program_rules() -> String {
 pub(super) struct Rules {
     version: u32,
     /// The version of the zone database that last changed a zone in use. Empty for the frozen database in
-    /// `baseline-zones.txt.zst`.
+    /// `baseline-zones.txt.gz`.
     tzdb: String,
-    /// The TZif data, by zone name, of each zone in use that differs from `baseline-zones.txt.zst`.
+    /// The TZif data, by zone name, of each zone in use that differs from `baseline-zones.txt.gz`.
     zones: BTreeMap<String, String>,
 }
 
@@ -59,12 +59,12 @@ impl Rules {
         Self { version: RULES_VERSION, tzdb: tzdb.to_owned(), zones }
     }
 
-    /// The recorded TZif data of a time zone, or `None` if `baseline-zones.txt.zst` applies.
+    /// The recorded TZif data of a time zone, or `None` if `baseline-zones.txt.gz` applies.
     pub(super) fn data_of(&self, zone: &TimeZone) -> Option<&str> {
         self.zones.get(zones::name_of(zone)?).map(String::as_str)
     }
 
-    /// Returns a copy that also has those time zones of `other` that are too new to be in `baseline-zones.txt.zst`.
+    /// Returns a copy that also has those time zones of `other` that are too new to be in `baseline-zones.txt.gz`.
     pub(super) fn with_new_zones(&self, other: &Self) -> Self {
         let mut rules = self.clone();
         for (name, data) in other.zones.iter().filter(|(name, _)| zones::baseline(name).is_none()) {
@@ -157,7 +157,7 @@ impl Semantics {
     }
 
     /// Finds the settings for a commit or checkpoint that records only a hash. Tries the change history, then these settings with
-    /// each older rules version and `baseline-zones.txt.zst`.
+    /// each older rules version and `baseline-zones.txt.gz`.
     #[must_use]
     pub fn with_hash(self: &Arc<Self>, hash: u64) -> Option<Arc<Self>> {
         let older = |version| self.without_lineage()?.with_rules(Rules { version, ..Rules::default() });

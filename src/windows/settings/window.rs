@@ -49,7 +49,7 @@ pub(super) struct GraceEra {
 pub(super) struct ZoneEra {
     /// The end of the last window that uses this time zone data.
     pub(super) end_ms: i64,
-    /// The TZif data of the time zone, or `None` if `baseline-zones.txt.zst` applies.
+    /// The TZif data of the time zone, or `None` if `baseline-zones.txt.gz` applies.
     pub(super) data: Option<String>,
 }
 

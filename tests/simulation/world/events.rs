@@ -8,9 +8,9 @@ use hotspare_system::simulation::faults::Fault;
 use hotspare_system::simulation::{Crash, HostId};
 
 use super::{Seen, World};
-use crate::kafka;
 use crate::operators::{self, Deed};
 use crate::storm::Event;
+use crate::{failpoints, kafka};
 
 impl World {
     pub(super) fn happen(&mut self, event: Event) {
@@ -100,7 +100,7 @@ impl World {
                     let _ = stop.send(());
                 }
             }
-            Deed::KillAt(point) => operators::kill_at(point),
+            Deed::KillAt(point) => failpoints::kill_at(point),
             Deed::KillLeader => {
                 let leads = |host: &HostId| self.seen(*host).is_some_and(|seen| seen.cluster.view().is_leader);
                 if let Some(leader) = self.shape.hosts().find(leads) {

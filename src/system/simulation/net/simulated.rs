@@ -1,4 +1,4 @@
-//! `tokio::net` for simulated processes.
+//! Sockets of the simulated network.
 
 use std::future::poll_fn;
 use std::io;
@@ -8,9 +8,9 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::Number;
-use super::scheduler::network::{CloseReason, SocketId};
-use super::scheduler::with;
+use crate::simulation::Number;
+use crate::simulation::scheduler::network::{CloseReason, SocketId};
+use crate::simulation::scheduler::with;
 
 /// Addresses have the form `host:port`, with the name of a simulated host.
 #[derive(Debug)]
@@ -24,12 +24,12 @@ impl TcpListener {
         if with(|shared| shared.listen(&address)) { Ok(Self { address }) } else { Err(io::ErrorKind::AddrInUse.into()) }
     }
 
-    pub async fn accept(&self) -> io::Result<(TcpStream, ())> {
+    pub async fn accept(&self) -> TcpStream {
         let end = poll_fn(|context| {
             let next = with(|shared| shared.accept(&self.address, context.waker()));
             next.map_or(Poll::Pending, Poll::Ready)
         });
-        Ok((TcpStream::new(end.await), ()))
+        TcpStream::new(end.await)
     }
 }
 
@@ -67,10 +67,6 @@ impl TcpStream {
             with(|shared| shared.dialled(dial.0, context.waker())).map_or(Poll::Pending, Poll::Ready)
         });
         outcome.await.map(Self::new).map_err(|()| io::ErrorKind::ConnectionRefused.into())
-    }
-
-    pub fn set_nodelay(&self, _: bool) -> io::Result<()> {
-        Ok(())
     }
 
     #[must_use]
@@ -159,8 +155,4 @@ impl AsyncWrite for OwnedWriteHalf {
         with(|shared| shared.finish(self.0.0));
         Poll::Ready(Ok(()))
     }
-}
-
-pub mod tcp {
-    pub use super::{OwnedReadHalf, OwnedWriteHalf};
 }
