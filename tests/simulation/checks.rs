@@ -32,8 +32,8 @@ pub struct Checks {
     pub missing: String,
     /// The active node of each partition and epoch.
     actives: BTreeMap<(PartitionId, Epoch), NodeId>,
-    /// The newest epoch that a process knows.
-    newest: BTreeMap<(u64, PartitionId), Epoch>,
+    /// The newest epoch that a process knows under one node id. After `join --discard-state` it reads the Raft log from its start.
+    newest: BTreeMap<(u64, NodeId, PartitionId), Epoch>,
     /// The history event first seen under each sequence number.
     history: BTreeMap<u64, (PartitionId, Epoch, NodeId)>,
     /// For each partition: the changelog offset checked so far, and the epoch and number of the last commit.
@@ -105,7 +105,7 @@ impl Checks {
     }
 
     fn look_at_epochs(&mut self, cluster: &Cluster) {
-        let known = cluster.assignments().borrow().clone();
+        let (known, me) = (cluster.assignments().borrow().clone(), cluster.identity().node_id);
         for (partition, assignment) in &known.by_partition {
             let epoch = assignment.epoch;
             // The active is `None` if the order named an earlier process of this node.
@@ -115,7 +115,7 @@ impl Checks {
                     self.failures.push(format!("two actives of {partition} {epoch}: {first} and {active}"));
                 }
             }
-            let newest = self.newest.entry((cluster.incarnation(), *partition)).or_default();
+            let newest = self.newest.entry((cluster.incarnation(), me, *partition)).or_default();
             if epoch < *newest {
                 self.failures.push(format!("epoch of {partition} fell from {newest} to {epoch}"));
             }
