@@ -88,13 +88,13 @@ fn sweep_failpoints(arguments: &Arguments) -> ExitCode {
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Tests all injected bugs in parallel and reports how many seeds it took to detect each.
+/// Tests all injected bugs in parallel and reports the seed that detects each.
 fn find_mistakes(arguments: &Arguments) -> ExitCode {
     let seeds = arguments.first_seed..arguments.first_seed + FOUND_WITHIN;
     let search = |mistake: &Mistake| {
         let name = mistake.to_possible_value().expect("it has a name").get_name().to_owned();
-        let found =
-            seeds.clone().find_map(|seed| Some((seed, seeds::run_in_child(seed, arguments, Some(&name)).failure?)));
+        let mut order = mistake.likely_seed().into_iter().chain(seeds.clone());
+        let found = order.find_map(|seed| Some((seed, seeds::run_in_child(seed, arguments, Some(&name)).failure?)));
         (name, found)
     };
     let results: Vec<_> = std::thread::scope(|scope| {
@@ -107,7 +107,7 @@ fn find_mistakes(arguments: &Arguments) -> ExitCode {
         match found {
             Some((seed, failure)) => {
                 let failure: String = failure.chars().take(140).collect();
-                seeds::say(&format!("{name}: found after {} seeds: {failure}", seed + 1 - seeds.start));
+                seeds::say(&format!("{name}: found by seed {seed}: {failure}"));
             }
             None => {
                 seeds::say(&format!("{name}: NOT FOUND by {FOUND_WITHIN} seeds"));

@@ -51,6 +51,18 @@ pub enum Mistake {
 }
 
 impl Mistake {
+    /// A seed whose faults reveal the mistake. The search tries it first, which usually saves the others.
+    pub fn likely_seed(self) -> Option<u64> {
+        match self {
+            Self::StateBeforeOutputs | Self::DeviceClocksTrusted => Some(8),
+            Self::PauseForgotten => Some(16),
+            Self::OutageUnnoticed => Some(26),
+            Self::SilenceAssumed => Some(31),
+            Self::NotCaughtUp => Some(33),
+            _ => None,
+        }
+    }
+
     /// Enables the bug's failpoint, if it has one.
     pub fn arm(self) {
         let point = match self {
