@@ -114,7 +114,7 @@ impl OutputCheck {
             texts: BTreeMap::new(),
             window: WindowHistory::default(),
             unmatched: rows.sibling(),
-            first_matched: u64::MAX,
+            first_later: u64::MAX,
         };
         Self { format, rows, published: Filter(vec![0; (FILTER_BITS / 8) as usize]), recomputed: 0, comparison }
     }
@@ -135,6 +135,11 @@ impl OutputCheck {
         if let Some(row) = Row::of(self.format, EARLIER, 0, key, value.unwrap_or_default()) {
             self.add_published(row);
         }
+    }
+
+    /// Notes that the output at this offset is newer than the start of the recomputation.
+    pub(super) fn judge_from(&mut self, offset: i64) {
+        self.comparison.first_later = self.comparison.first_later.min(offset.cast_unsigned());
     }
 
     fn add_published(&mut self, row: Row) {
@@ -178,8 +183,8 @@ impl OutputCheck {
         let mut comparison = self.comparison;
         self.rows
             .for_each(Row::KEY_COLUMNS, |rows| comparison.compare(rows.iter().map(Row::decode).collect(), findings))?;
-        let Comparison { partition, unmatched, first_matched, .. } = comparison;
-        let judged = first_matched.min(judged_from.map_or(u64::MAX, i64::cast_unsigned))..covered_end.cast_unsigned();
+        let Comparison { partition, unmatched, first_later, .. } = comparison;
+        let judged = first_later.min(judged_from.map_or(u64::MAX, i64::cast_unsigned))..covered_end.cast_unsigned();
         unmatched.for_each(1, |rows| {
             for &[offset, rank, is_copy] in rows.iter().filter(|[offset, ..]| judged.contains(offset)) {
                 let what = if rank == FINAL { "final" } else { "change" };
@@ -210,8 +215,8 @@ struct Comparison {
     window: WindowHistory,
     /// Published outputs without a counterpart: offset, rank, and whether an equal output precedes it.
     unmatched: Sorter<3>,
-    /// The lowest offset of an output that has a counterpart.
-    first_matched: u64,
+    /// The lowest offset of an output that provably follows the start of the recomputation.
+    first_later: u64,
 }
 
 impl Comparison {
@@ -239,7 +244,10 @@ impl Comparison {
                 self.unmatched.push([row.position, row.rank, is_copy.into()]);
                 continue;
             };
-            self.first_matched = self.first_matched.min(row.position);
+            // A repeated state of an open window may have been published before the start.
+            if !self.may_repeat || row.rank == FINAL {
+                self.first_later = self.first_later.min(row.position);
+            }
             if equal.is_none() && counterpart.source == RECOMPUTED {
                 let expected = self.texts.remove(&counterpart.position);
                 findings

@@ -19,7 +19,7 @@ use super::clean_run::CleanRun;
 use super::findings::lossy_text;
 use super::letters::DeadLetterCheck;
 use super::outputs::OutputCheck;
-use super::reader::{RangeReader, input_record};
+use super::reader::{CLOCK_SKEW_MAX_MS, RangeReader, input_record};
 use super::start::{self, ReplayableRange, StartState};
 use super::{ComparedTopics, Findings, Options, VerifyError, state};
 
@@ -331,6 +331,9 @@ impl<'a> Check<'a> {
         reader.read(from, end, |record| {
             count += 1;
             last_ms = record.timestamp_ms;
+            if since_ms.is_some_and(|since_ms| last_ms > since_ms.saturating_add(CLOCK_SKEW_MAX_MS)) {
+                self.outputs.judge_from(record.offset.0);
+            }
             if replaced_ms.is_some_and(|replaced_ms| record.timestamp_ms <= replaced_ms) {
                 self.outputs.read_earlier(record.key, record.value);
             } else {

@@ -11,7 +11,7 @@ use super::{VerifyError, is_stopped};
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// The tolerated clock difference between producers.
-const CLOCK_SKEW_MAX_MS: i64 = 600_000;
+pub(super) const CLOCK_SKEW_MAX_MS: i64 = 600_000;
 /// How long to wait for the next record before failing.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 

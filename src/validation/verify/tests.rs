@@ -203,6 +203,23 @@ fn outputs_that_may_belong_to_a_later_commit_are_ignored() {
 }
 
 #[test]
+fn a_repeated_state_does_not_prove_that_later_outputs_follow_the_start() {
+    let wrong = |judged_from: Option<i64>| {
+        let (mut outputs, mut findings) =
+            (OutputCheck::new(PARTITION, OutputFormat::Json, true, PathBuf::new()), Findings::default());
+        let output = |device| format!("{{\"device\":\"{device}\",\"count\":1,\"final\":false}}");
+        for (offset, device) in (0..).zip(["a", "b"]) {
+            outputs.read(offset, Some(b"k"), Some(output(device).as_bytes()), &mut findings);
+        }
+        judged_from.into_iter().for_each(|offset| outputs.judge_from(offset));
+        outputs.expect(b"k", output("a").as_bytes(), true);
+        outputs.finish(None, 2, &mut findings).unwrap();
+        findings.wrong
+    };
+    assert_eq!([wrong(None), wrong(Some(1))], [0, 1]);
+}
+
+#[test]
 fn a_resumed_run_ignores_only_outputs_before_its_first_output() {
     let (mut outputs, mut findings) =
         (OutputCheck::new(PARTITION, OutputFormat::Json, false, PathBuf::new()), Findings::default());
