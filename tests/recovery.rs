@@ -152,7 +152,9 @@ fn one_survivor_of_a_lost_majority_goes_on_after_a_typed_word_and_refuses_while_
 /// Hangs the active of partition 0 at a failpoint, and returns the resulting failover.
 fn hung(point: &str, partitions: i32, reason: &str) -> Value {
     let armed = format!("{point}=hang@60");
-    let mut cluster = plan(Broker::shared(), partitions, "[drill]\nenabled = true").prepare();
+    // On a starved machine the armed node must keep its active, and a hang that others do not outpace is repeated.
+    let config = "[drill]\nenabled = true\n[failover]\nsuspect_after = '10s'";
+    let mut cluster = plan(Broker::shared(), partitions, config).prepare();
     let mut first = true;
     for node in &mut cluster.nodes {
         // Arm only one node, so that the others can take over.

@@ -1,12 +1,13 @@
 //! Named points at which a test kills, freezes or disturbs the process. Armed only where `drill.enabled` allows it.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use rustix::process::Signal;
 
 /// The environment variable that arms failpoints: `name=action[@n][;…]`. The action fires at the nth hit, by default
-/// the first. Actions are `kill` (SIGKILL), `stop` (SIGSTOP), `error`, `slow` (300 ms at every hit) and `hang` (5 s,
-/// once).
+/// the first. Actions are `kill` (SIGKILL), `stop` (SIGSTOP), `error`, `slow` (300 ms at every hit) and `hang` (5 s; with
+/// `@n`, at every nth hit).
 pub const VARIABLE: &str = "HOTSPARE_FAILPOINTS";
 
 #[derive(Debug, thiserror::Error)]
@@ -70,7 +71,14 @@ pub fn arm(text: &str) -> Result<(), BadFailpoint> {
                 continue;
             }
             "hang" => {
-                fail::cfg(name, &format!("{}*off->1*sleep(5000)->off", nth.saturating_sub(1))).map_err(|_| bad())?;
+                let hits = AtomicU64::new(0);
+                let act = move || {
+                    let hit = hits.fetch_add(1, Ordering::Relaxed) + 1;
+                    if hit == nth || (nth > 1 && hit.is_multiple_of(nth)) {
+                        std::thread::sleep(Duration::from_secs(5));
+                    }
+                };
+                fail::cfg_callback(name, act).map_err(|_| bad())?;
                 continue;
             }
             "error" => {
