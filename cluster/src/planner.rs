@@ -18,6 +18,7 @@ use crate::state::{Command, OrderCommand, Partition, Stage, State};
 use crate::view::Liveness;
 
 mod candidates;
+mod loads;
 mod membership;
 mod operations;
 mod placement;
@@ -28,6 +29,7 @@ mod tests;
 mod withhold;
 
 use candidates::{Choice, choose};
+use loads::Loads;
 pub(crate) use membership::{MembershipChange, next_change};
 pub(crate) use preflight::{Approval, preflight};
 pub(crate) use withhold::failover_backoff;
@@ -279,47 +281,6 @@ fn switchovers_in_progress(state: &State) -> usize {
     let of = |p: &&Partition| p.order.as_ref().is_some_and(|o| o.kind == EventKind::Switchover);
     let under_way = state.partitions.values().filter(|p| p.stage == Stage::Ordered);
     under_way.filter(of).count()
-}
-
-/// The replica counts of each node, including the changes in the current plan.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Loads {
-    actives: BTreeMap<NodeId, usize>,
-    standbys: BTreeMap<NodeId, usize>,
-}
-
-impl Loads {
-    fn of(state: &State) -> Self {
-        let mut loads = Self::default();
-        for entry in state.partitions.values() {
-            if let Some(active) = entry.active {
-                *loads.actives.entry(active).or_default() += 1;
-            }
-            for standby in &entry.standbys {
-                *loads.standbys.entry(*standby).or_default() += 1;
-            }
-        }
-        loads
-    }
-
-    fn actives(&self, node: NodeId) -> usize {
-        self.actives.get(&node).copied().unwrap_or(0)
-    }
-
-    fn replicas(&self, node: NodeId) -> usize {
-        self.actives(node) + self.standbys.get(&node).copied().unwrap_or(0)
-    }
-
-    fn move_active(&mut self, from: Option<NodeId>, to: NodeId) {
-        if let Some(count) = from.and_then(|node| self.actives.get_mut(&node)) {
-            *count = count.saturating_sub(1);
-        }
-        *self.actives.entry(to).or_default() += 1;
-    }
-
-    fn add_standby(&mut self, standby: NodeId) {
-        *self.standbys.entry(standby).or_default() += 1;
-    }
 }
 
 /// Records changed incarnations, addresses, zones and format levels in the replicated state.

@@ -120,9 +120,8 @@ impl NodeReport {
     /// The report of this node's replica of `partition`, if it holds one.
     #[must_use]
     pub fn replica(&self, partition: PartitionId) -> Option<&ReplicaReport> {
-        // Nodes list their replicas in order, but nothing in the protocol says so.
-        let index = self.replicas.binary_search_by_key(&partition, |replica| replica.partition).ok();
-        index.map(|index| &self.replicas[index]).or_else(|| self.replicas.iter().find(|it| it.partition == partition))
+        // Every release lists its replicas in the order of their partitions.
+        self.replicas.get(self.replicas.binary_search_by_key(&partition, |replica| replica.partition).ok()?)
     }
 }
 

@@ -24,22 +24,38 @@ fn hosts(facts: &Facts<'_>, state: &State) -> Vec<NodeId> {
     state.nodes.keys().copied().filter(fit).collect()
 }
 
-fn zone(facts: &Facts<'_>, node: NodeId) -> String {
-    facts.nodes.get(&node).map(|n| n.zone.clone()).unwrap_or_default()
+/// How bad a node is as a standby beside `others`, which hold the partition too. The fields are in the order of their weight.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Crowding {
+    shares_zone: bool,
+    /// How many actives of the same node it stands by for. If these are even, the actives of a failed node spread evenly.
+    backed: usize,
+    replicas: usize,
+    node: NodeId,
 }
 
-/// Picks the least loaded host that is not in `holders`, preferring a zone that none of them is in.
-fn pick_standby(facts: &Facts<'_>, hosts: &[NodeId], holders: &[NodeId], loads: &Loads) -> Option<NodeId> {
-    let zones: Vec<String> = holders.iter().map(|h| zone(facts, *h)).collect();
-    hosts
-        .iter()
-        .copied()
-        .filter(|h| !holders.contains(h))
-        .min_by_key(|h| (zones.contains(&zone(facts, *h)), loads.replicas(*h), *h))
+impl Crowding {
+    fn of(facts: &Facts<'_>, loads: &Loads, active: Option<NodeId>, others: &[NodeId], node: NodeId) -> Self {
+        let zone = |node: NodeId| facts.nodes.get(&node).map_or("", |seen| &seen.zone);
+        let shares_zone = others.iter().chain(&active).any(|other| *other != node && zone(*other) == zone(node));
+        Self { shares_zone, backed: loads.backed(active, node), replicas: loads.replicas(node), node }
+    }
+}
+
+/// Picks the best host that does not hold the partition yet.
+fn pick_standby(
+    facts: &Facts<'_>,
+    hosts: &[NodeId],
+    active: Option<NodeId>,
+    standbys: &[NodeId],
+    loads: &Loads,
+) -> Option<NodeId> {
+    let free = hosts.iter().copied().filter(|host| active != Some(*host) && !standbys.contains(host));
+    free.min_by_key(|host| Crowding::of(facts, loads, active, standbys, *host))
 }
 
 /// Gives new partitions an active and standbys.
-pub(crate) fn initial(
+pub(super) fn initial(
     facts: &Facts<'_>,
     state: &State,
     partitions: impl Iterator<Item = PartitionId>,
@@ -56,15 +72,14 @@ pub(crate) fn initial(
             .min_by_key(|h| (!facts.is_preferred(**h), loads.actives(**h), **h == facts.me, **h));
         let Some(target) = best.copied() else { return };
         loads.move_active(None, target);
-        let mut holders = vec![target];
+        let mut standbys = Vec::new();
         for _ in 0..facts.standbys {
-            let Some(standby) = pick_standby(facts, &hosts, &holders, &loads) else {
+            let Some(standby) = pick_standby(facts, &hosts, Some(target), &standbys, &loads) else {
                 break;
             };
-            loads.add_standby(standby);
-            holders.push(standby);
+            loads.add_standby(Some(target), standby);
+            standbys.push(standby);
         }
-        let standbys = holders.split_off(1);
         let highest = facts.nodes.values().filter_map(|n| n.report?.replica(partition)).map(|r| r.epoch.0).max();
         let epoch = Epoch(highest.unwrap_or(0) + 1);
         let entry = Partition { standbys, ..Partition::default() };
@@ -107,7 +122,7 @@ fn push_order(
 }
 
 /// Adds standbys where too few are live, and drops standbys that have been dead for `replace_after`.
-pub(crate) fn standbys(facts: &Facts<'_>, state: &State, settings: &Settings, loads: &mut Loads, plan: &mut Plan) {
+pub(super) fn standbys(facts: &Facts<'_>, state: &State, settings: &Settings, loads: &mut Loads, plan: &mut Plan) {
     let hosts = hosts(facts, state);
     let wanted = facts.standbys as usize;
     for (partition, entry) in &state.partitions {
@@ -124,12 +139,10 @@ pub(crate) fn standbys(facts: &Facts<'_>, state: &State, settings: &Settings, lo
         let gone = |s: &NodeId| leaves(s) || facts.nodes.get(s).is_none_or(|n| n.liveness == Liveness::Dead);
         let present = |new: &Vec<NodeId>| new.iter().filter(|s| !gone(s)).count();
         while present(&new) < wanted && new.len() < wanted + 2 {
-            let mut holders = new.clone();
-            holders.extend(entry.active);
-            let Some(standby) = pick_standby(facts, &hosts, &holders, loads) else {
+            let Some(standby) = pick_standby(facts, &hosts, entry.active, &new, loads) else {
                 break;
             };
-            loads.add_standby(standby);
+            loads.add_standby(entry.active, standby);
             new.push(standby);
         }
         // Drop the standby on a node that is being evacuated once enough other standbys are nearly caught up, or as many as the
@@ -211,8 +224,8 @@ fn find_imbalance(facts: &Facts<'_>, state: &State) -> Option<Imbalance> {
     Some(Imbalance { to, partitions }).filter(|uneven| !uneven.partitions.is_empty())
 }
 
-/// After a quiet period, moves one active or drops one surplus standby.
-pub(crate) fn rebalance(facts: &Facts<'_>, state: &State, settings: &Settings, loads: &Loads, plan: &mut Plan) {
+/// After a quiet period, moves one active, drops one surplus standby, or adds one that will make a crowded one surplus.
+pub(super) fn rebalance(facts: &Facts<'_>, state: &State, settings: &Settings, loads: &Loads, plan: &mut Plan) {
     let calm = facts.now.saturating_sub(facts.calm_since) >= settings.rebalance_after;
     let settled = state.partitions.values().all(|p| p.stage == Stage::Confirmed);
     if !settings.rebalance || !calm || !settled {
@@ -240,8 +253,41 @@ pub(crate) fn rebalance(facts: &Facts<'_>, state: &State, settings: &Settings, l
         e.standbys.len() > facts.standbys as usize && e.standbys.iter().all(|s| is_warm(facts, **p, *s))
     });
     if let Some((partition, entry)) = surplus {
-        let drop = entry.standbys.iter().copied().max_by_key(|s| (loads.replicas(*s), *s));
+        let drop = entry
+            .standbys
+            .iter()
+            .copied()
+            .max_by_key(|s| Crowding::of(facts, loads, entry.active, &entry.standbys, *s));
         let standbys = entry.standbys.iter().copied().filter(|s| Some(*s) != drop).collect();
         plan.commands.push(Command::SetStandbys { partition: *partition, revision: entry.revision, standbys });
+    } else if state.partitions.values().all(|entry| entry.standbys.len() <= facts.standbys as usize) {
+        plan.commands.extend(spread_standby(facts, state, loads));
     }
+}
+
+/// Finds a standby whose node backs at least two more actives of one node than another host does, within the zone rules.
+fn spread_standby(facts: &Facts<'_>, state: &State, loads: &Loads) -> Option<Command> {
+    let hosts = hosts(facts, state);
+    let is_uneven = |active: &NodeId| {
+        let backed = || hosts.iter().filter(|host| *host != active).map(|host| loads.backed(Some(*active), *host));
+        backed().max() >= backed().min().map(|fewest| fewest + 2)
+    };
+    let uneven: Vec<_> = hosts.iter().copied().filter(is_uneven).collect();
+    let mut partitions =
+        state.partitions.iter().filter(|(_, entry)| entry.active.is_some_and(|it| uneven.contains(&it)));
+    partitions.find_map(|(partition, entry)| {
+        let is_steady = entry.standbys.iter().all(|it| hosts.contains(it) && is_warm(facts, *partition, *it));
+        if !is_steady || state.blocking_pause(Some(*partition), facts.wall).is_some() {
+            return None;
+        }
+        let better = entry.standbys.iter().find_map(|crowded| {
+            let others: Vec<_> = entry.standbys.iter().copied().filter(|other| other != crowded).collect();
+            let crowding = |node| Crowding::of(facts, loads, entry.active, &others, node);
+            let (now, best) =
+                (crowding(*crowded), crowding(pick_standby(facts, &hosts, entry.active, &others, loads)?));
+            (best.shares_zone <= now.shares_zone && best.backed + 2 <= now.backed).then_some(best.node)
+        })?;
+        let standbys = entry.standbys.iter().copied().chain([better]).collect();
+        Some(Command::SetStandbys { partition: *partition, revision: entry.revision, standbys })
+    })
 }

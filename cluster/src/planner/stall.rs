@@ -10,6 +10,7 @@ use super::{Facts, Trigger};
 use crate::detector::{Moment, ms_between};
 use crate::history::{EventKind, Evidence, Reason, Symptom};
 use crate::options::Settings;
+use crate::report::NodeReport;
 use crate::state::{Partition, Stage, State};
 
 /// With no other active to compare with, an active counts as stalled only after its input has waited this multiple of
@@ -65,9 +66,13 @@ pub(super) fn find_trigger(
         return Some(trigger(facts, Reason::Stuck, loop_age, [Some(own), None]));
     }
     let waiting = Duration::from_millis(replica.waiting_ms);
-    // A successor would wait for the same schema.
+    // A successor would wait for the same schema, and have the same quota.
     let waits_for_registry = replica.problem_code == Some(Problem::SchemaRegistryUnavailable);
-    if waits_for_registry || waiting < facts.stalled_after * REACHABLE_FACTOR {
+    let is_throttled = report.kafka_problem_code == Some(Problem::KafkaThrottled);
+    if waits_for_registry || is_throttled || waiting < facts.stalled_after * REACHABLE_FACTOR {
+        return None;
+    }
+    if is_overloaded(report, partition, waiting) {
         return None;
     }
     let own = by(active, format!("input_waits {} ms", replica.waiting_ms));
@@ -80,6 +85,13 @@ pub(super) fn find_trigger(
         others.0.is_empty() && connected_standby.is_some() && waiting >= slower(gap).saturating_mul(COMMIT_ROUND_TRIPS);
     (alone && waiting >= facts.stalled_after * ALONE_FACTOR)
         .then(|| trigger(facts, Reason::Stalled, waiting, [Some(own), heard]))
+}
+
+/// Whether another active of the node has recently needed almost as long, and got its commit. The node's commits then stand in a
+/// queue, which promotions would only lengthen.
+fn is_overloaded(report: &NodeReport, partition: PartitionId, waiting: Duration) -> bool {
+    let mut others = report.replicas.iter().filter(|other| other.role == Role::Active && other.partition != partition);
+    others.any(|other| Duration::from_millis(other.waited_ms).saturating_mul(SLOWER_FACTOR) > waiting)
 }
 
 /// Collects evidence from standbys that a silent active still commits, which means that it is only cut off from its

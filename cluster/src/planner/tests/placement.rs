@@ -25,6 +25,39 @@ fn the_first_placement_spreads_actives_and_standbys() {
     }
 }
 
+/// The largest difference between the numbers of one node's actives that two other nodes back.
+fn standby_skew(world: &World) -> usize {
+    let loads = Loads::of(&world.state);
+    let skew = |active: &NodeId| {
+        let backed = || world.nodes.keys().filter(|it| *it != active).map(|it| loads.backed(Some(*active), *it));
+        backed().max().unwrap() - backed().min().unwrap()
+    };
+    world.nodes.keys().map(skew).max().unwrap()
+}
+
+#[test]
+fn the_actives_of_any_node_fall_evenly_on_the_others() {
+    for (nodes, partitions, standbys) in [(3, 96, 1), (3, 480, 1), (4, 50, 1), (5, 100, 2)] {
+        assert!(standby_skew(&World::settled(nodes, partitions, standbys)) <= 1, "{nodes} nodes");
+    }
+}
+
+#[test]
+fn standbys_that_crowd_one_node_are_spread_without_moving_an_active_or_leaving_a_zone() {
+    for (zones, skew) in [(["", "", ""], 0), (["east", "east", "west"], 8)] {
+        let mut world = World::settled(3, 24, 1);
+        world.nodes.values_mut().zip(zones).for_each(|(sim, zone)| sim.zone = zone.into());
+        for (partition, entry) in world.state.partitions.clone() {
+            let standbys = vec![NodeId(if entry.active == Some(NodeId(3)) { 1 } else { 3 })];
+            world.apply(Command::SetStandbys { partition, revision: entry.revision, standbys });
+        }
+        world.follow();
+        assert_eq!((standby_skew(&world), rebalance_fully(&mut world), standby_skew(&world)), (8, 0, skew));
+        assert!(world.state.partitions.values().all(|entry| entry.standbys.len() == 1));
+        assert_eq!(Loads::of(&world.state).backed(Some(NodeId(3)), NodeId(2)), 4);
+    }
+}
+
 #[test]
 fn one_partition_is_not_placed_on_the_raft_leader_if_another_node_is_there() {
     assert_eq!(World::settled(3, 1, 1).active(0), 2);

@@ -64,6 +64,20 @@ fn an_active_that_waits_for_the_schema_registry_is_not_replaced() {
 }
 
 #[test]
+fn a_quota_or_a_queue_on_its_node_is_no_stall() {
+    let (mut world, active) = healthy(6);
+    let neighbour = (1..6).find(|partition| world.active(*partition) == active).unwrap();
+    world.replica(active, 0).waiting_ms = 3_200;
+    assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled);
+    world.replica(active, neighbour).waited_ms = 2_000;
+    assert_eq!(failover_of(&world, 0), None, "its node is slow, but commits");
+    world.replica(active, 0).waiting_ms = 6_000;
+    assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled);
+    world.nodes.get_mut(&NodeId(active)).unwrap().report.kafka_problem_code = Some(Problem::KafkaThrottled);
+    assert_eq!(failover_of(&world, 0), None, "a successor has the same quota");
+}
+
+#[test]
 fn an_active_that_waits_as_long_as_the_others_did_of_late_is_not_replaced() {
     let (mut world, active) = healthy(3);
     let others = [(world.active(1), 1), (world.active(2), 2)];
