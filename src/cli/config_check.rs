@@ -6,8 +6,9 @@ use std::path::PathBuf;
 
 use hotspare_api::Exit;
 use hotspare_api::client::{Client, ClientArgs, ClientError, Format};
+use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::HistoryDoc;
-use hotspare_api::status::prediction::{BUILT_IN_FROM, PROMOTION_MS};
+use hotspare_api::status::prediction::{BUILT_IN_FROM, PROMOTION_MS, queueing_ms};
 use hotspare_cluster::{EventResult, Phases};
 use hotspare_config::Config;
 use hotspare_node::maintenance::failover_time::{Estimate, phases};
@@ -44,7 +45,7 @@ struct Promotion {
 }
 
 pub(crate) fn run(args: &CheckArgs, config: &Config, out: &mut dyn Write) -> CommandResult {
-    let promotion = promotion(args)?;
+    let promotion = promotion(args, config)?;
     let (cluster, standbys) = (&config.cluster, config.replication.standbys);
     writeln!(out, "good: cluster {}, voters {}, standbys of each partition {standbys}", cluster.name, cluster.voters)?;
     if args.show_origin {
@@ -68,12 +69,21 @@ pub(crate) fn run(args: &CheckArgs, config: &Config, out: &mut dyn Write) -> Com
     Ok(Exit::Done)
 }
 
-fn promotion(args: &CheckArgs) -> Result<Promotion, ClientError> {
-    let built_in = || Promotion {
-        span: Estimate { typical: PROMOTION_MS.iter().map(|(_, ms)| ms).sum(), worst: BUILT_IN_FROM.max_ms },
-        measured: BUILT_IN_FROM.text.to_owned(),
-    };
-    let Some(server) = &args.live else { return Ok(built_in()) };
+/// The built-in time until the last of a node's actives is back.
+fn built_in(actives: u32) -> Promotion {
+    let (one, queueing) = (PROMOTION_MS.iter().map(|(_, ms)| ms).sum::<f64>(), queueing_ms(actives));
+    let many =
+        if queueing > 0.0 { format!("; {queueing:.0} ms more for {actives} actives on a node") } else { String::new() };
+    Promotion {
+        span: Estimate { typical: one + queueing, worst: BUILT_IN_FROM.max_ms + 2.0 * queueing },
+        measured: format!("{}{many}", BUILT_IN_FROM.text),
+    }
+}
+
+fn promotion(args: &CheckArgs, config: &Config) -> Result<Promotion, ClientError> {
+    let nodes = u32::try_from(config.cluster.expected_slots.len()).unwrap_or(u32::MAX).max(1);
+    let planned = args.fleet.partitions.map(|partitions| partitions.div_ceil(nodes));
+    let Some(server) = &args.live else { return Ok(built_in(planned.unwrap_or(1))) };
     let client = Client::new(&ClientArgs {
         servers: vec![server.clone()],
         timeout: Timespan::from_secs(10),
@@ -85,15 +95,20 @@ fn promotion(args: &CheckArgs) -> Result<Promotion, ClientError> {
     let ended = history.events.iter().filter(|event| event.result == EventResult::Success);
     let mut times: Vec<f64> = ended.map(|event| promotion_ms(&event.phases_ms)).collect();
     times.sort_by(f64::total_cmp);
-    Ok(match (percentile(&times, 0.5), times.last()) {
+    let status: StatusDoc = client.get("/v1/status")?.document()?;
+    let busiest = status.nodes.iter().map(|node| u32::try_from(node.actives).unwrap_or(u32::MAX)).max();
+    let actives = planned.or(busiest).unwrap_or(1);
+    // The median is the partition in the middle of the queue.
+    let last = percentile(&times, 0.5).map(|median| median + queueing_ms(actives) / 2.0);
+    Ok(match (last, times.last()) {
         (Some(typical), Some(&worst)) => Promotion {
-            span: Estimate { typical, worst },
+            span: Estimate { typical, worst: worst.max(typical) },
             measured: format!("{} failovers of the cluster at {server}", times.len()),
         },
-        _ => Promotion {
-            measured: format!("the cluster at {server} has had no failover; {}", BUILT_IN_FROM.text),
-            ..built_in()
-        },
+        _ => {
+            let Promotion { span, measured } = built_in(actives);
+            Promotion { span, measured: format!("the cluster at {server} has had no failover; {measured}") }
+        }
     })
 }
 
@@ -161,6 +176,13 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("a partition needs about 3000 entries, and the limit is 3500"), "{text}");
+    }
+
+    #[test]
+    fn many_partitions_lengthen_the_prediction() {
+        let text = checked_for(FleetArgs { partitions: Some(480), ..FleetArgs::default() }, &[]);
+        assert!(text.contains("ms more for 160 actives on a node\n"), "{text}");
+        assert!(text.contains("failover.objective = 250ms: missed"), "{text}");
     }
 
     #[test]

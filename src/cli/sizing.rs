@@ -37,8 +37,8 @@ pub(crate) struct FleetArgs {
     /// Metrics per device, for the estimate. By default one for each configured value.
     #[arg(long, value_name = "M", requires = "devices", value_parser = clap::value_parser!(u32).range(1..))]
     pub metrics: Option<u32>,
-    /// Partitions of the input topic, for the estimate. By default 1.
-    #[arg(long, value_name = "P", requires = "devices", value_parser = clap::value_parser!(u32).range(1..))]
+    /// Partitions of the input topic, for the estimate and the failover time. By default 1.
+    #[arg(long, value_name = "P", value_parser = clap::value_parser!(u32).range(1..))]
     pub partitions: Option<u32>,
 }
 

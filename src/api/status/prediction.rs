@@ -1,6 +1,8 @@
 //! Predicts the typical failover and switchover time of the slowest partition. Uses the cluster's own measurements from
 //! the first one on, and built-in times before that.
 
+use std::collections::BTreeMap;
+
 use hotspare_cluster::View;
 
 use crate::document::{PartitionDoc, PredictedDoc, SettingsDoc};
@@ -14,6 +16,17 @@ pub const ELECT_MS: f64 = 5.1;
 const RECORDS_PER_MS: f64 = 100.0;
 /// The default duration of each promotion phase in milliseconds: the medians of the benchmark run [`BUILT_IN_FROM`].
 pub const PROMOTION_MS: [(&str, f64); 4] = [("decide", 5.2), ("fence", 5.5), ("catch_up", 0.8), ("first_output", 7.5)];
+
+/// What each further active of a failed node adds until the last one is back. Their promotions share the brokers.
+const PER_ACTIVE_MS: f64 = 2.0;
+/// [`PROMOTION_MS`] was measured with this many actives on the failed node.
+const REFERENCE_ACTIVES: u32 = 2;
+
+/// How much later than [`PROMOTION_MS`] says the last partition of a node with this many actives is back.
+#[must_use]
+pub fn queueing_ms(actives: u32) -> f64 {
+    f64::from(actives.saturating_sub(REFERENCE_ACTIVES)) * PER_ACTIVE_MS
+}
 
 /// The benchmark run in which the default durations of the failover phases were measured.
 pub struct ReferenceRun {
@@ -52,12 +65,22 @@ pub fn predict(view: &View, partitions: &[PartitionDoc], settings: &SettingsDoc)
         let leads = partition.active.as_ref().is_some_and(|active| view.leader == Some(active.node_id));
         if leads { ELECT_MS } else { 0.0 }
     };
+    let mut actives = BTreeMap::new();
+    let node = |partition: &PartitionDoc| partition.active.as_ref().map(|active| active.node_id);
+    partitions.iter().filter_map(node).for_each(|node| *actives.entry(node).or_default() += 1);
+    // A measured time is that of the partition in the middle of the queue.
+    let share = if measured.is_some() { 0.5 } else { 1.0 };
+    let queueing = |partition: &PartitionDoc| node(partition).map_or(0.0, |node| share * queueing_ms(actives[&node]));
     (!partitions.is_empty()).then(|| PredictedDoc {
         killed: worst(&|partition| {
             let estimate = DETECT_KILLED_MS + elect(partition) + promotion;
-            Some(history.killed.map_or(estimate, |typical| typical.total_ms) + catch_up_ms(partition, true)?)
+            Some(
+                history.killed.map_or(estimate, |typical| typical.total_ms)
+                    + queueing(partition)
+                    + catch_up_ms(partition, true)?,
+            )
         }),
-        silent: worst(&|partition| Some(silent + catch_up_ms(partition, true)?)),
+        silent: worst(&|partition| Some(silent + queueing(partition) + catch_up_ms(partition, true)?)),
         switchover: worst(&|partition| Some(switchover + catch_up_ms(partition, false)?)),
         measured_failovers: history.failover.map_or(0, |typical| typical.samples),
     })
@@ -107,6 +130,16 @@ mod tests {
         near(found.killed, 0.2 + 19.0);
         near(found.silent, 310.0 + 19.0);
         near(found.switchover, 19.0 - 5.2);
+    }
+
+    #[test]
+    fn the_last_of_many_partitions_of_a_node_is_back_later() {
+        let view = healthy_view();
+        let one = status(&snapshot(view.clone())).partitions.remove(0);
+        let [few, many] = [2, 160].map(|count| predict(&view, &vec![one.clone(); count], &SETTINGS).unwrap());
+        near(many.killed, few.killed.unwrap() + 158.0 * PER_ACTIVE_MS);
+        near(many.silent, few.silent.unwrap() + 158.0 * PER_ACTIVE_MS);
+        assert_eq!(many.switchover, few.switchover);
     }
 
     #[test]
