@@ -19,6 +19,7 @@ use hotspare_kafka::{
     CommitError, CommitResult, Event, KafkaLog, KafkaOptions, Log, Message, OffsetSpec, Properties, Topic, Topics,
     Writer,
 };
+use hotspare_system::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 use model::Model;
 use rdkafka::mocking::MockCluster;
@@ -113,7 +114,7 @@ fn fixture() -> Fixture {
 
 impl Fixture {
     fn writer(&self) -> Box<dyn Writer> {
-        self.log.fence(P0).unwrap_or_else(|error| panic!("fencing: {error}")).writer
+        block_on(self.log.fence(P0)).unwrap_or_else(|error| panic!("fencing: {error}")).writer
     }
 }
 
@@ -121,7 +122,7 @@ impl Fixture {
 fn commit_with_retries(writer: &mut dyn Writer, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
     let begin = Instant::now();
     loop {
-        match writer.transact(messages) {
+        match block_on(writer.transact(messages)) {
             Err(CommitError::Aborted(_)) if begin.elapsed() < WITHIN => {}
             done => return done,
         }
@@ -139,7 +140,7 @@ fn a_reader_that_was_kept_warm_leaves_nothing_out() {
         let log = KafkaLog::new(fixture.options.clone()).expect("a log");
         log.keep_warm(&[P0]);
         std::thread::sleep(Duration::from_millis(100));
-        let (mut reader, mut next, begin) = (log.input_reader(P0).expect("a reader"), 0, Instant::now());
+        let (mut reader, mut next, begin) = (block_on(log.input_reader(P0)).expect("a reader"), 0, Instant::now());
         reader.assign(P0, Offset(0)).expect("assigned");
         while begin.elapsed() < Duration::from_secs(1) {
             broker.produce(input, &[Rec::new(0, "k", "v")]);
@@ -166,18 +167,18 @@ fn a_broker_that_came_back_fences_like_one_that_stayed() {
         broker.create_topic(topic, 1, &[]);
     }
     let log = KafkaLog::new(options).expect("a log");
-    let mut old = log.fence(P0).expect("fenced").writer;
+    let mut old = block_on(log.fence(P0)).expect("fenced").writer;
     commit_with_retries(&mut *old, &[message(Topic::Changelog, "old")]).expect("committed");
-    log.prepare(P0).expect("prepared");
+    block_on(log.prepare(P0)).expect("prepared");
     broker.kill9();
     broker.start_again();
-    let fenced = log.fence(P0).unwrap_or_else(|error| panic!("fencing: {error}"));
+    let fenced = block_on(log.fence(P0)).unwrap_or_else(|error| panic!("fencing: {error}"));
     assert_eq!(fenced.method, "direct");
     // The commit marker may appear twice if the broker died before it recorded the transaction as complete.
     let (_, end) = log.bounds(Topic::Changelog, P0).expect("an end");
     assert_eq!(fenced.changelog_end, end);
     assert!(matches!(end, Offset(2 | 3)), "{end:?}");
-    assert!(matches!(old.transact(&[message(Topic::Changelog, "zombie")]), Err(CommitError::Fenced(_))));
+    assert!(matches!(block_on(old.transact(&[message(Topic::Changelog, "zombie")])), Err(CommitError::Fenced(_))));
 }
 
 #[test]
@@ -221,7 +222,8 @@ fn a_partition_that_had_no_leader_is_found_as_soon_as_it_has_one() {
 
     // The same broker under a new leader epoch refuses the cached one, until the client has fetched the metadata.
     let elect = || brokers.partition_leader(&options.topics.changelog, 0, Some(1)).expect("a leader");
-    let look_up = || log.offsets(&[(Topic::Changelog, P0)], OffsetSpec::End).remove(0).map_err(|it| it.to_string());
+    let look_up =
+        || block_on(log.offsets(&[(Topic::Changelog, P0)], OffsetSpec::End)).remove(0).map_err(|it| it.to_string());
     elect();
     assert!(look_up().is_err_and(|error| error.contains("FencedLeaderEpoch")));
     assert_eq!(look_up(), Ok(Offset(0)));

@@ -12,6 +12,7 @@ use hotspare_replica::active::TenureEnd;
 use hotspare_replica::amendment::amend;
 use hotspare_replica::testing::{BEGIN_MS, P0, Running, WITHIN, broker, committed, finish, wait_known};
 use hotspare_system::sync::Mutex;
+use hotspare_system::task::block_on;
 use hotspare_types::Offset;
 use hotspare_windows::changelog::{Counters, Progress};
 use hotspare_windows::settings::Semantics;
@@ -23,8 +24,11 @@ const TENURES: i64 = 12;
 type Node = hotspare_replica::testing::Node<Store>;
 
 fn start_node(kafka: &Arc<Mutex<Kafka>>, seed: u64, trouble_permille: u32) -> Node {
-    let settings = Semantics::from_toml("[input]\ntopic = \"readings\"\n").expect("the defaults");
-    Node::start(kafka, settings, seed, trouble_permille)
+    Node::start(kafka, defaults(), seed, trouble_permille)
+}
+
+fn defaults() -> Semantics {
+    Semantics::from_toml("[input]\ntopic = \"readings\"\n").expect("the defaults")
 }
 
 /// Appends readings of five devices, each reporting every ten minutes. Some readings are late.
@@ -56,7 +60,7 @@ fn failovers_on_a_broker_that_loses_requests_change_no_output() {
     assert!(windows.len() > 200 && dead_letters.len() > 20, "{} and {}", windows.len(), dead_letters.len());
 
     let kafka = broker();
-    let mut nodes = [1, 2].map(|seed| start_node(&kafka, seed, 100));
+    let nodes = [1, 2].map(|seed| start_node(&kafka, seed, 100));
     let share = RECORDS / TENURES;
     let (mut old, mut fenced): (Option<(usize, Running)>, _) = (None, 0);
     for tenure in 0..TENURES {
@@ -89,9 +93,9 @@ fn failovers_on_a_broker_that_loses_requests_change_no_output() {
         (entries, kafka.bounds("changelog", 0).expect("it is there").end)
     };
     assert!(i64::try_from(changelog).is_ok_and(|entries| entries < end), "nothing was compacted");
-    for node in &mut nodes {
+    for node in &nodes {
         assert_eq!(*node.troubles.lock(), Vec::<String>::new());
-        node.standbys.stop();
+        node.release();
     }
     assert_eq!(committed(&kafka, "windows"), windows);
     assert_eq!(committed(&kafka, "dead-letters"), dead_letters);
@@ -127,7 +131,7 @@ fn a_recreated_input_is_read_only_once_an_operator_says_from_where() {
     let TenureEnd::Barred(bar) = end else { panic!("{end:?}") };
     assert!(bar.why.contains("recreated: offset 50 belongs to the one with id"), "{}", bar.why);
     assert_eq!(committed(&kafka, "windows"), before, "nothing is read");
-    let topic_id = node.log.input_reader(P0).expect("a reader").topic_id();
+    let topic_id = block_on(node.log.input_reader(P0)).expect("a reader").topic_id();
     let amended = amend::<Counters>(&*node.log, P0, |progress, origin| {
         progress.next_input_offset = Offset(0);
         (origin.input_topic_id, origin.input_leader_epoch, origin.begun_anew_at) = (topic_id, None, progress.commit);
@@ -164,7 +168,8 @@ fn a_second_cluster_of_the_same_name_fences_nobody_and_names_the_owner() {
     feed(&kafka, 0..50);
     let running = node.promote(1);
     node.wait_consumed(1, 50, &running);
-    let other = Node { cluster_id: "theirs", ..start_node(&kafka, 1, 0) };
+    let mut other = start_node(&kafka, 1, 0);
+    other.cluster_id = "theirs";
     let end = other.promote(7).1.join().expect("no panic");
     let TenureEnd::Barred(bar) = end else { panic!("{end:?}") };
     for part in ["id ours (last written by a at a:1)", "this one has id theirs", "take-over --cluster-id theirs"] {

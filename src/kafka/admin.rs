@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hotspare_system::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -87,10 +88,10 @@ impl Admin {
 
     /// Sends a request to the controller, because no other broker of a ZooKeeper cluster accepts topic changes.
     fn call_controller<R: SupportedRequest>(&self, request: &R) -> Result<R::Response, RequestError> {
-        let controller = self.brokers.metadata(&[])?.controller_id.0;
+        let controller = block_on(self.brokers.metadata(&[]))?.controller_id.0;
         match self.brokers.address_of(controller) {
-            Some(address) => self.brokers.send(&address, request)?.wait_while(self.timeout, &mut || true),
-            None => self.brokers.call_any(request),
+            Some(address) => block_on(block_on(self.brokers.send(&address, request))?.wait(self.timeout)),
+            None => block_on(self.brokers.call_any(request)),
         }
     }
 
@@ -100,12 +101,12 @@ impl Admin {
 
     /// The partition count, or `None` if the topic does not exist.
     pub fn partitions(&self, topic: &str) -> Result<Option<u32>, LogError> {
-        Ok(self.brokers.partitions(topic)?)
+        Ok(block_on(self.brokers.partitions(topic))?)
     }
 
     /// Describes the topics that exist. Never triggers automatic topic creation.
     pub fn find(&self, names: &[&str]) -> Result<ClusterDescription, LogError> {
-        let response = self.brokers.metadata(names)?;
+        let response = block_on(self.brokers.metadata(names))?;
         let mut topics = BTreeMap::new();
         for found in &response.topics {
             let name = found.name.as_ref().map_or("", |name| &**name);
@@ -139,7 +140,7 @@ impl Admin {
             resource.with_resource_name(text(name)).with_configuration_keys(None)
         };
         let request = DescribeConfigsRequest::default().with_resources(topics.keys().map(all).collect());
-        for found in self.brokers.call_any(&request)?.results {
+        for found in block_on(self.brokers.call_any(&request))?.results {
             check_with_message("DescribeConfigs", &found.resource_name, found.error_code, found.error_message)?;
             let settings = found.configs.into_iter().filter_map(|setting| {
                 let value = setting.value?;
@@ -165,9 +166,9 @@ impl Admin {
 
     fn fetch_offsets(&self, group: &str, topic: &str) -> Result<BTreeMap<PartitionId, Offset>, RequestError> {
         let refused = |error| RequestError::Refused { what: "FindCoordinator", of: group.to_owned(), error };
-        let coordinator = self.brokers.find_coordinator(CoordinatorType::Group, group)?.map_err(refused)?;
+        let coordinator = block_on(self.brokers.find_coordinator(CoordinatorType::Group, group))?.map_err(refused)?;
         let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(None);
-        let response = self.brokers.call(&coordinator, &request)?;
+        let response = block_on(self.brokers.call(&coordinator, &request))?;
         check("OffsetFetch", group, response.error_code)?;
         let mut offsets = BTreeMap::new();
         for found in response.topics.iter().filter(|found| **found.name == *topic).flat_map(|found| &found.partitions) {

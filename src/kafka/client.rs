@@ -9,15 +9,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use factory::ClientFactory;
 use hotspare_system::sync::Mutex;
+use hotspare_system::task::{self, block_on};
 use hotspare_types::{Offset, PartitionId};
 use uuid::Uuid;
 
 use crate::client::options::KafkaOptions;
-use crate::consumer::read_back::read_back;
+use crate::consumer::read_back::{Sharing, read_back};
 use crate::error::LogError;
 use crate::log::{Chunk, FenceResult, FirstReads, Log, LogIdentity, OffsetSpec, Reader, Topics};
+use crate::producer::leaders::EndOffsets;
 use crate::producer::transaction::{TransactionWriter, WRITTEN_TOPICS, is_fence_complete};
 use crate::properties::{ClientKind, ignored_properties};
 use crate::record::Topic;
@@ -37,10 +40,10 @@ pub struct KafkaLog {
     warming: Arc<Mutex<WarmUp>>,
 }
 
-/// The work of the warm-up thread. At most one runs at a time.
+/// The work of the warm-up task. At most one runs at a time.
 #[derive(Default)]
 struct WarmUp {
-    /// The partitions of the newest request that the thread has not begun.
+    /// The partitions of the newest request that the task has not begun.
     wanted: Option<Vec<PartitionId>>,
     is_running: bool,
 }
@@ -68,37 +71,40 @@ impl KafkaLog {
         warn_of_ignored_properties(&options)?;
         let clients = Arc::new(ClientFactory::new(options)?);
         if !interval.is_zero() {
-            let weak = Arc::downgrade(&clients);
-            std::thread::spawn(move || ClientFactory::run_monitoring(&weak, interval));
+            task::io().spawn(ClientFactory::run_monitoring(Arc::downgrade(&clients), interval));
         }
+        task::io().spawn(ClientFactory::watch_connections(Arc::downgrade(&clients)));
         Ok(Self { clients, warming: Arc::default() })
     }
 
-    fn lookup<const N: usize>(
+    async fn lookup<const N: usize>(
         &self,
         topic: Topic,
         partition: PartitionId,
         specs: [OffsetSpec; N],
     ) -> Result<[Offset; N], LogError> {
         let ClientFactory { options, reading, .. } = &*self.clients;
-        Ok(bounds(reading, options.topics.of(topic), partition_index(partition), specs)?.map(Offset))
+        Ok(bounds(reading, options.topics.of(topic), partition_index(partition), specs).await?.map(Offset))
     }
 
-    /// Also returns whether the topics are unchanged since `meanwhile` ran.
+    async fn new_writer(&self, partition: PartitionId) -> Result<TransactionWriter, LogError> {
+        let (options, coordinator) = (&self.clients.options, self.clients.coordinator(partition));
+        let topics = WRITTEN_TOPICS.map(|topic| options.topics.of(topic));
+        let (compressor, within) = (options.compressor()?, options.operation_timeout);
+        Ok(TransactionWriter::fence(coordinator, (&topics, partition), compressor, within).await?)
+    }
+
+    /// Completes a fence. Also returns whether the topics are unchanged.
     ///
     /// A stalled broker can complete a fence without writing the abort marker of the open transaction. The successor
     /// has the same producer id, so its first commit would also publish the dead active's records. The fence therefore
     /// compares the last stable offset with the high watermark and aborts any open transaction.
-    fn fence_with(
+    async fn abort_leftovers(
         &self,
         partition: PartitionId,
-        meanwhile: Option<&mut dyn FnMut()>,
+        mut writer: TransactionWriter,
+        mut ends: Vec<EndOffsets>,
     ) -> Result<(FenceResult, bool), LogError> {
-        let (options, coordinator) = (&self.clients.options, self.clients.coordinator(partition));
-        let topics = WRITTEN_TOPICS.map(|topic| options.topics.of(topic));
-        let (compressor, within) = (options.compressor()?, options.operation_timeout);
-        let (mut writer, mut ends) =
-            TransactionWriter::fence(coordinator, (&topics, partition), compressor, within, meanwhile)?;
         for attempt in 0..ABORT_ATTEMPTS {
             let open = WRITTEN_TOPICS.into_iter().zip(&ends).filter(|(_, end)| end.stable < end.high_watermark);
             let open: Vec<_> = open.map(|(topic, _)| topic).collect();
@@ -107,43 +113,49 @@ impl KafkaLog {
                 return Ok((FenceResult { writer: Box::new(writer), changelog_end, method: "direct" }, attempt == 0));
             }
             tracing::warn!(%partition, ?open, "a transaction is still open, aborting it if it is the old active's");
-            ends = writer.abort_leftovers(&open).map_err(|error| LogError::Unavailable(error.to_string()))?;
+            ends = writer.abort_leftovers(&open).await.map_err(|error| LogError::Unavailable(error.to_string()))?;
         }
-        let id = options.transactional_id(partition);
+        let id = self.clients.options.transactional_id(partition);
         Err(LogError::Unavailable(format!(
             "fencing {id}: a transaction stays open. Repair: if it does not end, find it with kafka-transactions.sh find-hanging \
              and abort it"
         )))
     }
 
-    fn first_reads(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<FirstReads, LogError> {
+    fn named<'a>(&'a self, from: &[(Topic, Offset)]) -> Vec<(&'a str, Offset)> {
+        from.iter().map(|(topic, offset)| (self.clients.options.topics.of(*topic), *offset)).collect()
+    }
+
+    async fn first_reads(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<FirstReads, LogError> {
         let ClientFactory { options, reading, .. } = &*self.clients;
         let input = [(options.topics.input.as_str(), partition_index(partition))];
         let [start, stable] = [OffsetSpec::Start, OffsetSpec::Stable].map(|it| OffsetLookup::send(reading, &input, it));
-        let chunks = self.read_back(partition, from)?;
-        Ok(FirstReads { chunks, input_bounds: (Offset(start.wait_for_all()?[0]), Offset(stable.wait_for_all()?[0])) })
+        let chunks = read_back(reading, partition_index(partition), &self.named(from), Sharing::Shared).await?;
+        let input_bounds = (Offset(start.wait_for_all().await?[0]), Offset(stable.wait_for_all().await?[0]));
+        Ok(FirstReads { chunks, input_bounds })
     }
 }
 
+#[async_trait]
 impl Topics for KafkaLog {
     fn reader(&self, topic: Topic, _name: &str) -> Result<Box<dyn Reader>, LogError> {
         Ok(Box::new(self.clients.reader(topic, Uuid::nil())?))
     }
 
-    fn bounds(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        Ok(self.lookup(topic, partition, [OffsetSpec::Start, OffsetSpec::Stable])?.into())
+    async fn range(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
+        Ok(self.lookup(topic, partition, [OffsetSpec::Start, OffsetSpec::Stable]).await?.into())
     }
 
     fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
         // The last stable offset comes first, or a record that arrives between the lookups could be skipped.
-        let [stable] = self.lookup(topic, partition, [OffsetSpec::Stable])?;
-        let [since] = self.lookup(topic, partition, [OffsetSpec::Since(time_ms)])?;
+        let [stable] = block_on(self.lookup(topic, partition, [OffsetSpec::Stable]))?;
+        let [since] = block_on(self.lookup(topic, partition, [OffsetSpec::Since(time_ms)]))?;
         Ok(if since.0 < 0 { stable } else { since.min(stable) })
     }
 
     fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError> {
         let ClientFactory { options, reading, .. } = &*self.clients;
-        let count = reading.partitions(options.topics.of(topic))?;
+        let count = block_on(reading.partitions(options.topics.of(topic)))?;
         if let Some(count) = count.filter(|_| topic == Topic::Input) {
             options.input_partitions.store(count, Ordering::Relaxed);
         }
@@ -151,58 +163,60 @@ impl Topics for KafkaLog {
     }
 }
 
+#[async_trait]
 impl Log for KafkaLog {
-    fn input_reader(&self, _partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
+    async fn input_reader(&self, _partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
         let ClientFactory { options, reading, .. } = &*self.clients;
         let cached = reading.cached(&options.topics.input);
         let is_fresh = cached.error.is_none() && cached.refreshed_at.is_some_and(|at| at.elapsed() < TOPIC_ID_AGE_MAX);
-        let metadata = if is_fresh { cached } else { reading.refresh(&options.topics.input)? };
+        let metadata = if is_fresh { cached } else { reading.refresh(&options.topics.input).await? };
         Ok(Box::new(self.clients.reader(Topic::Input, metadata.id)?))
     }
 
-    fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
+    async fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
         let ClientFactory { options, reading, .. } = &*self.clients;
         let named: Vec<_> =
             partitions.iter().map(|(topic, it)| (options.topics.of(*topic), partition_index(*it))).collect();
-        let offsets = OffsetLookup::send(reading, &named, spec).wait();
+        let offsets = OffsetLookup::send(reading, &named, spec).wait().await;
         if offsets.iter().any(Result::is_err) {
             // Let the next lookup find the current leaders. It reports its own errors.
-            drop(reading.metadata(&Vec::from_iter(named.iter().map(|(topic, _)| *topic).collect::<BTreeSet<_>>())));
+            let topics = Vec::from_iter(named.iter().map(|(topic, _)| *topic).collect::<BTreeSet<_>>());
+            drop(reading.metadata(&topics).await);
         }
         offsets.into_iter().map(|offset| Ok(Offset(offset?))).collect()
     }
 
-    fn prepare(&self, partition: PartitionId) -> Result<(), LogError> {
-        Ok(warm::connect(&self.clients, partition)?)
+    async fn prepare(&self, partition: PartitionId) -> Result<(), LogError> {
+        Ok(warm::connect(&self.clients, partition).await?)
     }
 
-    fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
-        Ok(self.fence_with(partition, None)?.0)
+    async fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
+        let mut writer = self.new_writer(partition).await?;
+        let ends = writer.refresh_ends().await?;
+        Ok(self.abort_leftovers(partition, writer, ends).await?.0)
     }
 
-    fn fence_and_read(
+    async fn fence_and_read(
         &self,
         partition: PartitionId,
         from: &[(Topic, Offset)],
     ) -> Result<(FenceResult, Option<FirstReads>), LogError> {
-        let mut reads = None;
-        let (fenced, is_unchanged) =
-            self.fence_with(partition, Some(&mut || reads = self.first_reads(partition, from).ok()))?;
-        Ok((fenced, reads.filter(|_| is_unchanged)))
+        let mut writer = self.new_writer(partition).await?;
+        writer.begin_early();
+        let (ends, reads) = tokio::join!(writer.refresh_ends(), self.first_reads(partition, from));
+        let (fenced, is_unchanged) = self.abort_leftovers(partition, writer, ends?).await?;
+        Ok((fenced, reads.ok().filter(|_| is_unchanged)))
     }
 
-    fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
-        let ClientFactory { options, reading, .. } = &*self.clients;
-        let wanted: Vec<_> = from.iter().map(|(topic, offset)| (options.topics.of(*topic), *offset)).collect();
-        read_back(reading, partition_index(partition), &wanted).or_else(|_| {
-            // The cached leaders or topic ids may be stale.
-            reading.metadata(&WRITTEN_TOPICS.map(|topic| options.topics.of(topic)))?;
-            read_back(reading, partition_index(partition), &wanted)
-        })
-    }
-
-    fn input_ends(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        Ok(self.lookup(Topic::Input, partition, [OffsetSpec::Stable, OffsetSpec::End])?.into())
+    async fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
+        let (ClientFactory { options, reading, .. }, wanted) = (&*self.clients, self.named(from));
+        let read = || read_back(reading, partition_index(partition), &wanted, Sharing::Alone);
+        if let Ok(chunks) = read().await {
+            return Ok(chunks);
+        }
+        // The cached leaders or topic ids may be stale.
+        reading.metadata(&WRITTEN_TOPICS.map(|topic| options.topics.of(topic))).await?;
+        read().await
     }
 
     fn keep_warm(&self, partitions: &[PartitionId]) {
@@ -217,15 +231,19 @@ impl Log for KafkaLog {
             state.is_running = state.wanted.is_some();
             state.wanted.take()
         };
-        std::thread::spawn(move || std::iter::from_fn(next).for_each(|wanted| warm::maintain(&clients, &wanted)));
+        task::io().spawn(async move {
+            while let Some(wanted) = next() {
+                warm::maintain(&clients, &wanted).await;
+            }
+        });
     }
 
     fn check_access(&self) -> Result<(), LogError> {
         let ClientFactory { options, reading, writing, .. } = &*self.clients;
-        reading.check_access(&[Topic::Input, Topic::Changelog].map(|topic| options.topics.of(topic)), false)?;
-        writing.check_access(&WRITTEN_TOPICS.map(|topic| options.topics.of(topic)), true)?;
-        let _first =
-            writing.find_coordinator(CoordinatorType::Transactions, &options.transactional_id(PartitionId(0)))?;
+        block_on(reading.check_access(&[Topic::Input, Topic::Changelog].map(|topic| options.topics.of(topic)), false))?;
+        block_on(writing.check_access(&WRITTEN_TOPICS.map(|topic| options.topics.of(topic)), true))?;
+        let first = options.transactional_id(PartitionId(0));
+        let _coordinator = block_on(writing.find_coordinator(CoordinatorType::Transactions, &first))?;
         Ok(())
     }
 
@@ -240,10 +258,10 @@ impl Log for KafkaLog {
         self.clients.reading.round_trips()
     }
 
-    fn identity(&self) -> Result<LogIdentity, LogError> {
+    async fn identity(&self) -> Result<LogIdentity, LogError> {
         let ClientFactory { options, reading, .. } = &*self.clients;
         let name = &options.topics.changelog;
-        let response = reading.metadata(&[name])?;
+        let response = reading.metadata(&[name]).await?;
         // Brokers before Kafka 2.8 have no topic ids.
         let id = topic_metadata(&response, name).map(|found| found.topic_id).filter(|id| !id.is_nil());
         Ok(LogIdentity {

@@ -1,6 +1,7 @@
 //! The `read_committed` consumer. All readers of a topic share one session, which fetches for them.
 
 pub(crate) mod leader_epochs;
+mod pace;
 pub(crate) mod read_back;
 pub(crate) mod reader;
 mod request;

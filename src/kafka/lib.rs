@@ -1,7 +1,7 @@
 //! The Kafka client of the replicas: `read_committed` consumers and transactional producers with fast fencing.
 //!
 //! Replicas use the [`Log`] trait. [`KafkaLog`] implements it for a real cluster, and `model` (feature `simulation`) in
-//! memory. All calls block, because they run on the partition threads and never on the async runtime.
+//! memory. Its futures run on any executor: the connections have a runtime of their own.
 
 mod admin;
 mod auth;
@@ -23,7 +23,7 @@ pub use client::options::KafkaOptions;
 pub use error::{CommitError, LOGIN, LogError, forbidden};
 pub use log::{
     BrokerTime, Chunk, CommitResult, Event, FenceResult, FetchStatus, FirstReads, Log, LogEntry, LogIdentity,
-    ObservedEnd, OffsetSpec, Reader, Topics, Writer,
+    ObservedEnd, OffsetSpec, Reader, Sink, Topics, Writer,
 };
 pub use properties::{ClientKind, Properties, PropertySource};
 pub use record::{Message, OwnedRecord, Producer, Record, Topic, TopicNames};

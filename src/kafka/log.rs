@@ -1,9 +1,11 @@
 //! The traits through which replicas use Kafka.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
+use hotspare_system::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 
 use crate::error::{CommitError, LogError};
@@ -19,6 +21,9 @@ pub enum Event<'a> {
     /// A partition cannot be read. The client keeps retrying.
     Error(PartitionId, LogError),
 }
+
+/// Receives the events of a reader.
+pub type Sink<'a> = dyn FnMut(Event<'_>) + Send + 'a;
 
 /// A log end offset that a leader reported. Every record that was acknowledged before `sent_at` is below `end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +53,7 @@ pub struct BrokerTime {
 }
 
 /// Reads partitions of one topic at offsets that the caller gives (no consumer group membership), committed records only.
+#[async_trait]
 pub trait Reader: Send {
     /// Starts reading a partition at an offset.
     fn assign(&mut self, partition: PartitionId, offset: Offset) -> Result<(), LogError>;
@@ -67,11 +73,12 @@ pub trait Reader: Send {
 
     fn unassign(&mut self, partition: PartitionId) -> Result<(), LogError>;
 
-    /// Passes a bounded number of events to the sink. Waits up to `timeout` for the first one.
+    /// Passes a bounded number of events to the sink. Blocks for up to `timeout` until the first one.
     fn poll(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>));
 
-    /// Like [`Reader::poll`]. Once the sink sets `pause`, the reader may keep the remaining events for the next poll.
-    fn poll_until(&mut self, timeout: Duration, _pause: &Cell<bool>, sink: &mut dyn FnMut(Event<'_>)) {
+    /// Like [`Reader::poll`]. The readers of a [`Log`] do not block, and lose no event if the future is dropped. Once the sink sets
+    /// `pause`, the reader may keep the remaining events for the next call.
+    async fn recv(&mut self, timeout: Duration, _pause: &AtomicBool, sink: &mut Sink<'_>) {
         self.poll(timeout, sink);
     }
 
@@ -83,7 +90,7 @@ pub trait Reader: Send {
     /// Lets the reader pause for this long after records have arrived at the end of a partition, to fetch more with one request.
     fn set_linger(&mut self, _linger: Duration) {}
 
-    /// The log start offset and the last stable offset.
+    /// The log start offset and the last stable offset. Blocks.
     fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError>;
 
     /// Stores an offset to commit for lag monitoring. Replicas never resume from committed group offsets.
@@ -103,13 +110,14 @@ pub struct CommitResult {
 }
 
 /// Writes transactions of one partition; only the newest writer of a partition can commit.
-pub trait Writer: Send {
+#[async_trait]
+pub trait Writer: Send + Sync {
     /// Writes all messages in one transaction. `Ok` means that the coordinator has acknowledged the commit.
     ///
     /// If a batch is appended below [`Writer::end`], the log has lost a marker or its tail, and the transaction is aborted. After
     /// any abort the caller must check its earlier commits with `Log::read_back` before it writes again, because an abort marker
     /// also aborts an earlier commit whose marker was lost.
-    fn transact(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError>;
+    async fn transact(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError>;
 
     /// The lowest offset that the next record in a topic may get: the high watermark after the fence or the last abort, or the
     /// offset after the marker of the last commit to that topic. Sends no request.
@@ -168,12 +176,18 @@ pub enum OffsetSpec {
     Since(i64),
 }
 
-/// Read access to the topics of one hotspare cluster.
+/// Read access to the topics of one hotspare cluster. The methods that are not async block.
+#[async_trait]
 pub trait Topics: Send + Sync {
     fn reader(&self, topic: Topic, name: &str) -> Result<Box<dyn Reader>, LogError>;
 
     /// The log start offset and the last stable offset.
-    fn bounds(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError>;
+    async fn range(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError>;
+
+    /// Like [`Topics::range`].
+    fn bounds(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
+        block_on(self.range(topic, partition))
+    }
 
     /// The partition count, or `None` if the topic does not exist.
     fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError>;
@@ -187,44 +201,43 @@ pub trait Topics: Send + Sync {
 }
 
 /// Read and write access to the topics of one hotspare cluster, for its replicas.
+#[async_trait]
 pub trait Log: Topics {
     /// Returns a reader for an input partition. It knows the id of the topic before its first fetch.
-    fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError>;
-
-    /// The last stable offset and the high watermark of an input partition.
-    fn input_ends(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError>;
+    async fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError>;
 
     /// Looks up one offset of each partition, with one request to each leader and without retries.
-    fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>>;
+    async fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>>;
 
     /// Opens the connections for a later [`Log::fence`].
-    fn prepare(&self, partition: PartitionId) -> Result<(), LogError>;
+    async fn prepare(&self, partition: PartitionId) -> Result<(), LogError>;
 
     /// Fences every earlier writer of the partition.
-    fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError>;
+    async fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError>;
 
     /// Fences, and then reads back from these offsets, in as few round trips as possible. The caller is expected to commit soon.
-    /// The reads are left out if they fail.
-    fn fence_and_read(
+    /// Partitions that do this at the same time share their requests, so a chunk may be empty. The reads are left out if they fail.
+    async fn fence_and_read(
         &self,
         partition: PartitionId,
         from: &[(Topic, Offset)],
     ) -> Result<(FenceResult, Option<FirstReads>), LogError> {
-        let fenced = self.fence(partition)?;
-        let reads = self
-            .read_back(partition, from)
-            .and_then(|chunks| Ok(FirstReads { chunks, input_bounds: self.bounds(Topic::Input, partition)? }));
-        Ok((fenced, reads.ok()))
+        let fenced = self.fence(partition).await?;
+        let reads = async {
+            let chunks = self.read_back(partition, from).await.ok()?;
+            Some(FirstReads { chunks, input_bounds: self.range(Topic::Input, partition).await.ok()? })
+        };
+        Ok((fenced, reads.await))
     }
 
     /// Reads one chunk of each topic from the given offset, `read_uncommitted` and without waiting. An offset outside the log gives
     /// no entries and a [`Chunk::next`] inside the log. A missing topic is [`LogError::Unavailable`].
-    fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError>;
+    async fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError>;
 
     /// Keeps connections open for the partitions that this node may have to take over. Call it every few seconds.
     fn keep_warm(&self, partitions: &[PartitionId]);
 
-    /// Checks connectivity and all ACLs that replicas need. The error says how to fix the problem.
+    /// Checks connectivity and all ACLs that replicas need. The error says how to fix the problem. Blocks.
     fn check_access(&self) -> Result<(), LogError> {
         Ok(())
     }
@@ -239,7 +252,7 @@ pub trait Log: Topics {
         BTreeMap::new()
     }
 
-    fn identity(&self) -> Result<LogIdentity, LogError>;
+    async fn identity(&self) -> Result<LogIdentity, LogError>;
 }
 
 /// Consecutive entries of a partition, and the bounds of the partition when they were read.

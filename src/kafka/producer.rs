@@ -1,5 +1,5 @@
 //! The transactional producer.
 
 pub(crate) mod coordinator;
-mod leaders;
+pub(crate) mod leaders;
 pub(crate) mod transaction;

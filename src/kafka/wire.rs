@@ -8,7 +8,7 @@ pub(crate) mod connection;
 pub(crate) mod cut;
 mod decompress;
 mod legacy_messages;
-mod lookup_queue;
+pub(crate) mod merger;
 pub(crate) mod metadata;
 pub(crate) mod offsets;
 pub(crate) mod pool;

@@ -1,6 +1,5 @@
 //! Warns before a partition reaches a limit of its state or the process runs out of memory, and returns freed memory.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 use std::{fs, io, thread};
@@ -86,13 +85,27 @@ fn tightest_limit(root: &Path, data_limit: Option<u64>) -> Option<LimitUsage> {
     known.min_by_key(|limit| limit.max.saturating_sub(limit.used))
 }
 
-/// The memory that the process needs for its next checkpoint, which copies the state of a partition.
-pub(crate) fn memory_usage(replicas: &BTreeMap<PartitionId, ReplicaStatus>) -> Option<LimitUsage> {
-    let copied: u64 = replicas.values().map(|status| status.snapshot_bytes).sum();
-    let largest = replicas.values().map(|status| status.state_bytes.max(status.checkpoint_bytes.unwrap_or(0))).max();
-    let mut sample = SAMPLE.lock();
-    sample.state_bytes = replicas.values().map(|status| status.state_bytes).sum();
-    sample.memory.map(|memory| LimitUsage { used: memory.used + largest.unwrap_or(0).saturating_sub(copied), ..memory })
+/// The sizes of a node's replicas.
+#[derive(Default)]
+pub(crate) struct Sizes {
+    state_bytes: u64,
+    copied_bytes: u64,
+    largest_bytes: u64,
+}
+
+impl Sizes {
+    pub(crate) fn add(&mut self, status: &ReplicaStatus) {
+        self.state_bytes += status.state_bytes;
+        self.copied_bytes += status.snapshot_bytes;
+        self.largest_bytes = self.largest_bytes.max(status.state_bytes).max(status.checkpoint_bytes.unwrap_or(0));
+    }
+
+    /// The memory that the process needs for its next checkpoint, which copies the state of a partition.
+    pub(crate) fn memory_usage(&self) -> Option<LimitUsage> {
+        let (mut sample, next_bytes) = (SAMPLE.lock(), self.largest_bytes.saturating_sub(self.copied_bytes));
+        sample.state_bytes = self.state_bytes;
+        sample.memory.map(|memory| LimitUsage { used: memory.used + next_bytes, ..memory })
+    }
 }
 
 /// The warnings for the heartbeat: at most one about the partitions that are active here, and one about memory.

@@ -21,6 +21,7 @@ mod supervisor;
 pub mod topics;
 mod traces;
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -35,7 +36,7 @@ use hotspare_replica::checkpoint::CheckpointServer;
 use hotspare_system::failpoints;
 use hotspare_system::failpoints::VersionOverride;
 use hotspare_system::sync::Mutex;
-use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport, Problem};
+use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport, Problem, Role};
 use kafka_watch::KafkaWatch;
 pub use process::run_process;
 use supervisor::{Supervisor, SupervisorOptions};
@@ -92,19 +93,24 @@ struct Reporter {
 
 impl Replicas for Reporter {
     fn report(&self) -> NodeReport {
-        let (kafka_problem, disk_failed) = (self.watch.problem(), self.statuses.checkpoint_problem());
-        let in_force = self.statuses.settings_hashes();
-        let replicas = self.statuses.all();
-        let active = replicas.iter().filter(|(_, status)| status.role == hotspare_types::Role::Active);
-        let limits = active.filter_map(|(partition, status)| Some((*partition, status.limit?)));
+        let (mut replicas, mut limits, mut in_force) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let (kafka_problem, mut disk_failed, mut sizes) = (self.watch.problem(), None, capacity::Sizes::default());
+        let now = Instant::now();
+        self.statuses.for_each(|partition, status| {
+            replicas.push(status.report(partition, now));
+            limits.extend(status.limit.filter(|_| status.role == Role::Active).map(|limit| (partition, limit)));
+            in_force.extend(status.settings_hash);
+            disk_failed = disk_failed.take().or_else(|| status.checkpoint_problem.clone());
+            sizes.add(status);
+        });
         NodeReport {
-            warnings: capacity::warnings(&self.slot, limits, capacity::memory_usage(&replicas)),
+            warnings: capacity::warnings(&self.slot, limits.into_iter(), sizes.memory_usage()),
             partitions_of_input: self.watch.partitions(),
             kafka_ok: self.watch.is_ok(),
             kafka_age_ms: self.watch.age_ms(),
             kafka_heard_ms: self.watch.heard_ms(),
             kafka_gap_ms: self.watch.gap_ms(),
-            replicas: self.statuses.reports(),
+            replicas,
             stopping: self.health.is_stopping(),
             semantics_hash: in_force.first().copied().unwrap_or(self.semantics_hash),
             rules: hotspare_windows::settings::program_rules(),
@@ -228,7 +234,8 @@ async fn start_control_plane(
         registry: Arc::new(Registry::new(&config.schema_registry)),
         restore: options::restore(config, &log, &statuses, &devices),
         devices,
-        rules: options::active(config),
+        active: options::active(config),
+        input_start: options::input_start(config),
         name: format!("{} at {}", config.node.slot, config.peers.advertise),
         log,
         statuses,
@@ -250,7 +257,7 @@ pub async fn run_simulated(
     started(&parts.cluster, &parts.statuses);
     let cluster = parts.cluster.clone();
     let (end_work, work_ended) = watch::channel(false);
-    let supervisor = tokio::spawn(Supervisor::new(parts)?.run(until(work_ended)));
+    let supervisor = tokio::spawn(Supervisor::new(parts).run(until(work_ended)));
     stop.await;
     shut_down(config, &cluster, &health, &end_work, Some(supervisor)).await;
     cluster.shutdown().await;
@@ -276,7 +283,7 @@ async fn run_replicas(
         };
         // The topic may have been created by others, or without the settings that the configuration asks for.
         if let Some(retention_ms) = topics.found.delete_retention_ms(config.topics.changelog()) {
-            parts.restore.rules.age_max = Duration::from_millis(retention_ms);
+            parts.restore.checkpoints.age_max = Duration::from_millis(retention_ms);
         }
         let meters = parts.statuses.meters().clone();
         let (config, health) = (Arc::clone(config), Arc::clone(health));
@@ -288,8 +295,7 @@ async fn run_replicas(
             partition_count(&cluster),
             work_ended.clone(),
         ));
-        let running = Supervisor::new(parts)?;
-        supervisor = Some(tokio::spawn(running.run(until(work_ended))));
+        supervisor = Some(tokio::spawn(Supervisor::new(parts).run(until(work_ended))));
     }
     stop_requested.await;
     shut_down(config, &cluster, health, &end_work, supervisor).await;

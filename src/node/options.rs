@@ -6,9 +6,10 @@ use hotspare_cluster::tls::PeerTls;
 use hotspare_cluster::{Options, Settings};
 use hotspare_config::Config;
 use hotspare_kafka::Log;
-use hotspare_replica::active::{ActiveOptions, StartPosition};
+use hotspare_replica::active::ActiveOptions;
 use hotspare_replica::checkpoint;
 use hotspare_replica::checkpointer::CheckpointOptions;
+use hotspare_replica::control::StartPosition;
 use hotspare_system::failpoints::VersionOverride;
 use hotspare_types::{FORMAT_LEVEL, Slot};
 use hotspare_windows::settings::InputStart;
@@ -73,13 +74,16 @@ pub(super) fn cluster(config: &Config, version_override: &VersionOverride, tls: 
     }
 }
 
+pub(super) fn input_start(config: &Config) -> StartPosition {
+    match config.input.start {
+        InputStart::Earliest => StartPosition::Earliest,
+        InputStart::Latest => StartPosition::Latest,
+        InputStart::At(time) => StartPosition::AtMs(time.as_millisecond()),
+    }
+}
+
 pub(super) fn active(config: &Config) -> ActiveOptions {
     ActiveOptions {
-        input_start: match config.input.start {
-            InputStart::Earliest => StartPosition::Earliest,
-            InputStart::Latest => StartPosition::Latest,
-            InputStart::At(time) => StartPosition::AtMs(time.as_millisecond()),
-        },
         commit_interval: config.active.commit_interval.get(),
         is_interval_flexible: config.is_commit_interval_flexible(),
         commit_entries_max: usize::try_from(config.active.commit_entries_max).unwrap_or(usize::MAX),
@@ -91,7 +95,7 @@ pub(super) fn active(config: &Config) -> ActiveOptions {
 }
 
 pub(super) fn restore(config: &Config, log: &Arc<dyn Log>, statuses: &Statuses, devices: &Devices) -> Restorer {
-    let rules = CheckpointOptions {
+    let checkpoints = CheckpointOptions {
         folder: config.node.data_dir.join("checkpoints"),
         cluster: config.cluster.name.clone(),
         interval: config.checkpoint.interval.get(),
@@ -107,7 +111,7 @@ pub(super) fn restore(config: &Config, log: &Arc<dyn Log>, statuses: &Statuses, 
     Restorer {
         log: Arc::clone(log),
         semantics: Arc::clone(config.semantics()),
-        rules,
+        checkpoints,
         statuses: statuses.clone(),
         observer: Some(Arc::new(devices.clone())),
         storage: if config.state.on_disk {
@@ -116,7 +120,7 @@ pub(super) fn restore(config: &Config, log: &Arc<dyn Log>, statuses: &Statuses, 
             Backing::Memory
         },
         peers: None,
-        distrusted: Arc::default(),
+        scheduler: Arc::default(),
     }
 }
 

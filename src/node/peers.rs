@@ -1,4 +1,4 @@
-//! Lets restore threads fetch checkpoints from peers over the control plane's connections.
+//! Lets restores fetch checkpoints from peers over the control plane's connections.
 
 use std::time::Duration;
 

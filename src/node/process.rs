@@ -4,10 +4,13 @@ use std::io::{self, IsTerminal as _};
 
 use hotspare_config::Config;
 use hotspare_config::sections::LogFormat;
+use hotspare_system::task;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing_subscriber::EnvFilter;
 
 use crate::{NodeError, folder, memory};
+
+const WORKERS_MAX: usize = 4;
 
 /// Runs this process as a node until SIGTERM or SIGINT. Call it once, before starting other threads.
 ///
@@ -48,7 +51,11 @@ fn raise_open_files_limit() {
 }
 
 fn run_on_runtime(config: Config) -> Result<(), NodeError> {
-    let runtime = tokio::runtime::Runtime::new()?;
+    let runtime = {
+        // The control plane and the HTTP server need few threads on any machine.
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        builder.enable_all().thread_name("node").worker_threads(task::cores().min(WORKERS_MAX)).build()?
+    };
     let result = runtime.block_on(crate::run(config));
     // Do not wait for blocking tasks: a DNS lookup may hang on an unresponsive server.
     runtime.shutdown_background();

@@ -1,6 +1,6 @@
 //! Type aliases that instantiate the generic types of `hotspare_replica` with the window store.
 
-use hotspare_replica::{last_commit, queries, restore, standby, status};
+use hotspare_replica::{last_commit, queries, restore, status};
 use hotspare_windows::changelog::Counters;
 use hotspare_windows::store::{QueryPage, Store};
 
@@ -9,4 +9,3 @@ pub type LastCommit = last_commit::LastCommit<Counters>;
 pub type ReplicaStatus = status::ReplicaStatus<Counters>;
 pub type Statuses = status::Statuses<Store>;
 pub(crate) type Restorer = restore::Restorer<Store>;
-pub(crate) type Standbys = standby::Standbys<Store>;

@@ -8,6 +8,7 @@ use hotspare_config::sections::SchemaRegistrySection;
 use hotspare_readings::{SchemaBundle, SchemaId};
 use hotspare_system::sync::Mutex;
 use hotspare_system::thread;
+use hotspare_system::workers::Workers;
 
 use crate::api;
 use crate::http::RegistryError;
@@ -23,6 +24,8 @@ pub(crate) type LookupResult = Result<Option<Arc<SchemaBundle>>, RegistryError>;
 pub struct Registry {
     settings: SchemaRegistrySection,
     recent: Mutex<RecentLookups>,
+    /// Runs the lookups of all partitions, which block.
+    pub(crate) workers: Workers,
 }
 
 #[derive(Default)]
@@ -35,12 +38,12 @@ struct RecentLookups {
 impl Registry {
     #[must_use]
     pub fn new(settings: &SchemaRegistrySection) -> Self {
-        Self { settings: settings.clone(), recent: Mutex::default() }
+        Self { settings: settings.clone(), recent: Mutex::default(), workers: Workers::new("registry", 2) }
     }
 
-    /// Returns the schema, or `None` if each instance lacked it at some moment after this call began.
-    pub(crate) fn lookup(&self, id: SchemaId, subject: &str) -> LookupResult {
-        let (called_at, key) = (Instant::now(), (id, subject.to_owned()));
+    /// Returns the schema, or `None` if each instance lacked it at some moment after `called_at`.
+    pub(crate) fn lookup(&self, id: SchemaId, subject: &str, called_at: Instant) -> LookupResult {
+        let key = (id, subject.to_owned());
         let mut recent = self.recent.lock();
         if let Some((_, at, result)) = recent.results.iter().find(|(other, ..)| *other == key)
             && (*at > called_at || matches!(result, Ok(Some(_))))

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use hotspare_readings::{SchemaBundle, SchemaId};
 use hotspare_replica::active::{GateState, InputGate};
-use hotspare_system::mpsc::{Receiver, channel};
-use hotspare_system::thread;
+use hotspare_system::task;
+use hotspare_system::workers::Task;
 use hotspare_types::record::InputRecord;
 use hotspare_types::{Offset, Problem};
 use hotspare_windows::store::Store;
@@ -43,8 +43,8 @@ struct Request {
     /// The offset of the held record.
     offset: Offset,
     starts_at: Instant,
-    /// Receives the start of the lookup, the end offset of the input before it, and the result.
-    response: Receiver<(Instant, Option<Offset>, LookupResult)>,
+    /// Returns the start of the lookup, the end offset of the input before it, and the result. `None` once it has.
+    response: Option<Task<(Instant, Option<Offset>, LookupResult)>>,
 }
 
 impl SchemaGate {
@@ -67,16 +67,19 @@ impl SchemaGate {
         let previous = self.request.as_ref().filter(|previous| previous.id == id);
         let delay = previous.map_or(Duration::ZERO, |it| REPEAT_AFTER.saturating_sub(it.starts_at.elapsed()));
         let (registry, input_end) = (Arc::clone(&self.registry), Arc::clone(&self.input_end));
-        let ((sender, response), requested) = (channel(), subject.clone());
-        thread::spawn(move || {
-            thread::sleep(delay);
-            let end = input_end();
-            drop(sender.send((Instant::now(), end, registry.lookup(id, &requested))));
-        });
+        let requested = subject.clone();
+        let response = Some(self.registry.workers.spawn(async move {
+            task::sleep(delay).await;
+            let (end, at) = (input_end(), Instant::now());
+            // Partitions that have come this far by then share one request.
+            registry.workers.yield_now().await;
+            (at, end, registry.lookup(id, &requested, at))
+        }));
         self.request = Some(Request { id, subject, offset, starts_at: Instant::now() + delay, response });
     }
 }
 
+#[async_trait]
 impl InputGate<Store> for SchemaGate {
     fn is_needed(&self, store: &Store) -> bool {
         store.uses_registry()
@@ -108,16 +111,19 @@ impl InputGate<Store> for SchemaGate {
         true
     }
 
-    fn wait(&mut self, timeout: Duration) -> GateState {
-        let Some(request) = &self.request else { return GateState::Open };
+    async fn wait(&mut self, timeout: Duration) -> GateState {
+        let Some(request) = &mut self.request else { return GateState::Open };
+        let Some(response) = &mut request.response else { return GateState::Open };
+        let response = task::timeout(timeout, response).await;
+        request.response.take_if(|_| response.is_some());
         let Request { id, offset, starts_at, .. } = *request;
         let subject = request.subject.clone();
-        let failure = match request.response.recv_timeout(timeout) {
-            Ok((_, _, Ok(Some(bundle)))) => {
+        let failure = match response {
+            Some((_, _, Ok(Some(bundle)))) => {
                 self.fetched.insert(id, bundle);
                 return GateState::Open;
             }
-            Ok((at, end, Ok(None))) => {
+            Some((at, end, Ok(None))) => {
                 let settled = self.ends.settle(at, end.unwrap_or(offset).max(Offset(offset.0 + 1)));
                 if offset < settled {
                     self.unknown.insert(id, settled);
@@ -127,9 +133,8 @@ impl InputGate<Store> for SchemaGate {
                 self.start_request(id, subject, offset);
                 return GateState::Closed(None);
             }
-            Ok((_, _, Err(error))) => Some(error.to_string()),
-            Err(RecvTimeoutError::Disconnected) => Some("the request ended without a result".to_owned()),
-            Err(RecvTimeoutError::Timeout) => None,
+            Some((_, _, Err(error))) => Some(error.to_string()),
+            None => None,
         };
         if let Some(error) = failure {
             if self.error.as_ref() != Some(&error) {

@@ -1,6 +1,7 @@
 //! Supplies schemas to commands that read existing records.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use hotspare_config::sections::SchemaRegistrySection;
 use hotspare_readings::{SchemaBundle, SchemaId};
@@ -37,7 +38,7 @@ impl SchemaSource {
         let found = match self.stored.get(id) {
             Some(bundle) => Some(bundle.clone()),
             None if self.unknown.covers(id, Offset(0), self.highest_known.into_iter()) => return Ok(None),
-            None => self.registry.lookup(id, &subject(topic, id, ids))?.map(Arc::unwrap_or_clone),
+            None => self.registry.lookup(id, &subject(topic, id, ids), Instant::now())?.map(Arc::unwrap_or_clone),
         };
         match found {
             Some(_) => self.highest_known = self.highest_known.max(Some(id)),

@@ -10,6 +10,7 @@ use hotspare_config::sections::SchemaRegistrySection;
 use hotspare_readings::SchemaId::{Guid, Number};
 use hotspare_replica::active::{GateState, InputGate as _};
 use hotspare_system::sync::Mutex;
+use hotspare_system::task::block_on;
 use hotspare_system::tls::provider;
 use hotspare_types::record::InputRecord;
 use hotspare_types::state_machine::StateMachine as _;
@@ -78,7 +79,7 @@ fn record(offset: i64) -> InputRecord<'static> {
 /// Applies a record as an active does, or returns the problem that holds it.
 fn apply(gate: &mut SchemaGate, store: &mut Store, offset: i64) -> Result<(), String> {
     while !gate.admit(store, &record(offset)) {
-        while let GateState::Closed(problem) = gate.wait(Duration::from_secs(90)) {
+        while let GateState::Closed(problem) = block_on(gate.wait(Duration::from_secs(90))) {
             problem.map_or(Ok(()), |problem| Err(problem.text))?;
         }
     }
@@ -98,9 +99,9 @@ fn a_record_waits_for_an_instance_that_lags() {
     let (mut gate, mut store) = (gate(&settings), store());
     gate.ends.lag_max = Duration::from_secs(3600);
     assert!(!gate.admit(&mut store, &record(0)));
-    assert_eq!(gate.wait(Duration::from_secs(90)), GateState::Closed(None));
+    assert_eq!(block_on(gate.wait(Duration::from_secs(90))), GateState::Closed(None));
     mock.set("/schemas/ids/7", 200, json!({"schema": SCHEMA}));
-    while gate.wait(Duration::from_secs(90)) != GateState::Open {}
+    while block_on(gate.wait(Duration::from_secs(90))) != GateState::Open {}
     apply(&mut gate, &mut store, 0).unwrap();
     assert_eq!(store.counters().counted, 1);
     let requests = mock.requests.lock();
@@ -116,7 +117,7 @@ fn different_unknown_ids_share_one_wait() {
     apply(&mut gate, &mut store, 0).unwrap();
     for id in 8..12 {
         assert!(!gate.admit(&mut store, &InputRecord { value: Some(&[0, 0, 0, 0, id, 42]), ..record(id.into()) }));
-        assert_eq!(gate.wait(Duration::from_secs(90)), GateState::Open, "the first response settles id {id}");
+        assert_eq!(block_on(gate.wait(Duration::from_secs(90))), GateState::Open, "the first response settles id {id}");
     }
 }
 

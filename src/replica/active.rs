@@ -1,4 +1,4 @@
-//! One tenure of an active: fence, catch up, then process input and commit. Each tenure runs on its own thread.
+//! One tenure of an active: fence, catch up, then process input and commit.
 
 mod clock;
 mod committing;
@@ -11,34 +11,31 @@ mod recovery;
 mod tasks;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use clock::InputClock;
-use committing::Committer;
+use committing::CommitOutcome;
 use fail::fail_point;
 pub use gate::{GateState, InputGate};
 use handover::Handover;
-pub use handover::Predecessor;
 use hotspare_kafka::{Log, Reader, Writer};
+use hotspare_system::sync::Mutex;
+use hotspare_system::workers::Task;
 use hotspare_types::batch::BatchSize;
-use hotspare_types::changelog::Origin;
 use hotspare_types::state_machine::StateMachine;
-use hotspare_types::{Epoch, EventId, Offset, PartitionId, PromotionPhases, PromotionPoint, Role};
-use promotion::PromotionResult;
+use hotspare_types::{Epoch, EventId, Offset, OperationId, PartitionId, PromotionPhases, PromotionPoint};
+use promotion::{PromotionError, PromotionResult};
 use reading::{ReadOutcome, ReadPosition};
-use recovery::EndWatch;
 
-use crate::control::{HandoverResult, PromotionStats, TenureControl, TenureEvent};
+use crate::checkpointer::OwnedReplica;
+use crate::control::{Directives, Ending, HandoverResult, Order, PromotionStats, TenureEvent};
 use crate::drill_hook;
 use crate::machine::Replica;
-use crate::offset_watch::CHECK_INTERVAL;
-use crate::standby::{OwnedReplica, StandbyHandle};
-use crate::status::{InputStatus, PromotionBar, Statuses};
+use crate::offset_watch::{CHECK_INTERVAL, Watched};
+use crate::scheduler::{Scheduler, Turn};
+use crate::standby::{Dropped, Standby};
+use crate::status::{InputStatus, PromotionBar, Published};
 
-const POLL: Duration = Duration::from_millis(20);
-/// The poll timeout while clients are sending queries.
-const POLL_WHILE_QUERIED: Duration = Duration::from_millis(2);
 /// How long the first transaction of a tenure waits for input.
 const FIRST_POLL: Duration = Duration::from_millis(25);
 /// How many timers fire between two checks of the commit limits.
@@ -47,8 +44,6 @@ const RETRY_AFTER: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Clone, Copy)]
 pub struct ActiveOptions {
-    /// Where to start reading the input if the changelog has no commit.
-    pub input_start: StartPosition,
     /// The time between commits while there is something to commit.
     pub commit_interval: Duration,
     /// Whether commits may come later, while nobody waits for them or the broker is busy.
@@ -83,14 +78,6 @@ impl ActiveOptions {
     }
 }
 
-#[derive(Debug, Clone, Copy)]
-pub enum StartPosition {
-    Earliest,
-    Latest,
-    /// The first record at or after this time, in Unix milliseconds.
-    AtMs(i64),
-}
-
 /// How a tenure ended.
 #[derive(Debug, Clone)]
 pub enum TenureEnd {
@@ -112,36 +99,44 @@ pub enum TenureEnd {
     Failed(String),
 }
 
-/// An assignment to be the active of a partition for one epoch.
-pub struct Tenure<M: StateMachine> {
-    pub partition: PartitionId,
-    pub epoch: Epoch,
+/// Why a promotion has stopped before it had the replica.
+enum Interruption {
+    End(TenureEnd),
+    Dropped(Dropped),
+}
+
+impl From<TenureEnd> for Interruption {
+    fn from(end: TenureEnd) -> Self {
+        Self::End(end)
+    }
+}
+
+/// The time during which this node is the active of a partition in one epoch.
+pub(crate) struct Tenure<M: StateMachine> {
+    pub(crate) partition: PartitionId,
+    pub(crate) order: Order,
     /// Whether this process was already the active in this epoch.
-    pub renewed: bool,
-    /// Whether the partition has ever had a commit, so that it must not start empty.
-    pub had_state: bool,
-    /// The cluster id and node name to record in each commit.
-    pub writer: Origin,
-    pub log: Arc<dyn Log>,
-    /// The standby thread, which owns the replica before and after the tenure.
-    pub standbys: StandbyHandle<M>,
-    pub rules: ActiveOptions,
-    pub statuses: Statuses<M>,
-    pub control: Arc<TenureControl>,
-    /// In a switchover, the old active, which keeps working until this node is ready.
-    pub predecessor: Option<Predecessor>,
-    pub gate: Option<Box<dyn InputGate<M>>>,
+    pub(crate) is_renewed: bool,
+    pub(crate) node_name: String,
+    pub(crate) log: Arc<dyn Log>,
+    pub(crate) options: ActiveOptions,
+    pub(crate) status: Arc<Published<M>>,
+    pub(crate) scheduler: Arc<Scheduler>,
+    pub(crate) directives: Directives,
+    /// Held from the fence until the first commit.
+    pub(crate) turn: Option<Turn>,
+    pub(crate) gate: Option<Box<dyn InputGate<M>>>,
+    pub(crate) report: Box<dyn Fn(TenureEvent) + Send + Sync>,
 }
 
 struct ActiveLoop<M: StateMachine> {
     tenure: Tenure<M>,
     owned: OwnedReplica<M>,
-    /// `None` while the commit thread holds the writer.
+    /// `None` while a commit has the writer.
     writer: Option<Box<dyn Writer>>,
-    committer: Option<Committer<M>>,
-    /// Whether the committer has a commit in flight.
-    is_committing: bool,
-    /// The configured size limit of a transaction. The limit in `tenure.rules` follows the pacer.
+    /// The commit that runs while the next batch is read.
+    in_flight: Option<Task<CommitOutcome>>,
+    /// The configured size limit of a transaction. The limit in `tenure.options` follows the pacer.
     commit_bytes_max: usize,
     input: Box<dyn Reader>,
     next_input: Offset,
@@ -154,7 +149,11 @@ struct ActiveLoop<M: StateMachine> {
     reported_at: Instant,
     clock: InputClock,
     position: ReadPosition,
-    watch: EndWatch,
+    watched: Arc<Mutex<Watched>>,
+    /// The last operation whose task this tenure has run.
+    done: Option<OperationId>,
+    /// Whether the tenure has looked for newer computation rules under the current settings.
+    has_checked_rules: bool,
     /// Whether the gate holds the next record.
     is_held: bool,
     /// Timestamp of the oldest record since the last commit.
@@ -164,100 +163,130 @@ struct ActiveLoop<M: StateMachine> {
 }
 
 impl<M: StateMachine> Tenure<M> {
-    pub fn run(self, report: impl Fn(TenureEvent)) -> TenureEnd {
-        let (partition, epoch) = (self.partition, self.epoch);
-        let role_before = self.statuses.all().get(&partition).map_or(Role::Standby, |status| status.role);
-        let standbys = self.standbys.clone();
-        let statuses = self.statuses.clone();
-        let end = match self.promote() {
-            Err(end) => {
-                standbys.cancel_request(partition);
-                statuses.update(partition, |status| {
-                    if status.role == Role::Promoting {
-                        // A divergent replica must not look like a promotion candidate again.
-                        status.role = if role_before == Role::Divergent { role_before } else { Role::Standby };
-                    }
-                });
-                end
-            }
-            Ok((mut running, promoted)) => {
-                let end = running.run(&promoted, &report);
-                running.hand_back(&end);
-                end
-            }
+    /// Returns how the tenure has ended, and the standby that follows it.
+    pub(crate) async fn run(self, standby: Standby<M>) -> (TenureEnd, Result<Standby<M>, Dropped>) {
+        (self.report)(TenureEvent::Began);
+        let (log, status, scheduler) = (Arc::clone(&self.log), Arc::clone(&self.status), Arc::clone(&self.scheduler));
+        let (end, owned) = match self.promote(standby).await {
+            Ok((active, promoted)) => active.run(&promoted).await,
+            Err(PromotionError::BeforeTaking(end, standby)) => return (end, standby.map(|standby| *standby)),
+            Err(PromotionError::AfterTaking(end, owned)) => (end, *owned),
         };
-        statuses.pacer().end_tenure(partition);
-        tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, ?end, "tenure over");
-        end
+        (end, Standby::start(owned, &log, &status, &scheduler).await)
+    }
+
+    fn epoch(&self) -> Epoch {
+        self.order.epoch
+    }
+
+    fn ending(&self) -> Option<Ending> {
+        self.directives.read(|directive| directive.ending(self.epoch()))
+    }
+
+    /// Lets the standby apply one fetch, unless the tenure is to end.
+    async fn follow(&mut self, standby: &mut Standby<M>, timeout: Duration) -> Result<(), Interruption> {
+        if self.ending().is_some() {
+            return Err(TenureEnd::Stopped.into());
+        }
+        standby.follow(timeout, &mut self.directives).await.map_err(Interruption::Dropped)?;
+        self.scheduler.workers.yield_now().await;
+        Ok(())
+    }
+
+    /// Starts fetching the input at the last offset that the replica knows. Records that turn out to be consumed are skipped later.
+    fn read_ahead(&self, replica: &Replica<M>, input: &mut dyn Reader) -> Result<(), TenureEnd> {
+        let Some(next) = replica.next_input() else { return Ok(()) };
+        let leader_epoch = replica.origin().and_then(|origin| origin.input_leader_epoch);
+        input.resume(self.partition, next, leader_epoch).map_err(|error| TenureEnd::Failed(error.to_string()))
+    }
+
+    fn takes_checkpoints(&self) -> bool {
+        self.directives.read(|directive| directive.takes_checkpoints)
     }
 }
 
 impl<M: StateMachine> ActiveLoop<M> {
     fn replica(&mut self) -> &mut Replica<M> {
-        &mut self.owned.0
+        &mut self.owned.replica
     }
 
-    fn run(&mut self, promoted: &PromotionResult, report: &impl Fn(TenureEvent)) -> TenureEnd {
-        let end = self.run_loop(promoted, report);
+    async fn run(mut self, promoted: &PromotionResult) -> (TenureEnd, OwnedReplica<M>) {
+        let end = self.run_loop(promoted).await;
+        self.tenure.turn = None;
         // The final input position is known only after the in-flight commit has finished.
-        match self.await_commit().err().unwrap_or(end) {
-            TenureEnd::Interrupted(reason) => self.tenure.await_kafka(reason),
+        let end = match self.await_commit().await.err().unwrap_or(end) {
+            TenureEnd::Interrupted(reason) => self.tenure.await_kafka(reason).await,
             end => end,
-        }
+        };
+        self.set_gate_state(GateState::Open);
+        self.replica().stand_by();
+        self.tenure.status.update(|status| {
+            status.input = InputStatus::default();
+            status.input_lag_records = None;
+        });
+        (end, self.owned)
     }
 
-    fn run_loop(&mut self, promoted: &PromotionResult, report: &impl Fn(TenureEvent)) -> TenureEnd {
-        let readings = match self.first_commit(promoted, report) {
+    async fn run_loop(&mut self, promoted: &PromotionResult) -> TenureEnd {
+        let readings = match self.first_commit(promoted).await {
             Ok(readings) => readings,
             Err(end) => return end,
         };
-        let (partition, epoch, method) = (self.tenure.partition, self.tenure.epoch, promoted.method);
+        let (partition, epoch, method) = (self.tenure.partition, self.tenure.epoch(), promoted.method);
         tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, method, readings, "active");
         loop {
-            if self.tenure.control.stopped() {
-                return TenureEnd::Stopped;
-            }
-            if self.tenure.control.finishing() {
-                return self.finish(report);
+            match self.tenure.ending() {
+                Some(Ending::Stop) => return TenureEnd::Stopped,
+                Some(Ending::Finish) => return self.finish().await,
+                None => {}
             }
             fail_point!("active_turn");
-            if let Err(end) = self.run_task(report).and_then(|()| self.step(self.poll_timeout(), false)) {
+            if let Err(end) = self.run_task().await {
                 return end;
             }
+            if let Err(end) = self.step(self.poll_timeout(), false).await {
+                return end;
+            }
+            self.tenure.scheduler.workers.yield_now().await;
         }
     }
 
     /// Commits the open batch and reports the next input offset for the successor.
-    fn finish(&mut self, report: &impl Fn(TenureEvent)) -> TenureEnd {
+    async fn finish(&mut self) -> TenureEnd {
         let stopped_at = Instant::now();
         fail_point!("handover_before_last_commit");
         let pending = !self.replica().pending().is_empty();
-        let end = if pending { self.commit(true) } else { self.await_commit() }.err().unwrap_or(TenureEnd::Stopped);
+        let end = self.settle(pending).await.err().unwrap_or(TenureEnd::Stopped);
         fail_point!("handover_after_last_commit");
         let next_input = Some(self.batch_begin).filter(|_| matches!(end, TenureEnd::Stopped));
-        report(TenureEvent::Finished(HandoverResult { next_input, stopped_at, last_commit: stopped_at.elapsed() }));
+        (self.tenure.report)(TenureEvent::Finished(HandoverResult {
+            next_input,
+            stopped_at,
+            last_commit: stopped_at.elapsed(),
+        }));
         end
     }
 
-    fn first_commit(&mut self, promoted: &PromotionResult, report: &impl Fn(TenureEvent)) -> Result<u64, TenureEnd> {
-        self.watch.shared.next_input.store(self.next_input.0, Ordering::Relaxed);
+    async fn first_commit(&mut self, promoted: &PromotionResult) -> Result<u64, TenureEnd> {
         // The first records get their arrival time from the wall clock, unless a commit has shown the broker's clock.
-        let (replica, wall_ms) = (&self.owned.0, hotspare_system::wall_clock_ms());
+        let (replica, wall_ms) = (&self.owned.replica, hotspare_system::wall_clock_ms());
         if replica.state().clock().is_used && !clock::is_wall_clock_confirmed(wall_ms, replica.followed_commit_ms) {
-            self.commit(true)?;
+            self.commit(true).await?;
         }
-        let readings = self.step(FIRST_POLL, true)?;
-        self.tenure.statuses.pacer().end_promotion(self.tenure.partition, Instant::now());
+        self.input.set_linger(self.tenure.options.short_linger());
+        let readings = self.step(FIRST_POLL, true).await?;
+        self.tenure.scheduler.pacer().end_promotion(self.tenure.partition, Instant::now());
+        self.tenure.turn = None;
         if let Some((operation, restart)) = &promoted.restarted {
             let words = restart.describe(self.first_record_ms);
             tracing::warn!(partition = %self.tenure.partition, words, "input lost");
-            self.tenure.control.take_task();
-            report(TenureEvent::TaskEnded(*operation, Ok(words)));
+            self.done = Some(*operation);
+            (self.tenure.report)(TenureEvent::TaskEnded(*operation, Ok(words)));
         }
-        drill_hook::trigger(PromotionPoint::Committed, self.tenure.partition, self.tenure.epoch);
+        drill_hook::trigger(PromotionPoint::Committed, self.tenure.partition, self.tenure.epoch());
         let ms = |time: Duration| time.as_secs_f64() * 1000.0;
         let Handover { prepare, last_commit, stopped_at, .. } = promoted.handover;
-        report(TenureEvent::Started(PromotionStats {
+        (self.tenure.report)(TenureEvent::Started(PromotionStats {
             phases: PromotionPhases {
                 prepare: ms(prepare),
                 last_commit: ms(last_commit),
@@ -273,25 +302,23 @@ impl<M: StateMachine> ActiveLoop<M> {
     }
 
     /// Polls the input once and commits if a commit is due. Returns the number of input records committed.
-    fn step(&mut self, wait: Duration, at_once: bool) -> Result<u64, TenureEnd> {
-        self.poll_commit()?;
-        self.check_if_suspicious()?;
+    async fn step(&mut self, wait: Duration, at_once: bool) -> Result<u64, TenureEnd> {
+        self.poll_commit().await?;
+        self.check_offsets().await?;
         self.report_position();
-        let queries = self.tenure.statuses.queries();
-        queries.serve(&self.owned.0);
-        let wait = queries.poll_timeout(wait, POLL_WHILE_QUERIED);
+        self.tenure.status.queries.serve(&self.owned.replica);
         if self.is_held {
-            self.wait_at_gate(wait);
+            self.wait_at_gate(wait).await;
             return Ok(0);
         }
         self.limit_batch();
         let wait = self.commit_due_in().map_or(wait, |due_in| wait.min(due_in));
-        match self.read(wait) {
+        match self.read(wait, at_once).await {
             ReadOutcome::More => {}
-            ReadOutcome::Held => return self.hold(at_once),
+            ReadOutcome::Held => return self.hold(at_once).await,
             ReadOutcome::Full => {
                 let records = self.replica().pending().records;
-                self.commit(at_once)?;
+                self.commit(at_once).await?;
                 self.seek(self.next_input)?;
                 return Ok(records);
             }
@@ -301,22 +328,22 @@ impl<M: StateMachine> ActiveLoop<M> {
                 self.seek(panicked.replay_from)?;
                 return Ok(0);
             }
-            ReadOutcome::Truncated(offset) => return self.resume_truncated_input(offset).map(|()| 0),
+            ReadOutcome::Truncated(offset) => return self.resume_truncated_input(offset).await.map(|()| 0),
             ReadOutcome::Lost(error) => return Err(TenureEnd::Failed(error)),
         }
         fail_point!("after_decode");
         self.advance_log_time();
         let pending = self.replica().pending();
-        let is_due = at_once || self.tenure.rules.is_full(pending) || self.commit_due_in() == Some(Duration::ZERO);
+        let is_due = at_once || self.tenure.options.is_full(pending) || self.commit_due_in() == Some(Duration::ZERO);
         if !pending.is_empty() {
             // The time until a commit is due does not count as waiting, or a quiet batch would look like a stall.
-            let is_waiting = is_due || self.is_committing;
-            self.tenure.statuses.update(self.tenure.partition, |status| {
+            let is_waiting = is_due || self.in_flight.is_some();
+            self.tenure.status.update(|status| {
                 status.waiting_since = is_waiting.then(|| status.waiting_since.unwrap_or_else(Instant::now));
             });
         }
         if is_due {
-            self.commit(at_once)?;
+            self.commit(at_once).await?;
             return Ok(pending.records);
         }
         self.take_checkpoint();
@@ -331,32 +358,16 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.input.resume(partition, to, leader_epoch).map_err(|error| TenureEnd::Failed(error.to_string()))
     }
 
-    /// Reports the input position to the consumer group and the status, and checks the end offsets of the other topics.
+    /// Reports the input position to the consumer group.
     fn report_position(&mut self) {
         if self.reported_at.elapsed() < CHECK_INTERVAL {
             return;
         }
         self.reported_at = Instant::now();
-        let partition = self.tenure.partition;
-        if !self.tenure.control.takes_checkpoints() {
+        if !self.tenure.takes_checkpoints() {
             // Clear any old checkpoint error: this active takes no checkpoints, so no successful write would clear it.
-            self.tenure.statuses.update(partition, |status| status.checkpoint_problem = None);
+            self.tenure.status.update(|status| status.checkpoint_problem = None);
         }
-        self.input.note_progress(partition, self.committed_input);
-        self.watch_ends();
-    }
-
-    fn hand_back(mut self, end: &TenureEnd) {
-        self.set_gate_state(GateState::Open);
-        self.replica().stand_by();
-        let role = if matches!(end, TenureEnd::Fenced { .. }) { Role::Fenced } else { Role::Restoring };
-        self.tenure.statuses.update(self.tenure.partition, |status| {
-            status.role = role;
-            status.input = InputStatus::default();
-        });
-        let standbys = self.tenure.standbys.clone();
-        // Drop the writer first, because it may still have an open transaction.
-        drop(self.writer);
-        standbys.follow(self.owned);
+        self.input.note_progress(self.tenure.partition, self.committed_input);
     }
 }

@@ -1,6 +1,7 @@
 //! Lets an operator amend a changelog by appending a modified progress record. The state entries do not change.
 
 use hotspare_kafka::{FenceResult, Log, Message, Topic};
+use hotspare_system::task::block_on;
 use hotspare_system::wall_clock_ms;
 use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress, ProgressCounters};
 use hotspare_types::{InputPosition, Offset, PartitionId, WallTime};
@@ -93,14 +94,14 @@ pub fn amend<C: ProgressCounters>(
     partition: PartitionId,
     change: impl FnOnce(&mut Progress<C>, &mut Origin),
 ) -> Result<Option<LastCommit<C>>, RewriteError> {
-    let FenceResult { mut writer, .. } = log.fence(partition)?;
-    let Some(mut newest) = last_commit::<C>(log, partition)? else { return Ok(None) };
+    let FenceResult { mut writer, .. } = block_on(log.fence(partition))?;
+    let Some(mut newest) = block_on(last_commit::<C>(log, partition))? else { return Ok(None) };
     let mut origin = newest.origin.take().unwrap_or_default();
     newest.progress.commit += 1;
     change(&mut newest.progress, &mut origin);
     let (value, headers) = (newest.progress.encode(), origin.headers());
     let record = Message { topic: Topic::Changelog, key: Some(PROGRESS_KEY), value: Some(&value), headers: &headers };
-    writer.transact(&[record])?;
+    block_on(writer.transact(&[record]))?;
     Ok(Some(LastCommit { origin: Some(origin), ..newest }))
 }
 

@@ -87,24 +87,24 @@ pub(super) struct Auditor<'a> {
 }
 
 impl Auditor<'_> {
-    pub(super) fn chunk(&self, topic: Topic, from: Offset) -> Result<Chunk, LogError> {
-        Ok(self.log.read_back(self.partition, &[(topic, from)])?.pop().unwrap_or_default())
+    pub(super) async fn chunk(&self, topic: Topic, from: Offset) -> Result<Chunk, LogError> {
+        Ok(self.log.read_back(self.partition, &[(topic, from)]).await?.pop().unwrap_or_default())
     }
 
     /// Describes how the topics differ from the last commit, or returns `None` if they all end with it.
-    pub(super) fn find_damage(&self, expected: &Expectation) -> Result<Option<String>, LogError> {
-        let mut chunks = self.log.read_back(self.partition, &expected.offsets())?;
+    pub(super) async fn find_damage(&self, expected: &Expectation) -> Result<Option<String>, LogError> {
+        let mut chunks = self.log.read_back(self.partition, &expected.offsets()).await?;
         let changelog = chunks.pop().unwrap_or_default();
         if expected.is_trimmed(&changelog) {
             return Ok(Some(format!("the changelog now starts at offset {}", changelog.start)));
         }
-        if !self.has_last_commit(expected, changelog)? {
+        if !self.has_last_commit(expected, changelog).await? {
             return Ok(Some("the changelog does not end with the last commit".to_owned()));
         }
         for ((topic, receipt), chunk) in expected.receipts.iter().zip(chunks) {
             let mut is_ahead = false;
             if is_replaced(receipt, &chunk)
-                || self.outcome(*topic, receipt, chunk, &mut |_| is_ahead = true)? != Outcome::Kept
+                || self.outcome(*topic, receipt, chunk, &mut |_| is_ahead = true).await? != Outcome::Kept
             {
                 return Ok(Some(format!("the {topic} topic does not end with the last commit")));
             }
@@ -116,24 +116,27 @@ impl Auditor<'_> {
     }
 
     /// Whether the expected progress record is the last committed one, and no transaction of the writer is open.
-    pub(super) fn has_last_commit(&self, expected: &Expectation, changelog: Chunk) -> Result<bool, LogError> {
+    pub(super) async fn has_last_commit(&self, expected: &Expectation, changelog: Chunk) -> Result<bool, LogError> {
         let mut last = None;
-        let end = self.scan(Topic::Changelog, changelog, &mut |transaction| {
-            let progress = transaction.records.into_iter().rfind(|record| record.key.as_deref() == Some(PROGRESS_KEY));
-            if let Some(record) = progress.filter(|_| transaction.is_committed) {
-                last = record.value;
-            }
-        })?;
+        let end = self
+            .scan(Topic::Changelog, changelog, &mut |transaction| {
+                let progress =
+                    transaction.records.into_iter().rfind(|record| record.key.as_deref() == Some(PROGRESS_KEY));
+                if let Some(record) = progress.filter(|_| transaction.is_committed) {
+                    last = record.value;
+                }
+            })
+            .await?;
         Ok(end != ScanEnd::Open && last == expected.progress)
     }
 
     /// Finds the transaction of a receipt, and passes each record that the writer committed after it to `later`.
-    pub(super) fn outcome(
+    pub(super) async fn outcome(
         &self,
         topic: Topic,
         receipt: &Receipt,
         chunk: Chunk,
-        later: &mut dyn FnMut(&Message<'_>),
+        later: &mut (dyn FnMut(&Message<'_>) + Send),
     ) -> Result<Outcome, LogError> {
         if chunk.is_denied {
             return Ok(if chunk.stable < chunk.end { Outcome::Open } else { Outcome::Kept });
@@ -143,8 +146,8 @@ impl Auditor<'_> {
         // Also accept the producer id of the receipt's transaction. It differs from the writer's if the transactional id has
         // expired since.
         let (mut own, mut has_later) = (vec![self.writer.producer_id()], false);
-        let end =
-            self.scan(topic, chunk, &mut |LoggedTransaction { producer_id, is_committed, mut records, .. }| {
+        let end = self
+            .scan(topic, chunk, &mut |LoggedTransaction { producer_id, is_committed, mut records, .. }| {
                 // Search all records for the receipt's hash, because a transaction whose marker was lost merges with the next
                 // one.
                 if outcome.is_none()
@@ -160,7 +163,8 @@ impl Auditor<'_> {
                     has_later |= !records.is_empty();
                     records.iter().for_each(|record| later(&record.message(topic)));
                 }
-            })?;
+            })
+            .await?;
         Ok(match (end, outcome) {
             (ScanEnd::Open, _) => Outcome::Open,
             (_, Some(outcome)) => outcome,
@@ -172,26 +176,27 @@ impl Auditor<'_> {
     }
 
     /// Passes each committed transaction from this offset on to `each`.
-    pub(super) fn for_each_commit(
+    pub(super) async fn for_each_commit(
         &self,
         topic: Topic,
         from: Offset,
-        each: &mut dyn FnMut(LoggedTransaction),
+        each: &mut (dyn FnMut(LoggedTransaction) + Send),
     ) -> Result<(), LogError> {
-        self.scan(topic, self.chunk(topic, from)?, &mut |transaction| {
+        self.scan(topic, self.chunk(topic, from).await?, &mut |transaction| {
             if transaction.producer_id.is_some() && transaction.is_committed {
                 each(transaction);
             }
-        })?;
+        })
+        .await?;
         Ok(())
     }
 
     /// Calls `each` for every committed or aborted transaction, from `chunk` to the end of the log.
-    fn scan(
+    async fn scan(
         &self,
         topic: Topic,
         mut chunk: Chunk,
-        each: &mut dyn FnMut(LoggedTransaction),
+        each: &mut (dyn FnMut(LoggedTransaction) + Send),
     ) -> Result<ScanEnd, LogError> {
         let (own, end) = (self.writer.producer_id(), chunk.end.max(self.writer.end(topic)));
         let mut open: BTreeMap<i64, Vec<OwnedRecord>> = BTreeMap::new();
@@ -221,7 +226,7 @@ impl Auditor<'_> {
             if foreign_records > FOREIGN_RECORDS_MAX && !open.contains_key(&own) {
                 return Ok(ScanEnd::TooManyForeignRecords);
             }
-            chunk = self.chunk(topic, next)?;
+            chunk = self.chunk(topic, next).await?;
             // An empty fetch before the expected end does not prove a loss: the high watermark of a new leader may lag.
             if chunk.next <= next {
                 return Err(LogError::Unavailable(format!(
@@ -245,6 +250,8 @@ pub(super) fn receipt_of(receipts: &mut Receipts, topic: Topic) -> &mut Option<R
 
 #[cfg(test)]
 mod tests {
+    use hotspare_system::task::block_on;
+
     use super::*;
     use crate::counter::{Counter, NoSettings};
     use crate::testing::{Node, P0, broker};
@@ -252,14 +259,14 @@ mod tests {
     #[test]
     fn outputs_that_were_committed_without_their_state_are_damage() {
         let log = Node::<Counter>::start(&broker(), NoSettings, 0, 0).log;
-        let mut writer = log.fence(P0).unwrap().writer;
+        let mut writer = block_on(log.fence(P0)).unwrap().writer;
         let output = |value| Message { topic: Topic::Output, key: None, value: Some(value), headers: &[] };
         let receipt = Receipt { records: 1, last_hash: hash(&output(b"1")), ..Receipt::default() };
         let (progress_from, changelog_start, receipts) = (Offset(0), Offset(0), vec![(Topic::Output, receipt)]);
         let expected = Expectation { progress: None, progress_from, changelog_start, receipts };
         let [kept, ahead] = [b"1", b"2"].map(|value| {
-            writer.transact(&[output(value)]).unwrap();
-            Auditor { log: &*log, partition: P0, writer: &*writer }.find_damage(&expected).unwrap()
+            block_on(writer.transact(&[output(value)])).unwrap();
+            block_on(Auditor { log: &*log, partition: P0, writer: &*writer }.find_damage(&expected)).unwrap()
         });
         assert_eq!(kept, None);
         assert!(ahead.unwrap().contains("records that the state lacks"));

@@ -1,4 +1,4 @@
-//! Schedules checkpoints. The state is copied at a commit boundary and written by a background thread.
+//! Schedules checkpoints. The state is copied at a commit boundary and written in the background.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 
 use hotspare_kafka::LogIdentity;
 use hotspare_system::sync::Mutex;
-use hotspare_system::{thread, wall_clock_ms};
+use hotspare_system::wall_clock_ms;
 use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINT_SECONDS};
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Offset, PartitionId};
 
 use crate::checkpoint::{CheckpointError, Directory, DirectoryOptions, Header, ListedFile, Snapshot};
 use crate::machine::Replica;
-use crate::status::Statuses;
+use crate::scheduler::Scheduler;
+use crate::status::Published;
 
 /// From this format level on, all nodes can read checkpoints that carry an origin.
 const ORIGIN_FORMAT_LEVEL: u32 = 5;
@@ -33,9 +34,15 @@ pub struct CheckpointOptions {
     pub age_max: Duration,
 }
 
+/// A replica and its checkpointer, which stay together in every role.
+pub(crate) struct OwnedReplica<M: StateMachine> {
+    pub(crate) replica: Box<Replica<M>>,
+    pub(crate) checkpoints: Checkpointer<M>,
+}
+
 /// Takes the checkpoints of one partition.
-pub struct Checkpointer<M: StateMachine> {
-    rules: Box<CheckpointOptions>,
+pub(crate) struct Checkpointer<M: StateMachine> {
+    options: Box<CheckpointOptions>,
     directory: Arc<Directory>,
     identity: LogIdentity,
     partition: PartitionId,
@@ -44,44 +51,40 @@ pub struct Checkpointer<M: StateMachine> {
     failed: Arc<AtomicBool>,
     /// Time and changelog offset of the last checkpoint. Without a time, the next one is due at once.
     last: Mutex<(Option<Instant>, Offset)>,
-    statuses: Statuses<M>,
+    status: Arc<Published<M>>,
+    scheduler: Arc<Scheduler>,
 }
 
 impl<M: StateMachine> Checkpointer<M> {
     /// Opens the partition's folder, creating it if necessary.
-    pub fn open(
-        rules: &CheckpointOptions,
+    pub(crate) fn open(
+        options: &CheckpointOptions,
         identity: LogIdentity,
-        partition: PartitionId,
-        statuses: &Statuses<M>,
+        status: &Arc<Published<M>>,
+        scheduler: &Arc<Scheduler>,
     ) -> Result<Self, CheckpointError> {
-        let directory = Directory::open::<M::Counters>(rules.folder.join(partition.to_string()), rules.files)?;
+        let partition = status.partition;
+        let directory = Directory::open::<M::Counters>(options.folder.join(partition.to_string()), options.files)?;
         Ok(Self {
             directory: Arc::new(directory),
-            rules: Box::new(rules.clone()),
+            options: Box::new(options.clone()),
             identity,
             partition,
             busy: Arc::default(),
             failed: Arc::default(),
             // Stagger the partitions, so that a node does not write all checkpoints at once.
-            last: Mutex::new((Some(Instant::now() - spread(partition, rules.interval)), Offset(0))),
-            statuses: statuses.clone(),
+            last: Mutex::new((Some(Instant::now() - spread(partition, options.interval)), Offset(0))),
+            status: Arc::clone(status),
+            scheduler: Arc::clone(scheduler),
         })
     }
 
-    #[must_use]
-    pub fn directory(&self) -> &Directory {
+    pub(crate) fn directory(&self) -> &Directory {
         &self.directory
     }
 
-    /// The changelog to which the checkpoints belong.
-    #[must_use]
-    pub fn identity(&self) -> &LogIdentity {
-        &self.identity
-    }
-
     /// Records the offset of the restored checkpoint, so that the same state is not written again.
-    pub fn loaded(&self, offset: Offset) {
+    pub(crate) fn loaded(&self, offset: Offset) {
         self.last.lock().1 = offset;
     }
 
@@ -106,17 +109,16 @@ impl<M: StateMachine> Checkpointer<M> {
             Ok(path) => tracing::info!(%partition, path = %path.display(), "state saved"),
             Err(error) => {
                 tracing::error!(%partition, %error, "checkpoint not written");
-                self.statuses.meters().count(&CHECKPOINT_FAILURES, &[error.stage()]);
+                self.status.node.meters().count(&CHECKPOINT_FAILURES, &[error.stage()]);
             }
         }
     }
 
     /// Whether this node has a checkpoint of this cluster name and partition, set aside or not. Reads the disk.
-    #[must_use]
-    pub fn had_state(&self) -> bool {
+    pub(crate) fn had_state(&self) -> bool {
         let files = self.directory.list_with_set_aside();
         let mut headers = files.iter().filter_map(ListedFile::header);
-        headers.any(|header| header.cluster == self.rules.cluster && header.partition == self.partition)
+        headers.any(|header| header.cluster == self.options.cluster && header.partition == self.partition)
     }
 
     /// Takes a checkpoint if the state has changed and the interval or the record limit is reached. Call this only at a
@@ -131,7 +133,8 @@ impl<M: StateMachine> Checkpointer<M> {
         let (at, offset) = *self.last.lock();
         let new_records = replica.next().0.saturating_sub(offset.0);
         (new_records > 0 || self.failed.load(Ordering::Acquire))
-            && (at.is_none_or(|at| at.elapsed() >= self.rules.interval) || new_records >= self.rules.changelog_records)
+            && (at.is_none_or(|at| at.elapsed() >= self.options.interval)
+                || new_records >= self.options.changelog_records)
     }
 
     /// A deliberate bug that the simulation must detect: with the failpoint armed, checkpoints uncommitted state.
@@ -140,8 +143,9 @@ impl<M: StateMachine> Checkpointer<M> {
     }
 
     fn take(&self, replica: &Replica<M>) {
+        let Some(turn) = self.scheduler.checkpoint_turn() else { return };
         let Some(mut header) = self.header(replica) else { return };
-        if self.statuses.format_level() < ORIGIN_FORMAT_LEVEL {
+        if self.status.node.format_level() < ORIGIN_FORMAT_LEVEL {
             header.origin = None;
         }
         if self.busy.swap(true, Ordering::AcqRel) {
@@ -149,21 +153,22 @@ impl<M: StateMachine> Checkpointer<M> {
         }
         *self.last.lock() = (Some(Instant::now()), replica.next());
         let mut snapshot = Snapshot::new();
-        replica.state().for_each_entry(|key, value| snapshot.entry(key, value));
-        let (directory, statuses, partition) = (Arc::clone(&self.directory), self.statuses.clone(), self.partition);
-        statuses.update(partition, |status| status.snapshot_bytes = snapshot.bytes());
-        let (failed, busy) = (Arc::clone(&self.failed), Arc::clone(&self.busy));
-        thread::spawn(move || {
-            let (meters, begin) = (statuses.meters(), Instant::now());
-            let result = directory.write_snapshot(&header, snapshot);
-            statuses.update(partition, |status| status.snapshot_bytes = 0);
+        let workers = &self.scheduler.workers;
+        workers.block_in_place(|| replica.state().for_each_entry(|key, value| snapshot.entry(key, value)));
+        let (directory, published, partition) = (Arc::clone(&self.directory), Arc::clone(&self.status), self.partition);
+        published.update(|status| status.snapshot_bytes = snapshot.bytes());
+        let (failed, busy, scheduler) = (Arc::clone(&self.failed), Arc::clone(&self.busy), Arc::clone(&self.scheduler));
+        let write = async move {
+            let (meters, begin) = (published.node.meters(), Instant::now());
+            let result = scheduler.workers.block_in_place(|| directory.write_snapshot(&header, snapshot));
+            published.update(|status| status.snapshot_bytes = 0);
             failed.store(result.is_err(), Ordering::Release);
             match result {
                 Ok(written) => {
                     tracing::debug!(%partition, offset = %header.changelog_offset, bytes = written.bytes,
                         "checkpoint written");
                     meters.time(&CHECKPOINT_SECONDS, &[], begin.elapsed());
-                    statuses.update(partition, |status| {
+                    published.update(|status| {
                         status.checkpoint_at = Some(Instant::now());
                         status.checkpoint_bytes = Some(written.bytes);
                         status.checkpoint_problem = None;
@@ -172,24 +177,26 @@ impl<M: StateMachine> Checkpointer<M> {
                 Err(error) => {
                     tracing::error!(%partition, %error, "checkpoint not written");
                     meters.count(&CHECKPOINT_FAILURES, &[error.stage()]);
-                    statuses.update(partition, |status| status.checkpoint_problem = Some(error.to_string()));
+                    published.update(|status| status.checkpoint_problem = Some(error.to_string()));
                 }
             }
             busy.store(false, Ordering::Release);
-        });
+            drop(turn);
+        };
+        workers.spawn(write).detach();
     }
 
     fn header(&self, replica: &Replica<M>) -> Option<Header> {
         Some(Header {
             created_at_ms: wall_clock_ms() - self.staleness_ms(),
             origin: replica.origin().map(|origin| (**origin).clone()),
-            ..Header::new(&self.rules.cluster, &self.identity, self.partition, replica.next(), replica.progress()?)
+            ..Header::new(&self.options.cluster, &self.identity, self.partition, replica.next(), replica.progress()?)
         })
     }
 
     /// The time since the replica was last caught up. Tombstones written since then may expire unread.
     fn staleness_ms(&self) -> i64 {
-        let caught_up_at = self.statuses.all().get(&self.partition).and_then(|status| status.caught_up_at);
+        let caught_up_at = self.status.update(|status| status.caught_up_at);
         caught_up_at.map_or(0, |at| at.elapsed().as_millis().try_into().unwrap_or(i64::MAX))
     }
 }

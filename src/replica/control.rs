@@ -1,12 +1,65 @@
-//! Messages between a node and the thread of an active.
+//! What a node tells the task of a partition, and what a tenure tells the node.
+//!
+//! A [`Directive`] says what is wanted now, not what has changed. A task that is busy therefore misses nothing.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_system::mpsc::{Receiver, Sender, channel};
-use hotspare_system::sync::Mutex;
 use hotspare_types::state_machine::{DeviceReset, SettingsRequest};
-use hotspare_types::{InputPosition, Offset, OperationId, PromotionPhases};
+use hotspare_types::{Epoch, InputPosition, Offset, OperationId, PromotionPhases};
+use tokio::sync::watch;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Directive {
+    pub duty: Duty,
+    /// Whether the active takes checkpoints, because the partition has no live standby.
+    pub takes_checkpoints: bool,
+    /// Whether every node of the cluster supports the newest computation rules of this release.
+    pub allows_new_rules: bool,
+    /// Each tenure runs it once.
+    pub task: Option<Arc<Task>>,
+    /// The epoch of a successor that is ready. Earlier tenures finish.
+    pub successor: Option<Epoch>,
+    /// For the tenure of this epoch, how the old active has stopped, or `None` if its node is dead.
+    pub predecessor: Option<(Epoch, Option<HandoverResult>)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub enum Duty {
+    /// Be a standby.
+    #[default]
+    Follow,
+    /// Be the active.
+    Lead(Order),
+    /// Stay the active until the successor is ready, and then follow.
+    HandOver,
+    /// Commit what has been read, and end.
+    ShutDown,
+    /// End without a commit.
+    Release,
+}
+
+/// An assignment to be the active of a partition for one epoch.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Order {
+    pub epoch: Epoch,
+    /// The id of the cluster, which each commit records.
+    pub cluster_id: Arc<str>,
+    /// Whether the partition has ever had a commit, so that it must not start empty.
+    pub had_state: bool,
+    /// Where to start reading the input if the changelog has no commit.
+    pub input_start: StartPosition,
+    /// In a switchover, the old active keeps working until this node is ready.
+    pub has_predecessor: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StartPosition {
+    Earliest,
+    Latest,
+    /// The first record at or after this time, in Unix milliseconds.
+    AtMs(i64),
+}
 
 /// The work that one partition's active does for an operator's request, such as `configure`.
 #[derive(Debug)]
@@ -15,6 +68,12 @@ pub struct Task {
     /// The requesting operator.
     pub by: String,
     pub kind: TaskKind,
+}
+
+impl PartialEq for Task {
+    fn eq(&self, other: &Self) -> bool {
+        self.operation == other.operation
+    }
 }
 
 #[derive(Debug)]
@@ -26,38 +85,8 @@ pub enum TaskKind {
     RestartInput(InputPosition),
 }
 
-/// Signals from the node to the thread of an active.
-#[derive(Debug)]
-pub struct TenureControl {
-    stop: AtomicBool,
-    finish: AtomicBool,
-    checkpoint: AtomicBool,
-    new_rules_allowed: AtomicBool,
-    rules_checked: AtomicBool,
-    handover_sender: Sender<HandoverResult>,
-    handover_receiver: Mutex<Receiver<HandoverResult>>,
-    task: Mutex<Option<Task>>,
-}
-
-impl Default for TenureControl {
-    fn default() -> Self {
-        let (handover_sender, left) = channel();
-        let (stop, finish, checkpoint, new_rules_allowed, rules_checked, task) = Default::default();
-        Self {
-            stop,
-            finish,
-            checkpoint,
-            new_rules_allowed,
-            rules_checked,
-            handover_sender,
-            handover_receiver: Mutex::new(left),
-            task,
-        }
-    }
-}
-
 /// The old active's report that it has stopped for a switchover.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HandoverResult {
     /// The first input offset that the old active did not commit, if known.
     pub next_input: Option<Offset>,
@@ -67,86 +96,52 @@ pub struct HandoverResult {
     pub last_commit: Duration,
 }
 
-impl TenureControl {
-    /// Ends the tenure and rolls back uncommitted changes.
-    pub fn stop(&self) {
-        self.stop.store(true, Ordering::Release);
-    }
+/// How a tenure is to end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    /// Roll back what is not committed.
+    Stop,
+    /// Commit the open batch first.
+    Finish,
+}
 
-    /// Ends the tenure after committing the open batch.
-    pub fn finish(&self) {
-        self.finish.store(true, Ordering::Release);
-    }
-
-    /// Makes the active take checkpoints, for a partition without a standby.
-    pub fn set_checkpoint(&self, is_enabled: bool) {
-        self.checkpoint.store(is_enabled, Ordering::Release);
-    }
-
-    /// Sets whether every node of the cluster supports the newest computation rules of this release.
-    pub fn allow_new_rules(&self, is_allowed: bool) {
-        self.new_rules_allowed.store(is_allowed, Ordering::Release);
-    }
-
-    pub(super) fn allows_new_rules(&self) -> bool {
-        self.new_rules_allowed.load(Ordering::Acquire)
-    }
-
-    /// Whether the active should try to upgrade its computation rules now. When upgrades are allowed, returns true once, and once
-    /// more after each [`Self::recheck_rules`].
-    pub(super) fn take_rules_check(&self) -> bool {
-        self.allows_new_rules() && !self.rules_checked.swap(true, Ordering::AcqRel)
-    }
-
-    /// Makes the active check again for newer computation rules, because changed settings may use different rules.
-    pub(super) fn recheck_rules(&self) {
-        self.rules_checked.store(false, Ordering::Release);
-    }
-
-    /// Notifies the successor that the old active has stopped.
-    pub fn notify_handover(&self, left: HandoverResult) {
-        // The send cannot fail, because `self` owns the receiver.
-        let _ = self.handover_sender.send(left);
-    }
-
-    /// Waits for [`Self::notify_handover`].
-    pub(super) fn await_handover(&self, within: Duration) -> Option<HandoverResult> {
-        self.handover_receiver.lock().recv_timeout(within).ok()
-    }
-
-    /// Queues a task for the active, replacing any queued task.
-    pub fn submit(&self, task: Task) {
-        *self.task.lock() = Some(task);
-    }
-
-    pub(super) fn take_task(&self) -> Option<Task> {
-        self.task.lock().take()
-    }
-
-    /// The position that a queued `restart-input` task requests, if any.
-    pub(super) fn requested_restart(&self) -> Option<(OperationId, InputPosition)> {
-        let task = self.task.lock();
-        match task.as_ref()? {
-            Task { operation, kind: TaskKind::RestartInput(from), .. } => Some((*operation, *from)),
-            _ => None,
+impl Directive {
+    pub(crate) fn ending(&self, epoch: Epoch) -> Option<Ending> {
+        match &self.duty {
+            Duty::Follow | Duty::Release => Some(Ending::Stop),
+            Duty::ShutDown => Some(Ending::Finish),
+            Duty::Lead(order) if order.epoch > epoch => Some(Ending::Finish),
+            Duty::Lead(_) | Duty::HandOver => (self.successor > Some(epoch)).then_some(Ending::Finish),
         }
     }
 
-    pub(super) fn stopped(&self) -> bool {
-        self.stop.load(Ordering::Acquire)
+    pub(crate) fn keeps_replica(&self) -> bool {
+        !matches!(self.duty, Duty::ShutDown | Duty::Release)
     }
 
-    pub(super) fn finishing(&self) -> bool {
-        self.finish.load(Ordering::Acquire)
+    /// The position that a `restart-input` task requests, if any.
+    pub(crate) fn requested_restart(&self) -> Option<(OperationId, InputPosition)> {
+        let task = self.task.as_deref()?;
+        let TaskKind::RestartInput(from) = task.kind else { return None };
+        Some((task.operation, from))
+    }
+}
+
+/// The task's side of the directives.
+#[derive(Clone)]
+pub(crate) struct Directives(pub(crate) watch::Receiver<Directive>);
+
+impl Directives {
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&Directive) -> T) -> T {
+        read(&self.0.borrow())
     }
 
-    /// Whether the tenure was asked to end, so that retries should stop.
-    pub(super) fn ending(&self) -> bool {
-        self.stopped() || self.finishing()
-    }
-
-    pub(super) fn takes_checkpoints(&self) -> bool {
-        self.checkpoint.load(Ordering::Acquire)
+    /// Completes if the directive has changed since the last call.
+    pub(crate) async fn changed(&mut self) {
+        if self.0.changed().await.is_err() {
+            // The last directive was to end.
+            std::future::pending::<()>().await;
+        }
     }
 }
 
@@ -165,6 +160,10 @@ pub struct PromotionStats {
 /// Events that a running tenure reports to its node.
 #[derive(Debug, Clone)]
 pub enum TenureEvent {
+    /// The promotion has begun.
+    Began,
+    /// In a switchover, this replica has caught up, so the old active is to stop. Repeated until that one answers.
+    Ready,
     /// The first transaction is committed.
     Started(PromotionStats),
     /// The active has finished on request and no longer reads or writes.

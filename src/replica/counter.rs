@@ -20,7 +20,11 @@ pub(crate) struct Counter {
     sealed: State,
     before_seal: State,
     outputs: Records,
+    created: Arc<AtomicU32>,
 }
+
+/// A bit that a test sets in the count of state machines.
+pub(crate) const PANICS_IN_SEAL: u32 = 1 << 31;
 
 #[derive(Clone, Default)]
 struct State {
@@ -51,7 +55,7 @@ impl StateMachine for Counter {
 
     fn empty(_: Arc<NoSettings>, _: PartitionId, created: &Arc<AtomicU32>) -> Self {
         created.fetch_add(1, Ordering::Relaxed);
-        Self::default()
+        Self { created: Arc::clone(created), ..Self::default() }
     }
 
     fn settings(&self) -> &Arc<NoSettings> {
@@ -106,6 +110,7 @@ impl StateMachine for Counter {
     }
 
     fn seal(&mut self, epoch: Epoch, next_input_offset: Offset) -> Batch<RecordCount> {
+        assert!(self.created.load(Ordering::Relaxed) & PANICS_IN_SEAL == 0, "in seal");
         self.before_seal = std::mem::replace(&mut self.sealed, self.open.clone());
         let (old, new, mut changes) = (&self.before_seal.sums, &self.sealed.sums, Records::default());
         let added = new.keys().filter(|key| !old.contains_key(*key));

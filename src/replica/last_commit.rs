@@ -29,7 +29,7 @@ type EffectiveSettings<M> = (Option<LastCommit<<M as StateMachine>::Counters>>, 
 ///
 /// A partition without commits inherits the settings of partition 0. The node's `own` settings apply if partition 0 is
 /// empty too, or if this version cannot decode the named settings.
-pub fn effective_settings<M: StateMachine>(
+pub async fn effective_settings<M: StateMachine>(
     log: &dyn Topics,
     own: &Arc<M::Settings>,
     partition: PartitionId,
@@ -38,11 +38,12 @@ pub fn effective_settings<M: StateMachine>(
         let hash = newest.progress.semantics_hash;
         own.version(hash).or_else(|| own.decode(&newest.origin.as_ref()?.semantics, hash).map(Arc::new))
     };
-    let found = last_commit(log, partition)?;
+    let found = last_commit(log, partition).await?;
     let settings = match &found {
         Some(newest) => recorded(newest),
         None if partition == PartitionId(0) => None,
-        None => last_commit(log, PartitionId(0))?
+        None => last_commit(log, PartitionId(0))
+            .await?
             .as_ref()
             .and_then(recorded)
             .and_then(|settings| settings.for_new_state())
@@ -52,20 +53,20 @@ pub fn effective_settings<M: StateMachine>(
 }
 
 /// The epoch of the last commit, or 0 if there is none. Epochs never decrease.
-pub fn highest_epoch<C: ProgressCounters>(log: &dyn Topics, partition: PartitionId) -> Result<Epoch, LogError> {
-    Ok(last_commit::<C>(log, partition)?.map_or(Epoch(0), |newest| newest.progress.epoch))
+pub async fn highest_epoch<C: ProgressCounters>(log: &dyn Topics, partition: PartitionId) -> Result<Epoch, LogError> {
+    Ok(last_commit::<C>(log, partition).await?.map_or(Epoch(0), |newest| newest.progress.epoch))
 }
 
 /// Finds the last readable progress record, if any.
-pub fn last_commit<C: ProgressCounters>(
+pub async fn last_commit<C: ProgressCounters>(
     log: &dyn Topics,
     partition: PartitionId,
 ) -> Result<Option<LastCommit<C>>, LogError> {
-    let (start, end) = log.bounds(Topic::Changelog, partition)?;
+    let (start, end) = log.range(Topic::Changelog, partition).await?;
     let mut look_back = LOOK_BACK;
     loop {
         let from = Offset(start.0.max(end.0.saturating_sub(look_back)));
-        let found = newest_between(log, partition, from, end)?;
+        let found = newest_between(log, partition, from, end).await?;
         if found.is_some() || from <= start {
             return Ok(found);
         }
@@ -73,7 +74,7 @@ pub fn last_commit<C: ProgressCounters>(
     }
 }
 
-fn newest_between<C: ProgressCounters>(
+async fn newest_between<C: ProgressCounters>(
     log: &dyn Topics,
     partition: PartitionId,
     from: Offset,
@@ -94,6 +95,7 @@ fn newest_between<C: ProgressCounters>(
         } else if let Some(newest) = &mut newest {
             newest.is_last = false;
         }
-    })?;
+    })
+    .await?;
     Ok(newest)
 }

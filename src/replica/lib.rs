@@ -1,8 +1,8 @@
 //! Hot-standby replication of a [`StateMachine`](hotspare_types::state_machine::StateMachine) through a Kafka changelog.
 //!
-//! [`machine`] holds the state transitions of a replica and does no IO. A node runs one thread for all its standbys
-//! ([`standby`]), one for each active ([`active`]) and one for each restore ([`restore`]). Exactly one thread owns a
-//! [`machine::Replica`] at a time, so threads never share state.
+//! Each replica is one task ([`partition`]), which restores it, follows the changelog and runs its tenures. That task is the only
+//! owner of the state. A node tells it what to do ([`control`]) and reads what it publishes ([`status`]). A few threads run the tasks
+//! of all partitions ([`scheduler`]).
 
 pub mod active;
 pub mod amendment;
@@ -20,13 +20,15 @@ pub mod last_commit;
 pub mod machine;
 mod offset_watch;
 pub mod pacer;
+pub mod partition;
 mod publisher;
 pub mod queries;
 pub mod rate;
 pub mod reseed;
 pub mod restore;
 pub mod scan;
-pub mod standby;
+pub mod scheduler;
+mod standby;
 pub mod status;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -22,13 +22,9 @@ pub struct Replica<M: StateMachine> {
     partition: PartitionId,
     next: Offset,
     epoch_seen: Epoch,
-    following: bool,
-    /// Whether the last applied changelog record was a progress record.
-    at_commit: bool,
-    /// Whether the replica has applied only a part of a commit.
-    is_mid_commit: bool,
-    /// Whether the outcome of the last transaction is still unknown.
-    is_in_flight: bool,
+    phase: Phase,
+    position: Position,
+    attachment: Attachment<M>,
     mismatch: Option<DigestMismatch>,
     unreadable: UnreadableRecords,
     /// Whether the state machine has skipped records of unknown kinds since the last progress record.
@@ -46,11 +42,6 @@ pub struct Replica<M: StateMachine> {
     pub(super) publisher: Publisher,
     storage: M::Storage,
     progress_offset: Option<Offset>,
-    is_unconfirmed: bool,
-    is_detached: bool,
-    /// The older state that the changelog holds after losing this replica's commits. A promotion can replay the input from it to
-    /// recompute lost outputs.
-    fallback: Option<Box<Replica<M>>>,
     /// Whether a reseed is unfinished: the replica has read a `RESEED_KEY` record, but not its tombstone.
     is_reseeding: bool,
     /// Whether the replica started empty at an offset above 0 and has not matched the active's digest since.
@@ -59,12 +50,47 @@ pub struct Replica<M: StateMachine> {
     reseeded_at: u64,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// The replica has not been in sync since it was restored or its tenure ended.
+    CatchingUp,
+    InSync,
+    /// The outcome of the replica's last transaction is still unknown.
+    InFlight,
+}
+
+/// Where the replica stands relative to the commits of the changelog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Position {
+    /// No commit is partly applied, but the last record was no usable progress record either.
+    Unknown,
+    MidCommit,
+    AtCommit,
+    /// At a commit whose progress record the replica has yet to read again.
+    Unconfirmed,
+}
+
+enum Attachment<M: StateMachine> {
+    Attached,
+    /// The changelog lacks this state, so the replica must reseed before it commits. If the changelog holds an older state, a
+    /// promotion can replay the input from that fallback to compute lost outputs again.
+    Detached {
+        fallback: Option<Box<Replica<M>>>,
+    },
+}
+
+impl Position {
+    fn is_at_commit(self) -> bool {
+        matches!(self, Self::AtCommit | Self::Unconfirmed)
+    }
+}
+
 /// Lets a node maintain an index across the states of all its replicas.
 pub trait StateObserver<M>: Send + Sync {
     /// Prepares a state for observation. May be called more than once for the same state.
     fn attach(&self, state: &mut M);
 
-    /// Called on the replica's thread after each commit that the replica has written or applied.
+    /// Called by the replica's task after each commit that the replica has written or applied.
     fn committed(&self, state: &mut M);
 
     /// Called when the observed replica of a partition is dropped.
@@ -111,10 +137,9 @@ impl<M: StateMachine> Replica<M> {
             partition: state.summary().partition,
             state,
             next,
-            following: false,
-            at_commit: false,
-            is_mid_commit: false,
-            is_in_flight: false,
+            phase: Phase::CatchingUp,
+            position: Position::Unknown,
+            attachment: Attachment::Attached,
             mismatch: None,
             unreadable: UnreadableRecords::new(M::describe_key),
             has_skipped: false,
@@ -127,9 +152,6 @@ impl<M: StateMachine> Replica<M> {
             publisher: Publisher::default(),
             storage: M::Storage::default(),
             progress_offset: None,
-            is_unconfirmed: false,
-            is_detached: false,
-            fallback: None,
             is_reseeding: false,
             reseeded_at: 0,
         }
@@ -169,7 +191,7 @@ impl<M: StateMachine> Replica<M> {
     /// Whether the replica has been in sync at the end of the changelog at least once.
     #[must_use]
     pub fn is_following(&self) -> bool {
-        self.following
+        self.phase != Phase::CatchingUp
     }
 
     #[must_use]
@@ -204,13 +226,13 @@ impl<M: StateMachine> Replica<M> {
     /// Whether the state is complete, at a commit boundary and verified, so that a checkpoint may be taken.
     #[must_use]
     pub(crate) fn is_settled(&self) -> bool {
-        self.following && self.at_commit && self.digest_equal() == Some(true)
+        self.is_following() && self.position.is_at_commit() && self.digest_equal() == Some(true)
     }
 
     /// Whether the state without the open batch is known to be committed, so that queries may read it.
     #[must_use]
     pub(crate) fn is_queryable(&self) -> bool {
-        !self.is_in_flight && (self.is_settled() || (self.following && self.progress().is_none()))
+        self.phase == Phase::InSync && (self.is_settled() || self.progress().is_none())
     }
 
     #[must_use]

@@ -1,95 +1,119 @@
-//! Checks the end offsets of all actives of a node together, so that the number of requests follows the brokers. This finds the
-//! input lag, and data loss even in topics that get no further writes.
+//! Looks up the offsets of all replicas of a node together, so that the number of requests follows the brokers. This finds their
+//! lag, and data loss even in topics that get no further writes.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use hotspare_kafka::{Log, OffsetSpec, Topic};
+use hotspare_system::sync::Mutex;
+use hotspare_system::task;
+use hotspare_system::workers::Workers;
 use hotspare_types::{Offset, PartitionId};
 
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What an active and the check share.
+/// What a replica and the lookups share.
 #[derive(Default)]
 pub(crate) struct Watched {
-    /// The next input offset that the active will read.
-    pub(crate) next_input: AtomicI64,
-    /// Set if a topic no longer covers what the active has committed.
-    pub(crate) is_suspicious: AtomicBool,
+    pub(crate) wanted: Wanted,
+    /// The ends that were wanted in the previous round. Their transaction markers have had time to arrive since.
+    earlier_ends: Vec<(Topic, Offset)>,
+    /// The replica takes this.
+    pub(crate) found: Found,
 }
 
-/// An active's part of the next check.
-pub(crate) struct CheckRequest {
-    pub(crate) watched: Weak<Watched>,
-    /// The end offsets of a commit whose transaction markers have had time to arrive.
-    pub(crate) ends: Vec<(Topic, Offset)>,
-    /// The log start offset that the changelog must not pass.
-    pub(crate) changelog_start: Option<Offset>,
+#[derive(Clone, Default)]
+pub(crate) enum Wanted {
+    #[default]
+    Nothing,
+    /// A standby lags, or its fetches fail.
+    ChangelogEnd,
+    /// An active expects these end offsets, and a changelog that starts no later than this.
+    Commit { ends: Vec<(Topic, Offset)>, changelog_start: Offset },
 }
 
 #[derive(Default)]
-pub(crate) struct OffsetWatch {
-    requests: BTreeMap<PartitionId, CheckRequest>,
-    started_at: Option<Instant>,
-    /// Has a strong reference while a check runs.
-    running: Weak<()>,
+pub(crate) struct Found {
+    /// The last stable offset of the changelog.
+    pub(crate) changelog_end: Option<Offset>,
+    /// The last stable offset and the high watermark of the input.
+    pub(crate) input_ends: Option<(Offset, Offset)>,
+    /// Whether a topic no longer covers what the active has committed.
+    pub(crate) is_suspicious: bool,
 }
+
+/// Its task runs while it has an entry.
+#[derive(Default)]
+pub(crate) struct OffsetWatch(Mutex<BTreeMap<PartitionId, Weak<Mutex<Watched>>>>);
 
 impl OffsetWatch {
-    /// Adds a partition to the next check, and returns that check if it is due.
-    pub(crate) fn add(&mut self, partition: PartitionId, request: CheckRequest) -> Option<Check> {
-        self.requests.insert(partition, request);
-        if self.running.strong_count() > 0 || self.started_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
-            return None;
+    pub(crate) fn add(
+        self: &Arc<Self>,
+        partition: PartitionId,
+        log: &Arc<dyn Log>,
+        workers: &Workers,
+    ) -> Arc<Mutex<Watched>> {
+        let (watched, mut all) = (Arc::default(), self.0.lock());
+        if all.is_empty() {
+            workers.spawn(Arc::clone(self).run(Arc::clone(log))).detach();
         }
-        let running = Arc::new(());
-        (self.started_at, self.running) = (Some(Instant::now()), Arc::downgrade(&running));
-        Some(Check { requests: std::mem::take(&mut self.requests), _running: running })
+        all.insert(partition, Arc::downgrade(&watched));
+        watched
+    }
+
+    async fn run(self: Arc<Self>, log: Arc<dyn Log>) {
+        loop {
+            task::sleep(CHECK_INTERVAL).await;
+            let mut round = Vec::new();
+            self.0
+                .lock()
+                .retain(|partition, watched| watched.upgrade().map(|it| round.push((*partition, it))).is_some());
+            if round.is_empty() {
+                return;
+            }
+            check(&*log, round).await;
+        }
+    }
+}
+
+async fn check(log: &dyn Log, round: Vec<(PartitionId, Arc<Mutex<Watched>>)>) {
+    let (mut stable, mut input_ends, mut starts, mut wanted) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    for (partition, watched) in &round {
+        let mut watched = watched.lock();
+        let mut now = watched.wanted.clone();
+        match &mut now {
+            Wanted::Nothing => {}
+            Wanted::ChangelogEnd => stable.push((Topic::Changelog, *partition)),
+            Wanted::Commit { ends, .. } => {
+                std::mem::swap(ends, &mut watched.earlier_ends);
+                stable.extend(ends.iter().map(|(topic, _)| *topic).chain([Topic::Input]).map(|it| (it, *partition)));
+                input_ends.push((Topic::Input, *partition));
+                starts.push((Topic::Changelog, *partition));
+            }
+        }
+        wanted.push(now);
+    }
+    let stable = look_up(log, stable, OffsetSpec::Stable).await;
+    let input_ends = look_up(log, input_ends, OffsetSpec::End).await;
+    let starts = look_up(log, starts, OffsetSpec::Start).await;
+    for ((partition, watched), wanted) in round.into_iter().zip(wanted) {
+        let (of, found) =
+            (|offsets: &Offsets, topic| offsets.get(&(topic, partition)).copied(), &mut watched.lock().found);
+        found.changelog_end = of(&stable, Topic::Changelog);
+        if let Wanted::Commit { ends, changelog_start } = wanted {
+            let is_short = ends.iter().any(|(topic, end)| of(&stable, *topic).is_some_and(|stable| stable < *end));
+            let is_trimmed = of(&starts, Topic::Changelog) > Some(changelog_start);
+            found.is_suspicious |= is_short || is_trimmed;
+            found.input_ends = of(&stable, Topic::Input).zip(of(&input_ends, Topic::Input));
+        }
     }
 }
 
-/// No other check starts until this one is dropped.
-pub(crate) struct Check {
-    requests: BTreeMap<PartitionId, CheckRequest>,
-    _running: Arc<()>,
-}
+type Offsets = BTreeMap<(Topic, PartitionId), Offset>;
 
-pub(crate) struct InputLag {
-    pub(crate) records: i64,
-    /// Whether any of them can be read. Records in a producer's open transaction cannot.
-    pub(crate) is_waiting: bool,
-}
-
-impl Check {
-    /// Marks the actives that must read their last commit back, and reports the input lag of each partition.
-    pub(crate) fn run(&self, log: &dyn Log, report: impl Fn(PartitionId, InputLag)) {
-        // Failed lookups are left out. The readers and writers report Kafka's errors.
-        let look_up = |partitions: Vec<(Topic, PartitionId)>, spec| -> BTreeMap<_, _> {
-            let offsets = log.offsets(&partitions, spec);
-            partitions
-                .into_iter()
-                .zip(offsets)
-                .filter_map(|(partition, offset)| Some((partition, offset.ok()?)))
-                .collect()
-        };
-        let requests = &self.requests;
-        let of_all = |topic| requests.keys().map(move |partition| (topic, *partition));
-        let written = requests.iter().flat_map(|(partition, it)| it.ends.iter().map(|(topic, _)| (*topic, *partition)));
-        let stable = look_up(of_all(Topic::Input).chain(written).collect(), OffsetSpec::Stable);
-        let input_ends = look_up(of_all(Topic::Input).collect(), OffsetSpec::End);
-        let starts = look_up(of_all(Topic::Changelog).collect(), OffsetSpec::Start);
-        for (&partition, request) in requests {
-            let Some(watched) = request.watched.upgrade() else { continue };
-            let is_short = |(topic, end): &(Topic, Offset)| stable.get(&(*topic, partition)).is_some_and(|it| it < end);
-            let start = starts.get(&(Topic::Changelog, partition));
-            let is_trimmed = start.zip(request.changelog_start).is_some_and(|(start, expected)| *start > expected);
-            watched.is_suspicious.fetch_or(is_trimmed || request.ends.iter().any(is_short), Ordering::Relaxed);
-            let input = (Topic::Input, partition);
-            let Some((stable, end)) = stable.get(&input).zip(input_ends.get(&input)) else { continue };
-            let next = watched.next_input.load(Ordering::Relaxed);
-            report(partition, InputLag { records: (end.0 - next).max(0), is_waiting: stable.0 > next });
-        }
-    }
+/// Failed lookups are left out. The readers and writers report Kafka's errors.
+async fn look_up(log: &dyn Log, partitions: Vec<(Topic, PartitionId)>, spec: OffsetSpec) -> Offsets {
+    let offsets = if partitions.is_empty() { Vec::new() } else { log.offsets(&partitions, spec).await };
+    partitions.into_iter().zip(offsets).filter_map(|(partition, offset)| Some((partition, offset.ok()?))).collect()
 }

@@ -37,6 +37,7 @@ pub(crate) struct Pacer {
     promoting: BTreeSet<PartitionId>,
     /// When a promotion last began or succeeded.
     promoted_at: Option<Instant>,
+    succeeded_at: Option<Instant>,
     /// The fastest commit of the current and of the previous period, and when the current one began.
     fastest: Option<([Duration; 2], Instant)>,
     /// The moving average of the time that commits take beyond twice the fastest.
@@ -76,6 +77,12 @@ impl Pacer {
     pub(crate) fn end_promotion(&mut self, partition: PartitionId, now: Instant) {
         self.promoting.remove(&partition);
         self.promoted_at = Some(now);
+        self.succeeded_at = Some(now);
+    }
+
+    /// When a promotion last succeeded, or `since` if none has after that. While they succeed, the others are only queued.
+    pub(crate) fn last_success(&self, since: Instant) -> Instant {
+        self.succeeded_at.map_or(since, |at| at.max(since))
     }
 
     pub(crate) fn end_tenure(&mut self, partition: PartitionId) {

@@ -72,7 +72,7 @@ impl Publisher {
 
     /// Compares the receipts with the topics after a fence, and plans the repair. `chunks` has one fetch result per receipt,
     /// starting at its offset. `is_detached` means that the changelog lacks the last commit.
-    pub(super) fn recover(
+    pub(super) async fn recover(
         &mut self,
         auditor: Auditor<'_>,
         chunks: Vec<Chunk>,
@@ -81,7 +81,7 @@ impl Publisher {
     ) -> Result<Vec<Finding>, LogError> {
         let mut findings = Vec::new();
         for (own, chunk) in self.topics.iter_mut().zip(chunks) {
-            own.recover(auditor, chunk, is_detached, identify, &mut findings)?;
+            own.recover(auditor, chunk, is_detached, identify, &mut findings).await?;
         }
         Ok(findings)
     }
@@ -118,7 +118,7 @@ impl TopicPublisher {
         Self { topic, receipt, journal, missing: Vec::new(), ahead: None, is_denied: false }
     }
 
-    fn recover(
+    async fn recover(
         &mut self,
         auditor: Auditor<'_>,
         chunk: Chunk,
@@ -151,12 +151,12 @@ impl TopicPublisher {
             return Ok(());
         }
         let mut published = PublishedSet::new(identify);
-        let outcome = auditor.outcome(topic, &self.receipt, chunk, &mut |message| published.insert(message))?;
+        let outcome = auditor.outcome(topic, &self.receipt, chunk, &mut |message| published.insert(message)).await?;
         let (is_ahead, is_kept) = (!published.versions.is_empty(), outcome == Outcome::Kept);
         self.missing = match outcome {
             Outcome::Kept => Vec::new(),
             Outcome::Aborted(records) => published.missing(topic, &records),
-            Outcome::Lost => self.recover_tail(auditor, identify, findings)?,
+            Outcome::Lost => self.recover_tail(auditor, identify, findings).await?,
             Outcome::Open => {
                 return Err(LogError::Unavailable(format!("a transaction in the {topic} topic stays open")));
             }
@@ -176,9 +176,11 @@ impl TopicPublisher {
             findings.push((IncidentKind::OutputsAhead, detail));
         }
         if let Some(from) = self.receipt.ahead_from {
-            auditor.for_each_commit(topic, from, &mut |transaction| {
-                transaction.records.iter().for_each(|record| published.insert(&record.message(topic)));
-            })?;
+            auditor
+                .for_each_commit(topic, from, &mut |transaction| {
+                    transaction.records.iter().for_each(|record| published.insert(&record.message(topic)));
+                })
+                .await?;
         }
         let ahead_from = self.receipt.ahead_from.or(is_ahead.then_some(self.receipt.from));
         (self.ahead, self.is_denied) = (ahead_from.map(|_| published), false);
@@ -189,22 +191,24 @@ impl TopicPublisher {
     }
 
     /// Returns the lost records of which the active still has copies. Reports an incident if older records are lost too.
-    fn recover_tail(
+    async fn recover_tail(
         &self,
         auditor: Auditor<'_>,
         identify: &IdentifyOutput,
         findings: &mut Vec<Finding>,
     ) -> Result<Vec<OwnedRecord>, LogError> {
         let (topic, before) = (self.topic, &self.journal.before);
-        let chunk = auditor.chunk(topic, before.from)?;
+        let chunk = auditor.chunk(topic, before.from).await?;
         let (start, end) = (chunk.start, chunk.end);
         let mut kept = PublishedSet::new(identify);
-        let aborted = match auditor.outcome(topic, before, chunk, &mut |message| kept.insert(message))? {
+        let aborted = match auditor.outcome(topic, before, chunk, &mut |message| kept.insert(message)).await? {
             Outcome::Aborted(records) => records,
             Outcome::Kept | Outcome::Open => Vec::new(),
             Outcome::Lost => {
                 let (from, mut since_ms) = (Offset(before.from.min(end).0 - LOOK_BACK).max(start), None);
-                auditor.for_each_commit(topic, from, &mut |transaction| since_ms = Some(transaction.timestamp_ms))?;
+                auditor
+                    .for_each_commit(topic, from, &mut |transaction| since_ms = Some(transaction.timestamp_ms))
+                    .await?;
                 findings.push((IncidentKind::OutputsLost, describe_loss(topic, since_ms)));
                 Vec::new()
             }

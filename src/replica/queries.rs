@@ -1,8 +1,6 @@
-//! Passes client queries to the thread that owns a replica. The thread serves them between commits, from committed
-//! state.
+//! Passes client queries to the task that owns a replica. The task serves them between commits, from committed state.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -10,31 +8,26 @@ use hotspare_kafka::{Event, Log, LogError, Topic};
 use hotspare_system::sync::Mutex;
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset, PartitionId, Role};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use crate::machine::Replica;
 
-/// For this long after a query, replica threads poll more often, because more queries are likely.
-const FAST_POLL_PERIOD: Duration = Duration::from_secs(5);
-/// How long a query waits for the replica's thread.
+/// How long a query waits for the replica's task.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time limit for reading the tail of the changelog.
 const TAIL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The pending queries of a node.
+/// The pending queries of one replica.
 pub(crate) struct Queries<M: StateMachine> {
-    /// The number of pending queries. Lets replica threads skip the lock when there are none.
-    waiting: AtomicUsize,
-    pending: Mutex<BTreeMap<PartitionId, Vec<PendingQuery<M>>>>,
-    queried_at: Mutex<Option<Instant>>,
-    /// Caches the offset range at the end of each changelog that holds only markers and aborted records.
-    empty_ends: Mutex<BTreeMap<PartitionId, (Offset, Offset)>>,
+    pending: Mutex<Vec<PendingQuery<M>>>,
+    pub(crate) arrived: Notify,
+    /// Caches the offset range at the end of the changelog that holds only markers and aborted records.
+    empty_end: Mutex<Option<(Offset, Offset)>>,
 }
 
 impl<M: StateMachine> Default for Queries<M> {
     fn default() -> Self {
-        let (waiting, pending, queried_at, empty_ends) = Default::default();
-        Self { waiting, pending, queried_at, empty_ends }
+        Self { pending: Mutex::default(), arrived: Notify::new(), empty_end: Mutex::default() }
     }
 }
 
@@ -79,22 +72,12 @@ pub enum QueryError {
 }
 
 impl<M: StateMachine> Queries<M> {
-    /// The poll timeout for a replica thread, which is shorter after a recent query.
-    pub(super) fn poll_timeout(&self, usual: Duration, fast: Duration) -> Duration {
-        if self.queried_at.lock().is_some_and(|at| at.elapsed() < FAST_POLL_PERIOD) { usual.min(fast) } else { usual }
-    }
-
-    pub(super) fn are_waiting(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) > 0
-    }
-
-    /// Serves the pending queries for this replica, unless a commit is in progress.
+    /// Serves the pending queries, unless a commit is in progress.
     pub(super) fn serve(&self, replica: &Replica<M>) {
-        if !self.are_waiting() || !replica.is_queryable() {
+        if !replica.is_queryable() {
             return;
         }
-        let queries = self.pending.lock().remove(&replica.partition()).unwrap_or_default();
-        self.waiting.fetch_sub(queries.len(), Ordering::Relaxed);
+        let queries = std::mem::take(&mut *self.pending.lock());
         for query in queries.into_iter().filter(|query| query.client.strong_count() > 0) {
             (query.respond)(replica.state());
         }
@@ -102,7 +85,6 @@ impl<M: StateMachine> Queries<M> {
 
     pub(super) async fn submit<T: Send + 'static>(
         &self,
-        partition: PartitionId,
         read: impl FnOnce(&M) -> Result<T, QueryError> + Send + 'static,
     ) -> Result<QueryResponse<T>, QueryError> {
         let (sender, response) = oneshot::channel();
@@ -113,35 +95,32 @@ impl<M: StateMachine> Queries<M> {
             drop(sender.send(read(state).map(|found| QueryResponse { found, epoch, commit, next_input })));
         });
         let client = Arc::new(());
-        *self.queried_at.lock() = Some(Instant::now());
-        self.waiting.fetch_add(1, Ordering::Relaxed);
-        self.pending
-            .lock()
-            .entry(partition)
-            .or_default()
-            .push(PendingQuery { client: Arc::downgrade(&client), respond });
+        self.pending.lock().push(PendingQuery { client: Arc::downgrade(&client), respond });
+        self.arrived.notify_one();
         if let Ok(Ok(response)) = tokio::time::timeout(RESPONSE_TIMEOUT, response).await {
             return response;
         }
         drop(client);
-        for queries in self.pending.lock().values_mut() {
-            let abandoned = queries.extract_if(.., |query| query.client.strong_count() == 0).count();
-            self.waiting.fetch_sub(abandoned, Ordering::Relaxed);
-        }
+        self.pending.lock().retain(|query| query.client.strong_count() > 0);
         Err(QueryError::Busy)
     }
 
     /// Whether the changelog has no committed records from `next` on. Markers and aborted records do not count.
-    pub(super) fn is_caught_up(&self, log: &dyn Log, partition: PartitionId, next: Offset) -> Result<bool, LogError> {
-        let (_, end) = log.bounds(Topic::Changelog, partition)?;
-        if end <= next || self.empty_ends.lock().get(&partition) == Some(&(next, end)) {
+    pub(super) async fn is_caught_up(
+        &self,
+        log: &dyn Log,
+        partition: PartitionId,
+        next: Offset,
+    ) -> Result<bool, LogError> {
+        let (_, end) = log.range(Topic::Changelog, partition).await?;
+        if end <= next || *self.empty_end.lock() == Some((next, end)) {
             return Ok(true);
         }
         let mut reader = log.reader(Topic::Changelog, "query")?;
         reader.assign(partition, next)?;
         let (begin, mut found) = (Instant::now(), None);
         while found.is_none() && begin.elapsed() < TAIL_TIMEOUT {
-            reader.poll(TAIL_TIMEOUT, &mut |event| {
+            let mut sink = |event: Event<'_>| {
                 let is_caught_up = match event {
                     Event::Record(..) => Ok(false),
                     Event::End(..) => Ok(true),
@@ -149,11 +128,12 @@ impl<M: StateMachine> Queries<M> {
                     Event::Error(_, error) => Err(error),
                 };
                 found.get_or_insert(is_caught_up);
-            });
+            };
+            reader.recv(TAIL_TIMEOUT, &AtomicBool::new(false), &mut sink).await;
         }
         let is_caught_up = found.unwrap_or(Ok(false))?;
         if is_caught_up {
-            self.empty_ends.lock().insert(partition, (next, end));
+            *self.empty_end.lock() = Some((next, end));
         }
         Ok(is_caught_up)
     }

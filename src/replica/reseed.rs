@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use fail::fail_point;
 use hotspare_kafka::{CommitError, CommitResult, FenceResult, Log, LogError, OwnedRecord, Topic, Writer};
+use hotspare_system::task::block_on;
 use hotspare_types::changelog::{
     Origin, PROGRESS_KEY, Progress, ProgressCounters, RESEED_KEY, Receipt, Receipts, VERSION,
 };
@@ -64,11 +65,11 @@ pub fn reseed_offline<M: StateMachine>(
     origin: Origin,
     limits: Limits,
 ) -> Result<Progress<M::Counters>, RewriteError> {
-    let FenceResult { mut writer, .. } = log.fence(state.summary().partition)?;
+    let FenceResult { mut writer, .. } = block_on(log.fence(state.summary().partition))?;
     Ok(reseed(log, &mut *writer, state, Epoch(0), origin, limits)?.progress)
 }
 
-/// Reseeds with a writer that has just fenced the partition.
+/// Reseeds with a writer that has just fenced the partition. Blocks.
 pub(super) fn reseed<M: StateMachine>(
     log: &dyn Log,
     writer: &mut dyn Writer,
@@ -130,9 +131,9 @@ impl<C: ProgressCounters> Index<C> {
         let (start, end) = log.bounds(Topic::Changelog, partition)?;
         let mut index = Self { start, hashes: BTreeMap::new(), newest: None };
         let mut reader = log.reader(Topic::Changelog, "reseed")?;
-        read_through(&mut *reader, partition, start..end, STALL, |record| {
+        block_on(read_through(&mut *reader, partition, start..end, STALL, |record| {
             index.apply(record.key.unwrap_or_default(), record.value)
-        })?;
+        }))?;
         Ok(index)
     }
 
@@ -173,7 +174,7 @@ impl BatchWriter<'_> {
         let records = std::mem::take(&mut self.pending);
         self.bytes = 0;
         let messages: Vec<_> = records.iter().map(|record| record.message(Topic::Changelog)).collect();
-        let committed = self.writer.transact(&messages)?;
+        let committed = block_on(self.writer.transact(&messages))?;
         fail_point!("after_reseed_commit");
         Ok(committed)
     }

@@ -1,30 +1,29 @@
 //! Restores a replica from the first usable source: local checkpoints (newest first), a peer's checkpoint, or the whole
 //! changelog. Checkpoints of another changelog are refused.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_kafka::{Log, LogEntry, LogError, Topic};
-use hotspare_system::sync::{Mutex, MutexGuard};
-use hotspare_system::{thread, wall_clock_ms};
+use hotspare_kafka::{Log, LogEntry, LogError, LogIdentity, Topic};
+use hotspare_system::task::{self, block_on};
+use hotspare_system::wall_clock_ms;
 use hotspare_types::changelog::{PROGRESS_KEY, Progress, ProgressCounters};
 use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, KAFKA_ERRORS};
 use hotspare_types::state_machine::{MachineSettings, StateMachine};
-use hotspare_types::{Offset, PartitionId, Problem, Role};
+use hotspare_types::{Offset, PartitionId, Problem};
 
 use crate::checkpoint::{CheckpointFile, Directory, Header, RefusalReason, RefusedCheckpoint, Requirements};
-use crate::checkpointer::{CheckpointOptions, Checkpointer};
+use crate::checkpointer::{CheckpointOptions, Checkpointer, OwnedReplica};
 use crate::fetch::{FETCH_RECORDS_MIN, Peers, fetch};
 use crate::last_commit::{LastCommit, effective_settings};
 use crate::machine::{Replica, StateObserver};
-use crate::standby::OwnedReplica;
-use crate::status::Statuses;
+use crate::scheduler::Scheduler;
+use crate::status::{Published, Statuses};
 
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 #[derive(Debug, thiserror::Error)]
-pub enum RestoreError {
+enum RestoreError {
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(transparent)]
@@ -38,140 +37,144 @@ pub struct Restorer<M: StateMachine> {
     pub log: Arc<dyn Log>,
     /// The settings in this node's configuration.
     pub semantics: Arc<M::Settings>,
-    pub rules: CheckpointOptions,
+    pub checkpoints: CheckpointOptions,
     pub statuses: Statuses<M>,
     pub storage: M::Storage,
     pub observer: Option<Arc<dyn StateObserver<M>>>,
     /// The peers to download checkpoints from, or `None` to disable downloads.
     pub peers: Option<Arc<dyn Peers>>,
-    /// Partitions whose next restore must use the changelog, because their last replica turned out to be wrong.
-    pub distrusted: Arc<Mutex<BTreeSet<PartitionId>>>,
+    pub scheduler: Arc<Scheduler>,
 }
 
-impl<M: StateMachine> Clone for Restorer<M> {
-    fn clone(&self) -> Self {
-        Self {
-            log: self.log.clone(),
-            semantics: self.semantics.clone(),
-            rules: self.rules.clone(),
-            statuses: self.statuses.clone(),
-            storage: self.storage.clone(),
-            observer: self.observer.clone(),
-            peers: self.peers.clone(),
-            distrusted: self.distrusted.clone(),
-        }
+/// What the changelog of a partition showed at one moment.
+struct Changelog<M: StateMachine> {
+    identity: LogIdentity,
+    /// What a checkpoint must meet.
+    requirements: Requirements,
+    start: Offset,
+    end: Offset,
+    newest: Option<LastCommit<M::Counters>>,
+    settings: Arc<M::Settings>,
+}
+
+impl<M: StateMachine> Changelog<M> {
+    fn reseeded_at(&self) -> u64 {
+        self.newest.as_ref().and_then(|newest| newest.origin.as_ref()).map_or(0, |origin| origin.reseeded_at)
     }
 }
 
 impl<M: StateMachine> Restorer<M> {
     /// Restores a replica, retrying until it succeeds or `wanted` returns false.
-    pub fn run(&self, partition: PartitionId, wanted: impl Fn() -> bool) -> Option<OwnedReplica<M>> {
-        let (mut has_logged, begin) = (false, Instant::now());
+    ///
+    /// If the last replica was wrong, `is_distrusted` skips the peers, because only the changelog shows whose copy is wrong.
+    pub(crate) async fn run(
+        &self,
+        status: &Arc<Published<M>>,
+        is_distrusted: bool,
+        wanted: impl Fn() -> bool + Sync,
+    ) -> Option<OwnedReplica<M>> {
+        let (partition, mut has_logged, begin) = (status.partition, false, Instant::now());
         while wanted() {
-            match self.try_restore(partition, &wanted) {
+            let attempt = async {
+                let changelog = self.read_changelog(partition).await?;
+                self.scheduler.block(|| self.restore(status, changelog, is_distrusted, &wanted)).await
+            };
+            let error = match attempt.await {
                 Ok((mut restored, source)) => {
-                    restored.0.set_observer(self.observer.clone());
-                    self.statuses.update(partition, |status| {
+                    restored.replica.set_observer(self.observer.clone());
+                    status.update(|status| {
                         status.problem = None;
-                        status.role = Role::Restoring;
                         status.restoring = Some((begin, source));
-                        status.observe(&restored.0);
                     });
                     return Some(restored);
                 }
-                Err(error) => {
-                    if matches!(error, RestoreError::Log(_)) {
-                        self.statuses.meters().count(&KAFKA_ERRORS, &["queries", "retriable"]);
-                    }
-                    if !std::mem::replace(&mut has_logged, true) {
-                        tracing::warn!(%partition, %error, "cannot restore yet, trying again");
-                    }
-                    self.statuses.update(partition, |status| {
-                        status.problem = Some(Problem::RestoreFailed.report(error.to_string()))
-                    });
-                    thread::sleep(RETRY_AFTER);
-                }
+                Err(error) => error,
+            };
+            if matches!(error, RestoreError::Log(_)) {
+                self.statuses.meters().count(&KAFKA_ERRORS, &["queries", "retriable"]);
             }
+            if !std::mem::replace(&mut has_logged, true) {
+                tracing::warn!(%partition, %error, "cannot restore yet, trying again");
+            }
+            status.update(|status| status.problem = Some(Problem::RestoreFailed.report(error.to_string())));
+            task::sleep(RETRY_AFTER).await;
         }
         None
     }
 
-    /// Sets a partition's checkpoints aside, because a replica restored from them was wrong or too old.
-    ///
-    /// The next restore also skips the peers, because only the changelog shows whose copy is wrong.
-    pub fn distrust(&self, partition: PartitionId) {
-        self.distrusted().insert(partition);
-        let folder = self.rules.folder.join(partition.to_string());
-        match Directory::open::<M::Counters>(folder, self.rules.files) {
+    /// Sets a partition's checkpoints aside, because a replica restored from them was wrong or too old. Blocks.
+    pub(crate) fn set_checkpoints_aside(&self, partition: PartitionId) {
+        let folder = self.checkpoints.folder.join(partition.to_string());
+        match Directory::open::<M::Counters>(folder, self.checkpoints.files) {
             Ok(directory) => directory.set_all_aside(),
             Err(error) => tracing::error!(%partition, %error, "checkpoints cannot be set aside"),
         }
     }
 
-    fn try_restore(
+    async fn read_changelog(&self, partition: PartitionId) -> Result<Changelog<M>, RestoreError> {
+        let identity = self.log.identity().await?;
+        let (start, end) = self.log.range(Topic::Changelog, partition).await?;
+        // The settings in the changelog take precedence over this node's configuration.
+        let (newest, mut settings) = effective_settings::<M>(&*self.log, &self.semantics, partition).await?;
+        if newest.is_none() {
+            settings = settings.for_format_level(self.statuses.format_level()).map_err(RestoreError::Settings)?;
+        }
+        let requirements = Requirements {
+            cluster: self.checkpoints.cluster.clone(),
+            kafka_cluster_id: identity.kafka_cluster_id.clone(),
+            changelog_topic_id: identity.changelog_topic_id.clone(),
+            partition,
+            semantics_hashes: settings.compatible_hashes().collect(),
+            age_max_ms: Some(self.checkpoints.age_max.as_millis().try_into().unwrap_or(u64::MAX)),
+            now_ms: wall_clock_ms(),
+            log_start: Some(start),
+            log_end: Some(end),
+        };
+        Ok(Changelog { identity, requirements, start, end, newest, settings })
+    }
+
+    /// Returns the replica and the name of its source. Blocks.
+    fn restore(
         &self,
-        partition: PartitionId,
+        status: &Arc<Published<M>>,
+        changelog: Changelog<M>,
+        is_distrusted: bool,
         wanted: &dyn Fn() -> bool,
     ) -> Result<(OwnedReplica<M>, &'static str), RestoreError> {
-        let identity = self.log.identity()?;
-        let (log_start, log_end) = self.log.bounds(Topic::Changelog, partition)?;
-        // The settings in the changelog take precedence over this node's configuration.
-        let (newest, semantics) = &effective_settings::<M>(&*self.log, &self.semantics, partition)?;
-        let semantics = &match newest {
-            Some(_) => Arc::clone(semantics),
-            None => semantics.for_format_level(self.statuses.format_level()).map_err(RestoreError::Settings)?,
-        };
-        let differences = semantics.differing_keys(&self.semantics);
+        let (partition, Changelog { start, end, .. }) = (status.partition, &changelog);
+        let differences = changelog.settings.differing_keys(&self.semantics);
         if !differences.is_empty() {
             tracing::warn!(%partition, settings = differences.join(", "), "this node's configuration differs from the settings of \
                 the changelog, which count; hotspare config diff shows the values");
         }
-        let checkpoints = Checkpointer::open(&self.rules, identity, partition, &self.statuses)?;
-        let expect = Requirements {
-            cluster: self.rules.cluster.clone(),
-            kafka_cluster_id: checkpoints.identity().kafka_cluster_id.clone(),
-            changelog_topic_id: checkpoints.identity().changelog_topic_id.clone(),
-            partition,
-            semantics_hashes: semantics.compatible_hashes().collect(),
-            age_max_ms: Some(self.rules.age_max.as_millis().try_into().unwrap_or(u64::MAX)),
-            now_ms: wall_clock_ms(),
-            log_start: Some(log_start),
-            log_end: Some(log_end),
-        };
-        let reseeded_at = newest.as_ref().and_then(|newest| newest.origin.as_ref()).map_or(0, |it| it.reseeded_at);
-        let restored = |replica: Replica<M>| Box::new(replica.restored(&self.storage, reseeded_at));
-        if let Some(replica) = self.newest_checkpoint(semantics, &checkpoints, &expect, newest.as_ref()) {
-            return Ok(((restored(replica), checkpoints), "checkpoint"));
+        let checkpoints = Checkpointer::open(&self.checkpoints, changelog.identity.clone(), status, &self.scheduler)?;
+        if let Some(replica) = self.newest_checkpoint(&checkpoints, &changelog) {
+            return Ok((OwnedReplica { replica, checkpoints }, "checkpoint"));
         }
-        let is_large = log_end.0.saturating_sub(log_start.0) >= FETCH_RECORDS_MIN;
-        let distrusted = self.distrusted().remove(&partition);
-        if let Some(peers) = self.peers.as_deref().filter(|_| is_large && !distrusted) {
-            let mut replica = None;
-            let folder = checkpoints.directory().path().to_owned();
-            let fetched = fetch(peers, partition, &folder, wanted, || {
-                replica = self.newest_checkpoint(semantics, &checkpoints, &expect, newest.as_ref());
-                replica.is_some()
+        let is_large = end.0.saturating_sub(start.0) >= FETCH_RECORDS_MIN;
+        if let Some(peers) = self.peers.as_deref().filter(|_| is_large && !is_distrusted) {
+            let mut loaded = Ok(None);
+            let fetched = fetch(peers, partition, checkpoints.directory().path(), wanted, || {
+                // The peer's checkpoint may be newer than what the changelog showed before the download.
+                loaded = block_on(self.read_changelog(partition)).map(|now| self.newest_checkpoint(&checkpoints, &now));
+                !matches!(loaded, Ok(None))
             });
-            if let Some(replica) = replica {
-                return Ok(((restored(replica), checkpoints), "peer"));
+            if let Some(replica) = loaded? {
+                return Ok((OwnedReplica { replica, checkpoints }, "peer"));
             }
             if !fetched {
                 self.statuses.meters().count(&CHECKPOINT_FAILURES, &["fetch"]);
             }
         }
-        tracing::info!(%partition, from = %log_start, to = %log_end, "restoring from the changelog");
-        let state = M::empty(Arc::clone(semantics), partition, &self.storage);
-        Ok(((restored(Replica::new(state, log_start)), checkpoints), "changelog"))
+        tracing::info!(%partition, from = %start, to = %end, "restoring from the changelog");
+        let state = M::empty(Arc::clone(&changelog.settings), partition, &self.storage);
+        let replica = Box::new(Replica::new(state, *start).restored(&self.storage, changelog.reseeded_at()));
+        Ok((OwnedReplica { replica, checkpoints }, "changelog"))
     }
 
     /// Restores a replica from the newest valid local checkpoint.
-    fn newest_checkpoint(
-        &self,
-        semantics: &Arc<M::Settings>,
-        checkpoints: &Checkpointer<M>,
-        expect: &Requirements,
-        newest: Option<&LastCommit<M::Counters>>,
-    ) -> Option<Replica<M>> {
+    fn newest_checkpoint(&self, checkpoints: &Checkpointer<M>, changelog: &Changelog<M>) -> Option<Box<Replica<M>>> {
+        let (expect, semantics, newest) = (&changelog.requirements, &changelog.settings, changelog.newest.as_ref());
         let partition = expect.partition;
         let load = |loaded: CheckpointFile| {
             check_commit(&loaded.header, newest).map_err(|reason| loaded.refused(reason))?;
@@ -197,23 +200,19 @@ impl<M: StateMachine> Restorer<M> {
         }
         let replica = replica?;
         checkpoints.loaded(replica.next());
-        Some(replica)
+        Some(Box::new(replica.restored(&self.storage, changelog.reseeded_at())))
     }
 
     /// Whether Kafka aborted the commit after an active had checkpointed it. Returns false if the marker cannot be read; a later
     /// digest check then detects the abort.
     fn is_aborted(&self, header: &Header) -> bool {
         let from = [(Topic::Changelog, Offset(header.changelog_offset.0 - 1))];
-        let chunks = self.log.read_back(header.partition, &from).unwrap_or_default();
+        let chunks = block_on(self.log.read_back(header.partition, &from)).unwrap_or_default();
         let mut entries = chunks.iter().flat_map(|chunk| &chunk.entries);
         let Some(LogEntry::Record { producer_id: Some(_), record, .. }) = entries.next() else { return false };
         let marker = entries.find(|entry| matches!(entry, LogEntry::Marker { .. }));
         record.value.as_ref() == Some(&header.progress)
             && matches!(marker, Some(LogEntry::Marker { is_commit: false, .. }))
-    }
-
-    fn distrusted(&self) -> MutexGuard<'_, BTreeSet<PartitionId>> {
-        self.distrusted.lock()
     }
 
     fn load(
@@ -265,26 +264,47 @@ pub fn load_checkpoint(state: &mut impl StateMachine, loaded: &mut CheckpointFil
 mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
-    use hotspare_kafka::model::NewRecord;
+    use hotspare_kafka::model::{Kafka, NewRecord};
+    use hotspare_system::sync::Mutex;
     use hotspare_types::{CheckpointChunk, ChunkRequest};
 
     use super::*;
+    use crate::active::TenureEnd;
+    use crate::checkpoint::{CheckpointServer, ListedFile};
     use crate::counter::{Counter, NoSettings, RecordCount, empty_progress};
-    use crate::testing::{Node, broker};
+    use crate::testing::{Node, P0, RealTimeWorld, broker, finish, restorer, wait_known};
 
-    /// An empty set of peers that counts how often it is consulted.
+    /// Peers that count how often they are consulted. One has a checkpoint if `holder` makes it.
     #[derive(Default)]
-    struct CountingPeers(AtomicU32);
+    struct TestPeers {
+        consulted: AtomicU32,
+        holder: Option<(Box<dyn Fn() + Send + Sync>, CheckpointServer)>,
+    }
 
-    impl Peers for CountingPeers {
+    impl Peers for TestPeers {
         fn holders(&self, _: PartitionId) -> Vec<String> {
-            self.0.fetch_add(1, Ordering::Relaxed);
-            Vec::new()
+            self.consulted.fetch_add(1, Ordering::Relaxed);
+            self.holder.iter().map(|(make, _)| make()).map(|()| "peer".to_owned()).collect()
         }
 
-        fn chunk(&self, _: &str, _: ChunkRequest) -> Result<Option<CheckpointChunk>, String> {
-            Ok(None)
+        fn chunk(&self, _: &str, request: ChunkRequest) -> Result<Option<CheckpointChunk>, String> {
+            Ok(self.holder.as_ref().and_then(|(_, server)| server.chunk(&request)))
         }
+    }
+
+    fn append(kafka: &Mutex<Kafka>, topic: &str, count: i64) {
+        let record = NewRecord { key: Some("key".into()), value: Some(vec![1].into()), ..NewRecord::default() };
+        kafka.lock().append(topic, 0, &vec![record; count as usize]).unwrap();
+    }
+
+    /// The source of a restore on a node with an empty disk.
+    fn source(kafka: &Arc<Mutex<Kafka>>, peers: &Arc<TestPeers>, is_distrusted: bool) -> &'static str {
+        let (folder, world) = (tempfile::tempdir().unwrap(), RealTimeWorld::new(0, 0));
+        let restorer =
+            Restorer::<Counter> { peers: Some(peers.clone()), ..restorer(kafka, &world, NoSettings, &folder) };
+        let status = restorer.statuses.publish(P0);
+        block_on(restorer.run(&status, is_distrusted, || true)).expect("it is wanted");
+        status.update(|status| status.restoring.unwrap().1)
     }
 
     #[test]
@@ -310,23 +330,38 @@ mod tests {
 
     #[test]
     fn peers_are_used_only_for_large_changelogs_and_not_after_a_divergence() {
-        let (kafka, peers) = (broker(), Arc::<CountingPeers>::default());
-        let mut node = Node::<Counter>::start(&kafka, NoSettings, 0, 0);
-        node.standbys.stop();
-        let restorer = Restorer { peers: Some(peers.clone()), ..node.restore.clone() };
-        let record = NewRecord { key: Some("key".into()), value: Some("x".into()), ..NewRecord::default() };
-        let append = |count: i64| kafka.lock().append("changelog", 0, &vec![record.clone(); count as usize]).unwrap();
-        let partition = PartitionId(0);
-        let run = |restore: &Restorer<Counter>| {
-            restore.run(partition, || true).expect("it is wanted");
-            peers.0.load(Ordering::Relaxed)
+        let (kafka, peers) = (broker(), Arc::<TestPeers>::default());
+        let consulted = |is_distrusted| {
+            assert_eq!(source(&kafka, &peers, is_distrusted), "changelog");
+            peers.consulted.load(Ordering::Relaxed)
         };
-        append(FETCH_RECORDS_MIN - 1);
-        assert_eq!(run(&restorer), 0, "a short changelog is replayed");
-        append(1);
-        assert_eq!(run(&restorer), 1);
-        restorer.distrust(partition);
-        assert_eq!(run(&restorer), 1, "from the changelog");
-        assert_eq!(run(&restorer), 2, "once");
+        append(&kafka, "changelog", FETCH_RECORDS_MIN - 1);
+        assert_eq!(consulted(false), 0, "a short changelog is replayed");
+        append(&kafka, "changelog", 1);
+        assert_eq!([consulted(false), consulted(true)], [1, 1]);
+    }
+
+    #[test]
+    fn a_checkpoint_that_a_peer_takes_during_the_restore_is_accepted() {
+        let kafka = broker();
+        let [active, peer] = [0, 1].map(|seed| Node::<Counter>::start(&kafka, NoSettings, seed, 0));
+        let (running, server) = (active.promote(1), CheckpointServer::new(peer.folder.path().to_owned(), 0));
+        active.wait_consumed(1, 0, &running);
+        assert!(matches!(finish(running), TenureEnd::Stopped));
+        let tombstone = NewRecord { key: Some("gone".into()), ..NewRecord::default() };
+        kafka.lock().append("changelog", 0, &vec![tombstone; FETCH_RECORDS_MIN as usize]).unwrap();
+        let shared = Arc::clone(&kafka);
+        let advance = move || {
+            let running = active.promote(2);
+            append(&shared, "readings", 1);
+            active.wait_consumed(2, 1, &running);
+            let is_new =
+                |it: &ListedFile| it.header().is_some_and(|it| it.changelog_offset > Offset(FETCH_RECORDS_MIN));
+            let files = Directory::open_to_read(peer.folder.path().join("0"));
+            wait_known(&peer, "a new checkpoint", |_| files.list_with_set_aside().iter().any(is_new));
+            finish(running);
+        };
+        let peers = TestPeers { holder: Some((Box::new(advance), server)), ..TestPeers::default() };
+        assert_eq!(source(&kafka, &Arc::new(peers), false), "peer");
     }
 }

@@ -1,189 +1,55 @@
-//! The standbys of a node: one thread and one reader that tails the changelog of all of them.
+//! A standby: applies the changelog of one partition, and judges the replica whenever it reaches the end.
 
-mod restores;
 mod retention;
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use fail::fail_point;
-use hotspare_kafka::{Event, Log, LogError, OffsetSpec, Reader, Record, Topic};
-use hotspare_system::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
-use hotspare_system::thread::{self, JoinHandle};
+use hotspare_kafka::{Event, Log, LogError, Reader, Record, Topic};
+use hotspare_system::sync::Mutex;
 use hotspare_types::changelog::{Origin, PROGRESS_KEY, RESEED_KEY};
 use hotspare_types::metrics::catalogue::{KAFKA_ERRORS, RESTORE_SECONDS};
 use hotspare_types::state_machine::{MachineSettings, StateMachine};
-use hotspare_types::{Offset, PartitionId, Problem, Role, invariants};
-use tokio::sync::oneshot;
+use hotspare_types::{Offset, Problem, Role, invariants};
 
-use self::restores::Restores;
-use crate::checkpointer::Checkpointer;
+use crate::checkpointer::OwnedReplica;
+use crate::control::Directives;
 use crate::machine::{Divergence, Replica, SettingsMismatch};
-use crate::status::Statuses;
+use crate::offset_watch::{CHECK_INTERVAL, Wanted, Watched};
+use crate::scheduler::Scheduler;
+use crate::status::Published;
 
-/// How long the thread waits for records before it checks for commands.
-const POLL: Duration = Duration::from_millis(5);
-/// The poll timeout while a promotion is waiting for a replica.
-const POLL_URGENT: Duration = Duration::from_millis(1);
 /// The pause between fetches, which lets one response carry the commits of many partitions.
 const LINGER: Duration = Duration::from_millis(5);
-const IDLE: Duration = Duration::from_millis(100);
-/// How often the thread visits replicas that got no records.
-const SWEEP_EVERY: Duration = Duration::from_millis(50);
-const LSO_EVERY: Duration = Duration::from_secs(1);
 
-/// A replica and its checkpointer, which move between threads together.
-pub type OwnedReplica<M> = (Box<Replica<M>>, Checkpointer<M>);
-
-/// The offset that a requested replica must reach, and the channel to the waiting promotion.
-type ReplicaRequest<M> = (Arc<OnceLock<Offset>>, SyncSender<OwnedReplica<M>>);
-
-enum Command<M: StateMachine> {
-    Follow(OwnedReplica<M>),
-    HandOver { partition: PartitionId, until: Arc<OnceLock<Offset>>, reply: SyncSender<OwnedReplica<M>> },
-    Keep(PartitionId),
-    Drop(PartitionId),
-    Stop,
+pub(crate) struct Standby<M: StateMachine> {
+    owned: OwnedReplica<M>,
+    /// A replica with a verified digest whose commits the changelog may have lost. `owned` is rebuilt meanwhile.
+    retained: Option<Box<Replica<M>>>,
+    log: Arc<dyn Log>,
+    reader: Box<dyn Reader>,
+    status: Arc<Published<M>>,
+    watched: Arc<Mutex<Watched>>,
+    /// `Restoring` until the replica is judged at the end of the changelog.
+    role: Role,
+    /// That end, and when it was reached.
+    end: Option<(Offset, Instant)>,
+    is_promoting: bool,
 }
 
-/// Events that the standby thread reports to the node.
-#[derive(Debug)]
-pub enum StandbyEvent {
-    /// The replica was dropped and must be restored again.
+/// Why a standby has given up its replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Dropped {
     Rebuild {
-        partition: PartitionId,
         /// Whether the restore must avoid existing checkpoints.
         distrust: bool,
         /// Whether the replica was in sync before, which makes a rebuild likely to succeed.
         was_in_sync: bool,
     },
-    /// The replica is unusable, and a rebuild would fail in the same way.
-    Unusable(PartitionId),
-}
-
-/// Owns the thread that runs all standbys of a node.
-pub struct Standbys<M: StateMachine> {
-    commands: Sender<Command<M>>,
-    thread: Option<JoinHandle<()>>,
-    /// Closed when the thread ends.
-    ended: oneshot::Receiver<()>,
-}
-
-impl<M: StateMachine> Standbys<M> {
-    pub fn start(
-        log: Arc<dyn Log>,
-        statuses: Statuses<M>,
-        on_event: impl Fn(StandbyEvent) + Send + 'static,
-    ) -> Result<Self, LogError> {
-        let (commands, inbox) = channel();
-        let reader = log.reader(Topic::Changelog, "standby")?;
-        let worker = Worker {
-            reader,
-            log,
-            inbox,
-            statuses,
-            on_event: Box::new(on_event),
-            replicas: BTreeMap::new(),
-            retained: BTreeMap::new(),
-            requested: BTreeMap::new(),
-            lso_refreshed_at: Instant::now(),
-            swept_at: Instant::now(),
-            restores: Restores::default(),
-        };
-        let (alive, ended) = oneshot::channel();
-        let run = move || {
-            let _alive = alive;
-            worker.run();
-        };
-        let thread = thread::Builder::new()
-            .name("standby".to_owned())
-            .spawn(run)
-            .map_err(|error| LogError::Unavailable(error.to_string()))?;
-        Ok(Self { commands, thread: Some(thread), ended })
-    }
-
-    fn send(&self, command: Command<M>) {
-        // The send fails only after `stop`, when commands no longer matter.
-        let _ = self.commands.send(command);
-    }
-
-    /// A handle for the threads of actives.
-    #[must_use]
-    pub fn link(&self) -> StandbyHandle<M> {
-        StandbyHandle(self.commands.clone())
-    }
-
-    pub fn forget(&self, partition: PartitionId) {
-        self.send(Command::Drop(partition));
-    }
-
-    /// Stops the thread, blocking until its current request has finished.
-    pub fn stop(&mut self) {
-        self.send(Command::Stop);
-        if let Some(thread) = self.thread.take()
-            && thread.join().is_err()
-        {
-            tracing::error!("the standby thread had panicked");
-        }
-    }
-
-    /// Ends the thread without blocking.
-    pub async fn end(&mut self) {
-        self.send(Command::Stop);
-        if self.thread.is_some() {
-            // The channel carries no value. It closes when the thread ends.
-            let _ = (&mut self.ended).await;
-        }
-        self.stop();
-    }
-}
-
-/// Transfers replicas to and from the standby thread.
-pub struct StandbyHandle<M: StateMachine>(Sender<Command<M>>);
-
-impl<M: StateMachine> Clone for StandbyHandle<M> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
-    }
-}
-
-impl<M: StateMachine> StandbyHandle<M> {
-    /// Gives a replica to the standby thread, which follows the changelog from the replica's position.
-    pub fn follow(&self, owned: OwnedReplica<M>) {
-        let _ = self.0.send(Command::Follow(owned));
-    }
-
-    /// Requests a replica. The standby thread sends it once `until` is set and the changelog is applied up to that
-    /// offset.
-    #[must_use]
-    pub fn request(&self, partition: PartitionId, until: &Arc<OnceLock<Offset>>) -> Receiver<OwnedReplica<M>> {
-        // Use a rendezvous channel, so that a replica cannot be lost in the buffer of a cancelled promotion.
-        let (reply, receiver) = sync_channel(0);
-        let _ = self.0.send(Command::HandOver { partition, until: Arc::clone(until), reply });
-        receiver
-    }
-
-    /// Cancels a [`Self::request`].
-    pub(crate) fn cancel_request(&self, partition: PartitionId) {
-        let _ = self.0.send(Command::Keep(partition));
-    }
-}
-
-struct Worker<M: StateMachine> {
-    reader: Box<dyn Reader>,
-    log: Arc<dyn Log>,
-    inbox: Receiver<Command<M>>,
-    statuses: Statuses<M>,
-    on_event: Box<dyn Fn(StandbyEvent) + Send>,
-    replicas: BTreeMap<PartitionId, OwnedReplica<M>>,
-    /// Replicas with a verified digest whose commits the changelog may have lost. Their partitions are rebuilt in `replicas`
-    /// meanwhile.
-    retained: BTreeMap<PartitionId, Box<Replica<M>>>,
-    requested: BTreeMap<PartitionId, ReplicaRequest<M>>,
-    lso_refreshed_at: Instant,
-    swept_at: Instant,
-    restores: Restores,
+    /// A rebuild would fail in the same way.
+    Unusable,
 }
 
 enum FollowError {
@@ -202,193 +68,174 @@ impl FollowError {
     }
 }
 
-/// Applies one changelog record.
-#[inline]
-fn follow<M: StateMachine>(
-    (replica, checkpoints): &mut OwnedReplica<M>,
-    retained: Option<&Replica<M>>,
-    record: &Record<'_>,
-    statuses: &Statuses<M>,
-    takes_checkpoints: bool,
-) -> Result<(), FollowError> {
-    if replica.is_unconfirmed() {
-        return if replica.confirm(record.offset, record.value) { Ok(()) } else { Err(FollowError::lost_commit()) };
-    }
-    if record.key == Some(PROGRESS_KEY) {
-        replica.set_origin(Origin::from_headers(&record.headers()));
-        replica.followed_commit_ms = record.is_append_time.then_some(record.timestamp_ms);
-    } else if record.key == Some(RESEED_KEY) && record.value.is_some() && retention::is_best_copy(replica, retained) {
-        return Err(FollowError::Discontinuity("the changelog is being reseeded".to_owned()));
-    }
-    let is_commit = replica.follow(record.offset, record.key, record.value).map_err(|other| {
-        let has_settings =
-            replica.origin().is_some_and(|it| replica.settings().decode(&it.semantics, other.found).is_some());
-        if has_settings { FollowError::OutdatedSettings } else { FollowError::UnknownSettings(other) }
-    })?;
-    if is_commit && retained.is_none() && replica.is_settled() {
-        if takes_checkpoints {
-            checkpoints.take_if_due(replica);
+impl<M: StateMachine> Standby<M> {
+    /// Follows the changelog from the replica's position.
+    pub(crate) async fn start(
+        owned: OwnedReplica<M>,
+        log: &Arc<dyn Log>,
+        status: &Arc<Published<M>>,
+        scheduler: &Scheduler,
+    ) -> Result<Self, Dropped> {
+        let reader = log.reader(Topic::Changelog, "standby").map_err(|error| {
+            status.reset();
+            status.update(|status| status.problem = Some(Problem::KafkaError.report(error.to_string())));
+            Dropped::Rebuild { distrust: false, was_in_sync: false }
+        })?;
+        let mut standby = Self {
+            owned,
+            retained: None,
+            log: Arc::clone(log),
+            reader,
+            status: Arc::clone(status),
+            watched: scheduler.watch_offsets(log, status.partition),
+            role: Role::Restoring,
+            end: None,
+            is_promoting: false,
+        };
+        standby.rewind();
+        if standby.owned.replica.is_detached() {
+            standby.handle_error(FollowError::lost_commit()).await?;
         }
-        statuses.queries().serve(replica);
-    }
-    Ok(())
-}
-
-impl<M: StateMachine> Worker<M> {
-    fn run(mut self) {
-        loop {
-            let wait = if self.replicas.is_empty() { IDLE } else { Duration::ZERO };
-            match self.inbox.recv_timeout(wait) {
-                Ok(Command::Stop) | Err(RecvTimeoutError::Disconnected) => return,
-                Ok(command) => {
-                    self.handle(command);
-                    continue;
-                }
-                Err(RecvTimeoutError::Timeout) => {}
-            }
-            if !self.replicas.is_empty() {
-                self.read();
-                fail_point!("standby_read");
-                self.hand_over();
-                self.refresh_lso();
-            }
-        }
+        Ok(standby)
     }
 
-    fn handle(&mut self, command: Command<M>) {
-        match command {
-            Command::Follow(mut owned) => {
-                let (partition, is_detached) = (owned.0.partition(), owned.0.is_detached());
-                if let Err(error) = self.reader.assign(partition, owned.0.rewind()) {
-                    tracing::error!(%partition, %error, "changelog cannot be read");
-                }
-                self.statuses.update(partition, |status| {
-                    if status.role != Role::Promoting || !self.requested.contains_key(&partition) {
-                        status.role = Role::Restoring;
-                    }
-                    status.input_lag_records = None;
-                    status.observe(self.retained.get(&partition).unwrap_or(&owned.0));
-                });
-                let other = self.replicas.insert(partition, owned);
-                debug_assert!(other.is_none(), "two replicas of partition {partition}");
-                if is_detached {
-                    self.handle_error(partition, FollowError::lost_commit());
-                }
-            }
-            Command::HandOver { partition, until, reply } => {
-                self.requested.insert(partition, (until, reply));
-            }
-            Command::Keep(partition) => drop(self.requested.remove(&partition)),
-            Command::Drop(partition) => {
-                self.retained.remove(&partition);
-                self.remove(partition);
-            }
-            Command::Stop => {}
+    fn rewind(&mut self) {
+        let partition = self.status.partition;
+        if let Err(error) = self.reader.assign(partition, self.owned.replica.rewind()) {
+            tracing::error!(%partition, %error, "changelog cannot be read");
         }
+        self.role = Role::Restoring;
+        self.end = None;
+        self.set_promoting(self.is_promoting);
+        self.status.update(|status| status.observe(self.newest()));
     }
 
-    fn remove(&mut self, partition: PartitionId) {
-        self.requested.remove(&partition);
-        if self.replicas.remove(&partition).is_some()
-            && let Err(error) = self.reader.unassign(partition)
-        {
-            tracing::warn!(%partition, %error, "changelog cannot be unassigned");
-        }
-        self.statuses.reset(partition);
+    /// While a promotion waits for this standby, it fetches without pauses and takes no checkpoints.
+    pub(crate) fn set_promoting(&mut self, is_promoting: bool) {
+        self.is_promoting = is_promoting;
+        self.reader.set_linger(if is_promoting { Duration::ZERO } else { LINGER });
+        self.status.update(|status| status.role = self.published_role());
     }
 
-    fn read(&mut self) {
-        let (timeout, linger) = if self.requested.is_empty() { (POLL, LINGER) } else { (POLL_URGENT, Duration::ZERO) };
-        self.reader.set_linger(linger);
-        let topic_id = self.reader.topic_id();
-        let takes_checkpoints = !self.restores.postpone_checkpoints(Instant::now());
-        let (replicas, retained, statuses) = (&mut self.replicas, &mut self.retained, &self.statuses);
-        let mut errors: Vec<(PartitionId, FollowError)> = Vec::new();
-        let mut touched = Vec::new();
-        self.reader.poll(timeout, &mut |event| {
-            let partition = match &event {
-                Event::Record(partition, _)
-                | Event::End(partition, _)
-                | Event::Undecided(partition, _)
-                | Event::Error(partition, _) => *partition,
-            };
-            let Some(owned) = replicas.get_mut(&partition) else { return };
-            if errors.iter().any(|(failed, _)| *failed == partition) {
-                return;
-            }
-            if touched.last() != Some(&partition) {
-                touched.push(partition);
-            }
-            let result = match event {
+    fn published_role(&self) -> Role {
+        if self.is_promoting && self.role != Role::Divergent { Role::Promoting } else { self.role }
+    }
+
+    /// The replica with the newest state.
+    pub(crate) fn newest(&self) -> &Replica<M> {
+        self.retained.as_ref().unwrap_or(&self.owned.replica)
+    }
+
+    pub(crate) fn role(&self) -> Role {
+        self.role
+    }
+
+    /// Whether the changelog is being read again from its start, which takes as long as it takes.
+    pub(crate) fn is_rebuilding(&self) -> bool {
+        self.retained.is_some() && self.end.is_none()
+    }
+
+    /// Whether the replica is complete and has recently reached the end of the changelog. The reader reports each end only once.
+    pub(crate) fn is_caught_up(&self, within: Duration) -> bool {
+        let is_level = |(end, at): (Offset, Instant)| end == self.owned.replica.next() || at.elapsed() <= within;
+        self.role == Role::Standby && self.end.is_some_and(is_level)
+    }
+
+    pub(crate) fn has_applied(&self, until: Offset) -> bool {
+        self.owned.replica.has_applied(until)
+    }
+
+    /// Applies what one fetch returns. Waits for it until `timeout` is over, a query arrives or the directive changes.
+    pub(crate) async fn follow(&mut self, timeout: Duration, directives: &mut Directives) -> Result<(), Dropped> {
+        let Self { owned, retained, reader, status, is_promoting, .. } = self;
+        let (pause, before, mut stop) = (AtomicBool::new(false), owned.replica.next(), None);
+        let mut sink = |event: Event<'_>| {
+            let is_unconfirmed = owned.replica.is_unconfirmed();
+            stop = match event {
+                _ if stop.is_some() => return,
                 Event::Record(_, record) => {
-                    follow(owned, retained.get(&partition).map(Box::as_ref), &record, statuses, takes_checkpoints)
+                    match apply(owned, retained.as_deref_mut(), &record, status, !*is_promoting) {
+                        Ok(()) => return,
+                        Err(error) => Some(Err(error)),
+                    }
                 }
                 // Keep waiting: the transaction marker of the replica's last commit may not be written yet.
-                Event::End(_, end) if owned.0.is_unconfirmed() && end < owned.0.next() => Ok(()),
-                Event::End(..) if owned.0.is_unconfirmed() => Err(FollowError::lost_commit()),
-                Event::End(_, end) => {
-                    retention::judge(owned.0.reached_end(end), owned, retained, &topic_id).map(|(role, problem)| {
-                        statuses.update(partition, |status| {
-                            // Update everything under one lock, so that a caught-up status always has the matching
-                            // progress.
-                            status.observe(retained.get(&partition).unwrap_or(&owned.0));
-                            (status.role, status.problem, status.reseeding) =
-                                (role, problem.map(|text| Problem::ChangelogDamaged.report(text)), false);
-                            if let Some((begin, source)) = status.restoring.take() {
-                                statuses.meters().time(&RESTORE_SECONDS, &[source], begin.elapsed());
-                            }
-                            (status.lso, status.end_seen, status.caught_up_at) = (end, Some(end), Some(Instant::now()));
-                        });
-                    })
-                }
-                Event::Undecided(..) => Ok(()),
+                Event::End(_, end) if is_unconfirmed && end < owned.replica.next() => return,
+                Event::End(..) if is_unconfirmed => Some(Err(FollowError::lost_commit())),
+                Event::End(_, end) => Some(Ok(end)),
+                Event::Undecided(..) => return,
                 Event::Error(
                     _,
                     error @ (LogError::OffsetOutOfRange { .. }
                     | LogError::Truncated { .. }
                     | LogError::TopicRecreated { .. }),
-                ) => Err(FollowError::Discontinuity(error.to_string())),
+                ) => Some(Err(FollowError::Discontinuity(error.to_string()))),
                 Event::Error(_, error) => {
-                    statuses.meters().count(&KAFKA_ERRORS, &["standby", error.class()]);
-                    statuses.update(partition, |status| {
-                        status.problem = Some(Problem::KafkaError.report(error.to_string()))
-                    });
-                    Ok(())
+                    status.node.meters().count(&KAFKA_ERRORS, &["standby", error.class()]);
+                    return status.update(|it| it.problem = Some(Problem::KafkaError.report(error.to_string())));
                 }
             };
-            errors.extend(result.err().map(|error| (partition, error)));
+            pause.store(true, Ordering::Relaxed);
+        };
+        tokio::select! {
+            biased;
+            () = reader.recv(timeout, &pause, &mut sink) => {}
+            () = status.queries.arrived.notified() => {}
+            () = directives.changed() => {}
+        }
+        fail_point!("standby_read");
+        if let Some(Err(error)) = stop.map(|end| self.reach_end(end?)) {
+            return self.handle_error(error).await;
+        }
+        if self.owned.replica.next() != before {
+            self.status.update(|status| status.observe(self.newest()));
+        }
+        // A checkpoint can also become due while the changelog is idle.
+        if !self.is_promoting && self.retained.is_none() && self.owned.replica.is_settled() {
+            self.owned.checkpoints.take_if_due(&self.owned.replica);
+        }
+        self.status.queries.serve(self.newest());
+        self.watch_lag();
+        Ok(())
+    }
+
+    fn reach_end(&mut self, end: Offset) -> Result<(), FollowError> {
+        let sync_state = self.owned.replica.reached_end(end);
+        let (problem, now) = (self.judge(sync_state)?, Instant::now());
+        self.end = Some((end, now));
+        // One update, so that a caught-up status always has the matching progress.
+        let restoring = self.status.update(|status| {
+            status.observe(self.newest());
+            status.end_reseeding();
+            status.role = self.published_role();
+            status.problem = problem.map(|text| Problem::ChangelogDamaged.report(text));
+            status.lso = end;
+            status.caught_up_at = Some(now);
+            status.restoring.take()
         });
-        if statuses.queries().are_waiting() || self.swept_at.elapsed() >= SWEEP_EVERY {
-            self.swept_at = Instant::now();
-            for (partition, (replica, checkpoints)) in &self.replicas {
-                let retained = self.retained.get(partition);
-                // A checkpoint can also become due while the changelog is idle.
-                if takes_checkpoints && retained.is_none() && replica.is_settled() {
-                    checkpoints.take_if_due(replica);
-                }
-                statuses.queries().serve(retained.unwrap_or(replica));
-            }
+        if let Some((begin, source)) = restoring {
+            self.status.node.meters().time(&RESTORE_SECONDS, &[source], begin.elapsed());
         }
-        touched.sort_unstable();
-        touched.dedup();
-        for partition in touched {
-            if let Some((replica, _)) = self.replicas.get(&partition) {
-                if !replica.is_following() {
-                    self.restores.advanced(Instant::now());
-                }
-                self.statuses
-                    .update(partition, |status| status.observe(self.retained.get(&partition).unwrap_or(replica)));
-            }
-        }
-        for (partition, error) in errors {
-            self.handle_error(partition, error);
+        Ok(())
+    }
+
+    /// A standby that lags or whose fetches fail needs a lookup to know the last stable offset.
+    fn watch_lag(&self) {
+        let fetch = self.reader.fetch_status(self.status.partition);
+        let is_level =
+            self.owned.replica.is_following() && fetch.is_some_and(|it| it.next_due_at.elapsed() < CHECK_INTERVAL);
+        let mut watched = self.watched.lock();
+        watched.wanted = if is_level { Wanted::Nothing } else { Wanted::ChangelogEnd };
+        if let Some(end) = watched.found.changelog_end.take() {
+            self.status.update(|status| status.lso = status.lso.max(end));
         }
     }
 
-    fn handle_error(&mut self, partition: PartitionId, error: FollowError) {
-        let was_in_sync = self.replicas.get(&partition).is_some_and(|(replica, _)| replica.is_following());
-        let rebuild = |distrust| StandbyEvent::Rebuild { partition, distrust, was_in_sync };
-        let (role, problem, event) = match error {
+    /// Returns `Ok` if the standby goes on with a retained replica.
+    async fn handle_error(&mut self, error: FollowError) -> Result<(), Dropped> {
+        let (partition, was_in_sync) = (self.status.partition, self.owned.replica.is_following());
+        let rebuild = |distrust| Dropped::Rebuild { distrust, was_in_sync };
+        let (role, problem, dropped) = match error {
             FollowError::Diverged(found) => {
                 if let Err(violation) = invariants::digest_equal(found.commit, found.active, found.here) {
                     // Report without panicking: a disk fault can cause a divergence, and the rebuild repairs it.
@@ -404,8 +251,8 @@ impl<M: StateMachine> Worker<M> {
             }
             FollowError::Discontinuity(reason) => {
                 tracing::warn!(%partition, reason, "changelog does not continue this replica, rebuilding");
-                if self.retain_and_rebuild(partition) {
-                    return;
+                if self.retain_and_rebuild().await {
+                    return Ok(());
                 }
                 (Role::Restoring, Problem::ChangelogDamaged.report(reason), rebuild(true))
             }
@@ -414,81 +261,81 @@ impl<M: StateMachine> Worker<M> {
                 (Role::Divergent, Problem::ChangelogDamaged.report(reason), rebuild(false))
             }
             FollowError::OutdatedSettings => {
-                let reason = "rebuilding with the settings of the changelog".to_owned();
+                let reason = "rebuilding with the settings of the changelog";
                 tracing::warn!(%partition, reason, "replica has other settings than the changelog");
-                (
-                    Role::Restoring,
-                    Problem::ConfigMismatch.report(reason),
-                    StandbyEvent::Rebuild { partition, distrust: false, was_in_sync: true },
-                )
+                let dropped = Dropped::Rebuild { distrust: false, was_in_sync: true };
+                (Role::Restoring, Problem::ConfigMismatch.report(reason), dropped)
             }
             FollowError::UnknownSettings(error) => {
                 tracing::error!(%partition, %error, "changelog cannot be followed");
-                (Role::Divergent, Problem::ConfigMismatch.report(error.to_string()), StandbyEvent::Unusable(partition))
+                (Role::Divergent, Problem::ConfigMismatch.report(error.to_string()), Dropped::Unusable)
             }
         };
-        self.remove(partition);
-        self.statuses.update(partition, |status| {
+        self.status.update(|status| status.observe(self.newest()));
+        self.status.reset();
+        self.status.update(|status| {
             status.role = role;
             status.problem = Some(problem);
         });
-        (self.on_event)(event);
+        Err(dropped)
     }
 
-    fn hand_over(&mut self) {
-        let ready = |(partition, (until, _)): (&PartitionId, &ReplicaRequest<M>)| {
-            let (replica, _) = self.replicas.get(partition)?;
-            replica.has_applied(*until.get()?).then_some(*partition)
-        };
-        let ready: Vec<_> = self.requested.iter().filter_map(ready).collect();
-        for partition in ready {
-            let Some((_, reply)) = self.requested.remove(&partition) else { continue };
-            let Some(owned) = self.replicas.get_mut(&partition) else { continue };
-            match retention::judge(owned.0.sync_state(), owned, &mut self.retained, &self.reader.topic_id()) {
-                Ok((Role::Standby, _)) => {}
-                // Dropping `reply` makes the waiting promotion fail.
-                Ok(_) => continue,
-                Err(error) => {
-                    self.handle_error(partition, error);
-                    continue;
-                }
+    /// Judges the replica for a promotion, once it has applied all that the old active wrote.
+    pub(crate) async fn judge_for_promotion(&mut self) -> Result<(), Dropped> {
+        let sync_state = self.owned.replica.sync_state();
+        match self.judge(sync_state) {
+            Ok(problem) if self.role == Role::Divergent => {
+                self.status.update(|it| it.problem = problem.map(|text| Problem::ChangelogDamaged.report(text)));
+                Ok(())
             }
-            let Some(mut owned) = self.replicas.remove(&partition) else { continue };
-            if let Some(retained) = self.retained.remove(&partition) {
-                let rebuilt = std::mem::replace(&mut owned.0, retained);
-                owned.0.set_fallback(rebuilt);
-            }
-            self.statuses.update(partition, |status| status.reseeding = false);
-            if let Err(error) = self.reader.unassign(partition) {
-                tracing::warn!(%partition, %error, "changelog cannot be unassigned");
-            }
-            if let Err(returned) = reply.send(owned) {
-                // The promotion was cancelled in the meantime.
-                self.handle(Command::Follow(returned.0));
-            }
+            Ok(_) => Ok(()),
+            Err(error) => self.handle_error(error).await,
         }
     }
 
-    /// Fetches the last stable offset for standbys that lag or whose fetches fail. Other standbys learn it when they reach the end.
-    fn refresh_lso(&mut self) {
-        if self.lso_refreshed_at.elapsed() < LSO_EVERY {
-            return;
+    /// The newest replica. If it is a retained one, the rebuilt one becomes its fallback.
+    pub(crate) fn into_replica(self) -> OwnedReplica<M> {
+        let Self { mut owned, retained, status, .. } = self;
+        if let Some(retained) = retained {
+            let rebuilt = std::mem::replace(&mut owned.replica, retained);
+            owned.replica.set_fallback(rebuilt);
         }
-        self.lso_refreshed_at = Instant::now();
-        let is_fetching =
-            |partition| self.reader.fetch_status(partition).is_some_and(|it| it.next_due_at.elapsed() < LSO_EVERY);
-        let lagging = self.replicas.iter().filter(|(id, (replica, _))| !replica.is_following() || !is_fetching(**id));
-        let lagging: Vec<_> = lagging.map(|(partition, _)| (Topic::Changelog, *partition)).collect();
-        if lagging.is_empty() {
-            return;
-        }
-        let (log, statuses) = (Arc::clone(&self.log), self.statuses.clone());
-        thread::spawn(move || {
-            for ((_, partition), end) in lagging.iter().zip(log.offsets(&lagging, OffsetSpec::Stable)) {
-                if let Ok(end) = end {
-                    statuses.update(*partition, |status| status.lso = status.lso.max(end));
-                }
-            }
-        });
+        status.update(|status| status.end_reseeding());
+        owned
     }
+}
+
+/// Applies one changelog record.
+#[inline]
+fn apply<M: StateMachine>(
+    OwnedReplica { replica, checkpoints }: &mut OwnedReplica<M>,
+    retained: Option<&mut Replica<M>>,
+    record: &Record<'_>,
+    status: &Published<M>,
+    takes_checkpoints: bool,
+) -> Result<(), FollowError> {
+    if replica.is_unconfirmed() {
+        return if replica.confirm(record.offset, record.value) { Ok(()) } else { Err(FollowError::lost_commit()) };
+    }
+    if record.key == Some(PROGRESS_KEY) {
+        replica.set_origin(Origin::from_headers(&record.headers()));
+        replica.followed_commit_ms = record.is_append_time.then_some(record.timestamp_ms);
+    } else if record.key == Some(RESEED_KEY)
+        && record.value.is_some()
+        && retention::is_best_copy(replica, retained.as_deref())
+    {
+        return Err(FollowError::Discontinuity("the changelog is being reseeded".to_owned()));
+    }
+    let is_commit = replica.follow(record.offset, record.key, record.value).map_err(|other| {
+        let has_settings =
+            replica.origin().is_some_and(|it| replica.settings().decode(&it.semantics, other.found).is_some());
+        if has_settings { FollowError::OutdatedSettings } else { FollowError::UnknownSettings(other) }
+    })?;
+    if is_commit && retained.is_none() && replica.is_settled() {
+        if takes_checkpoints {
+            checkpoints.take_if_due(replica);
+        }
+        status.queries.serve(replica);
+    }
+    Ok(())
 }

@@ -1,24 +1,22 @@
-//! The status of a node's replicas. Replica threads write it; heartbeats, health checks and metrics read it.
+//! The status of a node's replicas. The task of each replica publishes its own; heartbeats, health checks and metrics read it.
 
 mod input;
 mod replica;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::Log;
-use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_system::sync::Mutex;
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::INCIDENTS;
 use hotspare_types::state_machine::StateMachine;
-use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId, ReplicaReport, Role};
+use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId, Role};
 pub use input::InputStatus;
 pub use replica::{PromotionBar, RECENT_PERIOD, ReplicaStatus};
 
 use crate::machine::DigestChecks;
-use crate::offset_watch::OffsetWatch;
-use crate::pacer::Pacer;
 use crate::queries::{DatedResponse, Queries, QueryError};
 
 /// The max number of incidents queued for the next heartbeat. Further incidents are only logged and counted.
@@ -35,58 +33,54 @@ impl<M: StateMachine> Clone for Statuses<M> {
 
 impl<M: StateMachine> Default for Statuses<M> {
     fn default() -> Self {
-        let (replicas, checks_before, meters, queries, format_level, incidents, pacer, offset_watch) =
-            Default::default();
-        Self(Arc::new(Shared {
-            replicas,
-            checks_before,
-            meters,
-            queries,
-            format_level,
-            incidents,
-            pacer,
-            offset_watch,
-        }))
+        let (replicas, checks_before, meters, format_level, incidents) = Default::default();
+        Self(Arc::new(Shared { replicas, checks_before, meters, format_level, incidents }))
     }
 }
 
 struct Shared<M: StateMachine> {
-    replicas: Mutex<BTreeMap<PartitionId, ReplicaStatus<M::Counters>>>,
+    replicas: Mutex<BTreeMap<PartitionId, Arc<Published<M>>>>,
     /// Digest checks of dropped replicas, kept so that the metric never decreases.
     checks_before: Mutex<BTreeMap<PartitionId, DigestChecks>>,
     meters: Meters,
-    queries: Queries<M>,
     format_level: Mutex<Option<u32>>,
     incidents: Mutex<Vec<IncidentReport>>,
-    pacer: Mutex<Pacer>,
-    offset_watch: Mutex<OffsetWatch>,
+}
+
+/// The status of one replica and the queries for it. Only the replica's task and its jobs write the status.
+pub(crate) struct Published<M: StateMachine> {
+    pub(crate) partition: PartitionId,
+    pub(crate) node: Statuses<M>,
+    pub(crate) queries: Queries<M>,
+    status: Mutex<ReplicaStatus<M::Counters>>,
+}
+
+impl<M: StateMachine> Published<M> {
+    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut ReplicaStatus<M::Counters>) -> T) -> T {
+        change(&mut self.status.lock())
+    }
+
+    /// Clears the status of a replica that has lost its state.
+    pub(crate) fn reset(&self) {
+        let gone = std::mem::replace(&mut *self.status.lock(), ReplicaStatus::new());
+        self.node.0.checks_before.lock().entry(self.partition).or_default().add(gone.checks);
+    }
+
+    /// Takes the status out of the node's list. What a job still writes is seen by nobody.
+    pub(crate) fn withdraw(&self) {
+        self.node.0.replicas.lock().remove(&self.partition);
+        self.reset();
+    }
+
+    pub(crate) fn report_incident(&self, kind: IncidentKind, detail: String) {
+        self.node.report_incident(self.partition, kind, detail);
+    }
 }
 
 impl<M: StateMachine> Statuses<M> {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, ReplicaStatus<M::Counters>>> {
-        self.0.replicas.lock()
-    }
-
     #[must_use]
     pub fn meters(&self) -> &Meters {
         &self.0.meters
-    }
-
-    #[must_use]
-    pub(crate) fn queries(&self) -> &Queries<M> {
-        &self.0.queries
-    }
-
-    pub(crate) fn pacer(&self) -> MutexGuard<'_, Pacer> {
-        self.0.pacer.lock()
-    }
-
-    pub(crate) fn offset_watch(&self) -> MutexGuard<'_, OffsetWatch> {
-        self.0.offset_watch.lock()
-    }
-
-    pub fn set_drill_running(&self, is_running: bool) {
-        self.pacer().is_drill_running = is_running;
     }
 
     /// Queries this node's replica of a partition. If the replica was not caught up within `max_age`, first checks the end
@@ -94,28 +88,26 @@ impl<M: StateMachine> Statuses<M> {
     pub async fn query<T: Send + 'static>(
         &self,
         log: Arc<dyn Log>,
-
         partition: PartitionId,
         read: impl FnOnce(&M) -> Result<T, QueryError> + Send + 'static,
         max_age: Duration,
     ) -> Result<DatedResponse<T>, QueryError> {
-        let status = self.get(partition).ok_or(QueryError::NotHere)?;
-        let role =
-            Some(status.role).filter(|role| matches!(role, Role::Active | Role::Standby)).ok_or(QueryError::NotHere)?;
-        let mut caught_up_at = status.caught_up_at;
-        if caught_up_at.is_none_or(|at| at.elapsed() > max_age) {
-            let (now, statuses) = (Instant::now(), self.clone());
-            let check =
-                tokio::task::spawn_blocking(move || statuses.queries().is_caught_up(&*log, partition, status.applied));
-            if let Ok(Ok(true)) = check.await {
-                caught_up_at = caught_up_at.max(Some(now));
-                self.update(partition, |status| status.caught_up_at = status.caught_up_at.max(Some(now)));
-            }
+        let replica = self.0.replicas.lock().get(&partition).cloned().ok_or(QueryError::NotHere)?;
+        let (role, applied, mut caught_up_at) = replica.update(|it| (it.role, it.applied, it.caught_up_at));
+        if !matches!(role, Role::Active | Role::Standby) {
+            return Err(QueryError::NotHere);
+        }
+        let now = Instant::now();
+        if caught_up_at.is_none_or(|at| at.elapsed() > max_age)
+            && matches!(replica.queries.is_caught_up(&*log, partition, applied).await, Ok(true))
+        {
+            caught_up_at = Some(now);
+            replica.update(|status| status.caught_up_at = status.caught_up_at.max(caught_up_at));
         }
         let stale = || QueryError::Stale(caught_up_at.map(|at| at.elapsed()));
         let caught_up_at = caught_up_at.filter(|at| at.elapsed() <= max_age).ok_or_else(stale)?;
-        let answer = self.queries().submit(partition, read).await?;
-        let lag_records = self.get(partition).map_or(0, |status| status.lag_records());
+        let answer = replica.queries.submit(read).await?;
+        let lag_records = replica.status.lock().lag_records();
         Ok(DatedResponse { answer, role, lag_records, age: caught_up_at.elapsed() })
     }
 
@@ -151,87 +143,32 @@ impl<M: StateMachine> Statuses<M> {
         std::mem::take(&mut *self.0.incidents.lock())
     }
 
-    fn checks_before(&self) -> MutexGuard<'_, BTreeMap<PartitionId, DigestChecks>> {
-        self.0.checks_before.lock()
+    /// Adds the status of a replica that is about to be restored, until [`Published::withdraw`].
+    pub(crate) fn publish(&self, partition: PartitionId) -> Arc<Published<M>> {
+        let status = Mutex::new(ReplicaStatus::new());
+        let published = Arc::new(Published { partition, node: self.clone(), queries: Queries::default(), status });
+        self.0.replicas.lock().insert(partition, Arc::clone(&published));
+        published
     }
 
-    /// Adds the status of a replica that is about to be restored.
-    pub fn add(&self, partition: PartitionId) {
-        self.lock().entry(partition).or_insert_with(ReplicaStatus::new);
-    }
-
-    /// Updates the status of a replica. Does nothing once the node has released the replica, because background threads can
-    /// outlive it.
-    pub fn update(&self, partition: PartitionId, change: impl FnOnce(&mut ReplicaStatus<M::Counters>)) {
-        let mut replicas = self.lock();
-        let Some(status) = replicas.get_mut(&partition) else { return };
-        let was_reseeding = status.reseeding;
-        change(status);
-        if was_reseeding && !status.reseeding {
-            // Reset the stall timers, or the planner would mistake the duration of the reseed for a stall.
-            status.looped_at = Instant::now();
-            status.waiting_since = status.waiting_since.and(Some(status.looped_at));
-        }
-    }
-
-    /// Clears the status of a replica that has lost its state and will be restored again.
-    pub(crate) fn reset(&self, partition: PartitionId) {
-        if let Some(status) = self.lock().get_mut(&partition) {
-            let gone = std::mem::replace(status, ReplicaStatus::new());
-            self.checks_before().entry(partition).or_default().add(gone.checks);
-        }
-    }
-
-    /// Removes the status of a released replica.
-    pub fn remove(&self, partition: PartitionId) {
-        if let Some(gone) = self.lock().remove(&partition) {
-            self.checks_before().entry(partition).or_default().add(gone.checks);
-        }
-    }
-
-    /// Whether the replica is a standby that has recently reached the end of the changelog.
-    #[must_use]
-    pub fn is_caught_up(&self, partition: PartitionId, within: Duration) -> bool {
-        let replicas = self.lock();
-        // The reader reports each end offset only once, so an idle changelog never refreshes the timestamp.
-        let level = |status: &ReplicaStatus<M::Counters>| {
-            status.caught_up_at.is_some_and(|at| at.elapsed() <= within) || status.end_seen == Some(status.applied)
-        };
-        replicas.get(&partition).is_some_and(|status| status.role == Role::Standby && level(status))
+    /// Visits the replicas in the order of their partitions, without copying their statuses.
+    pub fn for_each(&self, mut visit: impl FnMut(PartitionId, &ReplicaStatus<M::Counters>)) {
+        self.0.replicas.lock().values().for_each(|replica| visit(replica.partition, &replica.status.lock()));
     }
 
     #[must_use]
     pub fn get(&self, partition: PartitionId) -> Option<ReplicaStatus<M::Counters>> {
-        self.lock().get(&partition).cloned()
+        self.0.replicas.lock().get(&partition).map(|replica| replica.status.lock().clone())
     }
 
     #[must_use]
     pub fn all(&self) -> BTreeMap<PartitionId, ReplicaStatus<M::Counters>> {
-        let mut all = self.lock().clone();
-        for (partition, checks) in &*self.checks_before() {
-            if let Some(status) = all.get_mut(partition) {
-                status.checks.add(*checks);
-            }
-        }
+        let (mut all, checks_before) = (BTreeMap::new(), self.0.checks_before.lock().clone());
+        self.for_each(|partition, status| {
+            let status = all.entry(partition).or_insert(status.clone());
+            status.checks.add(checks_before.get(&partition).copied().unwrap_or_default());
+        });
         all
-    }
-
-    /// The hashes of the settings that the replicas use.
-    #[must_use]
-    pub fn settings_hashes(&self) -> BTreeSet<u64> {
-        self.lock().values().filter_map(|status| status.settings_hash).collect()
-    }
-
-    /// The error of any replica whose last checkpoint write failed.
-    #[must_use]
-    pub fn checkpoint_problem(&self) -> Option<String> {
-        self.lock().values().find_map(|status| status.checkpoint_problem.clone())
-    }
-
-    /// The short reports for the heartbeat.
-    #[must_use]
-    pub fn reports(&self) -> Vec<ReplicaReport> {
-        self.lock().iter().map(|(partition, status)| status.report(*partition)).collect()
     }
 }
 
@@ -245,44 +182,26 @@ mod tests {
     #[test]
     fn digest_checks_survive_a_rebuild() {
         let (statuses, partition) = (Statuses::<Counter>::default(), PartitionId(3));
+        let published = statuses.publish(partition);
         let note = |equal, different| {
-            statuses.update(partition, |status| status.checks = DigestChecks { equal, different });
+            published.update(|status| status.checks = DigestChecks { equal, different });
             statuses.all()[&partition].checks
         };
-        statuses.add(partition);
         assert_eq!(note(5, 1), DigestChecks { equal: 5, different: 1 });
-        statuses.reset(partition);
+        published.reset();
         assert_eq!(note(0, 0), DigestChecks { equal: 5, different: 1 });
         assert_eq!(note(2, 0), DigestChecks { equal: 7, different: 1 });
     }
 
     #[test]
-    fn a_late_update_does_not_bring_a_released_replica_back() {
+    fn a_late_update_reaches_neither_a_released_replica_nor_its_successor() {
         let (statuses, partition) = (Statuses::<Counter>::default(), PartitionId(3));
-        statuses.add(partition);
-        statuses.remove(partition);
-        statuses.update(partition, |status| status.lso = Offset(7));
-        statuses.reset(partition);
-        assert!(statuses.reports().is_empty());
-    }
-
-    #[test]
-    fn a_replica_of_an_idle_changelog_stays_caught_up() {
-        let (statuses, partition) = (Statuses::<Counter>::default(), PartitionId(0));
-        let is_caught_up = || statuses.is_caught_up(partition, Duration::from_millis(250));
-        statuses.add(partition);
-        let long_ago = Instant::now().checked_sub(Duration::from_secs(60));
-        statuses.update(partition, |status| {
-            (status.role, status.applied, status.caught_up_at) = (Role::Standby, Offset(7), long_ago);
-        });
-        assert!(!is_caught_up(), "it was at the end long ago, and where that was is not known");
-        statuses.update(partition, |status| status.end_seen = Some(Offset(7)));
-        assert!(is_caught_up(), "nothing came since");
-        statuses.update(partition, |status| status.applied = Offset(9));
-        assert!(!is_caught_up(), "records came, and the end was not reached again");
-        statuses.update(partition, |status| status.caught_up_at = Some(Instant::now()));
-        assert!(is_caught_up());
-        statuses.update(partition, |status| (status.role, status.end_seen) = (Role::Restoring, Some(Offset(9))));
-        assert!(!is_caught_up(), "one that restores is no standby");
+        let released = statuses.publish(partition);
+        released.withdraw();
+        released.update(|status| status.lso = Offset(7));
+        assert!(statuses.all().is_empty());
+        let _next = statuses.publish(partition);
+        released.update(|status| status.lso = Offset(8));
+        assert_eq!(statuses.all()[&partition].lso, Offset(0));
     }
 }

@@ -1,6 +1,7 @@
-//! Runs real replica threads on the in-memory Kafka, for tests with any state machine.
+//! Runs real partition tasks on the in-memory Kafka, for tests with any state machine.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -10,16 +11,15 @@ use hotspare_kafka::model::{
 };
 use hotspare_kafka::{Log, TopicNames};
 use hotspare_system::sync::Mutex;
-use hotspare_types::changelog::Origin;
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset, PartitionId};
 
-use crate::active::{ActiveOptions, StartPosition, Tenure, TenureEnd};
+use crate::active::{ActiveOptions, TenureEnd};
 use crate::checkpoint::DirectoryOptions;
 use crate::checkpointer::CheckpointOptions;
-use crate::control::TenureControl;
+use crate::control::{Duty, Order, StartPosition};
+use crate::partition::{Context, PartitionEvent, PartitionHandle};
 use crate::restore::Restorer;
-use crate::standby::Standbys;
 use crate::status::{ReplicaStatus, Statuses};
 
 pub const P0: PartitionId = PartitionId(0);
@@ -37,19 +37,27 @@ pub struct RealTimeWorld {
     pub dies_when: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
+impl RealTimeWorld {
+    pub(crate) fn new(seed: u64, trouble_permille: u32) -> Arc<Self> {
+        let chance = SeededWorld::new(seed, trouble_permille, BEGIN_MS);
+        Arc::new(Self { chance, begin: Instant::now(), is_cut_off: AtomicBool::new(false), dies_when: OnceLock::new() })
+    }
+}
+
 impl World for RealTimeWorld {
     fn now_ms(&self) -> i64 {
         BEGIN_MS + i64::try_from(self.begin.elapsed().as_millis()).expect("a short test")
     }
 
-    fn wait(&self, at_most: Duration) {
-        std::thread::sleep(at_most.min(Duration::from_millis(1)));
+    fn wait(&self, at_most: Duration) -> Duration {
+        at_most.min(Duration::from_millis(1))
     }
 
-    fn travel(&self) {
+    fn travel(&self) -> Duration {
         if self.dies_when.get().is_some_and(|condition| condition()) {
             self.is_cut_off.store(true, Ordering::Relaxed);
         }
+        Duration::ZERO
     }
 
     fn choose(&self, choice: Choice, options: usize) -> usize {
@@ -58,106 +66,138 @@ impl World for RealTimeWorld {
     }
 }
 
-pub type Running = (Arc<TenureControl>, JoinHandle<TenureEnd>);
+/// Ends one tenure.
+pub struct TenureControl(Arc<PartitionHandle>, Epoch);
+
+impl TenureControl {
+    /// Without a last commit.
+    pub fn stop(&self) {
+        self.0.direct(|directive| {
+            if matches!(&directive.duty, Duty::Lead(order) if order.epoch == self.1) {
+                directive.duty = Duty::Follow;
+            }
+        });
+    }
+}
+
+pub type Running = (TenureControl, JoinHandle<TenureEnd>);
 
 pub struct Node<M: StateMachine> {
     pub world: Arc<RealTimeWorld>,
     pub log: Arc<dyn Log>,
-    pub standbys: Standbys<M>,
     pub statuses: Statuses<M>,
     pub cluster_id: &'static str,
-    pub reseed_entries_max: usize,
-    /// The events of replicas that the standby thread has dropped.
+    /// The rebuilds of the replica.
     pub troubles: Arc<Mutex<Vec<String>>>,
-    pub restore: Restorer<M>,
+    pub context: Arc<Context<M>>,
     pub folder: tempfile::TempDir,
+    partition: Arc<PartitionHandle>,
+    /// Where the end of the running tenure goes.
+    ends: Arc<Mutex<Option<Sender<TenureEnd>>>>,
 }
 
-impl<M: StateMachine> Node<M> {
-    pub fn start(kafka: &Arc<Mutex<Kafka>>, semantics: M::Settings, seed: u64, trouble_permille: u32) -> Self {
-        let chance = SeededWorld::new(seed, trouble_permille, BEGIN_MS);
-        let world = Arc::new(RealTimeWorld {
-            chance,
-            begin: Instant::now(),
-            is_cut_off: AtomicBool::new(false),
-            dies_when: OnceLock::new(),
-        });
-        let options = ModelOptions {
-            cluster: "plant".to_owned(),
-            topics: TopicNames {
-                input: "readings".to_owned(),
-                changelog: "changelog".to_owned(),
-                output: "windows".to_owned(),
-                dead_letters: "dead-letters".to_owned(),
-            },
-            transaction_timeout: Duration::from_secs(2),
-            operation_timeout: Duration::from_millis(500),
-        };
-        let log: Arc<dyn Log> = Arc::new(ModelLog::new(Arc::clone(kafka), world.clone(), options));
-        let folder = tempfile::tempdir().expect("a folder");
-        let rules = CheckpointOptions {
+pub(crate) fn restorer<M: StateMachine>(
+    kafka: &Arc<Mutex<Kafka>>,
+    world: &Arc<RealTimeWorld>,
+    semantics: M::Settings,
+    folder: &tempfile::TempDir,
+) -> Restorer<M> {
+    let options = ModelOptions {
+        cluster: "plant".to_owned(),
+        topics: TopicNames {
+            input: "readings".to_owned(),
+            changelog: "changelog".to_owned(),
+            output: "windows".to_owned(),
+            dead_letters: "dead-letters".to_owned(),
+        },
+        transaction_timeout: Duration::from_secs(2),
+        operation_timeout: Duration::from_millis(500),
+    };
+    Restorer {
+        log: Arc::new(ModelLog::new(Arc::clone(kafka), world.clone(), options)),
+        semantics: Arc::new(semantics),
+        checkpoints: CheckpointOptions {
             folder: folder.path().to_owned(),
             cluster: "plant".to_owned(),
             interval: Duration::from_millis(50),
             changelog_records: 100,
             files: DirectoryOptions { keep: 2, bytes_per_s_max: 1 << 30, read_back: true },
             age_max: Duration::from_secs(3600),
-        };
-        let (statuses, troubles) = (Statuses::<M>::default(), Arc::<Mutex<Vec<String>>>::default());
-        let events = Arc::clone(&troubles);
-        let report = move |trouble| events.lock().push(format!("{trouble:?}"));
-        let standbys = Standbys::start(Arc::clone(&log), statuses.clone(), report).expect("a thread");
-        let restore = Restorer {
-            log: Arc::clone(&log),
-            semantics: Arc::new(semantics),
-            rules,
-            statuses: statuses.clone(),
-            observer: None,
-            storage: M::Storage::default(),
-            peers: None,
-            distrusted: Arc::default(),
-        };
-        statuses.add(P0);
-        standbys.link().follow(restore.run(P0, || true).expect("wanted"));
-        Self { world, log, standbys, statuses, cluster_id: "ours", reseed_entries_max: 50, troubles, restore, folder }
+        },
+        statuses: Statuses::default(),
+        observer: None,
+        storage: M::Storage::default(),
+        peers: None,
+        scheduler: Arc::default(),
+    }
+}
+
+pub(crate) fn order(epoch: u64, cluster_id: &str) -> Order {
+    let (cluster_id, input_start) = (cluster_id.into(), StartPosition::Earliest);
+    Order { epoch: Epoch(epoch), cluster_id, had_state: epoch > 1, input_start, has_predecessor: false }
+}
+
+pub const OPTIONS: ActiveOptions = ActiveOptions {
+    transaction_timeout: Duration::from_secs(10),
+    commit_interval: Duration::from_millis(2),
+    is_interval_flexible: false,
+    reseed_entries_max: 50,
+    commit_entries_max: 50,
+    commit_bytes_max: 1 << 20,
+    promote_timeout: WITHIN,
+};
+
+impl<M: StateMachine> Node<M> {
+    pub fn start(kafka: &Arc<Mutex<Kafka>>, semantics: M::Settings, seed: u64, trouble_permille: u32) -> Self {
+        Self::start_with(kafka, semantics, (seed, trouble_permille), OPTIONS)
     }
 
-    /// Runs a tenure, and renews it after each interruption, as the supervisor does.
+    pub fn start_with(
+        kafka: &Arc<Mutex<Kafka>>,
+        semantics: M::Settings,
+        faults: (u64, u32),
+        options: ActiveOptions,
+    ) -> Self {
+        let (world, folder) = (RealTimeWorld::new(faults.0, faults.1), tempfile::tempdir().expect("a folder"));
+        let restorer = restorer(kafka, &world, semantics, &folder);
+        let (log, statuses) = (Arc::clone(&restorer.log), restorer.statuses.clone());
+        let (troubles, ends) = (Arc::<Mutex<Vec<String>>>::default(), Arc::<Mutex<Option<Sender<_>>>>::default());
+        let shared = (Arc::clone(&troubles), Arc::clone(&ends));
+        let report = Box::new(move |_, event| match event {
+            PartitionEvent::Rebuilding(_) => shared.0.lock().push(format!("{event:?}")),
+            // The partition renews its tenure.
+            PartitionEvent::TenureEnded { end: TenureEnd::Interrupted(_), .. } => {}
+            PartitionEvent::TenureEnded { end, .. } => drop(shared.1.lock().take().map(|ends| ends.send(end))),
+            PartitionEvent::Tenure(..) | PartitionEvent::Ended => {}
+        });
+        let context = Arc::new(Context { restorer, options, node_name: "a at a:1".to_owned(), gate: None, report });
+        let partition = Arc::new(PartitionHandle::start(&context, P0));
+        let node = Self { world, log, statuses, cluster_id: "ours", troubles, context, folder, partition, ends };
+        wait_known(&node, "the restore", |status| status.settings_hash.is_some() || status.problem.is_some());
+        node
+    }
+
+    /// Drops the replica, and keeps its checkpoints.
+    pub fn release(&self) {
+        self.partition.direct(|directive| directive.duty = Duty::Release);
+        while self.statuses.get(P0).is_some() {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    /// Restores a released replica.
+    pub fn restore(&mut self) {
+        self.partition = Arc::new(PartitionHandle::start(&self.context, P0));
+    }
+
+    /// Runs a tenure until it ends for another reason than an interruption.
     pub fn promote(&self, epoch: u64) -> Running {
-        let control = Arc::new(TenureControl::default());
-        let (log, standbys, statuses) = (Arc::clone(&self.log), self.standbys.link(), self.statuses.clone());
-        let (cluster_id, reseed_entries_max, shared) = (self.cluster_id, self.reseed_entries_max, Arc::clone(&control));
-        let tenure = move |renewed| Tenure {
-            partition: P0,
-            epoch: Epoch(epoch),
-            renewed,
-            had_state: epoch > 1,
-            writer: Origin { cluster_id: cluster_id.to_owned(), node: "a at a:1".to_owned(), ..Origin::default() },
-            predecessor: None,
-            gate: None,
-            log: Arc::clone(&log),
-            standbys: standbys.clone(),
-            rules: ActiveOptions {
-                input_start: StartPosition::Earliest,
-                transaction_timeout: Duration::from_secs(10),
-                commit_interval: Duration::from_millis(2),
-                is_interval_flexible: false,
-                reseed_entries_max,
-                commit_entries_max: 50,
-                commit_bytes_max: 1 << 20,
-                promote_timeout: WITHIN,
-            },
-            statuses: statuses.clone(),
-            control: Arc::clone(&shared),
-        };
-        let run = move || {
-            let mut end = tenure(false).run(|_| {});
-            while matches!(end, TenureEnd::Interrupted(_)) {
-                end = tenure(true).run(|_| {});
-            }
-            end
-        };
-        (control, std::thread::spawn(run))
+        let (sender, end) = channel();
+        *self.ends.lock() = Some(sender);
+        self.partition.direct(|directive| directive.duty = Duty::Lead(order(epoch, self.cluster_id)));
+        let control = || TenureControl(Arc::clone(&self.partition), Epoch(epoch));
+        let own = control();
+        (control(), std::thread::spawn(move || end.recv().inspect(|_| own.stop()).expect("the tenure ends")))
     }
 
     pub fn wait_consumed(&self, epoch: u64, offset: i64, (_, thread): &Running) {
@@ -212,6 +252,6 @@ pub fn committed(kafka: &Mutex<Kafka>, topic: &str) -> Vec<String> {
 }
 
 pub fn finish((control, thread): Running) -> TenureEnd {
-    control.finish();
+    control.0.direct(|directive| directive.successor = Some(Epoch(control.1.0 + 1)));
     thread.join().expect("no panic")
 }

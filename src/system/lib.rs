@@ -1,4 +1,4 @@
-//! Operating system services: threads, channels, sockets, locks, atomic files and failpoints.
+//! Operating system services: threads, tasks, channels, sockets, locks, atomic files and failpoints.
 //!
 //! Threads, channels and sockets are re-exports of std and tokio. The `simulation` feature wraps them, so that a thread can
 //! run a simulation instead. Clocks and random numbers need no wrapper, because the simulation overrides `clock_gettime` and
@@ -8,7 +8,9 @@ pub mod atomic_file;
 pub mod failpoints;
 #[cfg(feature = "simulation")]
 pub mod simulation;
+pub mod task;
 pub mod tls;
+pub mod workers;
 
 /// Locks without poisoning: a thread that panics must not take the status and the metrics down with it.
 pub mod sync {

@@ -12,6 +12,7 @@ use hotspare_readings::InputRecord;
 use hotspare_registry::SchemaSource;
 use hotspare_replica::last_commit::effective_settings;
 use hotspare_replica::scan::scan;
+use hotspare_system::task::block_on;
 use hotspare_types::{PartitionId, WallTime, rejection};
 use hotspare_windows::store::{Store, StoredSchemas};
 pub use letter::{Letter, Refusal};
@@ -73,7 +74,7 @@ pub fn read(config: &Config, query: &Query) -> Result<Option<Summary>, LogError>
     let (log, topic) = (KafkaLog::new(config.kafka_options())?, Topic::DeadLetters);
     let Some(partitions) = log.partitions(topic)? else { return Ok(None) };
     // A user may be allowed to read the dead letters but not the changelog.
-    let settings = effective_settings::<Store>(&log, config.semantics(), PartitionId(0));
+    let settings = block_on(effective_settings::<Store>(&log, config.semantics(), PartitionId(0)));
     let settings = settings.map_or_else(|_| Arc::clone(config.semantics()), |(_, settings)| settings);
     let mut store = Store::new(settings, PartitionId(0));
     let (mut schemas, mut registry_error) =

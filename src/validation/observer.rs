@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use hotspare_config::Config;
 use hotspare_kafka::{Event, LogError, Properties, Reader, Record, Topic, TopicNames, Topics, forbidden};
 use hotspare_types::{Offset, PartitionId};
@@ -68,6 +69,7 @@ fn connect(client: &ClientConfig, properties: &Properties, cluster: &str, name: 
     Ok(client)
 }
 
+#[async_trait]
 impl Topics for Observer {
     fn reader(&self, topic: Topic, name: &str) -> Result<Box<dyn Reader>, LogError> {
         let client = connect(&self.client, &self.properties, &self.cluster, name)?;
@@ -75,7 +77,7 @@ impl Topics for Observer {
         Ok(Box::new(TopicReader { client, topic, timeout: self.timeout, ends: BTreeMap::new() }))
     }
 
-    fn bounds(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
+    async fn range(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
         // This client consumes nothing, but must be polled to refresh its OAuth token.
         self.queries.poll(Duration::ZERO);
         bounds(&self.queries, self.topics.of(topic), partition, self.timeout)

@@ -31,6 +31,7 @@ use hotspare_config::Config;
 use hotspare_kafka::{LogError, Topic, Topics};
 use hotspare_replica::last_commit::effective_settings;
 use hotspare_system::sync::Mutex;
+use hotspare_system::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 use hotspare_windows::changelog::ChangelogError;
 use hotspare_windows::store::Store;
@@ -265,7 +266,7 @@ fn for_each_partition<T: Send>(
 /// Returns `config` with the settings recorded in the changelog. As on a node, they take precedence over the configuration file.
 fn with_changelog_settings(config: &Config, log: &dyn Topics, partition: PartitionId) -> Result<Config, VerifyError> {
     let error = |source| VerifyError::Log { what: format!("the changelog of partition {partition}"), source };
-    let (_, settings) = effective_settings::<Store>(log, config.semantics(), partition).map_err(error)?;
+    let (_, settings) = block_on(effective_settings::<Store>(log, config.semantics(), partition)).map_err(error)?;
     Ok(config.with_semantics(settings))
 }
 

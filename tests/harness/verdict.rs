@@ -6,6 +6,7 @@ use hotspare_cluster::HistoryEvent;
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
 use hotspare_replica::last_commit::last_commit;
+use hotspare_system::task::block_on;
 use hotspare_types::invariants::CommitGap;
 use hotspare_types::{PartitionId, invariants};
 use hotspare_validation::verify;
@@ -100,7 +101,8 @@ impl TestCluster<'_> {
 /// The number of input offsets after the last commit of each partition.
 fn uncommitted(log: &KafkaLog) -> Result<i64, LogError> {
     let of = |partition| {
-        let next = last_commit::<Counters>(log, partition)?.map_or(0, |commit| commit.progress.next_input_offset.0);
+        let next =
+            block_on(last_commit::<Counters>(log, partition))?.map_or(0, |commit| commit.progress.next_input_offset.0);
         Ok((log.bounds(Topic::Input, partition)?.1.0 - next).max(0))
     };
     (0..log.partitions(Topic::Input)?.unwrap_or(0)).map(PartitionId).map(of).sum()

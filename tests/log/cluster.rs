@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_harness::records::{Isolation, Rec};
 use hotspare_kafka::{CommitError, Event, Log, LogError, Message, Reader, Topic, Writer};
+use hotspare_system::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 
 /// A timeout that is generous enough for a busy machine.
@@ -238,7 +239,7 @@ impl<'a> Trace<'a> {
 
     /// Fences partition 0 as a node does.
     pub fn fence(&mut self, log: &dyn Log) -> Box<dyn Writer> {
-        let fenced = log.fence(P0).unwrap_or_else(|error| panic!("fencing: {error}"));
+        let fenced = block_on(log.fence(P0)).unwrap_or_else(|error| panic!("fencing: {error}"));
         self.line(format!("fence: changelog ends at {}, {}", fenced.changelog_end.0, fenced.method));
         fenced.writer
     }
@@ -246,7 +247,7 @@ impl<'a> Trace<'a> {
     pub fn transact(&mut self, writer: &mut dyn Writer, messages: &[Message<'_>]) {
         let begin = Instant::now();
         let answer = loop {
-            match writer.transact(messages) {
+            match block_on(writer.transact(messages)) {
                 Err(CommitError::Aborted(_)) if begin.elapsed() < WITHIN => {}
                 answer => break answer,
             }

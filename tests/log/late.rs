@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use hotspare_kafka::{CommitError, KafkaLog, KafkaOptions, Log as _, Properties, Topic};
+use hotspare_system::task::block_on;
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 
@@ -74,12 +75,12 @@ fn a_writer_needs_a_new_epoch_after_an_unanswered_request_and_only_then() {
     }
     let (log, messages) = (KafkaLog::new(options).expect("a log"), [message(Topic::Changelog, "1")]);
     for request in [RDKafkaApiKey::EndTxn, RDKafkaApiKey::AddPartitionsToTxn] {
-        let mut writer = log.fence(P0).expect("fenced").writer;
+        let mut writer = block_on(log.fence(P0)).expect("fenced").writer;
         // The refusal shows whether the writer has asked.
         brokers.request_errors(RDKafkaApiKey::InitProducerId, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_PRODUCER_FENCED]);
-        writer.transact(&messages).expect("committed");
+        block_on(writer.transact(&messages)).expect("committed");
         brokers.request_errors(request, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR__TRANSPORT]);
-        let result = writer.transact(&messages);
+        let result = block_on(writer.transact(&messages));
         assert!(matches!(&result, Err(CommitError::Fenced(why)) if why.contains("InitProducerId")), "{result:?}");
     }
 }

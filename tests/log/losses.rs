@@ -1,6 +1,7 @@
 //! Scenarios in which clients find out what Kafka has kept.
 
 use hotspare_kafka::{Chunk, CommitError, Log, LogEntry, Topic};
+use hotspare_system::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 
 use super::cluster::{Settings, Trace, message};
@@ -9,7 +10,9 @@ const P0: PartitionId = PartitionId(0);
 
 /// Traces one chunk of each topic. Producer ids differ between clusters, so the trace only shows which are `own`.
 fn read_back(t: &mut Trace<'_>, log: &dyn Log, own: i64, from: &[(Topic, Offset)]) {
-    for Chunk { topic_id, start, stable, end, next, is_denied, entries } in log.read_back(P0, from).expect("chunks") {
+    for Chunk { topic_id, start, stable, end, next, is_denied, entries } in
+        block_on(log.read_back(P0, from)).expect("chunks")
+    {
         assert!(!topic_id.is_empty() && !is_denied);
         t.line(format!("chunk: start {start}, stable {stable}, end {end}, next {next}"));
         for entry in entries {
@@ -48,7 +51,7 @@ pub fn reading_back(t: &mut Trace<'_>) {
     t.cluster.delete_before("changelog", 3);
     read_back(t, &*log, writer.producer_id(), &[(Topic::Changelog, Offset(1))]);
     t.cluster.delete_topic("windows");
-    assert!(log.read_back(P0, &[(Topic::Output, Offset(0))]).is_err());
+    assert!(block_on(log.read_back(P0, &[(Topic::Output, Offset(0))])).is_err());
 }
 
 pub fn power_cut(t: &mut Trace<'_>) {
@@ -93,6 +96,6 @@ pub fn power_cut(t: &mut Trace<'_>) {
         t.follow(&mut *resumed);
         t.line(format!("has a newer epoch: {}", resumed.leader_epoch(P0, Offset(5)) > epoch));
     }
-    let behind_the_hole = writer.transact(&[message(Topic::Changelog, "refused")]);
+    let behind_the_hole = block_on(writer.transact(&[message(Topic::Changelog, "refused")]));
     assert!(matches!(behind_the_hole, Err(CommitError::Aborted(_))), "{behind_the_hole:?}");
 }

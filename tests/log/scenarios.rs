@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use hotspare_harness::records::Rec;
 use hotspare_kafka::Topic;
+use hotspare_system::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 
 use super::cluster::{HOUR_MS, OURS, Owner, Pair, Settings, Trace, WITHIN, message};
@@ -298,7 +299,7 @@ pub fn tombstones_stay_for_a_while(t: &mut Trace<'_>) {
 pub fn a_topic_is_created_anew(t: &mut Trace<'_>) {
     t.log_topics();
     let log = t.cluster.log();
-    let before = log.identity().expect("an identity").changelog_topic_id;
+    let before = block_on(log.identity()).expect("an identity").changelog_topic_id;
     let mut writer = t.fence(&*log);
     t.transact(&mut *writer, &[message(Topic::Changelog, "1"), message(Topic::Changelog, "2")]);
     let mut reader = t.reader(&*log, 0);
@@ -308,7 +309,7 @@ pub fn a_topic_is_created_anew(t: &mut Trace<'_>) {
     t.look("changelog");
     t.topic("changelog", Settings::default());
     let log = t.cluster.log();
-    t.line(format!("the same id: {}", log.identity().expect("an identity").changelog_topic_id == before));
+    t.line(format!("the same id: {}", block_on(log.identity()).expect("an identity").changelog_topic_id == before));
     t.look("changelog");
     let mut writer = t.fence(&*log);
     t.transact(&mut *writer, &[message(Topic::Changelog, "3")]);

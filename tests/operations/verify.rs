@@ -11,6 +11,7 @@ use hotspare_readings::InputRecord;
 use hotspare_replica::machine::Replica;
 use hotspare_replica::reseed::{Limits, reseed_offline};
 use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_system::task::block_on;
 use hotspare_types::changelog::RESEED_KEY;
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_validation::verify;
@@ -138,7 +139,7 @@ impl Partition {
         );
         all.push(message(Topic::Changelog, Some(Progress::key()), Some(&progress), &headers));
         all.retain(|message| !self.muted.contains(&message.topic));
-        self.log.fence(P0).unwrap().writer.transact(&all).unwrap();
+        block_on(block_on(self.log.fence(P0)).unwrap().writer.transact(&all)).unwrap();
     }
 
     /// Lets time pass without input, and commits a log-time fact.
@@ -247,7 +248,7 @@ fn a_reseeded_changelog_is_checked_from_the_first_input_record() {
     partition.assert_verified(0..30);
     partition.recreate("changelog");
     let marker = Message { topic: Topic::Changelog, key: Some(RESEED_KEY), value: Some(&[1]), headers: &[] };
-    partition.log.fence(P0).unwrap().writer.transact(&[marker]).unwrap();
+    block_on(block_on(partition.log.fence(P0)).unwrap().writer.transact(&[marker])).unwrap();
     assert!(matches!(partition.verify(), Err(VerifyError::Reseeding { .. })));
     partition.reseed(false);
     partition.feed(5);

@@ -9,6 +9,7 @@ use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
 use hotspare_harness::records::Rec;
 use hotspare_kafka::KafkaLog;
 use hotspare_replica::last_commit::last_commit;
+use hotspare_system::task::block_on;
 use hotspare_types::PartitionId;
 use hotspare_windows::changelog::Counters;
 use serde_json::{Value, json};
@@ -115,7 +116,7 @@ impl Readings {
         let log = KafkaLog::new(cluster.loaded_config().kafka_options()).expect("a client");
         cluster.wait_until("all readings are counted", WITHIN, |_| {
             let counted = |partition| {
-                Some(last_commit::<Counters>(&log, PartitionId(partition)).ok()??.progress.counters.counted)
+                Some(block_on(last_commit::<Counters>(&log, PartitionId(partition))).ok()??.progress.counters.counted)
             };
             (counted(0)? + counted(1)? >= self.sent.unsigned_abs()).then_some(())
         });

@@ -6,7 +6,9 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::model::Kafka;
+use hotspare_replica::active::ActiveOptions;
 use hotspare_replica::active::TenureEnd;
+use hotspare_replica::testing::OPTIONS;
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_types::changelog::RESEED_KEY;
 use hotspare_types::{IncidentKind, Offset};
@@ -56,7 +58,8 @@ impl Pair {
     fn start(fate: Fate) -> Self {
         let kafka = broker();
         // Keep transactions tiny, so that a reseed needs several.
-        let [active, standby] = [0, 1].map(|seed| Node { reseed_entries_max: 2, ..start_node(&kafka, seed, 0) });
+        let options = ActiveOptions { reseed_entries_max: 2, ..OPTIONS };
+        let [active, standby] = [0, 1].map(|seed| Node::start_with(&kafka, super::defaults(), (seed, 0), options));
         let mut pair = Self { running: active.promote(1), kafka, active, standby, fate, fed: 0 };
         for _ in 0..if fate == Fate::Idles { 3 } else { 2 } {
             pair.replicate_batch();
@@ -104,7 +107,7 @@ impl Pair {
     fn assert_recovers(self) {
         let Self { kafka, active, mut standby, mut running, fate, fed } = self;
         if fate == Fate::AllDie {
-            standby.standbys.stop();
+            standby.release();
             standby = start_node(&kafka, 2, 0);
         }
         if matches!(fate, Fate::Dies | Fate::AllDie) {

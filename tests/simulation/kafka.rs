@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use hotspare_config::Config;
 use hotspare_kafka::model::{
     Access, Choice, Code, Kafka, ModelLog, ModelOptions, NewRecord, Producer, TopicConfig, World,
@@ -12,7 +13,6 @@ use hotspare_kafka::{Chunk, FenceResult, Log, LogError, LogIdentity, OffsetSpec,
 use hotspare_system::simulation::HostId;
 use hotspare_system::simulation::faults::{Dice, TopicFault};
 use hotspare_system::sync::Mutex;
-use hotspare_system::thread;
 use hotspare_types::{Offset, PartitionId};
 
 /// 2026-01-01, where the simulated clocks begin.
@@ -45,20 +45,14 @@ impl World for Way {
         BEGIN_MS + i64::try_from(self.begin.elapsed().as_millis()).expect("a short simulation")
     }
 
-    fn wait(&self, at_most: Duration) {
+    fn wait(&self, at_most: Duration) -> Duration {
         let most_ms = u64::try_from(at_most.as_millis()).expect("a short wait").max(1);
-        let wait_ms = 1 + self.weather.lock().dice.below(most_ms);
-        thread::sleep(Duration::from_millis(wait_ms));
+        Duration::from_millis(1 + self.weather.lock().dice.below(most_ms))
     }
 
-    fn travel(&self) {
-        let wait_ms = {
-            let dice = &mut self.weather.lock().dice;
-            if dice.chance(300) { 1 + dice.below(3) } else { 0 }
-        };
-        if wait_ms > 0 {
-            thread::sleep(Duration::from_millis(wait_ms));
-        }
+    fn travel(&self) -> Duration {
+        let dice = &mut self.weather.lock().dice;
+        Duration::from_millis(if dice.chance(300) { 1 + dice.below(3) } else { 0 })
     }
 
     fn choose(&self, choice: Choice, options: usize) -> usize {
@@ -91,7 +85,9 @@ impl World for Outside {
         self.0
     }
 
-    fn wait(&self, _: Duration) {}
+    fn wait(&self, _: Duration) -> Duration {
+        Duration::ZERO
+    }
 
     fn choose(&self, _: Choice, _: usize) -> usize {
         0
@@ -125,13 +121,14 @@ impl NodeLog {
     }
 }
 
+#[async_trait]
 impl Topics for NodeLog {
     fn reader(&self, topic: Topic, name: &str) -> Result<Box<dyn Reader>, LogError> {
         self.following.reader(topic, name)
     }
 
-    fn bounds(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        self.log.bounds(topic, partition)
+    async fn range(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
+        self.log.range(topic, partition).await
     }
 
     fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
@@ -143,37 +140,34 @@ impl Topics for NodeLog {
     }
 }
 
+#[async_trait]
 impl Log for NodeLog {
-    fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
-        self.log.input_reader(partition)
+    async fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
+        self.log.input_reader(partition).await
     }
 
-    fn input_ends(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        self.log.input_ends(partition)
+    async fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
+        self.log.offsets(partitions, spec).await
     }
 
-    fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
-        self.log.offsets(partitions, spec)
+    async fn prepare(&self, partition: PartitionId) -> Result<(), LogError> {
+        self.log.prepare(partition).await
     }
 
-    fn prepare(&self, partition: PartitionId) -> Result<(), LogError> {
-        self.log.prepare(partition)
+    async fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
+        self.log.fence(partition).await
     }
 
-    fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
-        self.log.fence(partition)
-    }
-
-    fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
-        self.log.read_back(partition, from)
+    async fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
+        self.log.read_back(partition, from).await
     }
 
     fn keep_warm(&self, partitions: &[PartitionId]) {
         self.log.keep_warm(partitions);
     }
 
-    fn identity(&self) -> Result<LogIdentity, LogError> {
-        self.log.identity()
+    async fn identity(&self) -> Result<LogIdentity, LogError> {
+        self.log.identity().await
     }
 }
 

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use hotspare_kafka::{
     BrokerTime, Chunk, CommitError, CommitResult, Event, FenceResult, FetchStatus, Log, LogEntry, LogError,
-    LogIdentity, Message, OffsetSpec, Reader, Topic, Topics, Writer,
+    LogIdentity, Message, OffsetSpec, Reader, Sink, Topic, Topics, Writer,
 };
 use hotspare_types::{Offset, PartitionId};
 
@@ -82,6 +84,7 @@ pub struct Mistaken {
     pub mistake: Mistake,
 }
 
+#[async_trait]
 impl Topics for Mistaken {
     fn reader(&self, topic: Topic, name: &str) -> Result<Box<dyn Reader>, LogError> {
         let reader = self.log.reader(topic, name)?;
@@ -91,8 +94,8 @@ impl Topics for Mistaken {
         })
     }
 
-    fn bounds(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        self.log.bounds(topic, partition)
+    async fn range(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
+        self.log.range(topic, partition).await
     }
 
     fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
@@ -104,33 +107,30 @@ impl Topics for Mistaken {
     }
 }
 
+#[async_trait]
 impl Log for Mistaken {
-    fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
-        let reader = self.log.input_reader(partition)?;
+    async fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
+        let reader = self.log.input_reader(partition).await?;
         Ok(if self.mistake == Mistake::CaughtUpByTimeout { reader } else { Careless::wrap(reader, self.mistake) })
     }
 
-    fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
-        let fenced = self.log.fence(partition)?;
+    async fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
+        let fenced = self.log.fence(partition).await?;
         let changelog_end = if self.mistake == Mistake::NotCaughtUp { Offset(0) } else { fenced.changelog_end };
         let writer = Box::new(Sloppy { writer: fenced.writer, mistake: self.mistake, written: BTreeMap::new() });
         Ok(FenceResult { writer, changelog_end, ..fenced })
     }
 
-    fn input_ends(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        self.log.input_ends(partition)
+    async fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
+        self.log.offsets(partitions, spec).await
     }
 
-    fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
-        self.log.offsets(partitions, spec)
+    async fn prepare(&self, partition: PartitionId) -> Result<(), LogError> {
+        self.log.prepare(partition).await
     }
 
-    fn prepare(&self, partition: PartitionId) -> Result<(), LogError> {
-        self.log.prepare(partition)
-    }
-
-    fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
-        let mut chunks = self.log.read_back(partition, from)?;
+    async fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
+        let mut chunks = self.log.read_back(partition, from).await?;
         for ((topic, _), chunk) in from.iter().zip(&mut chunks) {
             // Reading back would show the later commits, and so correct the mistake.
             if (self.mistake, *topic) == (Mistake::NotCaughtUp, Topic::Changelog)
@@ -147,8 +147,8 @@ impl Log for Mistaken {
         self.log.keep_warm(partitions);
     }
 
-    fn identity(&self) -> Result<LogIdentity, LogError> {
-        self.log.identity()
+    async fn identity(&self) -> Result<LogIdentity, LogError> {
+        self.log.identity().await
     }
 }
 
@@ -161,19 +161,19 @@ struct Sloppy {
 
 impl Sloppy {
     /// Commits the state and the outputs in separate transactions.
-    fn in_two(&mut self, messages: &[Message<'_>], state_first: bool) -> Result<CommitResult, CommitError> {
+    async fn in_two(&mut self, messages: &[Message<'_>], state_first: bool) -> Result<CommitResult, CommitError> {
         let (state, outputs): (Vec<_>, Vec<_>) = messages.iter().partition(|message| message.topic == Topic::Changelog);
         if state_first {
-            let committed = self.writer.transact(&state)?;
+            let committed = self.writer.transact(&state).await?;
             if !outputs.is_empty() {
-                self.writer.transact(&outputs)?;
+                self.writer.transact(&outputs).await?;
             }
             return Ok(committed);
         }
         if !outputs.is_empty() {
-            self.writer.transact(&outputs)?;
+            self.writer.transact(&outputs).await?;
         }
-        self.writer.transact(&state)
+        self.writer.transact(&state).await
     }
 
     fn without<'a>(
@@ -190,6 +190,7 @@ impl Sloppy {
     }
 }
 
+#[async_trait]
 impl Writer for Sloppy {
     fn end(&self, topic: Topic) -> Offset {
         self.writer.end(topic)
@@ -203,13 +204,13 @@ impl Writer for Sloppy {
         self.writer.producer_id()
     }
 
-    fn transact(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
+    async fn transact(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
         match self.mistake {
-            Mistake::StateBeforeOutputs => self.in_two(messages, true),
-            Mistake::OutputsBeforeState => self.in_two(messages, false),
+            Mistake::StateBeforeOutputs => self.in_two(messages, true).await,
+            Mistake::OutputsBeforeState => self.in_two(messages, false).await,
             Mistake::WatermarkNotReplicated => {
                 let kept = self.without(messages, |_, key| key.first() == Some(&SERIES));
-                self.writer.transact(&kept)
+                self.writer.transact(&kept).await
             }
             Mistake::EntriesLeftOut => {
                 let is_progress = |key: &[u8]| key == hotspare_windows::changelog::Progress::key();
@@ -218,9 +219,9 @@ impl Writer for Sloppy {
                     *count += 1;
                     !is_progress(key) && *count % 2 == 0
                 });
-                self.writer.transact(&kept)
+                self.writer.transact(&kept).await
             }
-            _ => self.writer.transact(messages),
+            _ => self.writer.transact(messages).await,
         }
     }
 }
@@ -239,6 +240,7 @@ impl Careless {
     }
 }
 
+#[async_trait]
 impl Reader for Careless {
     fn resume(&mut self, partition: PartitionId, next: Offset, leader_epoch: Option<i32>) -> Result<(), LogError> {
         self.next.insert(partition, next);
@@ -263,8 +265,12 @@ impl Reader for Careless {
     }
 
     fn poll(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>)) {
+        self.reader.poll(timeout, sink);
+    }
+
+    async fn recv(&mut self, timeout: Duration, pause: &AtomicBool, sink: &mut Sink<'_>) {
         let mut heard = Vec::new();
-        self.reader.poll(timeout, &mut |mut event| {
+        let mut careless = |mut event: Event<'_>| {
             match &mut event {
                 Event::Record(partition, record) => {
                     let next = self.next.entry(*partition).or_default();
@@ -280,7 +286,8 @@ impl Reader for Careless {
                 }
             }
             sink(event);
-        });
+        };
+        self.reader.recv(timeout, pause, &mut careless).await;
         for partition in self.next.keys().filter(|_| self.mistake == Mistake::CaughtUpByTimeout) {
             if !heard.contains(partition)
                 && let Ok((_, end)) = self.reader.bounds(*partition)

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use hotspare_system::sync::Mutex;
 use kafka_protocol::error::ResponseError;
 use rustls::ClientConfig;
+use tokio::sync::Notify;
 
 use super::sasl::Login;
 use super::tls;
@@ -32,6 +33,8 @@ pub(crate) struct Access {
     tls: TlsSettings,
     /// The time and length of the last throttle, by broker address.
     throttled: Mutex<BTreeMap<String, (Instant, Duration)>>,
+    /// Notified when a connection is closed because its broker stayed silent.
+    pub(crate) silence: Notify,
 }
 
 /// A snapshot of the client properties.
@@ -43,7 +46,13 @@ pub(crate) struct Settings {
 
 impl Access {
     pub(crate) fn new(clients: PropertySource, kind: ClientKind) -> Arc<Self> {
-        Arc::new(Self { clients, kind, tls: TlsSettings::default(), throttled: Mutex::default() })
+        Arc::new(Self {
+            clients,
+            kind,
+            tls: TlsSettings::default(),
+            throttled: Mutex::default(),
+            silence: Notify::new(),
+        })
     }
 
     pub(crate) fn settings(self: &Arc<Self>) -> Result<Settings, RequestError> {
@@ -107,10 +116,9 @@ impl Settings {
         config.map_err(|error| RequestError::Access(error.to_string()))
     }
 
-    /// Starts the SASL exchange for a new connection; `None` if the listener does not use SASL.
-    pub(crate) fn login(&self) -> Result<Option<Login>, RequestError> {
-        let login = self.has_login().then(|| Login::begin(&self.properties)).transpose();
-        login.map_err(|error| RequestError::Access(error.to_string()))
+    /// Starts the SASL exchange for a new connection. Blocks if it needs a token and has none.
+    pub(crate) fn login(&self) -> Result<Login, RequestError> {
+        Login::begin(&self.properties).map_err(|error| RequestError::Access(error.to_string()))
     }
 
     /// Reads the properties again, to pick up rotated secrets.
@@ -130,6 +138,10 @@ impl Settings {
     pub(crate) fn record_throttle(&self, address: &str, pause: Duration) {
         let mut throttled = self.access.throttled.lock();
         throttled.insert(address.to_owned(), (Instant::now(), pause));
+    }
+
+    pub(crate) fn record_silence(&self) {
+        self.access.silence.notify_one();
     }
 
     /// A plaintext connection that fails before its first response has probably reached a TLS listener.

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use hotspare_system::sync::Mutex;
+use hotspare_system::task;
 use hotspare_types::PartitionId;
 use uuid::Uuid;
 
@@ -17,6 +18,9 @@ use crate::producer::coordinator::Coordinator;
 use crate::properties::ClientKind;
 use crate::record::Topic;
 use crate::wire::brokers::Brokers;
+
+/// How long the watch of the connections keeps a dropped client alive.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Creates readers and writers, which may use different credentials.
 pub(super) struct ClientFactory {
@@ -41,10 +45,7 @@ impl ClientFactory {
     /// With a nil `topic_id`, the reader reads the topic that it finds at its first fetch.
     pub(super) fn reader(&self, topic: Topic, topic_id: Uuid) -> Result<SessionReader, LogError> {
         let (options, limits) = self.options.fetch_options(topic, &self.reading)?;
-        let mut sessions = self.sessions.lock();
-        let session = sessions.get(&topic).cloned().map_or_else(|| Session::start(options), Ok);
-        let session = session.map_err(|error| LogError::Unavailable(format!("no thread for fetching: {error}")))?;
-        sessions.insert(topic, Arc::clone(&session));
+        let session = Arc::clone(self.sessions.lock().entry(topic).or_insert_with(|| Session::start(options)));
         Ok(SessionReader::new(session, limits, topic_id, Arc::clone(&self.progress)))
     }
 
@@ -53,15 +54,28 @@ impl ClientFactory {
         Coordinator::new(Arc::clone(&self.writing), options.transactional_id(partition), options.transaction_timeout)
     }
 
+    /// When a connection has died silently, checks the idle ones of both clients.
+    pub(super) async fn watch_connections(clients: Weak<Self>) {
+        while let Some(clients) = clients.upgrade() {
+            let Self { reading, writing, .. } = &*clients;
+            tokio::select! {
+                () = reading.access.silence.notified() => {}
+                () = writing.access.silence.notified() => {}
+                () = task::sleep(WATCH_INTERVAL) => continue,
+            }
+            tokio::join!(reading.pool.check_idle(), writing.pool.check_idle());
+        }
+    }
+
     /// Periodically measures round trips and commits the input offsets. Both serve monitoring only.
-    pub(super) fn run_monitoring(clients: &Weak<Self>, interval: Duration) {
+    pub(super) async fn run_monitoring(clients: Weak<Self>, interval: Duration) {
         let mut has_logged = false;
         while let Some(clients) = clients.upgrade() {
-            clients.reading.measure_round_trips();
+            clients.reading.measure_round_trips().await;
             let progress = std::mem::take(&mut *clients.progress.lock());
             if !progress.is_empty() {
                 let ClientFactory { options, reading, .. } = &*clients;
-                let committed = reading.commit_offsets(&options.group_id, &options.topics.input, &progress);
+                let committed = reading.commit_offsets(&options.group_id, &options.topics.input, &progress).await;
                 if let Err(error) = committed
                     && !std::mem::replace(&mut has_logged, true)
                 {
@@ -69,7 +83,7 @@ impl ClientFactory {
                 }
             }
             drop(clients);
-            std::thread::sleep(interval);
+            task::sleep(interval).await;
         }
     }
 }

@@ -82,7 +82,10 @@ impl KafkaOptions {
         let response_bytes = response_bytes.min(reader_bytes.saturating_mul(readers.into()));
         let partition_bytes = number(&["max.partition.fetch.bytes", "fetch.message.max.bytes"], PARTITION_BYTES);
         let partition_bytes = partition_bytes.min(reader_bytes).min(response_bytes);
-        let queued_bytes = if topic == Topic::Input { partition_bytes } else { response_bytes }.div_ceil(2).max(1);
+        // Replicas read the input and the changelog with one reader for each partition.
+        let is_single = matches!(topic, Topic::Input | Topic::Changelog);
+        let queued_bytes = if is_single { partition_bytes } else { response_bytes }.div_ceil(2).max(1);
+        let all_bytes = if topic == Topic::Changelog { usize::try_from(reader_bytes).ok() } else { None };
         let small = |bytes| i32::try_from(bytes).unwrap_or(i32::MAX);
         let session = SessionOptions {
             brokers: Arc::clone(brokers),
@@ -90,6 +93,7 @@ impl KafkaOptions {
             name: self.topics.of(topic).to_owned(),
             wait: Duration::from_millis(number(&["fetch.wait.max.ms"], WAIT_MS)),
             bytes_max: small(response_bytes),
+            queued_bytes_max: all_bytes.unwrap_or(usize::MAX),
             rack: first_set(&properties, &["client.rack"]).unwrap_or_default().to_owned(),
         };
         let queued_bytes = usize::try_from(queued_bytes).unwrap_or(usize::MAX);

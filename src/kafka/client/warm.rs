@@ -18,24 +18,30 @@ const COORDINATOR_AGE_MAX: Duration = Duration::from_secs(60);
 
 type Lanes = BTreeSet<(String, Lane)>;
 
-/// Opens the connections that a promotion of this partition needs. Blocks.
-pub(super) fn connect(clients: &ClientFactory, partition: PartitionId) -> Result<(), RequestError> {
-    let lanes = [&clients.writing, &clients.reading].into_iter().zip(needed_lanes(clients, &[partition])?);
+/// Opens the connections that a promotion of this partition needs.
+pub(super) async fn connect(clients: &ClientFactory, partition: PartitionId) -> Result<(), RequestError> {
+    let lanes = [&clients.writing, &clients.reading].into_iter().zip(needed_lanes(clients, &[partition]).await?);
     for (brokers, lanes) in lanes {
-        lanes.iter().try_for_each(|(address, lane)| brokers.pool.connection(address, *lane).map(drop))?;
+        for (address, lane) in lanes {
+            brokers.pool.connection(&address, lane).await?;
+        }
     }
     Ok(())
 }
 
-/// Keeps all connections alive. Opens what a promotion of these partitions needs, and spare connections for the lanes in use. Blocks.
-pub(super) fn maintain(clients: &ClientFactory, partitions: &[PartitionId]) {
+/// Keeps all connections alive. Opens what a promotion of these partitions needs, and spare connections for the lanes in use.
+pub(super) async fn maintain(clients: &ClientFactory, partitions: &[PartitionId]) {
     let ClientFactory { options, reading, writing, .. } = clients;
     let topics = [Topic::Changelog, Topic::Output, Topic::DeadLetters, Topic::Input].map(|it| options.topics.of(it));
     for brokers in [reading, writing] {
         brokers.pool.keep_alive(2 * options.transaction_timeout.max(options.operation_timeout));
     }
-    let refreshed = reading.metadata(&topics).and_then(|_| writing.metadata(&topics[..WRITTEN_TOPICS.len()]));
-    let [mut writes, mut reads] = match refreshed.and_then(|_| needed_lanes(clients, partitions)) {
+    let lanes = async {
+        reading.metadata(&topics).await?;
+        writing.metadata(&topics[..WRITTEN_TOPICS.len()]).await?;
+        needed_lanes(clients, partitions).await
+    };
+    let [mut writes, mut reads] = match lanes.await {
         Ok(lanes) => lanes,
         Err(error) => return tracing::debug!(%error, "not warm yet"),
     };
@@ -48,7 +54,7 @@ pub(super) fn maintain(clients: &ClientFactory, partitions: &[PartitionId]) {
             for (address, lane) in lanes {
                 let is_single = matches!(lane, Lane::Fetch(_) | Lane::LongPoll(_));
                 if !failed.contains(address)
-                    && let Err(error) = brokers.pool.open_spare(address, *lane, if is_single { 1 } else { count })
+                    && let Err(error) = brokers.pool.open_spare(address, *lane, if is_single { 1 } else { count }).await
                 {
                     tracing::debug!(%error, "not warm yet");
                     failed.insert(address);
@@ -59,7 +65,7 @@ pub(super) fn maintain(clients: &ClientFactory, partitions: &[PartitionId]) {
 }
 
 /// The lanes of the writing and of the reading client that a promotion of these partitions uses, by the cached leaders.
-fn needed_lanes(clients: &ClientFactory, partitions: &[PartitionId]) -> Result<[Lanes; 2], RequestError> {
+async fn needed_lanes(clients: &ClientFactory, partitions: &[PartitionId]) -> Result<[Lanes; 2], RequestError> {
     let ClientFactory { options, reading, writing, .. } = clients;
     let written = WRITTEN_TOPICS.map(|topic| options.topics.of(topic));
     let lanes_of = |brokers: &Brokers, topics: &[&str], lanes: &[Lane]| {
@@ -74,10 +80,9 @@ fn needed_lanes(clients: &ClientFactory, partitions: &[PartitionId]) -> Result<[
     let mut reads = lanes_of(reading, &written, &[Lane::Control]);
     let input_lanes = [Lane::Control, Lane::Fetch(Topic::Input), Lane::LongPoll(Topic::Input)];
     reads.append(&mut lanes_of(reading, &[&options.topics.input], &input_lanes));
-    for id in partitions.iter().map(|partition| options.transactional_id(*partition)) {
-        let cached = writing.cached_coordinator(CoordinatorType::Transactions, &id, COORDINATOR_AGE_MAX);
-        let found =
-            cached.map_or_else(|| writing.find_coordinator(CoordinatorType::Transactions, &id), |it| Ok(Ok(it)))?;
+    for partition in partitions {
+        let id = options.transactional_id(*partition);
+        let found = writing.coordinator(CoordinatorType::Transactions, &id, COORDINATOR_AGE_MAX).await?;
         writes.extend(found.ok().map(|address| (address, Lane::Coordinator)));
     }
     Ok([writes, reads])

@@ -12,60 +12,100 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use crate::error::{LogError, RequestError, check};
 use crate::log::{Chunk, OffsetSpec};
 use crate::wire::batch_reader::Batches;
-use crate::wire::brokers::{Brokers, topic_name};
+use crate::wire::brokers::{Brokers, FetchPosition, FetchedChunks, topic_name};
+use crate::wire::merger::Merger;
 use crate::wire::offsets::bounds;
 
 /// Max bytes of one partition in a response. The broker always returns the first batch of the first partition whole.
 const CHUNK_BYTES: i32 = 1 << 20;
+const RESPONSE_BYTES: i32 = 16 << 20;
+
+/// Whether a read-back may share its requests with those of other partitions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sharing {
+    /// A chunk may be empty, because the response was full.
+    Shared,
+    Alone,
+}
 
 /// Reads one chunk of each topic, with one request to each leader.
-pub(crate) fn read_back(
+pub(crate) async fn read_back(
     brokers: &Arc<Brokers>,
     partition: i32,
     wanted: &[(&str, Offset)],
+    sharing: Sharing,
 ) -> Result<Vec<Chunk>, LogError> {
+    let position = |&(topic, from): &(&str, Offset)| ((topic.to_owned(), partition), from.0);
     let mut by_leader: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     for (index, (topic, _)) in wanted.iter().enumerate() {
-        by_leader.entry(brokers.leader(topic, partition)?).or_default().push(index);
+        by_leader.entry(brokers.leader(topic, partition).await?).or_default().push(index);
     }
-    let mut requests = Vec::new();
+    let own = Merger::default();
+    let merger = if sharing == Sharing::Shared { &brokers.read_backs } else { &own };
+    let mut responses = Vec::new();
     for (leader, indexes) in by_leader {
-        let topics = indexes.iter().map(|index| {
-            let (topic, from) = wanted[*index];
-            let metadata = brokers.cached(topic);
-            let fetch = FetchPartition::default()
-                .with_partition(partition)
-                .with_current_leader_epoch(metadata.leader_epoch(partition))
-                .with_fetch_offset(from.0)
-                .with_partition_max_bytes(CHUNK_BYTES);
-            FetchTopic::default().with_topic(topic_name(topic)).with_topic_id(metadata.id).with_partitions(vec![fetch])
-        });
-        // A default `FetchRequest` is `read_uncommitted`, uses no fetch session and does not wait for records.
-        let request = FetchRequest::default().with_topics(topics.collect());
-        requests.push((brokers.send(&leader, &request)?, request, indexes));
+        let (brokers, positions) = (Arc::clone(brokers), indexes.iter().map(|index| position(&wanted[*index])));
+        responses.push((merger.add(leader.clone(), positions, move |all| fetch(brokers, leader, all)), indexes));
     }
     let mut chunks = vec![Chunk::default(); wanted.len()];
-    for (pending, request, indexes) in requests {
-        let mut response = brokers.wait(&pending)?;
-        check("Fetch", pending.connection.address(), response.error_code)?;
-        for (index, requested) in indexes.into_iter().zip(&request.topics) {
-            let ((topic, from), id) = (wanted[index], requested.topic_id);
-            let data = (response.responses.iter_mut())
-                .find(|found| found.topic == requested.topic || (!id.is_nil() && found.topic_id == id))
-                .and_then(|found| found.partitions.pop())
-                .ok_or_else(|| RequestError::NoLeader { topic: topic.to_owned(), partition })?;
+    for (response, indexes) in responses {
+        let response = response.await.ok().transpose()?.unwrap_or_default();
+        for index in indexes {
+            let (topic, from) = wanted[index];
+            let no_leader = || RequestError::NoLeader { topic: topic.to_owned(), partition };
+            let (id, data) = response.get(&position(&wanted[index])).cloned().ok_or_else(no_leader)?;
             let topic_id = if id.is_nil() { String::new() } else { id.to_string() };
-            chunks[index] = Chunk { topic_id, ..decode(brokers, topic, from, data)? };
+            chunks[index] = Chunk { topic_id, ..decode(brokers, topic, from, data).await? };
         }
     }
     Ok(chunks)
 }
 
-fn decode(brokers: &Arc<Brokers>, topic: &str, from: Offset, data: PartitionData) -> Result<Chunk, LogError> {
+/// A request can name a partition only once, so its last position counts.
+async fn fetch(brokers: Arc<Brokers>, leader: String, positions: Vec<FetchPosition>) -> FetchedChunks {
+    let mut offsets: BTreeMap<String, BTreeMap<i32, i64>> = BTreeMap::new();
+    for ((topic, partition), from) in positions {
+        offsets.entry(topic).or_default().insert(partition, from);
+    }
+    let topics = offsets.iter().map(|(topic, offsets)| {
+        let metadata = brokers.cached(topic);
+        let partitions = offsets.iter().map(|(partition, from)| {
+            FetchPartition::default()
+                .with_partition(*partition)
+                .with_current_leader_epoch(metadata.leader_epoch(*partition))
+                .with_fetch_offset(*from)
+                .with_partition_max_bytes(CHUNK_BYTES)
+        });
+        let topic = FetchTopic::default().with_topic(topic_name(topic)).with_topic_id(metadata.id);
+        topic.with_partitions(partitions.collect())
+    });
+    // A default `FetchRequest` is `read_uncommitted`, uses no fetch session and does not wait for records.
+    let request = FetchRequest::default().with_max_bytes(RESPONSE_BYTES).with_topics(topics.collect());
+    let response = brokers.wait(brokers.send(&leader, &request).await?).await?;
+    check("Fetch", &leader, response.error_code)?;
+    let mut chunks = BTreeMap::new();
+    for found in response.responses {
+        let is_found =
+            |it: &FetchTopic| it.topic == found.topic || (!it.topic_id.is_nil() && it.topic_id == found.topic_id);
+        let Some((requested, (topic, offsets))) = request.topics.iter().zip(&offsets).find(|(it, _)| is_found(it))
+        else {
+            continue;
+        };
+        for data in found.partitions {
+            if let Some(from) = offsets.get(&data.partition_index) {
+                chunks.insert(((topic.clone(), data.partition_index), *from), (requested.topic_id, data));
+            }
+        }
+    }
+    Ok(Arc::new(chunks))
+}
+
+async fn decode(brokers: &Arc<Brokers>, topic: &str, from: Offset, data: PartitionData) -> Result<Chunk, LogError> {
     let is_denied = data.error_code == ResponseError::TopicAuthorizationFailed.code();
     let (offsets, next, entries) = if is_denied || data.error_code == ResponseError::OffsetOutOfRange.code() {
         let [start, stable, end] =
-            bounds(brokers, topic, data.partition_index, [OffsetSpec::Start, OffsetSpec::Stable, OffsetSpec::End])?;
+            bounds(brokers, topic, data.partition_index, [OffsetSpec::Start, OffsetSpec::Stable, OffsetSpec::End])
+                .await?;
         ([start, stable, end], if is_denied { end } else { from.0.max(start).min(end) }, Vec::new())
     } else {
         check("Fetch", topic, data.error_code)?;

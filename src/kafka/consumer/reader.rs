@@ -1,15 +1,16 @@
 //! Decodes what the session has fetched. Records borrow from the fetch response, and the next fetch is in flight while the caller
 //! processes them.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use hotspare_system::sync::Mutex;
+use hotspare_system::task;
 use hotspare_types::{Offset, PartitionId};
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use uuid::Uuid;
 
 use super::leader_epochs::LeaderEpochs;
@@ -17,7 +18,7 @@ use super::request::Records;
 use super::session::{Input, Session, SessionOptions};
 use super::subscription::{AssignmentId, Delivery, Fetched, Inbox, Subscription};
 use crate::error::LogError;
-use crate::log::{Event, FetchStatus, OffsetSpec, Reader};
+use crate::log::{Event, FetchStatus, OffsetSpec, Reader, Sink};
 use crate::wire::offsets::bounds;
 use crate::wire::partition_index;
 
@@ -55,7 +56,7 @@ struct Position {
 pub(crate) struct SessionReader {
     session: Arc<Session>,
     inbox: Arc<Inbox>,
-    deliveries: Receiver<Delivery>,
+    deliveries: UnboundedReceiver<Delivery>,
     progress: ConsumedOffsets,
     positions: BTreeMap<PartitionId, Position>,
     /// The records that a poll has begun to pass on.
@@ -69,11 +70,13 @@ pub(crate) struct SessionReader {
 impl SessionReader {
     /// With a nil `topic_id`, the reader reads the topic that it finds at its first fetch.
     pub(crate) fn new(session: Arc<Session>, limits: ReaderLimits, topic_id: Uuid, progress: ConsumedOffsets) -> Self {
-        let (sender, deliveries) = channel();
+        let (sender, deliveries) = unbounded_channel();
         let inbox = Arc::new(Inbox {
             deliveries: sender,
-            queued_bytes: AtomicUsize::new(0),
-            queued_bytes_max: limits.queued_bytes,
+            queued_bytes: [
+                (Arc::default(), limits.queued_bytes),
+                (Arc::clone(&session.queued_bytes), session.options.queued_bytes_max),
+            ],
             partition_bytes_max: limits.partition_bytes,
             linger_us: AtomicU64::new(0),
         });
@@ -105,8 +108,7 @@ impl SessionReader {
     fn accept(&mut self, delivery: Delivery) -> Option<Event<'static>> {
         let Delivery { assignment, partition, topic_id, result } = delivery;
         if let Fetched::Records(records) = &result
-            && self.inbox.queued_bytes.fetch_sub(records.batches.bytes(), Ordering::AcqRel)
-                >= self.inbox.queued_bytes_max
+            && self.inbox.release(records.batches.bytes())
         {
             self.session.send(Input::Wake);
         }
@@ -143,14 +145,30 @@ impl SessionReader {
         Some(Event::Error(partition, LogError::Truncated { offset: truncated_at }))
     }
 
+    async fn receive(&mut self, timeout: Duration, pause: &AtomicBool, sink: &mut (impl FnMut(Event<'_>) + ?Sized)) {
+        let (until, mut events) = (Instant::now() + timeout, 0);
+        loop {
+            events += self.deliver(EVENTS_MAX - events, pause, sink);
+            if events >= EVENTS_MAX || pause.load(Ordering::Relaxed) {
+                return;
+            }
+            let wait = if events == 0 { until.saturating_duration_since(Instant::now()) } else { Duration::ZERO };
+            let Some(Some(delivery)) = task::timeout(wait, self.deliveries.recv()).await else { return };
+            if let Some(error) = self.accept(delivery) {
+                events += 1;
+                sink(error);
+            }
+        }
+    }
+
     /// Passes up to `max` of the current records to the sink, and then their end. Returns the number of events.
-    fn deliver(&mut self, max: usize, pause: &Cell<bool>, sink: &mut dyn FnMut(Event<'_>)) -> usize {
+    fn deliver(&mut self, max: usize, pause: &AtomicBool, sink: &mut (impl FnMut(Event<'_>) + ?Sized)) -> usize {
         let Some((partition, assignment, mut records)) = self.current.take() else { return 0 };
         let Some(position) = self.positions.get_mut(&partition).filter(|it| it.assignment == assignment) else {
             return 0;
         };
         let mut given = match records.batches.deliver_until(max, pause, &mut |it| sink(Event::Record(partition, it))) {
-            Ok(given) if given == max || pause.get() => {
+            Ok(given) if given == max || pause.load(Ordering::Relaxed) => {
                 self.current = Some((partition, assignment, records));
                 return given;
             }
@@ -185,6 +203,7 @@ impl Drop for SessionReader {
     }
 }
 
+#[async_trait]
 impl Reader for SessionReader {
     fn assign(&mut self, partition: PartitionId, offset: Offset) -> Result<(), LogError> {
         self.unassign(partition)?;
@@ -217,23 +236,11 @@ impl Reader for SessionReader {
     }
 
     fn poll(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>)) {
-        self.poll_until(timeout, &Cell::new(false), sink);
+        task::block_on(self.receive(timeout, &AtomicBool::new(false), sink));
     }
 
-    fn poll_until(&mut self, timeout: Duration, pause: &Cell<bool>, sink: &mut dyn FnMut(Event<'_>)) {
-        let (until, mut events) = (Instant::now() + timeout, 0);
-        loop {
-            events += self.deliver(EVENTS_MAX - events, pause, sink);
-            if events >= EVENTS_MAX || pause.get() {
-                return;
-            }
-            let wait = if events == 0 { until.saturating_duration_since(Instant::now()) } else { Duration::ZERO };
-            let Ok(delivery) = self.deliveries.recv_timeout(wait) else { return };
-            if let Some(error) = self.accept(delivery) {
-                events += 1;
-                sink(error);
-            }
-        }
+    async fn recv(&mut self, timeout: Duration, pause: &AtomicBool, sink: &mut Sink<'_>) {
+        self.receive(timeout, pause, sink).await;
     }
 
     fn fetch_status(&self, partition: PartitionId) -> Option<FetchStatus> {
@@ -250,7 +257,7 @@ impl Reader for SessionReader {
     fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
         let SessionOptions { brokers, name, .. } = &*self.session.options;
         let [start, stable] =
-            bounds(brokers, name, partition_index(partition), [OffsetSpec::Start, OffsetSpec::Stable])?;
+            task::block_on(bounds(brokers, name, partition_index(partition), [OffsetSpec::Start, OffsetSpec::Stable]))?;
         Ok((Offset(start), Offset(stable)))
     }
 

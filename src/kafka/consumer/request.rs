@@ -33,7 +33,7 @@ pub(super) struct Fetch<'a> {
 }
 
 impl Fetch<'_> {
-    /// Sends the request. `done` receives the response, and may also be called if this function fails.
+    /// Sends the request. `done` receives the response.
     pub(super) fn send(
         mut self,
         connection: &Connection,

@@ -5,14 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use hotspare_system::task;
 use hotspare_types::Offset;
 use kafka_protocol::messages::fetch_response::PartitionData;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use uuid::Uuid;
 
+use super::pace::ResponseLimit;
 use super::request::{Fetch, PartitionResponse};
 use super::subscription::{AssignmentId, RETRY_BACKOFF, Subscription};
 use crate::error::RequestError;
@@ -25,6 +27,8 @@ use crate::wire::pool::Lane;
 
 /// The pause between requests for a partition at its end, while the long poll in flight does not cover it.
 const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// A broker visits every partition of a fetch, so a reader that lingers at all does so for at least this long for each of them.
+const LINGER_PER_PARTITION: Duration = Duration::from_micros(500);
 /// Metadata is refreshed when a response is this late, because the partitions may have new leaders.
 const LATE_AFTER: Duration = Duration::from_millis(500);
 /// A connection is closed when a response is this late and no bytes arrive.
@@ -41,14 +45,18 @@ pub(crate) struct SessionOptions {
     pub(crate) wait: Duration,
     /// The size limit of a response.
     pub(crate) bytes_max: i32,
+    /// Fetching pauses while this many bytes wait for all readers together.
+    pub(crate) queued_bytes_max: usize,
     /// `client.rack`. If it is empty, only leaders are read.
     pub(crate) rack: String,
 }
 
-/// A handle of the session's thread, which ends when the handle is dropped.
+/// A handle of the session's task, which ends when the handle is dropped.
 pub(crate) struct Session {
     pub(super) options: Arc<SessionOptions>,
-    inputs: Sender<Input>,
+    inputs: UnboundedSender<Input>,
+    /// The bytes that wait for any of the readers.
+    pub(super) queued_bytes: Arc<AtomicUsize>,
     assignments: AtomicU64,
 }
 
@@ -64,21 +72,22 @@ pub(super) enum Input {
 }
 
 impl Session {
-    pub(crate) fn start(options: SessionOptions) -> std::io::Result<Arc<Self>> {
-        let (options, (inputs, receiver)) = (Arc::new(options), channel());
+    pub(crate) fn start(options: SessionOptions) -> Arc<Self> {
+        let (options, (inputs, receiver)) = (Arc::new(options), unbounded_channel());
         let worker = Worker {
             options: Arc::clone(&options),
             inputs: inputs.clone(),
             subscriptions: BTreeMap::new(),
             lanes: BTreeMap::new(),
             delivered_at: BTreeMap::new(),
+            limit: ResponseLimit::new(options.bytes_max),
             requests: 0,
             needs_metadata: false,
             refresh_at: Some(Instant::now()),
             wake_at: Instant::now(),
         };
-        std::thread::Builder::new().name("kafka-fetch".to_owned()).spawn(move || worker.run(&receiver))?;
-        Ok(Arc::new(Self { options, inputs, assignments: AtomicU64::new(0) }))
+        task::io().spawn(worker.run(receiver));
+        Arc::new(Self { options, inputs, queued_bytes: Arc::default(), assignments: AtomicU64::new(0) })
     }
 
     pub(super) fn new_assignment(&self) -> AssignmentId {
@@ -86,7 +95,7 @@ impl Session {
     }
 
     pub(super) fn send(&self, input: Input) {
-        // The thread runs as long as this handle exists.
+        // The task runs as long as this handle exists.
         drop(self.inputs.send(input));
     }
 }
@@ -115,11 +124,12 @@ struct InFlight {
 
 struct Worker {
     options: Arc<SessionOptions>,
-    inputs: Sender<Input>,
+    inputs: UnboundedSender<Input>,
     subscriptions: BTreeMap<AssignmentId, Subscription>,
     lanes: BTreeMap<(String, Lane), LaneState>,
     /// When each broker last returned records.
     delivered_at: BTreeMap<String, Instant>,
+    limit: ResponseLimit,
     /// The number of requests so far.
     requests: u64,
     needs_metadata: bool,
@@ -129,10 +139,10 @@ struct Worker {
 }
 
 impl Worker {
-    fn run(mut self, receiver: &Receiver<Input>) {
+    async fn run(mut self, mut receiver: UnboundedReceiver<Input>) {
         loop {
-            let first = receiver.recv_timeout(self.wake_at.saturating_duration_since(Instant::now())).ok();
-            for input in first.into_iter().chain(receiver.try_iter()) {
+            let first = task::timeout(self.wake_at.saturating_duration_since(Instant::now()), receiver.recv()).await;
+            for input in first.flatten().into_iter().chain(std::iter::from_fn(|| receiver.try_recv().ok())) {
                 match input {
                     Input::Assign(id, subscription) => drop(self.subscriptions.insert(id, *subscription)),
                     Input::Unassign(id) => drop(self.subscriptions.remove(&id)),
@@ -153,7 +163,7 @@ impl Worker {
         }
     }
 
-    /// Whether this time has come. If not, the thread wakes then.
+    /// Whether this time has come. If not, the task wakes then.
     fn is_due(&mut self, at: Instant, now: Instant) -> bool {
         if at > now {
             self.wake_at = self.wake_at.min(at);
@@ -201,7 +211,9 @@ impl Worker {
         let (mut at_end, mut urgent): (Vec<_>, Vec<_>) =
             ready.iter().partition(|id| self.subscriptions[id].is_at_end());
         let long_poll = (address.to_owned(), Lane::LongPoll(self.options.topic));
-        if let Some(linger) = at_end.iter().map(|id| self.subscriptions[id].linger()).min()
+        let linger_min = LINGER_PER_PARTITION * u32::try_from(at_end.len()).unwrap_or(u32::MAX);
+        let stretch = |linger: Duration| if linger.is_zero() { linger } else { linger.max(linger_min) };
+        if let Some(linger) = at_end.iter().map(|id| self.subscriptions[id].linger()).min().map(stretch)
             && let Some(connection) = self.free_connection(&long_poll, now)
         {
             let at = self.delivered_at.get(address).map_or(now, |at| *at + linger);
@@ -212,7 +224,7 @@ impl Worker {
         }
         for id in at_end {
             let subscription = &self.subscriptions[&id];
-            let pause = subscription.linger().max(SHORT_POLL_INTERVAL);
+            let pause = stretch(subscription.linger()).max(SHORT_POLL_INTERVAL);
             if self.is_due(subscription.responded_at.map_or(now, |at| at + pause), now) {
                 // Connect only now, because many readers stop at the end.
                 self.connect(&long_poll);
@@ -242,8 +254,8 @@ impl Worker {
         if !self.lanes.contains_key(lane) && pool.open_connection(&lane.0, lane.1).is_none() {
             self.lanes.insert(lane.clone(), LaneState::Connecting);
             let (inputs, lane) = (self.inputs.clone(), lane.clone());
-            std::thread::spawn(move || {
-                let result = pool.connection(&lane.0, lane.1).map(drop);
+            task::io().spawn(async move {
+                let result = pool.connection(&lane.0, lane.1).await.map(drop);
                 drop(inputs.send(Input::Connected(lane, result)));
             });
         }
@@ -275,7 +287,7 @@ impl Worker {
             partitions.push(subscription.request(metadata));
             rack = if subscription.may_use_follower(now) { rack } else { "" };
         }
-        let fetch = Fetch { topic: &options.name, topic_id, wait, bytes_max: options.bytes_max, rack, partitions };
+        let fetch = Fetch { topic: &options.name, topic_id, wait, bytes_max: self.limit.bytes(), rack, partitions };
         let (inputs, to) = (self.inputs.clone(), lane.clone());
         let sent = fetch.send(&connection, move |result| drop(inputs.send(Input::Response(to, number, result))));
         if let Err(error) = sent {
@@ -291,6 +303,9 @@ impl Worker {
         }
         let Some(LaneState::InFlight(request)) = self.lanes.remove(&lane) else { return };
         let (address, now, SessionOptions { brokers, name, .. }) = (lane.0, Instant::now(), &*self.options);
+        let records = result.iter().flatten().filter_map(|found| found.records.as_ref());
+        let pause = request.connection.throttled_until().map(|until| until.saturating_duration_since(now));
+        self.limit.record(records.map(|records| records.len()).sum(), pause, now);
         let mut unanswered: BTreeSet<_> = request.assignments.values().copied().collect();
         unanswered.retain(|id| {
             let Some(subscription) = self.subscriptions.get_mut(id) else { return false };
@@ -345,8 +360,8 @@ impl Worker {
         }
         (self.needs_metadata, self.refresh_at) = (false, None);
         let (options, inputs) = (Arc::clone(&self.options), self.inputs.clone());
-        std::thread::spawn(move || {
-            if let Err(error) = options.brokers.metadata(&[&options.name]) {
+        task::io().spawn(async move {
+            if let Err(error) = options.brokers.metadata(&[&options.name]).await {
                 tracing::debug!(topic = options.name, %error, "no leaders found");
             }
             drop(inputs.send(Input::Refreshed));

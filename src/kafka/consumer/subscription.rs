@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 use hotspare_system::sync::Mutex;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::fetch_request::FetchPartition;
+use tokio::sync::mpsc::UnboundedSender;
 use uuid::Uuid;
 
 use super::request::{PartitionResponse, Records};
@@ -44,13 +44,27 @@ pub(super) enum Fetched {
 
 /// The queue of one reader.
 pub(super) struct Inbox {
-    pub(super) deliveries: Sender<Delivery>,
-    pub(super) queued_bytes: AtomicUsize,
-    /// Fetching pauses while this many bytes are queued.
-    pub(super) queued_bytes_max: usize,
+    pub(super) deliveries: UnboundedSender<Delivery>,
+    /// The bytes in this queue, and those in all queues of the session. Each has the limit at which fetching pauses.
+    pub(super) queued_bytes: [(Arc<AtomicUsize>, usize); 2],
     pub(super) partition_bytes_max: i32,
     /// See `Reader::set_linger`.
     pub(super) linger_us: AtomicU64,
+}
+
+impl Inbox {
+    /// Takes bytes off the counts. Returns whether fetching had paused.
+    pub(super) fn release(&self, bytes: usize) -> bool {
+        let was_full = |(queued, max): &(Arc<AtomicUsize>, usize)| queued.fetch_sub(bytes, Ordering::AcqRel) >= *max;
+        self.queued_bytes.each_ref().map(was_full).contains(&true)
+    }
+}
+
+impl Drop for Inbox {
+    fn drop(&mut self) {
+        let [(own, _), _] = &self.queued_bytes;
+        self.release(own.load(Ordering::Acquire));
+    }
 }
 
 pub(super) struct Subscription {
@@ -116,7 +130,7 @@ impl Subscription {
     }
 
     pub(super) fn has_room(&self) -> bool {
-        self.inbox.queued_bytes.load(Ordering::Acquire) < self.inbox.queued_bytes_max
+        self.inbox.queued_bytes.iter().all(|(queued, max)| queued.load(Ordering::Acquire) < *max)
     }
 
     pub(super) fn linger(&self) -> Duration {
@@ -201,7 +215,9 @@ impl Subscription {
         }
         if (next, end) != (self.next, self.end) {
             (self.next, self.end) = (next, end);
-            self.inbox.queued_bytes.fetch_add(records.batches.bytes(), Ordering::AcqRel);
+            for (queued, _) in &self.inbox.queued_bytes {
+                queued.fetch_add(records.batches.bytes(), Ordering::AcqRel);
+            }
             self.deliver(Fetched::Records(records));
         }
     }

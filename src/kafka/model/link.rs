@@ -1,10 +1,11 @@
 //! The unreliable network between a client and the modelled broker.
 
-use std::cell::Cell;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hotspare_system::sync::Mutex;
+use hotspare_system::task::sleep;
 
 use super::broker::late::LateRequest;
 use super::{Choice, Code, Kafka, World};
@@ -41,19 +42,19 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn call<T>(&self, request: impl FnOnce(&mut Kafka) -> Result<T, Code>) -> Result<T, Failure> {
-        self.round_trip(request, None)
+    pub(super) async fn call<T>(&self, request: impl FnOnce(&mut Kafka) -> Result<T, Code>) -> Result<T, Failure> {
+        self.round_trip(request, None).await
     }
 
     /// `copy` is what may arrive late if the request is lost.
-    fn round_trip<T>(
+    async fn round_trip<T>(
         &self,
         request: impl FnOnce(&mut Kafka) -> Result<T, Code>,
         copy: Option<&LateRequest>,
     ) -> Result<T, Failure> {
-        self.world.travel();
+        sleep(self.world.travel()).await;
         let response = self.handle(request, copy);
-        self.world.travel();
+        sleep(self.world.travel()).await;
         response
     }
 
@@ -78,44 +79,48 @@ impl Link {
         Err(Failure::NoResponse)
     }
 
-    pub(super) fn retry_until_deadline<T>(
+    pub(super) async fn retry_until_deadline<T>(
         &self,
         within: Duration,
-        mut request: impl FnMut(&mut Kafka) -> Result<T, Code>,
+        request: impl Fn(&mut Kafka) -> Result<T, Code>,
     ) -> Result<T, Failure> {
-        self.retry(within, || self.call(&mut request))
+        self.retry(within, || self.call(&request)).await
     }
 
     /// Retries a request of a transactional producer. Sets `unanswered` if an attempt may still arrive.
-    pub(super) fn retry_transactional<T>(
+    pub(super) async fn retry_transactional<T>(
         &self,
         transactional_id: &str,
         within: Duration,
-        unanswered: &Cell<bool>,
+        unanswered: &AtomicBool,
         request: impl Fn(&mut Kafka, &str) -> Result<T, Code> + Send + Sync + 'static,
     ) -> Result<T, Failure> {
         let (request, id) = (Arc::new(request), transactional_id.to_owned());
         let late = Arc::clone(&request);
         let copy = LateRequest { transactional_id: id.clone(), deliver: Arc::new(move |kafka| drop(late(kafka, &id))) };
-        self.retry(within, || {
-            let response = self.round_trip(|kafka| request(kafka, transactional_id), Some(&copy));
-            unanswered.set(unanswered.get() || matches!(response, Err(Failure::NoResponse)));
+        let attempt = || async {
+            let response = self.round_trip(|kafka| request(kafka, transactional_id), Some(&copy)).await;
+            unanswered.fetch_or(matches!(response, Err(Failure::NoResponse)), Ordering::Relaxed);
             response
-        })
+        };
+        self.retry(within, attempt).await
     }
 
-    fn retry<T>(&self, within: Duration, mut attempt: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+    async fn retry<T, F: Future<Output = Result<T, Failure>>>(
+        &self,
+        within: Duration,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, Failure> {
         let begin_ms = self.world.now_ms();
         loop {
-            match attempt() {
-                Err(failure @ (Failure::NoResponse | Failure::Refused(Code::ConcurrentTransactions))) => {
-                    if u128::try_from(self.world.now_ms() - begin_ms).is_ok_and(|waited| waited > within.as_millis()) {
-                        return Err(failure);
-                    }
-                    self.world.wait(RETRY_BACKOFF);
-                }
+            let failure = match attempt().await {
+                Err(failure @ (Failure::NoResponse | Failure::Refused(Code::ConcurrentTransactions))) => failure,
                 result => return result,
+            };
+            if u128::try_from(self.world.now_ms() - begin_ms).is_ok_and(|waited| waited > within.as_millis()) {
+                return Err(failure);
             }
+            sleep(self.world.wait(RETRY_BACKOFF)).await;
         }
     }
 

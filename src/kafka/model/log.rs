@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use hotspare_system::sync::Mutex;
+use hotspare_system::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 
 use super::link::{Failure, Link};
@@ -33,77 +35,78 @@ impl ModelLog {
     }
 }
 
+#[async_trait]
 impl Topics for ModelLog {
     fn reader(&self, topic: Topic, _name: &str) -> Result<Box<dyn Reader>, LogError> {
         let name = self.options.topics.of(topic).to_owned();
         Ok(Box::new(ModelReader::new(self.link.clone(), name, self.options.operation_timeout)))
     }
 
-    fn bounds(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        reader::bounds(&self.link, self.options.topics.of(topic), partition, self.options.operation_timeout)
+    async fn range(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
+        reader::bounds(&self.link, self.options.topics.of(topic), partition, self.options.operation_timeout).await
     }
 
     fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
-        Ok(self.link.retry_until_deadline(self.options.operation_timeout, |kafka| {
-            offset(kafka, self.options.topics.of(topic), partition, OffsetSpec::Since(time_ms))
-        })?)
+        let find =
+            |kafka: &mut Kafka| offset(kafka, self.options.topics.of(topic), partition, OffsetSpec::Since(time_ms));
+        Ok(block_on(self.link.retry_until_deadline(self.options.operation_timeout, find))?)
     }
 
     fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError> {
         let describe = |kafka: &mut Kafka| Ok(kafka.describe(self.options.topics.of(topic)));
-        let found = self.link.retry_until_deadline(self.options.operation_timeout, describe)?;
+        let found = block_on(self.link.retry_until_deadline(self.options.operation_timeout, describe))?;
         Ok(found.map(|(_, partitions)| partitions))
     }
 }
 
+#[async_trait]
 impl Log for ModelLog {
-    fn input_reader(&self, _partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
+    async fn input_reader(&self, _partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
         let (options, name) = (&self.options, self.options.topics.of(Topic::Input).to_owned());
-        let found = self.link.retry_until_deadline(options.operation_timeout, |kafka| Ok(kafka.describe(&name)))?;
+        let found =
+            self.link.retry_until_deadline(options.operation_timeout, |kafka| Ok(kafka.describe(&name))).await?;
         let mut reader = ModelReader::new(self.link.clone(), name, options.operation_timeout);
         reader.topic_id = found.map(|(id, _)| id);
         Ok(Box::new(reader))
     }
 
-    fn input_ends(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        let ask = |kafka: &mut Kafka| kafka.bounds(&self.options.topics.input, partition.0);
-        let bounds = self.link.retry_until_deadline(self.options.operation_timeout, ask)?;
-        Ok((Offset(bounds.stable), Offset(bounds.end)))
-    }
-
-    fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
+    async fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
         let find = |kafka: &Kafka, (topic, partition): (Topic, PartitionId)| {
             offset(kafka, self.options.topics.of(topic), partition, spec).map_err(|code| Failure::Refused(code).into())
         };
         let find_all = |kafka: &mut Kafka| Ok(partitions.iter().map(|partition| find(kafka, *partition)).collect());
-        let found = self.link.retry_until_deadline(self.options.operation_timeout, find_all);
+        let found = self.link.retry_until_deadline(self.options.operation_timeout, find_all).await;
         found.unwrap_or_else(|failure| vec![Err(failure.into()); partitions.len()])
     }
 
-    fn prepare(&self, _partition: PartitionId) -> Result<(), LogError> {
+    async fn prepare(&self, _partition: PartitionId) -> Result<(), LogError> {
         Ok(())
     }
 
-    fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
-        let writer = ModelWriter::fence(self.link.clone(), Arc::clone(&self.options), partition, self.keeps_epoch)?;
+    async fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
+        let writer =
+            ModelWriter::fence(self.link.clone(), Arc::clone(&self.options), partition, self.keeps_epoch).await?;
         Ok(FenceResult { changelog_end: writer.end(Topic::Changelog), writer: Box::new(writer), method: "direct" })
     }
 
-    fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
+    async fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
         let entries_max = self.link.response_size();
-        Ok(self.link.retry_until_deadline(self.options.operation_timeout, |kafka| {
-            let read = |(topic, from): &(Topic, Offset)| {
-                chunk(kafka, self.options.topics.of(*topic), partition, from.0, entries_max)
-            };
-            from.iter().map(read).collect()
-        })?)
+        Ok(self
+            .link
+            .retry_until_deadline(self.options.operation_timeout, |kafka| {
+                let read = |(topic, from): &(Topic, Offset)| {
+                    chunk(kafka, self.options.topics.of(*topic), partition, from.0, entries_max)
+                };
+                from.iter().map(read).collect()
+            })
+            .await?)
     }
 
     fn keep_warm(&self, _partitions: &[PartitionId]) {}
 
-    fn identity(&self) -> Result<LogIdentity, LogError> {
+    async fn identity(&self) -> Result<LogIdentity, LogError> {
         let describe = |kafka: &mut Kafka| Ok(kafka.describe(&self.options.topics.changelog));
-        let found = self.link.retry_until_deadline(self.options.operation_timeout, describe)?;
+        let found = self.link.retry_until_deadline(self.options.operation_timeout, describe).await?;
         Ok(LogIdentity {
             kafka_cluster_id: "model".to_owned(),
             changelog_topic_id: found.map(|(id, _)| id.to_string()).unwrap_or_default(),

@@ -1,8 +1,11 @@
 //! Implements [`Reader`] for the in-memory Kafka.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
+use hotspare_system::task::{block_on, sleep};
 use hotspare_types::{Offset, PartitionId};
 use uuid::Uuid;
 
@@ -10,8 +13,11 @@ use super::link::{Failure, Link};
 use super::{Access, Bounds, Choice, Code, Entry, Isolation, Kafka};
 use crate::consumer::leader_epochs::LeaderEpochs;
 use crate::error::LogError;
-use crate::log::{Event, FetchStatus, ObservedEnd, Reader};
+use crate::log::{Event, FetchStatus, ObservedEnd, Reader, Sink};
 use crate::record::{Headers, Producer, Record};
+
+/// The model has no long poll. It fetches again after this time at the latest.
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Default)]
 struct Position {
@@ -101,34 +107,49 @@ impl ModelReader {
         Self { link, topic, operation_timeout, topic_id: None, reported_recreation: false, positions: BTreeMap::new() }
     }
 
+    async fn receive(&mut self, timeout: Duration, sink: &mut (impl FnMut(Event<'_>) + ?Sized)) {
+        if !self.deliver(sink).await && !timeout.is_zero() {
+            sleep(self.link.world.wait(timeout.min(POLL_INTERVAL_MAX))).await;
+            self.deliver(sink).await;
+        }
+    }
+
     /// Passes the available events to the sink. Returns false if there were none.
-    fn deliver(&mut self, sink: &mut dyn FnMut(Event<'_>)) -> bool {
+    async fn deliver(&mut self, sink: &mut (impl FnMut(Event<'_>) + ?Sized)) -> bool {
         let partitions: Vec<_> = self.positions.keys().copied().collect();
         let first = self.link.world.choose(Choice::Partition, partitions.len());
         let max = self.link.response_size();
         let mut left = max;
         for partition in partitions.iter().cycle().skip(first).take(partitions.len()) {
             if left > 0 {
-                left -= self.deliver_partition(*partition, left, sink);
+                left -= self.deliver_partition(*partition, left, sink).await;
             }
         }
         left < max
     }
 
-    fn deliver_partition(&mut self, partition: PartitionId, max: usize, sink: &mut dyn FnMut(Event<'_>)) -> usize {
+    async fn deliver_partition(
+        &mut self,
+        partition: PartitionId,
+        max: usize,
+        sink: &mut (impl FnMut(Event<'_>) + ?Sized),
+    ) -> usize {
         let Some(position) = self.positions.get_mut(&partition) else { return 0 };
         if matches!(position.reported_error, Some(Code::OffsetOutOfRange | Code::UnknownTopicId)) {
             return 0;
         }
         let (sent_at, mut is_append_time) = (Instant::now(), false);
-        let response = self.link.call(|kafka| {
-            is_append_time = kafka.has_append_time(&self.topic);
-            let (id, _) = kafka.describe(&self.topic).ok_or(Code::UnknownTopicOrPartition)?;
-            if *position.topic_id.get_or_insert(*self.topic_id.get_or_insert(id)) != id {
-                return Err(Code::UnknownTopicId);
-            }
-            fetch(kafka, &self.topic, partition, position, max)
-        });
+        let response = self
+            .link
+            .call(|kafka| {
+                is_append_time = kafka.has_append_time(&self.topic);
+                let (id, _) = kafka.describe(&self.topic).ok_or(Code::UnknownTopicOrPartition)?;
+                if *position.topic_id.get_or_insert(*self.topic_id.get_or_insert(id)) != id {
+                    return Err(Code::UnknownTopicId);
+                }
+                fetch(kafka, &self.topic, partition, position, max)
+            })
+            .await;
         let (found, next, Bounds { stable, end, .. }) = match response {
             Ok(response) => {
                 if let Some(offset) = position.check_epochs(&response) {
@@ -195,6 +216,7 @@ fn record(entry: &Entry, is_append_time: bool) -> Option<Record<'_>> {
     })
 }
 
+#[async_trait]
 impl Reader for ModelReader {
     fn assign(&mut self, partition: PartitionId, offset: Offset) -> Result<(), LogError> {
         self.unassign(partition)?;
@@ -226,10 +248,11 @@ impl Reader for ModelReader {
     }
 
     fn poll(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>)) {
-        if !self.deliver(sink) && !timeout.is_zero() {
-            self.link.world.wait(timeout);
-            self.deliver(sink);
-        }
+        block_on(self.receive(timeout, sink));
+    }
+
+    async fn recv(&mut self, timeout: Duration, _pause: &AtomicBool, sink: &mut Sink<'_>) {
+        self.receive(timeout, sink).await;
     }
 
     fn fetch_status(&self, partition: PartitionId) -> Option<FetchStatus> {
@@ -237,7 +260,7 @@ impl Reader for ModelReader {
     }
 
     fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        bounds(&self.link, &self.topic, partition, self.operation_timeout)
+        block_on(bounds(&self.link, &self.topic, partition, self.operation_timeout))
     }
 
     fn note_progress(&mut self, _partition: PartitionId, _next: Offset) {}
@@ -248,12 +271,12 @@ impl Reader for ModelReader {
 }
 
 /// The log start offset and the last stable offset.
-pub(super) fn bounds(
+pub(super) async fn bounds(
     link: &Link,
     topic: &str,
     partition: PartitionId,
     within: Duration,
 ) -> Result<(Offset, Offset), LogError> {
-    let bounds = link.retry_until_deadline(within, |kafka| kafka.bounds(topic, partition.0))?;
+    let bounds = link.retry_until_deadline(within, |kafka| kafka.bounds(topic, partition.0)).await?;
     Ok((Offset(bounds.start), Offset(bounds.stable)))
 }

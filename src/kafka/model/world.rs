@@ -31,11 +31,13 @@ pub trait World: Send + Sync {
     /// The client's Unix time in milliseconds.
     fn now_ms(&self) -> i64;
 
-    /// Sleeps for up to `at_most`. The clock must advance, or clients never time out.
-    fn wait(&self, at_most: Duration);
+    /// How long a client sleeps that wants to wait for up to `at_most`. The clock must advance, or clients never time out.
+    fn wait(&self, at_most: Duration) -> Duration;
 
-    /// Called with no lock held while a request or response is in transit, so that other threads can run.
-    fn travel(&self) {}
+    /// How long a request or a response is in transit. Called with no lock held.
+    fn travel(&self) -> Duration {
+        Duration::ZERO
+    }
 
     /// Returns a number below `options`.
     fn choose(&self, choice: Choice, options: usize) -> usize;
@@ -72,8 +74,9 @@ impl World for SeededWorld {
         self.state().now_us.div_euclid(1000)
     }
 
-    fn wait(&self, at_most: Duration) {
+    fn wait(&self, at_most: Duration) -> Duration {
         self.state().now_us += i64::try_from(at_most.as_micros()).unwrap_or(i64::MAX);
+        Duration::ZERO
     }
 
     fn choose(&self, _choice: Choice, options: usize) -> usize {

@@ -1,9 +1,10 @@
 //! Implements [`Writer`] for the in-memory Kafka, with the same steps as the real producer.
 
-use std::cell::Cell;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use fail::fail_point;
 use hotspare_types::{Offset, PartitionId};
@@ -35,7 +36,7 @@ pub(super) struct ModelWriter {
     broken: Option<CommitError>,
     broker_time: Option<BrokerTime>,
     /// Whether a request of this epoch may still reach the coordinator.
-    unanswered: Cell<bool>,
+    unanswered: AtomicBool,
     /// See [`ModelLog::keeping_epoch`](super::ModelLog::keeping_epoch).
     keeps_epoch: bool,
 }
@@ -46,7 +47,7 @@ fn index_of(topic: Topic) -> usize {
 
 impl ModelWriter {
     /// Fences every earlier writer, and aborts the records that still hang because a marker was lost.
-    pub(super) fn fence(
+    pub(super) async fn fence(
         link: Link,
         options: Arc<ModelOptions>,
         partition: PartitionId,
@@ -67,17 +68,22 @@ impl ModelWriter {
             unanswered,
             keeps_epoch,
         };
-        writer.producer = writer.init_producer()?;
+        writer.producer = writer.init_producer().await?;
         for aborts in 0..ABORTS_MAX {
-            let open =
-                WRITTEN_TOPICS.into_iter().zip(writer.refresh_ends()?).filter(|(_, bounds)| bounds.stable < bounds.end);
+            let ends = writer.refresh_ends().await?;
+            let open = WRITTEN_TOPICS.into_iter().zip(ends).filter(|(_, bounds)| bounds.stable < bounds.end);
             let open: Vec<_> = open.map(|(topic, _)| topic).collect();
             if is_fence_complete(&open, aborts) {
                 return Ok(writer);
             }
             let messages: Vec<_> = open.into_iter().map(Message::to_abort).collect();
-            let sent = writer.send(&messages);
-            writer.abort().map_err(classify).and(sent).map_err(|error| LogError::Unavailable(error.to_string()))?;
+            let sent = writer.send(&messages).await;
+            writer
+                .abort()
+                .await
+                .map_err(classify)
+                .and(sent)
+                .map_err(|error| LogError::Unavailable(error.to_string()))?;
         }
         Err(LogError::Unavailable(format!("a transaction of partition {partition} stays open")))
     }
@@ -86,60 +92,72 @@ impl ModelWriter {
         i64::try_from(self.options.transaction_timeout.as_millis()).unwrap_or(i64::MAX)
     }
 
-    fn init_producer(&self) -> Result<Producer, Failure> {
+    async fn init_producer(&self) -> Result<Producer, Failure> {
         let timeout_ms = self.timeout_ms();
         self.call_coordinator(self.options.operation_timeout, move |kafka, id| kafka.init_producer_id(id, timeout_ms))
-            .inspect(|_| self.unanswered.set(false))
+            .await
+            .inspect(|_| self.unanswered.store(false, Ordering::Relaxed))
     }
 
-    fn call_coordinator<T>(
+    async fn call_coordinator<T>(
         &self,
         within: Duration,
         request: impl Fn(&mut Kafka, &str) -> Result<T, Code> + Send + Sync + 'static,
     ) -> Result<T, Failure> {
-        self.link.retry_transactional(&self.transactional_id, within, &self.unanswered, request)
+        self.link.retry_transactional(&self.transactional_id, within, &self.unanswered, request).await
     }
 
-    fn bounds(&self) -> Result<Vec<Bounds>, Failure> {
-        self.link.retry_until_deadline(self.options.operation_timeout, |kafka| {
-            WRITTEN_TOPICS.iter().map(|topic| kafka.bounds(self.options.topics.of(*topic), self.partition.0)).collect()
-        })
+    async fn bounds(&self) -> Result<Vec<Bounds>, Failure> {
+        self.link
+            .retry_until_deadline(self.options.operation_timeout, |kafka| {
+                WRITTEN_TOPICS
+                    .iter()
+                    .map(|topic| kafka.bounds(self.options.topics.of(*topic), self.partition.0))
+                    .collect()
+            })
+            .await
     }
 
-    fn refresh_ends(&mut self) -> Result<Vec<Bounds>, Failure> {
-        let bounds = self.bounds()?;
+    async fn refresh_ends(&mut self) -> Result<Vec<Bounds>, Failure> {
+        let bounds = self.bounds().await?;
         self.ends = std::array::from_fn(|index| bounds[index].end);
         Ok(bounds)
     }
 
-    fn add_partitions(&self, topics: &[Topic]) -> Result<(), Failure> {
+    async fn add_partitions(&self, topics: &[Topic]) -> Result<(), Failure> {
         let names: Vec<_> = topics.iter().map(|topic| self.options.topics.of(*topic).to_owned()).collect();
         let (producer, partition) = (self.producer, self.partition.0);
         self.call_coordinator(self.options.transaction_timeout, move |kafka, id| {
             names.iter().try_for_each(|name| kafka.add_partition(id, producer, name, partition))
         })
+        .await
     }
 
     /// The broker may have forgotten the transactional id. If nobody has written since, this writer registers it again.
-    fn begin(&mut self, topics: &[Topic]) -> Result<(), Failure> {
-        let added = self.add_partitions(topics);
+    async fn begin(&mut self, topics: &[Topic]) -> Result<(), Failure> {
+        let added = self.add_partitions(topics).await;
         let changelog = index_of(Topic::Changelog);
-        let has_moved = || self.bounds().map(|bounds| bounds[changelog].end != self.ends[changelog]);
-        if added != Err(Failure::Refused(Code::InvalidProducerIdMapping)) || has_moved()? {
+        let has_moved = |bounds: Vec<Bounds>| bounds[changelog].end != self.ends[changelog];
+        if added != Err(Failure::Refused(Code::InvalidProducerIdMapping)) || has_moved(self.bounds().await?) {
             return added;
         }
-        let producer = self.init_producer()?;
-        if has_moved()? {
+        let producer = self.init_producer().await?;
+        if has_moved(self.bounds().await?) {
             return added;
         }
         (self.producer, self.sequences) = (producer, Default::default());
-        self.add_partitions(topics)
+        self.add_partitions(topics).await
     }
 
     /// Writes the messages of one topic, given with their indexes in the transaction, at or after offset `expected`. An oversized
     /// batch is split, so that only a message that alone exceeds the limit is rejected. Returns the offset after the last
     /// message.
-    fn produce(&mut self, topic: Topic, batch: &[(usize, &Message<'_>)], expected: i64) -> Result<i64, CommitError> {
+    async fn produce(
+        &mut self,
+        topic: Topic,
+        batch: &[(usize, &Message<'_>)],
+        expected: i64,
+    ) -> Result<i64, CommitError> {
         let name = self.options.topics.of(topic);
         let timestamp_ms = self.link.world.now_ms();
         let record = |(_, message): &(usize, &Message<'_>)| NewRecord {
@@ -153,10 +171,13 @@ impl ModelWriter {
         let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
         let (producer, to, partition) = (self.producer, name.to_owned(), self.partition.0);
         // The sequence number makes a late copy harmless.
-        let (within, unanswered) = (self.options.transaction_timeout / 2, Cell::default());
-        let response = self.link.retry_transactional(&self.transactional_id, within, &unanswered, move |kafka, id| {
-            kafka.produce(id, producer, &to, partition, (sequence, &records))
-        });
+        let (within, unanswered) = (self.options.transaction_timeout / 2, AtomicBool::default());
+        let response = self
+            .link
+            .retry_transactional(&self.transactional_id, within, &unanswered, move |kafka, id| {
+                kafka.produce(id, producer, &to, partition, (sequence, &records))
+            })
+            .await;
         match response {
             Ok(first) if first < expected => Err(CommitError::Aborted(format!(
                 "topic \"{name}\" appended at offset {first}, but it had reached {expected}"
@@ -173,8 +194,8 @@ impl ModelWriter {
                 [(index, message)] => Err(CommitError::TooLarge { index: *index, bytes: message.bytes() }),
                 _ => {
                     let (one, other) = batch.split_at(batch.len() / 2);
-                    let next = self.produce(topic, one, expected)?;
-                    self.produce(topic, other, next)
+                    let next = Box::pin(self.produce(topic, one, expected)).await?;
+                    Box::pin(self.produce(topic, other, next)).await
                 }
             },
             Err(failure) => Err(classify(failure)),
@@ -182,10 +203,10 @@ impl ModelWriter {
     }
 
     /// Writes all messages into a transaction that stays open. Returns the offset after the last one in each topic.
-    fn send(&mut self, messages: &[Message<'_>]) -> Result<ByTopic<Option<i64>>, CommitError> {
+    async fn send(&mut self, messages: &[Message<'_>]) -> Result<ByTopic<Option<i64>>, CommitError> {
         let is_written = |topic: &Topic| messages.iter().any(|message| message.topic == *topic);
         let mut topics: Vec<_> = WRITTEN_TOPICS.into_iter().filter(is_written).collect();
-        self.begin(&topics).map_err(classify)?;
+        self.begin(&topics).await.map_err(classify)?;
         // The real writer sends to all topics before it reads a response. Only a late request can tell which batch arrives first.
         if topics.len() > 1 && self.link.kafka.lock().has_late_requests() {
             let first = self.link.world.choose(Choice::Partition, topics.len());
@@ -194,7 +215,7 @@ impl ModelWriter {
         let (mut next, mut first_error) = (ByTopic::default(), None);
         for topic in topics {
             let batch: Vec<_> = messages.iter().enumerate().filter(|(_, message)| message.topic == topic).collect();
-            match self.produce(topic, &batch, self.ends[index_of(topic)]) {
+            match self.produce(topic, &batch, self.ends[index_of(topic)]).await {
                 Ok(offset) => next[index_of(topic)] = Some(offset),
                 Err(error) => first_error = first_error.or(Some(error)),
             }
@@ -203,41 +224,41 @@ impl ModelWriter {
         first_error.map_or(Ok(next), Err)
     }
 
-    fn end_transaction(&self, commit: bool) -> Result<(), Failure> {
+    async fn end_transaction(&self, commit: bool) -> Result<(), Failure> {
         let (within, producer) = (2 * self.options.transaction_timeout, self.producer);
-        self.call_coordinator(within, move |kafka, id| kafka.end_transaction(id, producer, commit))
+        self.call_coordinator(within, move |kafka, id| kafka.end_transaction(id, producer, commit)).await
     }
 
     /// Aborts the transaction and bumps the epoch, which also waits until the coordinator has sent the markers.
-    fn abort(&mut self) -> Result<(), Failure> {
-        match self.end_transaction(false) {
+    async fn abort(&mut self) -> Result<(), Failure> {
+        match self.end_transaction(false).await {
             // `InvalidTxnState` means that no partition was added to the transaction, so there is nothing to abort.
             Ok(()) | Err(Failure::Refused(Code::InvalidTxnState)) => {}
             Err(failure) => return Err(failure),
         }
-        self.bump_epoch()
+        self.bump_epoch().await
     }
 
-    fn bump_epoch(&mut self) -> Result<(), Failure> {
+    async fn bump_epoch(&mut self) -> Result<(), Failure> {
         let (within, timeout_ms, before) = (2 * self.options.transaction_timeout, self.timeout_ms(), self.producer);
-        let after = self.call_coordinator(within, move |kafka, id| kafka.bump_epoch(id, timeout_ms, before))?;
+        let after = self.call_coordinator(within, move |kafka, id| kafka.bump_epoch(id, timeout_ms, before)).await?;
         if after.id != before.id && before.epoch < LAST_EPOCH {
             return Err(Code::InvalidProducerIdMapping.into());
         }
         self.producer = after;
         self.sequences = Default::default();
-        self.unanswered.set(false);
+        self.unanswered.store(false, Ordering::Relaxed);
         Ok(())
     }
 
-    fn attempt(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
-        match self.send(messages) {
+    async fn attempt(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
+        match self.send(messages).await {
             Ok(next) => {
                 fail_point!("before_commit");
-                self.end_transaction(true).map_err(fatal)?;
+                self.end_transaction(true).await.map_err(fatal)?;
                 fail_point!("after_commit");
-                if self.unanswered.get() && !self.keeps_epoch {
-                    self.bump_epoch().map_err(fatal)?;
+                if self.unanswered.load(Ordering::Relaxed) && !self.keeps_epoch {
+                    self.bump_epoch().await.map_err(fatal)?;
                 }
                 // The commit marker follows the last record.
                 self.ends = std::array::from_fn(|index| next[index].map_or(self.ends[index], |next| next + 1));
@@ -245,7 +266,8 @@ impl ModelWriter {
             }
             Err(error @ (CommitError::Fenced(_) | CommitError::Fatal(_))) => Err(error),
             Err(error) => {
-                self.abort().and_then(|()| self.refresh_ends()).map_err(fatal)?;
+                self.abort().await.map_err(fatal)?;
+                self.refresh_ends().await.map_err(fatal)?;
                 Err(error)
             }
         }
@@ -267,12 +289,13 @@ fn fatal(failure: Failure) -> CommitError {
     }
 }
 
+#[async_trait]
 impl Writer for ModelWriter {
-    fn transact(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
+    async fn transact(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
         if let Some(broken) = &self.broken {
             return Err(broken.clone());
         }
-        let result = self.attempt(messages);
+        let result = self.attempt(messages).await;
         if let Err(error @ (CommitError::Fenced(_) | CommitError::Fatal(_))) = &result {
             self.broken = Some(error.clone());
         }

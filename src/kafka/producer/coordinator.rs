@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Sender, channel};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use hotspare_system::task;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, TransactionalId};
 use kafka_protocol::protocol::StrBytes;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 
 use crate::error::{RequestError, check};
 use crate::record::Producer;
@@ -28,7 +29,7 @@ pub(crate) struct Coordinator {
     pub(crate) transactional_id: String,
     /// Also the timeout of each request.
     pub(crate) transaction_timeout: Duration,
-    /// Shared with the thread of an early transaction.
+    /// Shared with the task of an early transaction.
     unanswered: Arc<AtomicBool>,
 }
 
@@ -50,14 +51,14 @@ impl Coordinator {
     /// Fences every earlier producer of the transactional id and waits until its open transaction is aborted. Only one
     /// request is in flight, so that retries cannot fence each other. With `before`, only bumps that producer's epoch,
     /// and fails if a newer producer exists.
-    pub(super) fn fence(&self, before: Option<Producer>, within: Duration) -> Result<Producer, RequestError> {
+    pub(super) async fn fence(&self, before: Option<Producer>, within: Duration) -> Result<Producer, RequestError> {
         let Producer { id, epoch } = before.unwrap_or(Producer { id: -1, epoch: -1 });
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(self.id()))
             .with_transaction_timeout_ms(i32::try_from(self.transaction_timeout.as_millis()).unwrap_or(i32::MAX))
             .with_producer_id(id.into())
             .with_producer_epoch(epoch);
-        let response = self.call(within, &request, |response| response.error_code)?;
+        let response = self.call(within, &request, |response| response.error_code).await?;
         if before.is_some() && response.producer_id.0 != id && epoch < LAST_EPOCH {
             // The transactional id had expired, so the coordinator could not know whether this producer was fenced.
             let (of, error) = (self.transactional_id.clone(), ResponseError::InvalidProducerIdMapping);
@@ -68,7 +69,7 @@ impl Coordinator {
     }
 
     /// Adds one partition of these topics to the transaction.
-    pub(super) fn begin(&self, producer: Producer, topics: &[&str], partition: i32) -> Result<(), RequestError> {
+    pub(super) async fn begin(&self, producer: Producer, topics: &[&str], partition: i32) -> Result<(), RequestError> {
         let topic = |topic: &&str| {
             AddPartitionsToTxnTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition])
         };
@@ -77,13 +78,16 @@ impl Coordinator {
             .with_v3_and_below_producer_id(producer.id.into())
             .with_v3_and_below_producer_epoch(producer.epoch)
             .with_v3_and_below_topics(topics.iter().map(topic).collect());
-        let response = self.call(self.transaction_timeout, &request, |response| {
-            let results = response.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
-            // Authorization errors are reported below, with the topic name.
-            let of_topics =
-                [0, ResponseError::OperationNotAttempted.code(), ResponseError::TopicAuthorizationFailed.code()];
-            results.map(|result| result.partition_error_code).find(|code| !of_topics.contains(code)).unwrap_or(0)
-        })?;
+        let response = self
+            .call(self.transaction_timeout, &request, |response| {
+                let results =
+                    response.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
+                // Authorization errors are reported below, with the topic name.
+                let of_topics =
+                    [0, ResponseError::OperationNotAttempted.code(), ResponseError::TopicAuthorizationFailed.code()];
+                results.map(|result| result.partition_error_code).find(|code| !of_topics.contains(code)).unwrap_or(0)
+            })
+            .await?;
         for topic in &response.results_by_topic_v3_and_below {
             for result in &topic.results_by_partition {
                 if result.partition_error_code == ResponseError::TopicAuthorizationFailed.code() {
@@ -95,38 +99,38 @@ impl Coordinator {
     }
 
     /// Commits or aborts the open transaction. A repetition succeeds until the next transaction begins.
-    pub(super) fn end(&self, producer: Producer, committed: bool) -> Result<(), RequestError> {
+    pub(super) async fn end(&self, producer: Producer, committed: bool) -> Result<(), RequestError> {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.id())
             .with_producer_id(producer.id.into())
             .with_producer_epoch(producer.epoch)
             .with_committed(committed);
-        self.call(self.transaction_timeout, &request, |response| response.error_code).map(drop)
+        self.call(self.transaction_timeout, &request, |response| response.error_code).await.map(drop)
     }
 
     /// Begins a transaction in the background, before its messages are known.
     pub(super) fn begin_early(&self, producer: Producer, topics: Vec<String>, partition: i32) -> EarlyTransaction {
-        let (this, (claim, claimed)) = (self.clone(), channel());
-        let thread = std::thread::spawn(move || {
-            let is_begun =
-                this.begin(producer, &topics.iter().map(String::as_str).collect::<Vec<_>>(), partition).is_ok();
+        let (this, (claim, claimed)) = (self.clone(), oneshot::channel());
+        let task = task::io().spawn(async move {
+            let topics: Vec<_> = topics.iter().map(String::as_str).collect();
+            let is_begun = this.begin(producer, &topics, partition).await.is_ok();
             // Abort in time if the messages are slow to come, because the coordinator fences a producer whose transaction expires.
-            let is_claimed = claimed.recv_timeout(this.transaction_timeout / 4).is_ok();
+            let is_claimed = task::timeout(this.transaction_timeout / 4, claimed).await == Some(Ok(()));
             if is_begun && !is_claimed {
                 // After a failure, the writer aborts again or takes the open transaction over.
-                let _ = this.end(producer, false);
+                let _ = this.end(producer, false).await;
             }
             is_begun && is_claimed
         });
-        EarlyTransaction { claim, thread }
+        EarlyTransaction { claim, task }
     }
 
-    fn find(&self) -> Result<Result<String, ResponseError>, RequestError> {
-        self.brokers.find_coordinator(CoordinatorType::Transactions, &self.transactional_id)
+    async fn find(&self) -> Result<Result<String, ResponseError>, RequestError> {
+        self.brokers.find_coordinator(CoordinatorType::Transactions, &self.transactional_id).await
     }
 
     /// Retries while the coordinator is moving, loading or completing another transaction.
-    fn call<R: SupportedRequest>(
+    async fn call<R: SupportedRequest>(
         &self,
         within: Duration,
         request: &R,
@@ -137,13 +141,17 @@ impl Coordinator {
         loop {
             let ready = known.take().filter(|address| pool.is_ready(address, Lane::Coordinator));
             let was_ready = ready.is_some();
-            let error = match ready.map_or_else(|| self.find(), |address| Ok(Ok(address)))? {
+            let found = match ready {
+                Some(address) => Ok(address),
+                None => self.find().await?,
+            };
+            let error = match found {
                 Err(error) => error,
                 Ok(address) => {
                     // Stop waiting if another broker has become the coordinator: this one may be dead.
-                    let mut is_coordinator = || !matches!(self.find(), Ok(Ok(now)) if now != address);
-                    let sent = pool.connection(&address, Lane::Coordinator)?.send(request);
-                    let response = sent.and_then(|it| it.wait_while(self.transaction_timeout, &mut is_coordinator));
+                    let is_coordinator = || async { !matches!(self.find().await, Ok(Ok(now)) if now != address) };
+                    let sent = pool.connection(&address, Lane::Coordinator).await?.send(request);
+                    let response = async { sent?.wait_while(self.transaction_timeout, is_coordinator).await }.await;
                     self.unanswered.fetch_or(response.is_err(), Ordering::Relaxed);
                     let response = match response {
                         Ok(response) => response,
@@ -178,22 +186,22 @@ impl Coordinator {
                 let (of, waited_ms) = (id.clone(), waited.as_millis());
                 return Err(RequestError::RetriesExhausted { what: R::NAME, of, waited_ms, error });
             }
-            std::thread::sleep(retry_backoff(begin));
+            task::sleep(retry_backoff(begin)).await;
         }
     }
 }
 
 /// A transaction without records. Dropping it aborts it.
 pub(super) struct EarlyTransaction {
-    claim: Sender<()>,
-    thread: JoinHandle<bool>,
+    claim: oneshot::Sender<()>,
+    task: JoinHandle<bool>,
 }
 
 impl EarlyTransaction {
     /// Waits for the coordinator, and returns whether the transaction is open.
-    pub(super) fn claim(self) -> bool {
-        // The send fails if the thread has stopped waiting.
+    pub(super) async fn claim(self) -> bool {
+        // The send fails if the task has stopped waiting.
         let _ = self.claim.send(());
-        self.thread.join().unwrap_or(false)
+        self.task.await.unwrap_or(false)
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use hotspare_system::task;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 
@@ -54,7 +55,7 @@ impl Leaders {
     }
 
     /// Prepares for a new transaction. Waits out a quota's pause now, because an open transaction would expire meanwhile.
-    pub(super) fn reset(&mut self) {
+    pub(super) async fn reset(&mut self) {
         self.in_flight.clear();
         self.connections.fill(None);
         self.throttle = Duration::ZERO;
@@ -62,12 +63,12 @@ impl Leaders {
         let until =
             |topic: &String| brokers.pool.throttled_until(brokers.cached(topic).leader(self.partition)?, Lane::Produce);
         if let Some(until) = self.topics.iter().filter_map(until).max() {
-            std::thread::sleep(until.saturating_duration_since(Instant::now()));
+            task::sleep(until.saturating_duration_since(Instant::now())).await;
         }
     }
 
-    fn refresh(&self) -> Result<(), RequestError> {
-        self.coordinator.brokers.metadata(&self.topics.iter().map(String::as_str).collect::<Vec<_>>()).map(drop)
+    async fn refresh(&self) -> Result<(), RequestError> {
+        self.coordinator.brokers.metadata(&self.topics.iter().map(String::as_str).collect::<Vec<_>>()).await.map(drop)
     }
 
     fn cached_leader(&self, topic: usize) -> Option<String> {
@@ -75,52 +76,59 @@ impl Leaders {
     }
 
     /// The address of a leader. Fetches metadata unless the cached leader is connected and responsive.
-    fn leader(&mut self, topic: usize, lane: Lane) -> Result<String, RequestError> {
+    async fn leader(&mut self, topic: usize, lane: Lane) -> Result<String, RequestError> {
         let is_ready = |leader: &String| !self.may_be_stale && self.coordinator.brokers.pool.is_ready(leader, lane);
         if let Some(leader) = self.cached_leader(topic).filter(is_ready) {
             return Ok(leader);
         }
-        self.refresh()?;
+        self.refresh().await?;
         self.may_be_stale = false;
         let (name, brokers) = (&self.topics[topic], &self.coordinator.brokers);
         check("Metadata", name, brokers.cached(name).error.map_or(0, |error| error.code()))?;
         self.cached_leader(topic).ok_or_else(|| self.no_leader(topic))
     }
 
-    /// Fetches the end offsets of each topic, and calls `meanwhile` while the requests are in flight.
-    pub(super) fn ends(&mut self, meanwhile: &mut dyn FnMut()) -> Result<Vec<EndOffsets>, RequestError> {
-        self.ends_once(meanwhile).or_else(|error| {
-            tracing::debug!(%error, "looking up the leaders again");
-            self.may_be_stale = true;
-            self.ends_once(&mut || {})
-        })
+    /// Fetches the end offsets of each topic.
+    pub(super) async fn ends(&mut self) -> Result<Vec<EndOffsets>, RequestError> {
+        match self.ends_once().await {
+            Ok(ends) => return Ok(ends),
+            Err(error) => tracing::debug!(%error, "looking up the leaders again"),
+        }
+        self.may_be_stale = true;
+        self.ends_once().await
     }
 
-    fn ends_once(&mut self, meanwhile: &mut dyn FnMut()) -> Result<Vec<EndOffsets>, RequestError> {
-        (0..self.topics.len()).try_for_each(|topic| self.leader(topic, Lane::Control).map(drop))?;
+    async fn ends_once(&mut self) -> Result<Vec<EndOffsets>, RequestError> {
+        for topic in 0..self.topics.len() {
+            self.leader(topic, Lane::Control).await?;
+        }
         let partitions: Vec<_> = self.topics.iter().map(|topic| (topic.as_str(), self.partition)).collect();
         let send = |spec| OffsetLookup::send(&self.coordinator.brokers, &partitions, spec);
         let (all, stable) = (send(OffsetSpec::End), send(OffsetSpec::Stable));
-        meanwhile();
-        let ends = all.wait_for_all()?.into_iter().zip(stable.wait_for_all()?);
+        let ends = all.wait_for_all().await?.into_iter().zip(stable.wait_for_all().await?);
         Ok(ends.map(|(high_watermark, stable)| EndOffsets { stable, high_watermark }).collect())
     }
 
-    fn connection(&mut self, topic: usize) -> Result<Arc<Connection>, RequestError> {
+    async fn connection(&mut self, topic: usize) -> Result<Arc<Connection>, RequestError> {
         if let Some(connection) = &self.connections[topic] {
             return Ok(Arc::clone(connection));
         }
-        let leader = self.leader(topic, Lane::Produce)?;
+        let leader = self.leader(topic, Lane::Produce).await?;
         let in_use = self.connections.iter().flatten().find(|connection| connection.address() == leader).cloned();
-        let connection = in_use.map_or_else(|| self.coordinator.brokers.pool.connection(&leader, Lane::Produce), Ok)?;
+        let connection = match in_use {
+            Some(connection) => connection,
+            None => self.coordinator.brokers.pool.connection(&leader, Lane::Produce).await?,
+        };
         Ok(Arc::clone(self.connections[topic].insert(connection)))
     }
 
     /// Sends one batch for each topic index, with one request for each leader. Returns the topic indexes of each
     /// request.
-    pub(super) fn send(&mut self, batches: Vec<(usize, Bytes)>) -> Result<Vec<Vec<usize>>, RequestError> {
-        let routed = batches.into_iter().map(|(topic, batch)| Ok((self.connection(topic)?, topic, batch)));
-        let (mut batches, mut requests) = (routed.collect::<Result<Vec<_>, RequestError>>()?, Vec::new());
+    pub(super) async fn send(&mut self, unrouted: Vec<(usize, Bytes)>) -> Result<Vec<Vec<usize>>, RequestError> {
+        let (mut batches, mut requests) = (Vec::new(), Vec::new());
+        for (topic, batch) in unrouted {
+            batches.push((self.connection(topic).await?, topic, batch));
+        }
         while let Some(connection) = batches.first().map(|(connection, ..)| Arc::clone(connection)) {
             let together: Vec<_> = batches.extract_if(.., |(to, ..)| Arc::ptr_eq(to, &connection)).collect();
             requests.push(together.iter().map(|(_, topic, _)| *topic).collect());
@@ -140,12 +148,17 @@ impl Leaders {
 
     /// Waits for the response to the oldest produce request, as long as its broker remains the leader of these topics. Returns the
     /// base offset of each batch.
-    pub(super) fn await_produce(&mut self, topics: &[usize]) -> Result<Vec<Result<i64, RequestError>>, RequestError> {
+    pub(super) async fn await_produce(
+        &mut self,
+        topics: &[usize],
+    ) -> Result<Vec<Result<i64, RequestError>>, RequestError> {
         let Some(&first) = topics.first() else { return Ok(Vec::new()) };
         let pending = self.in_flight.pop_front().ok_or_else(|| self.no_leader(first))?;
-        let response = pending.wait_while(self.coordinator.transaction_timeout, &mut || {
-            self.refresh().is_err() || self.cached_leader(first).is_none_or(|it| it == pending.connection.address())
-        })?;
+        let connection = Arc::clone(&pending.connection);
+        let is_leader = || async {
+            self.refresh().await.is_err() || self.cached_leader(first).is_none_or(|it| it == connection.address())
+        };
+        let response = pending.wait_while(self.coordinator.transaction_timeout, is_leader).await?;
         self.throttle = self.throttle.max(Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0)));
         let appended = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         if let Some(time_ms) = appended.map(|result| result.log_append_time_ms).find(|time_ms| *time_ms > 0) {

@@ -3,9 +3,10 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use fail::fail_point;
-use hotspare_system::wall_clock_ms;
+use hotspare_system::{task, wall_clock_ms};
 use hotspare_types::{Offset, PartitionId};
 use kafka_protocol::error::ResponseError;
 
@@ -101,50 +102,48 @@ pub(crate) fn is_fence_complete(open: &[Topic], aborts: usize) -> bool {
 }
 
 impl TransactionWriter {
-    /// Fences every earlier writer of the partition. Also returns the end offsets, which only this writer can now
-    /// advance. With `meanwhile`, that function and the begin of the first transaction share the round trip for the offsets.
-    pub(crate) fn fence(
+    /// Fences every earlier writer of the partition. The writer needs [`Self::refresh_ends`] before its first transaction.
+    pub(crate) async fn fence(
         coordinator: Coordinator,
         (topics, partition): (&[&str], PartitionId),
         compressor: BatchCompressor,
         within: Duration,
-        meanwhile: Option<&mut dyn FnMut()>,
-    ) -> Result<(Self, Vec<EndOffsets>), RequestError> {
-        let begin = Instant::now();
-        let producer = coordinator.fence(None, within)?;
-        let request_us = begin.elapsed().as_micros();
-        let mut leaders = Leaders::new(coordinator.clone(), topics, partition_index(partition));
-        let begin_early =
-            || coordinator.begin_early(producer, leaders.topics[..EARLY_TOPICS].to_vec(), leaders.partition);
-        let early = meanwhile.is_some().then(begin_early);
-        let ends = match meanwhile {
-            Some(meanwhile) => leaders.ends(meanwhile),
-            None => leaders.ends(&mut || {}),
-        }?;
-        tracing::debug!(%partition, request_us, ends_us = begin.elapsed().as_micros() - request_us, "fenced");
-        let writer = Self {
+    ) -> Result<Self, RequestError> {
+        Ok(Self {
+            producer: coordinator.fence(None, within).await?,
+            leaders: Leaders::new(coordinator.clone(), topics, partition_index(partition)),
             coordinator,
-            leaders,
-            producer,
-            early,
+            early: None,
             partition,
             compressor,
             batches: std::array::from_fn(|_| BatchBuilder::new()),
             sequences: [0; WRITTEN_TOPICS.len()],
             in_flight: VecDeque::new(),
             lost_response: false,
-            ends: std::array::from_fn(|topic| ends[topic].high_watermark),
+            ends: [0; WRITTEN_TOPICS.len()],
             batch_limit: None,
-        };
-        Ok((writer, ends))
+        })
+    }
+
+    /// Begins the first transaction in the background, before its messages are known.
+    pub(crate) fn begin_early(&mut self) {
+        let topics = self.leaders.topics[..EARLY_TOPICS].to_vec();
+        self.early = Some(self.coordinator.begin_early(self.producer, topics, self.leaders.partition));
+    }
+
+    /// Looks up the end offsets, which only this writer can advance.
+    pub(crate) async fn refresh_ends(&mut self) -> Result<Vec<EndOffsets>, RequestError> {
+        let ends = self.leaders.ends().await?;
+        self.ends = std::array::from_fn(|topic| ends[topic].high_watermark);
+        Ok(ends)
     }
 
     /// Aborts a fenced writer's hanging transaction in these topics and returns the new end offsets. It aborts a dummy
     /// record in each topic, because an abort marker covers all open records of the producer id.
-    pub(crate) fn abort_leftovers(&mut self, topics: &[Topic]) -> Result<Vec<EndOffsets>, CommitError> {
+    pub(crate) async fn abort_leftovers(&mut self, topics: &[Topic]) -> Result<Vec<EndOffsets>, CommitError> {
         let messages: Vec<_> = topics.iter().map(|topic| Message::to_abort(*topic)).collect();
-        let sent = self.send_all(&messages);
-        let ends = self.abort()?;
+        let sent = self.send_all(&messages).await;
+        let ends = self.abort().await?;
         match sent {
             Err(SendError::Error(error)) => Err(error),
             Ok(_) | Err(SendError::BatchTooLarge(..)) => Ok(ends),
@@ -155,15 +154,15 @@ impl TransactionWriter {
     ///
     /// `EndTxn` comes first: with `transaction.version` below 2, a producer that bumps its epoch during a transaction
     /// fences itself.
-    fn abort(&mut self) -> Result<Vec<EndOffsets>, CommitError> {
-        self.await_responses();
-        self.end_aborted()?;
+    async fn abort(&mut self) -> Result<Vec<EndOffsets>, CommitError> {
+        self.await_responses().await;
+        self.end_aborted().await?;
         if self.lost_response {
             self.ends = [0; WRITTEN_TOPICS.len()];
             // Brokers before 3.6 accept a delayed batch, which the next commit would publish. Write and abort a dummy
             // record in each topic, so that every leader learns the new epoch and rejects such a batch.
-            match self.send_all(&WRITTEN_TOPICS.map(Message::to_abort)) {
-                Ok(_) => self.end_aborted()?,
+            match self.send_all(&WRITTEN_TOPICS.map(Message::to_abort)).await {
+                Ok(_) => self.end_aborted().await?,
                 Err(SendError::Error(error)) => return Err(error),
                 Err(SendError::BatchTooLarge(..)) => {
                     return Err(CommitError::Aborted("refused for its size".to_owned()));
@@ -171,50 +170,51 @@ impl TransactionWriter {
             }
             self.lost_response = false;
         }
-        let ends = self.leaders.ends(&mut || {})?;
-        self.ends = std::array::from_fn(|topic| ends[topic].high_watermark);
-        Ok(ends)
+        Ok(self.refresh_ends().await?)
     }
 
     /// Waits for the responses to all produce requests in flight.
-    fn await_responses(&mut self) {
+    async fn await_responses(&mut self) {
         while let Some(request) = self.in_flight.pop_front() {
             let topics: Vec<_> = request.iter().map(|sent| sent.topic).collect();
-            self.lost_response |= self.leaders.await_produce(&topics).is_err();
+            self.lost_response |= self.leaders.await_produce(&topics).await.is_err();
         }
         self.leaders.forget();
     }
 
     /// Aborts the transaction and bumps the epoch, which also waits until the coordinator has sent the markers.
-    fn end_aborted(&mut self) -> Result<(), CommitError> {
-        self.retry_until_resolved("abort", |coordinator| match coordinator.end(self.producer, false) {
-            // The coordinator never saw the transaction.
-            Err(RequestError::Refused { error: ResponseError::InvalidTxnState, .. }) => Ok(()),
-            ended => ended,
-        })?;
-        self.bump_epoch()
+    async fn end_aborted(&mut self) -> Result<(), CommitError> {
+        let abort = || async {
+            match self.coordinator.end(self.producer, false).await {
+                // The coordinator never saw the transaction.
+                Err(RequestError::Refused { error: ResponseError::InvalidTxnState, .. }) => Ok(()),
+                ended => ended,
+            }
+        };
+        self.retry_until_resolved("abort", abort).await?;
+        self.bump_epoch().await
     }
 
     /// Makes the coordinator refuse all earlier requests. Call it only right after a response to `EndTxn`, which shows that this writer
     /// is the newest: a deposed writer gets no epoch, but its request would abort its successor's open transaction.
-    fn bump_epoch(&mut self) -> Result<(), CommitError> {
+    async fn bump_epoch(&mut self) -> Result<(), CommitError> {
         let (producer, timeout) = (self.producer, self.coordinator.transaction_timeout);
         self.producer =
-            self.retry_until_resolved("new epoch", |coordinator| coordinator.fence(Some(producer), timeout))?;
+            self.retry_until_resolved("new epoch", || self.coordinator.fence(Some(producer), timeout)).await?;
         self.sequences = [0; WRITTEN_TOPICS.len()];
         Ok(())
     }
 
     /// Retries until the coordinator responds, because only a response settles the outcome. After twice the transaction
     /// timeout, the coordinator has ended the transaction itself, and the log shows the outcome.
-    fn retry_until_resolved<T>(
+    async fn retry_until_resolved<T, F: Future<Output = Result<T, RequestError>>>(
         &self,
         what: &'static str,
-        request: impl Fn(&Coordinator) -> Result<T, RequestError>,
+        request: impl Fn() -> F,
     ) -> Result<T, CommitError> {
         let (begin, mut said) = (Instant::now(), false);
         loop {
-            let error = match request(&self.coordinator) {
+            let error = match request().await {
                 Ok(done) => return Ok(done),
                 Err(error) => error,
             };
@@ -232,56 +232,56 @@ impl TransactionWriter {
             if !std::mem::replace(&mut said, true) {
                 tracing::warn!(partition = %self.partition, %error, "{what} not answered, asking again");
             }
-            std::thread::sleep(retry_backoff(begin));
+            task::sleep(retry_backoff(begin)).await;
         }
     }
 
     /// Begins a transaction. An expired transactional id (`transactional.id.expiration.ms`) causes the same error as
     /// fencing. If no other writer has written since, this writer registers the id again.
-    fn begin(&mut self, topics: &[usize]) -> Result<(), CommitError> {
-        match self.early.take().map(EarlyTransaction::claim) {
-            Some(true) if topics.iter().all(|topic| *topic < EARLY_TOPICS) => return Ok(()),
-            Some(false) if self.coordinator.has_unanswered() => self.end_aborted()?,
-            _ => {}
+    async fn begin(&mut self, topics: &[usize]) -> Result<(), CommitError> {
+        if let Some(early) = self.early.take() {
+            match early.claim().await {
+                true if topics.iter().all(|topic| *topic < EARLY_TOPICS) => return Ok(()),
+                false if self.coordinator.has_unanswered() => self.end_aborted().await?,
+                _ => {}
+            }
         }
-        let begun = self.add_partitions(topics);
+        let begun = self.add_partitions(topics).await;
         let is_forgotten = |error: &RequestError| {
             matches!(error, RequestError::Refused { error: ResponseError::InvalidProducerIdMapping, .. })
         };
         match begun {
             Err(error) if is_forgotten(&error) => {
                 let end = self.ends[topic_index(Topic::Changelog)];
-                let has_moved = |leaders: &mut Leaders| {
-                    Ok::<_, RequestError>(leaders.ends(&mut || {})?.first().is_none_or(|now| now.high_watermark != end))
-                };
+                let has_moved = |ends: Vec<EndOffsets>| ends.first().is_none_or(|now| now.high_watermark != end);
                 // Check for other writers before the fence, to avoid disturbing a successor, and again after it, to
                 // close the race.
-                if has_moved(&mut self.leaders)? {
+                if has_moved(self.leaders.ends().await?) {
                     return Err(error.into());
                 }
-                let producer = self.coordinator.fence(None, self.coordinator.transaction_timeout)?;
-                if has_moved(&mut self.leaders)? {
+                let producer = self.coordinator.fence(None, self.coordinator.transaction_timeout).await?;
+                if has_moved(self.leaders.ends().await?) {
                     return Err(error.into());
                 }
                 tracing::info!(partition = %self.partition, "the transactional id had expired and was registered again");
                 (self.producer, self.sequences) = (producer, [0; WRITTEN_TOPICS.len()]);
-                Ok(self.add_partitions(topics)?)
+                Ok(self.add_partitions(topics).await?)
             }
             begun => Ok(begun?),
         }
     }
 
-    fn add_partitions(&self, topics: &[usize]) -> Result<(), RequestError> {
+    async fn add_partitions(&self, topics: &[usize]) -> Result<(), RequestError> {
         let names: Vec<_> = topics.iter().map(|topic| self.leaders.topics[*topic].as_str()).collect();
-        self.coordinator.begin(self.producer, &names, self.leaders.partition)
+        self.coordinator.begin(self.producer, &names, self.leaders.partition).await
     }
 
     /// Writes all messages into a transaction that stays open; returns the offset after the last one in each topic.
-    fn send_all(&mut self, messages: &[Message<'_>]) -> Result<[Option<i64>; WRITTEN_TOPICS.len()], SendError> {
-        self.leaders.reset();
-        let topics = (0..WRITTEN_TOPICS.len())
-            .filter(|topic| messages.iter().any(|message| topic_index(message.topic) == *topic));
-        self.begin(&topics.collect::<Vec<_>>())?;
+    async fn send_all(&mut self, messages: &[Message<'_>]) -> Result<[Option<i64>; WRITTEN_TOPICS.len()], SendError> {
+        self.leaders.reset().await;
+        let is_written = |topic: &usize| messages.iter().any(|message| topic_index(message.topic) == *topic);
+        let topics: Vec<_> = (0..WRITTEN_TOPICS.len()).filter(is_written).collect();
+        self.begin(&topics).await?;
         self.batches.iter_mut().for_each(BatchBuilder::clear);
         let mut sending =
             SendState { begin: Instant::now(), first: [0; WRITTEN_TOPICS.len()], next: [None; WRITTEN_TOPICS.len()] };
@@ -291,9 +291,9 @@ impl TransactionWriter {
                 self.batch_limit.filter(|(batch_limit, _)| *batch_limit == topic).map_or(usize::MAX, |(_, max)| max);
             let batch = &self.batches[topic];
             if batch.len() >= max || batch.bytes() + message.bytes() > BATCH_BYTES_MAX {
-                self.send(&mut sending, [topic])?;
+                self.send(&mut sending, [topic]).await?;
                 while self.in_flight.len() > IN_FLIGHT_MAX {
-                    self.await_response(&mut sending, messages)?;
+                    self.await_response(&mut sending, messages).await?;
                 }
             }
             let batch = &mut self.batches[topic];
@@ -302,16 +302,20 @@ impl TransactionWriter {
             }
             batch.push(message);
         }
-        self.send(&mut sending, 0..WRITTEN_TOPICS.len())?;
+        self.send(&mut sending, 0..WRITTEN_TOPICS.len()).await?;
         fail_point!("mid_produce");
         while !self.in_flight.is_empty() {
-            self.await_response(&mut sending, messages)?;
+            self.await_response(&mut sending, messages).await?;
         }
         Ok(sending.next)
     }
 
     /// Sends the non-empty batches of these topics.
-    fn send(&mut self, sending: &mut SendState, topics: impl IntoIterator<Item = usize>) -> Result<(), SendError> {
+    async fn send(
+        &mut self,
+        sending: &mut SendState,
+        topics: impl IntoIterator<Item = usize>,
+    ) -> Result<(), SendError> {
         let mut sent = Vec::new();
         for topic in topics {
             let batch = &mut self.batches[topic];
@@ -326,23 +330,23 @@ impl TransactionWriter {
             let batch = batch.finish(self.producer, sequence, wall_clock_ms(), &mut self.compressor);
             sent.push(InFlightBatch { topic, batch, first: sending.first[topic], count });
         }
-        match self.transmit(&mut sent) {
+        match self.transmit(&mut sent).await {
             Ok(()) => Ok(()),
             Err(error) => {
                 // Part of the request may have been sent.
                 self.lost_response = true;
                 self.in_flight.push_back(sent);
-                self.resend(sending, error)
+                self.resend(sending, error).await
             }
         }
     }
 
     /// Sends batches of different topics and moves them from `sent` to the in-flight queue.
-    fn transmit(&mut self, sent: &mut Vec<InFlightBatch>) -> Result<(), RequestError> {
+    async fn transmit(&mut self, sent: &mut Vec<InFlightBatch>) -> Result<(), RequestError> {
         if sent.is_empty() {
             return Ok(());
         }
-        let requests = self.leaders.send(sent.iter().map(|sent| (sent.topic, sent.batch.clone())).collect())?;
+        let requests = self.leaders.send(sent.iter().map(|sent| (sent.topic, sent.batch.clone())).collect()).await?;
         for together in requests {
             let request = sent.extract_if(.., |sent| together.contains(&sent.topic)).collect();
             self.in_flight.push_back(request);
@@ -354,7 +358,7 @@ impl TransactionWriter {
     ///
     /// Gives up after half of the transaction timeout, because the coordinator fences this writer when the timeout
     /// expires.
-    fn resend(&mut self, sending: &SendState, mut error: RequestError) -> Result<(), SendError> {
+    async fn resend(&mut self, sending: &SendState, mut error: RequestError) -> Result<(), SendError> {
         let mut lost = Vec::new();
         while error.is_retriable() && sending.begin.elapsed() < self.coordinator.transaction_timeout / 2 {
             tracing::debug!(partition = %self.partition, %error, "sending again");
@@ -362,10 +366,14 @@ impl TransactionWriter {
             // The original requests may still reach the broker.
             self.lost_response = true;
             self.leaders.forget();
-            std::thread::sleep(retry_backoff(sending.begin));
-            let sent: Result<(), _> =
-                lost.iter().try_for_each(|sent| self.leaders.send(vec![(sent.topic, sent.batch.clone())]).map(drop));
-            match sent {
+            task::sleep(retry_backoff(sending.begin)).await;
+            let sent = async {
+                for sent in &lost {
+                    self.leaders.send(vec![(sent.topic, sent.batch.clone())]).await?;
+                }
+                Ok(())
+            };
+            match sent.await {
                 Ok(()) => {
                     self.in_flight.extend(lost.into_iter().map(|sent| vec![sent]));
                     return Ok(());
@@ -377,14 +385,14 @@ impl TransactionWriter {
     }
 
     /// Waits for the response to the oldest request in flight.
-    fn await_response(&mut self, sending: &mut SendState, messages: &[Message<'_>]) -> Result<(), SendError> {
+    async fn await_response(&mut self, sending: &mut SendState, messages: &[Message<'_>]) -> Result<(), SendError> {
         let Some(request) = self.in_flight.pop_front() else { return Ok(()) };
         let topics: Vec<_> = request.iter().map(|sent| sent.topic).collect();
-        let results = match self.leaders.await_produce(&topics) {
+        let results = match self.leaders.await_produce(&topics).await {
             Ok(results) => results,
             Err(error) => {
                 self.in_flight.push_front(request);
-                return self.resend(sending, error);
+                return self.resend(sending, error).await;
             }
         };
         let mut refused = None;
@@ -417,15 +425,15 @@ impl TransactionWriter {
         }
         let Some((batches, error)) = refused else { return Ok(()) };
         self.in_flight.push_front(batches);
-        self.resend(sending, error)
+        self.resend(sending, error).await
     }
 
-    fn write(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, SendError> {
-        let next = self.send_all(messages)?;
+    async fn write(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, SendError> {
+        let next = self.send_all(messages).await?;
         fail_point!("before_commit");
-        self.retry_until_resolved("commit", |coordinator| coordinator.end(self.producer, true))?;
+        self.retry_until_resolved("commit", || self.coordinator.end(self.producer, true)).await?;
         if self.coordinator.has_unanswered() {
-            self.bump_epoch()?;
+            self.bump_epoch().await?;
         }
         // The commit marker follows the last record.
         self.ends = std::array::from_fn(|topic| next[topic].map_or(self.ends[topic], |next| next + 1));
@@ -434,10 +442,11 @@ impl TransactionWriter {
     }
 }
 
+#[async_trait]
 impl Writer for TransactionWriter {
-    fn transact(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
+    async fn transact(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, CommitError> {
         loop {
-            let (error, may_retry) = match self.write(messages) {
+            let (error, may_retry) = match self.write(messages).await {
                 Ok(committed) => {
                     self.batch_limit = self.batch_limit.map(|(topic, max)| (topic, max.saturating_mul(2)));
                     return Ok(committed);
@@ -446,19 +455,19 @@ impl Writer for TransactionWriter {
                     self.batch_limit = Some((topic, max));
                     // Retry with smaller batches only if the last stable offsets show, before and after the abort, that no
                     // earlier commit has lost its marker. Otherwise the caller must first check the log.
-                    self.await_responses();
+                    self.await_responses().await;
                     let is_stable =
                         |ends: Vec<EndOffsets>| ends.iter().zip(self.ends).all(|(end, own)| end.stable >= own);
                     (
                         CommitError::Aborted("a batch is too large".to_owned()),
-                        self.leaders.ends(&mut || {}).is_ok_and(is_stable),
+                        self.leaders.ends().await.is_ok_and(is_stable),
                     )
                 }
                 Err(SendError::Error(error @ (CommitError::Fenced(_) | CommitError::Fatal(_)))) => return Err(error),
                 Err(SendError::Error(error)) => (error, false),
             };
             // Abort at once: readers cannot pass an open transaction.
-            match self.abort() {
+            match self.abort().await {
                 Ok(ends) if may_retry && ends.iter().all(|end| end.stable >= end.high_watermark) => {}
                 Ok(_) => return Err(error),
                 Err(fenced @ CommitError::Fenced(_)) => return Err(fenced),

@@ -1,6 +1,6 @@
 //! Decodes fetched record batches without copying. A record borrows from the response, or from its decompressed batch.
 
-use std::cell::Cell;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::{Buf, Bytes};
 use hotspare_types::Offset;
@@ -180,18 +180,18 @@ impl Batches {
 
     /// Passes up to `max` records to the sink and returns their number. A lower number means that none are left.
     pub(crate) fn deliver(&mut self, max: usize, sink: &mut dyn FnMut(Record<'_>)) -> Result<usize, BatchError> {
-        self.deliver_until(max, &Cell::new(false), sink)
+        self.deliver_until(max, &AtomicBool::new(false), sink)
     }
 
     /// Like [`Self::deliver`], and stops as soon as `pause` is set.
     pub(crate) fn deliver_until(
         &mut self,
         max: usize,
-        pause: &Cell<bool>,
+        pause: &AtomicBool,
         sink: &mut dyn FnMut(Record<'_>),
     ) -> Result<usize, BatchError> {
         let mut given = 0;
-        while given < max && !pause.get() {
+        while given < max && !pause.load(Ordering::Relaxed) {
             let Some(opened) = &mut self.opened else {
                 if self.open()? {
                     continue;
@@ -201,7 +201,7 @@ impl Batches {
             let mut reader = Reader::new(&opened.records);
             let mut later = Reader::new(&opened.records);
             (0..PREFETCH_DISTANCE).for_each(|_| _ = read_key(&mut later));
-            while opened.left > 0 && given < max && !pause.get() {
+            while opened.left > 0 && given < max && !pause.load(Ordering::Relaxed) {
                 let later_key = read_key(&mut later);
                 let Some(record) = read_record(&mut reader, opened, later_key) else {
                     return Err(BatchError(format!("a record after offset {} cannot be read", self.next)));

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use hotspare_system::sync::Mutex;
+use hotspare_system::task;
 use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{
@@ -14,14 +15,18 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use rand::seq::SliceRandom as _;
+use tokio::sync::mpsc::unbounded_channel;
+
+use uuid::Uuid;
 
 use super::connection::{Pending, ping_request};
-use super::lookup_queue::LookupQueues;
+use super::merger::Merger;
 use super::metadata::{TopicMetadata, topic_metadata};
 use super::pool::{Lane, Pool};
 use super::versions::SupportedRequest;
 use crate::auth::access::Access;
 use crate::error::{RequestError, check};
+use crate::log::OffsetSpec;
 
 /// How long to wait for one broker before sending the same request to the next one too.
 const HEDGE_AFTER: Duration = Duration::from_millis(250);
@@ -41,14 +46,24 @@ pub(crate) enum CoordinatorType {
     Transactions = 1,
 }
 
+pub(crate) type TopicPartition = (String, i32);
+/// The error code and the offset of each partition in a `ListOffsets` response.
+pub(super) type FoundOffsets = Result<Arc<BTreeMap<TopicPartition, (i16, i64)>>, RequestError>;
+/// A partition and an offset to fetch from.
+pub(crate) type FetchPosition = (TopicPartition, i64);
+/// The topic id and the records of each position in a fetch response.
+pub(crate) type FetchedChunks = Result<Arc<BTreeMap<FetchPosition, (Uuid, PartitionData)>>, RequestError>;
+
 pub(crate) struct Brokers {
     pub(crate) access: Arc<Access>,
     pub(crate) pool: Arc<Pool>,
     pub(crate) timeout: Duration,
     cache: Mutex<Cache>,
     /// The last metadata request for each list of topics. Its lock is held while the next one is in flight.
-    lookups: Mutex<BTreeMap<String, Arc<Mutex<Option<Lookup>>>>>,
-    pub(super) offset_lookups: Mutex<LookupQueues>,
+    lookups: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Option<Lookup>>>>>,
+    /// The offset lookups and the read-backs that wait for a request, by leader.
+    pub(super) offset_lookups: Merger<(String, OffsetSpec), TopicPartition, FoundOffsets>,
+    pub(crate) read_backs: Merger<String, FetchPosition, FetchedChunks>,
     round_trips: Mutex<BTreeMap<String, Duration>>,
 }
 
@@ -72,9 +87,9 @@ pub(crate) fn topic_name(topic: &str) -> TopicName {
 
 impl Brokers {
     pub(crate) fn new(access: Arc<Access>, timeout: Duration) -> Arc<Self> {
-        let (pool, (cache, lookups, offset_lookups, round_trips)) =
+        let (pool, (cache, lookups, offset_lookups, read_backs, round_trips)) =
             (Pool::new(Arc::clone(&access), timeout), Default::default());
-        Arc::new(Self { access, pool, timeout, cache, lookups, offset_lookups, round_trips })
+        Arc::new(Self { access, pool, timeout, cache, lookups, offset_lookups, read_backs, round_trips })
     }
 
     /// All known addresses: the brokers in random order, then the bootstrap servers, then those that fail.
@@ -89,53 +104,66 @@ impl Brokers {
     }
 
     /// Sends a request that the broker answers at once.
-    pub(crate) fn send<R: SupportedRequest>(
+    pub(crate) async fn send<R: SupportedRequest>(
         &self,
         address: &str,
         request: &R,
     ) -> Result<Pending<R::Response>, RequestError> {
-        self.pool.connection(address, Lane::Control)?.send(request)
+        self.pool.connection(address, Lane::Control).await?.send(request)
     }
 
     /// Waits for the response to a request of [`Self::send`].
-    pub(crate) fn wait<T>(&self, pending: &Pending<T>) -> Result<T, RequestError> {
-        pending.wait_while(self.timeout, &mut || {
-            self.pool.probe(pending.connection.address());
-            pending.connection.silent_for() < SHORT_TIMEOUT || self.cache.lock().by_id.len() <= 1
-        })
+    pub(crate) async fn wait<T>(&self, pending: Pending<T>) -> Result<T, RequestError> {
+        let connection = Arc::clone(&pending.connection);
+        let keep_waiting = || async {
+            self.pool.probe(connection.address());
+            connection.silent_for() < SHORT_TIMEOUT || self.cache.lock().by_id.len() <= 1
+        };
+        pending.wait_while(self.timeout, keep_waiting).await
     }
 
     /// Sends a request to one broker and waits for the response.
-    pub(crate) fn call<R: SupportedRequest>(&self, address: &str, request: &R) -> Result<R::Response, RequestError> {
-        let connection = self.pool.connection(address, Lane::Control)?;
-        match connection.send(request).and_then(|pending| self.wait(&pending)) {
+    pub(crate) async fn call<R: SupportedRequest>(
+        &self,
+        address: &str,
+        request: &R,
+    ) -> Result<R::Response, RequestError> {
+        let connection = self.pool.connection(address, Lane::Control).await?;
+        match async { self.wait(connection.send(request)?).await }.await {
             // A new connection may work.
-            Err(_) if !connection.is_open() => self.wait(&self.send(address, request)?),
+            Err(_) if !connection.is_open() => self.wait(self.send(address, request).await?).await,
             response => response,
         }
     }
 
     /// Sends a request to any broker. An unresponsive broker causes little delay.
-    pub(crate) fn call_any<R: SupportedRequest>(self: &Arc<Self>, request: &R) -> Result<R::Response, RequestError> {
-        self.call_hedged(request).map(|(_, response)| response)
+    pub(crate) async fn call_any<R: SupportedRequest>(
+        self: &Arc<Self>,
+        request: &R,
+    ) -> Result<R::Response, RequestError> {
+        self.call_hedged(request).await.map(|(_, response)| response)
     }
 
     /// Returns the first response and the address that it came from.
-    fn call_hedged<R: SupportedRequest>(self: &Arc<Self>, request: &R) -> Result<(String, R::Response), RequestError> {
-        let (sender, receiver) = channel();
+    async fn call_hedged<R: SupportedRequest>(
+        self: &Arc<Self>,
+        request: &R,
+    ) -> Result<(String, R::Response), RequestError> {
+        let (sender, mut receiver) = unbounded_channel();
         let mut errors = Vec::new();
         for address in self.candidates()? {
             let (this, sender, request) = (Arc::clone(self), sender.clone(), request.clone());
             // Sending on the channel fails if another broker has already responded.
-            std::thread::spawn(move || drop(sender.send(this.call(&address, &request).map(|it| (address, it)))));
-            match receiver.recv_timeout(HEDGE_AFTER) {
-                Ok(Ok(response)) => return Ok(response),
-                Ok(Err(error)) => errors.push(error),
-                Err(_) => {}
+            task::io()
+                .spawn(async move { drop(sender.send(this.call(&address, &request).await.map(|it| (address, it)))) });
+            match task::timeout(HEDGE_AFTER, receiver.recv()).await.flatten() {
+                Some(Ok(response)) => return Ok(response),
+                Some(Err(error)) => errors.push(error),
+                None => {}
             }
         }
         drop(sender);
-        for result in receiver {
+        while let Some(result) = receiver.recv().await {
             match result {
                 Ok(response) => return Ok(response),
                 Err(error) => errors.push(error),
@@ -147,27 +175,27 @@ impl Brokers {
     }
 
     /// Fetches the metadata of the topics and updates the cache. Concurrent callers share a request that was sent after their call.
-    pub(crate) fn metadata(self: &Arc<Self>, topics: &[&str]) -> Result<Arc<MetadataResponse>, RequestError> {
+    pub(crate) async fn metadata(self: &Arc<Self>, topics: &[&str]) -> Result<Arc<MetadataResponse>, RequestError> {
         let called_at = Instant::now();
         let lookup = Arc::clone(self.lookups.lock().entry(topics.join(" ")).or_default());
-        let mut lookup = lookup.lock();
+        let mut lookup = lookup.lock().await;
         if let Some(last) = lookup.as_ref().filter(|last| last.valid_for >= called_at) {
             return last.result.clone();
         }
         let sent_at = Instant::now();
-        let result = self.fetch_metadata(topics).map(Arc::new);
+        let result = self.fetch_metadata(topics).await.map(Arc::new);
         // A failure also serves those who arrived meanwhile, or each would wait out a timeout of its own.
         let valid_for = if result.is_ok() { sent_at } else { Instant::now() };
         lookup.insert(Lookup { valid_for, result }).result.clone()
     }
 
-    fn fetch_metadata(self: &Arc<Self>, topics: &[&str]) -> Result<MetadataResponse, RequestError> {
+    async fn fetch_metadata(self: &Arc<Self>, topics: &[&str]) -> Result<MetadataResponse, RequestError> {
         let requested = |topic: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
         let request = MetadataRequest::default()
             .with_topics(Some(topics.iter().map(requested).collect()))
             .with_include_topic_authorized_operations(true)
             .with_allow_auto_topic_creation(false);
-        let (from, response) = self.call_hedged(&request)?;
+        let (from, response) = self.call_hedged(&request).await?;
         let mut cache = self.cache.lock();
         cache.by_id = response.brokers.iter().map(|it| (it.node_id.0, address(&it.host, it.port))).collect();
         let Cache { by_id, topics: cached, .. } = &mut *cache;
@@ -185,16 +213,16 @@ impl Brokers {
     }
 
     /// Fetches the metadata of a topic. Fails if the topic does not exist or may not be described.
-    pub(crate) fn refresh(self: &Arc<Self>, topic: &str) -> Result<Arc<TopicMetadata>, RequestError> {
-        self.metadata(&[topic])?;
+    pub(crate) async fn refresh(self: &Arc<Self>, topic: &str) -> Result<Arc<TopicMetadata>, RequestError> {
+        self.metadata(&[topic]).await?;
         let metadata = self.cached(topic);
         check("Metadata", topic, metadata.error.map_or(0, |error| error.code()))?;
         Ok(metadata)
     }
 
     /// The partition count, or `None` if the topic does not exist.
-    pub(crate) fn partitions(self: &Arc<Self>, topic: &str) -> Result<Option<u32>, RequestError> {
-        let response = self.metadata(&[topic])?;
+    pub(crate) async fn partitions(self: &Arc<Self>, topic: &str) -> Result<Option<u32>, RequestError> {
+        let response = self.metadata(&[topic]).await?;
         let Some(found) = topic_metadata(&response, topic) else { return Ok(None) };
         if found.error_code == ResponseError::UnknownTopicOrPartition.code() {
             return Ok(None);
@@ -204,9 +232,9 @@ impl Brokers {
     }
 
     /// Checks that this client may read or write the topics that exist, and can reach their leaders.
-    pub(crate) fn check_access(self: &Arc<Self>, topics: &[&str], is_writing: bool) -> Result<(), RequestError> {
+    pub(crate) async fn check_access(self: &Arc<Self>, topics: &[&str], is_writing: bool) -> Result<(), RequestError> {
         let (operation, what) = if is_writing { (MAY_WRITE, "Produce") } else { (MAY_READ, "Fetch") };
-        let response = self.metadata(topics)?;
+        let response = self.metadata(topics).await?;
         for found in &response.topics {
             let name = found.name.as_ref().map_or("", |name| &**name);
             match ResponseError::try_from_code(found.error_code) {
@@ -220,15 +248,18 @@ impl Brokers {
         }
         let cached: Vec<_> = topics.iter().map(|topic| self.cached(topic)).collect();
         let leaders: BTreeSet<_> = cached.iter().flat_map(|topic| topic.leaders()).collect();
-        leaders.iter().try_for_each(|leader| self.call(leader, &ping_request()).map(drop))
+        for leader in leaders {
+            self.call(leader, &ping_request()).await?;
+        }
+        Ok(())
     }
 
     /// The address of a partition's leader. Fetches metadata unless the cached leader is connected and responsive.
-    pub(crate) fn leader(self: &Arc<Self>, topic: &str, partition: i32) -> Result<String, RequestError> {
+    pub(crate) async fn leader(self: &Arc<Self>, topic: &str, partition: i32) -> Result<String, RequestError> {
         if let Some(leader) = self.cached(topic).leader(partition).filter(|it| self.pool.is_ready(it, Lane::Control)) {
             return Ok(leader.to_owned());
         }
-        let leader = self.refresh(topic)?.leader(partition).map(str::to_owned);
+        let leader = self.refresh(topic).await?.leader(partition).map(str::to_owned);
         leader.ok_or_else(|| RequestError::NoLeader { topic: topic.to_owned(), partition })
     }
 
@@ -242,16 +273,29 @@ impl Brokers {
         cached.filter(|(_, at)| at.elapsed() <= age_max).map(|(address, _)| address)
     }
 
+    /// Like [`Self::find_coordinator`], but accepts a cached coordinator.
+    pub(crate) async fn coordinator(
+        self: &Arc<Self>,
+        of: CoordinatorType,
+        key: &str,
+        age_max: Duration,
+    ) -> Result<Result<String, ResponseError>, RequestError> {
+        match self.cached_coordinator(of, key, age_max) {
+            Some(address) => Ok(Ok(address)),
+            None => self.find_coordinator(of, key).await,
+        }
+    }
+
     /// Finds the coordinator of a group or transactional id. The inner error means that the coordinator is not ready
     /// yet.
-    pub(crate) fn find_coordinator(
+    pub(crate) async fn find_coordinator(
         self: &Arc<Self>,
         of: CoordinatorType,
         key: &str,
     ) -> Result<Result<String, ResponseError>, RequestError> {
         let request =
             FindCoordinatorRequest::default().with_key(StrBytes::from_string(key.to_owned())).with_key_type(of as i8);
-        let response = self.call_any(&request)?;
+        let response = self.call_any(&request).await?;
         if let Some(error @ (ResponseError::CoordinatorLoadInProgress | ResponseError::CoordinatorNotAvailable)) =
             ResponseError::try_from_code(response.error_code)
         {
@@ -263,14 +307,13 @@ impl Brokers {
         Ok(Ok(address))
     }
 
-    pub(crate) fn commit_offsets(
+    pub(crate) async fn commit_offsets(
         self: &Arc<Self>,
         group: &str,
         topic: &str,
         offsets: &BTreeMap<i32, i64>,
     ) -> Result<(), RequestError> {
-        let cached = self.cached_coordinator(CoordinatorType::Group, group, GROUP_COORDINATOR_AGE_MAX);
-        let found = cached.map_or_else(|| self.find_coordinator(CoordinatorType::Group, group), |it| Ok(Ok(it)))?;
+        let found = self.coordinator(CoordinatorType::Group, group, GROUP_COORDINATOR_AGE_MAX).await?;
         let Ok(coordinator) = found else { return Ok(()) };
         let entry = |(partition, offset): (&i32, &i64)| {
             OffsetCommitRequestPartition::default().with_partition_index(*partition).with_committed_offset(*offset)
@@ -281,23 +324,24 @@ impl Brokers {
         let request = OffsetCommitRequest::default()
             .with_group_id(StrBytes::from_string(group.to_owned()).into())
             .with_topics(vec![topic]);
-        let response = self.call(&coordinator, &request)?;
+        let response = self.call(&coordinator, &request).await?;
         let mut codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|found| found.error_code);
         check("OffsetCommit", group, codes.find(|code| *code != 0).unwrap_or(0))
     }
 
-    /// Measures the round-trip time to each broker. Blocks.
-    pub(crate) fn measure_round_trips(&self) {
+    /// Measures the round-trip time to each broker.
+    pub(crate) async fn measure_round_trips(&self) {
         let brokers = self.cache.lock().by_id.clone();
         self.round_trips.lock().retain(|id, _| id.parse().is_ok_and(|id: i32| brokers.contains_key(&id)));
         for (id, address) in brokers {
-            let measure = || {
-                let (connection, begin) = (self.pool.connection(&address, Lane::Control)?, Instant::now());
+            let measure = async {
+                let (connection, begin) = (self.pool.connection(&address, Lane::Control).await?, Instant::now());
                 self.pool.probe(&address);
-                connection.send(&ping_request())?.wait_while(self.timeout, &mut || begin.elapsed() < SHORT_TIMEOUT)?;
+                let ping = connection.send(&ping_request())?;
+                ping.wait_while(self.timeout, || async { begin.elapsed() < SHORT_TIMEOUT }).await?;
                 Ok::<_, RequestError>(begin.elapsed())
             };
-            match measure() {
+            match measure.await {
                 Ok(time) => self.round_trips.lock().insert(id.to_string(), time),
                 Err(_) => self.round_trips.lock().remove(&id.to_string()),
             };

@@ -1,10 +1,10 @@
 //! Simulates a network partition between this process and all brokers, for drills.
 
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use hotspare_system::sync::Mutex;
+use hotspare_system::task;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -18,7 +18,7 @@ pub fn cut(duration: Duration) {
 }
 
 /// Whether a drill is blocking Kafka traffic. Costs one atomic load while no drill is running.
-pub(crate) fn is_cut() -> bool {
+fn is_cut() -> bool {
     if !IS_CUT.load(Ordering::Acquire) {
         return false;
     }
@@ -28,16 +28,9 @@ pub(crate) fn is_cut() -> bool {
     is_cut
 }
 
-/// Waits up to `max` for the simulated network partition to end, and fails if it does not.
-pub(crate) fn wait(max: Duration) -> io::Result<()> {
-    let begin = Instant::now();
-    loop {
-        if !is_cut() {
-            return Ok(());
-        }
-        if begin.elapsed() >= max {
-            return Err(io::ErrorKind::TimedOut.into());
-        }
-        std::thread::sleep(POLL_INTERVAL.min(max));
+/// Waits until the simulated network partition ends.
+pub(super) async fn wait() {
+    while is_cut() {
+        task::sleep(POLL_INTERVAL).await;
     }
 }

@@ -2,59 +2,29 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, channel};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use hotspare_system::task;
 use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use tokio::sync::oneshot::Receiver;
 
-use super::brokers::{Brokers, topic_name};
-use super::lookup_queue::{LookupQueue, Response, TopicPartition};
+use super::brokers::{Brokers, FoundOffsets as Response, TopicPartition, topic_name};
 use super::pool::retry_backoff;
 use crate::error::{RequestError, check};
 use crate::log::OffsetSpec;
 
 pub(crate) const READ_COMMITTED: i8 = 1;
 const READ_UNCOMMITTED: i8 = 0;
-/// How long a request collects lookups while the one before it is in flight.
-const HOLD_MAX: Duration = Duration::from_millis(10);
 
-/// Adds partitions to the next request. That request is sent after this call, so its offsets are no older than the call.
-fn enqueue(brokers: &Arc<Brokers>, key: (String, OffsetSpec), partitions: Vec<TopicPartition>) -> Receiver<Response> {
-    let (mut queues, (caller, response)) = (brokers.offset_lookups.lock(), channel());
-    let queue = queues.entry(key.clone()).or_default();
-    queue.partitions.extend(partitions);
-    queue.callers.push(caller);
-    if queue.callers.len() == 1 {
-        let (brokers, (running, ended)) = (Arc::clone(brokers), channel());
-        let before = queue.newest.replace(ended);
-        std::thread::spawn(move || {
-            let _ = before.map(|before| before.recv_timeout(HOLD_MAX));
-            send_queued(&brokers, key);
-            drop(running);
-        });
+async fn look_up(brokers: Arc<Brokers>, leader: String, spec: OffsetSpec, partitions: Vec<TopicPartition>) -> Response {
+    let response = brokers.call(&leader, &request(&brokers, &BTreeSet::from_iter(partitions), spec)).await?;
+    let mut offsets = BTreeMap::new();
+    for topic in &response.topics {
+        let found = topic.partitions.iter();
+        offsets.extend(found.map(|it| ((topic.name.to_string(), it.partition_index), (it.error_code, it.offset))));
     }
-    response
-}
-
-fn send_queued(brokers: &Brokers, key: (String, OffsetSpec)) {
-    let mut queues = brokers.offset_lookups.lock();
-    let LookupQueue { partitions, callers, newest } = queues.remove(&key).unwrap_or_default();
-    // Queues for points in time would pile up.
-    if !matches!(key.1, OffsetSpec::Since(_)) {
-        queues.insert(key.clone(), LookupQueue { newest, ..LookupQueue::default() });
-    }
-    drop(queues);
-    let response = brokers.call(&key.0, &request(brokers, &partitions, key.1)).map(|response| {
-        let mut offsets = BTreeMap::new();
-        for topic in &response.topics {
-            let found = topic.partitions.iter();
-            offsets.extend(found.map(|it| ((topic.name.to_string(), it.partition_index), (it.error_code, it.offset))));
-        }
-        Arc::new(offsets)
-    });
-    // A caller may have given up.
-    callers.into_iter().for_each(|caller| drop(caller.send(response.clone())));
+    Ok(Arc::new(offsets))
 }
 
 /// A lookup that is in flight until [`Self::wait`].
@@ -78,14 +48,18 @@ impl<'a> OffsetLookup<'a> {
         for (leader, led) in by_leader {
             led.iter().for_each(|index| indexes[*index] = Some(responses.len()));
             let led = led.into_iter().map(|index| (partitions[index].0.to_owned(), partitions[index].1));
-            responses.push(enqueue(brokers, (leader, spec), led.collect()));
+            let (key, shared) = ((leader.clone(), spec), Arc::clone(brokers));
+            responses.push(brokers.offset_lookups.add(key, led, move |all| look_up(shared, leader, spec, all)));
         }
         Self { partitions, responses, indexes }
     }
 
     /// Returns one result for each partition.
-    pub(crate) fn wait(self) -> Vec<Result<i64, RequestError>> {
-        let responses: Vec<_> = self.responses.iter().map(|response| response.recv().ok()).collect();
+    pub(crate) async fn wait(self) -> Vec<Result<i64, RequestError>> {
+        let mut responses = Vec::new();
+        for response in self.responses {
+            responses.push(response.await.ok());
+        }
         let offset = |(&(topic, partition), index): (&(&str, i32), Option<usize>)| {
             let no_leader = || RequestError::NoLeader { topic: topic.to_owned(), partition };
             let response = index.and_then(|index| responses[index].clone()).ok_or_else(no_leader)??;
@@ -96,34 +70,34 @@ impl<'a> OffsetLookup<'a> {
     }
 
     /// Returns the offsets, or the first error.
-    pub(crate) fn wait_for_all(self) -> Result<Vec<i64>, RequestError> {
-        self.wait().into_iter().collect()
+    pub(crate) async fn wait_for_all(self) -> Result<Vec<i64>, RequestError> {
+        self.wait().await.into_iter().collect()
     }
 }
 
 /// Looks up several offsets of one partition in one round trip, and retries until the timeout.
-pub(crate) fn bounds<const N: usize>(
+pub(crate) async fn bounds<const N: usize>(
     brokers: &Arc<Brokers>,
     topic: &str,
     partition: i32,
     specs: [OffsetSpec; N],
 ) -> Result<[i64; N], RequestError> {
-    let (begin, partitions) = (Instant::now(), [(topic, partition)]);
-    let attempt = |is_retry| {
+    let (begin, partitions) = (Instant::now(), &[(topic, partition)]);
+    let attempt = |is_retry| async move {
         if is_retry {
-            brokers.refresh(topic)?;
+            brokers.refresh(topic).await?;
         }
-        brokers.leader(topic, partition)?;
+        brokers.leader(topic, partition).await?;
         let mut offsets = [0; N];
-        for (offset, lookup) in offsets.iter_mut().zip(specs.map(|it| OffsetLookup::send(brokers, &partitions, it))) {
-            *offset = lookup.wait_for_all()?[0];
+        for (offset, lookup) in offsets.iter_mut().zip(specs.map(|it| OffsetLookup::send(brokers, partitions, it))) {
+            *offset = lookup.wait_for_all().await?[0];
         }
         Ok::<_, RequestError>(offsets)
     };
-    let mut result = attempt(false);
+    let mut result = attempt(false).await;
     while result.as_ref().is_err_and(RequestError::is_retriable) && begin.elapsed() < brokers.timeout {
-        std::thread::sleep(retry_backoff(begin));
-        result = attempt(true);
+        task::sleep(retry_backoff(begin)).await;
+        result = attempt(true).await;
     }
     result
 }

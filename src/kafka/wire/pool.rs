@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use hotspare_system::sync::Mutex;
+use hotspare_system::task;
 
 use super::connection::{Connection, ping_request};
 use crate::auth::access::Access;
@@ -53,7 +54,7 @@ pub(crate) struct Pool {
 struct Broker {
     lanes: Mutex<BTreeMap<Lane, Vec<Arc<Connection>>>>,
     /// Held while connecting, so that a broker sees one attempt at a time.
-    connecting: Mutex<()>,
+    connecting: tokio::sync::Mutex<()>,
     failure: Mutex<Option<Failure>>,
     was_reached: AtomicBool,
     is_probed: AtomicBool,
@@ -125,19 +126,19 @@ impl Pool {
     }
 
     /// The least busy connection of a lane. If there is none, waits out the backoff and connects.
-    pub(crate) fn connection(&self, address: &str, lane: Lane) -> Result<Arc<Connection>, RequestError> {
+    pub(crate) async fn connection(&self, address: &str, lane: Lane) -> Result<Arc<Connection>, RequestError> {
         let (broker, begin) = (self.broker(address), Instant::now());
         if let Some(connection) = broker.least_busy(lane) {
             return Ok(connection);
         }
         self.waiting.fetch_add(1, Ordering::Relaxed);
-        let connecting = broker.connecting.lock();
+        let connecting = broker.connecting.lock().await;
         let failure = broker.failure.lock().clone().filter(|failure| failure.at >= begin);
-        // Share the result of an attempt that ended while this thread waited.
+        // Share the result of an attempt that ended while this task waited.
         let result = match (broker.least_busy(lane), failure) {
             (Some(connection), _) => Ok(connection),
             (None, Some(failure)) => Err(failure.error),
-            (None, None) => self.connect(address, &broker).map(|connection| broker.add(lane, connection)),
+            (None, None) => self.connect(address, &broker).await.map(|connection| broker.add(lane, connection)),
         };
         drop(connecting);
         self.waiting.fetch_sub(1, Ordering::Relaxed);
@@ -145,12 +146,12 @@ impl Pool {
     }
 
     /// The caller holds `broker.connecting`.
-    fn connect(&self, address: &str, broker: &Broker) -> Result<Connection, RequestError> {
+    async fn connect(&self, address: &str, broker: &Broker) -> Result<Connection, RequestError> {
         let (at, backoff) =
             broker.failure.lock().as_ref().map_or((Instant::now(), Duration::ZERO), |it| (it.at, it.backoff));
-        std::thread::sleep(jittered(backoff).saturating_sub(at.elapsed()));
+        task::sleep(jittered(backoff).saturating_sub(at.elapsed())).await;
         let settings = self.access.settings()?;
-        let opened = Connection::open(address, &settings, self.timeout).map_err(|error| {
+        let opened = Connection::open(address, &settings, self.timeout).await.map_err(|error| {
             // An address that worked before, or that fails along with all bootstrap servers, belongs to a stopped broker.
             let bootstrap = settings.bootstrap().unwrap_or_default();
             let is_misadvertised = !broker.was_reached.load(Ordering::Relaxed)
@@ -188,9 +189,9 @@ impl Pool {
             return;
         }
         let (this, address, begin) = (Arc::clone(self), address.to_owned(), Instant::now());
-        std::thread::spawn(move || {
-            let connecting = broker.connecting.lock();
-            if let Ok(connection) = this.connect(&address, &broker)
+        task::io().spawn(async move {
+            let connecting = broker.connecting.lock().await;
+            if let Ok(connection) = this.connect(&address, &broker).await
                 && broker.is_silent(PROBE_AFTER + begin.elapsed())
             {
                 broker.add(Lane::Control, connection);
@@ -212,20 +213,37 @@ impl Pool {
         used
     }
 
-    /// Opens a spare connection if the lane has fewer than `count` and no request waits for a connection. Blocks.
-    pub(crate) fn open_spare(&self, address: &str, lane: Lane, count: usize) -> Result<(), RequestError> {
+    /// Opens a spare connection if the lane has fewer than `count` and no request waits for a connection.
+    pub(crate) async fn open_spare(&self, address: &str, lane: Lane, count: usize) -> Result<(), RequestError> {
         let broker = self.broker(address);
-        let Some(_connecting) = broker.connecting.try_lock() else { return Ok(()) };
+        let Ok(_connecting) = broker.connecting.try_lock() else { return Ok(()) };
         if broker.connections(lane).len() < count && self.waiting.load(Ordering::Relaxed) == 0 {
-            broker.add(lane, self.connect(address, &broker)?);
+            broker.add(lane, self.connect(address, &broker).await?);
         }
         Ok(())
     }
 
+    fn all_connections(&self) -> Vec<Arc<Connection>> {
+        self.brokers.lock().values().flat_map(|broker| broker.all_connections()).collect()
+    }
+
+    /// Sends a request on each idle connection and closes those that stay silent, so that no commit or promotion has to find them.
+    /// A firewall that has forgotten one connection has usually forgotten all.
+    pub(crate) async fn check_idle(&self) {
+        let mut idle = self.all_connections();
+        idle.retain(|connection| connection.in_flight() == 0);
+        let pings: Vec<_> = idle.iter().filter_map(|connection| connection.send(&ping_request()).ok()).collect();
+        task::sleep(PROBE_AFTER).await;
+        for mut ping in pings {
+            if !ping.is_answered() {
+                ping.connection.close_if_silent(PROBE_AFTER / 2);
+            }
+        }
+    }
+
     /// Sends a request on each idle connection, and closes the connections that have been silent for `timeout`.
     pub(crate) fn keep_alive(&self, timeout: Duration) {
-        let brokers: Vec<_> = self.brokers.lock().values().cloned().collect();
-        for connection in brokers.iter().flat_map(|broker| broker.all_connections()) {
+        for connection in self.all_connections() {
             connection.close_if_silent(timeout);
             if connection.in_flight() == 0 && connection.idle_for() > KEEPALIVE_INTERVAL {
                 // A failure closes the connection.
@@ -260,7 +278,7 @@ mod tests {
         let pool = Pool::new(access, Duration::from_secs(600));
         std::thread::scope(|scope| {
             for _ in 0..20 {
-                scope.spawn(|| assert!(pool.connection(&address, Lane::Control).is_err()));
+                scope.spawn(|| assert!(task::block_on(pool.connection(&address, Lane::Control)).is_err()));
             }
             let accepted = listener.accept().unwrap();
             while pool.waiting.load(Ordering::Relaxed) < 20 {

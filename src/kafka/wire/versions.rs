@@ -10,7 +10,7 @@ use kafka_protocol::protocol::{Request, VersionRange};
 
 use crate::error::RequestError;
 
-pub(crate) trait SupportedRequest: Request<Response: Send + 'static> + Clone + Send + 'static {
+pub(crate) trait SupportedRequest: Request<Response: Send + 'static> + Clone + Send + Sync + 'static {
     const NAME: &'static str;
     /// The supported versions of the request: from the oldest with the fields that this client needs to the newest with the same
     /// semantics.

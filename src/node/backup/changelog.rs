@@ -4,6 +4,7 @@ use hotspare_config::Config;
 use hotspare_kafka::{LogError, Topic, Topics};
 use hotspare_replica::last_commit::last_commit;
 use hotspare_replica::scan::scan;
+use hotspare_system::task::block_on;
 use hotspare_types::changelog::RESEED_KEY;
 use hotspare_types::{Offset, PartitionId};
 use hotspare_windows::changelog::{ChangelogError, Counters, Origin, Progress};
@@ -28,7 +29,7 @@ pub(super) struct ProvenState {
 /// The newest commit, or `None` if there is none or the changelog partition does not exist.
 pub(super) fn newest_commit(log: &dyn Topics, partition: PartitionId) -> Result<Option<LastCommit>, LogError> {
     if partition.0 < log.partitions(Topic::Changelog)?.unwrap_or(0) {
-        last_commit::<Counters>(log, partition)
+        block_on(last_commit::<Counters>(log, partition))
     } else {
         Ok(None)
     }

@@ -5,6 +5,7 @@ use std::path::Path;
 use hotspare_config::Config;
 use hotspare_kafka::{Log, Topic};
 use hotspare_replica::checkpoint::{Directory, DirectoryOptions, Header};
+use hotspare_system::task::block_on;
 use hotspare_system::wall_clock_ms;
 use hotspare_types::PartitionId;
 use hotspare_windows::changelog::Counters;
@@ -49,11 +50,11 @@ fn export_partition(
     };
     let next = progress.next_input_offset;
     let has_input = partition.0 < log.partitions(Topic::Input)?.unwrap_or(0)
-        && origin.topic_mismatch(&log.input_reader(partition)?.topic_id(), next).is_none();
+        && origin.topic_mismatch(&block_on(log.input_reader(partition))?.topic_id(), next).is_none();
     let fingerprint = if has_input { Fingerprint::take(log, partition, next)? } else { None };
     let header = Header {
         origin: Some(origin),
-        ..Header::new(&config.cluster.name, &log.identity()?, partition, end, &progress)
+        ..Header::new(&config.cluster.name, &block_on(log.identity())?, partition, end, &progress)
     };
     let settings = DirectoryOptions { bytes_per_s_max: 0, ..DirectoryOptions::default() };
     let directory = Directory::open::<Counters>(folder.join(partition.to_string()), settings)?;

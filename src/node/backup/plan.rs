@@ -7,6 +7,7 @@ use hotspare_kafka::{Log, Message, Topic};
 use hotspare_replica::checkpoint::CheckpointFile;
 use hotspare_replica::reseed::{Limits, reseed_offline};
 use hotspare_replica::restore::load_checkpoint;
+use hotspare_system::task::block_on;
 use hotspare_types::PartitionId;
 use hotspare_types::changelog::RESEED_KEY;
 use hotspare_windows::changelog::{EntryKey, Fact, Origin, Progress, VERSION};
@@ -122,7 +123,7 @@ impl Step {
     /// command is interrupted.
     fn mark_unfinished(&self, log: &dyn Log) -> Result<(), BackupError> {
         let marker = Message { topic: Topic::Changelog, key: Some(RESEED_KEY), value: Some(&[VERSION]), headers: &[] };
-        let written = log.fence(self.partition)?.writer.transact(&[marker]);
+        let written = block_on(block_on(log.fence(self.partition))?.writer.transact(&[marker]));
         written.map(drop).map_err(|error| BackupError::Unfinished(self.partition, error.into()))
     }
 }

@@ -9,6 +9,7 @@ use hotspare_kafka::{Log, LogError, Topic};
 use hotspare_replica::checkpoint::{CheckpointFile, Directory, RefusalReason};
 use hotspare_replica::last_commit::effective_settings;
 use hotspare_replica::reseed::receipts_since;
+use hotspare_system::task::block_on;
 use hotspare_types::{Epoch, InputPosition, Offset, PartitionId, WallTime};
 use hotspare_windows::changelog::{Counters, Origin, Progress, Receipts};
 use hotspare_windows::store::Store;
@@ -90,8 +91,10 @@ pub fn plan_discard(
         });
         let mut settings = Arc::clone(config.semantics());
         if log.partitions(Topic::Changelog)?.is_some() {
-            settings =
-                effective_settings::<Store>(log, &settings, partition)?.1.without_lineage().map_or(settings, Arc::new);
+            settings = block_on(effective_settings::<Store>(log, &settings, partition))?
+                .1
+                .without_lineage()
+                .map_or(settings, Arc::new);
         }
         let mut progress = Store::new(Arc::clone(&settings), partition).batch(Epoch(0), offset).progress;
         if let Some(best) = best_checkpoint(log, config, &checkpoint_folder(config), partition, &mut plan.lines)? {
@@ -108,7 +111,7 @@ pub fn plan_discard(
         }
         let origin = Origin {
             node: "hotspare state discard".to_owned(),
-            input_topic_id: log.input_reader(partition)?.topic_id(),
+            input_topic_id: block_on(log.input_reader(partition))?.topic_id(),
             begun_anew_at: progress.commit + 1,
             receipts: if from == InputPosition::Start {
                 published_since(log, partition, 0)?
@@ -189,7 +192,7 @@ fn reseed_step(log: &dyn Log, config: &Config, path: &Path, partition: Partition
     let mut origin = header.origin.clone().unwrap_or_default();
     // Reject a checkpoint from another Kafka cluster if it lacks the input topic's id: nodes could not detect that its offsets do
     // not apply.
-    let wanted = log.identity()?.kafka_cluster_id;
+    let wanted = block_on(log.identity())?.kafka_cluster_id;
     if origin.input_topic_id.is_empty() && !header.kafka_cluster_id.is_empty() && header.kafka_cluster_id != wanted {
         return refused(RefusalReason::KafkaClusterId { found: header.kafka_cluster_id.clone(), wanted });
     }
@@ -211,7 +214,7 @@ fn published_since(log: &dyn Log, partition: PartitionId, time_ms: i64) -> Resul
 fn input_gap(log: &dyn Log, step: &Step) -> Result<Option<String>, LogError> {
     let next = step.progress.next_input_offset;
     let (first, end) = log.bounds(Topic::Input, step.partition)?;
-    let replaced = step.origin.topic_mismatch(&log.input_reader(step.partition)?.topic_id(), next);
+    let replaced = step.origin.topic_mismatch(&block_on(log.input_reader(step.partition))?.topic_id(), next);
     Ok(replaced.or_else(|| {
         (!(first..=end).contains(&next)).then(|| {
             format!(

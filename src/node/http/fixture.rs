@@ -62,7 +62,7 @@ fn replica(role: Role, applied: i64, lso: i64, now: Instant) -> ReplicaStatus {
         applied: Offset(applied),
         lso: Offset(lso),
         caught_up_at: Some(ago(250)),
-        end_seen: None,
+        consumed_at: None,
         commit_at: Some(ago(12)),
         progress_offset: None,
         progress: Some(Progress {

@@ -4,6 +4,7 @@ use hotspare_kafka::{KafkaLog, Log, Topic, Topics as _};
 use hotspare_replica::amendment::{InputRestart, MIRROR_WARNING, amend};
 use hotspare_replica::last_commit::{LastCommit, last_commit};
 use hotspare_replica::reseed::RewriteError;
+use hotspare_system::task::block_on;
 use hotspare_types::{InputPosition, PartitionId};
 use hotspare_windows::changelog::{Counters, Origin};
 
@@ -51,7 +52,8 @@ pub fn plan(log: &KafkaLog, goal: Goal<'_>, only: &[PartitionId]) -> Result<Vec<
 }
 
 fn take_over(log: &KafkaLog, partition: PartitionId, cluster_id: &str) -> Result<Option<Amendment>, MaintenanceError> {
-    let Some(LastCommit { origin: Some(origin), at_ms, .. }) = last_commit::<Counters>(log, partition)? else {
+    let Some(LastCommit { origin: Some(origin), at_ms, .. }) = block_on(last_commit::<Counters>(log, partition))?
+    else {
         return Ok(None);
     };
     let Origin { cluster_id: owner, node, .. } = origin;
@@ -72,10 +74,10 @@ fn restart_input(
     partition: PartitionId,
     from: Option<InputPosition>,
 ) -> Result<Option<Amendment>, MaintenanceError> {
-    let Some(LastCommit { progress, origin, is_last, .. }) = last_commit::<Counters>(log, partition)? else {
+    let Some(LastCommit { progress, origin, is_last, .. }) = block_on(last_commit::<Counters>(log, partition))? else {
         return Ok(None);
     };
-    let topic_id = log.input_reader(partition)?.topic_id();
+    let topic_id = block_on(log.input_reader(partition))?.topic_id();
     let (first, end) = log.bounds(Topic::Input, partition)?;
     let (next, origin) = (progress.next_input_offset, origin.as_ref());
     let position = from.unwrap_or(InputPosition::Start);

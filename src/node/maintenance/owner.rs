@@ -4,6 +4,7 @@ use hotspare_cluster::Identity;
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
 use hotspare_replica::last_commit::last_commit;
+use hotspare_system::task::block_on;
 use hotspare_types::PartitionId;
 use hotspare_windows::changelog::{Counters, Origin};
 
@@ -14,7 +15,7 @@ pub fn check(config: &Config) -> Result<Option<TopicProblem>, LogError> {
     let log = KafkaLog::new(config.kafka_options())?;
     let mut origins = Vec::new();
     for partition in (0..log.partitions(Topic::Changelog)?.unwrap_or(0)).map(PartitionId) {
-        origins.extend(last_commit::<Counters>(&log, partition)?.and_then(|commit| commit.origin));
+        origins.extend(block_on(last_commit::<Counters>(&log, partition))?.and_then(|commit| commit.origin));
     }
     let own_id = Identity::read(&config.node.data_dir).map(|identity| identity.cluster_id).unwrap_or_default();
     Ok(problem(config, &own_id, &origins))

@@ -9,6 +9,7 @@ use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, Topic, Topics as _};
 use hotspare_replica::amendment::amend;
 use hotspare_replica::last_commit::highest_epoch;
+use hotspare_system::task::block_on;
 use hotspare_types::{Epoch, PartitionId, Slot, WallTime};
 use hotspare_windows::changelog::Counters;
 
@@ -41,7 +42,7 @@ impl Recovery {
         let count = log.partitions(Topic::Changelog)?.unwrap_or(0);
         let mut epochs = BTreeMap::new();
         for partition in survivor.partitions().into_iter().filter(|partition| partition.0 < count) {
-            epochs.insert(partition, highest_epoch::<Counters>(&log, partition)?);
+            epochs.insert(partition, block_on(highest_epoch::<Counters>(&log, partition))?);
         }
         Ok(Self { survivor, epochs, lost, log })
     }

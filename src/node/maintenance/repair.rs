@@ -3,6 +3,7 @@
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, Topic, Topics as _};
 use hotspare_replica::last_commit::effective_settings;
+use hotspare_system::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 use hotspare_windows::store::Store;
 
@@ -54,7 +55,8 @@ pub fn plan_adoption(config: &Config) -> Result<(u32, Vec<RepairPlan>), Maintena
     };
     let failed = |error| TopicsError::new(config, error);
     let log = KafkaLog::new(config.kafka_options()).map_err(failed)?;
-    let (_, settings) = effective_settings::<Store>(&log, config.semantics(), PartitionId(0)).map_err(failed)?;
+    let (_, settings) =
+        block_on(effective_settings::<Store>(&log, config.semantics(), PartitionId(0))).map_err(failed)?;
     if !settings.closes_idle_windows() {
         return refuse(
             "some devices will move to other partitions, and nothing would close the windows that they leave open. \

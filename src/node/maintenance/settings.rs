@@ -7,6 +7,7 @@ use hotspare_api::operations::Configure;
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
 use hotspare_replica::last_commit::effective_settings;
+use hotspare_system::task::block_on;
 use hotspare_types::PartitionId;
 use hotspare_windows::settings::{Difference, Semantics};
 use hotspare_windows::store::Store;
@@ -75,7 +76,7 @@ pub fn read_settings(config: &Config) -> Result<ClusterSettings, LogError> {
     let own = config.semantics();
     let mut result = ClusterSettings { partitions: BTreeMap::new(), other: None, rules: Vec::new() };
     for partition in (0..log.partitions(Topic::Changelog)?.unwrap_or(0)).map(PartitionId) {
-        let (newest, settings) = effective_settings::<Store>(&log, own, partition)?;
+        let (newest, settings) = block_on(effective_settings::<Store>(&log, own, partition))?;
         result.rules.extend(rules(&settings).map(|rules| format!("partition {partition}: {rules}")));
         let comparison = match newest.map(|newest| newest.progress.semantics_hash) {
             None => Comparison::NoCommit,

@@ -2,57 +2,37 @@
 //! the active reads the next batch during the commit.
 
 use std::sync::Arc;
-use std::sync::mpsc::TryRecvError;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{CommitError, CommitResult, Log, Topic, Writer};
-use hotspare_system::mpsc::{Receiver, Sender, channel};
-use hotspare_system::{thread, wall_clock_ms};
+use hotspare_system::workers::Task;
+use hotspare_system::{task, wall_clock_ms};
 use hotspare_types::batch::BatchSize;
 use hotspare_types::metrics::catalogue::{COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END, KAFKA_ERRORS};
 use hotspare_types::state_machine::StateMachine;
-use hotspare_types::{PartitionId, Problem};
+use hotspare_types::{Epoch, PartitionId, Problem};
 
 use super::recovery::check;
 use super::{ActiveLoop, RETRY_AFTER, ReadPosition, TenureEnd};
 use crate::audit::{Auditor, Expectation};
-use crate::control::TenureControl;
+use crate::checkpointer::OwnedReplica;
+use crate::control::Directives;
+use crate::offset_watch::Wanted;
 use crate::pacer::CommitSample;
-use crate::status::Statuses;
+use crate::scheduler::Scheduler;
+use crate::status::Published;
 use crate::transaction::Transaction;
 
 /// A quota's pause endangers transactions if it is longer than the transaction timeout divided by this.
 const THROTTLE_DIVISOR: u32 = 20;
 
-/// The thread that commits while the active reads the next batch. It ends with the tenure.
-pub(super) struct Committer<M: StateMachine> {
-    jobs: Sender<CommitJob<M>>,
-    outcomes: Receiver<CommitOutcome>,
-}
-
-impl<M: StateMachine> Committer<M> {
-    fn start(partition: PartitionId) -> Result<Self, TenureEnd> {
-        let ((jobs, queue), (done, outcomes)) = (channel::<CommitJob<M>>(), channel());
-        let run = move || {
-            while let Ok(job) = queue.recv() {
-                // The send cannot fail, because the active always waits for the result.
-                drop(done.send(job.run()));
-            }
-        };
-        let spawned = thread::Builder::new().name(format!("commit-{partition}")).spawn(run);
-        spawned.map_err(|error| TenureEnd::Failed(format!("no thread for commits: {error}")))?;
-        Ok(Self { jobs, outcomes })
-    }
-}
-
-/// The result of a commit, which also returns the writer to the active.
-struct CommitOutcome {
+pub(super) struct CommitOutcome {
     writer: Box<dyn Writer>,
     transaction: Transaction,
     result: Result<CommitResult, TenureEnd>,
 }
 
-/// A self-contained commit that can run on any thread.
+/// A self-contained commit that can run as a task of its own.
 struct CommitJob<M: StateMachine> {
     partition: PartitionId,
     writer: Box<dyn Writer>,
@@ -65,24 +45,26 @@ struct CommitJob<M: StateMachine> {
     oldest_ms: Option<i64>,
     begin: Instant,
     transaction_timeout: Duration,
-    control: Arc<TenureControl>,
-    statuses: Statuses<M>,
+    epoch: Epoch,
+    directives: Directives,
+    status: Arc<Published<M>>,
+    scheduler: Arc<Scheduler>,
 }
 
 impl<M: StateMachine> CommitJob<M> {
-    fn run(mut self) -> CommitOutcome {
-        self.statuses.update(self.partition, |status| status.in_kafka_call = true);
-        let result = self.commit_with_retries();
-        self.statuses
-            .update(self.partition, |status| (status.in_kafka_call, status.looped_at) = (false, Instant::now()));
+    async fn run(mut self) -> CommitOutcome {
+        self.status.update(|status| status.set_in_kafka_call(true));
+        let result = self.commit_with_retries().await;
+        self.status.update(|status| status.set_in_kafka_call(false));
         CommitOutcome { writer: self.writer, transaction: self.transaction, result }
     }
 
-    fn commit_with_retries(&mut self) -> Result<CommitResult, TenureEnd> {
-        let meters = self.statuses.meters().clone();
+    async fn commit_with_retries(&mut self) -> Result<CommitResult, TenureEnd> {
+        let meters = self.status.node.meters().clone();
         let committed = loop {
             self.transaction.seal(&*self.writer);
-            match self.writer.transact(&self.transaction.messages()) {
+            let result = self.writer.transact(&self.transaction.messages()).await;
+            match result {
                 Ok(committed) => break committed,
                 Err(CommitError::TooLarge { index, bytes }) if self.transaction.shorten(index) => {
                     tracing::warn!(partition = %self.partition, bytes, "dead letter is too large, its value is left out");
@@ -92,12 +74,11 @@ impl<M: StateMachine> CommitJob<M> {
                     tracing::warn!(partition = %self.partition, error, "transaction not committed, trying again");
                     meters.count(&COMMITS, &["aborted"]);
                     meters.count(&KAFKA_ERRORS, &["writer", "abort"]);
-                    self.statuses
-                        .update(self.partition, |status| status.problem = Some(Problem::CommitFailed.report(error)));
-                    if self.control.ending() {
+                    self.status.update(|status| status.problem = Some(Problem::CommitFailed.report(error)));
+                    if self.directives.read(|directive| directive.ending(self.epoch)).is_some() {
                         return Err(TenureEnd::Stopped);
                     }
-                    thread::sleep(RETRY_AFTER);
+                    task::sleep(RETRY_AFTER).await;
                 }
                 Err(error @ CommitError::Fatal(_)) => {
                     meters.count(&COMMITS, &["aborted"]);
@@ -113,12 +94,12 @@ impl<M: StateMachine> CommitJob<M> {
             }
             let auditor = Auditor { log: &*self.log, partition: self.partition, writer: &*self.writer };
             // The abort has waited for all markers.
-            check(auditor, &self.expected, Duration::ZERO)?;
+            check(auditor, &self.expected, Duration::ZERO).await?;
         };
         let throttle = Some(self.writer.throttle()).filter(|pause| !pause.is_zero());
         let is_throttled_hard = throttle.map(|pause| pause > self.transaction_timeout / THROTTLE_DIVISOR);
         let sample = CommitSample { duration: self.begin.elapsed(), bytes: self.size.bytes, is_throttled_hard };
-        self.statuses.pacer().record(sample, Instant::now());
+        self.scheduler.pacer().record(sample, Instant::now());
         meters.count(&COMMITS, &["committed"]);
         meters.time(&COMMIT_SECONDS, &[], self.begin.elapsed());
         meters.observe(&COMMIT_ENTRIES, &[], f64::from(u32::try_from(self.size.entries).unwrap_or(u32::MAX)));
@@ -140,13 +121,13 @@ impl<M: StateMachine> CommitJob<M> {
 impl<M: StateMachine> ActiveLoop<M> {
     /// Waits for the previous commit, then commits the open batch. Unless `at_once` is set, the commit may still be in
     /// flight on return.
-    pub(super) fn commit(&mut self, at_once: bool) -> Result<(), TenureEnd> {
-        self.await_commit()?;
+    pub(super) async fn commit(&mut self, at_once: bool) -> Result<(), TenureEnd> {
+        self.await_commit().await?;
         // Commit synchronously if a checkpoint is due, because a checkpoint must not include the next batch.
-        let takes_checkpoint = self.tenure.control.takes_checkpoints() && self.owned.1.is_due(&self.owned.0);
-        self.owned.1.take_uncommitted(&self.owned.0);
-        let Some(writer) = self.writer.take() else { return Err(commit_thread_died()) };
-        let (partition, epoch, next_input) = (self.tenure.partition, self.tenure.epoch, self.next_input);
+        let takes_checkpoint = self.tenure.takes_checkpoints() && self.owned.checkpoints.is_due(&self.owned.replica);
+        self.owned.checkpoints.take_uncommitted(&self.owned.replica);
+        let writer = self.writer.take().expect("the last commit has returned the writer");
+        let (partition, epoch, next_input) = (self.tenure.partition, self.tenure.epoch(), self.next_input);
         self.committed_at = Instant::now();
         self.first_record_ms = self.first_record_ms.or(self.oldest_ms);
         let mut commit = CommitJob {
@@ -158,65 +139,62 @@ impl<M: StateMachine> ActiveLoop<M> {
             transaction: self.replica().transaction(epoch, next_input),
             oldest_ms: self.oldest_ms.take(),
             begin: self.committed_at,
-            transaction_timeout: self.tenure.rules.transaction_timeout,
-            control: Arc::clone(&self.tenure.control),
-            statuses: self.tenure.statuses.clone(),
+            transaction_timeout: self.tenure.options.transaction_timeout,
+            epoch,
+            directives: self.tenure.directives.clone(),
+            status: Arc::clone(&self.tenure.status),
+            scheduler: Arc::clone(&self.tenure.scheduler),
         };
         commit.transaction.origin.input_leader_epoch = self.input.leader_epoch(partition, next_input);
-        commit.transaction.origin.format_level = self.tenure.statuses.format_level();
+        commit.transaction.origin.format_level = self.tenure.status.node.format_level();
         self.batch_begin = next_input;
         if at_once || takes_checkpoint || self.position != ReadPosition::Unread {
-            return self.complete_commit(commit.run());
+            return self.complete_commit(commit.run().await);
         }
-        let committer = self.committer.take().map_or_else(|| Committer::start(partition), Ok)?;
-        self.committer.insert(committer).jobs.send(commit).map_err(|_| commit_thread_died())?;
-        self.is_committing = true;
+        self.in_flight = Some(self.tenure.scheduler.workers.spawn(commit.run()));
         Ok(())
     }
 
     /// Waits for the in-flight commit, if any.
-    pub(super) fn await_commit(&mut self) -> Result<(), TenureEnd> {
-        let Some(committer) = self.committer.as_ref().filter(|_| self.is_committing) else { return Ok(()) };
-        let outcome = committer.outcomes.recv();
-        self.is_committing = false;
-        self.complete_commit(outcome.map_err(|_| commit_thread_died())?)
+    pub(super) async fn await_commit(&mut self) -> Result<(), TenureEnd> {
+        let Some(commit) = self.in_flight.take() else { return Ok(()) };
+        self.complete_commit(commit.await)
     }
 
-    /// Handles the result of the in-flight commit if it has finished. Does not block.
-    pub(super) fn poll_commit(&mut self) -> Result<(), TenureEnd> {
-        let Some(committer) = self.committer.as_ref().filter(|_| self.is_committing) else { return Ok(()) };
-        match committer.outcomes.try_recv() {
-            Err(TryRecvError::Empty) => Ok(()),
-            Err(TryRecvError::Disconnected) => Err(commit_thread_died()),
-            Ok(done) => {
-                self.is_committing = false;
-                self.complete_commit(done)
-            }
-        }
+    /// Handles the result of the in-flight commit if it has finished.
+    pub(super) async fn poll_commit(&mut self) -> Result<(), TenureEnd> {
+        if self.in_flight.as_ref().is_some_and(Task::is_finished) { self.await_commit().await } else { Ok(()) }
+    }
+
+    /// Leaves no commit in flight. With `commits`, also commits the open batch.
+    pub(super) async fn settle(&mut self, commits: bool) -> Result<(), TenureEnd> {
+        if commits { self.commit(true).await } else { self.await_commit().await }
     }
 
     fn complete_commit(
         &mut self,
         CommitOutcome { writer, transaction, result }: CommitOutcome,
     ) -> Result<(), TenureEnd> {
-        let topics = self.owned.0.publisher.readable_topics().chain([Topic::Changelog]);
-        self.watch.ends = topics.map(|topic| (topic, writer.end(topic))).collect();
+        let topics = self.owned.replica.publisher.readable_topics().chain([Topic::Changelog]);
+        let ends = topics.map(|topic| (topic, writer.end(topic))).collect();
+        self.watched.lock().wanted = Wanted::Commit { ends, changelog_start: transaction.origin.changelog_start };
         self.clock.broker = writer.broker_time();
         self.writer = Some(writer);
-        self.owned.0.committed(&transaction, result?);
+        self.owned.replica.committed(&transaction, result?);
         self.committed_input = transaction.next_input();
         // Under load, this is the only moment without an in-flight commit, so serve queries now.
-        self.tenure.statuses.queries().serve(&self.owned.0);
-        let (replica, _) = &self.owned;
+        self.tenure.status.queries.serve(&self.owned.replica);
+        let replica = &self.owned.replica;
         let is_waiting = !replica.pending().is_empty();
-        self.tenure.statuses.update(self.tenure.partition, |status| {
+        self.tenure.status.update(|status| {
             status.observe(replica);
             status.lso = status.applied;
             status.caught_up_at = Some(Instant::now());
             status.end_wait();
             // Input that was read during this commit now waits for the next one.
             status.waiting_since = is_waiting.then_some(self.committed_at);
-            (status.problem, status.failure) = (None, None);
+            status.problem = None;
+            status.failure = None;
         });
         self.take_checkpoint();
         Ok(())
@@ -224,15 +202,10 @@ impl<M: StateMachine> ActiveLoop<M> {
 
     /// Takes a checkpoint if one is due, no standby takes checkpoints, and all changes are committed.
     pub(super) fn take_checkpoint(&self) {
-        let (replica, checkpoints) = &self.owned;
-        let is_committed = !self.is_committing && !replica.state().summary().has_changes;
-        if is_committed && self.tenure.control.takes_checkpoints() {
+        let OwnedReplica { replica, checkpoints } = &self.owned;
+        let is_committed = self.in_flight.is_none() && !replica.state().summary().has_changes;
+        if is_committed && self.tenure.takes_checkpoints() {
             checkpoints.take_if_due(replica);
         }
     }
-}
-
-/// The error for a commit thread that panicked.
-fn commit_thread_died() -> TenureEnd {
-    TenureEnd::Failed("a commit ended without a result".to_owned())
 }

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use hotspare_types::ProblemReport;
 use hotspare_types::record::InputRecord;
 use hotspare_types::state_machine::StateMachine;
@@ -9,7 +10,8 @@ use hotspare_types::state_machine::StateMachine;
 use super::{ActiveLoop, TenureEnd};
 
 /// Fetches the data that input records refer to, and stores it in the state, where it is replicated like any other entry.
-pub trait InputGate<M>: Send {
+#[async_trait]
+pub trait InputGate<M>: Send + Sync {
     /// Whether records have to pass the gate under the current settings.
     fn is_needed(&self, state: &M) -> bool;
 
@@ -17,7 +19,7 @@ pub trait InputGate<M>: Send {
     /// gate is open, and then reads the record again.
     fn admit(&mut self, state: &mut M, record: &InputRecord<'_>) -> bool;
 
-    fn wait(&mut self, timeout: Duration) -> GateState;
+    async fn wait(&mut self, timeout: Duration) -> GateState;
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -29,23 +31,27 @@ pub enum GateState {
 
 impl<M: StateMachine> ActiveLoop<M> {
     /// Commits the records before the held record, and returns their number.
-    pub(super) fn hold(&mut self, must_commit: bool) -> Result<u64, TenureEnd> {
+    pub(super) async fn hold(&mut self, must_commit: bool) -> Result<u64, TenureEnd> {
         let pending = self.replica().pending();
-        if must_commit || !pending.is_empty() { self.commit(true) } else { self.await_commit() }?;
+        self.settle(must_commit || !pending.is_empty()).await?;
         self.seek(self.next_input)?;
         self.set_gate_state(GateState::Closed(None));
         Ok(pending.records)
     }
 
-    pub(super) fn wait_at_gate(&mut self, timeout: Duration) {
-        let state = self.tenure.gate.as_mut().map_or(GateState::Open, |gate| gate.wait(timeout));
+    pub(super) async fn wait_at_gate(&mut self, timeout: Duration) {
+        let state = match &mut self.tenure.gate {
+            Some(gate) => gate.wait(timeout).await,
+            None => GateState::Open,
+        };
         self.set_gate_state(state);
     }
 
     pub(super) fn set_gate_state(&mut self, state: GateState) {
         let was_held = std::mem::replace(&mut self.is_held, state != GateState::Open);
-        self.tenure.statuses.update(self.tenure.partition, |status| {
-            (status.looped_at, status.is_held) = (Instant::now(), self.is_held);
+        self.tenure.status.update(|status| {
+            status.looped_at = Instant::now();
+            status.is_held = self.is_held;
             match state {
                 GateState::Closed(problem) => status.problem = problem,
                 // The time at the gate must not look like a slow commit, which would cause a failover.

@@ -5,26 +5,17 @@ use std::time::{Duration, Instant};
 
 use fail::fail_point;
 use hotspare_kafka::Reader;
-use hotspare_system::thread;
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Offset, PartitionId};
 
-use crate::active::{Tenure, TenureEnd};
-use crate::control::HandoverResult;
+use super::{Interruption, Tenure};
+use crate::control::{HandoverResult, TenureEvent};
+use crate::standby::Standby;
 
 /// A replica counts as caught up if it reached the end of the changelog this recently.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_millis(250);
-const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// The "ready" message can be lost, so the successor repeats it at this interval.
 const RESEND_INTERVAL: Duration = Duration::from_millis(50);
-
-/// The successor's connection to the old active.
-pub struct Predecessor {
-    /// Sends the "ready" message, which asks the old active to stop.
-    pub send_ready: Box<dyn Fn() + Send>,
-    /// Whether the old active's node is dead.
-    pub is_gone: Box<dyn Fn() -> bool + Send>,
-}
 
 /// The timings and the final input offset of a handover.
 #[derive(Debug, Clone, Copy, Default)]
@@ -50,32 +41,29 @@ impl Handover {
 
 impl<M: StateMachine> Tenure<M> {
     /// Connects, catches up, asks the old active to stop, and waits until it has.
-    pub(super) fn take_over(
-        &self,
-        predecessor: &Predecessor,
+    pub(super) async fn take_over(
+        &mut self,
+        standby: &mut Standby<M>,
         input: &mut dyn Reader,
         ordered_at: Instant,
-    ) -> Result<Handover, TenureEnd> {
+    ) -> Result<Handover, Interruption> {
         let partition = self.partition;
-        if let Err(error) = self.log.prepare(partition) {
+        if let Err(error) = self.log.prepare(partition).await {
             // Only log the connection error. If it persists, the fence fails and reports it.
             tracing::debug!(%partition, %error, "not connected before the switchover");
         }
         fail_point!("handover_before_ready");
         // Leave half of the timeout for the promotion itself. After this deadline, fence the old active without a
         // handover.
-        let deadline = ordered_at + self.rules.promote_timeout / 2;
-        while !self.statuses.is_caught_up(partition, CAUGHT_UP_WITHIN) {
-            if self.control.ending() {
-                return Err(TenureEnd::Stopped);
-            }
-            if (predecessor.is_gone)() || Instant::now() >= deadline {
+        let deadline = ordered_at + self.options.promote_timeout / 2;
+        while !standby.is_caught_up(CAUGHT_UP_WITHIN) {
+            if Instant::now() >= deadline {
                 return Ok(Handover { prepare: ordered_at.elapsed(), ..Handover::default() });
             }
-            thread::sleep(CHECK_INTERVAL);
+            self.follow(standby, RESEND_INTERVAL).await?;
         }
-        self.read_ahead(input)?;
-        let result = self.request_stop(predecessor, deadline)?;
+        self.read_ahead(standby.newest(), input)?;
+        let result = self.request_stop(standby, deadline).await?;
         fail_point!("handover_after_left");
         Ok(match result {
             Some(HandoverResult { next_input, stopped_at, last_commit }) => Handover {
@@ -88,20 +76,27 @@ impl<M: StateMachine> Tenure<M> {
         })
     }
 
-    fn request_stop(&self, predecessor: &Predecessor, deadline: Instant) -> Result<Option<HandoverResult>, TenureEnd> {
-        loop {
-            (predecessor.send_ready)();
-            fail_point!("handover_after_ready");
-            if let Some(result) = self.control.await_handover(RESEND_INTERVAL) {
-                return Ok(Some(result));
+    /// Returns `None` if the old active is dead or does not answer.
+    async fn request_stop(
+        &mut self,
+        standby: &mut Standby<M>,
+        deadline: Instant,
+    ) -> Result<Option<HandoverResult>, Interruption> {
+        let mut resend_at = Instant::now();
+        while Instant::now() < deadline {
+            if Instant::now() >= resend_at {
+                resend_at = Instant::now() + RESEND_INTERVAL;
+                (self.report)(TenureEvent::Ready);
+                fail_point!("handover_after_ready");
             }
-            if self.control.ending() {
-                return Err(TenureEnd::Stopped);
-            }
-            if (predecessor.is_gone)() || Instant::now() >= deadline {
-                tracing::warn!(partition = %self.partition, epoch = %self.epoch, "the old active does not answer, fencing it");
-                return Ok(None);
+            self.follow(standby, resend_at.saturating_duration_since(Instant::now())).await?;
+            match self.directives.read(|directive| directive.predecessor).filter(|(epoch, _)| *epoch == self.epoch()) {
+                Some((_, Some(result))) => return Ok(Some(result)),
+                Some((_, None)) => break,
+                None => {}
             }
         }
+        tracing::warn!(partition = %self.partition, epoch = %self.epoch(), "the old active does not answer, fencing it");
+        Ok(None)
     }
 }

@@ -1,13 +1,11 @@
 //! Promotes a replica: checks who owns the changelog, fences, catches up, and positions the input reader.
 
-use std::sync::mpsc::RecvTimeoutError;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fail::fail_point;
-use hotspare_kafka::{FenceResult, FirstReads, LogError, Reader, Topic};
-use hotspare_system::mpsc::Receiver;
-use hotspare_system::thread;
+use hotspare_kafka::{FenceResult, FirstReads, LogError, OffsetSpec, Reader, Topic};
+use hotspare_system::task;
 use hotspare_types::changelog::Origin;
 use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
 use hotspare_types::state_machine::StateMachine;
@@ -15,16 +13,18 @@ use hotspare_types::{Offset, OperationId, Problem, PromotionPoint, RecentMax, Ro
 
 use super::clock::InputClock;
 use super::handover::Handover;
-use super::recovery::{EarlyRead, EndWatch};
-use super::{ActiveLoop, POLL, RETRY_AFTER, ReadPosition, StartPosition, Tenure, TenureEnd};
+use super::recovery::EarlyRead;
+use super::{ActiveLoop, Interruption, RETRY_AFTER, ReadPosition, Tenure, TenureEnd};
 use crate::amendment::InputRestart;
+use crate::checkpointer::OwnedReplica;
+use crate::control::{Directive, StartPosition};
 use crate::drill_hook;
 use crate::machine::{Eligibility, Replica};
-use crate::standby::OwnedReplica;
-use crate::status::{PromotionBar, RECENT_PERIOD, ReplicaStatus};
+use crate::standby::{Dropped, Standby};
+use crate::status::{PromotionBar, RECENT_PERIOD};
 
-/// How often to check whether a restoring replica has caught up.
-const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+/// How often a promotion that waits for the changelog checks its deadline.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const RETRY_AFTER_MAX: Duration = Duration::from_millis(250);
 
 /// The log start offset and the last stable offset.
@@ -41,167 +41,196 @@ pub(super) struct PromotionResult {
     pub(super) restarted: Option<(OperationId, InputRestart)>,
 }
 
+/// A failed promotion gives the replica back.
+pub(super) enum PromotionError<M: StateMachine> {
+    BeforeTaking(TenureEnd, Result<Box<Standby<M>>, Dropped>),
+    AfterTaking(TenureEnd, Box<OwnedReplica<M>>),
+}
+
+/// A promotion that has fenced and caught up.
+struct Fenced {
+    result: FenceResult,
+    input: Box<dyn Reader>,
+    /// What was read back with the fence.
+    early_read: Option<EarlyRead>,
+    input_bounds: Option<Bounds>,
+    /// The origin that was known when the input began to be fetched.
+    prefetched_for: Option<Arc<Origin>>,
+    begin: Instant,
+    promoted: PromotionResult,
+}
+
 impl<M: StateMachine> Tenure<M> {
     /// Fences every earlier writer and takes the replica at the end of the changelog.
-    pub(super) fn promote(self) -> Result<(ActiveLoop<M>, PromotionResult), TenureEnd> {
-        let until = Arc::new(OnceLock::new());
-        let receiver = self.standbys.request(self.partition, &until);
-        let ordered_at = Instant::now();
-        drill_hook::trigger(PromotionPoint::Ordered, self.partition, self.epoch);
-        let mut input = self.retry_until_deadline(ordered_at, || self.log.input_reader(self.partition))?;
+    pub(super) async fn promote(
+        mut self,
+        mut standby: Standby<M>,
+    ) -> Result<(ActiveLoop<M>, PromotionResult), PromotionError<M>> {
+        let mut fenced = match self.fence_and_catch_up(&mut standby).await {
+            Ok(fenced) => fenced,
+            Err(Interruption::End(end)) => {
+                standby.set_promoting(false);
+                return Err(PromotionError::BeforeTaking(end, Ok(Box::new(standby))));
+            }
+            Err(Interruption::Dropped(dropped)) => {
+                return Err(PromotionError::BeforeTaking(self.unusable(), Err(dropped)));
+            }
+        };
+        let mut owned = standby.into_replica();
+        match self.prepare(&mut owned, &mut fenced).await {
+            Ok(next_input) => Ok(self.activate(owned, fenced, next_input)),
+            Err(end) => Err(PromotionError::AfterTaking(end, Box::new(owned))),
+        }
+    }
+
+    async fn fence_and_catch_up(&mut self, standby: &mut Standby<M>) -> Result<Fenced, Interruption> {
+        let (partition, epoch, ordered_at) = (self.partition, self.epoch(), Instant::now());
+        drill_hook::trigger(PromotionPoint::Ordered, partition, epoch);
+        let mut input = self.retry_until_deadline(ordered_at, || self.log.input_reader(partition)).await?;
         // Check the changelog's owner before fencing, so that another cluster's active is never fenced.
-        let status = self.wait_for_end(ordered_at)?;
-        let next_input = status.progress.as_ref().map(|progress| progress.next_input_offset);
-        self.check_origin(status.origin.as_ref(), next_input, &*input)?;
-        let handover = match &self.predecessor {
-            Some(predecessor) => self.take_over(predecessor, &mut *input, ordered_at)?,
-            None => Handover::default(),
-        };
-        let begin = Instant::now();
-        self.statuses.update(self.partition, |status| status.role = Role::Promoting);
-        let applied_before = self.statuses.get(self.partition).map_or(Offset(0), |status| status.applied);
-        self.read_ahead(&mut *input)?;
-        let (FenceResult { mut writer, changelog_end: lso, method }, early_read, input_bounds) = self.fence(begin)?;
+        while self.status.update(|status| status.caught_up_at.is_none()) {
+            self.follow_in_time(standby, ordered_at, "read to its end").await?;
+        }
+        if standby.role() == Role::Divergent {
+            return Err(self.unusable().into());
+        }
+        let prefetched_for = standby.newest().origin().cloned();
+        self.check_origin(standby.newest(), &*input)?;
+        let mut handover = Handover::default();
+        if self.order.has_predecessor && !self.is_renewed {
+            handover = self.take_over(standby, &mut *input, ordered_at).await?;
+        }
+        let (begin, applied_before) = (Instant::now(), standby.newest().next());
+        standby.set_promoting(true);
+        self.read_ahead(standby.newest(), &mut *input)?;
+        let offsets = last_commit_offsets(standby.newest());
+        self.scheduler.pacer().begin_promotion(partition, begin);
+        self.turn = self.scheduler.promotion_turn().await;
+        if self.ending().is_some() {
+            // A successor may have fenced meanwhile.
+            return Err(TenureEnd::Stopped.into());
+        }
+        let (result, reads) = self.fence(begin, offsets.as_deref()).await?;
         fail_point!("after_fence");
-        drill_hook::trigger(PromotionPoint::Fenced, self.partition, self.epoch);
-        let fenced_at = Instant::now();
-        // Tell the standby thread how far to catch up. Nothing else sets `until`, so the call cannot fail.
-        let _ = until.set(lso);
+        drill_hook::trigger(PromotionPoint::Fenced, partition, epoch);
+        let (fenced_at, lso) = (Instant::now(), result.changelog_end);
         fail_point!("between_fence_and_catch_up");
-        let mut owned = self.wait_for_replica(&receiver, begin, lso)?;
+        while !standby.has_applied(lso) {
+            self.follow_in_time(standby, begin, &format!("applied to its end ({lso})")).await?;
+        }
+        standby.judge_for_promotion().await.map_err(Interruption::Dropped)?;
+        if standby.role() != Role::Standby {
+            return Err(self.unusable().into());
+        }
         let caught_up_at = Instant::now();
-        drill_hook::trigger(PromotionPoint::CaughtUp, self.partition, self.epoch);
-        if !owned.0.is_detached() {
-            invariants::uphold(invariants::promoted_at_log_end(owned.0.next(), lso), Some(self.partition));
-        }
-        if let Eligibility::Overtaken(seen) = owned.0.may_begin(self.epoch, self.renewed) {
-            self.standbys.follow(owned);
-            return Err(TenureEnd::Overtaken(seen));
-        }
-        let restarts = |origin: Option<&Arc<Origin>>| origin.map(|origin| (origin.begun_anew_at, origin.reseeded_at));
-        let started = self.check_origin(owned.0.origin(), owned.0.next_input(), &*input).and_then(|()| {
-            self.recover(&mut owned, &mut *writer, early_read)?;
-            if restarts(status.origin.as_ref()) != restarts(owned.0.origin()) {
-                // Discard the prefetched input, because an input restart or a reseed may have moved the input offset.
-                input.unassign(self.partition).map_err(|error| TenureEnd::Failed(error.to_string()))?;
-            }
-            self.begin_input(&mut owned.0, &mut *input, input_bounds, begin)
-        });
-        let (next_input, restarted) = match started {
-            Ok((next, restarted)) => {
-                handover.compare(self.partition, next);
-                (next, restarted)
-            }
-            Err(end) => {
-                self.standbys.follow(owned);
-                return Err(end);
-            }
-        };
-        self.statuses.update(self.partition, |status| {
-            status.role = Role::Active;
-            status.epoch = self.epoch;
-            status.looped_at = Instant::now();
-            status.waiting_since = status.waiting_since.filter(|_| self.renewed);
-            status.waited = RecentMax::new(RECENT_PERIOD, Instant::now());
-            status.observe(&owned.0);
-        });
+        drill_hook::trigger(PromotionPoint::CaughtUp, partition, epoch);
         let promoted = PromotionResult {
             fence: fenced_at - begin,
             catch_up: caught_up_at - fenced_at,
             caught_up_at,
             handover,
-            records: u64::try_from(owned.0.next().0 - applied_before.0).unwrap_or(0),
-            method,
-            restarted,
+            records: u64::try_from(standby.newest().next().0 - applied_before.0).unwrap_or(0),
+            method: result.method,
+            restarted: None,
         };
-        let log_time_ms = owned.0.state().summary().log_time_ms;
-        let mut origin = self.origin(owned.0.origin(), input.topic_id());
-        if owned.0.progress().is_none() && next_input > Offset(0) {
+        let (chunks, input_bounds) = reads.map(|FirstReads { chunks, input_bounds }| (chunks, input_bounds)).unzip();
+        Ok(Fenced { result, input, early_read: offsets.zip(chunks), input_bounds, prefetched_for, begin, promoted })
+    }
+
+    /// Fences. The replica has usually applied the last commit already, so that commit is read back in the same round trips.
+    async fn fence(
+        &self,
+        begin: Instant,
+        offsets: Option<&[(Topic, Offset)]>,
+    ) -> Result<(FenceResult, Option<FirstReads>), TenureEnd> {
+        let attempt = || async {
+            match offsets {
+                Some(offsets) => self.log.fence_and_read(self.partition, offsets).await,
+                None => Ok((self.log.fence(self.partition).await?, None)),
+            }
+        };
+        self.retry_until_deadline(begin, attempt).await
+    }
+
+    /// Checks that the replica may lead, repairs what Kafka has lost, and returns the next input offset.
+    async fn prepare(&self, owned: &mut OwnedReplica<M>, fenced: &mut Fenced) -> Result<Offset, TenureEnd> {
+        let Fenced { result, input, promoted, .. } = fenced;
+        if !owned.replica.is_detached() {
+            let is_at_end = invariants::promoted_at_log_end(owned.replica.next(), result.changelog_end);
+            invariants::uphold(is_at_end, Some(self.partition));
+        }
+        if let Eligibility::Overtaken(seen) = owned.replica.may_begin(self.epoch(), self.is_renewed) {
+            return Err(TenureEnd::Overtaken(seen));
+        }
+        self.check_origin(&owned.replica, &**input)?;
+        self.recover(owned, &mut *result.writer, fenced.early_read.take()).await?;
+        let restarts = |origin: Option<&Arc<Origin>>| origin.map(|origin| (origin.begun_anew_at, origin.reseeded_at));
+        if restarts(fenced.prefetched_for.as_ref()) != restarts(owned.replica.origin()) {
+            // Discard the prefetched input, because an input restart or a reseed may have moved the input offset.
+            input.unassign(self.partition).map_err(|error| TenureEnd::Failed(error.to_string()))?;
+        }
+        let (next, restarted) =
+            self.begin_input(&mut owned.replica, &mut **input, fenced.input_bounds, fenced.begin).await?;
+        promoted.handover.compare(self.partition, next);
+        promoted.restarted = restarted;
+        Ok(next)
+    }
+
+    fn activate(
+        self,
+        mut owned: OwnedReplica<M>,
+        fenced: Fenced,
+        next_input: Offset,
+    ) -> (ActiveLoop<M>, PromotionResult) {
+        let (Fenced { result, input, promoted, .. }, replica, now) = (fenced, &mut owned.replica, Instant::now());
+        self.status.update(|status| {
+            status.role = Role::Active;
+            status.epoch = self.epoch();
+            status.waiting_since = status.waiting_since.filter(|_| self.is_renewed);
+            status.waited = RecentMax::new(RECENT_PERIOD, now);
+            status.observe(replica);
+        });
+        let log_time_ms = replica.state().summary().log_time_ms;
+        let mut origin = self.origin(replica.origin(), input.topic_id());
+        if replica.progress().is_none() && next_input > Offset(0) {
             // Record that the state does not cover the input from offset 0, so that verification starts at this commit.
             origin.begun_anew_at = 1;
         }
         if let Some((_, restart)) = &promoted.restarted {
-            let commit = owned.0.progress().map_or(0, |progress| progress.commit) + 1;
-            owned.0.state_mut().count_lost(restart.record(&mut origin, commit));
+            let commit = replica.progress().map_or(0, |progress| progress.commit) + 1;
+            replica.state_mut().count_lost(restart.record(&mut origin, commit));
         }
-        owned.0.set_tenure_origin(origin);
-        let running = ActiveLoop {
+        replica.set_tenure_origin(origin);
+        let active = ActiveLoop {
             owned,
-            writer: Some(writer),
-            committer: None,
-            is_committing: false,
-            commit_bytes_max: self.rules.commit_bytes_max,
+            writer: Some(result.writer),
+            in_flight: None,
+            commit_bytes_max: self.options.commit_bytes_max,
             input,
             next_input,
             batch_begin: next_input,
             committed_input: next_input,
-            committed_at: Instant::now(),
-            reported_at: Instant::now(),
-            clock: InputClock::new(log_time_ms, Instant::now()),
+            committed_at: now,
+            reported_at: now,
+            clock: InputClock::new(log_time_ms, now),
             position: ReadPosition::Unread,
-            watch: EndWatch::default(),
+            watched: self.scheduler.watch_offsets(&self.log, self.partition),
+            done: None,
+            has_checked_rules: false,
             is_held: false,
             oldest_ms: None,
             first_record_ms: None,
             tenure: self,
         };
-        Ok((running, promoted))
-    }
-
-    /// Fences. The replica has usually applied the last commit already, so that commit is read back in the same round trips.
-    fn fence(&self, begin: Instant) -> Result<(FenceResult, Option<EarlyRead>, Option<Bounds>), TenureEnd> {
-        self.statuses.pacer().begin_promotion(self.partition, begin);
-        let offsets = self.statuses.get(self.partition).and_then(|status| {
-            let receipts = &status.origin.as_ref()?.receipts;
-            let (output, letters) = (receipts.output.as_ref()?.from, receipts.dead_letters.as_ref()?.from);
-            Some(vec![
-                (Topic::Output, output),
-                (Topic::DeadLetters, letters),
-                (Topic::Changelog, status.progress_offset?),
-            ])
-        });
-        let (fenced, reads) = self.retry_until_deadline(begin, || match &offsets {
-            Some(offsets) => self.log.fence_and_read(self.partition, offsets),
-            None => Ok((self.log.fence(self.partition)?, None)),
-        })?;
-        let (chunks, input_bounds) = reads.map(|FirstReads { chunks, input_bounds }| (chunks, input_bounds)).unzip();
-        Ok((fenced, offsets.zip(chunks), input_bounds))
-    }
-
-    /// Starts fetching the input at the last offset that the replica knows. Records that turn out to be consumed are skipped later.
-    pub(super) fn read_ahead(&self, input: &mut dyn Reader) -> Result<(), TenureEnd> {
-        let Some(ReplicaStatus { progress: Some(progress), origin, .. }) = self.statuses.get(self.partition) else {
-            return Ok(());
-        };
-        let leader_epoch = origin.and_then(|origin| origin.input_leader_epoch);
-        input
-            .resume(self.partition, progress.next_input_offset, leader_epoch)
-            .map_err(|error| TenureEnd::Failed(error.to_string()))
-    }
-
-    /// Waits until the replica has reached the end of the changelog at least once, and returns its status.
-    fn wait_for_end(&self, begin: Instant) -> Result<ReplicaStatus<M::Counters>, TenureEnd> {
-        loop {
-            match self.statuses.get(self.partition) {
-                Some(status) if status.role == Role::Divergent => return Err(TenureEnd::Failed(self.problem())),
-                Some(status) if status.caught_up_at.is_some() => return Ok(status),
-                _ => {}
-            }
-            self.check_deadline(begin, || "read to its end".to_owned())?;
-            thread::sleep(CHECK_INTERVAL);
-        }
+        (active, promoted)
     }
 
     /// Bars the promotion if the changelog belongs to another cluster or to a replaced input topic.
-    fn check_origin(
-        &self,
-        found: Option<&Arc<Origin>>,
-        next: Option<Offset>,
-        input: &dyn Reader,
-    ) -> Result<(), TenureEnd> {
+    fn check_origin(&self, replica: &Replica<M>, input: &dyn Reader) -> Result<(), TenureEnd> {
+        let (found, next) = (replica.origin(), replica.next_input());
         let Some(origin) = found else { return Ok(()) };
-        let foreign = origin.cluster_mismatch(&self.writer.cluster_id);
-        let may_restart = self.control.requested_restart().is_some();
+        let foreign = origin.cluster_mismatch(&self.order.cluster_id);
+        let may_restart = self.directives.read(Directive::requested_restart).is_some();
         let replaced = || origin.topic_mismatch(&input.topic_id(), next.unwrap_or_default()).filter(|_| !may_restart);
         let code = if foreign.is_some() { Problem::ChangelogForeign } else { Problem::InputReplaced };
         foreign.or_else(replaced).map_or(Ok(()), |why| {
@@ -211,7 +240,7 @@ impl<M: StateMachine> Tenure<M> {
 
     /// Positions the input reader at the committed offset, the configured start, or the position of a requested
     /// restart.
-    fn begin_input(
+    async fn begin_input(
         &self,
         replica: &mut Replica<M>,
         input: &mut dyn Reader,
@@ -219,20 +248,27 @@ impl<M: StateMachine> Tenure<M> {
         begin: Instant,
     ) -> Result<(Offset, Option<(OperationId, InputRestart)>), TenureEnd> {
         let failed = |error: LogError| TenureEnd::Failed(error.to_string());
-        let look_up = || self.retry_until_deadline(begin, || self.log.bounds(Topic::Input, self.partition));
-        let (first, end) = bounds.map_or_else(look_up, Ok)?;
+        let (first, end) = match bounds {
+            Some(bounds) => bounds,
+            None => self.retry_until_deadline(begin, || self.log.range(Topic::Input, self.partition)).await?,
+        };
         replica.publisher.replay_end = end;
         let Some(next) = replica.next_input() else {
-            let start = match self.rules.input_start {
+            let start = match self.order.input_start {
                 StartPosition::Earliest => first,
                 StartPosition::Latest => end,
-                StartPosition::AtMs(time_ms) => self
-                    .retry_until_deadline(begin, || self.log.offset_for_time(Topic::Input, self.partition, time_ms))?,
+                StartPosition::AtMs(time_ms) => {
+                    let (partitions, spec) = ([(Topic::Input, self.partition)], OffsetSpec::Since(time_ms));
+                    let look_up = || async { self.log.offsets(&partitions, spec).await.remove(0) };
+                    // `end` is older than this lookup, so a record that has arrived since is not skipped.
+                    let since = self.retry_until_deadline(begin, look_up).await?;
+                    if since.0 < 0 { end } else { since.min(end) }
+                }
             };
             input.assign(self.partition, start).map_err(failed)?;
             return Ok((start, None));
         };
-        if let Some((operation, position)) = self.control.requested_restart()
+        if let Some((operation, position)) = self.directives.read(Directive::requested_restart)
             && let (Some(progress), origin) = (replica.progress(), replica.origin().map(Arc::as_ref))
             && let Some(restart) = InputRestart::plan(progress, origin, &input.topic_id(), (first, end), position)
         {
@@ -274,72 +310,65 @@ impl<M: StateMachine> Tenure<M> {
         let before = before.map(|before| (**before).clone()).unwrap_or_default();
         // Keep the previous topic id if the broker reports none.
         let input_topic_id = if input_topic_id.is_empty() { before.input_topic_id } else { input_topic_id };
-        Origin { input_topic_id, cluster_id: self.writer.cluster_id.clone(), node: self.writer.node.clone(), ..before }
+        Origin { input_topic_id, cluster_id: self.order.cluster_id.to_string(), node: self.node_name.clone(), ..before }
     }
 
     /// Retries while Kafka is unavailable, until the promotion times out or is cancelled.
-    fn retry_until_deadline<T>(
+    async fn retry_until_deadline<T, F: Future<Output = Result<T, LogError>>>(
         &self,
         begin: Instant,
-        mut attempt: impl FnMut() -> Result<T, LogError>,
+        attempt: impl Fn() -> F,
     ) -> Result<T, TenureEnd> {
         let mut last_error = String::new();
         loop {
-            match attempt() {
+            match attempt().await {
                 Ok(done) => return Ok(done),
-                Err(_) if self.control.ending() => return Err(TenureEnd::Stopped),
-                Err(LogError::Unavailable(error)) if begin.elapsed() < self.rules.promote_timeout => {
-                    self.statuses.meters().count(&KAFKA_ERRORS, &["writer", "retriable"]);
+                Err(_) if self.ending().is_some() => return Err(TenureEnd::Stopped),
+                Err(LogError::Unavailable(error)) if !self.has_timed_out(begin) => {
+                    self.status.node.meters().count(&KAFKA_ERRORS, &["writer", "retriable"]);
                     // Retries are frequent, so log only when the error changes.
                     if last_error != error {
-                        tracing::warn!(partition = %self.partition, epoch = %self.epoch, error, "promotion waits for kafka");
+                        tracing::warn!(partition = %self.partition, epoch = %self.epoch(), error, "promotion waits for kafka");
                         last_error = error;
                     }
-                    thread::sleep((begin.elapsed() / 4).clamp(RETRY_AFTER, RETRY_AFTER_MAX));
+                    task::sleep((begin.elapsed() / 4).clamp(RETRY_AFTER, RETRY_AFTER_MAX)).await;
                 }
                 Err(error) => return Err(TenureEnd::Failed(error.to_string())),
             }
         }
     }
 
-    fn check_deadline(&self, begin: Instant, what: impl Fn() -> String) -> Result<(), TenureEnd> {
-        if self.control.ending() {
-            return Err(TenureEnd::Stopped);
-        }
-        let within = self.rules.promote_timeout;
-        if begin.elapsed() > within && !self.statuses.get(self.partition).is_some_and(|status| status.reseeding) {
-            return Err(TenureEnd::Failed(format!(
-                "the changelog was not {} within {} ms",
-                what(),
-                within.as_millis()
-            )));
-        }
-        Ok(())
-    }
-
-    /// Describes the replica's current problem, for an error message.
-    fn problem(&self) -> String {
-        let status = self.statuses.get(self.partition);
-        status
-            .and_then(|status| status.problem)
-            .map_or_else(|| "it no longer exists".to_owned(), |problem| problem.text)
-    }
-
-    fn wait_for_replica(
-        &self,
-        receiver: &Receiver<OwnedReplica<M>>,
+    /// Lets the standby apply one fetch. Fails if the promotion has timed out before the changelog was `what`.
+    async fn follow_in_time(
+        &mut self,
+        standby: &mut Standby<M>,
         begin: Instant,
-        lso: Offset,
-    ) -> Result<OwnedReplica<M>, TenureEnd> {
-        loop {
-            match receiver.recv_timeout(POLL) {
-                Ok(owned) => return Ok(owned),
-                Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => {
-                    return Err(TenureEnd::Failed(format!("the replica cannot be used: {}", self.problem())));
-                }
-            }
-            self.check_deadline(begin, || format!("applied to its end ({lso})"))?;
+        what: &str,
+    ) -> Result<(), Interruption> {
+        let within = self.options.promote_timeout;
+        if self.has_timed_out(begin) && !standby.is_rebuilding() && self.ending().is_none() {
+            let error = format!("the changelog was not {what} within {} ms", within.as_millis());
+            return Err(TenureEnd::Failed(error).into());
         }
+        self.follow(standby, CHECK_INTERVAL).await
     }
+
+    /// The timeout starts again whenever another promotion of the node succeeds, as it does in the planner.
+    fn has_timed_out(&self, begin: Instant) -> bool {
+        self.scheduler.pacer().last_success(begin).elapsed() > self.options.promote_timeout
+    }
+
+    /// The end of a promotion whose replica has a problem.
+    fn unusable(&self) -> TenureEnd {
+        let problem = self.status.update(|status| status.problem.clone());
+        let text = problem.map_or_else(|| "it is being rebuilt".to_owned(), |problem| problem.text);
+        TenureEnd::Failed(format!("the replica cannot be used: {text}"))
+    }
+}
+
+/// Where each topic has the replica's last commit, if that is known.
+fn last_commit_offsets<M: StateMachine>(replica: &Replica<M>) -> Option<Vec<(Topic, Offset)>> {
+    let receipts = &replica.origin()?.receipts;
+    let (output, letters) = (receipts.output.as_ref()?.from, receipts.dead_letters.as_ref()?.from);
+    Some(vec![(Topic::Output, output), (Topic::DeadLetters, letters), (Topic::Changelog, replica.progress_offset()?)])
 }

@@ -1,7 +1,6 @@
 //! Applies what one poll of the input returns, and advances log time as far as the fetches prove.
 
-use std::cell::Cell;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Event, LogError, Record};
@@ -43,7 +42,7 @@ struct Applier<'a, M: StateMachine> {
     options: ActiveOptions,
     batch_begin: Offset,
     oldest_ms: &'a mut Option<i64>,
-    is_full: &'a Cell<bool>,
+    is_full: &'a AtomicBool,
 }
 
 impl<M: StateMachine> Applier<'_, M> {
@@ -66,12 +65,13 @@ impl<M: StateMachine> Applier<'_, M> {
         *self.oldest_ms = Some(self.oldest_ms.map_or(timestamp_ms, |oldest_ms| oldest_ms.min(timestamp_ms)));
         loop {
             let applied = self.replica.apply(&record, self.batch_begin);
-            self.is_full.set(self.options.is_full(self.replica.pending()));
+            let is_full = self.options.is_full(self.replica.pending());
+            self.is_full.store(is_full, Ordering::Relaxed);
             applied.map_err(ReadOutcome::Again)?;
             if !self.replica.state().is_mid_record() {
                 return Ok(());
             }
-            if self.is_full.get() {
+            if is_full {
                 return Err(ReadOutcome::Full);
             }
         }
@@ -79,34 +79,36 @@ impl<M: StateMachine> Applier<'_, M> {
 }
 
 impl<M: StateMachine> ActiveLoop<M> {
-    pub(super) fn read(&mut self, wait: Duration) -> ReadOutcome {
+    /// Applies what one fetch returns. Unless it `insists`, it stops waiting when a query arrives or the directive changes.
+    pub(super) async fn read(&mut self, wait: Duration, insists: bool) -> ReadOutcome {
         let Self { tenure, owned, input, next_input, position, clock, .. } = self;
-        let (statuses, partition, is_full) = (&tenure.statuses, tenure.partition, Cell::new(false));
+        let (status, is_committing, is_full) = (&tenure.status, self.in_flight.is_some(), AtomicBool::new(false));
         let mut applier = Applier {
-            gate: tenure.gate.as_mut().filter(|gate| gate.is_needed(owned.0.state())),
-            replica: &mut owned.0,
-            options: tenure.rules,
+            gate: tenure.gate.as_mut().filter(|gate| gate.is_needed(owned.replica.state())),
+            replica: &mut owned.replica,
+            options: tenure.options,
             batch_begin: self.batch_begin,
             oldest_ms: &mut self.oldest_ms,
             is_full: &is_full,
         };
         let (mut outcome, mut read_ms, mut failure) = (ReadOutcome::More, None, None);
-        input.poll_until(wait, &is_full, &mut |event| match event {
+        let mut sink = |event: Event<'_>| match event {
             _ if !matches!(outcome, ReadOutcome::More) => {}
             Event::Record(_, record) if record.offset < *next_input => {}
-            Event::Record(..) if is_full.get() => outcome = ReadOutcome::Full,
+            Event::Record(..) if is_full.load(Ordering::Relaxed) => outcome = ReadOutcome::Full,
             Event::Record(_, record) => {
-                (*position, clock.timestamp_ms) = (ReadPosition::Unread, Some(record.timestamp_ms));
+                *position = ReadPosition::Unread;
+                clock.timestamp_ms = Some(record.timestamp_ms);
                 match applier.apply(&record, *read_ms.get_or_insert_with(|| clock.real_time_ms(Now::read()))) {
                     Ok(()) => *next_input = Offset(record.offset.0 + 1),
                     Err(stopped) => outcome = stopped,
                 }
             }
             Event::End(_, end) => {
-                (*next_input, *position) = ((*next_input).max(end), ReadPosition::AtEnd);
-                self.watch.shared.next_input.store(next_input.0, Ordering::Relaxed);
-                let pending = self.is_committing || !applier.replica.pending().is_empty();
-                statuses.update(partition, |status| {
+                *next_input = (*next_input).max(end);
+                *position = ReadPosition::AtEnd;
+                let pending = is_committing || !applier.replica.pending().is_empty();
+                status.update(|status| {
                     status.input_lag_records = Some(0);
                     status.waiting_since = status.waiting_since.filter(|_| pending);
                 });
@@ -120,21 +122,26 @@ impl<M: StateMachine> ActiveLoop<M> {
                 ));
             }
             Event::Error(_, error) => {
-                statuses.meters().count(&KAFKA_ERRORS, &["input", error.class()]);
+                status.node.meters().count(&KAFKA_ERRORS, &["input", error.class()]);
                 failure = Some(error.to_string());
             }
-        });
+        };
+        tokio::select! {
+            biased;
+            () = input.recv(wait, &is_full, &mut sink) => {}
+            () = status.queries.arrived.notified(), if !insists => {}
+            () = tenure.directives.changed(), if !insists => {}
+        }
         self.publish_input(read_ms.is_some(), failure);
         outcome
     }
 
     fn publish_input(&mut self, has_records: bool, failure: Option<String>) {
-        self.watch.shared.next_input.store(self.next_input.0, Ordering::Relaxed);
-        let (partition, now, clock) = (self.tenure.partition, Now::read(), self.owned.0.state().clock());
+        let (partition, now, clock) = (self.tenure.partition, Now::read(), self.owned.replica.state().clock());
         let fetch = self.input.fetch_status(partition);
         self.clock.observe(fetch.and_then(|fetch| fetch.observed), self.next_input);
         let is_ahead = clock.is_used && clock.is_ahead(self.clock.real_time_ms(now));
-        self.tenure.statuses.update(partition, |status| {
+        self.tenure.status.update(|status| {
             status.looped_at = now.instant;
             status.open_transaction = match self.position {
                 ReadPosition::Undecided(offset, since) => Some((offset, since)),
@@ -148,10 +155,10 @@ impl<M: StateMachine> ActiveLoop<M> {
 
     /// Fires the timers that are due at the latest moment up to which the input is consumed.
     pub(super) fn advance_log_time(&mut self) {
-        let (state, next, now) = (self.owned.0.state_mut(), self.next_input, Now::read());
+        let (state, next, now) = (self.owned.replica.state_mut(), self.next_input, Now::read());
         let before = state.clock();
         if let Some(proven_ms) = self.clock.tick(before, next, now).filter(|_| !state.is_mid_record())
-            && self.tenure.rules.fire_timers(state, |state, max| state.tick(next, proven_ms, max))
+            && self.tenure.options.fire_timers(state, |state, max| state.tick(next, proven_ms, max))
             && state.clock().log_time_ms > before.log_time_ms
         {
             self.clock.advanced(now.instant);

@@ -10,71 +10,79 @@ use super::{ActiveLoop, GateState, TenureEnd};
 use crate::control::{TaskKind, TenureEvent};
 
 impl<M: StateMachine> ActiveLoop<M> {
-    /// Runs the queued task, if any, and reports the result.
-    pub(super) fn run_task(&mut self, report: &impl Fn(TenureEvent)) -> Result<(), TenureEnd> {
-        if self.owned.0.state().is_mid_record() {
+    /// Runs the task of the directive, unless it is done, and reports the result.
+    pub(super) async fn run_task(&mut self) -> Result<(), TenureEnd> {
+        if self.owned.replica.state().is_mid_record() {
             return Ok(());
         }
-        if self.tenure.control.take_rules_check() && self.owned.0.state().plan_upgrade(self.next_input).is_some() {
-            self.upgrade_rules()?;
+        let (allows_new_rules, task) = self.tenure.directives.read(|it| (it.allows_new_rules, it.task.clone()));
+        let is_check_due = allows_new_rules && !std::mem::replace(&mut self.has_checked_rules, true);
+        if is_check_due && self.owned.replica.state().plan_upgrade(self.next_input).is_some() {
+            self.upgrade_rules().await?;
         }
-        let Some(task) = self.tenure.control.take_task() else { return Ok(()) };
+        let Some(task) = task.filter(|task| self.done != Some(task.operation)) else { return Ok(()) };
+        self.done = Some(task.operation);
         let result = match &task.kind {
-            TaskKind::Configure(request) => self.configure(request)?,
-            TaskKind::ResetDevice(reset) => self.reset_device(reset, &task.by)?,
-            TaskKind::ResetLogTime => self.reset_log_time(task.operation, &task.by)?,
+            TaskKind::Configure(request) => self.configure(request, allows_new_rules).await?,
+            TaskKind::ResetDevice(reset) => self.reset_device(reset, &task.by).await?,
+            TaskKind::ResetLogTime => self.reset_log_time(task.operation, &task.by).await?,
             TaskKind::RestartInput(_) => Err("the active can read its input, so no restart is needed".to_owned()),
         };
         tracing::info!(partition = %self.tenure.partition, operation = %task.operation, by = task.by, ?result, "task done");
-        report(TenureEvent::TaskEnded(task.operation, result));
+        (self.tenure.report)(TenureEvent::TaskEnded(task.operation, result));
         Ok(())
     }
 
     /// Switches settings at the next input offset. The switch gets its own commit, from which standbys learn it.
-    fn configure(&mut self, request: &SettingsRequest) -> Result<Result<String, String>, TenureEnd> {
-        self.commit_changes()?;
-        let (allows_upgrade, now_ms) = (self.tenure.control.allows_new_rules(), self.clock.real_time_ms(Now::read()));
-        let plan = self.owned.0.state().plan_change(request, self.next_input, allows_upgrade, now_ms);
+    async fn configure(
+        &mut self,
+        request: &SettingsRequest,
+        allows_upgrade: bool,
+    ) -> Result<Result<String, String>, TenureEnd> {
+        self.commit_changes().await?;
+        let now_ms = self.clock.real_time_ms(Now::read());
+        let plan = self.owned.replica.state().plan_change(request, self.next_input, allows_upgrade, now_ms);
         if let Ok(SettingsChange { settings: Some(next), .. }) = &plan {
-            self.commit_settings(Arc::clone(next))?;
-            self.tenure.control.recheck_rules();
+            self.commit_settings(Arc::clone(next)).await?;
+            // The new settings may use other rules.
+            self.has_checked_rules = false;
         }
         Ok(plan.map(|change| change.description))
     }
 
     /// Resets a device at the next input offset, in a commit of its own.
-    fn reset_device(&mut self, reset: &DeviceReset, by: &str) -> Result<Result<String, String>, TenureEnd> {
-        self.commit_changes()?;
-        let plan = self.owned.0.state().plan_reset(reset, self.next_input);
+    async fn reset_device(&mut self, reset: &DeviceReset, by: &str) -> Result<Result<String, String>, TenureEnd> {
+        self.commit_changes().await?;
+        let plan = self.owned.replica.state().plan_reset(reset, self.next_input);
         if let Ok(SettingsChange { settings: Some(next), description }) = &plan {
             if next.hash() != self.replica().settings().hash() {
-                self.commit_settings(Arc::clone(next))?;
+                self.commit_settings(Arc::clone(next)).await?;
             }
             let detail = format!("{} by {by}: {description}", reset.operation);
-            self.tenure.statuses.report_incident(self.tenure.partition, IncidentKind::DeviceReset, detail);
+            self.tenure.status.report_incident(IncidentKind::DeviceReset, detail);
         }
         Ok(plan.map(|change| change.description))
     }
 
-    fn reset_log_time(&mut self, operation: OperationId, by: &str) -> Result<Result<String, String>, TenureEnd> {
-        self.commit_changes()?;
-        let plan = self.owned.0.state().plan_set_back(self.next_input, self.clock.real_time_ms(Now::read()));
+    async fn reset_log_time(&mut self, operation: OperationId, by: &str) -> Result<Result<String, String>, TenureEnd> {
+        self.commit_changes().await?;
+        let plan = self.owned.replica.state().plan_set_back(self.next_input, self.clock.real_time_ms(Now::read()));
         if let Ok(SettingsChange { settings: Some(next), description }) = &plan {
-            self.commit_settings(Arc::clone(next))?;
+            self.commit_settings(Arc::clone(next)).await?;
             let detail = format!("{operation} by {by}: {description}");
-            self.tenure.statuses.report_incident(self.tenure.partition, IncidentKind::LogTimeReset, detail);
-            self.commit_changes()?;
+            self.tenure.status.report_incident(IncidentKind::LogTimeReset, detail);
+            self.commit_changes().await?;
         }
         Ok(plan.map(|change| change.description))
     }
 
     /// Switches to the newest computation rules of this release, starting at the next input offset.
-    fn upgrade_rules(&mut self) -> Result<(), TenureEnd> {
-        self.commit_changes()?;
+    async fn upgrade_rules(&mut self) -> Result<(), TenureEnd> {
+        self.commit_changes().await?;
         let (partition, offset) = (self.tenure.partition, self.next_input);
         match self.replica().state().plan_upgrade(offset) {
             Some(Ok(SettingsChange { settings: Some(next), description })) => {
-                self.commit_settings(next)?;
+                self.commit_settings(next).await?;
                 tracing::info!(%partition, %offset, rules = description, "new rules in force");
             }
             Some(Err(error)) => tracing::error!(%partition, "{error}; the old rules stay"),
@@ -84,22 +92,23 @@ impl<M: StateMachine> ActiveLoop<M> {
     }
 
     /// Commits a state that `verify` can reproduce from its input offset and log time.
-    fn commit_changes(&mut self) -> Result<(), TenureEnd> {
+    async fn commit_changes(&mut self) -> Result<(), TenureEnd> {
         // A full batch, also one of the previous active, may have fired only some timers of the next millisecond.
-        let (next, rules) = (self.next_input, self.tenure.rules);
+        let (next, options) = (self.next_input, self.tenure.options);
         let until_ms = self.replica().state().summary().log_time_ms.saturating_add(1);
-        while !rules.fire_timers(self.replica().state_mut(), |state, max| state.tick(next, until_ms, max)) {
-            self.commit(true)?;
+        while !options.fire_timers(self.replica().state_mut(), |state, max| state.tick(next, until_ms, max)) {
+            self.commit(true).await?;
         }
-        if self.replica().state().summary().has_changes { self.commit(true) } else { self.await_commit() }
+        let has_changes = self.replica().state().summary().has_changes;
+        self.settle(has_changes).await
     }
 
-    fn commit_settings(&mut self, next: Arc<M::Settings>) -> Result<(), TenureEnd> {
+    async fn commit_settings(&mut self, next: Arc<M::Settings>) -> Result<(), TenureEnd> {
         // The new settings may not need the data for which the gate waits.
         self.set_gate_state(GateState::Open);
         self.replica().change_settings(next);
         fail::fail_point!("before_settings_commit");
-        self.commit(true)?;
+        self.commit(true).await?;
         fail::fail_point!("after_settings_commit");
         Ok(())
     }

@@ -7,7 +7,7 @@ use hotspare_types::changelog::{Progress, RESEED_KEY, RestoreOutcome};
 use hotspare_types::invariants::{self, CommitGap};
 use hotspare_types::state_machine::{MachineSettings, StateMachine, recompute_digest};
 
-use super::{DigestMismatch, Replica, check_succession};
+use super::{DigestMismatch, Phase, Position, Replica, check_succession};
 use crate::publisher::Publisher;
 
 /// Evidence that a replica's state differs from the active's state.
@@ -64,7 +64,10 @@ impl<M: StateMachine> Replica<M> {
         let key = key.unwrap_or_default();
         self.next = Offset(offset.0 + 1);
         if key == RESEED_KEY {
-            (self.is_reseeding, self.at_commit) = (value.is_some(), false);
+            self.is_reseeding = value.is_some();
+            if self.position.is_at_commit() {
+                self.position = Position::Unknown;
+            }
             return Ok(false);
         }
         let applied = self.state.restore(key, value);
@@ -72,14 +75,14 @@ impl<M: StateMachine> Replica<M> {
         if self.unreadable.track(offset, key, value, applied.as_ref().err().cloned()) && first {
             tracing::error!(partition = %self.partition(), record = %self.unreadable, "changelog record cannot be read");
         }
-        self.at_commit = matches!(applied, Ok(RestoreOutcome::Progress(_)));
-        self.is_mid_commit = !self.at_commit;
+        self.position = Position::MidCommit;
         self.has_skipped |= matches!(applied, Ok(RestoreOutcome::Unknown));
         let Ok(RestoreOutcome::Progress(progress)) = applied else { return Ok(false) };
+        self.position = Position::AtCommit;
         // Ignore the settings of commits that a later reseed has superseded.
         let is_superseded = progress.commit < self.reseeded_at;
         if !is_superseded {
-            self.follow_settings(progress.semantics_hash).inspect_err(|_| self.at_commit = false)?;
+            self.follow_settings(progress.semantics_hash).inspect_err(|_| self.position = Position::Unknown)?;
         }
         if progress.epoch > self.epoch_seen {
             // Another tenure has begun, so drop the copies of recent outputs that this replica kept as the active.
@@ -136,7 +139,9 @@ impl<M: StateMachine> Replica<M> {
     pub fn reached_end(&mut self, end: Offset) -> SyncState {
         self.next = self.next.max(end);
         let sync_state = self.sync_state();
-        self.following |= sync_state == SyncState::InSync;
+        if sync_state == SyncState::InSync {
+            self.phase = Phase::InSync;
+        }
         sync_state
     }
 
@@ -193,6 +198,6 @@ impl<M: StateMachine> Replica<M> {
     /// Whether the replica has applied everything before `until` and is not in the middle of a later commit.
     #[must_use]
     pub fn has_applied(&self, until: Offset) -> bool {
-        self.next == until || (self.next > until && (!self.is_mid_commit || self.is_reseeding))
+        self.next == until || (self.next > until && (self.position != Position::MidCommit || self.is_reseeding))
     }
 }

@@ -6,7 +6,7 @@ use hotspare_types::Offset;
 use hotspare_types::changelog::{PROGRESS_KEY, Progress};
 use hotspare_types::state_machine::StateMachine;
 
-use super::{DigestChecks, Replica};
+use super::{Attachment, DigestChecks, Position, Replica};
 use crate::reseed::ReseedCommit;
 
 impl<M: StateMachine> Replica<M> {
@@ -26,18 +26,18 @@ impl<M: StateMachine> Replica<M> {
     /// Whether the state is complete and has the digest of its commit.
     #[must_use]
     pub(crate) fn is_proven(&self) -> bool {
-        self.digest_equal() == Some(true) && !self.is_mid_commit && !self.is_reseeding
+        self.digest_equal() == Some(true) && self.position != Position::MidCommit && !self.is_reseeding
     }
 
     /// Whether the changelog lacks this state, so that the replica must reseed before it commits.
     #[must_use]
     pub(crate) fn is_detached(&self) -> bool {
-        self.is_detached
+        matches!(self.attachment, Attachment::Detached { .. })
     }
 
     /// Marks the state as one that the changelog lacks.
     pub fn detach(&mut self) {
-        (self.is_detached, self.fallback) = (true, None);
+        self.attachment = Attachment::Detached { fallback: None };
     }
 
     /// Before a promotion, keeps the older replica that was `rebuilt` from the changelog, if replaying the input from it
@@ -45,31 +45,37 @@ impl<M: StateMachine> Replica<M> {
     pub(crate) fn set_fallback(&mut self, rebuilt: Box<Self>) {
         let lineage = |replica: &Self| Some((replica.progress()?.semantics_hash, replica.origin()?.begun_anew_at));
         self.epoch_seen = self.epoch_seen.max(rebuilt.epoch_seen);
-        self.fallback = Some(rebuilt).filter(|rebuilt| rebuilt.is_proven() && lineage(rebuilt) == lineage(self));
+        let fallback = Some(rebuilt).filter(|rebuilt| rebuilt.is_proven() && lineage(rebuilt) == lineage(self));
+        self.attachment = Attachment::Detached { fallback };
+    }
+
+    pub(crate) fn fallback(&self) -> Option<&Self> {
+        if let Attachment::Detached { fallback } = &self.attachment { fallback.as_deref() } else { None }
     }
 
     /// Takes the replica that [`Replica::set_fallback`] has kept.
     pub(crate) fn take_fallback(&mut self) -> Option<Box<Self>> {
-        self.fallback.take()
+        if let Attachment::Detached { fallback } = &mut self.attachment { fallback.take() } else { None }
     }
 
     /// The offset from which to follow the changelog. The replica reads its last progress record again, to [`Replica::confirm`] it.
     pub fn rewind(&mut self) -> Offset {
-        let offset = self.progress_offset.filter(|_| self.at_commit);
-        self.is_unconfirmed = offset.is_some();
-        self.next = offset.map_or(self.next, |offset| Offset(offset.0 + 1));
-        offset.unwrap_or(self.next)
+        let offset = self.progress_offset.filter(|_| self.position.is_at_commit());
+        let Some(offset) = offset else { return self.next };
+        self.position = Position::Unconfirmed;
+        self.next = Offset(offset.0 + 1);
+        offset
     }
 
     /// Whether the replica has yet to reread its last progress record after [`Replica::rewind`].
     #[must_use]
     pub(crate) fn is_unconfirmed(&self) -> bool {
-        self.is_unconfirmed
+        self.position == Position::Unconfirmed
     }
 
     /// Takes the first record after [`Replica::rewind`]. Returns whether it is the replica's last progress record.
     pub fn confirm(&mut self, offset: Offset, value: Option<&[u8]>) -> bool {
-        self.is_unconfirmed = false;
+        self.position = Position::AtCommit;
         self.progress_offset == Some(offset) && self.progress().map(Progress::encode).as_deref() == value
     }
 
@@ -104,7 +110,8 @@ impl<M: StateMachine> Replica<M> {
     pub(crate) fn reseeded(&mut self, commit: ReseedCommit<M::Counters>) {
         let applied = self.state.restore(PROGRESS_KEY, Some(&commit.progress.encode()));
         debug_assert!(applied.is_ok(), "a progress record of this state: {applied:?}");
-        (self.is_detached, self.reseeded_at) = (false, commit.progress.commit);
+        self.attachment = Attachment::Attached;
+        self.reseeded_at = commit.progress.commit;
         self.advance_to_own_commit(commit.progress.epoch, commit.origin, commit.committed);
     }
 

@@ -13,7 +13,7 @@ use hotspare_types::record::InputRecord;
 use hotspare_types::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{Epoch, Offset};
 
-use super::{Replica, check_succession};
+use super::{Phase, Position, Replica, check_succession};
 use crate::audit::Expectation;
 use crate::transaction::Transaction;
 
@@ -82,7 +82,7 @@ impl<M: StateMachine> Replica<M> {
     /// Seals the open batch into a transaction. The next batch may be filled, but not sealed, while this transaction is
     /// in flight.
     pub fn transaction(&mut self, epoch: Epoch, next_input: Offset) -> Transaction {
-        debug_assert!(!self.is_in_flight, "a transaction before the last one is committed");
+        debug_assert!(self.phase != Phase::InFlight, "a transaction before the last one is committed");
         let before = self.progress().map(Progress::as_commit);
         let batch = self.state.seal(epoch, next_input);
         let after = batch.progress.as_commit();
@@ -90,7 +90,7 @@ impl<M: StateMachine> Replica<M> {
         let checked = before.map_or(Ok(()), |before| check_succession(before, &after, origin, CommitGap::None));
         invariants::uphold(checked, Some(self.partition()));
         let (repaired, origin) = (self.repair(&batch), origin.cloned().unwrap_or_default());
-        self.is_in_flight = true;
+        self.phase = Phase::InFlight;
         let mut transaction = Transaction::new(batch, repaired, origin);
         self.publisher.prepare(&mut transaction);
         transaction
@@ -116,7 +116,6 @@ impl<M: StateMachine> Replica<M> {
 
     /// Records that Kafka has committed the transaction.
     pub fn committed(&mut self, transaction: &Transaction, committed: CommitResult) {
-        self.is_in_flight = false;
         self.advance_to_own_commit(transaction.commit.epoch, transaction.origin.clone(), committed);
         self.publisher.committed(transaction);
         self.poisoned = self.poisoned.split_off(&transaction.next_input());
@@ -132,8 +131,10 @@ impl<M: StateMachine> Replica<M> {
     ) {
         self.set_origin(Some(origin));
         self.unreadable.clear();
-        (self.next, self.progress_offset) = (changelog_next, Some(Offset(changelog_next.0 - 1)));
-        (self.following, self.at_commit, self.is_mid_commit) = (true, true, false);
+        self.next = changelog_next;
+        self.progress_offset = Some(Offset(changelog_next.0 - 1));
+        self.phase = Phase::InSync;
+        self.position = Position::AtCommit;
         self.epoch_seen = self.epoch_seen.max(epoch);
     }
 
@@ -141,10 +142,10 @@ impl<M: StateMachine> Replica<M> {
     /// commit succeeded.
     pub fn stand_by(&mut self) {
         self.mismatch = None;
-        self.following = false;
+        let phase = std::mem::replace(&mut self.phase, Phase::CatchingUp);
         // A deliberate bug that the simulation must detect.
         fail::fail_point!("stand_by_without_undo", |_| ());
-        if std::mem::take(&mut self.is_in_flight) {
+        if phase == Phase::InFlight {
             fail::fail_point!("stand_by_without_taking_back", |_| self.state.roll_back());
             self.state.unseal();
         } else {

@@ -19,7 +19,7 @@ pub const RECENT_PERIOD: Duration = Duration::from_secs(10);
 /// The max number of characters of a problem text in a heartbeat.
 const PROBLEM_CHARS_MAX: usize = 1_000;
 
-/// The status that a replica's thread last reported.
+/// The status that a replica's task last published.
 #[derive(Debug, Clone)]
 pub struct ReplicaStatus<C> {
     pub role: Role,
@@ -31,8 +31,6 @@ pub struct ReplicaStatus<C> {
     pub lso: Offset,
     /// When everything before the last stable offset was last known to be applied.
     pub caught_up_at: Option<Instant>,
-    /// The end offset of the changelog when the replica last reached it.
-    pub end_seen: Option<Offset>,
     /// When the last commit was applied or written.
     pub commit_at: Option<Instant>,
     /// The last progress record.
@@ -42,6 +40,8 @@ pub struct ReplicaStatus<C> {
     /// The total number of input items consumed; one record can hold several. Counted separately, to check that the outcome
     /// counters add up.
     pub consumed: u64,
+    /// When that number last grew.
+    pub consumed_at: Option<Instant>,
     /// Readings per second in this partition, across tenures.
     pub rate: Rate,
     /// The number of series in the state.
@@ -59,9 +59,9 @@ pub struct ReplicaStatus<C> {
     pub checks: DigestChecks,
     /// Changelog records that cannot be read and were not replaced yet.
     pub unreadable_records: usize,
-    /// When the replica's thread last completed a loop iteration or a Kafka call.
+    /// When the replica's task last completed a loop iteration or a Kafka call.
     pub looped_at: Instant,
-    /// Whether the replica's thread is blocked in a Kafka call.
+    /// Whether the replica's task waits in a Kafka call.
     pub in_kafka_call: bool,
     /// Since when input has been waiting for the active to commit, or `None` if no input waits.
     pub waiting_since: Option<Instant>,
@@ -130,11 +130,11 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             applied: Offset(0),
             lso: Offset(0),
             caught_up_at: None,
-            end_seen: None,
             commit_at: None,
             progress: None,
             progress_offset: None,
             consumed: 0,
+            consumed_at: None,
             rate: Rate::default(),
             series: 0,
             state_bytes: 0,
@@ -172,6 +172,9 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
         if commit(self.progress.as_ref()) != commit(replica.progress()) {
             self.progress = replica.progress().cloned();
             self.commit_at = Some(Instant::now());
+            if summary.consumed > self.consumed {
+                self.consumed_at = self.commit_at;
+            }
             self.consumed = summary.consumed;
             self.failure = None;
         }
@@ -202,7 +205,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
         barred.or_else(|| self.problem.clone()).or_else(failure).or_else(|| self.input.problem())
     }
 
-    /// The time since the thread's last loop iteration, or zero during a Kafka call.
+    /// The time since the task's last loop iteration, or zero during a Kafka call.
     #[must_use]
     pub fn loop_age(&self) -> Duration {
         if self.in_kafka_call { Duration::ZERO } else { self.looped_at.elapsed() }
@@ -214,6 +217,19 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
         let since =
             self.waiting_since.filter(|_| self.role == Role::Active && (!self.is_held || self.problem.is_some()));
         since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    pub(crate) fn set_in_kafka_call(&mut self, is_in_call: bool) {
+        self.in_kafka_call = is_in_call;
+        self.looped_at = Instant::now();
+    }
+
+    /// Ends a reseed or a rebuild. The planner must not mistake its duration for a stall.
+    pub(crate) fn end_reseeding(&mut self) {
+        if std::mem::take(&mut self.reseeding) {
+            self.looped_at = Instant::now();
+            self.waiting_since = self.waiting_since.and(Some(self.looped_at));
+        }
     }
 
     /// Records that the waiting input has been committed.
@@ -229,9 +245,12 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
         (self.lso.0 - self.applied.0).max(0)
     }
 
-    pub(super) fn report(&self, partition: PartitionId) -> ReplicaReport {
-        let age_ms = |at: Instant| i64::try_from(at.elapsed().as_millis()).unwrap_or(i64::MAX);
-        let lag_ms = if self.lag_records() == 0 { 0 } else { self.caught_up_at.map_or(i64::MAX, age_ms) };
+    /// The short report for the heartbeat.
+    #[must_use]
+    pub fn report(&self, partition: PartitionId, now: Instant) -> ReplicaReport {
+        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let age_ms = |at: Instant| ms(now.saturating_duration_since(at));
+        let lag_ms = if self.lag_records() == 0 { 0 } else { self.caught_up_at.map_or(u64::MAX, age_ms) };
         let problem = self.main_problem();
         ReplicaReport {
             partition,
@@ -240,15 +259,15 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             applied: self.applied,
             lso: self.lso,
             lag_records: self.lag_records(),
-            lag_ms,
+            lag_ms: lag_ms.try_into().unwrap_or(i64::MAX),
             commit: self.progress.as_ref().map_or(0, |progress| progress.commit),
-            commit_age_ms: self.commit_at.map(|at| at.elapsed().as_millis().try_into().unwrap_or(u64::MAX)),
+            commit_age_ms: self.commit_at.map(age_ms),
             input_lag_records: self.input_lag_records,
             digest_equal: self.digest_equal,
-            loop_age_ms: self.loop_age().as_millis().try_into().unwrap_or(u64::MAX),
-            waiting_ms: self.waiting().as_millis().try_into().unwrap_or(u64::MAX),
-            waited_ms: self.waited.get(Instant::now()).as_millis().try_into().unwrap_or(u64::MAX),
-            unreadable_ms: self.input.unreadable_for().as_millis().try_into().unwrap_or(u64::MAX),
+            loop_age_ms: if self.in_kafka_call { 0 } else { age_ms(self.looped_at) },
+            waiting_ms: ms(self.waiting()),
+            waited_ms: ms(self.waited.get(now)),
+            unreadable_ms: ms(self.input.unreadable_for()),
             next_input: self.progress.as_ref().map(|progress| progress.next_input_offset),
             readings_per_s: self.rate.per_s(),
             problem_code: problem.as_ref().map(|problem| problem.code),
@@ -257,9 +276,10 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             awaits_first_commit: self.role == Role::Active
                 && self.progress.as_ref().is_none_or(|progress| progress.epoch < self.epoch),
             reseeding: self.reseeding && matches!(self.role, Role::Promoting | Role::Active),
-            open_transaction: self.open_transaction.filter(|_| self.role == Role::Active).map(|(offset, since)| {
-                OpenTransaction { offset, for_ms: since.elapsed().as_millis().try_into().unwrap_or(u64::MAX) }
-            }),
+            open_transaction: self
+                .open_transaction
+                .filter(|_| self.role == Role::Active)
+                .map(|(offset, since)| OpenTransaction { offset, for_ms: age_ms(since) }),
         }
     }
 }

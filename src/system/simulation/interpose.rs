@@ -29,7 +29,7 @@ pub(super) fn begin(seed: u64) {
 }
 
 /// Whether this thread runs a simulation.
-pub(super) fn is_running() -> bool {
+pub(crate) fn is_running() -> bool {
     NOW.get().is_some()
 }
 

@@ -2,12 +2,14 @@
 #![allow(unsafe_code)]
 
 pub(super) mod network;
+pub(super) mod timers;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::task::Waker;
 use std::time::Duration;
 
 use corosensei::stack::DefaultStack;
@@ -19,6 +21,7 @@ use tokio::task::JoinHandle;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use self::network::{Cut, Network};
+use self::timers::Timers;
 use super::{Number, interpose};
 
 const STEP: Duration = Duration::from_millis(1);
@@ -46,6 +49,9 @@ pub(super) struct Shared {
     hosts: Vec<Host>,
     threads: BTreeMap<Number, Thread>,
     threads_made: Number,
+    /// The thread that is running.
+    running: Option<Number>,
+    timers: Timers,
     stacks: Vec<DefaultStack>,
     now: Duration,
     trace: Xxh3Default,
@@ -65,8 +71,17 @@ struct Thread {
     host: HostId,
     name: String,
     wake_at: Duration,
+    parking: Parking,
     /// The thread's suspended coroutine; `None` while the thread is running.
     coroutine: Option<Coroutine<(), Duration, ()>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Parking {
+    Running,
+    Parked,
+    /// The next call of [`park`] returns at once.
+    Unparked,
 }
 
 thread_local! {
@@ -123,6 +138,34 @@ pub(super) fn yield_now() {
     suspend(Duration::ZERO);
 }
 
+/// The running thread, or `None` in an async task of tokio.
+pub(super) fn current() -> Option<Number> {
+    with(|shared| shared.running)
+}
+
+pub(super) fn park() {
+    let is_unparked = with(|shared| {
+        let Some(thread) = shared.running.and_then(|number| shared.threads.get_mut(&number)) else { return false };
+        let is_unparked = thread.parking == Parking::Unparked;
+        thread.parking = if is_unparked { Parking::Running } else { Parking::Parked };
+        is_unparked
+    });
+    if !is_unparked {
+        suspend(Duration::MAX);
+    }
+}
+
+pub(super) fn unpark(number: Number) {
+    with(|shared| match shared.threads.get_mut(&number) {
+        Some(thread) if thread.parking == Parking::Parked => {
+            thread.parking = Parking::Running;
+            thread.wake_at = shared.now;
+        }
+        Some(thread) => thread.parking = Parking::Unparked,
+        None => {}
+    });
+}
+
 /// Sleeps for the disk delay of the running host. Async tasks skip the delay, because they would block the whole host.
 pub(super) fn wait_for_disk() {
     let delay = with(|shared| {
@@ -148,7 +191,7 @@ pub(super) fn spawn(name: String, body: impl FnOnce() + 'static) -> Number {
         });
         shared.threads_made += 1;
         let number = shared.threads_made;
-        let thread = Thread { host, name, wake_at: shared.now, coroutine: Some(coroutine) };
+        let thread = Thread { host, name, wake_at: shared.now, parking: Parking::Running, coroutine: Some(coroutine) };
         shared.threads.insert(number, thread);
         number
     })
@@ -162,13 +205,14 @@ fn resume(number: Number) -> bool {
         let coroutine = thread.coroutine.take()?;
         let (host, name) = (thread.host, thread.name.clone());
         shared.note(&name, &[number, shared.now.as_millis() as u64]);
-        Some((coroutine, host))
+        Some((coroutine, host, shared.running.replace(number)))
     });
-    let Some((mut coroutine, host)) = taken else { return false };
+    let Some((mut coroutine, host, caller)) = taken else { return false };
     let (before, yielder) = (enter(Some(host)), YIELDER.take());
     let result = catch_unwind(AssertUnwindSafe(|| coroutine.resume(())));
     YIELDER.set(yielder);
     enter(before);
+    with(|shared| shared.running = caller);
     with(|shared| match result {
         Ok(CoroutineResult::Yield(until)) => {
             if let Some(thread) = shared.threads.get_mut(&number) {
@@ -246,6 +290,8 @@ impl Simulation {
             hosts: host_names.iter().map(|_| Host::default()).collect(),
             threads: BTreeMap::new(),
             threads_made: 0,
+            running: None,
+            timers: Timers::default(),
             stacks: Vec::new(),
             now: Duration::ZERO,
             trace: Xxh3Default::new(),
@@ -383,6 +429,7 @@ impl Simulation {
             shared.shuffle(&mut hosts);
             shared.now
         });
+        with(|shared| shared.timers.take_due(now)).for_each(Waker::wake);
         for host in hosts {
             self.step_host(host, now);
         }
@@ -420,5 +467,7 @@ impl Drop for Simulation {
         for host in self.processes.keys().copied().collect::<Vec<_>>() {
             self.crash(host, Crash::Power);
         }
+        // The tasks of killed processes run no destructors.
+        mem::forget(with(|shared| mem::take(&mut shared.timers)));
     }
 }

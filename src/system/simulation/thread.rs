@@ -48,6 +48,31 @@ pub fn sleep(time: Duration) {
 }
 
 #[derive(Debug)]
+pub enum Thread {
+    Real(std::thread::Thread),
+    /// An async task of tokio has no number, and must not park.
+    Simulated(Option<Number>),
+}
+
+impl Thread {
+    pub fn unpark(&self) {
+        match self {
+            Self::Real(thread) => thread.unpark(),
+            Self::Simulated(number) => number.iter().copied().for_each(scheduler::unpark),
+        }
+    }
+}
+
+#[must_use]
+pub fn current() -> Thread {
+    if is_running() { Thread::Simulated(scheduler::current()) } else { Thread::Real(std::thread::current()) }
+}
+
+pub fn park() {
+    if is_running() { scheduler::park() } else { std::thread::park() }
+}
+
+#[derive(Debug)]
 pub enum JoinHandle<T> {
     Real(std::thread::JoinHandle<T>),
     Simulated { number: Number, result: Arc<Mutex<Option<T>>> },

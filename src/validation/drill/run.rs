@@ -10,6 +10,7 @@ use hotspare_cluster::Verdict;
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, Topic, Topics as _};
 use hotspare_replica::last_commit::last_commit;
+use hotspare_system::task::block_on;
 use hotspare_types::PartitionId;
 use hotspare_windows::changelog::Counters;
 
@@ -51,7 +52,7 @@ fn topic_objection(config: &Config, status: &StatusDoc) -> Result<Option<String>
             return Ok(Some(format!("the {topic} topic \"{}\" does not exist. {repair}", names.of(topic))));
         }
     }
-    let is_own = last_commit::<Counters>(&log, PartitionId(0))?
+    let is_own = block_on(last_commit::<Counters>(&log, PartitionId(0)))?
         .is_some_and(|last| last.origin.is_none_or(|origin| origin.cluster_mismatch(&status.cluster_id).is_none()));
     Ok((!is_own).then(|| format!("this cluster does not write to \"{}\". {repair}", names.of(Topic::Changelog))))
 }

@@ -8,6 +8,7 @@ use hotspare_config::Config;
 use hotspare_kafka::{Event, KafkaLog, LogError, Record, Topic, Topics as _};
 use hotspare_replica::last_commit::last_commit;
 use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_system::task::block_on;
 use hotspare_types::PartitionId;
 use hotspare_windows::changelog::{Counters, Progress};
 
@@ -39,7 +40,7 @@ impl OutageReader {
     pub(crate) fn of_commits(log: &KafkaLog, partitions: u32) -> Result<Self, LogError> {
         let mut reader = Self::new(partitions);
         for partition in (0..partitions).map(PartitionId) {
-            if let Some(last) = last_commit::<Counters>(log, partition)? {
+            if let Some(last) = block_on(last_commit::<Counters>(log, partition))? {
                 reader.tracker().commit(
                     partition,
                     Instant::now(),

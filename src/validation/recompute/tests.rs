@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use async_trait::async_trait;
 use hotspare_kafka::{Event as LogEvent, LogError, Reader, Record};
 use hotspare_types::changelog::{Headers, Origin, PROGRESS_KEY};
 use hotspare_types::{Epoch, Offset};
@@ -84,6 +85,7 @@ struct Plant {
     facts: Vec<(i64, TimeFact)>,
 }
 
+#[async_trait]
 impl Topics for Plant {
     fn reader(&self, topic: Topic, _: &str) -> Result<Box<dyn Reader>, LogError> {
         Ok(Box::new(match topic {
@@ -93,7 +95,7 @@ impl Topics for Plant {
         }))
     }
 
-    fn bounds(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
+    async fn range(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
         self.reader(topic, "")?.bounds(partition)
     }
 

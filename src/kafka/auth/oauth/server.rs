@@ -1,5 +1,6 @@
 //! The OAuth 2 client credentials grant (RFC 6749, section 4.4).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -17,37 +18,65 @@ use crate::properties::{Properties, SettingError, required, text};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a failed token request is cached, so that not every connection waits for a dead endpoint.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
+/// The longest pause of the thread that renews a token.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The process-wide token cache, with one entry for each distinct set of OAuth properties.
-pub(super) static CACHE: Mutex<Vec<CachedToken>> = Mutex::new(Vec::new());
+pub(super) static CACHE: Mutex<BTreeMap<Properties, CachedToken>> = Mutex::new(BTreeMap::new());
+/// Held by a caller that has to wait for a token, so that the others share its request.
+static WAITING: Mutex<()> = Mutex::new(());
 
 pub(super) struct CachedToken {
-    pub(super) properties: Properties,
     outcome: Result<Token, SettingError>,
-    pub(super) refresh_at: Instant,
+    pub(super) renew_at: Instant,
+    has_thread: bool,
 }
 
-/// Returns the cached token, and refreshes it after 80 % of its lifetime. Concurrent callers share one request.
+fn is_valid(token: &Token) -> bool {
+    token.expires_ms > wall_clock_ms()
+}
+
+/// Returns the cached token. A thread renews it after half of its lifetime, so a caller waits only if there is no valid one.
 pub(super) fn token(properties: &Properties) -> Result<Token, SettingError> {
-    let mut relevant = properties.clone();
-    relevant.retain(|name, _| name.starts_with("sasl.oauthbearer.") || name.starts_with("https."));
+    let mut key = properties.clone();
+    key.retain(|name, _| name.starts_with("sasl.oauthbearer.") || name.starts_with("https."));
+    let is_usable = |cached: &&CachedToken| cached.outcome.as_ref().map_or(Instant::now() < cached.renew_at, is_valid);
+    let cached = || CACHE.lock().get(&key).filter(is_usable).map(|cached| cached.outcome.clone());
+    if let Some(outcome) = cached() {
+        return outcome;
+    }
+    let _waiting = WAITING.lock();
+    let token = cached().unwrap_or_else(|| renew(&key, properties))?;
+    if let Some(cached) = CACHE.lock().get_mut(&key).filter(|cached| !cached.has_thread) {
+        let (key, properties) = (key.clone(), properties.clone());
+        let thread = std::thread::Builder::new().name("kafka-token".to_owned());
+        cached.has_thread = thread.spawn(move || keep_renewing(&key, &properties)).is_ok();
+    }
+    Ok(token)
+}
+
+/// Ends when the token has expired and the endpoint gives no new one, as after its secret was rotated.
+fn keep_renewing(key: &Properties, properties: &Properties) {
+    loop {
+        let due_in = CACHE.lock().get(key).map(|cached| cached.renew_at.saturating_duration_since(Instant::now()));
+        match due_in {
+            Some(Duration::ZERO) if renew(key, properties).is_ok() => {}
+            Some(Duration::ZERO) | None => break,
+            Some(due_in) => std::thread::sleep(due_in.min(CHECK_INTERVAL)),
+        }
+    }
+    CACHE.lock().entry(key.clone()).and_modify(|cached| cached.has_thread = false);
+}
+
+/// Requests a token. If that fails, the old one serves for as long as it is valid.
+fn renew(key: &Properties, properties: &Properties) -> Result<Token, SettingError> {
+    let requested = request_token(properties);
+    let life_ms = requested.as_ref().map_or(0, |token| token.expires_ms.saturating_sub(wall_clock_ms()));
+    let renew_at = Instant::now() + Duration::from_millis(u64::try_from(life_ms / 2).unwrap_or(0)).max(FAILURE_BACKOFF);
     let mut cache = CACHE.lock();
-    let before = cache.iter().position(|cache| cache.properties == relevant).map(|at| cache.swap_remove(at));
-    let (outcome, good_until) = match before {
-        Some(before) if Instant::now() < before.refresh_at => (before.outcome, before.refresh_at),
-        before => match request_token(properties) {
-            Ok(token) => {
-                let life_ms = u64::try_from(token.expires_ms.saturating_sub(wall_clock_ms())).unwrap_or(0);
-                (Ok(token), Instant::now() + Duration::from_millis(life_ms / 5 * 4))
-            }
-            Err(error) => {
-                let old =
-                    before.and_then(|before| before.outcome.ok()).filter(|token| token.expires_ms > wall_clock_ms());
-                (old.ok_or(error), Instant::now() + FAILURE_BACKOFF)
-            }
-        },
-    };
-    cache.push(CachedToken { properties: relevant, outcome: outcome.clone(), refresh_at: good_until });
+    let (old, has_thread) = cache.remove(key).map_or((None, false), |old| (old.outcome.ok(), old.has_thread));
+    let outcome = requested.or_else(|error| old.filter(is_valid).ok_or(error));
+    cache.insert(key.clone(), CachedToken { outcome: outcome.clone(), renew_at, has_thread });
     outcome
 }
 

@@ -66,23 +66,22 @@ fn a_server_is_asked_once_for_the_life_of_a_token() {
 
 /// Makes the cached token of this endpoint due for a refresh.
 fn age(url: &str) {
-    for known in server::CACHE.lock().iter_mut().filter(|known| known.properties[URL] == url) {
-        known.refresh_at = Instant::now();
+    for (_, known) in server::CACHE.lock().iter_mut().filter(|(properties, _)| properties[URL] == url) {
+        known.renew_at = Instant::now();
     }
 }
 
 #[test]
-fn a_token_near_its_end_is_renewed_and_serves_on_while_the_server_fails() {
+fn a_token_is_renewed_in_the_background_and_serves_on_while_the_server_fails() {
     let token_of = |name: &str| json!({ "access_token": name, "expires_in": 3600 }).to_string();
     let (url, requests) =
         endpoint(vec![("200 OK", token_of("one")), ("500 Oh", String::new()), ("200 OK", token_of("two"))]);
     let first = token(&oidc(&url)).unwrap();
     assert_eq!((&*first.value, &*first.principal), ("one", "me"));
     age(&url);
-    assert_eq!(token(&oidc(&url)).unwrap(), first);
-    age(&url);
-    assert_eq!(token(&oidc(&url)).unwrap().value, "two");
-    assert_eq!(requests.iter().count(), 3);
+    assert_eq!(requests.iter().take(3).count(), 3, "without a caller that asks");
+    let mut served = std::iter::repeat_with(|| token(&oidc(&url)).unwrap());
+    assert_eq!(served.find(|token| *token != first).unwrap().value, "two");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_system::sync::Mutex;
+use hotspare_system::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 use proptest::prelude::*;
 
@@ -91,14 +92,14 @@ fn run(seed: u64, trouble_permille: u32, turns: &[(usize, bool)]) -> ([usize; 3]
         if *fences || writers[*who].is_none() {
             // A failed fence may not have taken effect, so the previous writer may still commit.
             writers[*who] = None;
-            if let Ok(fenced) = nodes[*who].fence(P0) {
+            if let Ok(fenced) = block_on(nodes[*who].fence(P0)) {
                 writers[*who] = Some(fenced.writer);
                 producer = Some(*who);
             }
         }
         let Some(writer) = &mut writers[*who] else { continue };
         let name = number.to_string();
-        let outcome = match writer.transact(&OURS.map(|topic| message(topic, &name))) {
+        let outcome = match block_on(writer.transact(&OURS.map(|topic| message(topic, &name)))) {
             Ok(_) => {
                 assert_eq!(producer, Some(*who), "a fenced writer has committed");
                 Outcome::Committed
@@ -113,7 +114,7 @@ fn run(seed: u64, trouble_permille: u32, turns: &[(usize, bool)]) -> ([usize; 3]
     }
     kafka.lock().set_late_requests(false);
     let calm = node(&kafka, 0, 0);
-    calm.fence(P0).expect("nothing is lost any more");
+    block_on(calm.fence(P0)).expect("nothing is lost any more");
     let topics = OURS.map(|topic| read_all(&calm, topic));
     assert!(topics.iter().all(|topic| *topic == topics[0]), "a transaction is in all topics or in none: {topics:?}");
     let mut ended = [0; 3];
@@ -150,12 +151,12 @@ fn is_torn_by_late_requests(seed: u64, keeps_epoch: bool) -> bool {
     let kafka = broker();
     let log = node(&kafka, seed, 200);
     let log = if keeps_epoch { log.keeping_epoch() } else { log };
-    let Ok(mut fenced) = log.fence(P0) else { return false };
+    let Ok(mut fenced) = block_on(log.fence(P0)) else { return false };
     kafka.lock().set_late_requests(true);
     let mut number = 0;
     while number < 30 {
         let name = number.to_string();
-        match fenced.writer.transact(&OURS.map(|topic| message(topic, &name))) {
+        match block_on(fenced.writer.transact(&OURS.map(|topic| message(topic, &name)))) {
             Ok(_) => number += 1,
             Err(CommitError::Aborted(_)) => {}
             Err(_) => break,
@@ -163,7 +164,7 @@ fn is_torn_by_late_requests(seed: u64, keeps_epoch: bool) -> bool {
     }
     kafka.lock().set_late_requests(false);
     let calm = node(&kafka, 0, 0);
-    calm.fence(P0).expect("nothing is lost any more");
+    block_on(calm.fence(P0)).expect("nothing is lost any more");
     let [changelog, others @ ..] = OURS.map(|topic| read_all(&calm, topic));
     others.iter().any(|other| *other != changelog) || changelog.windows(2).any(|pair| pair[0] == pair[1])
 }
@@ -188,32 +189,36 @@ fn the_same_seed_gives_the_same_run() {
 fn an_unavailable_broker_is_retried_and_then_reported() {
     let kafka = broker();
     let log = node(&kafka, 0, 0);
-    let mut writer = log.fence(P0).expect("fenced").writer;
+    let mut writer = block_on(log.fence(P0)).expect("fenced").writer;
     let mut reader = log.reader(Topic::Changelog, "test").expect("a reader");
     reader.assign(P0, Offset(0)).expect("a partition");
     assert_eq!(read(&mut *reader), (vec![], Offset(0)));
     kafka.lock().set_available(false);
-    assert!(log.fence(P0).is_err() && log.bounds(Topic::Changelog, P0).is_err() && log.identity().is_err());
+    assert!(
+        block_on(log.fence(P0)).is_err()
+            && log.bounds(Topic::Changelog, P0).is_err()
+            && block_on(log.identity()).is_err()
+    );
     assert!(matches!(
-        writer.transact(&[message(Topic::Changelog, "1")]),
+        block_on(writer.transact(&[message(Topic::Changelog, "1")])),
         Err(CommitError::Aborted(_) | CommitError::Fatal(_))
     ));
     reader.poll(Duration::from_millis(1), &mut |event| panic!("{event:?}"));
     kafka.lock().set_available(true);
-    let mut writer = log.fence(P0).expect("fenced").writer;
-    writer.transact(&[message(Topic::Changelog, "2")]).expect("committed");
+    let mut writer = block_on(log.fence(P0)).expect("fenced").writer;
+    block_on(writer.transact(&[message(Topic::Changelog, "2")])).expect("committed");
     assert_eq!(read(&mut *reader), (vec!["2".to_owned()], Offset(2)));
 }
 
 #[test]
 fn a_message_is_not_blamed_for_the_size_of_its_neighbours() {
     let log = node(&broker(), 0, 0);
-    let mut writer = log.fence(P0).expect("fenced").writer;
+    let mut writer = block_on(log.fence(P0)).expect("fenced").writer;
     let texts: Vec<_> = (0..50).map(|number| format!("{number:0100}")).collect();
     let mut messages: Vec<_> = texts.iter().map(|text| message(Topic::DeadLetters, text)).collect();
-    writer.transact(&messages).expect("each message is small enough");
+    block_on(writer.transact(&messages)).expect("each message is small enough");
     messages[30].value = Some(&[b'x'; 1100]);
-    let refused = writer.transact(&messages);
+    let refused = block_on(writer.transact(&messages));
     assert!(matches!(refused, Err(CommitError::TooLarge { index: 30, bytes: 1101 })), "{refused:?}");
     assert_eq!(read_all(&log, Topic::DeadLetters).len(), 50, "nothing of that transaction is seen");
 }
@@ -223,12 +228,15 @@ fn a_topic_that_refuses_fetches_is_reported_or_silent_and_is_read_afterwards() {
     for (code, errors_expected) in [(Code::TopicAuthorizationFailed, 1), (Code::NotLeaderOrFollower, 0)] {
         let kafka = broker();
         let log = node(&kafka, 1, 0);
-        let mut writer = log.fence(P0).expect("a fence").writer;
+        let mut writer = block_on(log.fence(P0)).expect("a fence").writer;
         kafka.lock().refuse("windows", Access::Produce, Some(code));
-        assert!(matches!(writer.transact(&[message(Topic::Output, "refused")]), Err(CommitError::Aborted(_))));
+        assert!(matches!(
+            block_on(writer.transact(&[message(Topic::Output, "refused")])),
+            Err(CommitError::Aborted(_))
+        ));
         kafka.lock().refuse("windows", Access::Produce, None);
         kafka.lock().refuse("windows", Access::Fetch, Some(code));
-        writer.transact(&[message(Topic::Output, "written")]).expect("a commit");
+        block_on(writer.transact(&[message(Topic::Output, "written")])).expect("a commit");
         let mut reader = log.reader(Topic::Output, "test").expect("a reader");
         reader.assign(P0, Offset(0)).expect("a partition");
         let mut errors = 0;

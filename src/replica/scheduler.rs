@@ -1,0 +1,87 @@
+//! What the partitions of a node share in order to take turns: threads, the pace of commits, and offset lookups.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hotspare_kafka::Log;
+use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_system::task;
+use hotspare_system::workers::Workers;
+use hotspare_types::PartitionId;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::offset_watch::{OffsetWatch, Watched};
+use crate::pacer::Pacer;
+
+/// The range of the number of workers, which follows the processors. A few partitions that hang leave enough for the others.
+const WORKERS: (usize, usize) = (4, 16);
+/// How many restores and reseeds, and how many checkpoints, may each block a further thread at a time.
+const BLOCKING_MAX: usize = 6;
+const CHECKPOINTS_MAX: usize = 4;
+
+/// How many promotions of a node may be between their fence and their first commit. With more, the transactions on a slow broker
+/// would expire while they wait for one another.
+const PROMOTIONS_MAX: usize = 32;
+/// If no promotion has succeeded for this long, those that have their turn may be waiting for a broker that others do not need.
+const PROMOTIONS_STUCK_AFTER: Duration = Duration::from_secs(1);
+
+pub(crate) type Turn = OwnedSemaphorePermit;
+
+pub struct Scheduler {
+    pub(crate) workers: Workers,
+    blocking: Semaphore,
+    checkpoints: Arc<Semaphore>,
+    promotions: Arc<Semaphore>,
+    pacer: Mutex<Pacer>,
+    offset_watch: Arc<OffsetWatch>,
+}
+
+impl Default for Scheduler {
+    fn default() -> Self {
+        Self {
+            workers: Workers::new("replica", task::cores().clamp(WORKERS.0, WORKERS.1)),
+            blocking: Semaphore::new(BLOCKING_MAX),
+            checkpoints: Arc::new(Semaphore::new(CHECKPOINTS_MAX)),
+            promotions: Arc::new(Semaphore::new(PROMOTIONS_MAX)),
+            pacer: Mutex::default(),
+            offset_watch: Arc::default(),
+        }
+    }
+}
+
+impl Scheduler {
+    pub fn set_drill_running(&self, is_running: bool) {
+        self.pacer().is_drill_running = is_running;
+    }
+
+    pub(crate) fn pacer(&self) -> MutexGuard<'_, Pacer> {
+        self.pacer.lock()
+    }
+
+    /// Runs code that waits for the disk or for a peer, without holding up other partitions.
+    pub(crate) async fn block<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _turn = self.blocking.acquire().await;
+        self.workers.block_in_place(work)
+    }
+
+    /// Permits one checkpoint, unless too many are being written. That also bounds the memory of their copies.
+    pub(crate) fn checkpoint_turn(&self) -> Option<Turn> {
+        Arc::clone(&self.checkpoints).try_acquire_owned().ok()
+    }
+
+    /// Waits until a promotion may fence. Returns `None` if it is to go ahead without a turn.
+    pub(crate) async fn promotion_turn(&self) -> Option<Turn> {
+        let (begin, mut turn) = (Instant::now(), std::pin::pin!(Arc::clone(&self.promotions).acquire_owned()));
+        loop {
+            let stuck_for = self.pacer().last_success(begin).elapsed();
+            if let Some(turn) = task::timeout(PROMOTIONS_STUCK_AFTER.checked_sub(stuck_for)?, &mut turn).await {
+                return turn.ok();
+            }
+        }
+    }
+
+    /// Includes a partition in the periodic offset lookups until the result is dropped.
+    pub(crate) fn watch_offsets(&self, log: &Arc<dyn Log>, partition: PartitionId) -> Arc<Mutex<Watched>> {
+        self.offset_watch.add(partition, log, &self.workers)
+    }
+}
