@@ -175,7 +175,9 @@ impl<'a> Check<'a> {
             None => start.at_ms,
         });
         let restarted_ms = replayed.restarted_ms.min(since_ms);
-        let (outputs, last_output_ms) = self.read_outputs(published_ms, restarted_ms.min(replayed.reseeded_ms))?;
+        let start_ms = start.as_ref().filter(|start| start.is_from_changelog).map(|start| start.at_ms);
+        let (outputs, last_output_ms) =
+            self.read_outputs(published_ms, start_ms, restarted_ms.min(replayed.reseeded_ms))?;
         self.read_letters(published_ms, restarted_ms)?;
         let is_replaying =
             end < initial_input_end && replayed.reseeded_ms.is_some_and(|reseeded_ms| last_output_ms <= reseeded_ms);
@@ -273,7 +275,7 @@ impl<'a> Check<'a> {
             // Ignore unreadable records. This commit's digest matched in the first read, so they are not part of its state.
             store.apply_changelog(record.key.unwrap_or_default(), record.value).ok();
         })?;
-        Ok(Some(StartState { store, at_ms: commit.at_ms }))
+        Ok(Some(StartState { store, at_ms: commit.at_ms, is_from_changelog: true }))
     }
 
     /// Counts the records in this input range that no commit covers. Waits up to `catch_up_timeout` for the cluster to
@@ -321,7 +323,12 @@ impl<'a> Check<'a> {
 
     /// Reads the output topic, and returns the number of outputs and the timestamp of the last one. Outputs up to `replaced_ms`
     /// predate `hotspare state import` or `discard` and are not checked.
-    fn read_outputs(&mut self, since_ms: Option<i64>, replaced_ms: Option<i64>) -> Result<(u64, i64), VerifyError> {
+    fn read_outputs(
+        &mut self,
+        since_ms: Option<i64>,
+        start_ms: Option<i64>,
+        replaced_ms: Option<i64>,
+    ) -> Result<(u64, i64), VerifyError> {
         if !self.options.against.output {
             return Ok((0, i64::MIN));
         }
@@ -331,7 +338,7 @@ impl<'a> Check<'a> {
         reader.read(from, end, |record| {
             count += 1;
             last_ms = record.timestamp_ms;
-            if since_ms.is_some_and(|since_ms| last_ms > since_ms.saturating_add(CLOCK_SKEW_MAX_MS)) {
+            if start_ms.is_some_and(|start_ms| last_ms > start_ms.saturating_add(CLOCK_SKEW_MAX_MS)) {
                 self.outputs.judge_from(record.offset.0);
             }
             if replaced_ms.is_some_and(|replaced_ms| record.timestamp_ms <= replaced_ms) {

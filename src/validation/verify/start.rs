@@ -53,6 +53,8 @@ pub(super) struct StartState {
     pub(super) store: Store,
     /// Commit time in Unix milliseconds.
     pub(super) at_ms: i64,
+    /// Whether that is the timestamp of a changelog record. A saved state has the time of the machine that saved it.
+    pub(super) is_from_changelog: bool,
 }
 
 /// The partition state that an earlier verification saved when it ended.
@@ -97,7 +99,7 @@ pub(super) fn load(folder: &Path, config: &Config, partition: PartitionId) -> Op
     let found = directory.newest_valid(&expect, |mut loaded| {
         let mut store = Store::new(settings_of(config, loaded.header.semantics_hash), partition);
         restore::load_checkpoint(&mut store, &mut loaded)?;
-        let start = StartState { store, at_ms: loaded.header.created_at_ms };
+        let start = StartState { store, at_ms: loaded.header.created_at_ms, is_from_changelog: false };
         Ok(SavedState { start, changelog_topic_id: loaded.header.changelog_topic_id.clone() })
     });
     let (start, refused) = found.ok()?;
