@@ -211,7 +211,7 @@ impl Worker {
         let (mut at_end, mut urgent): (Vec<_>, Vec<_>) =
             ready.iter().partition(|id| self.subscriptions[id].is_at_end());
         let long_poll = (address.to_owned(), Lane::LongPoll(self.options.topic));
-        let linger_min = LINGER_PER_PARTITION * u32::try_from(at_end.len()).unwrap_or(u32::MAX);
+        let linger_min = (LINGER_PER_PARTITION * u32::try_from(at_end.len()).unwrap_or(u32::MAX)).min(CHECK_INTERVAL);
         let stretch = |linger: Duration| if linger.is_zero() { linger } else { linger.max(linger_min) };
         if let Some(linger) = at_end.iter().map(|id| self.subscriptions[id].linger()).min().map(stretch)
             && let Some(connection) = self.free_connection(&long_poll, now)

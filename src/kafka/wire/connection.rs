@@ -48,9 +48,11 @@ pub(crate) struct Pending<T> {
 }
 
 impl<T> Pending<T> {
-    /// Discards the response, if it has arrived.
-    pub(super) fn is_answered(&mut self) -> bool {
-        self.response.try_recv().is_ok()
+    /// Closes the connection if neither the response nor any other byte has arrived for this long.
+    pub(super) fn close_unless_answered(mut self, within: Duration) {
+        if self.response.try_recv().is_err() && self.connection.silent_for() >= within {
+            self.connection.0.close(self.connection.0.timed_out());
+        }
     }
 
     /// Closes the connection if the broker sends no byte for `timeout`.

@@ -234,11 +234,7 @@ impl Pool {
         idle.retain(|connection| connection.in_flight() == 0);
         let pings: Vec<_> = idle.iter().filter_map(|connection| connection.send(&ping_request()).ok()).collect();
         task::sleep(PROBE_AFTER).await;
-        for mut ping in pings {
-            if !ping.is_answered() {
-                ping.connection.close_if_silent(PROBE_AFTER / 2);
-            }
-        }
+        pings.into_iter().for_each(|ping| ping.close_unless_answered(PROBE_AFTER));
     }
 
     /// Sends a request on each idle connection, and closes the connections that have been silent for `timeout`.
@@ -255,7 +251,12 @@ impl Pool {
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
+    use std::io::{Read as _, Write as _};
+    use std::net::{TcpListener, TcpStream};
+
+    use kafka_protocol::messages::api_versions_response::ApiVersion;
+    use kafka_protocol::messages::{ApiKey, ApiVersionsResponse, MetadataResponse};
+    use kafka_protocol::protocol::Encodable as _;
 
     use super::*;
     use crate::properties::{ClientKind, Properties};
@@ -268,6 +269,40 @@ mod tests {
         };
         assert_eq!(pauses_ms(RequestError::TimedOut(String::new())), [20, 40, 80, 160, 320, 500, 500, 500, 500]);
         assert_eq!(pauses_ms(RequestError::Access(String::new())), [20, 40, 80, 160, 320, 640, 1280, 2560, 3000]);
+    }
+
+    /// Answers the two requests that open a connection, and then nothing.
+    fn open_and_fall_silent(mut socket: TcpStream) -> TcpStream {
+        let metadata = ApiVersion::default().with_api_key(ApiKey::Metadata as i16).with_max_version(8);
+        let mut bodies = [Vec::new(), Vec::new()];
+        ApiVersionsResponse::default().with_api_keys(vec![metadata]).encode(&mut bodies[0], 0).unwrap();
+        MetadataResponse::default().encode(&mut bodies[1], 8).unwrap();
+        for body in bodies {
+            let mut length = [0; 4];
+            socket.read_exact(&mut length).unwrap();
+            let mut request = vec![0; u32::from_be_bytes(length) as usize];
+            socket.read_exact(&mut request).unwrap();
+            let length = u32::try_from(4 + body.len()).unwrap().to_be_bytes();
+            socket.write_all(&[&length, &request[4..8], &body].concat()).unwrap();
+        }
+        socket
+    }
+
+    #[test]
+    fn one_silent_connection_calls_for_a_check_that_closes_the_idle_ones() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let broker = std::thread::spawn(move || [(); 2].map(|()| open_and_fall_silent(listener.accept().unwrap().0)));
+        let access = Access::new(Arc::new(|_| Ok(Properties::new())), ClientKind::Consumer);
+        let pool = Pool::new(Arc::clone(&access), Duration::from_secs(600));
+        let [used, idle] =
+            [Lane::Control, Lane::Produce].map(|lane| task::block_on(pool.connection(&address, lane)).unwrap());
+        let _sockets = broker.join().unwrap();
+        assert!(task::block_on(used.send(&ping_request()).unwrap().wait(Duration::from_millis(1))).is_err());
+        task::block_on(access.silence.notified());
+        assert!(idle.is_open());
+        task::block_on(pool.check_idle());
+        assert!(!idle.is_open());
     }
 
     #[test]
