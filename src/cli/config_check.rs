@@ -96,7 +96,7 @@ fn promotion(args: &CheckArgs, config: &Config) -> Result<Promotion, ClientError
     let mut times: Vec<f64> = ended.map(|event| promotion_ms(&event.phases_ms)).collect();
     times.sort_by(f64::total_cmp);
     let status: StatusDoc = client.get("/v1/status")?.document()?;
-    let busiest = status.nodes.iter().map(|node| u32::try_from(node.actives).unwrap_or(u32::MAX)).max();
+    let busiest = status.nodes.iter().map(|node| node.actives).max();
     let actives = planned.or(busiest).unwrap_or(1);
     // The median is the partition in the middle of the queue.
     let last = percentile(&times, 0.5).map(|median| median + queueing_ms(actives) / 2.0);

@@ -121,6 +121,7 @@ impl KafkaWatch {
 fn poll(watch: &Weak<KafkaWatch>, log: &Arc<dyn Log>, health: &Health, meters: &Meters) {
     let mut is_unreachable = false;
     while let Some(watch) = watch.upgrade() {
+        fail::fail_point!("kafka_watch_panic", |_| panic!("failpoint kafka_watch_panic"));
         match log.partitions(Topic::Input) {
             Ok(count) => {
                 watch.record_response();

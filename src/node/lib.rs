@@ -41,7 +41,7 @@ use kafka_watch::KafkaWatch;
 pub use process::run_process;
 use supervisor::{Supervisor, SupervisorOptions};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
 use crate::http::{App, Auth, Health};
@@ -71,6 +71,8 @@ pub enum NodeError {
     Cluster(#[from] StartError),
     #[error(transparent)]
     Http(#[from] http::BindError),
+    #[error("internal error in the supervisor of the replicas; the lines above say where")]
+    Supervisor,
     /// A signal handler or thread could not be created.
     #[error(transparent)]
     Io(#[from] std::io::Error),
@@ -273,7 +275,7 @@ async fn run_replicas(
 ) -> Result<(), NodeError> {
     tokio::pin!(stop_requested);
     let cluster = parts.cluster.clone();
-    let mut supervisor = None;
+    let (mut supervisor, (has_ended, ended)) = (None, oneshot::channel());
     let (end_work, work_ended) = watch::channel(false);
     if config.node.replicas {
         health.set_topic_problem(Some("the topics have not been checked yet".to_owned()));
@@ -295,9 +297,17 @@ async fn run_replicas(
             partition_count(&cluster),
             work_ended.clone(),
         ));
-        supervisor = Some(tokio::spawn(Supervisor::new(parts).run(until(work_ended))));
+        let run = Supervisor::new(parts).run(until(work_ended));
+        supervisor = Some(tokio::spawn(async move {
+            run.await;
+            // Only a panic drops the sender unused.
+            let _ = has_ended.send(());
+        }));
     }
-    stop_requested.await;
+    tokio::select! {
+        () = stop_requested => {}
+        Err(_) = ended, if supervisor.is_some() => return Err(NodeError::Supervisor),
+    }
     shut_down(config, &cluster, health, &end_work, supervisor).await;
     Ok(())
 }

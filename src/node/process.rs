@@ -11,12 +11,15 @@ use tracing_subscriber::EnvFilter;
 use crate::{NodeError, folder, memory};
 
 const WORKERS_MAX: usize = 4;
+/// The threads whose work nobody waits for, and without which the node would seem healthy and stand still.
+const SERVICE_THREADS: [&str; 4] = ["io", "kafka-token", "kafka-watch", "memory"];
 
 /// Runs this process as a node until SIGTERM or SIGINT. Call it once, before starting other threads.
 ///
 /// A returned error has already been logged, as the last line.
 pub fn run_process(config: Config) -> Result<(), NodeError> {
     log_to_stderr(&config);
+    end_with_services();
     let ignored: Vec<&str> = config.without_effect().into_iter().map(|setting| setting.key.as_str()).collect();
     if !ignored.is_empty() {
         tracing::warn!(
@@ -39,6 +42,19 @@ pub fn run_process(config: Config) -> Result<(), NodeError> {
     }
     crate::capacity::watch_memory()?;
     run_on_runtime(config).inspect_err(|error| tracing::error!(%error, "node ends"))
+}
+
+/// Makes a panic in one of the [`SERVICE_THREADS`] end the process, so that other nodes take over. Other panics reach the owner of
+/// their task.
+fn end_with_services() {
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        print(panic);
+        if let Some(thread) = std::thread::current().name().filter(|name| SERVICE_THREADS.contains(name)) {
+            tracing::error!(error = format!("internal error in the thread {thread}: {panic}"), "node ends");
+            std::process::exit(1);
+        }
+    }));
 }
 
 /// The usual soft limit of 1,024 exists only for programs that call `select`. Checkpoints of many partitions and HTTP clients

@@ -158,6 +158,11 @@ impl Supervisor {
         if self.me == NodeId(0) {
             return;
         }
+        let mut tasks = self.cluster.tasks();
+        if !tasks.is_empty() {
+            // A task may need the rules that an upgrade has just allowed.
+            self.look_out();
+        }
         let is_mine = |it: &Assignment| it.active == Some(self.me) || it.standbys.contains(&self.me);
         for (partition, supervised) in &self.partitions {
             if !assignments.by_partition.get(partition).is_some_and(is_mine) {
@@ -168,7 +173,7 @@ impl Supervisor {
         self.sort_by_urgency(&mut mine);
         // An empty partition chooses its rules by the format level, which may be as new as the assignment.
         self.context.restorer.statuses.set_format_level(self.cluster.format_level());
-        let (cluster_id, mut tasks) = (Arc::from(self.cluster.identity().cluster_id), self.cluster.tasks());
+        let cluster_id = Arc::from(self.cluster.identity().cluster_id);
         for (partition, assignment) in mine {
             let duty = self.duty(assignment, &cluster_id);
             let is_active = matches!(duty, Duty::Lead(_));

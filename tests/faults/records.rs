@@ -112,3 +112,12 @@ fn a_record_on_which_our_own_code_panics_goes_to_dead_letters() {
     assert_eq!(outputs, wanted);
     assert!(cluster.nodes[0].is_running());
 }
+
+#[test]
+fn a_panic_in_a_service_thread_ends_the_node_with_its_name() {
+    let plan = TestCluster::of(Broker::shared(), 1, 1).config("drill.enabled = true");
+    let mut cluster = plan.env("HOTSPARE_FAILPOINTS", "kafka_watch_panic=error@2").prepare();
+    cluster.nodes[0].start();
+    cluster.wait_until("the node ends", WITHIN, |cluster| (!cluster.nodes[0].is_running()).then_some(()));
+    assert!(cluster.nodes[0].log_text().contains("internal error in the thread kafka-watch"));
+}

@@ -61,6 +61,7 @@ impl Mistake {
             Self::OutageUnnoticed => Some(26),
             Self::SilenceAssumed => Some(31),
             Self::NotCaughtUp => Some(33),
+            Self::EpochKept => Some(51),
             _ => None,
         }
     }

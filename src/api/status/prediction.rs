@@ -17,8 +17,9 @@ const RECORDS_PER_MS: f64 = 100.0;
 /// The default duration of each promotion phase in milliseconds: the medians of the benchmark run [`BUILT_IN_FROM`].
 pub const PROMOTION_MS: [(&str, f64); 4] = [("decide", 5.2), ("fence", 5.5), ("catch_up", 0.8), ("first_output", 7.5)];
 
-/// What each further active of a failed node adds until the last one is back. Their promotions share the brokers.
-const PER_ACTIVE_MS: f64 = 2.0;
+/// What each further active of a failed node adds until the last one is back. Their promotions share the brokers. Measured with
+/// 32 to 64 actives over TLS, with Kafka and all nodes on the same two cores.
+const PER_ACTIVE_MS: f64 = 5.0;
 /// [`PROMOTION_MS`] was measured with this many actives on the failed node.
 const REFERENCE_ACTIVES: u32 = 2;
 
