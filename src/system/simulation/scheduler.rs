@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::task::Waker;
 use std::time::Duration;
 
 use corosensei::stack::DefaultStack;
@@ -339,23 +338,24 @@ impl Simulation {
     /// Stops a process without any cleanup.
     pub fn crash(&mut self, host: HostId, how: Crash) {
         let Some(process) = self.processes.remove(&host) else { return };
-        let threads = with(|shared| {
+        with(|shared| {
             shared.note("crash", &[host.0 as u64]);
             if let Some(host) = shared.hosts.get_mut(host.0) {
                 host.is_running = false;
             }
             let now = shared.now;
             shared.network.crash(host, how == Crash::Power, now);
-            let (gone, stay) = mem::take(&mut shared.threads).into_iter().partition(|(_, thread)| thread.host == host);
-            shared.threads = stay;
-            let gone: BTreeMap<Number, Thread> = gone;
-            gone
         });
-        // A killed process runs no destructors.
-        threads.into_values().filter_map(|thread| thread.coroutine).for_each(mem::forget);
+        // This may wake tasks and start threads, so it comes before those are removed.
         let before = enter(Some(host));
         drop(process.runtime);
         enter(before);
+        // A killed process runs no destructors.
+        with(|shared| {
+            shared.timers.forget(host);
+            let gone = shared.threads.extract_if(.., |_, thread| thread.host == host);
+            gone.filter_map(|(_, thread)| thread.coroutine).for_each(mem::forget);
+        });
     }
 
     /// Spawns a task in the host's process, if one is running.
@@ -429,7 +429,11 @@ impl Simulation {
             shared.shuffle(&mut hosts);
             shared.now
         });
-        with(|shared| shared.timers.take_due(now)).for_each(Waker::wake);
+        for (host, waker) in with(|shared| shared.timers.take_due(now)) {
+            let before = enter(host);
+            waker.wake();
+            enter(before);
+        }
         for host in hosts {
             self.step_host(host, now);
         }
@@ -467,7 +471,5 @@ impl Drop for Simulation {
         for host in self.processes.keys().copied().collect::<Vec<_>>() {
             self.crash(host, Crash::Power);
         }
-        // The tasks of killed processes run no destructors.
-        mem::forget(with(|shared| mem::take(&mut shared.timers)));
     }
 }

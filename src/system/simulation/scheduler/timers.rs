@@ -5,17 +5,22 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use super::{Number, SHARED, with};
+use super::{HostId, Number, SHARED, with};
 
 #[derive(Default)]
 pub(super) struct Timers {
-    wakers: BTreeMap<(Duration, Number), Waker>,
+    wakers: BTreeMap<(Duration, Number), (Option<HostId>, Waker)>,
     made: Number,
 }
 
 impl Timers {
-    /// The caller wakes them outside of [`with`], because waking uses the scheduler.
-    pub(super) fn take_due(&mut self, now: Duration) -> impl Iterator<Item = Waker> + use<> {
+    /// The tasks of a killed process never wake, and run no destructors.
+    pub(super) fn forget(&mut self, host: HostId) {
+        self.wakers.extract_if(.., |_, (owner, _)| *owner == Some(host)).for_each(std::mem::forget);
+    }
+
+    /// The caller wakes each on its host and outside of [`with`], because waking may start a thread.
+    pub(super) fn take_due(&mut self, now: Duration) -> impl Iterator<Item = (Option<HostId>, Waker)> + use<> {
         let later = self.wakers.split_off(&(now, Number::MAX));
         std::mem::replace(&mut self.wakers, later).into_values()
     }
@@ -40,7 +45,7 @@ impl Future for Sleep {
         if with(|shared| shared.now) >= self.0.0 {
             return Poll::Ready(());
         }
-        drop(with(|shared| shared.timers.wakers.insert(self.0, context.waker().clone())));
+        drop(with(|shared| shared.timers.wakers.insert(self.0, (shared.current, context.waker().clone()))));
         Poll::Pending
     }
 }
