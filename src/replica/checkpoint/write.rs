@@ -61,7 +61,7 @@ pub(super) fn collect(
 
 /// An in-memory copy of a state, encoded as blocks and as large as the file.
 ///
-/// A replica takes the snapshot between two commits. A background thread then writes it at the limited rate.
+/// A replica takes the snapshot between two commits. A background task then writes it at the limited rate.
 #[derive(Debug, Default)]
 pub struct Snapshot {
     builder: BlockBuilder,
