@@ -1,4 +1,4 @@
-//! The task of one partition on one node. It executes the commands of its [`Lifecycle`], and feeds their results back as events.
+//! The task of one partition on one node. It executes the commands of its `Lifecycle`, and feeds their results back as events.
 
 mod lifecycle;
 
