@@ -28,6 +28,24 @@ pub(crate) struct Choice {
     pub(crate) highest_epoch: Epoch,
 }
 
+/// The candidate with the highest rank is promoted. Earlier fields decide first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    /// A switchover waits for its successor, so warm nodes go first.
+    is_ready: bool,
+    /// A shutdown may be part of a rolling restart. With nodes that restart last or have restarted, a partition moves at most twice.
+    stays_up: Option<(Option<Version>, Reverse<Option<u64>>)>,
+    is_preferred: bool,
+    /// In a failover, the applied changelog offset, or the highest one if it is close to that.
+    rounded_offset: Option<i64>,
+    actives: Reverse<usize>,
+    offset: Option<i64>,
+    /// The Raft leader has other work.
+    is_follower: bool,
+    /// The position in the list of candidates.
+    position: Reverse<usize>,
+}
+
 /// Chooses the node to promote for a partition.
 pub(crate) fn choose(
     facts: &Facts<'_>,
@@ -40,28 +58,30 @@ pub(crate) fn choose(
     let judge = Evaluator { facts, state, partition, entry, trigger };
     let mut choice = Choice { highest_epoch: judge.highest_epoch(), ..Choice::default() };
     let mut good = Vec::new();
-    for (rank, node) in judge.candidates().into_iter().enumerate() {
+    for (position, node) in judge.candidates().into_iter().enumerate() {
         match judge.evaluate(node) {
             Ok(_) if trigger.intent.to.is_some_and(|to| to != node) => {}
-            Ok(applied) => good.push((node, applied, rank)),
+            Ok(applied) => good.push((node, applied, position)),
             Err(reason) => choice.passed_over.push(passed_over(state, node, reason)),
         }
     }
-    // A failover ranks preferred nodes that are warm (nearly caught up) first, then the highest changelog offset or one close to it,
-    // then the fewest actives, and avoids the Raft leader. A switchover waits for its successor, so it ranks warm nodes first and ignores
-    // offsets. A shutdown may be part of a rolling restart, so it also favours nodes that restart last or have restarted. Each
-    // partition then moves at most twice.
     let planned = trigger.kind == EventKind::Switchover;
     let commit =
         |node: NodeId| facts.nodes.get(&node).and_then(|it| it.report?.replica(partition)).map_or(0, |it| it.commit);
     let (highest, newest) = good.iter().map(|(node, applied, _)| (*applied, commit(*node))).max().unwrap_or_default();
-    let best = good.iter().max_by_key(|(node, applied, rank)| {
-        let (warm, far) = if planned { (judge.is_warm(*node), 0) } else { (true, *applied) };
-        let is_close = *applied == highest || (judge.is_warm(*node) && commit(*node) + CLOSE_COMMITS >= newest);
-        let fit = (if is_close && !planned { highest } else { far }, Reverse(loads.actives(*node)), far);
-        let stays = (trigger.reason == Reason::Shutdown).then(|| judge.rollout_rank(*node));
-        let preferred = facts.is_preferred(*node) && judge.is_warm(*node);
-        (warm, stays, preferred, fit, *node != facts.me, Reverse(*rank), Reverse(*node))
+    let best = good.iter().max_by_key(|&&(node, applied, position)| {
+        let is_warm = judge.is_warm(node);
+        let is_close = applied == highest || (is_warm && commit(node) + CLOSE_COMMITS >= newest);
+        Rank {
+            is_ready: is_warm || !planned,
+            stays_up: (trigger.reason == Reason::Shutdown).then(|| judge.rollout_rank(node)),
+            is_preferred: is_warm && facts.is_preferred(node),
+            rounded_offset: (!planned).then_some(if is_close { highest } else { applied }),
+            actives: Reverse(loads.actives(node)),
+            offset: (!planned).then_some(applied),
+            is_follower: node != facts.me,
+            position: Reverse(position),
+        }
     });
     let Some((target, best, _)) = best.copied() else {
         return choice;
