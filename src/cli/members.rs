@@ -4,9 +4,10 @@ use std::io::Write;
 
 use hotspare_api::client::{Client, ClientArgs};
 use hotspare_api::document::{NodeDoc, StatusDoc};
+use hotspare_types::units::age;
 
 use crate::failure::CommandResult;
-use crate::table::{Align, age, or_unknown, print_reply, table};
+use crate::table::{Align, or_unknown, print_reply, table};
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct MembersArgs {

@@ -45,20 +45,6 @@ pub(crate) fn count(count: u64) -> String {
     }
 }
 
-/// An age: `12ms`, `1.2s`, `41s`, `11m`, `3h05m`, `3d04h`.
-pub(crate) fn age(ms: u64) -> String {
-    let seconds = ms / 1000;
-    let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
-    match seconds {
-        0 => format!("{ms}ms"),
-        1..10 => format!("{}.{}s", seconds, ms % 1000 / 100),
-        10..60 => format!("{seconds}s"),
-        60..3600 => format!("{minutes}m"),
-        3600..86_400 => format!("{hours}h{:02}m", minutes % 60),
-        _ => format!("{days}d{:02}h", hours % 24),
-    }
-}
-
 pub(crate) fn or_unknown<T>(value: Option<T>, show: impl FnOnce(T) -> String) -> String {
     value.map_or_else(|| UNKNOWN.to_owned(), show)
 }
@@ -100,22 +86,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_and_ages_are_short_and_never_blank() {
+    fn counts_are_short_and_never_blank() {
         for (value, shown) in [(0, "0"), (9999, "9999"), (10_000, "10k"), (912_345, "912k"), (12_000_000, "12M")] {
             assert_eq!(count(value), shown);
         }
         assert_eq!(count(u64::MAX), "18446744073G");
-        for (ms, shown) in [
-            (0, "0ms"),
-            (999, "999ms"),
-            (1000, "1.0s"),
-            (9999, "9.9s"),
-            (41_000, "41s"),
-            (660_000, "11m"),
-            (11_100_000, "3h05m"),
-            (274_000_000, "3d04h"),
-        ] {
-            assert_eq!(age(ms), shown);
-        }
     }
 }

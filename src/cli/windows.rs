@@ -6,10 +6,10 @@ use hotspare_api::Exit;
 use hotspare_api::client::{ClientArgs, ClientError, Format, get_windows};
 use hotspare_api::responses::{WindowDoc, WindowsDoc};
 use hotspare_types::WallTime;
-use hotspare_types::units::Timespan;
+use hotspare_types::units::{Timespan, age};
 
 use crate::failure::{CommandResult, Failure};
-use crate::table::{Align, age, list, or_unknown, table};
+use crate::table::{Align, list, or_unknown, table};
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct WindowsArgs {

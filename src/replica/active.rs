@@ -17,14 +17,13 @@ use clock::InputClock;
 use committing::CommitOutcome;
 use fail::fail_point;
 pub use gate::{GateState, InputGate};
-use handover::Handover;
 use hotspare_kafka::{Log, Reader, Writer};
 use hotspare_system::sync::Mutex;
 use hotspare_system::workers::Task;
 use hotspare_types::batch::BatchSize;
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, EventId, Offset, OperationId, PartitionId, PromotionPhases, PromotionPoint};
-use promotion::{PromotionError, PromotionResult};
+use promotion::PromotionResult;
 use reading::{ReadOutcome, ReadPosition};
 
 use crate::checkpointer::OwnedReplica;
@@ -163,18 +162,6 @@ struct ActiveLoop<M: StateMachine> {
 }
 
 impl<M: StateMachine> Tenure<M> {
-    /// Returns how the tenure has ended, and the standby that follows it.
-    pub(crate) async fn run(self, standby: Standby<M>) -> (TenureEnd, Result<Standby<M>, Dropped>) {
-        (self.report)(TenureEvent::Began);
-        let (log, status, scheduler) = (Arc::clone(&self.log), Arc::clone(&self.status), Arc::clone(&self.scheduler));
-        let (end, owned) = match self.promote(standby).await {
-            Ok((active, promoted)) => active.run(&promoted).await,
-            Err(PromotionError::BeforeTaking(end, standby)) => return (end, standby.map(|standby| *standby)),
-            Err(PromotionError::AfterTaking(end, owned)) => (end, *owned),
-        };
-        (end, Standby::start(owned, &log, &status, &scheduler).await)
-    }
-
     fn epoch(&self) -> Epoch {
         self.order.epoch
     }
@@ -285,18 +272,18 @@ impl<M: StateMachine> ActiveLoop<M> {
         }
         drill_hook::trigger(PromotionPoint::Committed, self.tenure.partition, self.tenure.epoch());
         let ms = |time: Duration| time.as_secs_f64() * 1000.0;
-        let Handover { prepare, last_commit, stopped_at, .. } = promoted.handover;
+        let predecessor = promoted.handover.predecessor;
         (self.tenure.report)(TenureEvent::Started(PromotionStats {
             phases: PromotionPhases {
-                prepare: ms(prepare),
-                last_commit: ms(last_commit),
+                prepare: ms(promoted.handover.prepare),
+                last_commit: predecessor.map_or(0.0, |it| ms(it.last_commit)),
                 fence: ms(promoted.fence),
                 catch_up: ms(promoted.catch_up),
                 first_output: ms(promoted.caught_up_at.elapsed()),
             },
             records_caught_up: promoted.records,
             readings_replayed: readings,
-            pause: stopped_at.map(|at| at.elapsed()),
+            pause: predecessor.map(|it| it.stopped_at.elapsed()),
         }));
         Ok(readings)
     }

@@ -22,26 +22,14 @@ pub struct InputRestart {
     pub to: Offset,
     /// False if the input topic has been recreated since the last commit.
     pub is_same_topic: bool,
+    /// False if the committed input offset is still valid.
+    pub is_needed: bool,
     /// Log time of the last commit, in milliseconds.
     since_ms: i64,
 }
 
 impl InputRestart {
-    /// Plans a restart, given the input topic's current id and offset range. Returns `None` if the committed input offset is
-    /// still valid.
-    #[must_use]
-    pub fn plan<C>(
-        progress: &Progress<C>,
-        origin: Option<&Origin>,
-        topic_id: &str,
-        (first, end): (Offset, Offset),
-        position: InputPosition,
-    ) -> Option<Self> {
-        let restart = Self::new(progress, origin, topic_id, (first, end), position);
-        (!restart.is_same_topic || !(first..=end).contains(&restart.from)).then_some(restart)
-    }
-
-    /// Like [`InputRestart::plan`], but plans a restart even if the committed input offset is still valid.
+    /// Plans a restart, given the input topic's current id and offset range.
     #[must_use]
     pub fn new<C>(
         progress: &Progress<C>,
@@ -56,7 +44,8 @@ impl InputRestart {
             InputPosition::Start => first,
             InputPosition::End => end,
         };
-        Self { from, to, is_same_topic, since_ms: progress.log_time_ms }
+        let is_needed = !is_same_topic || !(first..=end).contains(&from);
+        Self { from, to, is_same_topic, is_needed, since_ms: progress.log_time_ms }
     }
 
     /// Marks `commit` as an input restart in its origin, and returns the number of skipped input records.
@@ -76,7 +65,7 @@ impl InputRestart {
     /// Describes the skipped input for the operator. `until_ms` is the timestamp of the first record after the gap, if known.
     #[must_use]
     pub fn describe(&self, until_ms: Option<i64>) -> String {
-        let Self { from, to, since_ms, is_same_topic } = *self;
+        let Self { from, to, since_ms, is_same_topic, .. } = *self;
         let (since, until) = (WallTime(since_ms), WallTime(until_ms.unwrap_or_else(wall_clock_ms).max(since_ms)));
         let what = match self.lost() {
             _ if !is_same_topic => format!("the input topic was recreated after offset {from}"),
@@ -111,8 +100,8 @@ mod tests {
 
     #[test]
     fn a_restart_names_the_lost_records_and_the_windows_that_lack_them() {
-        let lost =
-            InputRestart { from: Offset(100), to: Offset(350), is_same_topic: true, since_ms: 1_700_000_000_000 };
+        let (from, to) = (Offset(100), Offset(350));
+        let lost = InputRestart { from, to, is_same_topic: true, is_needed: true, since_ms: 1_700_000_000_000 };
         assert_eq!(
             lost.describe(Some(1_700_000_060_000)),
             "250 input records from offset 100 on were deleted unread; read on at 350. Windows between 2023-11-14T22:13:20.000Z \

@@ -28,10 +28,11 @@ mod write;
 #[cfg(test)]
 mod tests;
 
-pub use directory::{CheckpointFile, Directory, DirectoryOptions, ListedFile, WrittenFile};
+pub(crate) use directory::parse_name;
+pub use directory::{Directory, DirectoryOptions, ListedFile, WrittenFile};
 pub use error::CheckpointError;
 pub use format::{FORMAT, Header};
+pub use read::CheckpointFile;
 pub use refusal::{FUTURE_TOLERANCE_MS, RefusalReason, RefusedCheckpoint, Requirements};
 pub use serve::CheckpointServer;
-pub(crate) use serve::is_file_name;
 pub use write::{EntrySink, Snapshot};

@@ -157,7 +157,7 @@ impl StateMachine for Counter {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RecordCount(pub(crate) u64);
 
 impl ProgressCounters for RecordCount {

@@ -1,7 +1,6 @@
 //! Downloads a checkpoint from a peer in chunks. A download resumes after a broken connection, and falls back to
 //! another peer after a timeout. The file is verified like any local checkpoint.
 
-use std::fmt;
 use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -10,7 +9,7 @@ use hotspare_system::atomic_file::AtomicFile;
 use hotspare_system::thread;
 use hotspare_types::{CHUNK_BYTES_MAX, CheckpointChunk, ChunkRequest, PartitionId};
 
-use crate::checkpoint;
+use crate::checkpoint::parse_name;
 
 /// A changelog with fewer records is replayed directly, which is as fast as a download.
 pub const FETCH_RECORDS_MIN: i64 = 10_000;
@@ -46,12 +45,6 @@ struct Offer {
     newest: CheckpointChunk,
 }
 
-impl fmt::Display for Offer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of {} bytes from {}", self.newest.file, self.newest.total, self.from)
-    }
-}
-
 /// Downloads the peers' checkpoints into `folder`, newest first, until the callback accepts one. Returns whether one
 /// was accepted.
 pub(super) fn fetch(
@@ -70,22 +63,20 @@ pub(super) fn fetch(
         }
     };
     let mut offers: Vec<Offer> = peers.holders(partition).into_iter().filter_map(newest).collect();
-    offers.retain(|offer| checkpoint::is_file_name(&offer.newest.file, offer.newest.changelog_offset));
+    offers.retain(|Offer { newest, .. }| parse_name(&newest.file).is_some_and(|(at, _)| at == newest.changelog_offset));
     offers.sort_by_key(|offer| std::cmp::Reverse(offer.newest.changelog_offset));
     for offer in offers {
-        tracing::info!(%partition, from = offer.from, file = offer.newest.file, bytes = offer.newest.total,
-            "fetching a checkpoint");
-        let begin = Instant::now();
+        let (begin, Offer { from, newest: CheckpointChunk { file, total: bytes, .. } }) = (Instant::now(), &offer);
+        tracing::info!(%partition, from, file, bytes, "fetching a checkpoint");
         match download(peers, partition, &offer, folder, wanted) {
             Ok(()) => {
-                let took_ms = begin.elapsed().as_millis();
-                tracing::info!(%partition, from = offer.from, bytes = offer.newest.total, took_ms, "checkpoint fetched");
+                tracing::info!(%partition, from, bytes, took_ms = begin.elapsed().as_millis(), "checkpoint fetched");
                 if accept() {
                     return true;
                 }
             }
             Err(FetchError::Cancelled) => return false,
-            Err(error) => tracing::warn!(%partition, %offer, %error, "checkpoint not fetched"),
+            Err(error) => tracing::warn!(%partition, from, file, %error, "checkpoint not fetched"),
         }
     }
     false
@@ -136,7 +127,6 @@ mod tests {
     use std::collections::BTreeMap;
 
     use hotspare_system::sync::Mutex;
-    use hotspare_types::Offset;
 
     use super::*;
     use crate::checkpoint::CheckpointServer;
@@ -145,6 +135,7 @@ mod tests {
     const OLDER: &str = "00000000000000000003-9.ckpt";
 
     /// Test peers that lose responses and eventually die.
+    #[derive(Default)]
     struct FlakyPeers {
         servers: BTreeMap<String, CheckpointServer>,
         /// How many requests each peer serves before it dies. Every third response is lost.
@@ -170,11 +161,15 @@ mod tests {
         }
     }
 
-    fn server(dir: &Path, slot: &str, name: &str, content: &[u8]) -> (String, CheckpointServer) {
-        let folder = dir.join(slot);
-        std::fs::create_dir_all(folder.join("0")).unwrap();
-        std::fs::write(folder.join("0").join(name), content).unwrap();
-        (slot.to_owned(), CheckpointServer::new(folder, 0))
+    impl FlakyPeers {
+        /// Adds a peer with one file, which it keeps in `dir`.
+        fn with(mut self, dir: &Path, slot: &str, name: &str, content: &[u8], responses: u32) -> Self {
+            std::fs::create_dir_all(dir.join(slot).join("0")).unwrap();
+            std::fs::write(dir.join(slot).join("0").join(name), content).unwrap();
+            self.servers.insert(slot.to_owned(), CheckpointServer::new(dir.join(slot), 0));
+            self.responses.lock().insert(slot.to_owned(), responses);
+            self
+        }
     }
 
     fn run(peers: &FlakyPeers, into: &Path, accept: impl FnMut() -> bool) -> bool {
@@ -185,13 +180,8 @@ mod tests {
     fn a_download_resumes_and_falls_back_to_the_next_peer() {
         let dir = tempfile::tempdir().unwrap();
         let content: Vec<u8> = (0..2_000_000_u32).map(|n| (n % 251) as u8).collect();
-        let (a, b) = (server(dir.path(), "a", NAME, &content), server(dir.path(), "b", OLDER, &content[1..]));
-        let responses = BTreeMap::from([("a".to_owned(), 5), ("b".to_owned(), 1000)]);
-        let peers = FlakyPeers {
-            servers: BTreeMap::from([a, b]),
-            responses: Mutex::new(responses),
-            requests: Mutex::default(),
-        };
+        let peers = FlakyPeers::default().with(dir.path(), "a", NAME, &content, 5);
+        let peers = peers.with(dir.path(), "b", OLDER, &content[1..], 1000);
         let into = tempfile::tempdir().unwrap();
         assert!(run(&peers, into.path(), || true));
         assert_eq!(std::fs::read(into.path().join(OLDER)).unwrap(), content[1..]);
@@ -205,13 +195,8 @@ mod tests {
     #[test]
     fn a_refused_checkpoint_is_followed_by_the_next_offer() {
         let dir = tempfile::tempdir().unwrap();
-        let (a, b) = (server(dir.path(), "a", NAME, b"new"), server(dir.path(), "b", OLDER, b"old"));
-        let responses = BTreeMap::from([("a".to_owned(), 1000), ("b".to_owned(), 1000)]);
-        let peers = FlakyPeers {
-            servers: BTreeMap::from([a, b]),
-            responses: Mutex::new(responses),
-            requests: Mutex::default(),
-        };
+        let peers = FlakyPeers::default().with(dir.path(), "a", NAME, b"new", 1000);
+        let peers = peers.with(dir.path(), "b", OLDER, b"old", 1000);
         let into = tempfile::tempdir().unwrap();
         let mut offers = 0;
         assert!(run(&peers, into.path(), || {
@@ -219,21 +204,20 @@ mod tests {
             offers == 2
         }));
         assert!(!run(&peers, into.path(), || false));
-        let none = FlakyPeers { servers: BTreeMap::new(), responses: Mutex::default(), requests: Mutex::default() };
-        assert!(!run(&none, into.path(), || true));
+        assert!(!run(&FlakyPeers::default(), into.path(), || true));
     }
 
     #[test]
     fn a_peer_serves_only_checkpoints_and_respects_its_rate_limit() {
         let dir = tempfile::tempdir().unwrap();
-        let (_, server) = server(dir.path(), "a", NAME, &[7; 100_000]);
+        let server = &FlakyPeers::default().with(dir.path(), "a", NAME, &[7; 100_000], 0).servers["a"];
         std::fs::write(dir.path().join("secret"), "x").unwrap();
         let request =
             |file: &str| ChunkRequest { partition: PartitionId(0), file: Some(file.into()), at: 0, bytes_max: 9 };
         for name in ["../../secret", "/etc/passwd", "lock", "../0/00000000000000000007-9.ckpt", ""] {
             assert_eq!(server.chunk(&request(name)), None, "{name}");
         }
-        assert!(!checkpoint::is_file_name("../00000000000000000007-9.ckpt", Offset(7)));
+        assert!(parse_name("../00000000000000000007-9.ckpt").is_none());
         assert_eq!(server.chunk(&request(NAME)).unwrap().bytes, [7; 9]);
         // A file that is deleted during a transfer stays readable.
         std::fs::remove_file(dir.path().join("a/0").join(NAME)).unwrap();

@@ -1,5 +1,6 @@
 //! Finds the last commit of a changelog partition by reading only its tail.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use hotspare_kafka::{LogError, Topic, Topics};
@@ -66,7 +67,7 @@ pub async fn last_commit<C: ProgressCounters>(
     let mut look_back = LOOK_BACK;
     loop {
         let from = Offset(start.0.max(end.0.saturating_sub(look_back)));
-        let found = newest_between(log, partition, from, end).await?;
+        let found = if from < end { newest_between(log, partition, from..end).await? } else { None };
         if found.is_some() || from <= start {
             return Ok(found);
         }
@@ -77,15 +78,11 @@ pub async fn last_commit<C: ProgressCounters>(
 async fn newest_between<C: ProgressCounters>(
     log: &dyn Topics,
     partition: PartitionId,
-    from: Offset,
-    end: Offset,
+    range: Range<Offset>,
 ) -> Result<Option<LastCommit<C>>, LogError> {
-    if from >= end {
-        return Ok(None);
-    }
     let mut reader = log.reader(Topic::Changelog, "newest")?;
     let mut newest = None;
-    read_through(&mut *reader, partition, from..end, STALL_TIMEOUT, |record| {
+    read_through(&mut *reader, partition, range, STALL_TIMEOUT, |record| {
         if record.key != Some(PROGRESS_KEY) {
             return;
         }

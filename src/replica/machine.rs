@@ -119,14 +119,6 @@ struct DigestMismatch {
     active: u128,
 }
 
-/// Whether a replica may begin a tenure.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Eligibility {
-    Yes,
-    /// The changelog already contains this epoch, which is at or above the assigned epoch.
-    Overtaken(Epoch),
-}
-
 impl<M: StateMachine> Replica<M> {
     /// Wraps a restored or empty state. `next` is the first changelog offset that the state does not include.
     #[must_use]
@@ -249,9 +241,8 @@ impl<M: StateMachine> Replica<M> {
     /// Whether a tenure with this epoch may start. If `renewed`, this process already held the epoch, so the changelog
     /// may contain it.
     #[must_use]
-    pub fn may_begin(&self, epoch: Epoch, renewed: bool) -> Eligibility {
-        let free = self.epoch_seen < epoch || (renewed && self.epoch_seen == epoch);
-        if free { Eligibility::Yes } else { Eligibility::Overtaken(self.epoch_seen) }
+    pub fn may_begin(&self, epoch: Epoch, renewed: bool) -> bool {
+        self.epoch_seen < epoch || (renewed && self.epoch_seen == epoch)
     }
 
     /// The next input offset to consume, or `None` before the first commit.

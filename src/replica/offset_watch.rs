@@ -2,9 +2,11 @@
 //! lag, and data loss even in topics that get no further writes.
 
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use hotspare_kafka::{Log, OffsetSpec, Topic};
 use hotspare_system::sync::Mutex;
 use hotspare_system::task;
@@ -72,7 +74,8 @@ impl OffsetWatch {
             if round.is_empty() {
                 return;
             }
-            check(&*log, round).await;
+            // Nobody awaits this task. The panic hook logs the error, and the next round starts from nothing.
+            let _ = AssertUnwindSafe(check(&*log, round)).catch_unwind().await;
         }
     }
 }

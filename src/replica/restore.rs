@@ -147,24 +147,25 @@ impl<M: StateMachine> Restorer<M> {
             tracing::warn!(%partition, settings = differences.join(", "), "this node's configuration differs from the settings of \
                 the changelog, which count; hotspare config diff shows the values");
         }
-        let checkpoints = Checkpointer::open(&self.checkpoints, changelog.identity.clone(), status, &self.scheduler)?;
-        if let Some(replica) = self.newest_checkpoint(&checkpoints, &changelog) {
-            return Ok((OwnedReplica { replica, checkpoints }, "checkpoint"));
-        }
-        let is_large = end.0.saturating_sub(start.0) >= FETCH_RECORDS_MIN;
-        if let Some(peers) = self.peers.as_deref().filter(|_| is_large && !is_distrusted) {
-            let mut loaded = Ok(None);
-            let fetched = fetch(peers, partition, checkpoints.directory().path(), wanted, || {
+        let mut checkpoints =
+            Checkpointer::open(&self.checkpoints, changelog.identity.clone(), status, &self.scheduler)?;
+        let directory = checkpoints.directory();
+        let (mut loaded, mut source) = (Ok(self.newest_checkpoint(directory, &changelog)), "checkpoint");
+        let is_worth_fetching = matches!(loaded, Ok(None)) && end.0.saturating_sub(start.0) >= FETCH_RECORDS_MIN;
+        if let Some(peers) = self.peers.as_deref().filter(|_| is_worth_fetching && !is_distrusted) {
+            source = "peer";
+            let accept = || {
                 // The peer's checkpoint may be newer than what the changelog showed before the download.
-                loaded = block_on(self.read_changelog(partition)).map(|now| self.newest_checkpoint(&checkpoints, &now));
+                loaded = block_on(self.read_changelog(partition)).map(|now| self.newest_checkpoint(directory, &now));
                 !matches!(loaded, Ok(None))
-            });
-            if let Some(replica) = loaded? {
-                return Ok((OwnedReplica { replica, checkpoints }, "peer"));
-            }
-            if !fetched {
+            };
+            if !fetch(peers, partition, directory.path(), wanted, accept) {
                 self.statuses.meters().count(&CHECKPOINT_FAILURES, &["fetch"]);
             }
+        }
+        if let Some(replica) = loaded? {
+            checkpoints.last_offset = replica.next();
+            return Ok((OwnedReplica { replica, checkpoints }, source));
         }
         tracing::info!(%partition, from = %start, to = %end, "restoring from the changelog");
         let state = M::empty(Arc::clone(&changelog.settings), partition, &self.storage);
@@ -173,22 +174,26 @@ impl<M: StateMachine> Restorer<M> {
     }
 
     /// Restores a replica from the newest valid local checkpoint.
-    fn newest_checkpoint(&self, checkpoints: &Checkpointer<M>, changelog: &Changelog<M>) -> Option<Box<Replica<M>>> {
+    fn newest_checkpoint(&self, directory: &Directory, changelog: &Changelog<M>) -> Option<Box<Replica<M>>> {
         let (expect, semantics, newest) = (&changelog.requirements, &changelog.settings, changelog.newest.as_ref());
         let partition = expect.partition;
-        let load = |loaded: CheckpointFile| {
+        let load = |mut loaded: CheckpointFile| {
             check_commit(&loaded.header, newest).map_err(|reason| loaded.refused(reason))?;
             if self.is_aborted(&loaded.header) {
                 let commit = loaded.progress::<M::Counters>().map_or(0, |progress| progress.commit);
                 let newest = newest.map_or(0, |newest| newest.progress.commit);
                 return Err(loaded.refused(RefusalReason::CommitNotInChangelog { commit, newest }));
             }
-            let origin = loaded.header.origin.clone().or_else(|| newest?.origin.clone());
-            let mut replica = self.load(semantics, partition, loaded)?;
-            replica.set_origin(origin);
-            Ok(replica)
+            let mut state = M::empty(Arc::clone(semantics), partition, &self.storage);
+            self.observer.iter().for_each(|observer| observer.attach(&mut state));
+            load_checkpoint(&mut state, &mut loaded)?;
+            let Header { changelog_offset: offset, entries, origin, .. } = loaded.header;
+            tracing::info!(%partition, %offset, entries, "restored from a checkpoint");
+            let mut replica = Replica::new(state, offset).restored(&self.storage, changelog.reseeded_at());
+            replica.set_origin(origin.or_else(|| newest?.origin.clone()));
+            Ok(Box::new(replica))
         };
-        let (replica, refused) = checkpoints.directory().newest_valid(expect, load).unwrap_or_else(|error| {
+        let (replica, refused) = directory.newest_valid(expect, load).unwrap_or_else(|error| {
             tracing::error!(%partition, %error, "folder of the checkpoints cannot be read");
             self.statuses.meters().count(&CHECKPOINT_FAILURES, &["load"]);
             (None, Vec::new())
@@ -196,11 +201,9 @@ impl<M: StateMachine> Restorer<M> {
         for refusal in refused {
             self.statuses.meters().count(&CHECKPOINTS_DISCARDED, &[refusal.reason.label()]);
             tracing::warn!(%partition, path = %refusal.path.display(), reason = %refusal.reason, "checkpoint refused");
-            checkpoints.directory().set_aside(&refusal.path);
+            directory.set_aside(&refusal.path);
         }
-        let replica = replica?;
-        checkpoints.loaded(replica.next());
-        Some(Box::new(replica.restored(&self.storage, changelog.reseeded_at())))
+        replica
     }
 
     /// Whether Kafka aborted the commit after an active had checkpointed it. Returns false if the marker cannot be read; a later
@@ -213,20 +216,6 @@ impl<M: StateMachine> Restorer<M> {
         let marker = entries.find(|entry| matches!(entry, LogEntry::Marker { .. }));
         record.value.as_ref() == Some(&header.progress)
             && matches!(marker, Some(LogEntry::Marker { is_commit: false, .. }))
-    }
-
-    fn load(
-        &self,
-        semantics: &Arc<M::Settings>,
-        partition: PartitionId,
-        mut loaded: CheckpointFile,
-    ) -> Result<Replica<M>, RefusedCheckpoint> {
-        let mut state = M::empty(Arc::clone(semantics), partition, &self.storage);
-        self.observer.iter().for_each(|observer| observer.attach(&mut state));
-        load_checkpoint(&mut state, &mut loaded)?;
-        let next: Offset = loaded.header.changelog_offset;
-        tracing::info!(%partition, offset = %next, entries = loaded.header.entries, "restored from a checkpoint");
-        Ok(Replica::new(state, next))
     }
 }
 

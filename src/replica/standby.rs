@@ -190,6 +190,7 @@ impl<M: StateMachine> Standby<M> {
         if self.owned.replica.next() != before {
             self.status.update(|status| status.observe(self.newest()));
         }
+        self.owned.checkpoints.poll();
         // A checkpoint can also become due while the changelog is idle.
         if !self.is_promoting && self.retained.is_none() && self.owned.replica.is_settled() {
             self.owned.checkpoints.take_if_due(&self.owned.replica);

@@ -14,7 +14,7 @@ use hotspare_types::metrics::catalogue::INCIDENTS;
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId, Role};
 pub use input::InputStatus;
-pub use replica::{PromotionBar, RECENT_PERIOD, ReplicaStatus};
+pub use replica::{Activity, PromotionBar, RECENT_PERIOD, ReplicaStatus};
 
 use crate::machine::DigestChecks;
 use crate::queries::{DatedResponse, Queries, QueryError};
@@ -47,7 +47,7 @@ struct Shared<M: StateMachine> {
     incidents: Mutex<Vec<IncidentReport>>,
 }
 
-/// The status of one replica and the queries for it. Only the replica's task and its jobs write the status.
+/// The status of one replica and the queries for it. Only the replica's task and its commit write the status.
 pub(crate) struct Published<M: StateMachine> {
     pub(crate) partition: PartitionId,
     pub(crate) node: Statuses<M>,
@@ -62,7 +62,7 @@ impl<M: StateMachine> Published<M> {
 
     /// Clears the status of a replica that has lost its state.
     pub(crate) fn reset(&self) {
-        let gone = std::mem::replace(&mut *self.status.lock(), ReplicaStatus::new());
+        let gone = std::mem::take(&mut *self.status.lock());
         self.node.0.checks_before.lock().entry(self.partition).or_default().add(gone.checks);
     }
 
@@ -145,8 +145,8 @@ impl<M: StateMachine> Statuses<M> {
 
     /// Adds the status of a replica that is about to be restored, until [`Published::withdraw`].
     pub(crate) fn publish(&self, partition: PartitionId) -> Arc<Published<M>> {
-        let status = Mutex::new(ReplicaStatus::new());
-        let published = Arc::new(Published { partition, node: self.clone(), queries: Queries::default(), status });
+        let (queries, status) = Default::default();
+        let published = Arc::new(Published { partition, node: self.clone(), queries, status });
         self.0.replicas.lock().insert(partition, Arc::clone(&published));
         published
     }

@@ -6,10 +6,10 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use hotspare_kafka::Log;
 use hotspare_kafka::model::{
     Choice, Isolation, Kafka, ModelLog, ModelOptions, NewRecord, SeededWorld, TopicConfig, World,
 };
-use hotspare_kafka::{Log, TopicNames};
 use hotspare_system::sync::Mutex;
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset, PartitionId};
@@ -102,17 +102,7 @@ pub(crate) fn restorer<M: StateMachine>(
     semantics: M::Settings,
     folder: &tempfile::TempDir,
 ) -> Restorer<M> {
-    let options = ModelOptions {
-        cluster: "plant".to_owned(),
-        topics: TopicNames {
-            input: "readings".to_owned(),
-            changelog: "changelog".to_owned(),
-            output: "windows".to_owned(),
-            dead_letters: "dead-letters".to_owned(),
-        },
-        transaction_timeout: Duration::from_secs(2),
-        operation_timeout: Duration::from_millis(500),
-    };
+    let options = ModelOptions::sample(Duration::from_secs(2), Duration::from_millis(500));
     Restorer {
         log: Arc::new(ModelLog::new(Arc::clone(kafka), world.clone(), options)),
         semantics: Arc::new(semantics),
@@ -201,16 +191,12 @@ impl<M: StateMachine> Node<M> {
     }
 
     pub fn wait_consumed(&self, epoch: u64, offset: i64, (_, thread): &Running) {
-        let begin = Instant::now();
-        loop {
-            let progress = self.statuses.all().remove(&P0).and_then(|status| status.progress);
-            if progress.as_ref().is_some_and(|it| it.epoch == Epoch(epoch) && it.next_input_offset >= Offset(offset)) {
-                return;
-            }
-            assert!(begin.elapsed() < WITHIN, "epoch {epoch} does not get to {offset}: {progress:?}");
-            assert!(!thread.is_finished(), "the tenure of epoch {epoch} is over");
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        wait_known(self, &format!("epoch {epoch} does not get to {offset}"), |status| {
+            let progress = status.progress.as_ref().filter(|it| it.epoch == Epoch(epoch));
+            let has_consumed = progress.is_some_and(|it| it.next_input_offset >= Offset(offset));
+            assert!(has_consumed || !thread.is_finished(), "the tenure of epoch {epoch} is over");
+            has_consumed
+        });
     }
 }
 

@@ -79,10 +79,11 @@ pub struct OpenTransaction {
 }
 
 /// What a replica is doing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
     /// Loading a checkpoint or reading the changelog for the first time.
+    #[default]
     Restoring,
     /// Following the changelog.
     Standby,

@@ -90,6 +90,21 @@ impl ByteSize {
 const TIME_UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 const SIZE_UNITS: [(&str, u64); 5] = [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
 
+/// An age: `12ms`, `1.2s`, `41s`, `11m`, `3h05m`, `3d04h`.
+#[must_use]
+pub fn age(ms: u64) -> String {
+    let seconds = ms / 1000;
+    let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
+    match seconds {
+        0 => format!("{ms}ms"),
+        1..10 => format!("{}.{}s", seconds, ms % 1000 / 100),
+        10..60 => format!("{seconds}s"),
+        60..3600 => format!("{minutes}m"),
+        3600..86_400 => format!("{hours}h{:02}m", minutes % 60),
+        _ => format!("{days}d{:02}h", hours % 24),
+    }
+}
+
 /// An invalid duration or size.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnitError {
@@ -263,6 +278,12 @@ impl JsonSchema for ByteSize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ages_are_short_and_never_blank() {
+        let ages = [0, 999, 1000, 9999, 41_000, 660_000, 11_100_000, 274_000_000].map(age);
+        assert_eq!(ages, ["0ms", "999ms", "1.0s", "9.9s", "41s", "11m", "3h05m", "3d04h"]);
+    }
 
     #[test]
     fn display_and_parse_round_trip() {

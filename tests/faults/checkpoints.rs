@@ -96,7 +96,7 @@ fn forget_an_entry(folder: &Path, cluster: &TestCluster<'_>, device: &[u8]) {
     let newest = files(folder).remove(0);
     let mut loaded = CheckpointFile::open(&newest).unwrap_or_else(|refused| panic!("{}", refused.reason));
     let mut store = Store::new(std::sync::Arc::clone(cluster.loaded_config().semantics()), PartitionId(0));
-    let mut snapshot = Snapshot::new();
+    let mut snapshot = Snapshot::default();
     let mut forgotten = 0;
     loaded
         .for_each_entry(|key, value| {
@@ -116,7 +116,7 @@ fn forget_an_entry(folder: &Path, cluster: &TestCluster<'_>, device: &[u8]) {
         std::fs::remove_file(file).expect("removed");
     }
     let directory = Directory::open::<Counters>(folder.to_owned(), DirectoryOptions::default()).expect("a folder");
-    directory.write_snapshot(&header, snapshot).expect("written");
+    directory.write(&header, |sink| snapshot.drain(sink)).expect("written");
 }
 
 #[test]

@@ -4,9 +4,10 @@ use std::fmt::Write as _;
 
 use hotspare_api::document::{HealthState, NodeDoc, PartitionDoc, PartitionState, ReadingsDoc, StandbyDoc, StatusDoc};
 use hotspare_cluster::Liveness;
+use hotspare_types::units::age;
 use hotspare_types::{NodeId, Role, WallTime};
 
-use crate::table::{Align, UNKNOWN, age, count, json_name, or_unknown, table};
+use crate::table::{Align, UNKNOWN, count, json_name, or_unknown, table};
 
 /// The headline shows this many characters of the cluster id.
 const ID_CHARS: usize = 4;

@@ -16,6 +16,15 @@ pub struct ModelOptions {
 }
 
 impl ModelOptions {
+    /// The cluster `plant`, with the topics `readings`, `changelog`, `windows` and `dead-letters`.
+    #[must_use]
+    pub fn sample(transaction_timeout: Duration, operation_timeout: Duration) -> Self {
+        let [cluster, input, changelog, output, dead_letters] =
+            ["plant", "readings", "changelog", "windows", "dead-letters"].map(str::to_owned);
+        let topics = TopicNames { input, changelog, output, dead_letters };
+        Self { cluster, topics, transaction_timeout, operation_timeout }
+    }
+
     pub(super) fn transactional_id(&self, partition: PartitionId) -> String {
         format!("{}-{partition}", self.cluster)
     }

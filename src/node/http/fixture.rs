@@ -12,11 +12,9 @@ use hotspare_cluster::{
 use hotspare_readings::InputRecord;
 use hotspare_replica::machine::DigestChecks;
 use hotspare_replica::queries::{QueryError, QueryResponse};
-use hotspare_replica::rate::Rate;
-use hotspare_replica::status::RECENT_PERIOD;
 use hotspare_system::sync::Mutex;
 use hotspare_types::metrics::Meters;
-use hotspare_types::{Epoch, Offset, OperationId, PartitionId, RecentMax, Role, Slot};
+use hotspare_types::{Epoch, Offset, OperationId, PartitionId, Role, Slot};
 use hotspare_windows::changelog::{Counters, Progress};
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{Query, StaleCursor, Store};
@@ -62,9 +60,7 @@ fn replica(role: Role, applied: i64, lso: i64, now: Instant) -> ReplicaStatus {
         applied: Offset(applied),
         lso: Offset(lso),
         caught_up_at: Some(ago(250)),
-        consumed_at: None,
         commit_at: Some(ago(12)),
-        progress_offset: None,
         progress: Some(Progress {
             format: 1,
             epoch: Epoch(42),
@@ -77,7 +73,6 @@ fn replica(role: Role, applied: i64, lso: i64, now: Instant) -> ReplicaStatus {
             semantics_hash: 0xabcd,
         }),
         consumed: counters().consumed(),
-        rate: Rate::default(),
         series: 4,
         state_bytes: 1_024,
         snapshot_bytes: 1_024,
@@ -85,24 +80,10 @@ fn replica(role: Role, applied: i64, lso: i64, now: Instant) -> ReplicaStatus {
         input_lag_records: (role == Role::Active).then_some(3),
         digest_equal: Some(true),
         checks: DigestChecks { equal: 7, different: 0 },
-        unreadable_records: 0,
-        looped_at: now,
-        in_kafka_call: false,
-        waiting_since: None,
-        is_held: false,
-        waited: RecentMax::new(RECENT_PERIOD, now),
         checkpoint_at: Some(ago(30_000)),
         checkpoint_bytes: Some(4096),
-        restoring: None,
-        checkpoint_problem: None,
-        problem: None,
-        failure: None,
-        barred: None,
-        reseeding: false,
-        origin: None,
-        open_transaction: None,
-        input: hotspare_replica::status::InputStatus::default(),
         settings_hash: Some(0xabcd),
+        ..ReplicaStatus::default()
     }
 }
 

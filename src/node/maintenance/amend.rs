@@ -81,20 +81,21 @@ fn restart_input(
     let (first, end) = log.bounds(Topic::Input, partition)?;
     let (next, origin) = (progress.next_input_offset, origin.as_ref());
     let position = from.unwrap_or(InputPosition::Start);
-    let (restart, finding) = match (InputRestart::plan(&progress, origin, &topic_id, (first, end), position), from) {
-        (None, _) if is_last => return Ok(None),
-        (None, None) => (None, format!("the last readable commit ends at offset {next}")),
-        (None, Some(_)) => (
-            Some(InputRestart::new(&progress, origin, &topic_id, (first, end), position)),
+    let restart = InputRestart::new(&progress, origin, &topic_id, (first, end), position);
+    let (restart, finding) = match (restart.is_needed, from) {
+        (false, _) if is_last => return Ok(None),
+        (false, None) => (None, format!("the last readable commit ends at offset {next}")),
+        (false, Some(_)) => (
+            Some(restart),
             format!("the last readable commit ends at offset {next}; any other offset repeats or skips readings"),
         ),
-        (Some(_), None) => {
+        (true, None) => {
             return refuse(format!(
                 "partition {partition} was read up to offset {next}, which this input topic does not have; \
                  it can resume from start or end only"
             ));
         }
-        (Some(restart), Some(_)) => (Some(restart), restart.describe(None)),
+        (true, Some(_)) => (Some(restart), restart.describe(None)),
     };
     let to = restart.map_or(next, |restart| restart.to);
     let mut description =

@@ -201,8 +201,9 @@ impl<M: StateMachine> ActiveLoop<M> {
     }
 
     /// Takes a checkpoint if one is due, no standby takes checkpoints, and all changes are committed.
-    pub(super) fn take_checkpoint(&self) {
-        let OwnedReplica { replica, checkpoints } = &self.owned;
+    pub(super) fn take_checkpoint(&mut self) {
+        let OwnedReplica { replica, checkpoints } = &mut self.owned;
+        checkpoints.poll();
         let is_committed = self.in_flight.is_none() && !replica.state().summary().has_changes;
         if is_committed && self.tenure.takes_checkpoints() {
             checkpoints.take_if_due(replica);

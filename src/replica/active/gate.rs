@@ -50,7 +50,7 @@ impl<M: StateMachine> ActiveLoop<M> {
     pub(super) fn set_gate_state(&mut self, state: GateState) {
         let was_held = std::mem::replace(&mut self.is_held, state != GateState::Open);
         self.tenure.status.update(|status| {
-            status.looped_at = Instant::now();
+            status.activity.looped_at = Instant::now();
             status.is_held = self.is_held;
             match state {
                 GateState::Closed(problem) => status.problem = problem,

@@ -22,18 +22,14 @@ const RESEND_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct Handover {
     /// The time from the promotion order until the old active stopped reading.
     pub(super) prepare: Duration,
-    /// The duration of the old active's last commit.
-    pub(super) last_commit: Duration,
-    /// When the old active stopped reading, or `None` if it never responded.
-    pub(super) stopped_at: Option<Instant>,
-    /// The next input offset, as reported by the old active.
-    next_input: Option<Offset>,
+    /// What the old active reported, or `None` if it never responded.
+    pub(super) predecessor: Option<HandoverResult>,
 }
 
 impl Handover {
     /// Logs an error if the old active reported a different input offset than the changelog holds.
     pub(super) fn compare(&self, partition: PartitionId, found: Offset) {
-        if let Some(reported) = self.next_input.filter(|reported| *reported != found) {
+        if let Some(reported) = self.predecessor.and_then(|it| it.next_input).filter(|reported| *reported != found) {
             tracing::error!(%partition, %reported, %found, "the old active reported another input offset than the changelog holds");
         }
     }
@@ -58,22 +54,15 @@ impl<M: StateMachine> Tenure<M> {
         let deadline = ordered_at + self.options.promote_timeout / 2;
         while !standby.is_caught_up(CAUGHT_UP_WITHIN) {
             if Instant::now() >= deadline {
-                return Ok(Handover { prepare: ordered_at.elapsed(), ..Handover::default() });
+                return Ok(Handover { prepare: ordered_at.elapsed(), predecessor: None });
             }
             self.follow(standby, RESEND_INTERVAL).await?;
         }
         self.read_ahead(standby.newest(), input)?;
-        let result = self.request_stop(standby, deadline).await?;
+        let predecessor = self.request_stop(standby, deadline).await?;
         fail_point!("handover_after_left");
-        Ok(match result {
-            Some(HandoverResult { next_input, stopped_at, last_commit }) => Handover {
-                prepare: stopped_at.saturating_duration_since(ordered_at),
-                last_commit,
-                stopped_at: Some(stopped_at),
-                next_input,
-            },
-            None => Handover { prepare: ordered_at.elapsed(), ..Handover::default() },
-        })
+        let stopped_at = predecessor.map_or_else(Instant::now, |it| it.stopped_at);
+        Ok(Handover { prepare: stopped_at.saturating_duration_since(ordered_at), predecessor })
     }
 
     /// Returns `None` if the old active is dead or does not answer.

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fail::fail_point;
-use hotspare_kafka::{FenceResult, FirstReads, LogError, OffsetSpec, Reader, Topic};
+use hotspare_kafka::{FenceResult, FirstReads, LogError, OffsetSpec, Reader, Topic, Writer};
 use hotspare_system::task;
 use hotspare_types::changelog::Origin;
 use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
 use hotspare_types::state_machine::StateMachine;
-use hotspare_types::{Offset, OperationId, Problem, PromotionPoint, RecentMax, Role, invariants};
+use hotspare_types::{Offset, OperationId, Problem, PromotionPoint, Role, invariants};
 
 use super::clock::InputClock;
 use super::handover::Handover;
@@ -17,11 +17,11 @@ use super::recovery::EarlyRead;
 use super::{ActiveLoop, Interruption, RETRY_AFTER, ReadPosition, Tenure, TenureEnd};
 use crate::amendment::InputRestart;
 use crate::checkpointer::OwnedReplica;
-use crate::control::{Directive, StartPosition};
+use crate::control::{Directive, StartPosition, TenureEvent};
 use crate::drill_hook;
-use crate::machine::{Eligibility, Replica};
+use crate::machine::Replica;
 use crate::standby::{Dropped, Standby};
-use crate::status::{PromotionBar, RECENT_PERIOD};
+use crate::status::{Activity, PromotionBar};
 
 /// How often a promotion that waits for the changelog checks its deadline.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -41,12 +41,6 @@ pub(super) struct PromotionResult {
     pub(super) restarted: Option<(OperationId, InputRestart)>,
 }
 
-/// A failed promotion gives the replica back.
-pub(super) enum PromotionError<M: StateMachine> {
-    BeforeTaking(TenureEnd, Result<Box<Standby<M>>, Dropped>),
-    AfterTaking(TenureEnd, Box<OwnedReplica<M>>),
-}
-
 /// A promotion that has fenced and caught up.
 struct Fenced {
     result: FenceResult,
@@ -61,28 +55,33 @@ struct Fenced {
 }
 
 impl<M: StateMachine> Tenure<M> {
-    /// Fences every earlier writer and takes the replica at the end of the changelog.
-    pub(super) async fn promote(
-        mut self,
-        mut standby: Standby<M>,
-    ) -> Result<(ActiveLoop<M>, PromotionResult), PromotionError<M>> {
-        let mut fenced = match self.fence_and_catch_up(&mut standby).await {
+    /// Returns how the tenure has ended, and the standby that follows it.
+    pub(crate) async fn run(mut self, mut standby: Standby<M>) -> (TenureEnd, Result<Standby<M>, Dropped>) {
+        (self.report)(TenureEvent::Began);
+        let fenced = match self.fence_and_catch_up(&mut standby).await {
             Ok(fenced) => fenced,
             Err(Interruption::End(end)) => {
                 standby.set_promoting(false);
-                return Err(PromotionError::BeforeTaking(end, Ok(Box::new(standby))));
+                return (end, Ok(standby));
             }
-            Err(Interruption::Dropped(dropped)) => {
-                return Err(PromotionError::BeforeTaking(self.unusable(), Err(dropped)));
-            }
+            Err(Interruption::Dropped(dropped)) => return (self.unusable(), Err(dropped)),
         };
-        let mut owned = standby.into_replica();
+        let (log, status, scheduler) = (Arc::clone(&self.log), Arc::clone(&self.status), Arc::clone(&self.scheduler));
+        let (end, owned) = self.lead(standby.into_replica(), fenced).await;
+        (end, Standby::start(owned, &log, &status, &scheduler).await)
+    }
+
+    async fn lead(self, mut owned: OwnedReplica<M>, mut fenced: Fenced) -> (TenureEnd, OwnedReplica<M>) {
         match self.prepare(&mut owned, &mut fenced).await {
-            Ok(next_input) => Ok(self.activate(owned, fenced, next_input)),
-            Err(end) => Err(PromotionError::AfterTaking(end, Box::new(owned))),
+            Ok(next_input) => {
+                let Fenced { result, input, promoted, .. } = fenced;
+                self.activate(owned, result.writer, input, next_input, &promoted).run(&promoted).await
+            }
+            Err(end) => (end, owned),
         }
     }
 
+    /// Fences every earlier writer, and applies the changelog to its end.
     async fn fence_and_catch_up(&mut self, standby: &mut Standby<M>) -> Result<Fenced, Interruption> {
         let (partition, epoch, ordered_at) = (self.partition, self.epoch(), Instant::now());
         drill_hook::trigger(PromotionPoint::Ordered, partition, epoch);
@@ -159,8 +158,8 @@ impl<M: StateMachine> Tenure<M> {
             let is_at_end = invariants::promoted_at_log_end(owned.replica.next(), result.changelog_end);
             invariants::uphold(is_at_end, Some(self.partition));
         }
-        if let Eligibility::Overtaken(seen) = owned.replica.may_begin(self.epoch(), self.is_renewed) {
-            return Err(TenureEnd::Overtaken(seen));
+        if !owned.replica.may_begin(self.epoch(), self.is_renewed) {
+            return Err(TenureEnd::Overtaken(owned.replica.epoch_seen()));
         }
         self.check_origin(&owned.replica, &**input)?;
         self.recover(owned, &mut *result.writer, fenced.early_read.take()).await?;
@@ -179,15 +178,17 @@ impl<M: StateMachine> Tenure<M> {
     fn activate(
         self,
         mut owned: OwnedReplica<M>,
-        fenced: Fenced,
+        writer: Box<dyn Writer>,
+        input: Box<dyn Reader>,
         next_input: Offset,
-    ) -> (ActiveLoop<M>, PromotionResult) {
-        let (Fenced { result, input, promoted, .. }, replica, now) = (fenced, &mut owned.replica, Instant::now());
+        promoted: &PromotionResult,
+    ) -> ActiveLoop<M> {
+        let (replica, now) = (&mut owned.replica, Instant::now());
         self.status.update(|status| {
             status.role = Role::Active;
             status.epoch = self.epoch();
             status.waiting_since = status.waiting_since.filter(|_| self.is_renewed);
-            status.waited = RecentMax::new(RECENT_PERIOD, now);
+            status.activity = Activity::default();
             status.observe(replica);
         });
         let log_time_ms = replica.state().summary().log_time_ms;
@@ -201,9 +202,9 @@ impl<M: StateMachine> Tenure<M> {
             replica.state_mut().count_lost(restart.record(&mut origin, commit));
         }
         replica.set_tenure_origin(origin);
-        let active = ActiveLoop {
+        ActiveLoop {
             owned,
-            writer: Some(result.writer),
+            writer: Some(writer),
             in_flight: None,
             commit_bytes_max: self.options.commit_bytes_max,
             input,
@@ -221,8 +222,7 @@ impl<M: StateMachine> Tenure<M> {
             oldest_ms: None,
             first_record_ms: None,
             tenure: self,
-        };
-        (active, promoted)
+        }
     }
 
     /// Bars the promotion if the changelog belongs to another cluster or to a replaced input topic.
@@ -270,7 +270,8 @@ impl<M: StateMachine> Tenure<M> {
         };
         if let Some((operation, position)) = self.directives.read(Directive::requested_restart)
             && let (Some(progress), origin) = (replica.progress(), replica.origin().map(Arc::as_ref))
-            && let Some(restart) = InputRestart::plan(progress, origin, &input.topic_id(), (first, end), position)
+            && let restart = InputRestart::new(progress, origin, &input.topic_id(), (first, end), position)
+            && restart.is_needed
         {
             input.assign(self.partition, restart.to).map_err(failed)?;
             return Ok((restart.to, Some((operation, restart))));

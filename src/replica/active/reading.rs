@@ -142,7 +142,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.clock.observe(fetch.and_then(|fetch| fetch.observed), self.next_input);
         let is_ahead = clock.is_used && clock.is_ahead(self.clock.real_time_ms(now));
         self.tenure.status.update(|status| {
-            status.looped_at = now.instant;
+            status.activity.looped_at = now.instant;
             status.open_transaction = match self.position {
                 ReadPosition::Undecided(offset, since) => Some((offset, since)),
                 ReadPosition::Unread | ReadPosition::AtEnd => None,

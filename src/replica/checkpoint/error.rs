@@ -1,7 +1,7 @@
 //! Why a checkpoint could not be written.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::refusal::RefusalReason;
 
@@ -31,6 +31,10 @@ pub enum CheckpointError {
 }
 
 impl CheckpointError {
+    pub(super) fn writing(path: &Path) -> impl Fn(io::Error) -> Self {
+        move |source| Self::Io { action: "write", path: path.to_owned(), source }
+    }
+
     /// The value of the `stage` label in the checkpoint failure metric.
     #[must_use]
     pub fn stage(&self) -> &'static str {

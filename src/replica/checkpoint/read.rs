@@ -1,219 +1,203 @@
 //! Reads and verifies checkpoint files.
 
-use std::io::Read;
+use std::fs::File;
+use std::io::{self, BufReader, Read, Seek};
+use std::path::{Path, PathBuf};
 
-use xxhash_rust::xxh3::Xxh3;
+use hotspare_types::changelog::{Progress, ProgressCounters};
+use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::format::{
-    BLOCK_BYTES_MAX, END_MAGIC, FORMAT, FORMAT_OLDEST, FRAME_HEAD_BYTES, HEADER_BYTES_MAX, Header, KIND_BLOCK,
-    KIND_TRAILER, MAGIC, PREFIX_BYTES, TRAILER_PAYLOAD_BYTES,
+    BLOCK_BYTES, BLOCK_BYTES_MAX, END_MAGIC, FORMAT, FORMAT_OLDEST, FRAME_HEAD_BYTES, HEADER_BYTES_MAX, Header,
+    KIND_BLOCK, KIND_TRAILER, MAGIC, PREFIX_BYTES, TRAILER_PAYLOAD_BYTES, take_entry, u32_at,
 };
-use super::refusal::RefusalReason;
+use super::refusal::{RefusalReason, RefusedCheckpoint};
 
-/// A reader that tracks its position and the checksum of the whole file.
+/// A checkpoint whose header was checked. The file stays readable even if it is deleted meanwhile.
+#[derive(Debug)]
+pub struct CheckpointFile {
+    pub header: Header,
+    pub path: PathBuf,
+    pub bytes: u64,
+    pub(super) file: File,
+}
+
+impl CheckpointFile {
+    /// Opens a checkpoint and verifies its contents. Does not check which cluster or partition owns the file.
+    pub fn open(path: &Path) -> Result<Self, RefusedCheckpoint> {
+        Self::open_header(path)?.check()
+    }
+
+    /// Opens a checkpoint and verifies only its header, so that a large file of another cluster is refused quickly.
+    pub fn open_header(path: &Path) -> Result<Self, RefusedCheckpoint> {
+        let open = || {
+            let file = File::open(path)?;
+            let bytes = file.metadata()?.len();
+            Ok(Self { header: Source::new(&file, bytes).header()?, path: path.to_owned(), bytes, file })
+        };
+        open().map_err(|reason| RefusedCheckpoint { path: path.to_owned(), reason })
+    }
+
+    /// Verifies all checksums and the digest of the entries.
+    pub(super) fn check(mut self) -> Result<Self, RefusedCheckpoint> {
+        let mut digest = 0_u128;
+        self.scan(|entry, _| digest = digest.wrapping_add(xxh3_128(entry)))?;
+        self.check_digest(digest).map(|()| self)
+    }
+
+    /// Visits all entries and verifies the checksums. The caller must also call `check_digest`, and must
+    /// discard the entries after an error.
+    pub fn for_each_entry(&mut self, mut entry: impl FnMut(&[u8], &[u8])) -> Result<(), RefusedCheckpoint> {
+        let (half, mut seen) = (self.header.entries / 2, 0);
+        self.scan(|both, key_bytes| {
+            if seen == half {
+                fail::fail_point!("restore_mid");
+            }
+            seen += 1;
+            entry(&both[..key_bytes], &both[key_bytes..]);
+        })
+    }
+
+    /// Compares the digest of the restored state with the digest in the header.
+    pub(crate) fn check_digest(&self, found: u128) -> Result<(), RefusedCheckpoint> {
+        let wanted = self.header.digest;
+        if found == wanted { Ok(()) } else { Err(self.refused(RefusalReason::Digest { found, wanted })) }
+    }
+
+    /// Decodes the progress record in the header.
+    pub fn progress<C: ProgressCounters>(&self) -> Result<Progress<C>, RefusedCheckpoint> {
+        Progress::decode(&self.header.progress).map_err(|error| self.refused(error.into()))
+    }
+
+    #[must_use]
+    pub fn refused(&self, reason: RefusalReason) -> RefusedCheckpoint {
+        RefusedCheckpoint { path: self.path.clone(), reason }
+    }
+
+    fn scan(&mut self, entry: impl FnMut(&[u8], usize)) -> Result<(), RefusedCheckpoint> {
+        self.file.rewind().map_err(|error| self.refused(error.into()))?;
+        let source = Source::new(BufReader::with_capacity(BLOCK_BYTES, &self.file), self.bytes);
+        source.scan(entry).map_err(|reason| self.refused(reason))
+    }
+}
+
+/// A reader that tracks its position and the checksum of the whole file. `part` names a section of the file in errors.
 struct Source<R> {
     inner: R,
     position: u64,
     length: u64,
     whole: Xxh3,
+    /// What was read of the current section.
+    section: Vec<u8>,
 }
 
 impl<R: Read> Source<R> {
-    fn new(inner: R, length: u64) -> Source<R> {
-        Source { inner, position: 0, length, whole: Xxh3::new() }
+    fn new(inner: R, length: u64) -> Self {
+        Self { inner, position: 0, length, whole: Xxh3::new(), section: Vec::new() }
     }
 
-    /// Reads `bytes` bytes into `buffer`. Checks the file length before allocating. `part` names the file section in
-    /// errors.
-    fn fill(&mut self, buffer: &mut Vec<u8>, bytes: usize, part: impl Fn() -> String) -> Result<(), RefusalReason> {
-        let truncated = |length| RefusalReason::Truncated { length, part: part() };
+    /// Begins a section with this many bytes.
+    fn begin(&mut self, bytes: usize, part: &str) -> Result<&[u8], RefusalReason> {
+        self.whole.update(&self.section);
+        self.section.clear();
+        self.extend(bytes, part).map(|()| &self.section[..])
+    }
+
+    /// Checks the length of the file before it allocates.
+    fn extend(&mut self, bytes: usize, part: &str) -> Result<(), RefusalReason> {
+        let (truncated, from) =
+            (|length| RefusalReason::Truncated { length, part: part.to_owned() }, self.section.len());
         if self.length.saturating_sub(self.position) < bytes as u64 {
             return Err(truncated(self.length));
         }
-        buffer.resize(bytes, 0);
-        match self.inner.read_exact(buffer) {
-            Ok(()) => {}
-            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
-                return Err(truncated(self.position));
-            }
-            Err(error) => {
-                return Err(RefusalReason::Io { error: error.to_string() });
-            }
+        self.section.resize(from + bytes, 0);
+        match self.inner.read_exact(&mut self.section[from..]) {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(truncated(self.position)),
+            result => result?,
         }
         self.position += bytes as u64;
         Ok(())
     }
-}
 
-/// Reads and verifies only the header.
-pub(super) fn read_header(inner: impl Read, length: u64) -> Result<Header, RefusalReason> {
-    header(&mut Source::new(inner, length))
-}
+    /// Reads the payload that ends the section, and verifies the checksum that follows it.
+    fn payload(&mut self, bytes: usize, part: &str) -> Result<&[u8], RefusalReason> {
+        let head_bytes = self.section.len();
+        let at_byte = self.position - head_bytes as u64;
+        self.extend(bytes + 4, part)?;
+        let (checked, stored) = self.section.split_at(head_bytes + bytes);
+        let is_sound = crc32fast::hash(checked) == u32_at(stored, 0);
+        is_sound.then(|| &checked[head_bytes..]).ok_or_else(|| checksum(at_byte, part))
+    }
 
-/// Reads a whole file and verifies everything except the state digest. Calls `entry` with the concatenated key and
-/// value, and the key length.
-///
-/// After an error, the caller must discard all entries that it has received.
-pub(super) fn scan(
-    inner: impl Read,
-    length: u64,
-    mut entry: impl FnMut(&[u8], usize),
-) -> Result<Header, RefusalReason> {
-    let mut source = Source::new(inner, length);
-    let header = header(&mut source)?;
-    let (mut blocks, mut entries) = (0_u32, 0_u64);
-    let (mut frame, mut payload) = (Vec::new(), Vec::new());
-    loop {
-        let at_byte = source.position;
-        let part = || format!("block {blocks}");
-        source.fill(&mut frame, FRAME_HEAD_BYTES, part)?;
-        let (kind, payload_bytes, count) = (u32_at(&frame, 0), u32_at(&frame, 4) as usize, u32_at(&frame, 8));
-        match kind {
-            KIND_BLOCK if payload_bytes <= BLOCK_BYTES_MAX => {
-                rest_of_frame(&mut source, &mut frame, &mut payload, payload_bytes, at_byte, part)?;
-                source.whole.update(&frame);
-                source.whole.update(&payload);
-                walk(&payload[..payload_bytes], count, at_byte, &mut entry)?;
-                entries += u64::from(count);
-                blocks = blocks.saturating_add(1);
-            }
-            KIND_TRAILER if payload_bytes == TRAILER_PAYLOAD_BYTES => {
-                trailer(&mut source, &mut frame, at_byte, (blocks, entries), count)?;
-                if entries != header.entries {
-                    return Err(RefusalReason::Entries { found: entries, wanted: header.entries });
+    fn header(&mut self) -> Result<Header, RefusalReason> {
+        let prefix = self.begin(PREFIX_BYTES, "the header")?;
+        let (format, bytes) = (u32_at(prefix, 8), u32_at(prefix, 12) as usize);
+        if !prefix.starts_with(&MAGIC) {
+            return Err(malformed(0, "the magic bytes are missing"));
+        }
+        // Check the version first, because another format may store the checksum elsewhere.
+        if !(FORMAT_OLDEST..=FORMAT).contains(&format) {
+            return Err(RefusalReason::Format { found: format, supported: FORMAT });
+        }
+        if bytes > HEADER_BYTES_MAX {
+            return Err(malformed(12, format!("a header of {bytes} bytes")));
+        }
+        let json = self.payload(bytes, "the header")?;
+        serde_json::from_slice(json).map_err(|_| malformed(PREFIX_BYTES as u64, "the header is invalid"))
+    }
+
+    /// Verifies everything except the state digest. Calls `entry` with the key followed by the value, and the length of the key.
+    fn scan(mut self, mut entry: impl FnMut(&[u8], usize)) -> Result<(), RefusalReason> {
+        let (wanted, mut blocks, mut found) = (self.header()?.entries, 0_u32, 0_u64);
+        loop {
+            let (at_byte, part) = (self.position, format!("block {blocks}"));
+            let head = self.begin(FRAME_HEAD_BYTES, &part)?;
+            let (kind, bytes, count) = (u32_at(head, 0), u32_at(head, 4) as usize, u32_at(head, 8));
+            let mut payload = match kind {
+                KIND_BLOCK if bytes <= BLOCK_BYTES_MAX => self.payload(bytes, &part)?,
+                KIND_TRAILER if bytes == TRAILER_PAYLOAD_BYTES => {
+                    break self.trailer(at_byte, count, (blocks, found))?;
                 }
-                return Ok(header);
+                KIND_BLOCK | KIND_TRAILER => return Err(malformed(at_byte + 4, format!("a length of {bytes} bytes"))),
+                _ => return Err(malformed(at_byte, format!("a part of the unknown kind {kind:08x}"))),
+            };
+            let visit = |_| take_entry(&mut payload).map(|(both, key_bytes)| entry(both, key_bytes));
+            if (0..count).try_for_each(visit).is_none() || !payload.is_empty() {
+                return Err(malformed(at_byte, format!("the lengths of this block's {count} entries do not fit")));
             }
-            KIND_BLOCK | KIND_TRAILER => {
-                return Err(RefusalReason::Malformed {
-                    at_byte: at_byte + 4,
-                    what: format!("a length of {payload_bytes} bytes"),
-                });
-            }
-            _ => {
-                return Err(RefusalReason::Malformed {
-                    at_byte,
-                    what: format!("a part of the unknown kind {kind:08x}"),
-                });
-            }
+            found += u64::from(count);
+            blocks = blocks.saturating_add(1);
+        }
+        if found == wanted { Ok(()) } else { Err(RefusalReason::Entries { found, wanted }) }
+    }
+
+    /// Verifies the trailer and the checksum of the file, and that no bytes follow. `seen` counts the blocks and the entries.
+    fn trailer(&mut self, at_byte: u64, blocks: u32, seen: (u32, u64)) -> Result<(), RefusalReason> {
+        let whole = self.whole.digest128().to_le_bytes();
+        let payload = self.payload(TRAILER_PAYLOAD_BYTES, "the trailer")?;
+        let entries = payload.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
+        if !payload.ends_with(&whole) {
+            return Err(checksum(0, "the whole file"));
+        }
+        if (blocks, entries) != seen {
+            let counted = format!("the trailer counts {blocks} blocks and {entries} entries");
+            return Err(malformed(at_byte, format!("{counted}, the file has {} and {}", seen.0, seen.1)));
+        }
+        let end_at = self.position;
+        if self.begin(END_MAGIC.len(), "the trailer")? != END_MAGIC {
+            return Err(checksum(end_at, "the end mark"));
+        }
+        match self.length - self.position {
+            0 => Ok(()),
+            bytes => Err(malformed(self.position, format!("{bytes} bytes follow the end"))),
         }
     }
 }
 
-fn header<R: Read>(source: &mut Source<R>) -> Result<Header, RefusalReason> {
-    let part = || "the header".to_owned();
-    let mut prefix = Vec::new();
-    source.fill(&mut prefix, PREFIX_BYTES, part)?;
-    if prefix[..MAGIC.len()] != MAGIC {
-        return Err(RefusalReason::Malformed { at_byte: 0, what: "the magic bytes are missing".to_owned() });
-    }
-    let format = u32_at(&prefix, 8);
-    // Check the version first, because another format may store the checksum elsewhere.
-    if !(FORMAT_OLDEST..=FORMAT).contains(&format) {
-        return Err(RefusalReason::Format { found: format, supported: FORMAT });
-    }
-    let header_bytes = u32_at(&prefix, 12) as usize;
-    if header_bytes > HEADER_BYTES_MAX {
-        return Err(RefusalReason::Malformed { at_byte: 12, what: format!("a header of {header_bytes} bytes") });
-    }
-    let mut rest = Vec::new();
-    source.fill(&mut rest, header_bytes + 4, part)?;
-    let (json, stored) = rest.split_at(header_bytes);
-    let mut crc = crc32fast::Hasher::new();
-    crc.update(&prefix);
-    crc.update(json);
-    if crc.finalize() != u32_at(stored, 0) {
-        return Err(RefusalReason::Checksum { at_byte: 0, part: part() });
-    }
-    source.whole.update(&prefix);
-    source.whole.update(&rest);
-    Header::from_json(json).ok_or_else(|| RefusalReason::Malformed {
-        at_byte: PREFIX_BYTES as u64,
-        what: "the header is invalid".to_owned(),
-    })
+fn checksum(at_byte: u64, part: &str) -> RefusalReason {
+    RefusalReason::Checksum { at_byte, part: part.to_owned() }
 }
 
-/// Reads the payload of a frame and verifies its checksum.
-fn rest_of_frame<R: Read>(
-    source: &mut Source<R>,
-    head: &mut [u8],
-    payload: &mut Vec<u8>,
-    payload_bytes: usize,
-    at_byte: u64,
-    part: impl Fn() -> String,
-) -> Result<(), RefusalReason> {
-    source.fill(payload, payload_bytes + 4, &part)?;
-    let mut crc = crc32fast::Hasher::new();
-    crc.update(head);
-    crc.update(&payload[..payload_bytes]);
-    if crc.finalize() != u32_at(payload, payload_bytes) {
-        return Err(RefusalReason::Checksum { at_byte, part: part() });
-    }
-    Ok(())
-}
-
-/// Verifies the trailer and the file checksum, and that no bytes follow.
-fn trailer<R: Read>(
-    source: &mut Source<R>,
-    head: &mut [u8],
-    at_byte: u64,
-    seen: (u32, u64),
-    blocks: u32,
-) -> Result<(), RefusalReason> {
-    let part = || "the trailer".to_owned();
-    let mut payload = Vec::new();
-    rest_of_frame(source, head, &mut payload, TRAILER_PAYLOAD_BYTES, at_byte, part)?;
-    let entries = u64_at(&payload, 0);
-    let whole = u128::from(u64_at(&payload, 8)) | u128::from(u64_at(&payload, 16)) << 64;
-    if whole != source.whole.digest128() {
-        return Err(RefusalReason::Checksum { at_byte: 0, part: "the whole file".to_owned() });
-    }
-    if (blocks, entries) != seen {
-        return Err(RefusalReason::Malformed {
-            at_byte,
-            what: format!(
-                "the trailer counts {blocks} blocks and {entries} entries, the file has {} and {}",
-                seen.0, seen.1
-            ),
-        });
-    }
-    let end_at = source.position;
-    let mut end = Vec::new();
-    source.fill(&mut end, END_MAGIC.len(), part)?;
-    if end != END_MAGIC {
-        return Err(RefusalReason::Checksum { at_byte: end_at, part: "the end mark".to_owned() });
-    }
-    if source.position != source.length {
-        return Err(RefusalReason::Malformed {
-            at_byte: source.position,
-            what: format!("{} bytes follow the end", source.length - source.position),
-        });
-    }
-    Ok(())
-}
-
-/// Visits the entries of a verified block.
-fn walk(payload: &[u8], count: u32, at_byte: u64, entry: &mut impl FnMut(&[u8], usize)) -> Result<(), RefusalReason> {
-    let malformed = || RefusalReason::Malformed {
-        at_byte,
-        what: format!("the lengths of this block's {count} entries do not fit"),
-    };
-    let mut rest = payload;
-    for _ in 0..count {
-        let (lengths, after) = rest.split_at_checked(8).ok_or_else(malformed)?;
-        let key_bytes = u32_at(lengths, 0) as usize;
-        let both_bytes = key_bytes.checked_add(u32_at(lengths, 4) as usize).ok_or_else(malformed)?;
-        let (both, after) = after.split_at_checked(both_bytes).ok_or_else(malformed)?;
-        entry(both, key_bytes);
-        rest = after;
-    }
-    if rest.is_empty() { Ok(()) } else { Err(malformed()) }
-}
-
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    bytes.get(at..at + 4).and_then(|b| b.try_into().ok()).map_or(0, u32::from_le_bytes)
-}
-
-fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    bytes.get(at..at + 8).and_then(|b| b.try_into().ok()).map_or(0, u64::from_le_bytes)
+fn malformed(at_byte: u64, what: impl Into<String>) -> RefusalReason {
+    RefusalReason::Malformed { at_byte, what: what.into() }
 }

@@ -1,9 +1,10 @@
 //! Why a checkpoint is not used.
 
-use std::fmt;
+use std::io;
 use std::path::PathBuf;
 
 use hotspare_types::changelog::ChangelogError;
+use hotspare_types::units::age;
 use hotspare_types::{Offset, PartitionId};
 
 use super::format::{FORMAT_OLDEST, Header};
@@ -60,18 +61,14 @@ impl Requirements {
     }
 
     fn check_age(&self, header: &Header) -> Result<(), RefusalReason> {
-        let Some(age_max_ms) = self.age_max_ms else {
-            return Ok(());
-        };
         let age_ms = self.now_ms.saturating_sub(header.created_at_ms);
-        if age_ms < -FUTURE_TOLERANCE_MS {
-            return Err(RefusalReason::FromTheFuture { ahead_ms: age_ms.unsigned_abs() });
+        match (self.age_max_ms, age_ms.unsigned_abs()) {
+            (Some(_), ahead_ms) if age_ms < -FUTURE_TOLERANCE_MS => Err(RefusalReason::FromTheFuture { ahead_ms }),
+            (Some(age_max_ms), ms) if age_ms > 0 && ms > age_max_ms => {
+                Err(RefusalReason::Age { age_ms: ms, age_max_ms })
+            }
+            _ => Ok(()),
         }
-        let age_ms = u64::try_from(age_ms).unwrap_or(0);
-        if age_ms > age_max_ms {
-            return Err(RefusalReason::Age { age_ms, age_max_ms });
-        }
-        Ok(())
     }
 
     /// Checks that the offset is within the bounds of the changelog.
@@ -129,9 +126,9 @@ pub enum RefusalReason {
         "it was made with semantics {found:016x}, this node has {wanted:016x}: input, window or output were changed since"
     )]
     Semantics { found: u64, wanted: u64 },
-    #[error("it is {} old, the changelog keeps tombstones for {} (delete.retention.ms): the checkpoint may have missed deletions", show_ms(*age_ms), show_ms(*age_max_ms))]
+    #[error("it is {} old, the changelog keeps tombstones for {} (delete.retention.ms): the checkpoint may have missed deletions", age(*age_ms), age(*age_max_ms))]
     Age { age_ms: u64, age_max_ms: u64 },
-    #[error("its time is {} ahead of this machine's clock, so its age is unknown: check the clock", show_ms(*ahead_ms))]
+    #[error("its time is {} ahead of this machine's clock, so its age is unknown: check the clock", age(*ahead_ms))]
     FromTheFuture { ahead_ms: u64 },
     #[error(
         "it belongs to changelog offset {offset}, the changelog ends at {log_end}: the changelog lost records that were committed, or was created again"
@@ -194,32 +191,15 @@ impl RefusalReason {
     }
 }
 
-/// A refused checkpoint file and the reason.
-#[derive(Clone, Debug, PartialEq, Eq)]
+impl From<io::Error> for RefusalReason {
+    fn from(error: io::Error) -> Self {
+        Self::Io { error: error.to_string() }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("checkpoint \"{}\" refused: {reason}", path.display())]
 pub struct RefusedCheckpoint {
     pub path: PathBuf,
     pub reason: RefusalReason,
-}
-
-impl fmt::Display for RefusedCheckpoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "checkpoint \"{}\" refused: {}", self.path.display(), self.reason)
-    }
-}
-
-impl std::error::Error for RefusedCheckpoint {}
-
-/// Formats a duration with its two largest non-zero units, such as `3h 20m`.
-fn show_ms(ms: u64) -> String {
-    let units = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
-    let mut rest = ms;
-    let mut parts = Vec::new();
-    for (unit, size) in units {
-        if rest >= size {
-            parts.push(format!("{}{unit}", rest / size));
-            rest %= size;
-        }
-    }
-    parts.truncate(2);
-    if parts.is_empty() { "0ms".to_owned() } else { parts.join(" ") }
 }

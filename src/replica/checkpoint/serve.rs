@@ -1,14 +1,15 @@
 //! Serves checkpoints to peers in chunks, with a rate limit.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use hotspare_system::sync::{Mutex, MutexGuard};
-use hotspare_types::{CHUNK_BYTES_MAX, CheckpointChunk, ChunkRequest, Offset, PartitionId};
+use hotspare_system::sync::Mutex;
+use hotspare_types::{CHUNK_BYTES_MAX, CheckpointChunk, ChunkRequest, PartitionId};
 
 use super::directory::{Directory, parse_name};
 
@@ -29,7 +30,6 @@ pub struct CheckpointServer {
 #[derive(Debug)]
 struct OpenFile {
     file: File,
-    bytes: u64,
     used_at: Instant,
 }
 
@@ -43,8 +43,9 @@ impl CheckpointServer {
     /// Reads a chunk, blocking for the rate limit. Returns `None` if the file is missing or the server is overloaded.
     #[must_use]
     pub fn chunk(&self, request: &ChunkRequest) -> Option<CheckpointChunk> {
-        match self.try_chunk(request) {
-            Ok(chunk) => chunk,
+        match self.read(request) {
+            Ok(chunk) => self.throttle(chunk.bytes.len()).then_some(chunk),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => {
                 tracing::warn!(partition = %request.partition, file = request.file, %error, "checkpoint cannot be served");
                 None
@@ -52,49 +53,30 @@ impl CheckpointServer {
         }
     }
 
-    fn try_chunk(&self, request: &ChunkRequest) -> io::Result<Option<CheckpointChunk>> {
-        let folder = self.folder.join(request.partition.to_string());
+    fn read(&self, request: &ChunkRequest) -> io::Result<CheckpointChunk> {
+        let (folder, missing) = (self.folder.join(request.partition.to_string()), io::ErrorKind::NotFound);
         let name = match &request.file {
             Some(name) => name.clone(),
-            None => match Directory::open_to_read(&folder).list() {
-                Ok(listed) => match listed.first().and_then(|newest| newest.path.file_name()?.to_str()) {
-                    Some(name) => name.to_owned(),
-                    None => return Ok(None),
-                },
-                Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-                Err(error) => return Err(error),
-            },
-        };
-        // Accept only plain checkpoint names, to prevent path traversal.
-        let path = folder.join(&name);
-        let Some((changelog_offset, _)) = parse_name(&path).filter(|_| !name.contains(['/', '\\'])) else {
-            return Ok(None);
-        };
-        let wanted = u64::from(request.bytes_max.min(CHUNK_BYTES_MAX));
-        let mut chunk =
-            CheckpointChunk { file: name.clone(), changelog_offset, total: 0, at: request.at, bytes: Vec::new() };
-        {
-            let mut open = self.opened();
-            open.retain(|_, opened| opened.used_at.elapsed() < KEPT_OPEN);
-            let key = (request.partition, name);
-            if !open.contains_key(&key) {
-                let file = match File::open(&path) {
-                    Ok(file) => file,
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-                    Err(error) => return Err(error),
-                };
-                let bytes = file.metadata()?.len();
-                open.insert(key.clone(), OpenFile { file, bytes, used_at: Instant::now() });
+            None => {
+                let newest = Directory::open_to_read(&folder).list()?.into_iter().next().ok_or(missing)?;
+                newest.path.file_name().ok_or(missing)?.to_string_lossy().into_owned()
             }
-            if let Some(opened) = open.get_mut(&key) {
-                opened.used_at = Instant::now();
-                chunk.total = opened.bytes;
-                let length = wanted.min(opened.bytes.saturating_sub(request.at));
-                chunk.bytes = vec![0; usize::try_from(length).unwrap_or(0)];
-                opened.file.read_exact_at(&mut chunk.bytes, request.at)?;
+        };
+        let (changelog_offset, _) = parse_name(&name).ok_or(missing)?;
+        let mut open = self.open.lock();
+        open.retain(|_, opened| opened.used_at.elapsed() < KEPT_OPEN);
+        let opened = match open.entry((request.partition, name.clone())) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                entry.insert(OpenFile { file: File::open(folder.join(&name))?, used_at: Instant::now() })
             }
-        }
-        Ok(self.throttle(chunk.bytes.len()).then_some(chunk))
+        };
+        opened.used_at = Instant::now();
+        let total = opened.file.metadata()?.len();
+        let left = u32::try_from(total.saturating_sub(request.at)).unwrap_or(u32::MAX);
+        let mut bytes = vec![0; left.min(request.bytes_max).min(CHUNK_BYTES_MAX) as usize];
+        opened.file.read_exact_at(&mut bytes, request.at)?;
+        Ok(CheckpointChunk { file: name, changelog_offset, total, at: request.at, bytes })
     }
 
     /// Blocks until the rate limit allows `bytes`. Returns false if the wait would exceed `WAIT_MAX`.
@@ -116,13 +98,4 @@ impl CheckpointServer {
         hotspare_system::thread::sleep(begin.saturating_duration_since(Instant::now()));
         true
     }
-
-    fn opened(&self) -> MutexGuard<'_, BTreeMap<(PartitionId, String), OpenFile>> {
-        self.open.lock()
-    }
-}
-
-/// Whether `file` is a valid checkpoint file name for this offset.
-pub(crate) fn is_file_name(file: &str, changelog_offset: Offset) -> bool {
-    !file.contains(['/', '\\']) && parse_name(std::path::Path::new(file)).is_some_and(|(at, _)| at == changelog_offset)
 }

@@ -7,6 +7,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::format::BLOCK_BYTES;
 use super::*;
+use crate::counter::RecordCount;
 
 mod damage;
 mod foreign;
@@ -57,10 +58,6 @@ fn expect() -> Requirements {
     }
 }
 
-fn write(directory: &Directory, header: &Header, entries: &Entries) -> Result<WrittenFile, CheckpointError> {
-    directory.write(header, |sink| entries.iter().for_each(|(key, value)| sink.entry(key, value)))
-}
-
 fn read(loaded: &mut CheckpointFile) -> Entries {
     let mut entries = Entries::new();
     loaded
@@ -69,132 +66,138 @@ fn read(loaded: &mut CheckpointFile) -> Entries {
     entries
 }
 
-fn open(folder: &Path) -> Directory {
-    Directory::open::<crate::counter::RecordCount>(
-        folder.join("3"),
-        DirectoryOptions { bytes_per_s_max: 0, ..DirectoryOptions::default() },
-    )
-    .unwrap()
+fn small() -> Entries {
+    some_entries(3, 5)
 }
 
-fn offsets(directory: &Directory) -> Vec<i64> {
-    directory.list().unwrap().iter().map(|listed| listed.changelog_offset.0).collect()
+/// The checkpoints of partition 3, by default in a temporary folder.
+struct Folder {
+    directory: Directory,
+    _root: Option<tempfile::TempDir>,
 }
 
-fn only_file(directory: &Directory) -> PathBuf {
-    let files: Vec<_> = fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
-    assert_eq!(files.len(), 1, "{files:?}");
-    files[0].clone()
-}
+impl Folder {
+    fn at(path: &Path) -> Self {
+        let options = DirectoryOptions { bytes_per_s_max: 0, ..DirectoryOptions::default() };
+        Self { directory: Directory::open::<RecordCount>(path, options).unwrap(), _root: None }
+    }
 
-/// A folder that holds one small checkpoint, and that checkpoint's file and bytes.
-fn one_small_checkpoint(folder: &Path) -> (Directory, PathBuf, Vec<u8>) {
-    let directory = open(folder);
-    let entries = some_entries(3, 5);
-    write(&directory, &header_of(&entries, 10), &entries).unwrap();
-    let path = only_file(&directory);
-    let bytes = fs::read(&path).unwrap();
-    (directory, path, bytes)
-}
+    fn new() -> Self {
+        let root = tempfile::tempdir().unwrap();
+        Self { directory: Self::at(&root.path().join("3")).directory, _root: Some(root) }
+    }
 
-#[test]
-fn entries_round_trip() {
-    let folder = tempfile::tempdir().unwrap();
-    // Cases: no entries, one block, several blocks, and entries larger than a block.
-    for (offset, entries) in
-        [some_entries(0, 0), some_entries(7, 20), some_entries(5000, 300), some_entries(3, 2 * BLOCK_BYTES)]
-            .into_iter()
-            .enumerate()
-    {
-        let directory = open(folder.path());
-        let header = header_of(&entries, offset as i64);
-        let written = write(&directory, &header, &entries).unwrap();
-        assert_eq!(written.bytes, fs::metadata(&written.path).unwrap().len());
-        let (loaded, refused) = directory.newest_valid(&expect(), CheckpointFile::check).unwrap();
-        let mut loaded = loaded.unwrap();
-        assert_eq!(refused, []);
-        assert_eq!(loaded.header, header);
-        assert_eq!(read(&mut loaded), entries);
-        assert_eq!(read(&mut loaded), entries, "a second time");
+    /// A folder that holds one small checkpoint, and that checkpoint's file and bytes.
+    fn with_one() -> (Self, PathBuf, Vec<u8>) {
+        let folder = Self::new();
+        let path = folder.write_small(10);
+        let bytes = fs::read(&path).unwrap();
+        (folder, path, bytes)
+    }
+
+    fn write(&self, header: &Header, entries: &Entries) -> Result<WrittenFile, CheckpointError> {
+        self.directory.write(header, |sink| entries.iter().for_each(|(key, value)| sink.entry(key, value)))
+    }
+
+    fn write_snapshot(&self, header: &Header, entries: &Entries) -> Result<WrittenFile, CheckpointError> {
+        let mut snapshot = Snapshot::default();
+        entries.iter().for_each(|(key, value)| snapshot.entry(key, value));
+        self.directory.write(header, |sink| snapshot.drain(sink))
+    }
+
+    fn write_small(&self, offset: i64) -> PathBuf {
+        self.write(&header_of(&small(), offset), &small()).unwrap().path
+    }
+
+    fn load(&self, expect: &Requirements) -> (Option<CheckpointFile>, Vec<RefusedCheckpoint>) {
+        self.directory.newest_valid(expect, CheckpointFile::check).unwrap()
+    }
+
+    fn newest(&self) -> CheckpointFile {
+        self.load(&expect()).0.unwrap()
+    }
+
+    /// Replaces the bytes of the only checkpoint, and returns why it is refused.
+    fn refusal_of(&self, bytes: &[u8]) -> RefusalReason {
+        fs::write(self.only_file(), bytes).unwrap();
+        let (loaded, mut refused) = self.load(&expect());
+        assert!(loaded.is_none() && refused.len() == 1, "{bytes:?}: {refused:?}");
+        refused.remove(0).reason
+    }
+
+    fn offsets(&self) -> Vec<i64> {
+        self.directory.list().unwrap().iter().map(|listed| listed.changelog_offset.0).collect()
+    }
+
+    fn offsets_with_set_aside(&self) -> Vec<i64> {
+        self.directory.list_with_set_aside().iter().map(|listed| listed.changelog_offset.0).collect()
+    }
+
+    fn only_file(&self) -> PathBuf {
+        let files: Vec<_> = fs::read_dir(self.directory.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
+        assert_eq!(files.len(), 1, "{files:?}");
+        files[0].clone()
     }
 }
 
 #[test]
-fn a_snapshot_and_a_direct_write_produce_the_same_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let entries = some_entries(3000, 200);
-    let header = header_of(&entries, 5);
-    let (walked, copied) = (open(&folder.path().join("a")), open(&folder.path().join("b")));
-    write(&walked, &header, &entries).unwrap();
-    let mut snapshot = Snapshot::new();
-    entries.iter().for_each(|(key, value)| snapshot.entry(key, value));
-    assert_eq!((snapshot.entries(), snapshot.digest()), (header.entries, header.digest));
-    copied.write_snapshot(&header, snapshot).unwrap();
-    assert_eq!(fs::read(only_file(&walked)).unwrap(), fs::read(only_file(&copied)).unwrap());
-}
-
-#[test]
-fn the_file_name_contains_offset_and_time() {
-    let folder = tempfile::tempdir().unwrap();
-    let (_, path, _) = one_small_checkpoint(folder.path());
-    assert!(path.ends_with("3/00000000000000000010-1700000000010.ckpt"), "{path:?}");
+fn entries_round_trip_directly_and_through_a_snapshot() {
+    // No entries, one block, several blocks, and entries larger than a block.
+    for (count, value_bytes) in [(0, 0), (7, 20), (5000, 300), (3, 2 * BLOCK_BYTES)] {
+        let (folder, other, entries) = (Folder::new(), Folder::new(), some_entries(count, value_bytes));
+        let header = header_of(&entries, count.into());
+        let written = folder.write(&header, &entries).unwrap();
+        assert_eq!(written.bytes, fs::metadata(&written.path).unwrap().len());
+        let (Some(mut loaded), refused) = folder.load(&expect()) else { panic!("{count} entries are not loaded") };
+        assert_eq!((&loaded.header, &refused[..]), (&header, &[][..]));
+        assert_eq!(read(&mut loaded), entries);
+        assert_eq!(read(&mut loaded), entries, "a second time");
+        let copied = other.write_snapshot(&header, &entries).unwrap();
+        assert_eq!(fs::read(written.path).unwrap(), fs::read(copied.path).unwrap());
+    }
 }
 
 #[test]
 fn two_are_kept_and_the_newest_is_used() {
-    let folder = tempfile::tempdir().unwrap();
-    let directory = open(folder.path());
-    let entries = some_entries(3, 5);
-    for offset in [10, 20, 30, 40] {
-        write(&directory, &header_of(&entries, offset), &entries).unwrap();
-    }
-    assert_eq!(offsets(&directory), [40, 30]);
-    assert_eq!(
-        directory.newest_valid(&expect(), CheckpointFile::check).unwrap().0.unwrap().header.changelog_offset,
-        Offset(40)
-    );
+    let folder = Folder::new();
+    let [path, ..] = [10, 20, 30, 40].map(|offset| folder.write_small(offset));
+    assert!(path.ends_with("3/00000000000000000010-1700000000010.ckpt"), "{path:?}");
+    assert_eq!(folder.offsets(), [40, 30]);
+    assert_eq!(folder.newest().header.changelog_offset, Offset(40));
 }
 
 #[test]
 fn leftovers_of_a_crash_are_removed_when_the_folder_is_opened_for_writing_only() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = open(folder.path()).path().to_path_buf();
-    let leftover = path.join("00000000000000000010-17.ckpt.tmp");
+    let folder = Folder::new();
+    let leftover = folder.directory.path().join("00000000000000000010-17.ckpt.tmp");
     fs::write(&leftover, b"half").unwrap();
-    let looking = Directory::open_to_read(&path);
-    assert_eq!(looking.list().unwrap(), []);
+    assert_eq!(Directory::open_to_read(folder.directory.path()).list().unwrap(), []);
     assert!(leftover.exists());
-    assert_eq!(open(folder.path()).list().unwrap(), []);
+    assert_eq!(Folder::at(folder.directory.path()).offsets(), [0; 0]);
     assert!(!leftover.exists());
 }
 
 #[test]
 fn an_open_checkpoint_stays_readable_after_deletion() {
-    let folder = tempfile::tempdir().unwrap();
-    let (directory, ..) = one_small_checkpoint(folder.path());
-    let mut loaded = directory.newest_valid(&expect(), CheckpointFile::check).unwrap().0.unwrap();
-    fs::remove_file(&loaded.path).unwrap();
-    assert_eq!(read(&mut loaded), some_entries(3, 5));
+    let (folder, path, _) = Folder::with_one();
+    let mut loaded = folder.newest();
+    fs::remove_file(path).unwrap();
+    assert_eq!(read(&mut loaded), small());
 }
 
 /// Every future version must be able to read these bytes.
 #[test]
 fn golden_bytes_of_format_1_are_written_and_read() {
-    let folder = tempfile::tempdir().unwrap();
-    let (directory, path, bytes) = one_small_checkpoint(folder.path());
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(hex, include_str!("golden-format-1.hex").trim());
-    assert_eq!(CheckpointFile::open(&path).unwrap().header, header_of(&some_entries(3, 5), 10));
-    drop(directory);
+    let (folder, _, bytes) = Folder::with_one();
+    assert_eq!(hex::encode(bytes), include_str!("golden-format-1.hex").trim());
+    assert_eq!(folder.newest().header, header_of(&small(), 10));
 }
 
 #[test]
 fn a_checkpoint_with_an_origin_has_format_2() {
-    let folder = tempfile::tempdir().unwrap();
-    let entries = some_entries(3, 5);
     let origin = hotspare_types::changelog::Origin { input_topic_id: "4d2a".to_owned(), ..Default::default() };
-    let header = Header { origin: Some(origin), ..header_of(&entries, 10) };
-    let path = write(&open(folder.path()), &header, &entries).unwrap().path;
-    assert_eq!(fs::read(&path).unwrap()[8..12], [2, 0, 0, 0]);
-    assert_eq!(CheckpointFile::open(&path).unwrap().header, header);
+    let (folder, header) = (Folder::new(), Header { origin: Some(origin), ..header_of(&small(), 10) });
+    let path = folder.write(&header, &small()).unwrap().path;
+    assert_eq!(fs::read(path).unwrap()[8..12], [2, 0, 0, 0]);
+    assert_eq!(folder.newest().header, header);
 }

@@ -1,203 +1,170 @@
-//! Writes checkpoint files, either directly from the state or from an in-memory snapshot.
+//! Writes a checkpoint file.
 
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use hotspare_system::atomic_file::AtomicFile;
 use hotspare_system::thread;
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-use super::format::{BLOCK_BYTES_MAX, BlockBuilder, Header, encode_start, encode_trailer};
+use super::error::CheckpointError;
+use super::format::{
+    BLOCK_BYTES, BLOCK_BYTES_MAX, END_MAGIC, ENTRY_HEAD_BYTES, Header, KIND_BLOCK, KIND_TRAILER, MAGIC, length,
+    put_entry, take_entry,
+};
 
-/// A write error to which the caller adds the file name.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum EntryError {
-    #[error("{0}")]
-    Io(#[from] io::Error),
-    #[error("an entry of {bytes} bytes is larger than the limit of {BLOCK_BYTES_MAX} bytes")]
-    TooLarge { bytes: usize },
-}
-
-/// Receives the entries of a checkpoint.
+/// Writes the entries of a checkpoint to a temporary file.
 ///
-/// Adding an entry is infallible. After the first error the sink ignores further entries, and
-/// [`super::Directory::write`] returns the error.
-pub struct EntrySink<'a> {
-    builder: BlockBuilder,
-    write_block: &'a mut dyn FnMut(Vec<u8>) -> io::Result<()>,
-    error: Option<EntryError>,
-}
-
-impl EntrySink<'_> {
-    /// Adds an entry. Keys must be unique and may come in any order.
-    pub fn entry(&mut self, key: &[u8], value: &[u8]) {
-        if self.error.is_some() {
-            return;
-        }
-        self.error = match self.builder.push(key, value) {
-            Ok(None) => None,
-            Ok(Some(block)) => (self.write_block)(block).err().map(EntryError::Io),
-            Err(bytes) => Some(EntryError::TooLarge { bytes }),
-        };
-    }
-}
-
-/// Lets `fill` write its entries and returns their number and digest.
-pub(super) fn collect(
-    fill: impl FnOnce(&mut EntrySink<'_>),
-    write_block: &mut dyn FnMut(Vec<u8>) -> io::Result<()>,
-) -> Result<(u64, u128), EntryError> {
-    let mut sink = EntrySink { builder: BlockBuilder::default(), write_block, error: None };
-    fill(&mut sink);
-    if let Some(error) = sink.error {
-        return Err(error);
-    }
-    if let Some(block) = sink.builder.finish() {
-        (sink.write_block)(block)?;
-    }
-    Ok((sink.builder.entries, sink.builder.digest))
-}
-
-/// An in-memory copy of a state, encoded as blocks and as large as the file.
-///
-/// A replica takes the snapshot between two commits. A background task then writes it at the limited rate.
-#[derive(Debug, Default)]
-pub struct Snapshot {
-    builder: BlockBuilder,
-    blocks: Vec<Vec<u8>>,
-    bytes: u64,
-    too_large: Option<usize>,
-}
-
-impl Snapshot {
-    #[must_use]
-    pub fn new() -> Snapshot {
-        Snapshot::default()
-    }
-
-    /// Adds an entry. Keys must be unique and may come in any order.
-    pub fn entry(&mut self, key: &[u8], value: &[u8]) {
-        match self.builder.push(key, value) {
-            Ok(None) => {}
-            Ok(Some(block)) => self.keep(block),
-            Err(bytes) => self.too_large = Some(bytes),
-        }
-    }
-
-    #[must_use]
-    pub fn entries(&self) -> u64 {
-        self.builder.entries
-    }
-
-    #[must_use]
-    pub fn digest(&self) -> u128 {
-        self.builder.digest
-    }
-
-    /// Bytes of the finished blocks.
-    #[must_use]
-    pub fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    fn keep(&mut self, block: Vec<u8>) {
-        self.bytes += block.len() as u64;
-        self.blocks.push(block);
-    }
-
-    /// Passes the blocks to `write_block`, freeing each one after it is written.
-    pub(super) fn drain(
-        mut self,
-        write_block: &mut dyn FnMut(Vec<u8>) -> io::Result<()>,
-    ) -> Result<(u64, u128), EntryError> {
-        if let Some(bytes) = self.too_large {
-            return Err(EntryError::TooLarge { bytes });
-        }
-        if let Some(block) = self.builder.finish() {
-            self.keep(block);
-        }
-        for block in self.blocks {
-            write_block(block)?;
-        }
-        Ok((self.builder.entries, self.builder.digest))
-    }
-}
-
-/// Writes one checkpoint to a temporary file.
-pub(super) struct FileWriter {
+/// After the first error the sink ignores further entries, and [`super::Directory::write`] returns the error.
+pub struct EntrySink {
+    path: PathBuf,
     file: AtomicFile,
-    whole: Xxh3,
+    result: Result<(), CheckpointError>,
+    /// The payload of the open block, and the number of its entries.
+    payload: Vec<u8>,
+    entries_in_block: u32,
     blocks: u32,
+    entries: u64,
+    digest: u128,
     bytes: u64,
-    throttle: Throttle,
-}
-
-impl FileWriter {
-    pub(super) fn create(path: &Path, header: &Header, bytes_per_s_max: u64) -> io::Result<FileWriter> {
-        let json = header.to_json().map_err(io::Error::from)?;
-        let start = encode_start(header.format(), &json);
-        let mut writer = FileWriter {
-            file: AtomicFile::create(path)?,
-            whole: Xxh3::new(),
-            blocks: 0,
-            bytes: 0,
-            throttle: Throttle::new(bytes_per_s_max),
-        };
-        writer.put(&start)?;
-        Ok(writer)
-    }
-
-    pub(super) fn block(&mut self, block: &[u8]) -> io::Result<()> {
-        self.put(block)?;
-        self.blocks = self.blocks.saturating_add(1);
-        let pause = self.throttle.after(self.bytes);
-        if !pause.is_zero() {
-            thread::sleep(pause);
-        }
-        Ok(())
-    }
-
-    /// Writes the trailer and syncs. The file still has its temporary name.
-    pub(super) fn finish(mut self, entries: u64) -> io::Result<(AtomicFile, u64)> {
-        let trailer = encode_trailer(self.blocks, entries, self.whole.digest128());
-        self.put(&trailer)?;
-        self.file.sync()?;
-        Ok((self.file, self.bytes))
-    }
-
-    fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
-        fail::fail_point!("checkpoint_write_error", |_| Err(io::Error::other("failpoint checkpoint_write_error")));
-        self.file.write_all(bytes)?;
-        self.whole.update(bytes);
-        self.bytes += bytes.len() as u64;
-        Ok(())
-    }
-}
-
-/// Limits the average write rate, so that checkpoints do not starve the Raft log of disk bandwidth.
-struct Throttle {
+    whole: Xxh3,
+    /// The limit on the average rate, which keeps checkpoints from starving the Raft log of disk bandwidth.
     bytes_per_s_max: u64,
     started_at: Instant,
 }
 
-impl Throttle {
-    /// A rate of 0 disables the limit.
-    fn new(bytes_per_s_max: u64) -> Throttle {
-        Throttle { bytes_per_s_max, started_at: Instant::now() }
+impl EntrySink {
+    pub(super) fn create(path: &Path, header: &Header, bytes_per_s_max: u64) -> io::Result<Self> {
+        let mut sink = Self {
+            path: path.to_owned(),
+            file: AtomicFile::create(path)?,
+            result: Ok(()),
+            payload: Vec::new(),
+            entries_in_block: 0,
+            blocks: 0,
+            entries: 0,
+            digest: 0,
+            bytes: 0,
+            whole: Xxh3::new(),
+            bytes_per_s_max,
+            started_at: Instant::now(),
+        };
+        let json = serde_json::to_vec(header)?;
+        sink.put_with_checksum(&[&MAGIC, &header.format().to_le_bytes(), &length(&json), &json])?;
+        Ok(sink)
     }
 
-    fn after(&self, bytes: u64) -> Duration {
-        pause(bytes, self.bytes_per_s_max, self.started_at.elapsed())
+    /// Adds an entry. Keys must be unique and may come in any order.
+    pub fn entry(&mut self, key: &[u8], value: &[u8]) {
+        let bytes = ENTRY_HEAD_BYTES + key.len() + value.len();
+        if self.result.is_ok() {
+            self.result = if bytes > BLOCK_BYTES_MAX {
+                Err(CheckpointError::EntryTooLarge { path: self.path.clone(), bytes })
+            } else {
+                self.add(key, value, bytes).map_err(CheckpointError::writing(&self.path))
+            };
+        }
+    }
+
+    fn add(&mut self, key: &[u8], value: &[u8], bytes: usize) -> io::Result<()> {
+        if self.payload.len() >= BLOCK_BYTES || self.payload.len() + bytes > BLOCK_BYTES_MAX {
+            self.close_block()?;
+        }
+        let key_at = self.payload.len() + ENTRY_HEAD_BYTES;
+        put_entry(&mut self.payload, key, value);
+        self.digest = self.digest.wrapping_add(xxh3_128(&self.payload[key_at..]));
+        self.entries += 1;
+        self.entries_in_block += 1;
+        Ok(())
+    }
+
+    fn close_block(&mut self) -> io::Result<()> {
+        let (payload, count) = (std::mem::take(&mut self.payload), std::mem::take(&mut self.entries_in_block));
+        if count > 0 {
+            self.put_with_checksum(&[&KIND_BLOCK.to_le_bytes(), &length(&payload), &count.to_le_bytes(), &payload])?;
+            self.blocks += 1;
+            thread::sleep(pause(self.bytes, self.bytes_per_s_max, self.started_at.elapsed()));
+        }
+        Ok(())
+    }
+
+    /// Compares the entries with the header, and ends the file. Returns it under its temporary name, and its size.
+    pub(super) fn finish(mut self, header: &Header) -> Result<(AtomicFile, u64), CheckpointError> {
+        std::mem::replace(&mut self.result, Ok(()))?;
+        if (self.entries, self.digest) != (header.entries, header.digest) {
+            return Err(CheckpointError::EntriesDiffer {
+                path: self.path,
+                found_entries: self.entries,
+                found_digest: self.digest,
+                wanted_entries: header.entries,
+                wanted_digest: header.digest,
+            });
+        }
+        self.put_trailer().map_err(CheckpointError::writing(&self.path))?;
+        Ok((self.file, self.bytes))
+    }
+
+    fn put_trailer(&mut self) -> io::Result<()> {
+        self.close_block()?;
+        let payload = [&self.entries.to_le_bytes()[..], &self.whole.digest128().to_le_bytes()].concat();
+        self.put_with_checksum(&[
+            &KIND_TRAILER.to_le_bytes(),
+            &length(&payload),
+            &self.blocks.to_le_bytes(),
+            &payload,
+        ])?;
+        self.put(&END_MAGIC)
+    }
+
+    fn put_with_checksum(&mut self, parts: &[&[u8]]) -> io::Result<()> {
+        fail::fail_point!("checkpoint_write_error", |_| Err(io::Error::other("failpoint checkpoint_write_error")));
+        let mut crc = crc32fast::Hasher::new();
+        for part in parts {
+            crc.update(part);
+            self.put(part)?;
+        }
+        self.put(&crc.finalize().to_le_bytes())
+    }
+
+    fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.whole.update(bytes);
+        self.bytes += bytes.len() as u64;
+        self.file.write_all(bytes)
     }
 }
 
-/// The delay that keeps the write within the rate limit, capped at one second per block.
-fn pause(bytes: u64, bytes_per_s_max: u64, elapsed: Duration) -> Duration {
-    if bytes_per_s_max == 0 {
-        return Duration::ZERO;
+/// A copy of a state, about as large as its file. A replica takes it between two commits, and a background task writes it.
+#[derive(Debug, Default)]
+pub struct Snapshot(Vec<Vec<u8>>);
+
+impl Snapshot {
+    pub fn entry(&mut self, key: &[u8], value: &[u8]) {
+        let bytes = ENTRY_HEAD_BYTES + key.len() + value.len();
+        let chunk = self.0.pop_if(|last| last.capacity() - last.len() >= bytes);
+        let mut chunk = chunk.unwrap_or_else(|| Vec::with_capacity(BLOCK_BYTES.max(bytes)));
+        put_entry(&mut chunk, key, value);
+        self.0.push(chunk);
     }
-    let due_ms = u64::try_from(u128::from(bytes) * 1000 / u128::from(bytes_per_s_max)).unwrap_or(u64::MAX);
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.0.iter().map(|chunk| chunk.len() as u64).sum()
+    }
+
+    /// Frees the memory as the entries are written.
+    pub fn drain(self, sink: &mut EntrySink) {
+        for chunk in self.0 {
+            let mut rest = &chunk[..];
+            while let Some((both, key_bytes)) = take_entry(&mut rest) {
+                sink.entry(&both[..key_bytes], &both[key_bytes..]);
+            }
+        }
+    }
+}
+
+/// The delay that keeps the write within the rate limit, capped at one second per block. A rate of 0 disables the limit.
+fn pause(bytes: u64, bytes_per_s_max: u64, elapsed: Duration) -> Duration {
+    let due_ms = bytes.saturating_mul(1000).checked_div(bytes_per_s_max).unwrap_or(0);
     Duration::from_millis(due_ms).saturating_sub(elapsed).min(Duration::from_secs(1))
 }
 

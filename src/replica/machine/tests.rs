@@ -53,9 +53,7 @@ fn a_tenure_below_the_changelog_is_noticed_before_it_writes() {
 #[test]
 fn a_tenure_begins_above_the_changelog_or_is_a_renewed_one() {
     let replica = follows(&[(1, 1, 10), (5, 2, 20)]);
-    assert_eq!(replica.may_begin(Epoch(6), false), Eligibility::Yes);
-    assert_eq!(replica.may_begin(Epoch(5), true), Eligibility::Yes);
-    for (epoch, renewed) in [(5, false), (4, false), (4, true)] {
-        assert_eq!(replica.may_begin(Epoch(epoch), renewed), Eligibility::Overtaken(Epoch(5)));
-    }
+    let may_begin = |renewed| [4, 5, 6].map(|epoch| replica.may_begin(Epoch(epoch), renewed));
+    assert_eq!([false, true].map(may_begin), [[false, false, true], [false, true, true]]);
+    assert_eq!(replica.epoch_seen(), Epoch(5));
 }

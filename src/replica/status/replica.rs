@@ -20,7 +20,7 @@ pub const RECENT_PERIOD: Duration = Duration::from_secs(10);
 const PROBLEM_CHARS_MAX: usize = 1_000;
 
 /// The status that a replica's task last published.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct ReplicaStatus<C> {
     pub role: Role,
     /// The epoch of the replica's tenure, or the highest epoch that it has seen.
@@ -35,8 +35,6 @@ pub struct ReplicaStatus<C> {
     pub commit_at: Option<Instant>,
     /// The last progress record.
     pub progress: Option<Progress<C>>,
-    /// The changelog offset of that record, if it is known.
-    pub progress_offset: Option<Offset>,
     /// The total number of input items consumed; one record can hold several. Counted separately, to check that the outcome
     /// counters add up.
     pub consumed: u64,
@@ -59,16 +57,11 @@ pub struct ReplicaStatus<C> {
     pub checks: DigestChecks,
     /// Changelog records that cannot be read and were not replaced yet.
     pub unreadable_records: usize,
-    /// When the replica's task last completed a loop iteration or a Kafka call.
-    pub looped_at: Instant,
-    /// Whether the replica's task waits in a Kafka call.
-    pub in_kafka_call: bool,
+    pub activity: Activity,
     /// Since when input has been waiting for the active to commit, or `None` if no input waits.
     pub waiting_since: Option<Instant>,
     /// Whether the input gate holds the next record. That counts as waiting only once the gate reports a problem.
     pub is_held: bool,
-    /// The longest time that input has recently waited for a commit.
-    pub waited: RecentMax<Instant>,
     /// When the last checkpoint was written.
     pub checkpoint_at: Option<Instant>,
     /// The size of the last checkpoint.
@@ -93,6 +86,23 @@ pub struct ReplicaStatus<C> {
     pub input: InputStatus,
     /// The hash of the replica's settings, or `None` until the replica is restored.
     pub settings_hash: Option<u64>,
+}
+
+/// Shows whether the task of a replica is alive.
+#[derive(Debug, Clone)]
+pub struct Activity {
+    /// When the task last completed a loop iteration or a Kafka call.
+    pub(crate) looped_at: Instant,
+    in_kafka_call: bool,
+    /// The longest time that input has recently waited for a commit.
+    waited: RecentMax<Instant>,
+}
+
+impl Default for Activity {
+    fn default() -> Self {
+        let now = Instant::now();
+        Self { looped_at: now, in_kafka_call: false, waited: RecentMax::new(RECENT_PERIOD, now) }
+    }
 }
 
 /// Why a replica must not be promoted. The bar holds until an operator changes the changelog.
@@ -123,47 +133,6 @@ impl PromotionBar {
 }
 
 impl<C: ProgressCounters> ReplicaStatus<C> {
-    pub(super) fn new() -> Self {
-        Self {
-            role: Role::Restoring,
-            epoch: Epoch(0),
-            applied: Offset(0),
-            lso: Offset(0),
-            caught_up_at: None,
-            commit_at: None,
-            progress: None,
-            progress_offset: None,
-            consumed: 0,
-            consumed_at: None,
-            rate: Rate::default(),
-            series: 0,
-            state_bytes: 0,
-            snapshot_bytes: 0,
-            limit: None,
-            input_lag_records: None,
-            digest_equal: None,
-            checks: DigestChecks::default(),
-            unreadable_records: 0,
-            looped_at: Instant::now(),
-            in_kafka_call: false,
-            waiting_since: None,
-            is_held: false,
-            waited: RecentMax::new(RECENT_PERIOD, Instant::now()),
-            checkpoint_at: None,
-            checkpoint_bytes: None,
-            restoring: None,
-            checkpoint_problem: None,
-            problem: None,
-            failure: None,
-            barred: None,
-            reseeding: false,
-            origin: None,
-            open_transaction: None,
-            input: InputStatus::default(),
-            settings_hash: None,
-        }
-    }
-
     /// Updates the status from the replica.
     pub fn observe<M: StateMachine<Counters = C>>(&mut self, replica: &Replica<M>) {
         let summary = replica.state().summary();
@@ -180,7 +149,6 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
         }
         self.barred.take_if(|bar| !bar.still_applies(replica));
         self.origin = replica.origin().cloned();
-        self.progress_offset = replica.progress_offset();
         if self.progress.is_some() {
             self.rate.record(Instant::now(), self.consumed);
         }
@@ -194,7 +162,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
         self.digest_equal = replica.digest_equal();
         self.checks = replica.checks();
         self.unreadable_records = replica.unreadable_records();
-        self.looped_at = Instant::now();
+        self.activity.looped_at = Instant::now();
     }
 
     /// The replica's most important problem.
@@ -208,7 +176,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
     /// The time since the task's last loop iteration, or zero during a Kafka call.
     #[must_use]
     pub fn loop_age(&self) -> Duration {
-        if self.in_kafka_call { Duration::ZERO } else { self.looped_at.elapsed() }
+        if self.activity.in_kafka_call { Duration::ZERO } else { self.activity.looped_at.elapsed() }
     }
 
     /// For how long input has waited without a commit.
@@ -220,22 +188,22 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
     }
 
     pub(crate) fn set_in_kafka_call(&mut self, is_in_call: bool) {
-        self.in_kafka_call = is_in_call;
-        self.looped_at = Instant::now();
+        self.activity.in_kafka_call = is_in_call;
+        self.activity.looped_at = Instant::now();
     }
 
     /// Ends a reseed or a rebuild. The planner must not mistake its duration for a stall.
     pub(crate) fn end_reseeding(&mut self) {
         if std::mem::take(&mut self.reseeding) {
-            self.looped_at = Instant::now();
-            self.waiting_since = self.waiting_since.and(Some(self.looped_at));
+            self.activity.looped_at = Instant::now();
+            self.waiting_since = self.waiting_since.and(Some(self.activity.looped_at));
         }
     }
 
     /// Records that the waiting input has been committed.
     pub(crate) fn end_wait(&mut self) {
         let waited = self.waiting();
-        self.waited.record(Instant::now(), waited);
+        self.activity.waited.record(Instant::now(), waited);
         self.waiting_since = None;
     }
 
@@ -264,9 +232,9 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             commit_age_ms: self.commit_at.map(age_ms),
             input_lag_records: self.input_lag_records,
             digest_equal: self.digest_equal,
-            loop_age_ms: if self.in_kafka_call { 0 } else { age_ms(self.looped_at) },
+            loop_age_ms: ms(self.loop_age()),
             waiting_ms: ms(self.waiting()),
-            waited_ms: ms(self.waited.get(now)),
+            waited_ms: ms(self.activity.waited.get(now)),
             unreadable_ms: ms(self.input.unreadable_for()),
             next_input: self.progress.as_ref().map(|progress| progress.next_input_offset),
             readings_per_s: self.rate.per_s(),

@@ -13,7 +13,7 @@ pub const PROGRESS_KEY: &[u8] = &[0];
 pub const COUNTER_MAX: u64 = 1 << 56;
 
 /// The tail of a progress record. Its layout belongs to the state machine and is opaque to replication.
-pub trait ProgressCounters: Clone + std::fmt::Debug + Eq + Send + Sync + 'static {
+pub trait ProgressCounters: Clone + std::fmt::Debug + Default + Eq + Send + Sync + 'static {
     fn encode(&self, out: &mut Vec<u8>);
 
     /// Returns `None` unless the bytes are exactly what [`Self::encode`] writes.

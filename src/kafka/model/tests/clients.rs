@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use super::super::{Access, Code, Kafka, ModelLog, ModelOptions, SeededWorld, TopicConfig};
 use crate::error::CommitError;
 use crate::log::{Event, Log, Reader, Topics as _, Writer};
-use crate::record::{Message, Topic, TopicNames};
+use crate::record::{Message, Topic};
 
 const P0: PartitionId = PartitionId(0);
 const BEGIN_MS: i64 = 1_800_000_000_000;
@@ -21,17 +21,7 @@ const OURS: [Topic; 3] = [Topic::Changelog, Topic::Output, Topic::DeadLetters];
 const TIMEOUT: Duration = Duration::from_millis(50);
 
 fn node(kafka: &Arc<Mutex<Kafka>>, seed: u64, trouble_permille: u32) -> ModelLog {
-    let options = ModelOptions {
-        cluster: "plant".to_owned(),
-        topics: TopicNames {
-            input: "readings".to_owned(),
-            changelog: "changelog".to_owned(),
-            output: "windows".to_owned(),
-            dead_letters: "dead-letters".to_owned(),
-        },
-        transaction_timeout: TIMEOUT,
-        operation_timeout: TIMEOUT,
-    };
+    let options = ModelOptions::sample(TIMEOUT, TIMEOUT);
     ModelLog::new(Arc::clone(kafka), Arc::new(SeededWorld::new(seed, trouble_permille, BEGIN_MS)), options)
 }
 

@@ -34,29 +34,14 @@ impl Directory {
     ///
     /// No single order is safe. A state that started empty is newer than the lost state, and its commits can be higher.
     pub(super) fn prune_set_aside(&self) {
-        let mut files: Vec<_> = self.list_or_log().into_iter().map(|listed| self.candidate(listed)).collect();
-        files.sort_by_key(|file| Reverse((file.commit, file.listed.created_at_ms)));
+        // A file whose header cannot be read has commit 0 and no records.
+        let rank = |listed: &ListedFile| listed.header().and_then(|it| (self.rank)(&it.progress)).unwrap_or_default();
+        let mut files: Vec<_> = self.list_or_log().into_iter().map(|listed| (rank(&listed), listed)).collect();
+        files.sort_by_key(|((commit, _), listed)| Reverse((*commit, listed.created_at_ms)));
         // On a tie, `min_by_key` returns the first file, which has the highest commit among them.
-        let fullest = (0..files.len()).min_by_key(|index| Reverse(files[*index].records));
-        let newest = (0..files.len()).min_by_key(|index| Reverse(files[*index].listed.created_at_ms));
-        for (index, Candidate { listed, .. }) in files.iter().enumerate().skip(2) {
-            if ![fullest, newest].contains(&Some(index))
-                && let Err(error) = fs::remove_file(&listed.path)
-            {
-                tracing::warn!(path = %listed.path.display(), %error, "old checkpoint not deleted");
-            }
-        }
+        let fullest = files.iter().min_by_key(|((_, records), _)| Reverse(*records));
+        let newest = files.iter().min_by_key(|(_, listed)| Reverse(listed.created_at_ms));
+        let surplus = files.iter().skip(2).filter(|file| ![fullest, newest].contains(&Some(file)));
+        surplus.for_each(|(_, listed)| listed.delete());
     }
-
-    fn candidate(&self, listed: ListedFile) -> Candidate {
-        let (commit, records) = listed.header().and_then(|header| (self.rank)(&header.progress)).unwrap_or_default();
-        Candidate { listed, commit, records }
-    }
-}
-
-/// A set-aside file with its commit number and input record count. Both are 0 if its header cannot be read.
-struct Candidate {
-    listed: ListedFile,
-    commit: u64,
-    records: u64,
 }

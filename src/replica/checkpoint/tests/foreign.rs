@@ -4,77 +4,65 @@ use super::*;
 
 #[test]
 fn checkpoints_of_a_deleted_topic_do_not_displace_new_ones() {
-    let folder = tempfile::tempdir().unwrap();
-    let directory = open(folder.path());
-    let entries = some_entries(3, 5);
+    let folder = Folder::new();
     for offset in [1000, 2000] {
-        write(
-            &directory,
-            &Header { changelog_topic_id: "topic-old".to_owned(), ..header_of(&entries, offset) },
-            &entries,
-        )
-        .unwrap();
+        let header = Header { changelog_topic_id: "topic-old".to_owned(), ..header_of(&small(), offset) };
+        folder.write(&header, &small()).unwrap();
     }
-    write(&directory, &header_of(&entries, 7), &entries).unwrap();
-    assert_eq!(offsets(&directory), [7]);
-    write(&directory, &header_of(&entries, 8), &entries).unwrap();
-    assert_eq!(offsets(&directory), [8, 7]);
-    assert_eq!(directory.list_with_set_aside().len(), 4, "the old ones are set aside");
+    folder.write_small(7);
+    assert_eq!(folder.offsets(), [7]);
+    folder.write_small(8);
+    assert_eq!(folder.offsets(), [8, 7]);
+    assert_eq!(folder.offsets_with_set_aside().len(), 4, "the old ones are set aside");
 }
 
 #[test]
 fn unrelated_files_are_ignored() {
-    let folder = tempfile::tempdir().unwrap();
-    let (directory, ..) = one_small_checkpoint(folder.path());
+    let (folder, ..) = Folder::with_one();
     for name in ["README", "1.ckpt", "+1-2.ckpt", "1-.ckpt", "x-1.ckpt", "99999999999999999999999-1.ckpt"] {
-        fs::write(directory.path().join(name), b"?").unwrap();
+        fs::write(folder.directory.path().join(name), b"?").unwrap();
     }
-    assert_eq!(offsets(&directory), [10]);
+    assert_eq!(folder.offsets(), [10]);
 }
 
 /// Headers that must be refused, each with the expected label and message.
 fn foreign_headers() -> Vec<(Header, &'static str, &'static str)> {
-    let (now, h) = (1_700_000_000_000, header_of(&some_entries(3, 5), 20));
-    let found = |change: fn(&mut Header)| {
-        let mut header = h.clone();
-        change(&mut header);
-        header
-    };
+    let (now, h) = (1_700_000_000_000, header_of(&small(), 20));
     vec![
         (
-            found(|h| h.cluster = "other".into()),
+            Header { cluster: "other".into(), ..h.clone() },
             "cluster",
             "it belongs to cluster \"other\", but this node belongs to \"plant\": check node.data_dir and cluster.name",
         ),
         (
-            found(|h| h.kafka_cluster_id = "kafka-b".into()),
+            Header { kafka_cluster_id: "kafka-b".into(), ..h.clone() },
             "kafka_cluster_id",
             "it belongs to Kafka cluster kafka-b, this node is connected to kafka-a: check kafka.properties \"bootstrap.servers\"",
         ),
         (
-            found(|h| h.changelog_topic_id = "topic-b".into()),
+            Header { changelog_topic_id: "topic-b".into(), ..h.clone() },
             "topic_id",
             "it belongs to the changelog topic with id topic-b, but the topic now has id topic-a: the topic was deleted and created again",
         ),
         (
-            found(|h| h.partition = PartitionId(4)),
+            Header { partition: PartitionId(4), ..h.clone() },
             "partition",
             "it belongs to partition 4, not to partition 3: the file was moved between folders",
         ),
         (
-            found(|h| h.semantics_hash = 0xab),
+            Header { semantics_hash: 0xab, ..h.clone() },
             "semantics",
             "it was made with semantics 00000000000000ab, this node has feedbeefdeadcafe: input, window or output were changed since",
         ),
         (
             Header { created_at_ms: now - 90_060_001, ..h.clone() },
             "age",
-            "it is 1d 1h old, the changelog keeps tombstones for 1d (delete.retention.ms): the checkpoint may have missed deletions",
+            "it is 1d01h old, the changelog keeps tombstones for 1d00h (delete.retention.ms): the checkpoint may have missed deletions",
         ),
         (
             Header { created_at_ms: now + 300_001, ..h.clone() },
             "age",
-            "its time is 5m 1ms ahead of this machine's clock, so its age is unknown: check the clock",
+            "its time is 5m ahead of this machine's clock, so its age is unknown: check the clock",
         ),
         (
             Header { changelog_offset: Offset(501), ..h.clone() },
@@ -87,19 +75,12 @@ fn foreign_headers() -> Vec<(Header, &'static str, &'static str)> {
 #[test]
 fn a_foreign_checkpoint_is_refused_and_the_next_is_used() {
     for (header, label, text) in foreign_headers() {
-        let folder = tempfile::tempdir().unwrap();
-        let directory = open(folder.path());
-        let entries = some_entries(3, 5);
-        write(&directory, &header_of(&entries, 10), &entries).unwrap();
-        let foreign = write(&open(&folder.path().join("other")), &header, &entries).unwrap().path;
-        let path = directory.path().join(foreign.file_name().unwrap());
+        let ((folder, ..), other) = (Folder::with_one(), Folder::new());
+        let foreign = other.write(&header, &small()).unwrap().path;
+        let path = folder.directory.path().join(foreign.file_name().unwrap());
         fs::rename(foreign, &path).unwrap();
-        let (loaded, refused) = directory
-            .newest_valid(
-                &Requirements { log_start: Some(Offset(5)), log_end: Some(Offset(500)), ..expect() },
-                CheckpointFile::check,
-            )
-            .unwrap();
+        let (loaded, refused) =
+            folder.load(&Requirements { log_start: Some(Offset(5)), log_end: Some(Offset(500)), ..expect() });
         assert_eq!(loaded.unwrap().header.changelog_offset, Offset(10));
         assert_eq!(refused.len(), 1);
         assert_eq!(refused[0].reason.label(), label);
@@ -109,11 +90,7 @@ fn a_foreign_checkpoint_is_refused_and_the_next_is_used() {
 
 #[test]
 fn a_checkpoint_before_the_log_start_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let (directory, ..) = one_small_checkpoint(folder.path());
-    let (loaded, refused) = directory
-        .newest_valid(&Requirements { log_start: Some(Offset(11)), ..expect() }, CheckpointFile::check)
-        .unwrap();
+    let (loaded, refused) = Folder::with_one().0.load(&Requirements { log_start: Some(Offset(11)), ..expect() });
     assert!(loaded.is_none());
     assert_eq!(
         refused[0].reason.to_string(),
@@ -123,28 +100,19 @@ fn a_checkpoint_before_the_log_start_is_refused() {
 
 #[test]
 fn a_newer_format_is_refused_with_both_versions() {
-    let folder = tempfile::tempdir().unwrap();
-    let (directory, path, mut bytes) = one_small_checkpoint(folder.path());
+    let (folder, _, mut bytes) = Folder::with_one();
     bytes[8] = 9;
-    fs::write(&path, bytes).unwrap();
-    let (_, refused) = directory.newest_valid(&expect(), CheckpointFile::check).unwrap();
-    assert_eq!(refused[0].reason, RefusalReason::Format { found: 9, supported: 2 });
+    let reason = folder.refusal_of(&bytes);
+    assert_eq!(reason, RefusalReason::Format { found: 9, supported: 2 });
     assert_eq!(
-        refused[0].reason.to_string(),
+        reason.to_string(),
         "it has format 9, this version reads 1 to 2: it was written by another version of hotspare"
     );
 }
 
 #[test]
 fn unknown_requirements_are_not_checked() {
-    let folder = tempfile::tempdir().unwrap();
-    let (directory, ..) = one_small_checkpoint(folder.path());
-    let unknown = Requirements {
-        kafka_cluster_id: String::new(),
-        changelog_topic_id: String::new(),
-        age_max_ms: None,
-        now_ms: i64::MAX,
-        ..expect()
-    };
-    assert!(directory.newest_valid(&unknown, CheckpointFile::check).unwrap().0.is_some());
+    let (kafka_cluster_id, changelog_topic_id) = Default::default();
+    let unknown = Requirements { kafka_cluster_id, changelog_topic_id, age_max_ms: None, now_ms: i64::MAX, ..expect() };
+    assert!(Folder::with_one().0.load(&unknown).0.is_some());
 }
