@@ -103,8 +103,8 @@ impl Pair {
     }
 
     /// Kills the nodes that `fate` names and appends the remaining input. Asserts that the topics and all replicas match an
-    /// undisturbed run.
-    fn assert_recovers(self) {
+    /// undisturbed run. Returns the next input offset.
+    fn assert_recovers(self) -> Offset {
         let Self { kafka, active, mut standby, mut running, fate, fed } = self;
         if fate == Fate::AllDie {
             standby.release();
@@ -128,6 +128,7 @@ impl Pair {
         assert!(matches!(finish(running), TenureEnd::Stopped));
         assert_eq!(published(), *EXPECTED, "after the repair");
         assert_eq!(*standby.troubles.lock(), [""; 0]);
+        standby.statuses.get(P0).and_then(|status| status.progress).expect("a commit").next_input_offset
     }
 }
 
@@ -326,9 +327,6 @@ fn an_input_that_lost_its_tail_and_grew_again_is_resumed_where_the_logs_diverge(
         pair.feed_batch();
         pair.feed_batch();
         pair.active.world.is_cut_off.store(fate == Fate::Dies, Ordering::Relaxed);
-        let statuses = pair.standby.statuses.clone();
-        pair.assert_recovers();
-        let progress = statuses.get(P0).and_then(|status| status.progress).expect("a commit");
-        assert_eq!(progress.next_input_offset, Offset(TOTAL - BATCH));
+        assert_eq!(pair.assert_recovers(), Offset(TOTAL - BATCH));
     });
 }
