@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use hotspare_cluster::{Cluster, EventKind, EventResult, HistoryEvent};
-use hotspare_types::EventId;
+use hotspare_types::{EventId, WallTime};
 use opentelemetry::trace::{SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceId, TraceState};
 use opentelemetry::{InstrumentationScope, KeyValue};
 use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response};
@@ -37,6 +37,7 @@ struct SpanBuilder {
 /// Exports spans for the history events that end after start-up.
 pub(super) struct Traces {
     processor: BatchSpanProcessor,
+    started_at: WallTime,
     /// Sequence numbers of the events that were exported or skipped; `None` until the history is loaded.
     exported: Option<BTreeSet<u64>>,
 }
@@ -61,7 +62,7 @@ impl Traces {
                 ])
                 .build(),
         );
-        Ok(Self { processor, exported: None })
+        Ok(Self { processor, started_at: WallTime(hotspare_system::wall_clock_ms()), exported: None })
     }
 
     /// Polls the history until `ended` is set, then flushes the remaining spans.
@@ -83,16 +84,15 @@ impl Traces {
     fn export_new_events(&mut self, cluster: &Cluster) {
         let (view, events) = (cluster.view(), cluster.history());
         let builder = SpanBuilder { cluster_id: view.cluster_id, slot: view.slot, is_leader: view.is_leader };
-        let ended = events.iter().filter(|event| event.result != EventResult::Pending);
         let Some(exported) = &mut self.exported else {
             // Skip events that ended before this process started. They are known only once the Raft log has been
             // applied.
             if view.leader.is_some() && view.applied_index == view.committed_index {
-                self.exported = Some(ended.map(|event| event.seq).collect());
+                self.exported = Some(ended_before(&events, self.started_at));
             }
             return;
         };
-        for event in ended {
+        for event in events.iter().filter(|event| event.result != EventResult::Pending) {
             if exported.insert(event.seq) {
                 builder.spans(event).into_iter().for_each(|span| self.processor.on_end(span));
             }
@@ -101,6 +101,12 @@ impl Traces {
             *exported = exported.split_off(&oldest.seq);
         }
     }
+}
+
+/// The sequence numbers of the events that are older than this process. A failover can begin and end before the first poll.
+fn ended_before(events: &[HistoryEvent], started_at: WallTime) -> BTreeSet<u64> {
+    let is_old = |event: &&HistoryEvent| event.result != EventResult::Pending && event.at < started_at;
+    events.iter().filter(is_old).map(|event| event.seq).collect()
 }
 
 impl SpanBuilder {

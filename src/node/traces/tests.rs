@@ -3,7 +3,7 @@ use hotspare_types::{Epoch, NodeId, PartitionId, Slot, WallTime};
 use opentelemetry::trace::SpanId;
 use opentelemetry_sdk::trace::SpanData;
 
-use super::SpanBuilder;
+use super::{SpanBuilder, ended_before};
 
 fn event() -> HistoryEvent {
     let node = |number| NodeRef { slot: Slot(format!("n-{number}")), node_id: NodeId(number) };
@@ -84,4 +84,11 @@ fn another_tenure_is_another_trace() {
     assert_ne!(trace(&other), trace(&event()));
     other.kind = EventKind::Initial;
     assert_eq!(names(&spans("n-2", true, &other)), [""; 0]);
+}
+
+#[test]
+fn a_failover_between_the_start_and_the_first_poll_is_not_skipped() {
+    let pending = HistoryEvent { seq: 8, result: EventResult::Pending, ..event() };
+    let recent = HistoryEvent { seq: 9, at: WallTime(1_000_300), ..event() };
+    assert_eq!(ended_before(&[event(), pending, recent], WallTime(1_000_050)), [7].into());
 }
