@@ -7,7 +7,7 @@ mod warm;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use factory::ClientFactory;
@@ -252,6 +252,11 @@ impl Log for KafkaLog {
         let mut throttled = reading.access.throttled();
         throttled.append(&mut writing.access.throttled());
         throttled
+    }
+
+    fn responded_at(&self) -> Option<Instant> {
+        let ClientFactory { reading, writing, .. } = &*self.clients;
+        [reading, writing].into_iter().filter_map(|brokers| *brokers.access.responded_at.lock()).max()
     }
 
     fn round_trips(&self) -> BTreeMap<String, Duration> {

@@ -247,6 +247,11 @@ pub trait Log: Topics {
         BTreeMap::new()
     }
 
+    /// When any broker last responded to any request, if that is known.
+    fn responded_at(&self) -> Option<Instant> {
+        None
+    }
+
     /// The last measured round-trip times, by broker id.
     fn round_trips(&self) -> BTreeMap<String, Duration> {
         BTreeMap::new()

@@ -32,6 +32,7 @@ const CLUSTER_KNOWN_WITHIN: Duration = Duration::from_secs(10);
 /// Polls Kafka four times a second to detect quickly that this node is cut off. Uses its own thread because the request
 /// blocks.
 pub(super) struct KafkaWatch {
+    log: Arc<dyn Log>,
     partitions: AtomicU32,
     contact: Mutex<Contact>,
     problem: Mutex<Option<ProblemReport>>,
@@ -48,16 +49,36 @@ struct Contact {
     gap: RecentMax<Instant>,
 }
 
+impl Contact {
+    fn new(now: Instant) -> Self {
+        let long_ago = now - OK_WITHIN;
+        Self { last: long_ago, first: long_ago, has_responded: false, gap: RecentMax::new(RECENT_PERIOD, long_ago) }
+    }
+
+    fn record(&mut self, at: Instant) {
+        let Some(gap) = at.checked_duration_since(self.last) else { return };
+        if gap > GAP {
+            self.first = at;
+        }
+        // The first gap starts `OK_WITHIN` before the process did. It counts if the node started during an outage.
+        if std::mem::replace(&mut self.has_responded, true) || gap >= 2 * OK_WITHIN {
+            self.gap.record(at, gap);
+        }
+        self.last = at;
+    }
+
+    /// A poll can wait behind other requests to a slow broker. Unless the last poll has failed, their responses count too.
+    fn record_other(&mut self, at: Option<Instant>, problem: Option<Problem>) {
+        if let Some(at) = at.filter(|_| self.has_responded && problem != Some(Problem::KafkaError)) {
+            self.record(at);
+        }
+    }
+}
+
 impl KafkaWatch {
     pub(super) fn start(log: Arc<dyn Log>, health: Arc<Health>, meters: Meters) -> std::io::Result<Arc<Self>> {
-        let long_ago = Instant::now() - OK_WITHIN;
-        let contact = Mutex::new(Contact {
-            last: long_ago,
-            first: long_ago,
-            has_responded: false,
-            gap: RecentMax::new(RECENT_PERIOD, long_ago),
-        });
-        let watch = Arc::new(Self { partitions: AtomicU32::new(0), contact, problem: Mutex::default() });
+        let (contact, partitions) = (Mutex::new(Contact::new(Instant::now())), AtomicU32::new(0));
+        let watch = Arc::new(Self { log: Arc::clone(&log), partitions, contact, problem: Mutex::default() });
         let this = Arc::downgrade(&watch);
         thread::Builder::new().name("kafka-watch".to_owned()).spawn(move || poll(&this, &log, &health, &meters))?;
         Ok(watch)
@@ -68,7 +89,10 @@ impl KafkaWatch {
     }
 
     fn contact(&self) -> MutexGuard<'_, Contact> {
-        self.contact.lock()
+        let problem = self.problem.lock().as_ref().map(|problem| problem.code);
+        let mut contact = self.contact.lock();
+        contact.record_other(self.log.responded_at(), problem);
+        contact
     }
 
     /// The current Kafka error or throttling on this node.
@@ -78,20 +102,6 @@ impl KafkaWatch {
 
     fn set_problem(&self, problem: Option<ProblemReport>) {
         *self.problem.lock() = problem;
-    }
-
-    fn record_response(&self) {
-        let now = Instant::now();
-        let mut contact = self.contact();
-        let gap = now.duration_since(contact.last);
-        if gap > GAP {
-            contact.first = now;
-        }
-        // The first gap starts `OK_WITHIN` before the process did. It counts if the node started during an outage.
-        if std::mem::replace(&mut contact.has_responded, true) || gap >= 2 * OK_WITHIN {
-            contact.gap.record(now, gap);
-        }
-        contact.last = now;
     }
 
     fn age(&self) -> Duration {
@@ -124,7 +134,7 @@ fn poll(watch: &Weak<KafkaWatch>, log: &Arc<dyn Log>, health: &Health, meters: &
         fail::fail_point!("kafka_watch_panic", |_| panic!("failpoint kafka_watch_panic"));
         match log.partitions(Topic::Input) {
             Ok(count) => {
-                watch.record_response();
+                watch.contact().record(Instant::now());
                 watch.partitions.store(count.unwrap_or(0), Ordering::Relaxed);
                 health.record_kafka_response();
                 watch.set_problem(throttling(&log.throttled()).map(|text| Problem::KafkaThrottled.report(text)));
@@ -288,5 +298,23 @@ fn update_topic_gauges(config: &Config, report: &TopicsReport, partitions: u32, 
     }
     for problem in &report.problems {
         meters.set(&TOPIC_SETTING_WRONG, &[&problem.topic, problem.setting], 1.0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_responses_keep_the_contact_while_a_poll_waits_but_hide_no_outage() {
+        let begin = Instant::now();
+        let (mut contact, at) = (Contact::new(begin), |ms| begin + Duration::from_millis(ms));
+        contact.record(at(0));
+        [900, 1_800, 700].into_iter().for_each(|ms| contact.record_other(Some(at(ms)), None));
+        assert_eq!((contact.first, contact.last), (at(0), at(1_800)));
+        contact.record_other(Some(at(2_000)), Some(Problem::KafkaError));
+        assert_eq!(contact.last, at(1_800));
+        contact.record_other(Some(at(5_000)), None);
+        assert_eq!((contact.first, contact.last), (at(5_000), at(5_000)));
     }
 }

@@ -33,6 +33,8 @@ pub(crate) struct Access {
     tls: TlsSettings,
     /// The time and length of the last throttle, by broker address.
     throttled: Mutex<BTreeMap<String, (Instant, Duration)>>,
+    /// When any connection last got a response.
+    pub(crate) responded_at: Mutex<Option<Instant>>,
     /// Notified when a connection is closed because its broker stayed silent.
     pub(crate) silence: Notify,
 }
@@ -51,6 +53,7 @@ impl Access {
             kind,
             tls: TlsSettings::default(),
             throttled: Mutex::default(),
+            responded_at: Mutex::default(),
             silence: Notify::new(),
         })
     }
@@ -69,6 +72,10 @@ impl Access {
 }
 
 impl Settings {
+    pub(crate) fn record_response(&self) {
+        *self.access.responded_at.lock() = Some(Instant::now());
+    }
+
     /// The bootstrap servers as `host:port`.
     pub(crate) fn bootstrap(&self) -> Result<Vec<String>, RequestError> {
         let servers = first_set(&self.properties, &["bootstrap.servers", "metadata.broker.list"]).unwrap_or_default();

@@ -147,6 +147,9 @@ impl Connection {
         done: impl FnOnce(Result<R::Response, RequestError>) + Send + 'static,
     ) -> Result<(), RequestError> {
         self.0.enqueue(self.version::<R>()?.min(newest), request, |result, shared| {
+            if result.is_ok() {
+                shared.settings.record_response();
+            }
             if let Ok(Ok(pause @ 1..)) = result.as_ref().map(|response| u64::try_from(R::throttle_ms(response))) {
                 let pause = Duration::from_millis(pause);
                 shared.queue.lock().throttled_until = Some(Instant::now() + pause);
