@@ -26,6 +26,7 @@ def pods(objects):
 def check_pod(spec, owner):
     name = f"{owner['kind']} {owner['metadata']['name']}"
     context = spec.get("securityContext", {})
+    claims = [claim["metadata"] for claim in owner["spec"].get("volumeClaimTemplates", [])]
     # OpenShift chooses the user itself.
     rule(context.get("runAsNonRoot") is True and context.get("runAsUser", 10001) == 10001, f"{name}: not as user 10001")
     rule(context.get("seccompProfile") == {"type": "RuntimeDefault"}, f"{name}: without seccomp profile")
@@ -33,7 +34,10 @@ def check_pod(spec, owner):
     rule(spec.get("enableServiceLinks") is False, f"{name}: has variables of Services")
     for key in ["hostNetwork", "hostPID", "hostIPC"]:
         rule(not spec.get(key), f"{name}: {key}")
-    for container in spec["containers"]:
+    for container in spec.get("initContainers", []) + spec["containers"]:
+        mounted = {mount["name"] for mount in container.get("volumeMounts", [])}
+        missing = mounted - {volume["name"] for volume in spec.get("volumes", []) + claims}
+        rule(not missing, f"{name}: has no volume {missing}")
         own = container.get("securityContext", {})
         rule(own.get("readOnlyRootFilesystem") is True, f"{name}: may write into its image")
         rule(own.get("allowPrivilegeEscalation") is False, f"{name}: may escalate privileges")
@@ -88,7 +92,7 @@ def check_drill(one: dict[str, Any], objects: list[dict[str, Any]]) -> None:
             selector = other["spec"]["selector"]
             rule(not selector.get("matchLabels", selector).items() <= labels.items(), f"{other['kind']} takes drills for nodes")
     nodes = next(pod for pod, owner in pods(objects) if owner["kind"] == "StatefulSet")
-    (node,), (drill,) = nodes["containers"], template["spec"]["containers"]
+    node, (drill,) = nodes["containers"][0], template["spec"]["containers"]
     rule(node["image"] == drill["image"], "CronJob: another image than the nodes'")
     # What the configuration names of Kafka is where the nodes have it.
     places = {mount["mountPath"] for mount in drill["volumeMounts"]}

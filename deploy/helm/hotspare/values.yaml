@@ -197,6 +197,10 @@ containerSecurityContext:
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+# Further containers in the pods of the nodes. Without a securityContext of their own they get containerSecurityContext.
+extraContainers: []
+# The same for init containers. With `restartPolicy: Always` one is a native sidecar, and also runs in the pods of drills and backups.
+extraInitContainers: []
 
 nodeSelector: {}
 tolerations: []

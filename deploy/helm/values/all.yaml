@@ -95,7 +95,23 @@ extraEnv:
 extraVolumes:
   - name: authority
     secret: {secretName: authority, defaultMode: 0440}
+  - {name: kafka-token, emptyDir: {medium: Memory}}
+extraInitContainers:
+  - name: prepare
+    image: registry.example/prepare:1
+    resources: {requests: {memory: 16Mi}, limits: {memory: 16Mi}}
+    volumeMounts: [{name: data, mountPath: /data}]
+  - name: token
+    image: registry.example/token:1
+    restartPolicy: Always
+    resources: {requests: {memory: 64Mi}, limits: {memory: 64Mi}}
+    volumeMounts: [{name: kafka-token, mountPath: /run/kafka}]
+extraContainers:
+  - name: agent
+    image: registry.example/agent:1
+    resources: {requests: {memory: 32Mi}, limits: {memory: 32Mi}}
 extraVolumeMounts:
+  - {name: kafka-token, mountPath: /run/kafka, readOnly: true}
   - {name: authority, mountPath: /etc/authority, readOnly: true}
 networkPolicy:
   clients:

@@ -114,7 +114,7 @@ annotations:
 {{- with .Values.image.digest }}@{{ . }}{{ end }}
 {{- end }}
 
-{{- /* What all pods have in common: nodes, the test and drills. */}}
+{{- /* What all pods have in common: nodes, the test and Jobs. */}}
 {{- define "hotspare.pod" -}}
 enableServiceLinks: false
 automountServiceAccountToken: false
@@ -127,6 +127,70 @@ imagePullSecrets:
 {{- end }}
 securityContext:
   {{- include "hotspare.context" .Values.podSecurityContext | nindent 2 }}
+{{- end }}
+
+{{- /* What the pods of all Jobs have in common. Takes root, and affinity of their own. */}}
+{{- define "hotspare.jobPod" -}}
+restartPolicy: Never
+{{ include "hotspare.pod" .root }}
+{{- with .root.Values.nodeSelector }}
+nodeSelector:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .root.Values.tolerations }}
+tolerations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- /* Not what keeps nodes apart: it might keep the Job away from every machine. */}}
+{{- with merge (pick .root.Values.affinity "nodeAffinity") (.affinity | default dict) }}
+affinity:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{- /* The user's containers, with containerSecurityContext unless they have their own. Takes root and containers. */}}
+{{- define "hotspare.containers" -}}
+{{- range .containers }}
+{{ list (merge (dict "securityContext" (.securityContext | default (include "hotspare.context" $.root.Values.containerSecurityContext | fromYaml))) .) | toYaml }}
+{{- end }}
+{{- end }}
+
+{{- /* The native sidecars. A Job ends although they run, and may need them for its Kafka token. */}}
+{{- define "hotspare.sidecars" -}}
+{{- $native := list }}
+{{- range .Values.extraInitContainers }}{{ if .restartPolicy }}{{ $native = append $native . }}{{ end }}{{ end }}
+{{- include "hotspare.containers" (dict "root" . "containers" $native) | trim }}
+{{- end }}
+
+{{- /* The files with which a Job connects to Kafka, at the same paths as in the nodes. */}}
+{{- define "hotspare.kafkaMounts" -}}
+- name: config
+  mountPath: /etc/hotspare/config
+  readOnly: true
+{{- if .Values.secrets.kafka }}
+- name: kafka
+  mountPath: /etc/hotspare/kafka
+  readOnly: true
+{{- end }}
+{{- with .Values.extraVolumeMounts }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{- define "hotspare.kafkaVolumes" -}}
+- name: config
+  configMap:
+    name: {{ include "hotspare.name" . }}-config
+    defaultMode: 0440
+{{- with .Values.secrets.kafka }}
+- name: kafka
+  secret:
+    secretName: {{ . }}
+    defaultMode: 0440
+{{- end }}
+{{- with .Values.extraVolumes }}
+{{ toYaml . }}
+{{- end }}
 {{- end }}
 
 {{- /* What a command needs to ask the nodes: variables (env), and the files that they name (sources, mounted in /etc/hotspare/client).

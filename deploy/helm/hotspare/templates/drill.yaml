@@ -34,20 +34,10 @@ spec:
           labels:
             {{- include "hotspare.labels" (dict "root" $ "part" "drill") | nindent 12 }}
         spec:
-          restartPolicy: Never
-          {{- include "hotspare.pod" $ | nindent 10 }}
-          {{- with $.Values.nodeSelector }}
-          nodeSelector:
-            {{- toYaml . | nindent 12 }}
-          {{- end }}
-          {{- with $.Values.tolerations }}
-          tolerations:
-            {{- toYaml . | nindent 12 }}
-          {{- end }}
-          {{- /* Not what keeps nodes apart: it might keep the drill away from every machine. */}}
-          {{- with pick $.Values.affinity "nodeAffinity" }}
-          affinity:
-            {{- toYaml . | nindent 12 }}
+          {{- include "hotspare.jobPod" (dict "root" $) | nindent 10 }}
+          {{- with include "hotspare.sidecars" $ }}
+          initContainers:
+            {{- . | nindent 12 }}
           {{- end }}
           containers:
             - name: drill
@@ -86,50 +76,28 @@ spec:
               volumeMounts:
                 - name: work
                   mountPath: /tmp
-                - name: config
-                  mountPath: /etc/hotspare/config
-                  readOnly: true
                 - name: client
                   mountPath: /etc/hotspare/client
                   readOnly: true
-                {{- if $.Values.secrets.kafka }}
-                - name: kafka
-                  mountPath: /etc/hotspare/kafka
-                  readOnly: true
-                {{- end }}
                 {{- if .reportClaim }}
                 - name: reports
                   mountPath: /reports
                 {{- end }}
-                {{- with $.Values.extraVolumeMounts }}
-                {{- toYaml . | nindent 16 }}
-                {{- end }}
+                {{- include "hotspare.kafkaMounts" $ | nindent 16 }}
           volumes:
             # The states of the beginning, with which the outputs are compared in the end.
             - name: work
               emptyDir: {}
-            - name: config
-              configMap:
-                name: {{ $name }}-config
-                defaultMode: 0440
             - name: client
               projected:
                 defaultMode: 0440
                 sources:
                   {{- toYaml $client.sources | nindent 18 }}
-            {{- with $.Values.secrets.kafka }}
-            - name: kafka
-              secret:
-                secretName: {{ . }}
-                defaultMode: 0440
-            {{- end }}
             {{- with .reportClaim }}
             - name: reports
               persistentVolumeClaim:
                 claimName: {{ . }}
             {{- end }}
-            {{- with $.Values.extraVolumes }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            {{- include "hotspare.kafkaVolumes" $ | nindent 12 }}
 {{- end }}
 {{- end }}

@@ -64,6 +64,10 @@ spec:
       affinity:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+      {{- with .Values.extraInitContainers }}
+      initContainers:
+        {{- include "hotspare.containers" (dict "root" $ "containers" .) | trim | nindent 8 }}
+      {{- end }}
       containers:
         - name: hotspare
           image: {{ include "hotspare.image" . | quote }}
@@ -138,6 +142,9 @@ spec:
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+        {{- with .Values.extraContainers }}
+        {{- include "hotspare.containers" (dict "root" $ "containers" .) | trim | nindent 8 }}
+        {{- end }}
       volumes:
         - name: config
           configMap:
