@@ -10,6 +10,9 @@ metadata:
     app.kubernetes.io/name: hotspare
     app.kubernetes.io/part-of: hotspare
     app.kubernetes.io/version: 0.2.0
+  annotations:
+    hotspare/plaintext-peers: Port 7400 accepts unencrypted, unauthenticated peers. See
+      docs/operate/kubernetes.md#tls-between-the-nodes
 spec:
   replicas: 3
   serviceName: hotspare-peers

@@ -1,11 +1,17 @@
 {{- include "hotspare.check" . }}
 {{- /* Each Secret's folder in /etc/hotspare. */}}
 {{- $folders := dict "tokens" "auth" "kafka" "kafka" "registry" "registry" "peers" "peers" "http" "http" }}
-{{- $secrets := set (deepCopy .Values.secrets) "peers" (include "hotspare.peers" . | fromYaml).secret }}
+{{- $peers := include "hotspare.peers" . | fromYaml }}
+{{- $secrets := set (deepCopy .Values.secrets) "peers" $peers.secret }}
+{{- /* An annotation survives Kustomize and Argo CD, unlike a comment. It is not on the pods, so it restarts none. */}}
+{{- $warning := dict }}
+{{- if $peers.plaintext }}
+{{- $warning = dict "hotspare/plaintext-peers" "Port 7400 accepts unencrypted, unauthenticated peers. See docs/operate/kubernetes.md#tls-between-the-nodes" }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  {{- include "hotspare.metadata" (dict "root" .) | nindent 2 }}
+  {{- include "hotspare.metadata" (dict "root" . "annotations" $warning) | nindent 2 }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ include "hotspare.name" . }}-peers

@@ -10,6 +10,7 @@ configMapGenerator:
 patches:
   - target: {kind: StatefulSet, name: hotspare}
     patch: |
+      - {op: remove, path: /metadata/annotations/hotspare~1plaintext-peers}
       - {op: add, path: /spec/template/spec/containers/0/volumeMounts/-, value: {name: kafka, mountPath: /etc/hotspare/kafka, readOnly: true}}
       - {op: add, path: /spec/template/spec/containers/0/volumeMounts/-, value: {name: peers, mountPath: /etc/hotspare/peers, readOnly: true}}
       - {op: add, path: /spec/template/spec/volumes/-, value: {name: kafka, secret: {secretName: hotspare-kafka, defaultMode: 0440}}}
