@@ -4,13 +4,16 @@ import json
 import os
 import re
 import signal
+import tempfile
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import yaml
 from monitoring import firing
 from pauses import run, say, wait_for
 from release import (
+    ADMIN,
     PARTITIONS,
     SELECTOR,
     UP,
@@ -20,6 +23,7 @@ from release import (
     active,
     address,
     helm,
+    inside,
     install,
     kubectl,
     metric,
@@ -33,6 +37,7 @@ from release import (
     secret,
     status,
     uids,
+    verify,
     volumes,
     wait_whole,
 )
@@ -103,7 +108,7 @@ def rollout_restart(_):
 def bad_image(reader):
     """The rollout stops at one pod, outputs go on, a rollback repairs it without any pod being deleted by hand."""
     values = Release.values
-    install(values | {"image.tag": "missing"})
+    install(values | {"image.tag": "missing", "configCheck.enabled": False})
     Release.values = values
 
     def reason():
@@ -134,6 +139,50 @@ def config_change(_):
         return found == zones
 
     wait_for("the zones of the map in the status", 30, shown)
+
+
+def wrong_value(_: object) -> None:
+    """Neither the nodes nor their file change. The schema finds the first mistake, and the hook the second."""
+
+    def installed() -> tuple[dict[str, str], str]:
+        return uids(), kubectl("get", "statefulset/hotspare", "configmap/hotspare-config", "-o", "jsonpath={..spec}{..data}")
+
+    before = installed()
+    for size, told in [("1hr", "/config/window/size"), ("0s", "must be above 0")]:
+        try:
+            install(Release.values | {"config.window.size": size})
+        except RuntimeError as error:
+            check(told in str(error), f"Helm does not name the mistake: {error}")
+        else:
+            raise RuntimeError(f"window.size {size} was accepted")
+        check(installed() == before, f"window.size {size} changed the release")
+    check("window.size" in kubectl("logs", "job/hotspare-check"), "the log of the hook does not name the mistake")
+    install(Release.values)  # A failed hook is not in the way of the next upgrade.
+    rolled_out()
+
+
+def config_apply(_: object) -> None:
+    """Runs the steps of the manual as they are written, in a folder with the files that they name."""
+    section = Path("docs/operate/kubernetes.md").read_text().split("### Apply new settings")[1].split("\n#")[0]
+    folder = Path(tempfile.mkdtemp(dir=WORK))
+    for name, target in {"deploy": Path("deploy").resolve(), "tokens": WORK / "tokens", "admin.token": WORK / "token"}.items():
+        (folder / name).symlink_to(target)
+    (folder / "kubectl").write_text(f'#!/bin/sh\nexec "{UP}" kubectl "$@"\n')
+    (folder / "kubectl").chmod(0o755)
+    values = yaml.safe_load(helm("get", "values", "hotspare", "-o", "yaml"))
+    shell = ["env", "-C", folder, f"PATH={folder}:{os.environ['PATH']}", f"KUBECONFIG={ADMIN}", "bash", "-eo", "pipefail", "-c"]
+    with Load():
+        for language, text in re.findall(r"```(\w+)\n(.*?)```", section, re.DOTALL):
+            if language == "yaml":
+                values["config"]["window"] |= yaml.safe_load(text)["config"]["window"]
+                (folder / "values.yaml").write_text(yaml.safe_dump(values))
+                continue
+            done = inside(*shell, text, check=False)
+            say(f"{text.strip()}\n{done.stdout}{done.stderr}")
+            check(done.returncode == (3 if "config diff" in text else 0), f"exit code {done.returncode}: {text.strip()}")
+    check("the same settings" in kubectl("exec", "hotspare-0", "--", "/usr/local/bin/hotspare", "config", "diff"), "nothing was applied")
+    wait_whole()
+    wait_for("verify to pass", 60, lambda: verify()["verdict"] == "pass")
 
 
 def upgrade(_):
@@ -325,6 +374,7 @@ ACTIONS = {
     "rollout-restart": Action("`kubectl rollout restart`", rollout_restart),
     "bad-image": Action("an image that is not there: the rollout stops at one pod; `helm rollback`", bad_image),
     "config-change": Action("`helm upgrade` with another configuration", config_change),
+    "wrong-value": Action("`helm upgrade` with a wrong value: no pod restarts", wrong_value),
     "scale-up": Action("scale 3→5: two learners join and take actives", scale_up, QUICK),
     "scale-down": Action("scale 5→3: `drain --evacuate`, `remove`, one replica less, twice", scale_down, QUICK | {"replicas": 5}),
     "scale-unprepared": Action("scale 3→2→3 without a word to the cluster", scale_unprepared),
@@ -336,6 +386,7 @@ ACTIONS = {
     "reinstall": Action("`helm uninstall` and install: all nodes end, volumes and ids stay", reinstall),
     "drill": Action("the chart's drill: kill, stop and drain, four times each", drill, DRILL),
     "drill-hourly": Action("the chart's drill on hourly windows, quiet and busy", drill_quiet_and_busy, HOURLY, is_own_cluster=True),
+    "config-apply": Action("`config apply` as in the manual", config_apply, {"config.cluster.name": "k8s-apply"}, is_own_cluster=True),
 }
 # One undoes the other, so they take turns.
 PAIRS = [("upgrade", "downgrade"), ("scale-up", "scale-down")]

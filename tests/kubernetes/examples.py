@@ -1,4 +1,4 @@
-"""Renders the chart with every example of the docs, and has the program check each result. Usage: examples.py PROGRAM"""
+"""Renders the chart with every example of the docs, and runs the command of its hook on each result. Usage: examples.py PROGRAM"""
 
 import json
 import re
@@ -16,6 +16,12 @@ import yaml  # type: ignore[import-untyped]
 CHART = Path("deploy/helm/hotspare")
 # The other sections of TOML examples hold addresses and paths, which the chart sets.
 SECTIONS = ("input", "window", "output", "kafka", "topics", "schema_registry")
+# Values that pass the schema and must fail the hook, by the setting that the error names.
+MISTAKES = {
+    "window.zone": {"config": {"window": {"kind": "calendar", "unit": "day", "zone": "Europe/Berln"}}},
+    "window.size": {"extraEnv": [{"name": "HOTSPARE_WINDOW__SIZE", "value": "1hr"}]},
+    "reading.avsc": {"config": {"input": {"format": "avro", "schema": {"file": "reading.avsc"}}}, "schemaFiles": {"reading.avsc": "{"}},
+}
 
 
 def examples() -> Iterator[tuple[str, Any]]:
@@ -46,22 +52,27 @@ def contains(whole: Any, part: Any) -> bool:
 
 
 def problem(program: str, values: Any) -> str | None:
-    command = ["helm", "template", "hotspare", str(CHART), "--kube-version=1.34.0", "-f-", "-stemplates/configmap.yaml"]
+    command = ["helm", "template", "hotspare", str(CHART), "--kube-version=1.34.0", "-f-", "-stemplates/check.yaml"]
     helm = subprocess.run(command, input=json.dumps(values), capture_output=True, text=True, check=False)
     if helm.returncode:
         return helm.stderr
-    files = yaml.safe_load(helm.stdout)["data"]
+    objects = {one["kind"]: one for one in yaml.safe_load_all(helm.stdout)}
+    files, (hook,) = objects["ConfigMap"]["data"], objects["Job"]["spec"]["template"]["spec"]["containers"]
     if not contains(tomllib.loads(files["hotspare.toml"]), values.get("config", {})):
         return f"the chart changed a value:\n{files['hotspare.toml']}"
     with tempfile.TemporaryDirectory() as folder:
         for name, text in files.items():
             Path(folder, name).write_text(text)
-        command = [program, "config", "check", f"--config={folder}/hotspare.toml", "--set=node.slot=hotspare-0"]
-        check = subprocess.run(command, capture_output=True, text=True, check=False)
+        command = [program, *(word.replace("/etc/hotspare/config", folder) for word in hook["args"])]
+        env = {one["name"]: one["value"] for one in hook["env"]}
+        check = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
     return check.stdout + check.stderr if check.returncode else None
 
 
 if __name__ == "__main__":
     results = [(location, problem(sys.argv[1], values)) for location, values in examples()]
+    for key, values in MISTAKES.items():
+        is_found = key in (problem(sys.argv[1], values) or "")
+        results.append((key, None if is_found else "the hook does not name this mistake"))
     print(f"{len(results)} examples")
     sys.exit("\n".join(f"{location}: {text}" for location, text in results if text) or None)

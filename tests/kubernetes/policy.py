@@ -15,7 +15,7 @@ def rule(holds, what):
 
 def pods(objects):
     for one in objects:
-        if one["kind"] == "StatefulSet":
+        if one["kind"] in ["StatefulSet", "Job"]:
             yield one["spec"]["template"]["spec"], one
         elif one["kind"] == "CronJob":
             yield one["spec"]["jobTemplate"]["spec"]["template"]["spec"], one
@@ -79,6 +79,24 @@ def check_set(one, objects):
             rule(volume["configMap"]["name"] in configs, f"volume {volume['name']} has no ConfigMap")
 
 
+def check_is_no_node(labels: dict[str, str], objects: list[dict[str, Any]]) -> None:
+    for other in objects:
+        if other["kind"] in ["Service", "StatefulSet", "PodDisruptionBudget", "PodMonitor"]:
+            selector = other["spec"]["selector"]
+            is_selected = selector.get("matchLabels", selector).items() <= labels.items()
+            rule(not is_selected, f"{other['kind']} takes {labels['app.kubernetes.io/component']}s for nodes")
+
+
+def check_hook(one: dict[str, Any], objects: list[dict[str, Any]]) -> None:
+    template = one["spec"]["template"]
+    check_is_no_node(template["metadata"]["labels"], objects)
+    later = {(o["kind"], o["metadata"]["name"]) for o in objects if "helm.sh/hook" not in o["metadata"].get("annotations", {})}
+    used = {("ConfigMap", volume["configMap"]["name"]) for volume in template["spec"]["volumes"] if "configMap" in volume}
+    used.add(("ServiceAccount", template["spec"].get("serviceAccountName")))
+    rule(not used & later, f"hook: runs before {used & later} exists")
+    rule(not any("secret" in volume for volume in template["spec"]["volumes"]), "hook: waits for a Secret")
+
+
 def check_drill(one: dict[str, Any], objects: list[dict[str, Any]]) -> None:
     job = one["spec"]["jobTemplate"]["spec"]
     template = job["template"]
@@ -86,11 +104,7 @@ def check_drill(one: dict[str, Any], objects: list[dict[str, Any]]) -> None:
     rule(one["spec"].get("startingDeadlineSeconds"), "CronJob: may start late")
     rule(job["backoffLimit"] == 0 and template["spec"]["restartPolicy"] == "Never", "CronJob: a drill that fails begins again")
     rule(job.get("activeDeadlineSeconds"), "CronJob: a drill that waits begins at any time")
-    labels = template["metadata"]["labels"]
-    for other in objects:
-        if other["kind"] in ["Service", "StatefulSet", "PodDisruptionBudget", "PodMonitor"]:
-            selector = other["spec"]["selector"]
-            rule(not selector.get("matchLabels", selector).items() <= labels.items(), f"{other['kind']} takes drills for nodes")
+    check_is_no_node(template["metadata"]["labels"], objects)
     nodes = next(pod for pod, owner in pods(objects) if owner["kind"] == "StatefulSet")
     node, (drill,) = nodes["containers"][0], template["spec"]["containers"]
     rule(node["image"] == drill["image"], "CronJob: another image than the nodes'")
@@ -115,6 +129,8 @@ def main():
         check_set(one, objects)
     for one in [one for one in objects if one["kind"] == "CronJob"]:
         check_drill(one, objects)
+    for one in [one for one in objects if one["kind"] == "Job"]:
+        check_hook(one, objects)
     print("\n".join(found), end="\n" if found else "")
     return 1 if found else 0
 

@@ -142,7 +142,7 @@ def write_values(values):
 
 def render(values):
     """The chart's objects by their kinds; of several of a kind, the last."""
-    rendered = run("helm", "template", "hotspare", CHART, *write_values(values), "--kube-version", "1.34.0").stdout
+    rendered = run("helm", "template", "hotspare", CHART, *write_values(values), "--kube-version", "1.34.0", "--no-hooks").stdout
     return {one["kind"]: one for one in yaml.safe_load_all(rendered) if one}
 
 

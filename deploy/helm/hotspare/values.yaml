@@ -58,6 +58,10 @@ config:
   # peers.plaintext: without it, `helm install` makes certificates for TLS between the nodes. true: plaintext, as the NetworkPolicy
   # below lets in none but the pods of this release. false: a release in plaintext changes to TLS, in two upgrades.
 
+# A Job runs `hotspare config check` on the new hotspare.toml, before `helm install` or `helm upgrade` changes anything.
+configCheck:
+  enabled: true
+
 # Avro and Protobuf schemas that config.input names, as {FILE: TEXT}. The files lie beside hotspare.toml.
 schemaFiles: {}
 

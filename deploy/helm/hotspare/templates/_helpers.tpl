@@ -18,7 +18,7 @@
 {{ include "hotspare.partSelector" (dict "root" .) }}
 {{- end }}
 
-{{- /* Takes root, and part for pods that are no nodes: "test" or "drill". No selector selects the pods of two parts. */}}
+{{- /* Takes root, and part for pods that are no nodes, such as "test" or "drill". No selector selects the pods of two parts. */}}
 {{- define "hotspare.partSelector" -}}
 {{- $app := include "hotspare.app" .root }}
 {{- with .part }}{{ $app = printf "%s-%s" $app . }}{{ end }}
@@ -291,6 +291,15 @@ and no Secret, and would make other certificates each time: it makes none. */}}
 {{ $key }} = {{ include "hotspare.toml" $value }}
 {{- end }}{{ end }}
 {{ end }}
+{{- end }}
+{{- end }}
+
+{{- /* The files in /etc/hotspare/config, as the data of a ConfigMap. */}}
+{{- define "hotspare.files" -}}
+hotspare.toml: |
+  {{- include "hotspare.config" . | trim | nindent 2 }}
+{{- with .Values.schemaFiles }}
+{{ toYaml . }}
 {{- end }}
 {{- end }}
 
