@@ -7,6 +7,7 @@ import signal
 import tempfile
 import time
 from dataclasses import dataclass, field
+from itertools import pairwise
 from pathlib import Path
 
 import yaml
@@ -15,6 +16,7 @@ from pauses import run, say, wait_for
 from release import (
     ADMIN,
     PARTITIONS,
+    PROGRAM,
     SELECTOR,
     UP,
     WORK,
@@ -289,6 +291,30 @@ def drill_quiet_and_busy(_: object) -> None:
         drill(None)
 
 
+def backup(_: object) -> None:
+    """Three backups are started by hand at once. They run one after the other, and the last two stay."""
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"}, "spec": spec}
+    (WORK / "claim.json").write_text(json.dumps(claim))
+    kubectl("apply", "-f", WORK / "claim.json")
+    selector = "--selector=app.kubernetes.io/component=backup"
+    try:
+        for number in range(3):
+            kubectl("create", "job", f"backup-{number}", "--from=cronjob/hotspare-backup")
+        kubectl("wait", "--for=condition=Complete", "job", selector, "--timeout=240s")
+        states = [pod["status"] for pod in json.loads(kubectl("get", "pods", selector, "-o", "json"))["items"]]
+        spans = sorted((one["startTime"], one["containerStatuses"][0]["state"]["terminated"]["finishedAt"]) for one in states)
+        check(len(spans) == 3 and all(a[1] <= b[0] for a, b in pairwise(spans)), f"backups overlapped: {spans}")
+        volume = kubectl("get", "pvc", "backups", "-o", "jsonpath={.spec.volumeName}")
+        exports = list(Path(kubectl("get", "pv", volume, "-o", "jsonpath={.spec.local.path}"), "hotspare").iterdir())
+        check(len(exports) == 2, f"not two exports: {exports}")
+        for export in exports:
+            run(PROGRAM, "state", "inspect", export)
+    finally:
+        kubectl("delete", "job", selector, "--cascade=foreground")
+        kubectl("delete", "pvc", "backups")
+
+
 def gone(_) -> None:
     """All pods stay away until an alert says so."""
     kubectl("scale", "statefulset/hotspare", "--replicas=0")
@@ -363,6 +389,24 @@ HOURLY = DRILL | {
     "drillJob.scenarios": ["kill", "freeze", "switchover"],
     "drillJob.repeat": 1,
 }
+SHELL = "hotspare.local/shell:1"
+BACKUP = {"backupJob": {"enabled": True, "schedule": "0 0 29 2 *", "claim": "backups", "keep": 2, "shellImage": SHELL}}
+# Only a native sidecar can read the Secret. It hands the files to the nodes and the backups, as a token helper would.
+SIDECAR = BACKUP | {
+    "secrets.kafka": "",
+    "extraVolumes": [{"name": "source", "secret": {"secretName": "hotspare-kafka"}}, {"name": "shared", "emptyDir": {}}],
+    "extraVolumeMounts": [{"name": "shared", "mountPath": "/etc/hotspare/kafka"}],
+    "extraInitContainers": [
+        {
+            "name": "helper",
+            "image": SHELL,
+            "restartPolicy": "Always",
+            "command": ["sh", "-ec", "trap exit TERM; cp /source/ca.pem /source/password /shared; while sleep 1; do :; done"],
+            "startupProbe": {"exec": {"command": ["sh", "-c", "test -s /shared/password"]}, "periodSeconds": 1, "failureThreshold": 60},
+            "volumeMounts": [{"name": "source", "mountPath": "/source"}, {"name": "shared", "mountPath": "/shared"}],
+        }
+    ],
+}
 # In this order. The first two come before any other, for acts that the version before does not know would hold it up.
 ACTIONS = {
     "upgrade": Action("`helm upgrade` to this version from the one before", upgrade, {"image.tag": "0"}),
@@ -375,6 +419,8 @@ ACTIONS = {
     "bad-image": Action("an image that is not there: the rollout stops at one pod; `helm rollback`", bad_image),
     "config-change": Action("`helm upgrade` with another configuration", config_change),
     "wrong-value": Action("`helm upgrade` with a wrong value: no pod restarts", wrong_value),
+    "backup": Action("the chart's backup, three at once", backup, BACKUP),
+    "sidecar": Action("the same, with Kafka credentials from a native sidecar", backup, SIDECAR),
     "scale-up": Action("scale 3→5: two learners join and take actives", scale_up, QUICK),
     "scale-down": Action("scale 5→3: `drain --evacuate`, `remove`, one replica less, twice", scale_down, QUICK | {"replicas": 5}),
     "scale-unprepared": Action("scale 3→2→3 without a word to the cluster", scale_unprepared),

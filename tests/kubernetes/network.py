@@ -1,6 +1,6 @@
 """The NetworkPolicy as nft rules in network namespaces that do what it says: every flow that is needed passes, others do not.
 
-Reads the chart's objects on stdin; with the word "traces" a collector of traces is needed, else it must not be reached; with the word "drill" there are drills. Each pod is a network namespace on one bridge; the policy is compiled into rules for
+Reads the chart's objects on stdin; with the word "traces" a collector of traces is needed, else it must not be reached; with the word "drill" there are drills and backups. Each pod is a network namespace on one bridge; the policy is compiled into rules for
 the pods that it selects. What flows are needed stands here, not in the policy.
 """
 
@@ -22,6 +22,7 @@ PODS = {
     "kafka": ("kafka", {"app": "kafka"}, [("tcp", 9092), ("tcp", 22)]),
     "test": ("plant", {"app.kubernetes.io/name": "hotspare-test", "app.kubernetes.io/instance": "hotspare"}, [("tcp", 8080)]),
     "drill": ("plant", {"app.kubernetes.io/name": "hotspare-drill", "app.kubernetes.io/instance": "hotspare"}, [("tcp", 8080)]),
+    "backup": ("plant", OWN | {"app.kubernetes.io/name": "hotspare-backup"}, [("tcp", 8080)]),
     "collector": ("observability", {"app": "collector"}, [("tcp", 4318), ("tcp", 22)]),
     "dns": ("kube-system", {"k8s-app": "kube-dns"}, [("tcp", 53), ("udp", 53)]),
 }
@@ -51,6 +52,8 @@ NOT_DRILL = [
     ("drill", "client", "tcp", 8080),
     ("client", "drill", "tcp", 8080),
 ]
+BACKUP = [("backup", "kafka", "tcp", 9092), ("backup", "dns", "udp", 53)]
+NOT_BACKUP = [("backup", "hotspare-0", "tcp", 7401), ("backup", "kafka", "tcp", 22), ("client", "backup", "tcp", 8080)]
 REFUSED = [
     ("hotspare-0", "collector", "tcp", 22),
     ("client", "hotspare-0", "tcp", 7400),
@@ -182,7 +185,7 @@ def main():
     needed, refused = (NEEDED + TRACES, REFUSED + CLIENT) if "traces" in sys.argv else (NEEDED + CLIENT, REFUSED + TRACES)
     expected = 1
     if "drill" in sys.argv:
-        needed, refused, expected = needed + DRILL, refused + NOT_DRILL, 2
+        needed, refused, expected = needed + DRILL + BACKUP, refused + NOT_DRILL + NOT_BACKUP, 3
     policies = [one for one in yaml.safe_load_all(sys.stdin) if one and one["kind"] == "NetworkPolicy"]
     servers, wrong = [], []
     try:

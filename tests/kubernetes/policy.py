@@ -97,19 +97,20 @@ def check_hook(one: dict[str, Any], objects: list[dict[str, Any]]) -> None:
     rule(not any("secret" in volume for volume in template["spec"]["volumes"]), "hook: waits for a Secret")
 
 
-def check_drill(one: dict[str, Any], objects: list[dict[str, Any]]) -> None:
+def check_cron_job(one: dict[str, Any], objects: list[dict[str, Any]]) -> None:
     job = one["spec"]["jobTemplate"]["spec"]
-    template = job["template"]
-    rule(one["spec"]["concurrencyPolicy"] == "Forbid", "CronJob: two drills at a time")
-    rule(one["spec"].get("startingDeadlineSeconds"), "CronJob: may start late")
-    rule(job["backoffLimit"] == 0 and template["spec"]["restartPolicy"] == "Never", "CronJob: a drill that fails begins again")
-    rule(job.get("activeDeadlineSeconds"), "CronJob: a drill that waits begins at any time")
-    check_is_no_node(template["metadata"]["labels"], objects)
-    nodes = next(pod for pod, owner in pods(objects) if owner["kind"] == "StatefulSet")
-    node, (drill,) = nodes["containers"][0], template["spec"]["containers"]
-    rule(node["image"] == drill["image"], "CronJob: another image than the nodes'")
+    labels, spec = job["template"]["metadata"]["labels"], job["template"]["spec"]
+    rule(one["spec"]["concurrencyPolicy"] == "Forbid", "CronJob: two at a time")
+    rule(job.get("activeDeadlineSeconds"), "CronJob: a Job that waits begins at any time")
+    if labels["app.kubernetes.io/component"] == "drill":
+        rule(one["spec"].get("startingDeadlineSeconds"), "CronJob: may start late")
+        rule(job["backoffLimit"] == 0 and spec["restartPolicy"] == "Never", "CronJob: a drill that fails begins again")
+    check_is_no_node(labels, objects)
+    node = next(pod for pod, owner in pods(objects) if owner["kind"] == "StatefulSet")["containers"][0]
+    (command,) = (c for c in spec.get("initContainers", []) + spec["containers"] if c["name"] in ["drill", "export"])
+    rule(node["image"] == command["image"], "CronJob: another image than the nodes'")
     # What the configuration names of Kafka is where the nodes have it.
-    places = {mount["mountPath"] for mount in drill["volumeMounts"]}
+    places = {mount["mountPath"] for mount in command["volumeMounts"]}
     needed = {mount["mountPath"] for mount in node["volumeMounts"] if mount["name"] not in ["data", "tokens", "peers", "http"]}
     rule(needed <= places, f"CronJob: has no {needed - places}")
 
@@ -128,7 +129,7 @@ def main():
     for one in sets:
         check_set(one, objects)
     for one in [one for one in objects if one["kind"] == "CronJob"]:
-        check_drill(one, objects)
+        check_cron_job(one, objects)
     for one in [one for one in objects if one["kind"] == "Job"]:
         check_hook(one, objects)
     print("\n".join(found), end="\n" if found else "")

@@ -177,6 +177,26 @@ drillJob:
     cpu: 500m
     memory: 1Gi
 
+# A CronJob that runs `hotspare state export`. Each export is a folder NAME/TIME on the claim.
+backupJob:
+  enabled: false
+  # Export more often than retention.ms of the input topic.
+  schedule: "0 3 * * *"
+  # A name such as Europe/Berlin. Empty: that of the cluster, mostly UTC.
+  timeZone: ""
+  # Name of your PersistentVolumeClaim, with space for keep + 1 exports.
+  claim: ""
+  # How many exports stay.
+  keep: 7
+  # The Job fails after so long, its three attempts included.
+  activeDeadlineSeconds: 3600
+  # Any image with sh, date, mkdir, mv and rm. It renames and deletes the folders.
+  shellImage: busybox:1.37.0
+  # The memory holds the state of one partition.
+  resources:
+    cpu: 500m
+    memory: 1Gi
+
 # The pods never get a token of the account.
 serviceAccount:
   create: false

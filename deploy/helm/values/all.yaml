@@ -84,6 +84,7 @@ drillJob:
   activeDeadlineSeconds: 1800
   reportClaim: drill-reports
   resources: {cpu: 250m, memory: 2Gi}
+backupJob: {enabled: true, claim: backups, keep: 2, timeZone: Europe/Berlin}
 serviceAccount:
   create: true
   name: plant

@@ -63,25 +63,29 @@ spec:
       {{- end }}
     {{- end }}
     {{- end }}
-{{- if .Values.drillJob.enabled }}
+{{- range $part, $job := dict "drill" .Values.drillJob "backup" .Values.backupJob }}
+{{- if ($job).enabled }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  {{- include "hotspare.metadata" (dict "root" . "suffix" "-drill" "part" "drill") | nindent 2 }}
+  {{- include "hotspare.metadata" (dict "root" $ "suffix" (printf "-%s" $part) "part" $part) | nindent 2 }}
 spec:
   podSelector:
     matchLabels:
-      {{- include "hotspare.partSelector" (dict "root" . "part" "drill") | nindent 6 }}
+      {{- include "hotspare.partSelector" (dict "root" $ "part" $part) | nindent 6 }}
   policyTypes: [Ingress, Egress]
   egress:
+    {{- if eq $part "drill" }}
     - to:
         - podSelector:
             matchLabels:
-              {{- include "hotspare.selector" . | nindent 14 }}
+              {{- include "hotspare.selector" $ | nindent 14 }}
       ports:
         - protocol: TCP
           port: 7401
-    {{- include "hotspare.kafkaAndNames" . | nindent 4 }}
+    {{- end }}
+    {{- include "hotspare.kafkaAndNames" $ | nindent 4 }}
+{{- end }}
 {{- end }}
 {{- end }}
