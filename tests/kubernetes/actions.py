@@ -147,7 +147,7 @@ def wrong_value(_: object) -> None:
     """Neither the nodes nor their file change. The schema finds the first mistake, and the hook the second."""
 
     def installed() -> tuple[dict[str, str], str]:
-        return uids(), kubectl("get", "statefulset/hotspare", "configmap/hotspare-config", "-o", "jsonpath={..spec}{..data}")
+        return uids(), kubectl("get", "statefulset/hotspare", "configmap/hotspare-config", "-o", "jsonpath={.items[*].spec}{.items[*].data}")
 
     before = installed()
     for size, told in [("1hr", "/config/window/size"), ("0s", "must be above 0")]:
@@ -417,8 +417,8 @@ ACTIONS = {
     "drain": Action("`kubectl drain` of an active's node; a second eviction is held by the budget", drain),
     "rollout-restart": Action("`kubectl rollout restart`", rollout_restart),
     "bad-image": Action("an image that is not there: the rollout stops at one pod; `helm rollback`", bad_image),
-    "config-change": Action("`helm upgrade` with another configuration", config_change),
     "wrong-value": Action("`helm upgrade` with a wrong value: no pod restarts", wrong_value),
+    "config-change": Action("`helm upgrade` with another configuration", config_change),
     "backup": Action("the chart's backup, three at once", backup, BACKUP),
     "sidecar": Action("the same, with Kafka credentials from a native sidecar", backup, SIDECAR),
     "scale-up": Action("scale 3→5: two learners join and take actives", scale_up, QUICK),
