@@ -142,14 +142,7 @@ impl Series {
         self.stored.cell.capacity() + self.device.len() + self.decoded.bytes() + removed + trails
     }
 
-    /// Prefetches the heap buffers that most readings need into the CPU cache.
-    #[inline]
-    pub(super) fn prefetch_for_reading(&self) {
-        prefetch(self.stored.cell.as_slice());
-        self.decoded.prefetch_last(1);
-    }
-
-    /// Prefetches the heap buffers that a commit needs into the CPU cache.
+    /// Prefetches the heap buffers that a reading or a commit needs into the CPU cache.
     #[inline]
     pub(super) fn prefetch_buffers(&self) {
         prefetch(self.stored.cell.as_slice());

@@ -222,7 +222,7 @@ impl SeriesTable {
         let PrefetchPipeline { hash, slot, series } = self.pipeline;
         for next in 0..(self.run.end - self.run.start).min(PREFETCH_METRICS_MAX) {
             if let Some(series) = self.storage.get(SeriesId(series.saturating_add(next))) {
-                series.prefetch_for_reading();
+                series.prefetch_buffers();
             }
             self.storage.prefetch(slot.saturating_add(next));
         }
