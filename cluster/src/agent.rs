@@ -17,7 +17,7 @@ use crate::options::Options;
 use crate::raft;
 use crate::report::{HandoverMessage, PromotionOutcome, PromotionResult, Replicas};
 use crate::state::Command;
-use crate::transport::{Notice, Request, Response, TransportOptions, net, serve_forever};
+use crate::transport::{Notice, Report, Request, Response, TransportOptions, net, serve_forever};
 use crate::view::{Liveness, NodeView, View};
 
 mod availability;
@@ -37,7 +37,7 @@ mod status;
 mod upgrade;
 
 use handler::Server;
-use node::{Node, Report};
+use node::Node;
 pub use removal::JoinError;
 
 /// Capacity of the event loop's queue.

@@ -1,5 +1,8 @@
 //! Format levels and version compatibility, which make rolling upgrades and rollbacks safe.
 
+/// The first format level at which a leader takes several reports in one request.
+pub(crate) const REPORTS_SINCE: u32 = 6;
+
 /// The first format level whose replicated state stores incidents.
 pub(crate) const INCIDENTS_SINCE: u32 = 5;
 

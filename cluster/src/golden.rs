@@ -21,7 +21,7 @@ use crate::operation::{
 use crate::raft::offline;
 use crate::report::{HandoverMessage, HandoverStep, PromotionOutcome, PromotionResult};
 use crate::state::{Batch, Command, NewNode, OrderCommand, Timing, WithheldCommand};
-use crate::transport::{Hello, Notice, Request, Response};
+use crate::transport::{AgedReport, Hello, Notice, Report, Request, Response};
 
 fn folder(level: u32) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("golden/level-{level}"))
@@ -322,6 +322,7 @@ fn requests() -> Vec<Request> {
     vec![
         Request::Propose(Batch { commands: vec![Command::CreatePartitions { count: 12 }] }),
         Request::Outcome(outcome()),
+        Request::Reports(vec![AgedReport { report: Report::Outcome(outcome()), age_ms: 12.5 }]),
         Request::ViewOf(slot()),
         Request::Proof { slot: slot(), incarnation: 77 },
         Request::Form { cluster_id: "7f3c".into(), members: vec![(NodeId(1), slot())] },

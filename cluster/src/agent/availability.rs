@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hotspare_types::{PartitionId, WallTime};
 
-use super::node::{Node, Report};
+use super::node::Node;
 use super::{outbox, status};
 use crate::compat::STANDSTILLS_SINCE;
 use crate::health::{STANDSTILL_MS, unavailable_for_ms};
@@ -43,9 +43,9 @@ pub(super) async fn watch(node: Arc<Node>) {
         let is_supported = node.replicated.read().nodes.values().all(|it| it.format_level >= STANDSTILLS_SINCE);
         if standstill.is_some() && view.is_leader && is_supported {
             // No event has the number 0, so an older program ignores this note after a rollback.
-            let note = Report::Command(Command::Note { seq: 0, text: String::new(), incident: None, standstill });
+            let note = Command::Note { seq: 0, text: String::new(), incident: None, standstill };
             // The next report includes the time of a lost one.
-            let _ = tokio::time::timeout(TICK, outbox::send(&node, &note)).await;
+            let _ = tokio::time::timeout(TICK, outbox::send_command(&node, note)).await;
         }
         tokio::time::sleep(TICK).await;
     }

@@ -12,13 +12,15 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::handler::Server;
 use super::leader::Leader;
 use super::metrics::{ElectionTracker, count_blocked};
-use super::node::{Input, Node, Peer, Report};
+use super::node::{Input, Node, Peer};
 use super::{bootstrap, election, upgrade};
 use crate::compat::ALIVE_SINCE;
 use crate::detector::{Cause, Finding, Moment, Observation};
 use crate::raft::{Group, RaftStatus, StatusWatch};
 use crate::state::Command;
-use crate::transport::{Heartbeat, Notice, Request, Response, TransportOptions, accepts_connections, dial_forever};
+use crate::transport::{
+    Heartbeat, Notice, Report, Request, Response, TransportOptions, accepts_connections, dial_forever,
+};
 use crate::view::Liveness;
 
 /// The time resolution of the failure detector.

@@ -16,7 +16,9 @@ use crate::operation::{ForwardedRequest, OperationError, OperationRequest, Opera
 use crate::raft::ProposeError;
 use crate::report::PromotionOutcome;
 use crate::state::{Batch, Command, NewNode, Timing};
-use crate::transport::{Handler, Heartbeat, Hello, MemberRecord, Notice, Refusal, RefusalReason, Request, Response};
+use crate::transport::{
+    AgedReport, Handler, Heartbeat, Hello, MemberRecord, Notice, Refusal, RefusalReason, Report, Request, Response,
+};
 
 /// How long this node waits for its own proof that the Raft leader is dead before it answers a peer's poll. The peer may have
 /// noticed the death first.
@@ -77,8 +79,16 @@ impl Handler for Server {
             Request::Propose(batch) if batch.commands.iter().all(Command::is_node_report) => {
                 to_response(propose(node, batch).await)
             }
-            Request::Propose(_) => Response::Failed("only the Raft leader may propose this command".to_owned()),
-            Request::Outcome(outcome) => to_response(commit_outcome(node, outcome).await),
+            Request::Reports(reports) if reports.iter().all(|it| it.report.is_allowed()) => {
+                to_response(commit_reports(node, reports).await)
+            }
+            Request::Propose(_) | Request::Reports(_) => {
+                Response::Failed("only the Raft leader may propose this command".to_owned())
+            }
+            Request::Outcome(outcome) => {
+                let report = AgedReport { report: Report::Outcome(outcome), age_ms: 0.0 };
+                to_response(commit_reports(node, vec![report]).await)
+            }
             Request::ViewOf(slot) => Response::View(node.detector().view_of(&slot, node.now())),
             Request::Proof { slot, incarnation } => proof(node, &slot, incarnation).await,
             Request::Form { cluster_id, members } => bootstrap::handle_form_request(node, cluster_id, &members).await,
@@ -151,22 +161,34 @@ async fn propose(node: &Node, batch: Batch) -> Result<(), ProposeError> {
     Ok(())
 }
 
-/// Records a promotion's outcome in the history, with durations from the leader's clock. Leader only.
-pub(crate) async fn commit_outcome(node: &Node, outcome: PromotionOutcome) -> Result<(), ProposeError> {
-    let now = node.now();
+/// Commits reports in one Raft entry. Leader only.
+pub(crate) async fn commit_reports(node: &Node, reports: Vec<AgedReport>) -> Result<(), ProposeError> {
+    let mut finished = Vec::new();
+    let commands = reports.into_iter().map(|AgedReport { report, age_ms }| match report {
+        Report::Outcome(outcome) => {
+            finished.push((outcome.partition, outcome.epoch));
+            timed_outcome(node, outcome, Duration::try_from_secs_f64(age_ms / 1000.0).unwrap_or_default())
+        }
+        Report::Command(command) => command,
+    });
+    propose(node, Batch { commands: commands.collect() }).await?;
+    let mut timings = node.order_timings();
+    finished.iter().for_each(|key| _ = timings.remove(key));
+    Ok(())
+}
+
+/// Adds the durations by the leader's clock to the outcome of a promotion that ended `age` ago.
+fn timed_outcome(node: &Node, outcome: PromotionOutcome, age: Duration) -> Command {
+    let ended = node.now().saturating_sub(age);
     let start = node.order_timings().get(&(outcome.partition, outcome.epoch)).copied();
     let timing = start.map(|start| {
         let Phases { detect, held, elect, .. } = start.phases_ms;
-        let committed = start.committed.unwrap_or(now);
+        let committed = start.committed.unwrap_or(ended);
         let decide = (ms_between(start.last_sign, committed) - detect - held - elect).max(0.0);
         let phases_ms = Phases { decide, ..start.phases_ms };
-        Timing { phases_ms, total_ms: ms_between(start.last_sign, now) }
+        Timing { phases_ms, total_ms: ms_between(start.last_sign, ended) }
     });
-    let key = (outcome.partition, outcome.epoch);
-    let command = Command::Outcome { outcome, timing, at: Node::wall() };
-    propose(node, Batch { commands: vec![command] }).await?;
-    node.order_timings().remove(&key);
-    Ok(())
+    Command::Outcome { outcome, timing, at: Node::wall().before(super::status::ms(age)) }
 }
 
 /// Handles an operation that a peer forwarded. The leader verifies the operator's token itself.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::node::{Node, Report};
+use super::node::Node;
 use super::outbox;
 use crate::compat::INCIDENTS_SINCE;
 use crate::history::{Incident, Incidents};
@@ -43,7 +43,7 @@ async fn propose(node: &Arc<Node>, incident: &Incident) -> bool {
         }
         command(&state, incident)
     };
-    outbox::send(node, &Report::Command(command)).await
+    outbox::send_command(node, command).await
 }
 
 /// Builds the Raft command that records an incident. After a rollback, an older version reads it as a note on the partition's

@@ -18,9 +18,8 @@ use crate::operation::{OperationError, OperationRequest, OperationResponse};
 use crate::options::Options;
 use crate::planner::Withheld;
 use crate::raft::{Group, RaftStatus, SharedState};
-use crate::report::{HandoverMessage, PromotionOutcome, RAFT_STOPPED, Replicas};
-use crate::state::Command;
-use crate::transport::{Heartbeat, Hello, Links, MAGIC, PROTOCOLS};
+use crate::report::{HandoverMessage, RAFT_STOPPED, Replicas};
+use crate::transport::{Heartbeat, Hello, Links, MAGIC, PROTOCOLS, Report};
 use crate::view::ControlPlaneMetrics;
 
 /// Capacity of the queue of incoming switchover messages. Excess messages are dropped, and their senders retry.
@@ -75,13 +74,6 @@ pub(crate) struct OrderTiming {
     pub(crate) committed: Option<Moment>,
 }
 
-/// A report that this node resends to the leader until it is committed.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Report {
-    Outcome(PromotionOutcome),
-    Command(Command),
-}
-
 /// The latest heartbeat of a peer.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
@@ -129,7 +121,8 @@ pub(crate) struct Node {
     /// Addresses that already have a dialer task.
     dialled: Mutex<BTreeSet<String>>,
     order_timings: Mutex<BTreeMap<(PartitionId, Epoch), OrderTiming>>,
-    outbox: Mutex<Vec<Report>>,
+    /// The reports that no leader has committed yet, each with the time when it was queued.
+    outbox: Mutex<Vec<(Moment, Report)>>,
     pending_incidents: Mutex<Incidents>,
     pub(crate) outbox_changed: tokio::sync::Notify,
     findings: Mutex<Findings>,
@@ -329,7 +322,7 @@ impl Node {
         held(&self.handover_receiver).take()
     }
 
-    pub(crate) fn outbox(&self) -> MutexGuard<'_, Vec<Report>> {
+    pub(crate) fn outbox(&self) -> MutexGuard<'_, Vec<(Moment, Report)>> {
         held(&self.outbox)
     }
 
@@ -347,8 +340,8 @@ impl Node {
 
     pub(crate) fn enqueue_report(&self, report: Report) {
         let mut outbox = self.outbox();
-        if !outbox.contains(&report) {
-            outbox.push(report);
+        if outbox.iter().all(|(_, queued)| *queued != report) {
+            outbox.push((self.now(), report));
         }
         drop(outbox);
         self.outbox_changed.notify_one();

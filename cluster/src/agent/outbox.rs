@@ -1,25 +1,25 @@
 //! Sends this node's queued reports to the Raft leader and retries until they are committed.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, stream};
-use hotspare_types::{NodeId, PartitionId, Slot};
+use hotspare_types::{NodeId, Slot};
 
-use super::handler::commit_outcome;
-use super::node::{Node, Report};
+use super::handler::commit_reports;
+use super::node::Node;
+use crate::compat::REPORTS_SINCE;
+use crate::detector::ms_between;
 use crate::history::EventResult;
-use crate::raft::ProposeError;
 use crate::state::{Batch, Command};
-use crate::transport::{Request, Response};
+use crate::transport::{AgedReport, Report, Request, Response};
 
-const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// Leaves room in the queue of a peer connection for heartbeats and Raft.
-const IN_FLIGHT_MAX: usize = 64;
+/// The pause after a failed request, and after a batch. The reports of a failover thus take few Raft entries, which leaves the
+/// processors to the promotions.
+const PAUSE: Duration = Duration::from_millis(50);
+const BATCH_REPORTS_MAX: usize = 256;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Drains the outbox until the agent stops.
+/// Drains the outbox in order, until the agent stops.
 pub(crate) async fn run(node: Arc<Node>) {
     loop {
         let waiting = node.outbox().clone();
@@ -27,39 +27,30 @@ pub(crate) async fn run(node: Arc<Node>) {
             node.outbox_changed.notified().await;
             continue;
         }
-        // Partitions do not wait for each other, because the leader times a failover by the arrival of its outcome.
-        let mut by_partition: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        waiting.into_iter().for_each(|report| by_partition.entry(partition_of(&report)).or_default().push(report));
-        let sent = stream::iter(by_partition.into_values()).map(|reports| send_in_order(&node, reports));
-        if sent.buffer_unordered(IN_FLIGHT_MAX).collect::<Vec<_>>().await.contains(&false) {
-            tokio::time::sleep(RETRY_AFTER).await;
+        let leader = node.raft_status().leader.and_then(|id| slot_at(&node, id));
+        let batch_len = if leader.is_none_or(|slot| takes_batches(&node, &slot)) { BATCH_REPORTS_MAX } else { 1 };
+        let mut is_done = true;
+        for batch in waiting.chunks(batch_len) {
+            let now = node.now();
+            let current = batch.iter().filter(|(_, report)| !is_obsolete(&node, report));
+            let reports: Vec<_> = current
+                .map(|(at, report)| AgedReport { report: report.clone(), age_ms: ms_between(*at, now) })
+                .collect();
+            if reports.is_empty() || send(&node, reports).await {
+                node.outbox().retain(|queued| !batch.contains(queued));
+            } else {
+                is_done = false;
+            }
+        }
+        if !is_done || (batch_len > 1 && waiting.len() > 1) {
+            tokio::time::sleep(PAUSE).await;
         }
     }
 }
 
-fn partition_of(report: &Report) -> Option<PartitionId> {
-    match report {
-        Report::Outcome(outcome) => Some(outcome.partition),
-        Report::Command(
-            Command::EpochSeen { partition, .. }
-            | Command::Fenced { partition, .. }
-            | Command::TaskEnded { partition, .. },
-        ) => Some(*partition),
-        Report::Command(_) => None,
-    }
-}
-
-/// Returns whether all reports have left the outbox.
-async fn send_in_order(node: &Arc<Node>, reports: Vec<Report>) -> bool {
-    let mut is_done = true;
-    for report in reports {
-        if is_obsolete(node, &report) || send(node, &report).await {
-            node.outbox().retain(|queued| *queued != report);
-        } else {
-            is_done = false;
-        }
-    }
-    is_done
+fn takes_batches(node: &Node, slot: &Slot) -> bool {
+    *slot == node.options.slot
+        || node.peers().get(slot).is_some_and(|peer| peer.heartbeat.format_level >= REPORTS_SINCE)
 }
 
 /// Whether a report is already in the replicated state, or no longer applies.
@@ -88,27 +79,29 @@ fn is_obsolete(node: &Node, report: &Report) -> bool {
     }
 }
 
-/// Sends a report to the leader. Returns whether the leader committed it.
-pub(super) async fn send(node: &Arc<Node>, report: &Report) -> bool {
+/// Sends a command to the leader, past the outbox. Returns whether the leader committed it.
+pub(super) async fn send_command(node: &Node, command: Command) -> bool {
+    send(node, vec![AgedReport { report: Report::Command(command), age_ms: 0.0 }]).await
+}
+
+/// Returns whether the leader committed the reports.
+async fn send(node: &Node, reports: Vec<AgedReport>) -> bool {
     let status = node.raft_status();
     if status.is_leader {
-        let result = match report {
-            Report::Outcome(outcome) => commit_outcome(node, outcome.clone()).await,
-            Report::Command(command) => match node.group() {
-                Some(group) => group.propose(Batch { commands: vec![command.clone()] }).await.map(drop),
-                None => Err(ProposeError::NotLeader(None)),
-            },
-        };
-        return result.is_ok();
+        return commit_reports(node, reports).await.is_ok();
     }
-    let request = match report {
-        Report::Outcome(outcome) => Request::Outcome(outcome.clone()),
-        Report::Command(command) => Request::Propose(Batch { commands: vec![command.clone()] }),
-    };
     let Some(mut slot) = status.leader.and_then(|id| slot_at(node, id)) else {
         return false;
     };
     for _ in 0..2 {
+        let request = match &reports[..] {
+            _ if takes_batches(node, &slot) => Request::Reports(reports.clone()),
+            [AgedReport { report: Report::Outcome(outcome), .. }] => Request::Outcome(outcome.clone()),
+            [AgedReport { report: Report::Command(command), .. }] => {
+                Request::Propose(Batch { commands: vec![command.clone()] })
+            }
+            _ => return false,
+        };
         match node.links.request(&slot, &request, COMMIT_TIMEOUT).await {
             Ok(Response::Done) => return true,
             Ok(Response::NotLeader(Some(other))) => match slot_at(node, other) {

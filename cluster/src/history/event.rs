@@ -241,7 +241,7 @@ pub struct HistoryEvent {
     pub evidence: Vec<Evidence>,
     /// The duration of each phase.
     pub phases_ms: Phases,
-    /// From the old active's last sign of life until the leader learned of the new active's first commit.
+    /// From the old active's last sign of life to the new active's first commit.
     pub total_ms: Option<f64>,
     /// Switchover only: from the old active's last read to the successor's first commit.
     #[serde(default)]

@@ -9,7 +9,7 @@ use crate::drill::Fault;
 use crate::history::Incident;
 use crate::operation::{ForwardedRequest, OperationError, OperationResponse, TokenHash};
 use crate::report::{HandoverMessage, NodeReport, PromotionOutcome};
-use crate::state::{Batch, NewNode};
+use crate::state::{Batch, Command, NewNode};
 
 /// One-way messages.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -59,13 +59,40 @@ pub(crate) struct Heartbeat {
     pub(crate) pending_incidents: Vec<Incident>,
 }
 
+/// A report that a node resends to the leader until it is committed.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Report {
+    Outcome(PromotionOutcome),
+    Command(Command),
+}
+
+impl Report {
+    /// Whether a node other than the leader may make this report.
+    pub(crate) fn is_allowed(&self) -> bool {
+        match self {
+            Self::Outcome(_) => true,
+            Self::Command(command) => command.is_node_report(),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct AgedReport {
+    pub(crate) report: Report,
+    /// How long the report has waited at its sender. That time is no part of a failover.
+    pub(crate) age_ms: f64,
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Request {
     /// Asks the leader to commit commands. Each must satisfy `Command::is_node_report`.
     Propose(Batch),
-    /// Reports a finished promotion to the leader.
+    /// Reports a finished promotion to a leader before format level 6.
     Outcome(PromotionOutcome),
+    /// Asks the leader to commit reports in one entry. The receiver must support format level 6.
+    Reports(Vec<AgedReport>),
     /// Requests the receiver's view of a suspected peer.
     ViewOf(Slot),
     /// Asks whether the receiver has proof that the Raft leader's process is dead.
