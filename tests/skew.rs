@@ -287,7 +287,7 @@ fn finalize(cluster: &mut TestCluster<'_>, token: &Path) {
 }
 
 /// The path of a released program. Skips the test if there are no releases.
-fn release(commit: &str) -> Option<String> {
+pub fn release(commit: &str) -> Option<String> {
     let folder = std::env::var_os("HOTSPARE_TEST_RELEASES").unwrap_or_else(|| "../shared/releases".into());
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
     if !folder.is_dir() {

@@ -76,6 +76,9 @@ pub struct NodeReport {
     /// Whether the node's configuration file differs from the settings in effect.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub settings_differ: bool,
+    /// The hash of the aggregation settings in the node's configuration file, if they differ. Absent before format level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub configured_hash: Option<u64>,
     /// The hash of the settings that must match on all nodes, or 0 if not reported.
     #[serde(default)]
     pub config_hash: u64,
@@ -141,6 +144,15 @@ pub struct PromotionOutcome {
     /// Switchover only: from the old active's last read to the successor's first commit.
     #[serde(default)]
     pub pause_ms: Option<f64>,
+}
+
+impl PromotionOutcome {
+    /// An outcome without measurements.
+    #[must_use]
+    pub fn new(partition: PartitionId, epoch: Epoch, result: PromotionResult) -> Self {
+        let phases_ms = PromotionPhases::default();
+        Self { partition, epoch, result, phases_ms, records_caught_up: 0, readings_replayed: 0, pause_ms: None }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -78,9 +78,9 @@ impl Contact {
 impl KafkaWatch {
     pub(super) fn start(log: Arc<dyn Log>, health: Arc<Health>, meters: Meters) -> std::io::Result<Arc<Self>> {
         let (contact, partitions) = (Mutex::new(Contact::new(Instant::now())), AtomicU32::new(0));
-        let watch = Arc::new(Self { log: Arc::clone(&log), partitions, contact, problem: Mutex::default() });
+        let watch = Arc::new(Self { log, partitions, contact, problem: Mutex::default() });
         let this = Arc::downgrade(&watch);
-        thread::Builder::new().name("kafka-watch".to_owned()).spawn(move || poll(&this, &log, &health, &meters))?;
+        thread::Builder::new().name("kafka-watch".to_owned()).spawn(move || poll(&this, &health, &meters))?;
         Ok(watch)
     }
 
@@ -88,7 +88,7 @@ impl KafkaWatch {
         Some(self.partitions.load(Ordering::Relaxed)).filter(|count| *count > 0)
     }
 
-    fn contact(&self) -> MutexGuard<'_, Contact> {
+    fn refreshed_contact(&self) -> MutexGuard<'_, Contact> {
         let problem = self.problem.lock().as_ref().map(|problem| problem.code);
         let mut contact = self.contact.lock();
         contact.record_other(self.log.responded_at(), problem);
@@ -105,18 +105,18 @@ impl KafkaWatch {
     }
 
     fn age(&self) -> Duration {
-        self.contact().last.elapsed()
+        self.refreshed_contact().last.elapsed()
     }
 
     /// How long contact with Kafka had been uninterrupted at the last response.
     pub(super) fn heard_ms(&self) -> u64 {
-        let Contact { last, first, .. } = *self.contact();
+        let Contact { last, first, .. } = *self.refreshed_contact();
         last.duration_since(first).as_millis().try_into().unwrap_or(u64::MAX)
     }
 
     /// The longest recent time between two responses.
     pub(super) fn gap_ms(&self) -> u64 {
-        self.contact().gap.get(Instant::now()).as_millis().try_into().unwrap_or(u64::MAX)
+        self.refreshed_contact().gap.get(Instant::now()).as_millis().try_into().unwrap_or(u64::MAX)
     }
 
     pub(super) fn is_ok(&self) -> bool {
@@ -128,13 +128,14 @@ impl KafkaWatch {
     }
 }
 
-fn poll(watch: &Weak<KafkaWatch>, log: &Arc<dyn Log>, health: &Health, meters: &Meters) {
+fn poll(watch: &Weak<KafkaWatch>, health: &Health, meters: &Meters) {
     let mut is_unreachable = false;
     while let Some(watch) = watch.upgrade() {
         fail::fail_point!("kafka_watch_panic", |_| panic!("failpoint kafka_watch_panic"));
+        let log = &watch.log;
         match log.partitions(Topic::Input) {
             Ok(count) => {
-                watch.contact().record(Instant::now());
+                watch.refreshed_contact().record(Instant::now());
                 watch.partitions.store(count.unwrap_or(0), Ordering::Relaxed);
                 health.record_kafka_response();
                 watch.set_problem(throttling(&log.throttled()).map(|text| Problem::KafkaThrottled.report(text)));

@@ -91,13 +91,6 @@ fn new_zone_data_begins_when_all_nodes_have_it_and_the_open_day_keeps_its_bounds
 
 #[test]
 fn a_release_that_records_no_settings_upgrades_directly_to_new_zone_data() {
-    let folder = std::env::var_os("HOTSPARE_TEST_RELEASES").unwrap_or_else(|| "../shared/releases".into());
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
-    if !folder.is_dir() {
-        return hotspare_harness::skip(
-            "the upgrade of a release to new zone data",
-            &format!("there is no folder {}", folder.display()),
-        );
-    }
-    upgrade_zone_data(&folder.join("3f09420/hotspare").display().to_string());
+    let Some(old) = crate::skew::release("3f09420") else { return };
+    upgrade_zone_data(&old);
 }

@@ -6,7 +6,7 @@ mod operations;
 mod placement;
 mod stall;
 
-use hotspare_types::{FORMAT_LEVEL, Offset, PromotionPhases, ReplicaReport, Slot};
+use hotspare_types::{FORMAT_LEVEL, Offset, ReplicaReport, Slot};
 
 use crate::history::{CandidateReason, EventResult};
 use crate::operation::{OperationError, OperationKind, OperationRequest, OperationState, PartitionSelector, StepState};
@@ -194,15 +194,7 @@ impl World {
     }
 
     fn outcome(&mut self, partition: PartitionId, epoch: Epoch, result: PromotionResult) {
-        let outcome = PromotionOutcome {
-            partition,
-            epoch,
-            result,
-            phases_ms: PromotionPhases::default(),
-            records_caught_up: 0,
-            readings_replayed: 0,
-            pause_ms: None,
-        };
+        let outcome = PromotionOutcome::new(partition, epoch, result);
         self.index += 1;
         let _ = self.state.apply(self.index, Command::Outcome { outcome, timing: None, at: self.wall }, 10_000);
     }

@@ -5,7 +5,7 @@ use hotspare_replica::active::TenureEnd;
 use hotspare_replica::control::TenureEvent;
 use hotspare_replica::partition::PartitionEvent;
 use hotspare_types::metrics::catalogue::FENCED;
-use hotspare_types::{Epoch, EventId, PartitionId, PromotionPhases};
+use hotspare_types::{Epoch, EventId, PartitionId};
 
 use super::Supervisor;
 
@@ -47,17 +47,7 @@ impl Supervisor {
 
     fn on_tenure_ended(&self, partition: PartitionId, epoch: Epoch, end: TenureEnd, had_lasted: bool) {
         let (cluster, event_id) = (&self.cluster, EventId(partition, epoch));
-        let report = |result| {
-            cluster.report_promotion(PromotionOutcome {
-                partition,
-                epoch,
-                result,
-                phases_ms: PromotionPhases::default(),
-                records_caught_up: 0,
-                readings_replayed: 0,
-                pause_ms: None,
-            });
-        };
+        let report = |result| cluster.report_promotion(PromotionOutcome::new(partition, epoch, result));
         match end {
             TenureEnd::Stopped | TenureEnd::Interrupted(_) => {}
             TenureEnd::Fenced { reason, timed_out } => {
