@@ -49,9 +49,12 @@ pub(crate) struct Pending<T> {
 
 impl<T> Pending<T> {
     /// Closes the connection if neither the response nor any other byte has arrived for this long.
-    pub(super) fn close_unless_answered(mut self, within: Duration) {
-        if self.response.try_recv().is_err() && self.connection.silent_for() >= within {
-            self.connection.0.close(self.connection.0.timed_out());
+    pub(super) async fn close_unless_answered(mut self, within: Duration) {
+        // The silence begins when the request is written, which may be later than now.
+        while task::timeout(within.saturating_sub(self.connection.silent_for()), &mut self.response).await.is_none() {
+            if self.connection.silent_for() >= within {
+                return self.connection.0.close(self.connection.0.timed_out());
+            }
         }
     }
 

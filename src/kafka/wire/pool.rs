@@ -233,8 +233,9 @@ impl Pool {
         let mut idle = self.all_connections();
         idle.retain(|connection| connection.in_flight() == 0);
         let pings: Vec<_> = idle.iter().filter_map(|connection| connection.send(&ping_request()).ok()).collect();
-        task::sleep(PROBE_AFTER).await;
-        pings.into_iter().for_each(|ping| ping.close_unless_answered(PROBE_AFTER));
+        for ping in pings {
+            ping.close_unless_answered(PROBE_AFTER).await;
+        }
     }
 
     /// Sends a request on each idle connection, and closes the connections that have been silent for `timeout`.
