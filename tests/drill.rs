@@ -10,6 +10,8 @@ use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::records::Rec;
 use hotspare_harness::workload::{MESSY, Workload};
+use hotspare_types::testing::budget;
+use rand::seq::SliceRandom as _;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -17,10 +19,10 @@ use serde_json::Value;
 const WITHIN: Duration = Duration::from_secs(180);
 /// 2024-01-01T00:10:00Z.
 const BEGIN_MS: i64 = 1_704_067_800_000;
-const TOKEN: &str = "alice-0123456789-0123456789-0123456789";
+pub const TOKEN: &str = "alice-0123456789-0123456789-0123456789";
 
 /// A running drill command and its progress output.
-struct Drill {
+pub struct Drill {
     process: Child,
     stderr: Receiver<String>,
     all: Vec<String>,
@@ -29,7 +31,7 @@ struct Drill {
 }
 
 impl Drill {
-    fn start(cluster: &TestCluster<'_>, arguments: &[&str]) -> Self {
+    pub fn start(cluster: &TestCluster<'_>, arguments: &[&str]) -> Self {
         let servers: Vec<_> = cluster.nodes.iter().map(|node| format!("http://{}", node.http)).collect();
         let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
         command.args(["drill", "run", "--config"]).arg(&cluster.nodes[0].config).args(arguments);
@@ -58,7 +60,7 @@ impl Drill {
     }
 
     /// Waits for the drill, and returns its exit code and output.
-    fn end(mut self, cluster: &mut TestCluster<'_>) -> (i32, String) {
+    pub fn end(mut self, cluster: &mut TestCluster<'_>) -> (i32, String) {
         let status = cluster.wait_until("the drill ends", WITHIN, |cluster| {
             supervise(cluster);
             if let Some(load) = &mut self.load {
@@ -116,7 +118,7 @@ fn wait_fit(cluster: &mut TestCluster<'_>) {
     });
 }
 
-fn report(folder: &Path) -> Value {
+pub fn report(folder: &Path) -> Value {
     let text = std::fs::read_to_string(folder.join("report.json")).expect("a report");
     serde_json::from_str(&text).expect("JSON")
 }
@@ -187,6 +189,31 @@ fn a_drill_on_quiet_hourly_windows_times_the_faults_and_leaves_no_trace() {
 }
 
 #[test]
+fn drills_in_any_order_reach_a_verdict_right_after_a_restart() {
+    let mut cluster = start_cluster("replication.standbys = 1\nplanner.rebalance_after = \"2s\"");
+    let mut scenarios =
+        ["kill-successor", "kill-leader", "stop", "cut-kafka", "kill", "freeze", "switchover", "drain", "restart-all"];
+    if budget(false, true) {
+        scenarios.shuffle(&mut rand::rng());
+    }
+    let scenarios = &scenarios[..budget(2, scenarios.len())];
+    // The node that comes back is a spare standby, which the planner removes during the drill.
+    let active = cluster.wait_active(0, WITHIN);
+    cluster.nodes[active].kill9();
+    cluster.nodes[active].start();
+    let mut drill = Drill::start(&cluster, &[scenarios, &["--set", "failover.objective=1ms"]].concat());
+    scenarios.iter().for_each(|scenario| drill.wait_for(&mut cluster, &format!("\n{scenario} 1 of 1")));
+    let (code, printed) = drill.end(&mut cluster);
+    assert!(
+        code == 0 && printed.contains("warning: --set failover.objective has no effect"),
+        "{scenarios:?}: {code} {printed}"
+    );
+    let history = cluster.history();
+    let moves = history.iter().filter(|event| event["kind"] == "switchover" && event["reason"] == "operator");
+    assert!(moves.clone().all(|event| event["drill"] == true), "{history:?}");
+}
+
+#[test]
 fn a_drill_on_busy_short_windows_passes_and_counts_only_when_finished() {
     let mut cluster = start_cluster("");
     let out = cluster.dir().join("drill");
@@ -195,6 +222,13 @@ fn a_drill_on_busy_short_windows_passes_and_counts_only_when_finished() {
     drill.load = Some(Workload::starting_at(2, 2, BEGIN_MS + 60_000));
     let (code, printed) = drill.end(&mut cluster);
     assert!(code == 0 && verified(&report(&out), "windows_final") > 0, "{code} {printed}");
+
+    // A duplicate from before a drill is not that drill's fault.
+    let outputs = cluster.broker.read_committed(&cluster.output_topic());
+    let copy = Rec { timestamp: hotspare_system::wall_clock_ms(), ..outputs.last().expect("an output").clone() };
+    cluster.broker.produce(&cluster.output_topic(), &[copy.clone(), copy]);
+    let (code, printed) = Drill::start(&cluster, &["switchover"]).end(&mut cluster);
+    assert_eq!(code, 0, "{printed}");
 
     // An interrupted drill is inconclusive and does not block the next drill.
     wait_fit(&mut cluster);
@@ -209,6 +243,11 @@ fn a_drill_on_busy_short_windows_passes_and_counts_only_when_finished() {
     wait_fit(&mut cluster);
     let has_run = |scenario| cluster.nodes[0].metric("hotspare_drill_last_timestamp_seconds", scenario).is_some();
     assert_eq!(["scenario=\"kill\"", "scenario=\"drain\""].map(has_run), [true, false]);
+    let mut list = Command::new(env!("CARGO_BIN_EXE_hotspare"));
+    let list =
+        list.args(["drill", "list", "-o", "json", "--server", &cluster.nodes[0].http]).output().expect("it runs");
+    let list: Value = serde_json::from_slice(&list.stdout).expect("JSON");
+    assert_eq!([0, 1, 2].map(|index| &list["drills"][index]["verdict"]), ["unknown", "pass", "pass"]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A user's first day: runs the files and commands of the README and of the getting-started page, in their order.
+//! A user's first day: runs the commands of the getting-started page as they are written, on the reading of the README.
 
 use std::fs;
 use std::os::unix::process::CommandExt as _;
@@ -7,6 +7,7 @@ use std::process::{Child, Command};
 
 use hotspare_harness::broker::Broker;
 use hotspare_harness::ports::Port;
+use hotspare_harness::records::Rec;
 use hotspare_harness::{WITHIN, skip, tail_of, wait_until_or_explain};
 use rustix::process::{Pid, Signal, kill_process_group};
 
@@ -34,7 +35,7 @@ struct Terminal<'a> {
 }
 
 impl<'a> Terminal<'a> {
-    fn run(folder: &'a Path, script: &str) -> Self {
+    fn run(folder: &'a Path, http: &Port, script: &str) -> Self {
         let programs = Path::new(env!("CARGO_BIN_EXE_hotspare")).parent().expect("a folder");
         let output = tempfile::NamedTempFile::new().expect("a file");
         let shell = Command::new("bash")
@@ -42,6 +43,7 @@ impl<'a> Terminal<'a> {
             .current_dir(folder)
             .env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").expect("a PATH")))
             .envs(PATIENT)
+            .envs(["HOTSPARE_HTTP__LISTEN", "HOTSPARE_SERVER"].map(|name| (name, http.address())))
             .stdout(output.reopen().expect("the file"))
             .process_group(0)
             .spawn();
@@ -51,7 +53,7 @@ impl<'a> Terminal<'a> {
     /// Waits until the output contains `text`, and returns the output.
     fn wait_for(&mut self, text: &str) -> String {
         let read = || fs::read_to_string(&self.output).unwrap_or_default();
-        let explain = || read() + &["node.log", "node-1.log"].map(|log| tail_of(&self.folder.join(log), 20)).concat();
+        let explain = || read() + &tail_of(&self.folder.join("plant-local/node-1.log"), 20);
         let check = || {
             let has_ended = self.shell.try_wait().expect("a status").is_some();
             let found = Some(read()).filter(|output| output.contains(text));
@@ -70,51 +72,64 @@ impl Drop for Terminal<'_> {
 }
 
 #[test]
-fn the_readme_and_the_guide_lead_from_the_first_window_to_a_passed_drill() {
+fn the_guide_leads_from_a_topic_to_a_passed_drill_and_stops_everything() {
     let folder = tempfile::tempdir().expect("a folder");
-    // The pages name their clusters and topics, so they need a broker of their own.
-    let (folder, broker) = (folder.path(), Broker::start(&[]));
-    let ports =
-        ["7400", "7401", "7410", "7411", "7420", "7421", "7430", "7431", "7490"].map(|port| (port, Port::reserve()));
-    let with_free_ports = |text: &str| {
-        let replace = |word: &str| match ports.iter().find(|(port, _)| word.starts_with(port)) {
-            Some((port, free)) => word.replacen(port, &free.number.to_string(), 1),
-            None => word.to_owned(),
-        };
-        let text: String = text.split_inclusive([' ', ':']).map(replace).collect();
-        text.replace("localhost:9092", broker.bootstrap())
+    // The page names its cluster and topic, so it needs a broker of its own.
+    let (folder, broker, http) = (folder.path(), Broker::start(&[]), Port::reserve());
+    let start = |script: &str| Terminal::run(folder, &http, &script.replace("localhost:9092", broker.bootstrap()));
+    let run = |script: &str| start(&format!("{script}\nwait\necho end of the script")).wait_for("end of the script");
+    let [no_topic, five_commands, with_prometheus] = blocks(GUIDE, "sh")[..] else {
+        panic!("the page has other blocks")
     };
-    let save = |name: &str, text: &str| fs::write(folder.join(name), with_free_ports(text)).expect("a file");
-    let run = |script: &str| Terminal::run(folder, &with_free_ports(script));
-
     let [reading, window] = blocks(README, "json")[..] else { panic!("the README has one reading and its window") };
-    let commands =
-        blocks(README, "sh").into_iter().find(|block| block.contains("hotspare node")).expect("the commands");
-    assert!(commands.contains(reading), "the commands send another reading than the README shows");
-    let default_ports = "peers.listen = \"127.0.0.1:7400\"\nhttp.listen = \"127.0.0.1:7401\"";
-    save("hotspare.toml", &format!("{}\n{default_ports}", blocks(README, "toml")[0]));
-    // The README's node keeps running.
-    let mut first = run(commands);
-    first.wait_for(window);
+    broker.create_topic("readings", 4, &[]);
+    broker.produce("readings", &[Rec::new(3, "a1", reading)]);
+    run(no_topic);
 
-    save("plant.toml", blocks(GUIDE, "toml")[0]);
-    let same_name =
-        run("hotspare topics check --config plant.toml --set cluster.name=trial || echo exit $?").wait_for("exit 3");
-    assert!(same_name.contains("\"trial-changelog\" belongs to cluster"), "{same_name}");
-    let missing = run("hotspare topics check --config plant.toml || echo exit $?").wait_for("exit 3");
+    assert_eq!(five_commands.lines().count(), 5);
+    let output = run(five_commands);
+    for text in
+        ["\"window_start_ms\":", "status page at http://", "verdict: pass", "restarting it", "stopped all nodes"]
+    {
+        assert!(output.contains(text), "{text}: {output}");
+    }
+    assert!(std::net::TcpStream::connect(http.address()).is_err(), "a node is still running");
+    assert!(run("hotspare outputs --device a1 -n 1").starts_with(&format!("{window}\nend")));
+
+    let other = run("hotspare topics check --set cluster.expected_slots=x,y,z || echo exit $?");
+    assert!(other.contains("\"plant-changelog\" belongs to cluster") && other.contains("exit 3"), "{other}");
+    let missing = run("hotspare topics check --set cluster.name=second --set node.data_dir=plant-local/node-1 || true");
     let repair = missing.lines().find_map(|line| line.split_once("Repair: ")).expect("a repair").1;
-    run(&format!("{repair} --dry-run")).wait_for("would create changelog topic \"plant-changelog\"");
+    assert!(run(&format!("{repair} --set cluster.name=second --dry-run")).contains("would create changelog topic"));
 
     if Command::new("promtool").arg("--version").output().is_err() {
         return skip("getting started", "Prometheus is missing");
     }
-    save("prometheus.yml", blocks(GUIDE, "yaml")[0]);
-    std::os::unix::fs::symlink(concat!(env!("CARGO_MANIFEST_DIR"), "/deploy"), folder.join("deploy")).expect("a link");
-    let script = blocks(GUIDE, "sh").join("\n").replace("kafka:9092", "localhost:9092").replace("uplinks", "readings");
-    let mut second = run(&format!("{script}\nhotspare topics check\necho end of the page"));
+    let (running, stop) = with_prometheus.rsplit_once('\n').expect("the last line stops the cluster");
+    let mut second =
+        start(&format!("{running}\necho end of the page\nuntil [ -e stop ]; do sleep 0.1; done\n{stop}\nwait"));
     let output = second.wait_for("end of the page");
-    assert!(output.contains("0 lost, 0 duplicated, 0 wrong") && output.contains("counted: in ["), "{output}");
-    let query = "count(count by (slot) (hotspare_failovers_total{job=\"hotspare\"} > 0))";
-    run(&format!("while sleep 0.5; do promtool query instant http://127.0.0.1:7490 '{query}' || true; done"))
+    assert!(output.contains("  kill  ") && output.contains("  pass  "), "{output}");
+    let prometheus = output.lines().find_map(|line| line.split_once("alerts at ")).expect("an address").1;
+    let query = "count(hotspare_outage_last_seconds{cause=\"planned_stop\"})";
+    start(&format!("while sleep 0.5; do promtool query instant {prometheus} '{query}' || true; done"))
         .wait_for("=> 3 ");
+    changed_settings_are_shown_and_not_undone_by_accident(&run);
+    let unknown = run("hotspare windows a2\nhotspare reset-device a2 --dry-run");
+    assert_eq!(unknown.matches("The most similar devices: \"a1\"").count(), 2, "{unknown}");
+    fs::write(folder.join("stop"), "").expect("a file");
+    second.wait_for("stopped all nodes");
+}
+
+fn changed_settings_are_shown_and_not_undone_by_accident(run: &dyn Fn(&str) -> String) {
+    run("sed 's/grace = \"5m\"/grace = \"7m\"/' hotspare.toml >new.toml\n\
+         hotspare config apply --config new.toml --token-file plant-local/token --wait 2m");
+    let shown = run("hotspare config show");
+    assert!(shown.contains("grace = \"7m\""), "{shown}");
+    let round_trip = "{ sed '/^\\[input\\]/,$d' hotspare.toml; hotspare config show; } >shown.toml\nhotspare config diff --config shown.toml";
+    assert!(run(round_trip).contains("the same settings"));
+    run("until hotspare status | grep -q 'are older than the cluster'; do sleep 0.2; done");
+    assert!(run("hotspare config apply --dry-run </dev/null").contains("it would undo that change"));
+    assert!(run("hotspare history --since 1h").contains("  configure  by local  done"));
+    assert!(run("hotspare history --since 2999-01-01").starts_with("no events"));
 }

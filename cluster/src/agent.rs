@@ -27,10 +27,12 @@ mod event_loop;
 mod forwarding;
 mod handler;
 mod incidents;
+mod last_run;
 mod leader;
 mod metrics;
 mod node;
 mod outbox;
+mod outcome;
 mod raft_restart;
 mod removal;
 mod status;
@@ -119,7 +121,8 @@ impl Cluster {
             tls: options.tls.clone(),
         };
         let (inputs, input_receiver) = mpsc::channel(INPUTS_MAX);
-        let node = Arc::new(Node::new(options, replicas, identity.clone(), lock, inputs));
+        let restart = last_run::read(&options.data_dir);
+        let node = Arc::new(Node::new(options, replicas, identity.clone(), lock, inputs, restart));
         let event_loop = event_loop::EventLoop::new(node.clone(), limits.clone(), input_receiver);
         if joined
             && !identity.removed
@@ -143,6 +146,7 @@ impl Cluster {
         node.spawn_task(outbox::run(node.clone()));
         node.spawn_task(incidents::record(node.clone()));
         node.spawn_task(availability::watch(node.clone()));
+        node.spawn_task(last_run::keep_noting(node.clone()));
         node.spawn_task(raft_restart::supervise(node.clone()));
         for address in &node.options.seeds {
             if *address != node.options.advertise && node.mark_dialled(address) {
@@ -346,6 +350,7 @@ impl Cluster {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+        node.spawn_task(last_run::note(node.clone()));
         let rest = timeout.saturating_sub(node.now().saturating_sub(started));
         let raft_leadership_moved = self.transfer_leadership(rest.min(LEADERSHIP_TRANSFER_TIMEOUT)).await;
         HandoverSummary { actives_left: left(), raft_leadership_moved, took: node.now().saturating_sub(started) }

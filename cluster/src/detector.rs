@@ -422,6 +422,10 @@ fn evidence_of(seen_by: &Slot, what: &str, last_sign: Moment, at: Moment) -> Evi
     Evidence { seen_by: seen_by.clone(), what: what.to_owned(), at_ms: ms_between(last_sign, at) }
 }
 
+pub(crate) fn ms(moment: Moment) -> u64 {
+    u64::try_from(moment.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// The milliseconds between two moments, rounded to microseconds.
 pub(crate) fn ms_between(from: Moment, to: Moment) -> f64 {
     (to.saturating_sub(from).as_secs_f64() * 1_000_000.0).round() / 1_000.0

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 mod event;
 mod incident;
+mod outage;
 mod standstill;
 mod statistics;
 mod totals;
@@ -17,11 +18,17 @@ pub use event::{
 pub(crate) use event::{Symptom, is_automatic};
 pub(crate) use incident::Incidents;
 pub use incident::{INCIDENT_SHOWN_HOURS, Incident};
-pub use standstill::{Standstill, StandstillCause};
+pub use outage::{Outage, OutageKind};
+pub use standstill::{Standstill, StandstillCause, Stop};
 pub(crate) use standstill::{StandstillReport, Standstills};
 pub(crate) use statistics::typical_pause_ms;
 pub use statistics::{Statistics, TypicalFailover};
 pub use totals::{LastChange, Totals, phases_by_name};
+
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+fn whole_ms(ms: f64) -> u64 {
+    ms as u64
+}
 
 /// The most recent events, and counters that also cover trimmed events.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -63,6 +70,13 @@ impl History {
         self.events.iter_mut().rev().filter(done).find(|e| e.partition == partition && e.epoch == epoch)
     }
 
+    /// The promotion of this epoch and the ones before it, newest first, as long as none of them has succeeded.
+    pub(crate) fn unfinished(&self, partition: PartitionId, epoch: Epoch) -> impl Iterator<Item = &HistoryEvent> {
+        let is_attempt =
+            move |e: &&HistoryEvent| e.partition == partition && e.epoch <= epoch && e.result != EventResult::Withheld;
+        self.events.iter().rev().filter(is_attempt).take_while(|event| event.result != EventResult::Success)
+    }
+
     /// The failovers that declared this process dead and are not yet marked as false positives.
     pub(crate) fn falsely_deposed(&self, node: NodeId, incarnation: u64) -> impl Iterator<Item = &HistoryEvent> {
         self.events.iter().filter(move |event| {
@@ -77,10 +91,9 @@ impl History {
     }
 
     /// Keeps the duration of a promotion that ended at `end` from counting twice if it overlaps a standstill.
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
     pub(crate) fn record_overlap(&mut self, event: &HistoryEvent, end: WallTime, is_in_totals: bool) {
         let Some(total_ms) = event.total_ms.filter(|_| event.kind != EventKind::Initial) else { return };
-        let overlap_ms = self.standstills.record_promotion(event.partition, end, total_ms as u64);
+        let overlap_ms = self.standstills.record_promotion(event.partition, end, whole_ms(total_ms));
         if overlap_ms > 0 && is_in_totals {
             *self.totals.overlap_ms.entry(event.kind.name().to_owned()).or_default() += overlap_ms;
         }

@@ -377,6 +377,28 @@ impl Operation {
         self.steps.iter().any(|step| step.partition == partition && step.state == StepState::Waiting)
     }
 
+    /// Identifies the settings that this operation has replaced, if it is a completed `config apply`.
+    #[must_use]
+    pub fn replaced_settings(&self) -> Option<&str> {
+        match &self.kind {
+            OperationKind::Configure { before, .. } if self.state == OperationState::Done => before.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// The verdict of a drill that has ended. The detail of a drill begins with its verdict.
+    #[must_use]
+    pub fn drill_verdict(&self) -> Option<Verdict> {
+        let has_failed = self.detail.as_ref().is_some_and(|detail| detail.starts_with("fail:"));
+        match (&self.kind, self.state) {
+            (OperationKind::Drill { .. }, OperationState::Done) => Some(Verdict::Pass),
+            (OperationKind::Drill { .. }, OperationState::Failed) => {
+                Some(if has_failed { Verdict::Fail } else { Verdict::Unknown })
+            }
+            _ => None,
+        }
+    }
+
     #[must_use]
     pub fn is_running_drill(&self) -> bool {
         self.is_running() && matches!(self.kind, OperationKind::Drill { .. })

@@ -31,7 +31,7 @@ mod server;
 pub(crate) use dialer::{accepts_connections, dial_forever};
 use frame::{Frame, Kind};
 pub(crate) use handshake::{Hello, MAGIC, MemberRecord, PROTOCOLS, Refusal, RefusalReason, check};
-pub(crate) use message::{AgedReport, Heartbeat, Notice, Report, Request, Response};
+pub(crate) use message::{AgedReport, Heartbeat, LastRun, Notice, Report, Request, Response, Restart};
 pub(crate) use probe::{ProbeResult, probe};
 pub(crate) use server::serve_forever;
 

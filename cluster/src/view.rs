@@ -52,6 +52,8 @@ pub struct View {
     pub pause: Option<Pause>,
     /// Running operations, oldest first.
     pub operations: Vec<Operation>,
+    /// The hashes of the aggregation settings that `config apply` has replaced, in hex.
+    pub replaced_settings: Vec<String>,
     /// The error that stopped Raft on this node. Raft resumes when the disk accepts writes again.
     pub raft_failed: Option<String>,
     /// Problems that need an operator's attention.
@@ -65,7 +67,7 @@ pub struct View {
     pub refused_connections: BTreeMap<String, u64>,
     /// The total number of finished history events by `kind/reason/result`.
     pub events_total: BTreeMap<String, u64>,
-    /// The total number of failovers whose deposed process turned out to be alive.
+    /// The total number of failovers whose deposed process turned out to be alive, without those of drills.
     pub false_positives_total: u64,
     /// Whether this node has been removed from the cluster.
     pub removed: bool,

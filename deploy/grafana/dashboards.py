@@ -24,7 +24,7 @@ SOURCE = DataSourceRef(type_val="prometheus", uid="${datasource}")
 C = 'cluster=~"$cluster"'
 CS = C + ',slot=~"$slot"'
 ALL = VariableOption(text=["All"], value=["$__all"])
-# failover.objective and failover.objective_silent, each a line.
+# The objective of each sort of failure is a line. "killed" applies to process_dead, "stalled" to stalled, "silent" to the others.
 OBJECTIVES = (f'max by (failure) (cluster_failure:hotspare_failover_objective_seconds:max{{{C}}})', "objective: {{failure}}")
 # A drill ran between two points of a graph, however far apart they are.
 DRILLED = f'min_over_time(cluster:hotspare_drill_age_seconds:min{{{C}}}[$__rate_interval]) < 60'
@@ -117,11 +117,11 @@ def overview():
             query(f'max by (partition, slot) (hotspare_replica_role{{{CS},role="active"}})', "{{partition}} on {{slot}}"))
     )
     durations = put(
-        heatmap.Panel().unit("s").color(heatmap.HeatmapColorOptions().scheme("Oranges")), "Failover durations", 12, 9,
-        "Failovers by duration.",
+        heatmap.Panel().unit("s").color(heatmap.HeatmapColorOptions().scheme("Oranges")), "Downtime of partitions in failovers", 12, 9,
+        "One sample for each partition. An outage lasts as long as its slowest partition.",
         query(f'sum by (le) (max by (cluster, reason, le) (increase(hotspare_failover_duration_seconds_bucket{{{C},kind="failover"}}[$__rate_interval])))', "{{le}}", form="heatmap"))
     objectives = lines(
-        "Slowest failover against objectives", "The slowest and the median of the last 30 days by reason, as in hotspare history.",
+        "Slowest failover against objectives", "The slowest and the median outage of the last 30 days by reason, as in hotspare history.",
         (recent("max_30d"), "{{reason}} slowest"), (recent("p50_30d"), "{{reason}} median"), OBJECTIVES, unit="s").height(9)
     phases = lines(
         "Where the time of failovers goes", "Mean of each phase of the last hour, stacked.",
@@ -135,16 +135,17 @@ def overview():
         .with_panel(tile("Nodes not live", "Dead or suspect.", f'sum by (cluster) (hotspare_nodes{{{C},state=~"dead|suspect"}})', steps=((None, "green"), (1, "orange"))))
         .with_panel(tile("Survives failures", "How many nodes may die, whichever they are.", f'max by (cluster) (hotspare_failure_tolerance{{{C}}})', steps=((None, "red"), (1, "green"))))
         .with_panel(tile("Fewest promotable standbys", "Of all partitions.", f'min by (cluster) (hotspare_promotable_standbys{{{C}}})', steps=((None, "red"), (1, "green"))))
-        .with_panel(tile("Last failover took", "The newest that succeeded.", f'max by (cluster) (hotspare_failover_last_duration_seconds{{{C},kind="failover"}})', "s"))
-        .with_panel(tile("Last failover", "Since it was decided.", f'time() - max by (cluster) (hotspare_failover_last_timestamp_seconds{{{C},kind="failover"}})', "s"))
+        .with_panel(tile("Last failover took", "Until its slowest partition worked again.", f'max by (cluster) (hotspare_failover_last_duration_seconds{{{C},kind="failover"}})', "s"))
+        .with_panel(tile("Last failover", "Since it began.", f'time() - max by (cluster) (hotspare_failover_last_timestamp_seconds{{{C},kind="failover"}})', "s"))
         .with_panel(predicted("A death, against its objective", "killed"))
         .with_panel(predicted("Silence, against its objective", "silent"))
         .with_panel(tile("A switchover would take", "Predicted pause, of the worst partition.", f'max by (cluster) (hotspare_failover_predicted_seconds{{{C},scenario="switchover"}})', "s"))
         .with_panel(tile("Nodes that may be stopped now", "As hotspare can-stop says.", f'sum by (cluster) (hotspare_node_stop_safe{{{C}}})', steps=((None, "red"), (1, "green"))))
         .with_panel(tile("Automatic failover paused", "1 while the cluster or a partition is.", f'max by (cluster) (hotspare_paused{{{C}}})', steps=((None, "green"), (1, "orange"))))
         .with_panel(tile("The pause ends in", "0 without a pause.", f'max by (cluster) (hotspare_pause_end_timestamp_seconds{{{C}}}) - time() or max by (cluster) (hotspare_paused{{{C}}})', "s"))
-        .with_panel(tile("Failovers behind the predictions", "With 0, the predictions use built-in times.", f'max by (cluster) (hotspare_failover_prediction_samples{{{C}}})', steps=((None, "orange"), (1, "green")), width=8))
-        .with_panel(tile("Partition-time lost", "Since the cluster was formed.", f'max by (cluster, kind) (hotspare_unavailable_seconds_total{{{C}}})', "s", width=16, legend="{{kind}}"))
+        .with_panel(tile("Failovers behind the predictions", "With 0, the predictions use built-in times.", f'max by (cluster) (hotspare_failover_prediction_samples{{{C}}})', steps=((None, "orange"), (1, "green"))))
+        .with_panel(tile("Last outage of each kind", "As in hotspare history.", f'max by (cluster, kind, cause) (hotspare_outage_last_seconds{{{C}}})', "s", width=10, legend="{{kind}}: {{cause}}"))
+        .with_panel(tile("Partition-time lost", "Since the cluster was formed.", f'max by (cluster, kind) (hotspare_unavailable_seconds_total{{{C}}})', "s", width=10, legend="{{kind}}"))
         .with_panel(roles)
         .with_panel(durations)
         .with_panel(objectives)
@@ -152,10 +153,10 @@ def overview():
         .with_panel(availability)
         .with_panel(lines("Predicted failover against objectives", "What a change of the active would take now, of the worst partition.", (f'max by (scenario) (hotspare_failover_predicted_seconds{{{C}}})', "{{scenario}}"), OBJECTIVES, unit="s"))
         .with_panel(lines("Nodes that may be stopped", "1 where hotspare can-stop would say yes.", (f'max by (target) (hotspare_node_stop_safe{{{C}}})', "{{target}}")))
-        .with_panel(lines("Failovers and switchovers in the last hour", "By kind and reason.", (f'cluster_kind_reason:hotspare_failovers:increase1h{{{C}}}', "{{kind}} {{reason}}")))
-        .with_panel(lines("Withheld and false", "Failovers decided and not done, and needless ones, in the last hour.",
+        .with_panel(lines("Failovers and switchovers in the last hour", "One for each partition, by kind and reason.", (f'cluster_kind_reason:hotspare_failovers:increase1h{{{C}}}', "{{kind}} {{reason}}")))
+        .with_panel(lines("Withheld and false", "Failovers decided and not done, and needless ones outside drills, in the last hour.",
                           (f'max by (reason) (increase(hotspare_failovers_withheld_total{{{C}}}[1h]))', "withheld: {{reason}}"),
-                          (f'max by (reason) (increase(hotspare_false_failovers_total{{{C}}}[1h]))', "false: {{reason}}")))
+                          (f'max by (reason) (increase(slot_reason:hotspare_false_failovers:without_drills{{{C}}}[1h]))', "false: {{reason}}")))
     )
 
 
@@ -218,7 +219,7 @@ def drills() -> db.Dashboard:
         .with_panel(tile("Verdicts", "Of all drills so far.", f"sum by (verdict) ({ended})", width=8, legend="{{verdict}}"))
         .with_panel(lines("Drills by scenario and verdict", "All so far. A step is a drill that ended.", (ended, "{{scenario}}: {{verdict}}")))
         .with_panel(
-            lines("Slowest failover of drills against objectives", "By reason, of 15 minutes.", (slowest, "{{reason}}"), OBJECTIVES, unit="s")
+            lines("Slowest failover of drills against objectives", "By reason, of 15 minutes. The objective of cut-kafka is 'stalled'.", (slowest, "{{reason}}"), OBJECTIVES, unit="s")
             .show_points(types.VisibilityMode.ALWAYS)
         )
     )

@@ -5,7 +5,7 @@ use std::fmt;
 use std::ops::Deref;
 
 pub use hotspare_cluster::PartitionState;
-use hotspare_cluster::{NodeView, Operation, Pause, WithheldView};
+use hotspare_cluster::{NodeView, Operation, Outage, Pause, WithheldView};
 use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Problem, Role, Severity, Slot, WallTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -67,6 +67,9 @@ pub struct StatusDoc {
     /// The predicted duration of a failover or switchover now; null if unknown.
     #[serde(default)]
     pub predicted_ms: Option<PredictedDoc>,
+    /// The newest outage of each kind, newest first.
+    #[serde(default)]
+    pub last_outages: Vec<Outage>,
     /// What happened to recent readings; null if no node reports it.
     #[serde(default)]
     pub readings: Option<ReadingsDoc>,
@@ -113,7 +116,7 @@ pub struct StatusDoc {
     pub refused_connections: BTreeMap<String, u64>,
     /// Number of completed history events, by `kind/reason/result`.
     pub events_total: BTreeMap<String, u64>,
-    /// Number of failovers whose old active turned out to be alive.
+    /// Number of failovers whose old active turned out to be alive, without those of drills.
     pub false_positives_total: u64,
     /// The number of incidents in the last 24 hours; `/v1/history` describes them.
     #[serde(default)]
@@ -219,11 +222,19 @@ pub struct SettingsDoc {
     pub shutdown_timeout_ms: Option<f64>,
 }
 
+impl SettingsDoc {
+    /// The longest acceptable outage of a node that loses Kafka. The planner first waits `stalled_after` for Kafka to respond again.
+    #[must_use]
+    pub fn objective_stalled_ms(&self) -> Option<f64> {
+        Some(self.stalled_after_ms? + self.objective_silent_ms)
+    }
+}
+
 /// The typical time, in milliseconds, that replacing the active of the slowest partition would take now. A value is
 /// null if some partition has no standby that could take over.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PredictedDoc {
-    /// Failover time if the active's process dies: from its last sign of life to the report of the successor's first commit.
+    /// Failover time if the active's process dies: from its last sign of life to the first commit of the last successor.
     pub killed: Option<f64>,
     /// Failover time if the active stops responding: it is frozen or cut off, or its host is lost.
     pub silent: Option<f64>,

@@ -11,6 +11,7 @@ pub mod operations;
 mod request;
 pub mod responses;
 pub mod status;
+pub mod time;
 pub mod upgrade;
 
 pub use exit::Exit;

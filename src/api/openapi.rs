@@ -24,7 +24,7 @@ const PROBE: &[Parameter] = &[
 pub const WAIT: &[Parameter] = &[("wait", "string", "Wait up to this long for the next change, such as `10s`.")];
 pub const HISTORY: &[Parameter] = &[
     PARTITION,
-    ("kind", "string", "`initial`, `failover`, `switchover`, `incident` or `standstill`."),
+    ("kind", "string", "`outage`, `initial`, `failover`, `switchover`, `incident`, `standstill` or `operation`."),
     ("limit", "integer", "Page size from 1 to 1000. Default: 100."),
     ("before", "integer", "Only events with a lower `seq`."),
 ];
@@ -65,7 +65,7 @@ fn get_routes(schemas: &mut SchemaGenerator) -> Vec<(&'static str, &'static [Par
         ("/v1/nodes", &[], content::<NodeList>(schemas), "All nodes."),
         ("/v1/partitions", &[], content::<PartitionList>(schemas), "All partitions."),
         ("/v1/partitions/{partition}", &[], content::<PartitionDoc>(schemas), "One partition."),
-        ("/v1/history", HISTORY, content::<HistoryDoc<HistoryEntry>>(schemas), "Failovers, switchovers and incidents."),
+        ("/v1/history", HISTORY, content::<HistoryDoc<HistoryEntry>>(schemas), "Outages, promotions and incidents."),
         ("/v1/events", &[], media("text/event-stream"), "Changes as server-sent events. Honors Last-Event-ID."),
         ("/v1/windows", WINDOWS, content::<WindowsDoc>(schemas), "Open windows from this node's replicas."),
         ("/v1/operations", &[], content::<OperationList>(schemas), "Recent operations, newest first."),

@@ -282,7 +282,7 @@ pub struct ResetDevice {
     /// Name of the device, as in the outputs.
     pub device: String,
     /// The event time to set the device back to, such as 2026-03-01T10:00:00Z. Windows that start later begin anew. Default: now.
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, value_name = "TIME", value_parser = crate::time::parse)]
     pub time: Option<WallTime>,
 }
 

@@ -1,6 +1,6 @@
 //! The response bodies other than the status document.
 
-use hotspare_cluster::{HistoryEvent, Incident, Operation, PartitionPreflight, Standstill};
+use hotspare_cluster::{HistoryEvent, Incident, Operation, Outage, PartitionPreflight, Standstill};
 use hotspare_types::{Epoch, Offset, PartitionId, Role, Slot};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,7 @@ pub struct PartitionList {
     pub partitions: Vec<PartitionDoc>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct OperationList {
     pub operations: Vec<Operation>,
 }
@@ -58,6 +58,12 @@ pub struct HistoryDoc<E = HistoryEvent> {
     /// The periods in which partitions stood still; empty on all pages but the first.
     #[serde(default)]
     pub standstills: Vec<Standstill>,
+    /// The downtime that the events and standstills add up to, one entry for each fault; empty on all pages but the first.
+    #[serde(default)]
+    pub outages: Vec<Outage>,
+    /// The changes of settings, partitions and the format level; empty on all pages but the first.
+    #[serde(default)]
+    pub operations: Vec<Operation>,
 }
 
 /// A failover, a switchover or the first promotion of a partition.

@@ -46,6 +46,8 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
     let nodes: Vec<NodeDoc> = view.nodes.iter().map(|node| node_doc(node, view)).collect();
     let partitions: Vec<PartitionDoc> =
         view.partitions.iter().map(|partition| partition_doc(partition, snapshot)).collect();
+    let mut last_outages: Vec<_> = view.statistics.last.values().cloned().collect();
+    last_outages.sort_by_key(|outage| std::cmp::Reverse(outage.until));
     let mut document = StatusDoc {
         cluster: view.cluster.clone(),
         cluster_id: view.cluster_id.clone(),
@@ -55,9 +57,11 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         summary: String::new(),
         problems: Vec::new(),
         findings: Vec::new(),
-        tolerance: verdict::tolerance(view, &partitions),
+        // Without Kafka no standby can take over.
+        tolerance: verdict::tolerance(view, &partitions).filter(|_| !is_kafka_down(view)),
         predicted_ms: prediction::predict(view, &partitions, &snapshot.settings)
             .filter(|_| !verdict::is_majority_stopped(view) && !is_kafka_down(view)),
+        last_outages,
         readings: readings::readings(view),
         settings: snapshot.settings,
         has_quorum: has_quorum(view),

@@ -4,11 +4,9 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 use hotspare_api::client::ClientArgs;
-use hotspare_api::{Exit, operations};
-use hotspare_config::Config;
-use hotspare_validation::librdkafka;
+use hotspare_api::operations;
 
-use crate::failure::Failure;
+use crate::config_arguments::ConfigArguments;
 use crate::operate::OperationArgs;
 use crate::state::StateCommand;
 
@@ -20,29 +18,20 @@ pub(crate) struct Arguments {
     pub command: Command,
 }
 
-#[derive(clap::Args)]
-pub(crate) struct ConfigArguments {
-    /// The configuration file.
-    #[arg(long, value_name = "FILE", default_value = hotspare_config::DEFAULT_PATH, global = true)]
-    pub config: PathBuf,
-    /// Override a setting of the file and the environment, for example `failover.suspect_after=400ms`.
-    #[arg(long = "set", value_name = "KEY=VALUE", global = true)]
-    pub sets: Vec<String>,
-}
-
-impl ConfigArguments {
-    pub(crate) fn load(&self) -> Result<Config, Failure> {
-        librdkafka::load_config(&self.config, &self.sets).map_err(|errors| Failure::new(Exit::Usage, errors))
-    }
-}
-
 #[derive(Subcommand)]
 pub(crate) enum Command {
     /// Run a node.
     Node(ConfigArguments),
+    /// Run three nodes on this machine until Ctrl-C. Restarts those that exit, and allows drills.
+    Local {
+        #[command(flatten)]
+        config: ConfigArguments,
+        #[command(flatten)]
+        command: crate::local::LocalArgs,
+    },
     /// Compute the windows of a sample file or of the newest records, without a cluster.
     Try(crate::try_sample::TryArgs),
-    /// Suggest or check a configuration.
+    /// Write, check or change a configuration.
     Config {
         #[command(subcommand)]
         command: ConfigCommand,
@@ -114,7 +103,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         command: crate::recover::RecoverArgs,
     },
-    /// Show failovers, switchovers and incidents, newest first.
+    /// Show outages, promotions, incidents and changes of settings, newest first.
     History(crate::history::HistoryArgs),
     /// Recompute all windows from the input and compare them with the published windows.
     Verify(crate::verify::VerifyArgs),
@@ -154,7 +143,7 @@ pub(crate) enum Command {
 
 #[derive(Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// Suggest an [input] section from sample records, with a confidence for each line.
+    /// Suggest an [input] section, or a whole configuration, from sample records. Each line has a confidence.
     Init(crate::config_init::InitArgs),
     /// Validate a configuration and predict how long a failover will take.
     Check {
@@ -163,6 +152,8 @@ pub(crate) enum ConfigCommand {
         #[command(flatten)]
         command: crate::config_check::CheckArgs,
     },
+    /// Print [input], [window] and [output] of the running cluster as TOML.
+    Show(ConfigArguments),
     /// Compare [input], [window] and [output] with the settings of the running cluster. Exits with 3 if they differ.
     Diff(ConfigArguments),
     /// Apply [input], [window] and [output] to the running cluster. Refuses changes that are incompatible with its

@@ -9,7 +9,7 @@ use hotspare_api::client::{Client, ClientArgs, ClientError, Format};
 use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::HistoryDoc;
 use hotspare_api::status::prediction::{BUILT_IN_FROM, PROMOTION_MS, queueing_ms};
-use hotspare_cluster::{EventResult, Phases};
+use hotspare_cluster::{HistoryEvent, Outage};
 use hotspare_config::Config;
 use hotspare_node::maintenance::failover_time::{Estimate, phases};
 use hotspare_types::units::Timespan;
@@ -92,14 +92,16 @@ fn promotion(args: &CheckArgs, config: &Config) -> Result<Promotion, ClientError
         format: Format::Json,
     });
     let history: HistoryDoc = client.get("/v1/history?limit=1000&kind=failover")?.document()?;
-    let ended = history.events.iter().filter(|event| event.result == EventResult::Success);
-    let mut times: Vec<f64> = ended.map(|event| promotion_ms(&event.phases_ms)).collect();
+    let failovers = Outage::all(&history.events, []);
+    let slowest = failovers
+        .iter()
+        .filter_map(|outage| history.events.iter().find(|event| outage.events.first() == Some(&event.seq)));
+    let mut times: Vec<f64> = slowest.map(HistoryEvent::promotion_ms).collect();
     times.sort_by(f64::total_cmp);
     let status: StatusDoc = client.get("/v1/status")?.document()?;
-    let busiest = status.nodes.iter().map(|node| node.actives).max();
-    let actives = planned.or(busiest).unwrap_or(1);
-    // The median is the partition in the middle of the queue.
-    let last = percentile(&times, 0.5).map(|median| median + queueing_ms(actives) / 2.0);
+    let busiest = status.nodes.iter().map(|node| node.actives).max().unwrap_or(1);
+    let actives = planned.unwrap_or(busiest);
+    let last = percentile(&times, 0.5).map(|median| median + (queueing_ms(actives) - queueing_ms(busiest)).max(0.0));
     Ok(match (last, times.last()) {
         (Some(typical), Some(&worst)) => Promotion {
             span: Estimate { typical, worst: worst.max(typical) },
@@ -110,10 +112,6 @@ fn promotion(args: &CheckArgs, config: &Config) -> Result<Promotion, ClientError
             Promotion { span, measured: format!("the cluster at {server} has had no failover; {measured}") }
         }
     })
-}
-
-fn promotion_ms(phases: &Phases) -> f64 {
-    phases.decide + phases.fence + phases.catch_up + phases.first_output
 }
 
 fn prediction(config: &Config, promotion: &Promotion) -> String {
@@ -208,7 +206,7 @@ mod tests {
         let text = checked(&[]);
         assert_eq!(line(&text, "detected"), "detected 0 ms 70 ms 310 ms 360 ms");
         assert_eq!(line(&text, "leader elected"), "leader elected 5 ms 300 ms 0 ms 0 ms");
-        assert!(line(&text, "failover.objective = 250ms").ends_with("usually met, missed in the worst case"), "{text}");
+        assert!(line(&text, "failover.objective = 250ms").contains(": met, with 24 ms; up to"), "{text}");
         let text = checked(&["failover.suspect_after=1s"]);
         assert_eq!(line(&text, "detected"), "detected 0 ms 70 ms 1010 ms 1060 ms");
         assert!(line(&text, "failover.objective_silent").ends_with(": missed"), "{text}");

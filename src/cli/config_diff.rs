@@ -1,14 +1,33 @@
-//! `hotspare config diff` and `hotspare config apply`.
+//! `hotspare config show`, `diff` and `apply`.
 
-use std::io::Write;
+use std::io::{self, IsTerminal as _, Write};
 
 use hotspare_api::Exit;
+use hotspare_api::client::Client;
+use hotspare_api::responses::OperationList;
+use hotspare_cluster::Operation;
 use hotspare_config::Config;
-use hotspare_node::maintenance::settings::{Comparison, differences, plan_apply, read_settings};
+use hotspare_node::maintenance::settings::{Comparison, differences, in_effect, plan_apply, read_settings};
 
-use crate::failure::CommandResult;
+use crate::failure::{CommandResult, Failure};
 use crate::operate::OperationArgs;
 use crate::table::{Align, list, table};
+
+pub(crate) fn show(config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
+    let mut found = in_effect(config)?;
+    found.sort_by_key(|(_, partitions)| partitions.len());
+    let Some((settings, _)) = found.pop() else {
+        return Err(Failure::other(format!(
+            "topic \"{}\" has no commit that records settings. Repair: start the cluster, or check cluster.name and input.topic",
+            config.topics.changelog()
+        )));
+    };
+    for (_, partitions) in found {
+        writeln!(err, "partition {} has other settings; hotspare config diff shows them", list(&partitions))?;
+    }
+    out.write_all(settings.to_toml().map_err(Failure::other)?.as_bytes())?;
+    Ok(Exit::Done)
+}
 
 pub(crate) fn run(config: &Config, out: &mut dyn Write) -> CommandResult {
     let (settings, mut exit) = (read_settings(config)?, Exit::Done);
@@ -30,13 +49,37 @@ pub(crate) fn run(config: &Config, out: &mut dyn Write) -> CommandResult {
     Ok(exit)
 }
 
-pub(crate) fn apply(config: &Config, args: &OperationArgs, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
+pub(crate) fn apply(
+    config: &Config,
+    args: &OperationArgs,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+    confirm: impl Fn(&str) -> bool,
+) -> CommandResult {
     let Some(cluster) = read_settings(config)?.outdated()? else {
         writeln!(out, "nothing to change: the cluster has these settings")?;
         return Ok(Exit::Done);
     };
     out.write_all(render(&differences(&cluster, config.semantics())).as_bytes())?;
-    args.submit(&plan_apply(config, &cluster)?, out, err)
+    let request = plan_apply(config, &cluster)?;
+    if let Some(Operation { id, by, at, .. }) = replacement(config, args) {
+        writeln!(
+            err,
+            "warning: this file has the settings that {by} replaced at {at} ({id}), so it would undo that change"
+        )?;
+        // A script cannot be asked, and may well mean to roll back.
+        if !args.dry_run && io::stdin().is_terminal() && !confirm("Apply the old settings?") {
+            return Err(Failure::Refused("nothing was changed".to_owned()));
+        }
+    }
+    args.submit(&request, out, err)
+}
+
+/// The operation that has replaced the settings of this file, if any. The submission reports an unreachable cluster.
+fn replacement(config: &Config, args: &OperationArgs) -> Option<Operation> {
+    let hash = format!("{:016x}", config.semantics().settings_hash());
+    let list: OperationList = Client::new(&args.client).get("/v1/operations").ok()?.document().ok()?;
+    list.operations.into_iter().find(|operation| operation.replaced_settings() == Some(&hash))
 }
 
 fn render(differences: &[Vec<String>]) -> String {

@@ -2,9 +2,11 @@
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use hotspare_api::Exit;
 use hotspare_config::Sections;
+use hotspare_kafka::{Admin, ClusterDescription};
 use hotspare_readings::{Format, SchemaSection};
 use hotspare_types::text_file;
 use hotspare_validation::sample::Source;
@@ -14,8 +16,13 @@ use serde_json::Value;
 use crate::failure::{CommandResult, Failure};
 use crate::kafka::KafkaArgs;
 
+const KAFKA_TIMEOUT: Duration = Duration::from_secs(3);
+
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct InitArgs {
+    /// Write a whole configuration for a cluster of this name, which `hotspare local` runs. Default: only [input] and Kafka.
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<String>,
     /// A sample file: one payload per line, one JSON document, CSV, or the output of `kcat -J`. Default: the input topic.
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
@@ -51,6 +58,9 @@ pub(crate) fn run(args: &InitArgs, out: &mut dyn Write, err: &mut dyn Write) -> 
     let topic = &settings.input.topic;
     let name = args.from.as_ref().map_or_else(|| format!("topic \"{topic}\""), |path| path.display().to_string());
     let text = propose(&sample, topic).map_err(|error| Failure::other(format!("{name}: {error}")))?;
+    if let Some(name) = &args.cluster {
+        return whole_file(name, &text, args, &settings, out, err);
+    }
     out.write_all(text.as_bytes())?;
     // Repeat the flags, so that `try` can read the topic with this output alone.
     if args.kafka.is_given() || (args.from.is_none() && args.config.is_none()) {
@@ -63,6 +73,58 @@ pub(crate) fn run(args: &InitArgs, out: &mut dyn Write, err: &mut dyn Write) -> 
         writeln!(out, "\n[schema_registry]\nurl = {}", Value::from(url.as_str()))?;
     }
     Ok(Exit::Done)
+}
+
+/// Prints a configuration that runs, after checking it as a node would.
+fn whole_file(
+    name: &str,
+    input: &str,
+    args: &InitArgs,
+    settings: &Sections,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> CommandResult {
+    let mut text = format!(
+        "[cluster]\nname = {}   # the prefix of its topics; no two clusters on one Kafka may share a name\n\
+         expected_slots = [\"node-1\", \"node-2\", \"node-3\"]   # the host names of the nodes; hotspare local sets its own\n",
+        Value::from(name)
+    );
+    text +=
+        &table("kafka.properties", settings.kafka.properties.iter().map(|(name, property)| (name, property.to_toml())));
+    if settings.kafka.properties.iter().any(|(name, property)| property.is_inline_secret(name)) {
+        writeln!(err, "note: the file has the secrets of your Kafka properties; make it readable only for you")?;
+    }
+    match Admin::new(&settings.kafka.clients(name), KAFKA_TIMEOUT).find(&[]) {
+        Ok(ClusterDescription { brokers: brokers @ 1..3, .. }) => {
+            text += &format!(
+                "\n[topics]   # because this Kafka has fewer than three brokers\nreplication_factor = {brokers}\nmin_insync_replicas = 1\n"
+            );
+        }
+        Ok(_) => {}
+        Err(error) => {
+            writeln!(err, "note: the file assumes three brokers or more, because Kafka did not respond: {error}")?
+        }
+    }
+    if !settings.schema_registry.url.is_empty() {
+        text += &table("schema_registry", [("url", Value::from(settings.schema_registry.url.as_str()).to_string())]);
+        if let Some(path) = &args.config {
+            text += &format!("# Add the other settings of [schema_registry] in {}.\n", path.display());
+        }
+    }
+    text += &format!("\n{input}");
+    if !input.contains("\n[window]") {
+        text += "\n[window]\nsize = \"1h\"\ngrace = \"5m\"   # for how long a window takes late readings\n";
+    }
+    text += "\n[output]\nemit = \"changes\"   # every change of a window; \"final\" publishes each window once, after its grace\n";
+    hotspare_config::check_text(&text).map_err(|errors| Failure::new(Exit::Usage, errors))?;
+    out.write_all(text.as_bytes())?;
+    Ok(Exit::Done)
+}
+
+/// A TOML table whose values are already rendered.
+fn table<'a>(name: &str, values: impl IntoIterator<Item = (&'a str, String)>) -> String {
+    let lines = values.into_iter().map(|(key, value)| format!("{} = {value}\n", Value::from(key)));
+    format!("\n[{name}]\n{}", lines.collect::<String>())
 }
 
 fn read(path: &Path) -> Result<String, String> {

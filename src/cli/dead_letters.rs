@@ -3,12 +3,10 @@
 use std::io::{self, Write};
 
 use clap::builder::PossibleValuesParser;
-use hotspare_api::Exit;
+use hotspare_api::{Exit, time};
 use hotspare_config::Config;
 use hotspare_readings::{Outcome, Reason};
-use hotspare_system::wall_clock_ms;
 use hotspare_types::WallTime;
-use hotspare_types::units::Timespan;
 use hotspare_validation::dead_letters::{self, Letter, Query, ReasonSummary, Summary};
 
 use crate::failure::{CommandResult, Failure};
@@ -23,10 +21,10 @@ const CHARS_SHOWN_MAX: usize = 200;
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct DeadLettersArgs {
     /// Only letters written since then: a duration before now such as 1h, a date (UTC), or a time such as 2026-03-01T14:00:00Z.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = time::parse)]
     since: Option<WallTime>,
     /// Only letters written before then.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = time::parse)]
     until: Option<WallTime>,
     /// Only this reason. Can be repeated.
     #[arg(long, value_delimiter = ',', value_parser = reasons())]
@@ -45,16 +43,6 @@ pub(crate) struct DeadLettersArgs {
 fn reasons() -> PossibleValuesParser {
     let others = [Outcome::Late, Outcome::Missing, Outcome::Duplicate, Outcome::NullRecord];
     PossibleValuesParser::new(others.map(Outcome::label).into_iter().chain(Reason::ALL.map(Reason::name)))
-}
-
-fn time(text: &str) -> Result<WallTime, &'static str> {
-    if let Ok(ago) = text.parse::<Timespan>() {
-        return Ok(WallTime(wall_clock_ms().saturating_sub_unsigned(ago.as_ms())));
-    }
-    let time = text.parse::<jiff::Timestamp>().or_else(|_| format!("{text}T00:00:00Z").parse());
-    time.map(|time| WallTime(time.as_millisecond())).map_err(
-        |_| "expected a duration such as 1h, a date such as 2026-03-01, or a time such as 2026-03-01T14:00:00Z",
-    )
 }
 
 pub(crate) fn run(args: DeadLettersArgs, config: &Config, out: &mut dyn Write) -> CommandResult {

@@ -1,9 +1,9 @@
 //! `hotspare demo`: runs a local cluster under load, kills nodes and verifies the results.
 
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 
 use hotspare_api::Exit;
 use hotspare_config::KafkaSection;
@@ -12,9 +12,10 @@ use hotspare_validation::demo;
 use hotspare_validation::demo::{DemoError, Options};
 use hotspare_validation::librdkafka::load_config;
 use hotspare_validation::local::unique_name;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::kafka::KafkaArgs;
+use crate::printable::Printable;
+use crate::signals::run_until_stopped;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct DemoArgs {
@@ -62,6 +63,9 @@ pub(crate) struct DemoArgs {
     /// Keep topics, files and logs.
     #[arg(long)]
     pub keep: bool,
+    /// After the verdict, keep the cluster and its load running as `hotspare local` does, until Ctrl-C.
+    #[arg(long)]
+    pub stay: bool,
 }
 
 impl DemoArgs {
@@ -104,13 +108,14 @@ impl DemoArgs {
             data: self.data.clone(),
             prometheus: self.prometheus,
             keep: self.keep,
+            stay: self.stay,
             name: unique_name("demo"),
             stop: Arc::new(AtomicBool::new(false)),
         })
     }
 }
 
-/// Prints progress to standard output, the result to `out` and errors to `err`.
+/// Prints progress and the result to standard output, and errors to `err`.
 pub(crate) async fn run(args: &DemoArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
     let options = match args.options() {
         Ok(options) => options,
@@ -119,17 +124,14 @@ pub(crate) async fn run(args: &DemoArgs, out: &mut dyn Write, err: &mut dyn Writ
             return Ok(Exit::Usage);
         }
     };
-    match run_until_signal(&options).await {
-        Ok(report) => {
-            report.show(out)?;
-            if let Some(path) = &args.report
-                && let Err(error) = std::fs::write(path, serde_json::to_string_pretty(&report.to_json())?)
-            {
-                writeln!(err, "cannot write {}: {error}", path.display())?;
-                return Ok(Exit::Error);
-            }
-            Ok(if report.is_pass() { Exit::Done } else { Exit::Failed })
-        }
+    let (stop, path) = (Arc::clone(&options.stop), args.report.clone());
+    let work = run_until_stopped(&stop, out, move |_| {
+        let mut shown = Ok(());
+        demo::run(&options, &mut |report| shown = show(report, path.as_deref())).map(|report| (report, shown))
+    });
+    match work.await? {
+        Ok((_, Err(error))) => writeln!(err, "{error}").map(|()| Exit::Error),
+        Ok((report, Ok(()))) => Ok(if report.is_pass() { Exit::Done } else { Exit::Failed }),
         Err(error) => {
             writeln!(err, "{error}")?;
             Ok(match error {
@@ -142,19 +144,11 @@ pub(crate) async fn run(args: &DemoArgs, out: &mut dyn Write, err: &mut dyn Writ
     }
 }
 
-/// Runs the demo on a blocking thread. A signal cancels the demo, which then stops its child processes.
-async fn run_until_signal(options: &Options) -> Result<demo::Report, DemoError> {
-    let (mut terminate, mut hangup) = (signal(SignalKind::terminate())?, signal(SignalKind::hangup())?);
-    let owned = options.clone();
-    let mut work = tokio::task::spawn_blocking(move || demo::run(&owned));
-    loop {
-        tokio::select! {
-            done = &mut work => return done.map_err(io::Error::other)?,
-            _ = tokio::signal::ctrl_c() => options.stop.store(true, Ordering::Relaxed),
-            _ = terminate.recv() => options.stop.store(true, Ordering::Relaxed),
-            _ = hangup.recv() => options.stop.store(true, Ordering::Relaxed),
-        }
-    }
+fn show(report: &demo::Report, path: Option<&Path>) -> io::Result<()> {
+    report.show(&mut Printable(io::stdout()))?;
+    let Some(path) = path else { return Ok(()) };
+    std::fs::write(path, serde_json::to_string_pretty(&report.to_json())?)
+        .map_err(|error| io::Error::other(format!("cannot write {}: {error}", path.display())))
 }
 
 #[cfg(test)]

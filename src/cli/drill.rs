@@ -4,12 +4,12 @@ use std::fs;
 use std::io::{self, BufRead as _, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use hotspare_api::Exit;
-use hotspare_api::client::{ClientArgs, Format};
-use hotspare_cluster::Verdict;
+use hotspare_api::client::{Client, ClientArgs, Format};
+use hotspare_api::responses::OperationList;
+use hotspare_cluster::{OperationKind, Verdict};
 use hotspare_config::Config;
 use hotspare_system::atomic_file;
 use hotspare_types::PartitionId;
@@ -17,7 +17,12 @@ use hotspare_types::units::Timespan;
 use hotspare_validation::drill;
 use hotspare_validation::drill::{Baseline, DrillError, Options, Report, Scenario};
 use hotspare_validation::outage::OutageReader;
-use tokio::signal::unix::{SignalKind, signal};
+use serde_json::json;
+
+use crate::config_arguments::ConfigArguments;
+use crate::failure::{CommandResult, Failure};
+use crate::signals::run_until_stopped;
+use crate::table::{Align, table};
 
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum DrillCommand {
@@ -25,6 +30,8 @@ pub(crate) enum DrillCommand {
     ///
     /// Exit codes: 0 passed, 6 failed, 7 inconclusive, 3 the cluster is not fit for a drill.
     Run(Box<RunArgs>),
+    /// Show past drills and their verdicts, newest first.
+    List(ClientArgs),
     /// Measure gaps in the output, for scripts.
     ///
     /// For each line on standard input, prints each partition's longest gap since the previous line, as JSON in
@@ -61,7 +68,7 @@ pub(crate) struct RunArgs {
     /// Only check whether the drill could start.
     #[arg(long)]
     pub dry_run: bool,
-    /// The nodes to contact. List several, because the drill may take one down.
+    /// The nodes to contact. The drill also uses the addresses that the nodes advertise.
     #[command(flatten)]
     pub client: ClientArgs,
 }
@@ -69,14 +76,78 @@ pub(crate) struct RunArgs {
 /// Prints results to `out`, and progress and errors to `err`.
 pub(crate) async fn run(
     command: &DrillCommand,
-    config: Config,
+    config: &ConfigArguments,
     out: &mut dyn Write,
     err: &mut dyn Write,
-) -> io::Result<Exit> {
+) -> CommandResult {
     match command {
-        DrillCommand::Watch => watch(&config, out, err),
-        DrillCommand::Run(args) => drill(args, config, out, err).await,
+        DrillCommand::List(_) if !config.sets.is_empty() => {
+            Err(Failure::new(Exit::Usage, "--set has no effect on drill list; remove it"))
+        }
+        DrillCommand::List(client) => list(client, out),
+        DrillCommand::Watch => Ok(watch(&config.load()?, out, err)?),
+        DrillCommand::Run(args) => {
+            without_effect(args, &config.sets).iter().try_for_each(|warning| writeln!(err, "warning: {warning}"))?;
+            Ok(drill(args, config.load()?, out, err).await?)
+        }
     }
+}
+
+/// Describes the flags that change nothing. Released versions accept them, so they are no errors.
+fn without_effect(args: &RunArgs, sets: &[String]) -> Vec<String> {
+    const USED: [&str; 8] =
+        ["cluster.name", "kafka.", "topics.", "input.", "window.", "output.", "schema_registry.", "node.data_dir"];
+    let keys = sets
+        .iter()
+        .filter_map(|set| set.split('=').next())
+        .filter(|key| !USED.iter().any(|used| key.starts_with(used)));
+    let keys = keys.filter(|key| *key != "http.listen" && !key.starts_with("tls."));
+    let mut warnings: Vec<_> =
+        keys.map(|key| format!("--set {key} has no effect: a drill uses the settings of the running nodes")).collect();
+    let is_for_all = args.scenarios.iter().all(|scenario| *scenario == Scenario::RestartAll);
+    let flags = [
+        (args.baseline.is_some() && args.out.is_none(), "--baseline has no effect without --out"),
+        (args.dry_run && args.out.is_some(), "--out has no effect with --dry-run"),
+        (args.dry_run && args.repeat > 1, "--repeat has no effect with --dry-run"),
+        (args.partition.is_some() && is_for_all, "--partition has no effect on restart-all"),
+    ];
+    warnings.extend(flags.into_iter().filter(|(applies, _)| *applies).map(|(_, warning)| warning.to_owned()));
+    warnings
+}
+
+fn list(client: &ClientArgs, out: &mut dyn Write) -> CommandResult {
+    let OperationList { operations } = Client::new(client).get("/v1/operations")?.document()?;
+    let drills = operations.iter().filter_map(|operation| match &operation.kind {
+        OperationKind::Drill { scenarios, .. } => {
+            Some((operation, scenarios, operation.drill_verdict().map_or("running", Verdict::name)))
+        }
+        _ => None,
+    });
+    if client.format == Format::Json {
+        let entry = |(drill, _, verdict)| {
+            let mut entry = json!(drill);
+            entry["verdict"] = json!(verdict);
+            entry
+        };
+        writeln!(out, "{}", json!({ "drills": drills.map(entry).collect::<Vec<_>>() }))?;
+        return Ok(Exit::Done);
+    }
+    let rows: Vec<_> = drills
+        .map(|(drill, scenarios, verdict)| {
+            let result = drill.detail.as_deref().unwrap_or_default().trim_start_matches(&format!("{verdict}: "));
+            vec![
+                drill.id.to_string(),
+                drill.at.to_string(),
+                drill.by.clone(),
+                scenarios.join(" "),
+                verdict.to_owned(),
+                result.to_owned(),
+            ]
+        })
+        .collect();
+    let columns = ["DRILL", "BEGAN", "BY", "SCENARIOS", "VERDICT", "RESULT"].map(|title| (title, Align::Left));
+    out.write_all(if rows.is_empty() { "no drills\n".to_owned() } else { table(&columns, &rows) }.as_bytes())?;
+    Ok(Exit::Done)
 }
 
 fn watch(config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
@@ -122,24 +193,13 @@ async fn drill(args: &RunArgs, config: Config, out: &mut dyn Write, err: &mut dy
         stop: Arc::default(),
     };
     let (stop, client, dry_run) = (Arc::clone(&options.stop), args.client.clone(), args.dry_run);
-    let (sender, mut progress) = tokio::sync::mpsc::unbounded_channel();
-    let mut work = tokio::task::spawn_blocking(move || {
+    let work = run_until_stopped(&stop, err, move |progress| {
         if dry_run {
             return drill::dry_run(&config, &client, &options).map(|_| None);
         }
-        drill::run(&config, &client, &options, &mut |line| drop(sender.send(line))).map(Some)
+        drill::run(&config, &client, &options, progress).map(Some)
     });
-    let mut terminate = signal(SignalKind::terminate())?;
-    let done = loop {
-        tokio::select! {
-            biased;
-            Some(line) = progress.recv() => writeln!(err, "{line}")?,
-            done = &mut work => break done,
-            _ = tokio::signal::ctrl_c() => stop.store(true, Ordering::Relaxed),
-            _ = terminate.recv() => stop.store(true, Ordering::Relaxed),
-        }
-    };
-    match done.unwrap_or_else(|error| Err(DrillError::Inconclusive(error.to_string()))) {
+    match work.await? {
         Ok(None) => {
             if args.client.token_file.is_none() {
                 writeln!(err, "not checked without --token-file: the token, drill.enabled, and other running drills")?;

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use clap::Command;
 
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Set up", &["config", "try", "topics", "node", "completions"]),
+    ("Set up", &["config", "try", "topics", "local", "node", "completions"]),
     ("Observe", &["status", "outputs", "windows", "dead-letters", "history", "members"]),
     ("Test", &["demo", "generate", "drill", "verify"]),
     ("Move partitions", &["switchover", "failover", "drain", "undrain", "pause", "resume"]),
@@ -16,7 +16,9 @@ const GROUPS: [(&str, &[&str]); 7] = [
 
 /// Each line appears in the help of the command that it runs, and of that command's parent.
 const EXAMPLES: &str = "\
+hotspare config init --kafka localhost:9092 --topic readings --cluster plant
 hotspare config init --from sample.jsonl --topic readings
+hotspare config show --config hotspare.toml
 hotspare config check --config hotspare.toml
 hotspare config diff --config hotspare.toml
 hotspare config apply --config hotspare.toml --token-file admin.token
@@ -24,20 +26,24 @@ hotspare try --config hotspare.toml --explain sample.jsonl
 hotspare topics check --config hotspare.toml
 hotspare topics create --config hotspare.toml --dry-run
 hotspare topics repair plant-changelog --config hotspare.toml
+hotspare local --config hotspare.toml
 hotspare node --config hotspare.toml --set node.slot=node-1
 hotspare completions bash
 hotspare status -w
 hotspare status --check --server http://node-1:7401,http://node-2:7401
 hotspare outputs --config hotspare.toml --follow
+hotspare outputs --device meter-17 -n 10
 hotspare windows meter-17 --metric energy
 hotspare dead-letters --config hotspare.toml --since 1h
 hotspare dead-letters --device meter-17 --reason late -n 100 -o json
 hotspare history -v
+hotspare history --kind outage --since 7d
 hotspare members -o json
 hotspare demo --kafka localhost:9092 --kills 20
 hotspare generate --config hotspare.toml --devices 100 --rate 1000 --duration 1m
 hotspare generate --config hotspare.toml --replay sample.jsonl
 hotspare drill run kill freeze --repeat 3 --config hotspare.toml --token-file oncall.token
+hotspare drill list
 hotspare verify --config hotspare.toml
 hotspare switchover 0 --to node-2 --dry-run
 hotspare switchover --node node-1 --token-file oncall.token
@@ -62,10 +68,10 @@ hotspare reset-log-time --token-file admin.token
 hotspare restart-input --all --from start --token-file oncall.token
 hotspare unsafe-recover --config hotspare.toml --lost node-2=2 --lost node-3=3 --reason disks-lost";
 
-const FIRST_STEPS: &str = "  export HOTSPARE_CONFIG=hotspare.toml
-  hotspare try sample.jsonl
-  hotspare node &
-  hotspare status
+const FIRST_STEPS: &str =
+    "  hotspare config init --kafka localhost:9092 --topic readings --cluster plant >hotspare.toml
+  hotspare local &
+  hotspare outputs --follow
 
 `hotspare COMMAND --help` has examples for each command.";
 

@@ -6,20 +6,26 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::ValueEnum as _;
-use hotspare_api::Exit;
-use hotspare_api::client::{Client, ClientArgs};
+use hotspare_api::client::{Client, ClientArgs, Reply};
 use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::HistoryDoc;
-use hotspare_cluster::{CandidateReason, HistoryEvent, Incident, Phases, Standstill};
+use hotspare_api::{Exit, time};
+use hotspare_cluster::{CandidateReason, HistoryEvent, Incident, Operation, Outage, OutageKind, Phases, Standstill};
+use hotspare_types::WallTime;
 use hotspare_validation::html;
+use serde_json::Value;
 
 use crate::failure::{CommandResult, Failure};
-use crate::table::{json_name, print_reply};
+use crate::table::{json_name, list, print_reply};
 
+const EVENTS_DEFAULT: u32 = 20;
 const EVENTS_PER_PAGE: u32 = 1000;
+const PARTITIONS_LISTED: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Kind {
+    /// One line for each fault or operation that stopped partitions.
+    Outage,
     /// First actives of a new cluster.
     Initial,
     /// Failovers.
@@ -30,6 +36,8 @@ pub(crate) enum Kind {
     Incident,
     /// Periods in which partitions processed nothing, such as Kafka outages.
     Standstill,
+    /// Changes of settings, partitions and the format level.
+    Operation,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -42,9 +50,12 @@ pub(crate) struct HistoryArgs {
     /// Show only this kind of change.
     #[arg(long, value_enum)]
     pub kind: Option<Kind>,
-    /// Number of events to show, newest first.
-    #[arg(short, value_name = "COUNT", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    pub n: u32,
+    /// Show only what began since then: a duration before now such as 7d, a date (UTC), or a time such as 2026-03-01T14:00:00Z.
+    #[arg(long, value_name = "TIME", value_parser = time::parse)]
+    pub since: Option<WallTime>,
+    /// Number of events to show, newest first [default: 20, or 1000 with --since].
+    #[arg(short, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub n: Option<u32>,
     /// Write the recovery times of the whole history to this HTML file.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["n", "verbose"])]
     pub report: Option<PathBuf>,
@@ -65,17 +76,40 @@ fn standstill_line(standstill: &Standstill) -> String {
     )
 }
 
-/// Merges events, incidents and standstills into one list, newest first.
+/// For example `244 ms  failover  hotspare-1: process_dead  partition 0, 1`.
+pub(crate) fn describe_outage(outage: &Outage) -> String {
+    let Outage { duration_ms: ms, cause, .. } = outage;
+    let took = if *ms < 10_000.0 { format!("{ms:.0} ms") } else { format!("{:.0} s", ms / 1000.0) };
+    let node = outage.node.as_ref().map(|node| format!("{node}: ")).unwrap_or_default();
+    let partitions = match Vec::from_iter(&outage.partitions) {
+        few if few.len() <= PARTITIONS_LISTED => format!("partition {}", list(&few)),
+        many => format!("{} partitions", many.len()),
+    };
+    format!("{took}  {}  {node}{cause}  {partitions}{}", outage.kind.name(), if outage.drill { "  drill" } else { "" })
+}
+
+fn operation_line(Operation { id, kind, by, reason, state, .. }: &Operation) -> String {
+    format!("operation   {id}  {}  by {by}  {}  {reason}", kind.name(), json_name(state)).trim_end().to_owned()
+}
+
+/// Merges the lists of a page into one, newest first.
 fn render_page(page: &HistoryDoc, verbose: bool) -> String {
     let mut text = String::new();
     let mut events = page.events.as_slice();
     let incidents = page.incidents.iter().map(|Incident { at, node, partition, kind, detail }| {
         (*at, format!("incident    partition {partition}  {node}  {}  {detail}", kind.name()))
     });
-    let mut lines: Vec<_> = incidents.chain(page.standstills.iter().map(|it| (it.at, standstill_line(it)))).collect();
+    // The event of a single switchover says it all.
+    let adds = |it: &&Outage| events.is_empty() || it.kind != OutageKind::Switchover || it.events.len() > 1;
+    let outages = page.outages.iter().filter(adds).map(|it| (it.at, format!("outage      {}", describe_outage(it))));
+    // Older nodes know no outages.
+    let standstills =
+        page.standstills.iter().filter(|_| page.outages.is_empty()).map(|it| (it.at, standstill_line(it)));
+    let operations = page.operations.iter().map(|it| (it.at, operation_line(it)));
+    let mut lines: Vec<_> = incidents.chain(outages).chain(standstills).chain(operations).collect();
     lines.sort_by_key(|(at, _)| std::cmp::Reverse(*at));
     for (at, line) in &lines {
-        let (newer, older) = events.split_at(events.iter().take_while(|event| event.at > *at).count());
+        let (newer, older) = events.split_at(events.iter().take_while(|event| event.at >= *at).count());
         text.push_str(&render(newer, verbose));
         writeln!(text, "    -  {at}  {line}").ok();
         events = older;
@@ -88,8 +122,20 @@ pub(crate) fn run(args: &HistoryArgs, out: &mut dyn Write) -> CommandResult {
     if let Some(file) = &args.report {
         return report(args, file, out);
     }
-    let reply = Client::new(&args.client).get(&path(args, args.n))?;
+    let limit = args.n.unwrap_or(if args.since.is_some() { EVENTS_PER_PAGE } else { EVENTS_DEFAULT });
+    let reply = get(args, &path(args, limit))?;
     print_reply(&reply, args.client.format, out, |page| render_page(page, args.verbose))
+}
+
+/// Requests a page, and applies `--since` to each of its lists.
+fn get(args: &HistoryArgs, path: &str) -> Result<Reply, Failure> {
+    let reply = Client::new(&args.client).get(path)?;
+    let Some(since) = args.since else { return Ok(reply) };
+    let mut page: serde_json::Map<String, Value> = reply.document()?;
+    let is_recent =
+        |entry: &Value| entry["at"].as_str().and_then(|at| at.parse().ok()).is_none_or(|at: WallTime| at >= since);
+    page.values_mut().filter_map(Value::as_array_mut).for_each(|list| list.retain(is_recent));
+    Ok(Reply { body: Value::Object(page).to_string(), ..reply })
 }
 
 fn path(args: &HistoryArgs, limit: u32) -> String {
@@ -106,17 +152,18 @@ fn path(args: &HistoryArgs, limit: u32) -> String {
 /// Reads the whole history, page by page, and writes the report.
 fn report(args: &HistoryArgs, file: &Path, out: &mut dyn Write) -> CommandResult {
     let client = Client::new(&args.client);
-    let mut events: Vec<HistoryEvent> = Vec::new();
+    let (mut events, mut standstills) = (Vec::<HistoryEvent>::new(), Vec::new());
     loop {
         let before = events.last().map_or_else(String::new, |last| format!("&before={}", last.seq));
-        let page: HistoryDoc = client.get(&(path(args, EVENTS_PER_PAGE) + &before))?.document()?;
+        let page: HistoryDoc = get(args, &(path(args, EVENTS_PER_PAGE) + &before))?.document()?;
+        standstills.extend(page.standstills);
         if page.events.is_empty() {
             break;
         }
         events.extend(page.events);
     }
     let status: StatusDoc = client.get("/v1/status")?.document()?;
-    let html = html::history::page(&status.cluster, &status.at.to_string(), &events);
+    let html = html::history::page(&status.cluster, &status.at.to_string(), &events, &standstills);
     if let Err(error) = std::fs::write(file, html) {
         return Err(Failure::new(Exit::Error, format!("cannot write {}: {error}", file.display())));
     }
@@ -140,9 +187,9 @@ pub(crate) fn render(events: &[HistoryEvent], verbose: bool) -> String {
 fn line(text: &mut String, event: &HistoryEvent) {
     let (kind, result) = (json_name(event.kind), json_name(event.result));
     let from = event.from.as_ref().map_or("none", |from| &from.slot.0);
-    let total = event.total_ms.map_or_else(|| "?".to_owned(), |ms| format!("{ms:.1}ms"));
+    let total = event.downtime_ms().or(event.total_ms).map_or_else(|| "?".to_owned(), |ms| format!("{ms:.1}ms"));
     let drill = if event.drill { "  drill" } else { "" };
-    let false_positive = if event.false_positive { "  false positive" } else { "" };
+    let false_positive = if event.false_positive && !event.drill { "  false positive" } else { "" };
     writeln!(
         text,
         "{:>5}  {}  {kind:<10}  partition {}  epoch {}  {from} → {}  {}  {result}  {total}{drill}{false_positive}",
@@ -249,9 +296,12 @@ mod tests {
             events: vec![HistoryEvent { seq: 119, at: at(2), ..event() }, event()],
             incidents: vec![incident],
             standstills: Vec::new(),
+            outages: Outage::all([&event()], []),
+            operations: Vec::new(),
         };
         let text = render_page(&history, false);
-        assert_eq!(text.lines().map(|line| line[..5].trim()).collect::<Vec<_>>(), ["119", "-", "118"]);
+        assert_eq!(text.lines().map(|line| line[..5].trim()).collect::<Vec<_>>(), ["119", "-", "118", "-"]);
+        assert!(text.ends_with("outage      46 ms  failover  hotspare-1: process_dead  partition 3\n"), "{text}");
         assert!(text.contains("incident    partition 1  hotspare-0  changelog_reseeded  window 14:00"), "{text}");
     }
 

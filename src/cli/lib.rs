@@ -1,6 +1,7 @@
 //! The `hotspare` command: parses arguments, calls the other crates and prints the results.
 
 mod arguments;
+mod config_arguments;
 mod config_check;
 mod config_diff;
 mod config_init;
@@ -10,8 +11,10 @@ mod drill;
 mod failure;
 mod generate;
 mod help;
+mod hints;
 mod history;
 mod kafka;
+mod local;
 mod members;
 mod operate;
 mod outputs;
@@ -19,6 +22,7 @@ mod parser;
 mod printable;
 mod recompute;
 mod recover;
+mod signals;
 mod sizing;
 mod state;
 mod status;
@@ -57,12 +61,14 @@ fn run(command: Command, mut parser: clap::Command, out: &mut dyn Write, err: &m
     match command {
         // Return only an exit code, because the node has already logged any error.
         Command::Node(config) => Ok(hotspare_node::run_process(config.load()?).map_or(Exit::Error, |()| Exit::Done)),
+        Command::Local { config, command } => block_on(local::run(command, &config, out)),
         Command::Try(args) => try_sample::run(&args, err),
         Command::Config { command } => match command {
             ConfigCommand::Init(args) => config_init::run(&args, &mut io::stdout(), err),
             ConfigCommand::Check { config, command } => config_check::run(&command, &config.load()?, out),
+            ConfigCommand::Show(config) => config_diff::show(&config.load()?, out, err),
             ConfigCommand::Diff(config) => config_diff::run(&config.load()?, out),
-            ConfigCommand::Apply { config, common } => config_diff::apply(&config.load()?, &common, out, err),
+            ConfigCommand::Apply { config, common } => config_diff::apply(&config.load()?, &common, out, err, confirm),
         },
         Command::Windows(args) => windows::run(&args, out, err),
         Command::Status(args) => status::run(&args, out, err),
@@ -75,7 +81,7 @@ fn run(command: Command, mut parser: clap::Command, out: &mut dyn Write, err: &m
         Command::AdoptPartitions { config, common } => topics::adopt(&config.load()?, &common, out, err),
         Command::Topics { config, command } => topics::run(&command, &config.load()?, out, &confirm),
         Command::DeadLetters { config, command } => dead_letters::run(command, &config.load()?, out),
-        Command::Outputs { config, command } => outputs::run(command, &config.load()?, out, err),
+        Command::Outputs { config, command } => outputs::run(&command, &config.load()?, out, err),
         Command::State { config, command } => match command {
             StateCommand::Inspect { path } => state::inspect(&path, out),
             StateCommand::Kafka(command) => state::run(&command, &config.load()?, out, confirm),
@@ -84,7 +90,7 @@ fn run(command: Command, mut parser: clap::Command, out: &mut dyn Write, err: &m
         Command::Recompute { config, command } => recompute::run(command, &config.load()?, err),
         Command::Verify(args) => block_on(verify::run(&args, out, err)),
         Command::Demo(args) => block_on(demo::run(&args, out, err)),
-        Command::Drill { config, command } => block_on(drill::run(&command, config.load()?, out, err)),
+        Command::Drill { config, command } => block_on(drill::run(&command, &config, out, err)),
         Command::Generate(args) => block_on(generate::run(&args, out, err)),
         Command::Completions { shell } => {
             clap_complete::generate(shell, &mut parser, "hotspare", &mut io::stdout());

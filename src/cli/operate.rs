@@ -23,7 +23,7 @@ const LONG_POLL: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct OperationArgs {
     #[command(flatten)]
-    client: ClientArgs,
+    pub client: ClientArgs,
     /// Reason to record in the history.
     #[arg(long, value_name = "TEXT", default_value = "")]
     reason: String,
@@ -66,6 +66,9 @@ pub(crate) fn run(command: &Command<OperationArgs>, out: &mut dyn Write, err: &m
         writeln!(err, "{}", hotspare_replica::amendment::MIRROR_WARNING)?;
     }
     let args = command.flags();
+    if let Command::ResetDevice { request, .. } = command {
+        crate::windows::warn_if_unknown(&args.client, &request.device, err)?;
+    }
     let (path, body) = command.encode(&args.reason, args.dry_run);
     args.post(path, &body, out, err)
 }

@@ -5,12 +5,14 @@ use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _, FromArgMatches as _, value_parser};
+use hotspare_api::Exit;
 use hotspare_api::operations::ROUTES;
 use hotspare_config::{Config, DEFAULT_PATH};
 
-use crate::arguments::{Arguments, ConfigArguments};
+use crate::arguments::Arguments;
+use crate::config_arguments::ConfigArguments;
 use crate::failure::Failure;
-use crate::help;
+use crate::{help, hints};
 
 /// The configuration file if none is named and [`DEFAULT_PATH`] does not exist.
 const LOCAL_PATH: &str = "hotspare.toml";
@@ -21,7 +23,7 @@ pub(crate) fn parser() -> Command {
     let is_local = !Path::new(DEFAULT_PATH).exists() && Path::new(LOCAL_PATH).exists();
     let root = change_argument(root, "config", &|config| {
         let has_default = !config.get_default_values().is_empty();
-        let config = config.env("HOTSPARE_CONFIG").value_name("FILE");
+        let config = config.short('c').env("HOTSPARE_CONFIG").value_name("FILE");
         if has_default && is_local { config.default_value(LOCAL_PATH) } else { config }
     });
     help::with_groups_and_examples(root.mut_subcommands(require_reason))
@@ -47,7 +49,16 @@ fn change_argument(command: Command, id: &str, change: &dyn Fn(Arg) -> Arg) -> C
 
 /// Parses the arguments of this process. Exits if they are invalid.
 pub(crate) fn parse(parser: Command) -> Result<Arguments, Failure> {
-    let mut matches = parser.clone().get_matches();
+    let mut matches = parser.clone().try_get_matches().map_err(|error| {
+        let words: Vec<_> = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
+        match hints::hint(&parser, &words).filter(|_| error.use_stderr()) {
+            Some(hint) => Failure::new(
+                Exit::Usage,
+                format!("{}\n\nDid you mean: {hint}", error.to_string().lines().next().unwrap_or_default()),
+            ),
+            None => error.exit(),
+        }
+    })?;
     if let Some(config) = config_for_server(&matches) {
         let server: &str = server_of(&config.load()?).leak();
         matches = change_argument(parser, "servers", &|servers| servers.default_value(server)).get_matches();

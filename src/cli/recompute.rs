@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use hotspare_api::Exit;
+use hotspare_api::{Exit, time};
 use hotspare_config::Config;
 use hotspare_types::WallTime;
 use hotspare_validation::recompute::{self, Options, RecomputeError, Report};
@@ -16,11 +16,12 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RecomputeArgs {
-    /// Start of the range in event time, such as 2026-03-01T00:00:00Z. Every window that overlaps the range is computed whole.
-    #[arg(long, value_name = "TIME")]
+    /// Start of the range in event time, such as 2026-03-01T00:00:00Z, or 2h for two hours ago. Every window that overlaps the range
+    /// is computed whole.
+    #[arg(long, value_name = "TIME", value_parser = time::parse)]
     from: WallTime,
     /// End of the range, exclusive.
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, value_name = "TIME", value_parser = time::parse, default_value = "now")]
     to: WallTime,
     /// Only the windows of this device. May be given several times.
     #[arg(long, value_name = "NAME")]

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use hotspare_api::Exit;
 use hotspare_config::DEFAULT_PATH;
-use hotspare_system::wall_clock_ms;
-use hotspare_types::units::Timespan;
+use hotspare_types::WallTime;
 use hotspare_types::{Offset, PartitionId};
 use hotspare_validation::verify;
 use hotspare_validation::verify::{ComparedTopics, Options, VerifyError, show};
@@ -52,10 +51,10 @@ pub(crate) struct VerifyArgs {
     /// Compare only windows with input before this offset. The changelog is then not compared.
     #[arg(long, value_name = "now|OFFSET", default_value = "now", value_parser = to)]
     pub to: Bound,
-    /// Check only this recent period, such as 1h. The starting state comes from the changelog, so compaction limits how
-    /// far back the check can go.
-    #[arg(long, value_name = "DURATION")]
-    pub since: Option<Timespan>,
+    /// Check only the period since this time, or since a duration before now such as 1h. The starting state comes from the
+    /// changelog, so compaction limits how far back the check can go.
+    #[arg(long, value_name = "TIME", value_parser = hotspare_api::time::parse)]
+    pub since: Option<WallTime>,
     /// Folder for saved states. The check resumes from the last successful check that used this folder. Regular checks
     /// thus cover all input, even with short retention.
     #[arg(long, value_name = "DIR")]
@@ -95,7 +94,7 @@ impl VerifyArgs {
             partitions: (!partitions.is_empty()).then_some(partitions),
             from: self.from,
             to: self.to,
-            since_ms: self.since.map(|since| wall_clock_ms().saturating_sub_unsigned(since.as_ms())),
+            since_ms: self.since.map(|since| since.0),
             states: self.states.clone(),
             against: ComparedTopics {
                 output: has(Part::Output),

@@ -1,5 +1,6 @@
 //! `hotspare windows`.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 
 use hotspare_api::Exit;
@@ -10,6 +11,8 @@ use hotspare_types::units::{Timespan, age};
 
 use crate::failure::{CommandResult, Failure};
 use crate::table::{Align, list, or_unknown, table};
+
+const SIMILAR_SHOWN: usize = 3;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct WindowsArgs {
@@ -37,9 +40,36 @@ pub(crate) fn run(args: &WindowsArgs, out: &mut dyn Write, err: &mut dyn Write) 
         return Ok(Exit::Error);
     }
     if found.partitions.iter().all(|partition| partition.windows.is_empty()) {
-        writeln!(err, "{:?} has no open window. `hotspare outputs` prints closed windows", args.device)?;
+        let similar = similar_devices(&args.client, &args.device);
+        writeln!(err, "{:?} has no open window. `hotspare outputs` prints closed windows{similar}", args.device)?;
     }
     Ok(Exit::Done)
+}
+
+/// Warns that an operation names a device without open windows, which is probably misspelled.
+pub(crate) fn warn_if_unknown(client: &ClientArgs, device: &str, err: &mut dyn Write) -> std::io::Result<()> {
+    let query = WindowsArgs {
+        client: client.clone(),
+        device: device.to_owned(),
+        metric: None,
+        max_age: Timespan::from_secs(3600),
+    };
+    if find(&query).is_ok_and(|found| found.complete && found.partitions.iter().all(|it| it.windows.is_empty())) {
+        writeln!(err, "warning: {device:?} has no open window{}", similar_devices(client, device))?;
+    }
+    Ok(())
+}
+
+/// A sentence with the most similar names on the first page of open windows, or nothing.
+fn similar_devices(client: &ClientArgs, device: &str) -> String {
+    let partitions = get_windows(client, "/v1/windows?max_age=1h").map(|found| found.partitions).unwrap_or_default();
+    let windows =
+        partitions.iter().flat_map(|it| &it.windows).filter_map(|it| serde_json::from_str::<WindowDoc>(it.get()).ok());
+    let names: BTreeSet<_> = windows.map(|window| window.device).filter(|name| name != device).collect();
+    let mut names = Vec::from_iter(names);
+    names.sort_by_cached_key(|name| strsim::levenshtein(&name.to_lowercase(), &device.to_lowercase()));
+    let nearest: Vec<_> = names.iter().take(SIMILAR_SHOWN).map(|name| format!("{name:?}")).collect();
+    if nearest.is_empty() { String::new() } else { format!(". The most similar devices: {}", list(&nearest)) }
 }
 
 fn find(args: &WindowsArgs) -> Result<WindowsDoc, ClientError> {

@@ -205,6 +205,13 @@ pub fn load_with_validator(
     })
 }
 
+/// Validates the text of a configuration that is yet to be saved in the current folder.
+pub fn check_text(text: &str) -> Result<(), ConfigErrors> {
+    load_text(Some(Path::new("the new file")), text, &[], &[], |_, _| Ok(()))
+        .map(drop)
+        .map_err(|errors| ConfigErrors { errors })
+}
+
 fn load_text(
     path: Option<&Path>,
     text: &str,
@@ -282,10 +289,12 @@ fn set_from_env<'a>(sources: &mut Sources<'a>, env: &'a [(String, String)]) {
 }
 
 fn set_from_flags<'a>(sources: &mut Sources<'a>, sets: &'a [String], errors: &mut Vec<ConfigError>) {
+    // As in a file, a Kafka property may be quoted.
+    let unquoted = |part: &str| part.trim_matches(['"', '\'']).to_owned();
     for set in sets {
         let parts = set
             .split_once('=')
-            .map(|(key, value)| (key.trim(), key.trim().split('.').map(str::to_owned).collect::<Vec<String>>(), value));
+            .map(|(key, value)| (key.trim(), key.trim().split('.').map(unquoted).collect::<Vec<String>>(), value));
         match parts {
             Some((key, parts, value)) if parts.len() >= 2 && parts.iter().all(|part| !part.is_empty()) => {
                 sources.set(&path_of(parts), value, Origin::Flag(key.to_owned()));

@@ -40,9 +40,14 @@ impl<'a> Sources<'a> {
         if !errors.is_empty() {
             let to_error = |error: &toml::de::Error| {
                 let span = error.span().unwrap_or(0..0);
-                let hint = quotes_hint(text, span.start);
+                let is_duplicate = error.message().contains("duplicate key");
+                let hint = if is_duplicate {
+                    "; an earlier line has it too, so join the two"
+                } else {
+                    quotes_hint(text, span.start)
+                };
                 ConfigError {
-                    key: String::new(),
+                    key: text.get(span.clone()).filter(|_| is_duplicate).unwrap_or_default().to_owned(),
                     origin: sources.origin(&span),
                     message: format!("invalid TOML: {}{hint}", error.message()),
                 }

@@ -226,7 +226,10 @@ fn broken_toml_is_reported_with_its_line() {
         "hotspare.toml:2: invalid TOML: string values must be quoted, expected literal string"
     );
     let twice = load_with("[cluster]\nname = \"a\"\nname = \"b\"\n", &[], &[]).unwrap_err().to_string();
-    assert_eq!(twice, "hotspare.toml:3: invalid TOML: duplicate key");
+    assert_eq!(
+        twice,
+        "hotspare.toml:3: name: invalid TOML: duplicate key; an earlier line has it too, so join the two"
+    );
 }
 
 #[test]
@@ -338,4 +341,14 @@ fn a_variable_or_flag_never_replaces_a_list_of_tables() {
     for index in ["HOTSPARE_WINDOW__SIZE", "--set window.grace"] {
         assert!(errors.contains(index) && errors.contains("so only the file can set it"), "{errors}");
     }
+}
+
+#[test]
+fn a_duplicate_key_is_named_and_a_flag_may_quote_a_property() {
+    let parse = |text, sets: &[String]| {
+        crate::parse_tables(Some("a.toml".as_ref()), text, std::iter::empty(), sets, &["kafka"])
+    };
+    let error = parse("[input]\ntopic = 'a'\n[input]\n", &[]).unwrap_err().to_string();
+    assert!(error.starts_with("a.toml:3: input: invalid TOML: duplicate key; an earlier line"), "{error}");
+    assert_eq!(parse("", &["kafka.properties.\"bootstrap.servers\"=k:1".to_owned()]).unwrap().kafka.servers(), "k:1");
 }

@@ -93,7 +93,8 @@ pub(super) enum RequestError {
     #[error("{what} for \"{of}\" not done within {waited_ms} ms: {error}")]
     RetriesExhausted { what: &'static str, of: String, waited_ms: u128, error: ResponseError },
     #[error(
-        "the broker {address} supports {what} versions {theirs}, but hotspare needs {ours}. Repair: Kafka 2.8 or newer"
+        "the broker {address} supports {what} versions {theirs}, but hotspare needs {ours}. {}",
+        version_repair(address)
     )]
     Versions { address: String, what: &'static str, ours: String, theirs: String },
     /// An operator must fix a property, a certificate or the credentials.
@@ -217,6 +218,14 @@ pub fn forbidden(what: &'static str, of: &str, code: i32) -> Option<LogError> {
 
 /// The bootstrap servers and, if known, the user name of this process. They complete the command that grants a missing ACL.
 pub static LOGIN: OnceLock<(String, Option<String>)> = OnceLock::new();
+
+fn version_repair(address: &str) -> &'static str {
+    if address.contains(".servicebus.") {
+        "Azure Event Hubs does not offer this version, so hotspare cannot work with it. Repair: use Kafka 2.8 or newer"
+    } else {
+        "Repair: Kafka 2.8 or newer. Some Kafka-compatible services, such as Azure Event Hubs, do not offer this version"
+    }
+}
 
 /// The command that grants the missing ACL.
 fn repair(what: &str, of: &str, error: ResponseError) -> String {

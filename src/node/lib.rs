@@ -105,6 +105,7 @@ impl Replicas for Reporter {
             disk_failed = disk_failed.take().or_else(|| status.checkpoint_problem.clone());
             sizes.add(status);
         });
+        let settings_differ = in_force.iter().any(|hash| *hash != self.semantics_hash);
         NodeReport {
             warnings: capacity::warnings(&self.slot, limits.into_iter(), sizes.memory_usage()),
             partitions_of_input: self.watch.partitions(),
@@ -116,7 +117,8 @@ impl Replicas for Reporter {
             stopping: self.health.is_stopping(),
             semantics_hash: in_force.first().copied().unwrap_or(self.semantics_hash),
             rules: hotspare_windows::settings::program_rules(),
-            settings_differ: in_force.iter().any(|hash| *hash != self.semantics_hash),
+            settings_differ,
+            configured_hash: settings_differ.then_some(self.semantics_hash),
             config_hash: self.config_hash,
             kafka_problem_code: kafka_problem.as_ref().map(|problem| problem.code),
             kafka_problem: kafka_problem.map(|problem| problem.text),

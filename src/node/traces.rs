@@ -139,7 +139,7 @@ impl SpanBuilder {
             }
         }
         if is_successor {
-            let end_ms = event.total_ms.map_or(at_ms, |total_ms| begin_ms + total_ms);
+            let end_ms = at_ms.max(begin_ms + event.total_ms.unwrap_or(0.0));
             spans.push(self.span(event, "", begin_ms, end_ms));
         }
         spans

@@ -15,7 +15,7 @@ use crate::machine::Replica;
 /// How long a query waits for the replica's task.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time limit for reading the tail of the changelog.
-const TAIL_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const TAIL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pending queries of one replica.
 pub(crate) struct Queries<M: StateMachine> {

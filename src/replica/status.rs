@@ -15,9 +15,10 @@ use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId, Role};
 pub use input::InputStatus;
 pub use replica::{Activity, PromotionBar, RECENT_PERIOD, ReplicaStatus};
+use tokio::time::timeout;
 
 use crate::machine::DigestChecks;
-use crate::queries::{DatedResponse, Queries, QueryError};
+use crate::queries::{DatedResponse, Queries, QueryError, TAIL_TIMEOUT};
 
 /// The max number of incidents queued for the next heartbeat. Further incidents are only logged and counted.
 const QUEUED_INCIDENTS_MAX: usize = 1_024;
@@ -99,7 +100,10 @@ impl<M: StateMachine> Statuses<M> {
         }
         let now = Instant::now();
         if caught_up_at.is_none_or(|at| at.elapsed() > max_age)
-            && matches!(replica.queries.is_caught_up(&*log, partition, applied).await, Ok(true))
+            && matches!(
+                timeout(TAIL_TIMEOUT, replica.queries.is_caught_up(&*log, partition, applied)).await,
+                Ok(Ok(true))
+            )
         {
             caught_up_at = Some(now);
             replica.update(|status| status.caught_up_at = status.caught_up_at.max(caught_up_at));

@@ -10,29 +10,27 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{DemoCluster, client_args};
+use cluster::DemoCluster;
 use hotspare_config::Config;
 use hotspare_kafka::{Admin, LogError, NewTopic};
 use options::LoadPlan;
 pub use options::Options;
 pub use report::Report;
-use rustix::process::Signal;
 
 use crate::drill::DrillError;
 use crate::drill::client::ClusterClient;
 use crate::drill::engine::{Drill, poll};
 use crate::generate::feed::spawn_feed;
 use crate::generate::replay::{Mapping, Pace, Readings, Replay, ReplayError};
-use crate::local::{LocalNode, Port, start_prometheus};
+use crate::local::supervisor::{Tokens, client_args, shut_down, supervise};
+use crate::local::{LocalNode, start_with_shipped_rules};
 use crate::outage::OutageReader;
 use crate::verify;
 
 const SAMPLE: &str = include_str!("../../tests/data/iot-telemetry/raw_data_large.json");
-const ALERT_RULES: &str = include_str!("../../deploy/prometheus/hotspare.yml");
 const KAFKA_TIMEOUT: Duration = Duration::from_secs(5);
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// An error that prevents a verdict.
 #[derive(Debug, thiserror::Error)]
@@ -54,8 +52,8 @@ pub enum DemoError {
     Drill { source: Box<DrillError>, logs: String },
 }
 
-/// Runs the demo and blocks until it ends. Keeps the topics and files if the verdict is `fail`.
-pub fn run(options: &Options) -> Result<Report, DemoError> {
+/// Runs the demo and blocks until it ends. Calls `show` with the verdict. Keeps the topics and files if that is `fail`.
+pub fn run(options: &Options, show: &mut dyn FnMut(&Report)) -> Result<Report, DemoError> {
     let admin = || Admin::new(&options.kafka.clients(&options.name), KAFKA_TIMEOUT);
     let input =
         NewTopic { name: options.input(), partitions: options.partitions, replication_factor: 1, settings: vec![] };
@@ -66,7 +64,7 @@ pub fn run(options: &Options) -> Result<Report, DemoError> {
         }
         Err(error) => return Err(DemoError::Kafka(error)),
     }
-    let result = run_cluster(options);
+    let result = run_cluster(options, show);
     let keeps_topics = options.keep || result.as_ref().is_ok_and(|report| !report.is_pass());
     if !keeps_topics && let Err(error) = admin().delete(&options.topics().each_ref().map(String::as_str)) {
         tracing::warn!(%error, "cannot delete the demo's topics");
@@ -74,7 +72,7 @@ pub fn run(options: &Options) -> Result<Report, DemoError> {
     result
 }
 
-fn run_cluster(options: &Options) -> Result<Report, DemoError> {
+fn run_cluster(options: &Options, show: &mut dyn FnMut(&Report)) -> Result<Report, DemoError> {
     let readings = match &options.data {
         Some(file) => Readings::load(std::slice::from_ref(file), &Mapping::default())?,
         None => Readings::parse(SAMPLE, &Mapping::default())?,
@@ -85,26 +83,38 @@ fn run_cluster(options: &Options) -> Result<Report, DemoError> {
     let config = config.map_err(|errors| io::Error::other(errors.to_string()))?;
     cluster.local.nodes.iter_mut().try_for_each(LocalNode::spawn)?;
     cluster.screen.event(format!("started {} nodes of cluster {}", options.nodes, options.name));
-    let _prometheus = if options.prometheus {
-        let (port, targets) = (Port::try_reserve()?, client_args(&cluster.local.nodes).servers);
-        cluster.screen.event(format!("prometheus shows graphs and alerts at http://{}", port.address()));
-        Some((start_prometheus(&cluster.local.dir().join("prometheus"), &port, &targets, ALERT_RULES, 2)?, port))
-    } else {
-        None
-    };
+    let DemoCluster { local, screen, .. } = &mut cluster;
+    let prometheus = || start_with_shipped_rules(local.dir(), &local.nodes, &mut |line| screen.event(line));
+    let _prometheus = options.prometheus.then(prometheus).transpose()?;
+    let replay = || Replay::new(readings.clone(), Pace::Rate(options.rate), plan.copies, true);
     let tail = |node: &LocalNode| format!("--- end of the log of {}\n{}\n", node.slot, node.log_tail(15));
-    let mut report = run_drill(&mut cluster, &config, readings, plan).map_err(|error| match error {
+    let mut report = run_drill(&mut cluster, &config, replay(), plan).map_err(|error| match error {
         DrillError::Interrupted => DemoError::Interrupted,
         error => DemoError::Drill { source: Box::new(error), logs: cluster.local.nodes.iter().map(tail).collect() },
     })?;
     report.kept = (options.keep || !report.is_pass()).then(|| cluster.local.keep().to_owned());
+    show(&report);
+    if options.stay && report.is_pass() {
+        stay(&mut cluster, &config, replay().after(report.load.sent))?;
+    }
     Ok(report)
+}
+
+/// Starts the nodes and the load again, and keeps them running until the demo is stopped.
+fn stay(cluster: &mut DemoCluster<'_>, config: &Config, replay: Replay) -> io::Result<()> {
+    let tokens = Tokens::in_folder(cluster.local.dir())?;
+    for node in &mut cluster.local.nodes {
+        let sets = [format!("auth.tokens_file={}", tokens.for_nodes.display()), "drill.enabled=true".to_owned()];
+        node.command.extend(sets.into_iter().flat_map(|set| ["--set".to_owned(), set]));
+    }
+    let _load = spawn_feed(replay, config)?;
+    supervise(&mut cluster.local.nodes, config, &tokens, &cluster.options.stop, &mut |line| cluster.screen.event(line))
 }
 
 fn run_drill(
     cluster: &mut DemoCluster<'_>,
     config: &Config,
-    readings: Readings,
+    replay: Replay,
     plan: LoadPlan,
 ) -> Result<Report, DrillError> {
     let options = cluster.options;
@@ -118,7 +128,6 @@ fn run_drill(
     drill.wait_recovered()?;
     drill.target.screen.event("all nodes are ready, all partitions have an active and warm standbys");
 
-    let replay = Replay::new(readings, Pace::Rate(options.rate), plan.copies, true);
     drill.target.load = Some(spawn_feed(replay, config)?);
     drill.target.screen.event(format!("load: {} records a second by {} devices", options.rate, plan.devices));
     drill.expect_outputs()?;
@@ -146,10 +155,7 @@ fn run_drill(
     cluster.screen.event(format!("verified: {}", verify.counts()));
 
     cluster.screen.event("SIGTERM to all nodes");
-    let nodes = &mut cluster.local.nodes;
-    nodes.iter_mut().for_each(|node| _ = node.signal(Signal::TERM));
-    poll(&options.stop, SHUTDOWN_TIMEOUT, || Ok(!nodes.iter_mut().any(LocalNode::is_running)))?;
-    let exit_codes = nodes.iter_mut().map(|node| node.reap()?.code()).collect();
+    let exit_codes = shut_down(&mut cluster.local.nodes);
     Ok(Report { options: options.clone(), plan, kills, broker_restarts, load, verify, exit_codes, kept: None })
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod engine;
 mod lease;
 mod page;
 pub(crate) mod preflight;
+mod progress;
 mod remote;
 pub(crate) mod report;
 mod run;

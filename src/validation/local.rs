@@ -1,8 +1,10 @@
-//! A cluster of `hotspare node` processes on this machine. The demo and the test harness both start their nodes here.
+//! A cluster of `hotspare node` processes on this machine. `hotspare local`, the demo and the test harness all start their nodes here.
 
+pub mod from_file;
 mod node;
 mod port;
 mod prometheus;
+pub(crate) mod supervisor;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,6 +15,7 @@ use hotspare_system::wall_clock_ms;
 pub use node::{LocalNode, tail_of};
 pub use port::Port;
 pub use prometheus::start_prometheus;
+pub(crate) use prometheus::start_with_shipped_rules;
 use tempfile::TempDir;
 use toml::{Table, Value, toml};
 

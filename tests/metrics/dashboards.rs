@@ -1,22 +1,30 @@
-//! After known faults, the dashboards' queries on a real Prometheus return the figures of the history.
+//! After known faults, the history agrees with an outside observer. The status, a drill and the dashboards' queries on a real
+//! Prometheus return the figures of the history.
 
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::node::Node;
 use hotspare_harness::records::Rec;
 use hotspare_harness::{WITHIN, skip, wait_until_or_explain};
 use hotspare_types::WallTime;
 use serde_json::Value;
 
 use super::prometheus::{Prometheus, panels};
+use crate::drill::{Drill, TOKEN};
 
 /// The default windows and outputs, and timers under which only the injected faults cause failovers.
 const CONFIG: &str = r#"
 window.size = "1h"
 replication.standbys = 2
-failover = { suspect_after = "10s", stuck_after = "30s", stalled_after = "10s" }
+failover = { suspect_after = "10s", stuck_after = "30s", stalled_after = "10s", objective = "60s", objective_silent = "60s" }
+planner.rebalance = false
+drill.enabled = true
 "#;
+/// How long before a fault the last sign of life may lie on a busy machine.
+const LAST_SIGN: Duration = Duration::from_secs(2);
 
 fn number(value: &Value) -> f64 {
     value.as_f64().unwrap_or_else(|| panic!("{value} is not a number"))
@@ -41,17 +49,78 @@ fn wait_status(cluster: &mut TestCluster<'_>, what: &str, check: impl Fn(&Value)
     })
 }
 
-fn kill_an_active(cluster: &mut TestCluster<'_>) {
+fn outages(cluster: &TestCluster<'_>) -> Vec<Value> {
+    let history = cluster.nodes[0].http_get("/v1/history?kind=outage").expect("a response").json();
+    history["outages"].as_array().expect("a list").clone()
+}
+
+/// Applies a fault, which returns for how long it has kept all partitions from working. The fault must become one outage of all
+/// partitions that is at least that long, and at most as long as the test has waited. Returns that outage.
+fn observe(cluster: &mut TestCluster<'_>, cause: &str, fault: impl FnOnce(&mut TestCluster<'_>) -> Duration) -> Value {
     wait_status(cluster, "the cluster is healthy", |status| status["health"] == "ok");
-    let active = cluster.wait_active(0, WITHIN);
-    cluster.nodes[active].kill9();
-    cluster.wait_active(0, WITHIN);
-    cluster.nodes[active].start();
-    wait_status(cluster, "the node is back", |status| status["health"] == "ok");
+    // A node that stops a moment before the others still hands its partitions over.
+    let faults = |cluster: &TestCluster<'_>| {
+        Vec::from_iter(outages(cluster).into_iter().filter(|it| it["kind"] != "switchover"))
+    };
+    let (before, start) = (faults(cluster).len(), Instant::now());
+    let down = fault(cluster);
+    let status = wait_status(cluster, &format!("the status has the outage {cause}"), |status| {
+        let outage = &status["last_outages"][0];
+        let is_whole =
+            outage["partitions"][1] == 1 && (cause == "kafka_unreachable" || outage["events"][1].is_number());
+        status["health"] == "ok" && outage["cause"] == cause && is_whole
+    });
+    let (waited, outages) = (start.elapsed(), faults(cluster));
+    let duration = Duration::from_secs_f64(number(&outages[0]["duration_ms"]) / 1000.0);
+    assert!((down..=waited + LAST_SIGN).contains(&duration), "{down:?} to {waited:?}: {}", outages[0]);
+    assert_eq!((outages.len(), &status["last_outages"][0]["at"]), (before + 1, &outages[0]["at"]), "{outages:?}");
+    outages[0].clone()
+}
+
+/// Moves both partitions to a node that has neither. That must cost their pauses, and nothing else.
+fn gather_actives(cluster: &mut TestCluster<'_>) {
+    wait_status(cluster, "the cluster is healthy", |status| status["health"] == "ok");
+    let actives = [0, 1].map(|partition| cluster.wait_active(partition, WITHIN));
+    let to = (0..3).find(|node| !actives.contains(node)).expect("a node without actives");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
+    command.args([
+        "switchover",
+        "0",
+        "1",
+        "--wait",
+        "2m",
+        "--to",
+        &cluster.nodes[to].slot,
+        "--server",
+        &cluster.nodes[0].http,
+    ]);
+    let output = command.arg("--token-file").arg(cluster.dir().join("token")).output().expect("the command runs");
+    assert!(output.status.success(), "{output:?}");
+    let events = cluster.history();
+    let pause_ms = events.iter().rev().take(2).map(|event| number(&event["pause_ms"])).sum::<f64>();
+    let moves = outages(cluster).into_iter().take_while(|outage| outage["kind"] == "switchover");
+    assert!((moves.map(|outage| number(&outage["unavailable_ms"])).sum::<f64>() - pause_ms).abs() < 1e-6, "{events:?}");
+}
+
+/// Ends all nodes, and starts them again a while later.
+fn restart_all(cluster: &mut TestCluster<'_>, end: fn(&mut Node)) -> Duration {
+    const DOWN: Duration = Duration::from_secs(3);
+    // Nodes that are frozen cannot react to each other's end.
+    cluster.nodes.iter_mut().for_each(Node::sigstop);
+    cluster.nodes.iter_mut().for_each(end);
+    for node in cluster.nodes.iter_mut().filter(|node| node.pid().is_some()) {
+        node.sigcont();
+    }
+    cluster.wait_until("all nodes have ended", WITHIN, |cluster| {
+        (!cluster.nodes.iter_mut().any(|it| it.is_running())).then_some(())
+    });
+    std::thread::sleep(DOWN);
+    cluster.nodes.iter_mut().for_each(Node::start);
+    DOWN
 }
 
 /// Stops the broker, which must be one problem, no failover, and a standstill of both partitions.
-fn interrupt_kafka(cluster: &mut TestCluster<'_>) {
+fn interrupt_kafka(cluster: &mut TestCluster<'_>) -> Duration {
     let events = cluster.history().len();
     cluster.broker.kill9();
     let stopped = wait_status(cluster, "all nodes respond", |_| true);
@@ -65,25 +134,35 @@ fn interrupt_kafka(cluster: &mut TestCluster<'_>) {
         status["health"] == "ok" && lost_s >= 2.0 * (unix_s(&down["at"]) - unix_s(&stopped["at"]))
     });
     assert_eq!(cluster.history()[events..], [] as [Value; 0]);
+    Duration::from_secs_f64(unix_s(&down["at"]) - unix_s(&stopped["at"]))
 }
 
 /// Lists the queries whose results differ from the history.
 fn differences(cluster: &TestCluster<'_>, prometheus: &Prometheus) -> Vec<String> {
     let events = cluster.history();
-    let failovers = || events.iter().filter(|event| event["kind"] == "failover" && event["result"] != "withheld");
-    let durations_s: Vec<f64> = failovers().filter_map(|event| Some(event["total_ms"].as_f64()? / 1000.0)).collect();
-    let history = cluster.nodes[0].http_get("/v1/history?kind=standstill").expect("a response").json();
-    let standstills = history["standstills"].as_array().expect("a list").iter();
-    let standstills_s = standstills.map(|it| (number(&it["unavailable_ms"]) - number(&it["overlap_ms"])) / 1000.0);
-    let lost_s = standstills_s.sum::<f64>() + durations_s.iter().sum::<f64>();
-    let slowest_s = durations_s.iter().copied().fold(0.0, f64::max);
+    let outages = outages(cluster);
+    let seconds = |outage: &Value, field: &str| number(&outage[field]) / 1000.0;
+    let [failover] = outages.iter().filter(|outage| outage["kind"] == "failover").collect::<Vec<_>>()[..] else {
+        return vec![format!("there was one kill, but the outages are {outages:?}")];
+    };
+    let (slowest_s, lost_s) =
+        (seconds(failover, "duration_ms"), outages.iter().map(|it| seconds(it, "unavailable_ms")).sum());
+    let stop = outages.iter().find(|outage| outage["kind"] == "standstill").expect("a standstill");
+    let promotions = events.iter().filter(|event| event["kind"] != "initial" && event["result"] != "withheld");
     let age_s = format!("(min(timestamp(hotspare_availability_ratio)) - {})", unix_s(&events[0]["at"]));
     let expected = [
         (format!("max({})", panel("Slowest failover against objectives")), slowest_s, 1e-6),
-        (panel("Last failover took"), *durations_s.last().expect("a failover"), 1e-6),
-        (format!("sum({})", panel("Failovers and switchovers in the last hour")), failovers().map(|_| 1.0).sum(), 0.0),
-        // The upper median of one or two failovers, as a share of the objective.
-        (format!("{} * 0.25", panel("A death, against its objective")), slowest_s, 0.05),
+        (panel("Last failover took"), slowest_s, 1e-6),
+        (
+            format!(
+                "{} and on (kind) hotspare_outage_last_seconds{{kind=\"standstill\"}}",
+                panel("Last outage of each kind")
+            ),
+            seconds(stop, "duration_ms"),
+            1e-6,
+        ),
+        (format!("sum({})", panel("Failovers and switchovers in the last hour")), promotions.map(|_| 1.0).sum(), 0.0),
+        (format!("{} * 60", panel("A death, against its objective")), slowest_s, 0.05),
         (format!("sum({})", panel("Partition-time lost")), lost_s, 1e-4),
         (format!("(1 - min({})) * 2 * {age_s}", panel("Availability, 30 days")), lost_s, 0.01),
         (panel("Partitions not working"), 0.0, 0.0),
@@ -116,17 +195,38 @@ fn refused_input_degrades_the_cluster(cluster: &mut TestCluster<'_>) {
 }
 
 #[test]
-fn dashboards_agree_with_the_history_after_a_kill_and_a_kafka_outage() {
+fn all_surfaces_show_the_outages_of_a_kill_a_kafka_outage_and_stopped_nodes() {
     if Command::new("prometheus").arg("--version").output().is_err() {
         return skip("alerts and dashboards on a real Prometheus", "prometheus is missing");
     }
     let broker = Broker::start(&[]);
-    let mut cluster = TestCluster::of(&broker, 3, 2).config(CONFIG).start();
+    let tokens = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&tokens, format!("alice operate {TOKEN}\n")).expect("a file");
+    let mut cluster = TestCluster::of(&broker, 3, 2)
+        .config(CONFIG)
+        .config(&format!("auth.tokens_file = {:?}", tokens.path()))
+        .start();
+    std::fs::write(cluster.dir().join("token"), TOKEN).expect("a file");
     let prometheus = Prometheus::start(&cluster);
-    kill_an_active(&mut cluster);
-    interrupt_kafka(&mut cluster);
+    gather_actives(&mut cluster);
+    let mut sample = Value::Null;
+    let killed = observe(&mut cluster, "process_dead", |cluster| {
+        let folder = cluster.dir().join("drill");
+        let (code, printed) = Drill::start(cluster, &["kill", "--out", &folder.to_string_lossy()]).end(cluster);
+        assert_eq!(code, 0, "{printed}");
+        sample = crate::drill::report(&folder)["scenarios"][0]["samples"][0].take();
+        Duration::ZERO
+    });
+    assert_eq!(sample["outage_ms"], killed["duration_ms"]);
+    assert!(
+        number(&killed["duration_ms"]) <= number(&sample["observed_ms"]) + LAST_SIGN.as_secs_f64() * 1000.0,
+        "{sample}"
+    );
+    observe(&mut cluster, "kafka_unreachable", interrupt_kafka);
+    assert!(!prometheus.alerts("ALERTS").contains("HotspareFailoverFailed"));
+    observe(&mut cluster, "nodes_down", |cluster| restart_all(cluster, Node::kill9));
+    observe(&mut cluster, "planned_stop", |cluster| restart_all(cluster, Node::sigterm));
     let compare = || differences(&cluster, &prometheus);
     wait_until_or_explain("the panels agree", WITHIN, || compare().is_empty().then_some(()), || compare().join("\n"));
-    assert!(!prometheus.alerts("ALERTS").contains("HotspareFailoverFailed"));
     refused_input_degrades_the_cluster(&mut cluster);
 }

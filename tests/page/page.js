@@ -8,6 +8,7 @@
 
 import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
+import { took } from "../../src/node/http/page/assets/text.js";
 import { accessible, browser, close, open } from "./browser.js";
 import { NASTY, serve, withNastyNames, withPartitions } from "./documents.js";
 
@@ -235,21 +236,39 @@ const scenarios = [
       status.readings.refusals = { refused: 98, total: 99, degraded: true, reason: "no_zone", repair: "set the zone" };
       status.settings.standbys = 1;
       status.predicted_ms.measured_failovers = 0;
-      await serve(page, { ...status, standstill_ms_total: 90_000 });
-      const standstills = [
-        { at: "2021-06-15T12:00:00Z", until: "2021-06-15T12:01:30Z", cause: "kafka_unreachable", partitions: [0] },
+      await serve(page, status);
+      const [at, until] = ["2021-06-15T12:00:00Z", "2021-06-15T12:01:30Z"];
+      const outages = [
+        { at, until, duration_ms: 90_000, kind: "standstill", cause: "planned_stop", partitions: [0], events: [] },
       ];
-      await page.route(/kind=standstill/, (route) => route.fulfill({ json: { standstills } }));
+      await page.route(/kind=outage/, (route) => route.fulfill({ json: { outages } }));
       await page.goto(address(0));
       await page
         .getByText("98 of the last 99 readings did not count, most often as no_zone. Repair: set the zone.")
         .waitFor();
-      assert.match(
-        await page.getByRole("table", { name: "Standstills" }).innerText(),
-        /2021.*kafka unreachable.*90 s/s,
-      );
+      assert.match(await page.getByRole("table", { name: "Outages" }).innerText(), /2021.*a planned stop.*90 s/s);
       const tiles = await page.locator("#tiles").innerText();
       assert.ok(tiles.includes("from built-in times") && !tiles.includes("2 of 1"), tiles);
+      await close(page);
+    },
+  ],
+  [
+    "a failed drill is listed, and a history that is loading is not called empty",
+    async () => {
+      const page = await open();
+      const detail = "fail: kill: 0 of 1 within 250 ms; median 255 ms, longest 255 ms";
+      const operations = [
+        { id: "op-7", kind: "drill", scenarios: ["kill"], by: "alice", at: new Date(), state: "failed", detail },
+      ];
+      await page.route(/v1\/operations$/, (route) => route.fulfill({ json: { operations } }));
+      /** @type {Promise<import("playwright-core").Route>} */
+      const held = new Promise((hold) => page.route(/history\?limit/, hold, { times: 1 }));
+      await page.goto(address(0));
+      await page.locator("#change").getByText("Loading the history").waitFor();
+      await (await held).continue();
+      await page.getByRole("table", { name: "History" }).waitFor();
+      assert.match(await page.getByRole("table", { name: "Drills" }).innerText(), /kill.*alice.*fail.*0 of 1 within/s);
+      await accessible(page, "with a drill");
       await close(page);
     },
   ],
@@ -290,6 +309,13 @@ const scenarios = [
       await accessible(page, "degraded");
       assert.doesNotMatch(await page.locator("#nodes tr", { hasText: "it does not run" }).innerText(), /caught up/);
       await page.getByText(/from \d+ measured failover/).waitFor();
+      const [outage] = (await (await page.request.get(address(other, "v1/history?kind=failover"))).json()).outages;
+      for (const part of [
+        page.locator("#tiles"),
+        page.locator("#change .lead"),
+        page.getByRole("table", { name: "Outages" }),
+      ])
+        await part.getByText(took(outage.duration_ms)).first().waitFor();
       await page.setViewportSize({ width: 1280, height: 830 });
       await picture(page, "light");
       await page.emulateMedia({ colorScheme: "dark" });

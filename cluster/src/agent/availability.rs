@@ -8,12 +8,12 @@ use std::time::Duration;
 use hotspare_types::{PartitionId, WallTime};
 
 use super::node::Node;
+use super::outcome::note;
 use super::{outbox, status};
-use crate::compat::STANDSTILLS_SINCE;
+use crate::detector::ms;
 use crate::health::{STANDSTILL_MS, unavailable_for_ms};
 use crate::history::{StandstillCause, StandstillReport, Statistics};
 use crate::kafka_outage::KafkaOutage;
-use crate::state::Command;
 
 const TICK: Duration = Duration::from_millis(250);
 /// How often a lasting standstill is written to the Raft log.
@@ -27,7 +27,7 @@ const KAFKA_OUTAGE_MS_MIN: u64 = 4_000;
 pub(super) async fn watch(node: Arc<Node>) {
     let (mut tracker, mut computed_for) = (StandstillTracker::default(), None);
     loop {
-        let (view, now_ms) = (status::view(&node), status::ms(node.now()));
+        let (view, now_ms) = (status::view(&node), ms(node.now()));
         let version = Some((view.applied_index, now_ms / REFRESH_EVERY_MS));
         if std::mem::replace(&mut computed_for, version) != version {
             let statistics = {
@@ -39,11 +39,7 @@ pub(super) async fn watch(node: Arc<Node>) {
         let outage = KafkaOutage::of(&view);
         let stopped = view.partitions.iter().filter_map(|it| Some((it.partition, unavailable_for_ms(&view, it)?)));
         let standstill = tracker.observe(&stopped.collect(), outage, now_ms, Node::wall());
-        // An older program would drop the report from its copy of the Raft log.
-        let is_supported = node.replicated.read().nodes.values().all(|it| it.format_level >= STANDSTILLS_SINCE);
-        if standstill.is_some() && view.is_leader && is_supported {
-            // No event has the number 0, so an older program ignores this note after a rollback.
-            let note = Command::Note { seq: 0, text: String::new(), incident: None, standstill };
+        if let Some(note) = standstill.filter(|_| view.is_leader).and_then(|report| note(&node, report)) {
             // The next report includes the time of a lost one.
             let _ = tokio::time::timeout(TICK, outbox::send_command(&node, note)).await;
         }
@@ -85,7 +81,7 @@ impl StandstillTracker {
             return None;
         }
         self.reported_at_ms = now_ms;
-        Some(StandstillReport { at, cause, partitions })
+        Some(StandstillReport { at, cause, stop: None, partitions })
     }
 }
 

@@ -9,13 +9,11 @@ use tokio::sync::oneshot;
 use super::bootstrap;
 use super::node::{Input, Node};
 use crate::compat;
-use crate::detector::{Observation, ms_between};
+use crate::detector::Observation;
 use crate::drill::Fault;
-use crate::history::Phases;
 use crate::operation::{ForwardedRequest, OperationError, OperationRequest, OperationResponse, TokenHash};
 use crate::raft::ProposeError;
-use crate::report::PromotionOutcome;
-use crate::state::{Batch, Command, NewNode, Timing};
+use crate::state::{Batch, Command, NewNode};
 use crate::transport::{
     AgedReport, Handler, Heartbeat, Hello, MemberRecord, Notice, Refusal, RefusalReason, Report, Request, Response,
 };
@@ -164,31 +162,17 @@ async fn propose(node: &Node, batch: Batch) -> Result<(), ProposeError> {
 /// Commits reports in one Raft entry. Leader only.
 pub(crate) async fn commit_reports(node: &Node, reports: Vec<AgedReport>) -> Result<(), ProposeError> {
     let mut finished = Vec::new();
-    let commands = reports.into_iter().map(|AgedReport { report, age_ms }| match report {
+    let commands = reports.into_iter().flat_map(|AgedReport { report, age_ms }| match report {
         Report::Outcome(outcome) => {
             finished.push((outcome.partition, outcome.epoch));
-            timed_outcome(node, outcome, Duration::try_from_secs_f64(age_ms / 1000.0).unwrap_or_default())
+            super::outcome::commands(node, outcome, Duration::try_from_secs_f64(age_ms / 1000.0).unwrap_or_default())
         }
-        Report::Command(command) => command,
+        Report::Command(command) => vec![command],
     });
     propose(node, Batch { commands: commands.collect() }).await?;
     let mut timings = node.order_timings();
     finished.iter().for_each(|key| _ = timings.remove(key));
     Ok(())
-}
-
-/// Adds the durations by the leader's clock to the outcome of a promotion that ended `age` ago.
-fn timed_outcome(node: &Node, outcome: PromotionOutcome, age: Duration) -> Command {
-    let ended = node.now().saturating_sub(age);
-    let start = node.order_timings().get(&(outcome.partition, outcome.epoch)).copied();
-    let timing = start.map(|start| {
-        let Phases { detect, held, elect, .. } = start.phases_ms;
-        let committed = start.committed.unwrap_or(ended);
-        let decide = (ms_between(start.last_sign, committed) - detect - held - elect).max(0.0);
-        let phases_ms = Phases { decide, ..start.phases_ms };
-        Timing { phases_ms, total_ms: ms_between(start.last_sign, ended) }
-    });
-    Command::Outcome { outcome, timing, at: Node::wall().before(super::status::ms(age)) }
 }
 
 /// Handles an operation that a peer forwarded. The leader verifies the operator's token itself.

@@ -19,7 +19,7 @@ use crate::options::Options;
 use crate::planner::Withheld;
 use crate::raft::{Group, RaftStatus, SharedState};
 use crate::report::{HandoverMessage, RAFT_STOPPED, Replicas};
-use crate::transport::{Heartbeat, Hello, Links, MAGIC, PROTOCOLS, Report};
+use crate::transport::{Heartbeat, Hello, Links, MAGIC, PROTOCOLS, Report, Restart};
 use crate::view::ControlPlaneMetrics;
 
 /// Capacity of the queue of incoming switchover messages. Excess messages are dropped, and their senders retry.
@@ -97,6 +97,7 @@ pub(crate) struct Node {
     pub(crate) options: Options,
     pub(crate) replicas: Arc<dyn Replicas>,
     pub(crate) incarnation: u64,
+    pub(crate) restart: Option<Restart>,
     pub(crate) links: Arc<Links>,
     pub(crate) replicated: Arc<SharedState>,
     pub(crate) inputs: mpsc::Sender<Input>,
@@ -152,6 +153,7 @@ impl Node {
         identity: Identity,
         lock: Lock,
         inputs: mpsc::Sender<Input>,
+        restart: Option<Restart>,
     ) -> Self {
         let (incarnation, _) = uuid::Uuid::new_v4().as_u64_pair();
         let incarnation = (incarnation >> 11).max(1); // 53 bits, so JSON readers that use doubles keep it exact
@@ -166,6 +168,7 @@ impl Node {
         Self {
             replicas,
             incarnation,
+            restart,
             links: Arc::default(),
             replicated: Arc::new(SharedState::new(publisher, events_max)),
             inputs,
@@ -434,6 +437,7 @@ impl Node {
             led_index: raft.led_index,
             format_level: self.options.format_level,
             report,
+            restart: self.restart,
             pending_incidents: self.pending_incidents().newest_of_each_kind(),
         }
     }

@@ -6,7 +6,7 @@ use hotspare_types::{NodeId, Problem};
 
 use super::node::Node;
 use crate::compat;
-use crate::detector::Moment;
+use crate::detector::{Moment, ms};
 use crate::history::EventKind;
 use crate::options::Settings;
 use crate::planner::failover_backoff;
@@ -14,10 +14,6 @@ use crate::raft::RaftStatus;
 use crate::state::{Stage, State};
 use crate::transport::Heartbeat;
 use crate::view::{Liveness, NodeView, PartitionView, View, WithheldView};
-
-pub(super) fn ms(moment: Moment) -> u64 {
-    u64::try_from(moment.as_millis()).unwrap_or(u64::MAX)
-}
 
 pub(crate) fn view(node: &Node) -> View {
     let now = node.now();
@@ -38,6 +34,7 @@ pub(crate) fn view(node: &Node) -> View {
     let wall = Node::wall();
     let recent_incidents = super::incidents::known(node, |incident| incident.shown_until() > wall);
     let state = node.replicated.read();
+    let drilled = state.history.totals.drill_failovers.iter().flat_map(|it| it.false_failovers.values()).sum();
     let mut problems = findings.problems;
     problems.extend(status.failed.iter().map(|why| {
         Problem::RaftStopped.report(format!("raft has stopped on this node, so its view may be out of date: {why}. Repair: free space or check the disk; \
@@ -95,6 +92,7 @@ pub(crate) fn view(node: &Node) -> View {
         withheld: withheld.collect(),
         pause: state.paused(None, Node::wall()).cloned(),
         operations: state.operations.running().map(|operation| state.with_progress(operation)).collect(),
+        replaced_settings: state.operations.replaced_settings().map(str::to_owned).collect(),
         raft_failed: status.failed,
         problems,
         recent_incidents,
@@ -105,7 +103,7 @@ pub(crate) fn view(node: &Node) -> View {
         ]),
         refused_connections,
         events_total: state.history.ended.clone(),
-        false_positives_total: state.history.false_positives,
+        false_positives_total: state.history.false_positives.saturating_sub(drilled),
         removed: node.is_removed(),
         tombstones: state.tombstones.keys().copied().collect(),
         raft_fsync_us_max,

@@ -143,7 +143,7 @@ pub struct Phases {
     pub last_commit: f64,
     /// From the last sign of life until the failure was detected.
     pub detect: f64,
-    /// Time during which the failover was withheld, for example by anti-flap or for lack of a candidate.
+    /// Time during which the failover was withheld, for example by anti-flap or for lack of a candidate, or earlier promotions failed.
     pub held: f64,
     /// Waiting for a Raft leader.
     pub elect: f64,
@@ -241,7 +241,8 @@ pub struct HistoryEvent {
     pub evidence: Vec<Evidence>,
     /// The duration of each phase.
     pub phases_ms: Phases,
-    /// From the old active's last sign of life to the new active's first commit.
+    /// The partition's downtime: from the old active's last sign of life, or its last read in a switchover, to the new active's
+    /// first commit.
     pub total_ms: Option<f64>,
     /// Switchover only: from the old active's last read to the successor's first commit.
     #[serde(default)]
@@ -272,7 +273,41 @@ pub struct HistoryEvent {
     pub note: Option<String>,
 }
 
+impl Phases {
+    /// The time from the old active's last sign of life to the leader's decision.
+    pub(crate) fn until_decision(&self) -> f64 {
+        self.detect + self.held + self.elect
+    }
+}
+
 impl HistoryEvent {
+    /// For how long a successful change of active stopped the partition. Older versions count the preparation of a switchover in
+    /// `total_ms`, and have no total if the Raft leader changed.
+    #[must_use]
+    pub fn downtime_ms(&self) -> Option<f64> {
+        let is_change = self.kind != EventKind::Initial && self.result == EventResult::Success;
+        is_change
+            .then(|| self.pause_ms.or(self.total_ms).unwrap_or(self.phases_ms.until_decision() + self.promotion_ms()))
+    }
+
+    /// From the decision to the first commit.
+    #[must_use]
+    pub fn promotion_ms(&self) -> f64 {
+        let Phases { decide, fence, catch_up, first_output, .. } = self.phases_ms;
+        // The total also covers the time between the phases, but after a restart of all nodes it excludes `held`.
+        (self.total_ms.unwrap_or(0.0) - self.phases_ms.until_decision()).max(decide + fence + catch_up + first_output)
+    }
+
+    /// When the partition stopped working.
+    pub(crate) fn stopped_at(&self) -> WallTime {
+        match self.kind {
+            EventKind::Switchover => self.at.after(super::whole_ms(self.phases_ms.decide + self.phases_ms.prepare)),
+            _ => {
+                self.at.before(super::whole_ms(self.phases_ms.until_decision().min(self.total_ms.unwrap_or(f64::MAX))))
+            }
+        }
+    }
+
     /// Refines [`HistoryEvent::reason`] using the evidence. A silent node is `frozen`, `cut_off_from_peers` or
     /// `unreachable`. A stalled active may be `cut_off_from_kafka`. Otherwise returns the name of the reason.
     #[must_use]

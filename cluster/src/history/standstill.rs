@@ -20,6 +20,16 @@ pub enum StandstillCause {
     NoProgress,
 }
 
+/// How the nodes ended that a standstill waited for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Stop {
+    /// They were shut down, for example with SIGTERM.
+    Planned,
+    /// They crashed, were killed, or lost their machines.
+    Unplanned,
+}
+
 /// A period in which partitions processed nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Standstill {
@@ -28,6 +38,9 @@ pub struct Standstill {
     /// When the last partition resumed. Advances while the standstill lasts.
     pub until: WallTime,
     pub cause: StandstillCause,
+    /// Present if the partitions waited for nodes to start again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop: Option<Stop>,
     pub partitions: BTreeSet<PartitionId>,
     /// The lost time of all partitions added up, in milliseconds.
     pub unavailable_ms: u64,
@@ -40,6 +53,9 @@ pub struct Standstill {
 pub(crate) struct StandstillReport {
     pub(crate) at: WallTime,
     pub(crate) cause: StandstillCause,
+    /// Programs before format level 6 ignore this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stop: Option<Stop>,
     /// Each partition, with the milliseconds for which it has stood still.
     pub(crate) partitions: Vec<(PartitionId, u64)>,
 }
@@ -64,11 +80,16 @@ impl Standstills {
 
     /// Returns the partition-milliseconds that were not counted before.
     pub(super) fn record(&mut self, report: &StandstillReport) -> u64 {
-        let StandstillReport { at: until, cause, .. } = *report;
+        let StandstillReport { at: until, cause, stop, .. } = *report;
         let mut new =
-            Standstill { at: until, until, cause, partitions: BTreeSet::new(), unavailable_ms: 0, overlap_ms: 0 };
+            Standstill { at: until, until, cause, stop, partitions: BTreeSet::new(), unavailable_ms: 0, overlap_ms: 0 };
+        let mut overlap_ms = 0;
         for &(partition, for_ms) in &report.partitions {
-            let counted = self.counted_until.insert(partition, until);
+            if stop.is_some() {
+                // A stop is reported after its end, and so begins before what a slow restart has reported.
+                overlap_ms += self.record_promotion(partition, until, for_ms);
+            }
+            let counted = self.counted_until.insert(partition, until).filter(|_| stop.is_none());
             let new_ms = counted.map_or(for_ms, |counted| for_ms.min(until.ms_since(counted)));
             new.at = new.at.min(until.before(new_ms));
             new.unavailable_ms += new_ms;
@@ -76,8 +97,8 @@ impl Standstills {
         }
         let added_ms = new.unavailable_ms;
         match self.list.back_mut() {
-            Some(last) if last.cause == cause && new.at <= last.until.after(MERGE_WITHIN_MS) => {
-                (last.at, last.until) = (last.at.min(new.at), until);
+            Some(last) if (last.cause, last.stop) == (cause, stop) && new.at <= last.until.after(MERGE_WITHIN_MS) => {
+                (last.at, last.until) = (last.at.min(new.at), last.until.max(until));
                 last.unavailable_ms += added_ms;
                 last.partitions.append(&mut new.partitions);
             }
@@ -86,7 +107,7 @@ impl Standstills {
         if self.list.len() > STANDSTILLS_MAX {
             self.list.pop_front();
         }
-        added_ms
+        added_ms - overlap_ms
     }
 
     /// Notes a promotion that ended at `end`. Returns how much of its duration standstills have already counted.
@@ -110,7 +131,7 @@ mod tests {
 
     fn report(at_s: i64, partitions: u32, for_s: u64) -> StandstillReport {
         let partitions = (0..partitions).map(|partition| (PartitionId(partition), for_s * 1000)).collect();
-        StandstillReport { at: WallTime(at_s * 1000), cause: StandstillCause::KafkaUnreachable, partitions }
+        StandstillReport { at: WallTime(at_s * 1000), cause: StandstillCause::KafkaUnreachable, stop: None, partitions }
     }
 
     #[test]
@@ -123,6 +144,14 @@ mod tests {
         assert_eq!(periods, [(100_000, 236_000, 538_000), (893_000, 900_000, 7_000)]);
         let json = serde_json::to_string(&standstills).unwrap();
         assert_eq!(serde_json::from_str::<Standstills>(&json).unwrap(), standstills);
+    }
+
+    #[test]
+    fn a_stop_counts_whole_after_a_slow_restart_was_reported() {
+        let mut standstills = Standstills::default();
+        assert_eq!(standstills.record(&report(372, 1, 12)), 12_000);
+        let stop = StandstillReport { stop: Some(Stop::Planned), ..report(375, 1, 375) };
+        assert_eq!([standstills.record(&stop), standstills.record(&stop)], [363_000, 0]);
     }
 
     #[test]

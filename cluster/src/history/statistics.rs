@@ -1,12 +1,12 @@
 //! Exact statistics of the retained history, for predictions and dashboards. Histograms would round them to bucket bounds.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use hotspare_types::WallTime;
 use serde::Serialize;
 
 use super::event::{EventKind, EventResult, HistoryEvent, Phases, Reason};
+use super::outage::{Outage, OutageKind, float_ms};
 use super::standstill::Standstills;
 
 const MINUTE_MS: u64 = 60_000;
@@ -16,14 +16,14 @@ const SAMPLES_MAX: usize = 20;
 /// A longer wait for a Raft leader means that the quorum was lost, which says nothing about the next failover.
 const ELECTION_MS_MAX: f64 = 10_000.0;
 
-/// The medians of the newest events of one sort, without the time for which they were withheld.
+/// The medians of the newest failovers of one sort, each by its slowest partition, without the time for which they were withheld.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct TypicalFailover {
-    /// The number of events behind the medians.
+    /// The number of outages behind the medians.
     pub samples: usize,
     pub total_ms: f64,
     pub detect_ms: f64,
-    /// From the decision to the report of the first commit.
+    /// From the decision to the first commit.
     pub promotion_ms: f64,
 }
 
@@ -35,7 +35,9 @@ pub struct Statistics {
     pub killed: Option<TypicalFailover>,
     pub silent: Option<TypicalFailover>,
     pub switchover_pause_ms: Option<f64>,
-    /// Durations of successful failovers: reason, name of the statistic, milliseconds.
+    /// The newest outage of each kind.
+    pub last: BTreeMap<OutageKind, Outage>,
+    /// Durations of the outages that failovers ended: reason, name of the statistic, milliseconds.
     pub durations: Vec<(Reason, &'static str, f64)>,
     /// The failovers and switchovers of the last hour that have ended, by `kind/reason`.
     pub last_hour: BTreeMap<String, u64>,
@@ -65,13 +67,21 @@ impl Statistics {
         for event in events.iter().filter(|event| now.ms_since(event.at) < 60 * MINUTE_MS) {
             *last_hour.entry(format!("{}/{}", event.kind.name(), event.reason.name())).or_default() += 1;
         }
-        let failovers = || events.iter().copied().filter(|event| event.kind == EventKind::Failover);
+        let outages = Outage::all(events.iter().copied(), &standstills.list);
+        let failed = || outages.iter().filter(|outage| outage.kind == OutageKind::Failover);
+        let slowest = |outage: &Outage| {
+            let index = events.binary_search_by_key(outage.events.first()?, |event| event.seq).ok()?;
+            Some(events[index])
+        };
+        let failovers = || failed().filter_map(slowest);
+        let last: BTreeMap<_, _> = outages.iter().map(|outage| (outage.kind, outage)).collect();
         Self {
             failover: typical(failovers()),
             killed: typical(failovers().filter(|event| event.reason == Reason::ProcessDead)),
             silent: typical(failovers().filter(|event| event.reason == Reason::Silent)),
             switchover_pause_ms: typical_pause_ms(events.iter().copied()),
-            durations: durations(failovers(), now),
+            last: last.into_iter().map(|(kind, outage)| (kind, outage.clone())).collect(),
+            durations: durations(failed(), now),
             last_hour,
             since,
             unavailable_ms: since.map_or(0.0, |since| unavailable_ms(&events, standstills, since)),
@@ -93,13 +103,11 @@ fn percentile(values: impl Iterator<Item = f64>, percent: usize) -> Option<f64> 
 
 fn typical<'a>(events: impl DoubleEndedIterator<Item = &'a HistoryEvent>) -> Option<TypicalFailover> {
     let sample = |event: &HistoryEvent| {
-        let Phases { detect, held, elect, decide, fence, catch_up, first_output, .. } = event.phases_ms;
-        // The total also covers the time between the phases, but after a restart of all nodes it excludes `held`.
-        let promotion_ms = (event.total_ms? - detect - held - elect).max(decide + fence + catch_up + first_output);
+        let (Phases { detect, elect, .. }, promotion_ms) = (event.phases_ms, event.promotion_ms());
         let elect = if elect > ELECTION_MS_MAX { 0.0 } else { elect };
-        Some(TypicalFailover { samples: 1, total_ms: detect + elect + promotion_ms, detect_ms: detect, promotion_ms })
+        TypicalFailover { samples: 1, total_ms: detect + elect + promotion_ms, detect_ms: detect, promotion_ms }
     };
-    let samples: Vec<_> = events.rev().filter_map(sample).take(SAMPLES_MAX).collect();
+    let samples: Vec<_> = events.rev().map(sample).take(SAMPLES_MAX).collect();
     let median = |value: fn(&TypicalFailover) -> f64| percentile(samples.iter().map(value), 50);
     Some(TypicalFailover {
         samples: samples.len(),
@@ -109,17 +117,17 @@ fn typical<'a>(events: impl DoubleEndedIterator<Item = &'a HistoryEvent>) -> Opt
     })
 }
 
-fn durations<'a>(failovers: impl Iterator<Item = &'a HistoryEvent>, now: WallTime) -> Vec<(Reason, &'static str, f64)> {
+fn durations<'a>(failovers: impl Iterator<Item = &'a Outage>, now: WallTime) -> Vec<(Reason, &'static str, f64)> {
     let mut samples: BTreeMap<_, Vec<f64>> = BTreeMap::new();
-    for event in failovers {
+    for (outage, reason) in failovers.filter_map(|outage| Some((outage, outage.reason?))) {
         for (name, percent, range_ms) in [
             ("p50_30d", 50, MONTH_MS),
             ("p99_30d", 99, MONTH_MS),
             ("max_30d", 100, MONTH_MS),
-            (if event.drill { "drill_max_15m" } else { "max_15m" }, 100, 15 * MINUTE_MS),
+            (if outage.drill { "drill_max_15m" } else { "max_15m" }, 100, 15 * MINUTE_MS),
         ] {
-            if now.ms_since(event.at) < range_ms {
-                samples.entry((event.reason, name, percent)).or_default().extend(event.total_ms);
+            if now.ms_since(outage.until) < range_ms {
+                samples.entry((reason, name, percent)).or_default().push(outage.duration_ms);
             }
         }
     }
@@ -130,11 +138,10 @@ fn durations<'a>(failovers: impl Iterator<Item = &'a HistoryEvent>, now: WallTim
 }
 
 fn unavailable_ms(events: &[&HistoryEvent], standstills: &Standstills, since: WallTime) -> f64 {
-    let float = |ms| Duration::from_millis(ms).as_secs_f64() * 1000.0;
-    let promotions = events.iter().filter(|event| event.at >= since).filter_map(|event| event.total_ms);
+    let promotions = events.iter().filter(|event| event.at >= since).filter_map(|event| event.downtime_ms());
     let standstills = standstills.list.iter().map(|it| {
-        let share_in_period = float(it.until.ms_since(it.at.max(since))) / float(it.until.ms_since(it.at).max(1));
-        share_in_period * float(it.unavailable_ms.saturating_sub(it.overlap_ms))
+        let share_in_period = float_ms(it.until.ms_since(it.at.max(since))) / float_ms(it.until.ms_since(it.at).max(1));
+        share_in_period * float_ms(it.unavailable_ms.saturating_sub(it.overlap_ms))
     });
     promotions.chain(standstills).sum()
 }

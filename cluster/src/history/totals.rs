@@ -56,7 +56,7 @@ impl DrillFailovers {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LastChange {
     pub at: WallTime,
-    /// Milliseconds from the old active's last sign of life until the new active reported its first commit.
+    /// Milliseconds from the old active's last sign of life to the new active's first commit.
     pub total_ms: f64,
 }
 

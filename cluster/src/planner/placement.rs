@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hotspare_types::{Epoch, NodeId, PartitionId};
 
-use super::{Facts, Loads, Plan, millis};
+use super::{Facts, Loads, NodeFacts, Plan, millis};
 use crate::health;
 use crate::history::{EventKind, Phases, Reason};
 use crate::options::Settings;
@@ -228,10 +228,15 @@ fn find_imbalance(facts: &Facts<'_>, state: &State) -> Option<Imbalance> {
 pub(super) fn rebalance(facts: &Facts<'_>, state: &State, settings: &Settings, loads: &Loads, plan: &mut Plan) {
     let calm = facts.now.saturating_sub(facts.calm_since) >= settings.rebalance_after;
     let settled = state.partitions.values().all(|p| p.stage == Stage::Confirmed);
-    if !settings.rebalance || !calm || !settled {
+    // A move would spoil the measurement of a drill.
+    if !settings.rebalance || !calm || !settled || state.has_drill_targets() {
         return;
     }
     if let Some(Imbalance { to, partitions }) = find_imbalance(facts, state) {
+        // A standby without Kafka sees no lag, and so seems warm.
+        if facts.nodes.get(&to).and_then(NodeFacts::kafka_age).is_none_or(|age| age > facts.stalled_after / 2) {
+            return;
+        }
         let entries: Vec<_> = partitions.iter().map(|partition| (*partition, &state.partitions[partition])).collect();
         let stands_by = |entry: &Partition| entry.standbys.contains(&to);
         if let Some((partition, entry)) = entries.iter().find(|(p, e)| stands_by(e) && is_warm(facts, *p, to)) {

@@ -41,6 +41,11 @@ impl Operations {
         self.kept.iter().filter(|operation| operation.is_running())
     }
 
+    /// Identifies the settings that `config apply` has replaced, as far as its operations are retained.
+    pub(crate) fn replaced_settings(&self) -> impl Iterator<Item = &str> {
+        self.kept.iter().filter_map(Operation::replaced_settings)
+    }
+
     pub(crate) fn get(&self, id: OperationId) -> Option<&Operation> {
         self.kept.iter().find(|operation| operation.id == id)
     }
@@ -218,6 +223,11 @@ impl State {
 
     pub(crate) fn running_drill(&self) -> Option<&Operation> {
         self.operations.running().find(|operation| operation.is_running_drill())
+    }
+
+    /// Whether a running drill is between a fault and the recovery from it.
+    pub(crate) fn has_drill_targets(&self) -> bool {
+        self.operations.drill_targets.first().is_some_and(|slot| self.is_drill_target(slot))
     }
 
     /// Whether a running drill is failing this node on purpose.

@@ -1,12 +1,12 @@
 //! Messages between peers. Variants and fields may only be added.
 
-use hotspare_types::{CheckpointChunk, ChunkRequest, NodeId, OperationId, PartitionId, Slot};
+use hotspare_types::{CheckpointChunk, ChunkRequest, NodeId, OperationId, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
 use crate::assignment::Assignment;
 use crate::detector::PeerView;
 use crate::drill::Fault;
-use crate::history::Incident;
+use crate::history::{Incident, Stop};
 use crate::operation::{ForwardedRequest, OperationError, OperationResponse, TokenHash};
 use crate::report::{HandoverMessage, NodeReport, PromotionOutcome};
 use crate::state::{Batch, Command, NewNode};
@@ -57,6 +57,23 @@ pub(crate) struct Heartbeat {
     /// The newest incident of each kind that no leader has committed yet, so that peers can show it meanwhile.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) pending_incidents: Vec<Incident>,
+    /// Absent for the first process of a data folder, and before format level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) restart: Option<Restart>,
+}
+
+/// How a node's previous process ended, and when the current one started, by the node's wall clock.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Restart {
+    pub(crate) previous: LastRun,
+    pub(crate) at: WallTime,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct LastRun {
+    pub(crate) incarnation: u64,
+    pub(crate) until: WallTime,
+    pub(crate) stop: Stop,
 }
 
 /// A report that a node resends to the leader until it is committed.

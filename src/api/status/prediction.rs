@@ -69,9 +69,10 @@ pub fn predict(view: &View, partitions: &[PartitionDoc], settings: &SettingsDoc)
     let mut actives = BTreeMap::new();
     let node = |partition: &PartitionDoc| partition.active.as_ref().map(|active| active.node_id);
     partitions.iter().filter_map(node).for_each(|node| *actives.entry(node).or_default() += 1);
-    // A measured time is that of the partition in the middle of the queue.
-    let share = if measured.is_some() { 0.5 } else { 1.0 };
-    let queueing = |partition: &PartitionDoc| node(partition).map_or(0.0, |node| share * queueing_ms(actives[&node]));
+    // A measured time is that of the slowest partition already.
+    let queueing = |partition: &PartitionDoc| {
+        node(partition).filter(|_| measured.is_none()).map_or(0.0, |node| queueing_ms(actives[&node]))
+    };
     (!partitions.is_empty()).then(|| PredictedDoc {
         killed: worst(&|partition| {
             let estimate = DETECT_KILLED_MS + elect(partition) + promotion;

@@ -86,6 +86,7 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     partitions(document, snapshot, &mut findings);
     control_plane(document, snapshot, &mut findings);
     nodes(document, &mut findings);
+    other_settings(&snapshot.view, &mut findings);
     replicas(document, snapshot, &mut findings);
     findings.extend(snapshot.view.problems.iter().map(|problem| Finding::new(problem.code, problem.text.clone())));
     let live = snapshot.view.nodes.iter().filter(|node| node.state == Liveness::Live);
@@ -107,11 +108,11 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
         None => format!("{}, all active", counted(document.partitions.len(), "partition")),
     };
     let survives = match document.tolerance {
-        Some(1) => "survives 1 failure".to_owned(),
-        Some(count) => format!("survives {count} failures"),
-        None => "survives ? failures".to_owned(),
+        Some(1) => "; survives 1 failure".to_owned(),
+        Some(count) => format!("; survives {count} failures"),
+        None => String::new(),
     };
-    document.summary = format!("{what}; {survives}{}", predicted(document));
+    document.summary = format!("{what}{survives}{}", predicted(document));
     document.problems = findings.iter().map(|finding| finding.text.clone()).collect();
     document.findings = findings;
 }
@@ -313,16 +314,6 @@ fn nodes(document: &StatusDoc, findings: &mut Vec<Finding>) {
         let since = node.last_heard_ms.map(|ms| format!(", last heard {ms} ms ago")).unwrap_or_default();
         findings.push(Finding::new(Problem::NodeDown, format!("node {} is {state}{since}", node.slot)));
     }
-    let others = document.nodes.iter().filter(|node| node.settings_differ && node.state == Liveness::Live);
-    let others: Vec<&str> = others.map(|node| node.slot.0.as_str()).collect();
-    if !others.is_empty() {
-        let text = format!(
-            "[input], [window] or [output] in the configuration of {} are not those of the cluster, which keeps its own: \
-             hotspare config diff shows them, hotspare config apply applies them",
-            others.join(", ")
-        );
-        findings.push(Finding::new(Problem::ConfigMismatch, text));
-    }
     for node in document.nodes.iter().filter(|node| node.state == Liveness::Live) {
         // This node's own disk failures are reported separately, in more detail.
         if let Some(why) = node.disk_failed.as_ref().filter(|_| node.node_id != document.this.node_id) {
@@ -341,6 +332,27 @@ fn nodes(document: &StatusDoc, findings: &mut Vec<Finding>) {
             );
             findings.push(Finding::new(Problem::ClockSkew, text));
         }
+    }
+}
+
+/// Names the nodes whose files differ from the cluster's settings. Applying a file that `config apply` has replaced would undo that.
+fn other_settings(view: &View, findings: &mut Vec<Finding>) {
+    let mut slots: BTreeMap<bool, Vec<&str>> = BTreeMap::new();
+    for node in view.nodes.iter().filter(|node| node.state == Liveness::Live) {
+        let Some(report) = node.report.as_ref().filter(|report| report.settings_differ) else { continue };
+        let is_replaced =
+            report.configured_hash.is_some_and(|hash| view.replaced_settings.contains(&format!("{hash:016x}")));
+        slots.entry(is_replaced).or_default().push(&node.slot.0);
+    }
+    for (is_replaced, slots) in slots {
+        let advice = if is_replaced {
+            "are older than the cluster's, which stay in effect. Repair: restart these nodes with the file that was applied; \
+             hotspare config show prints its settings"
+        } else {
+            "are not those of the cluster, which keeps its own: hotspare config diff shows them, hotspare config apply applies them"
+        };
+        let text = format!("[input], [window] or [output] in the configuration of {} {advice}", slots.join(", "));
+        findings.push(Finding::new(Problem::ConfigMismatch, text));
     }
 }
 

@@ -72,3 +72,26 @@ fn every_command_in_a_repair_is_complete() {
     }
     assert!(count > 15 && invalid.is_empty(), "of {count} commands, these are invalid: {invalid:#?}");
 }
+
+#[test]
+fn plausible_mistakes_get_a_valid_command() {
+    let parser = parser().version("1");
+    let hint = |line: &str| hints::hint(&parser, &line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+    for (wrong, right) in [
+        ("drill kill", "drill run kill"),
+        ("config validate", "config check"),
+        ("topics list", "topics check"),
+        ("version", "--version"),
+        ("status --json", "status --output json"),
+        ("config check plant.toml", "config check --config plant.toml"),
+        ("switchover node-1", "switchover --node node-1"),
+        ("outputs meter-7", "outputs --device meter-7"),
+        ("history --limit 5", "history -n 5"),
+    ] {
+        assert_eq!(hint(wrong), Some(format!("hotspare {right}")));
+    }
+    assert_eq!(hint("status --colour"), None);
+    for line in ["hotspare status -c plant.toml", "hotspare recompute --from 2h"] {
+        assert!(parser.clone().try_get_matches_from(line.split(' ')).is_ok(), "{line}");
+    }
+}

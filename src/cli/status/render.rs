@@ -3,10 +3,11 @@
 use std::fmt::Write as _;
 
 use hotspare_api::document::{HealthState, NodeDoc, PartitionDoc, PartitionState, ReadingsDoc, StandbyDoc, StatusDoc};
-use hotspare_cluster::Liveness;
+use hotspare_cluster::{Liveness, OutageKind};
 use hotspare_types::units::age;
 use hotspare_types::{NodeId, Role, WallTime};
 
+use crate::history::describe_outage;
 use crate::table::{Align, UNKNOWN, count, json_name, or_unknown, table};
 
 /// The headline shows this many characters of the cluster id.
@@ -16,6 +17,9 @@ const ID_CHARS: usize = 4;
 pub(crate) fn render(status: &StatusDoc) -> String {
     let mut text = headline(status);
     text.extend(status.readings.as_ref().map(readings));
+    if let Some(outage) = status.last_outages.iter().find(|outage| outage.kind != OutageKind::Switchover) {
+        writeln!(text, "Last outage, {} ago: {}", age(status.at.ms_since(outage.until)), describe_outage(outage)).ok();
+    }
     if !status.nodes.is_empty() {
         text.push_str(&nodes(status));
     }

@@ -163,6 +163,20 @@ impl Property {
         }
     }
 
+    /// The value as in a configuration file, including a secret.
+    #[must_use]
+    pub fn to_toml(&self) -> String {
+        match self {
+            Property::Text(text) => toml::Value::from(text.as_str()).to_string(),
+            Property::File(path) => format!("{{ file = {} }}", toml::Value::from(path.display().to_string())),
+        }
+    }
+
+    #[must_use]
+    pub fn is_inline_secret(&self, property: &str) -> bool {
+        matches!(self, Property::Text(_)) && is_secret(property)
+    }
+
     /// The value for display, with secrets redacted.
     #[must_use]
     pub fn redacted(&self, property: &str) -> String {

@@ -1,7 +1,7 @@
 //! Connection settings: addresses, TLS and SASL. They are read again for each connection, so that rotated secrets and
 //! certificates take effect.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -33,6 +33,8 @@ pub(crate) struct Access {
     tls: TlsSettings,
     /// The time and length of the last throttle, by broker address.
     throttled: Mutex<BTreeMap<String, (Instant, Duration)>>,
+    /// The addresses to which a connection has succeeded.
+    connected: Mutex<BTreeSet<String>>,
     /// When any connection last got a response.
     pub(crate) responded_at: Mutex<Option<Instant>>,
     /// Notified when a connection is closed because its broker stayed silent.
@@ -53,6 +55,7 @@ impl Access {
             kind,
             tls: TlsSettings::default(),
             throttled: Mutex::default(),
+            connected: Mutex::default(),
             responded_at: Mutex::default(),
             silence: Notify::new(),
         })
@@ -151,11 +154,24 @@ impl Settings {
         self.access.silence.notify_one();
     }
 
+    pub(crate) fn record_connection(&self, address: &str) {
+        self.access.connected.lock().insert(address.to_owned());
+    }
+
+    /// A port that has worked does not need another protocol. A proxy without a backend also closes connections at once.
+    fn has_worked(&self, address: &str) -> bool {
+        self.access.connected.lock().contains(address)
+    }
+
     /// A plaintext connection that fails before its first response has probably reached a TLS listener.
     pub(crate) fn explain_first_response_error(&self, address: &str, error: RequestError) -> RequestError {
         let is_ended = matches!(&error, RequestError::Broken { source, .. } if is_closed_by_peer(source));
-        if self.has_tls() || !(is_ended || matches!(error, RequestError::Protocol { .. })) {
+        if self.has_tls() || self.has_worked(address) || !(is_ended || matches!(error, RequestError::Protocol { .. })) {
             return error;
+        }
+        if is_ended {
+            let what = "closes the connection without a response; a proxy may have no broker behind it, or the port may want TLS";
+            return self.wrong_protocol(address, what);
         }
         self.wrong_protocol(address, "does not speak Kafka's protocol in plaintext there; the port may want TLS")
     }
@@ -163,7 +179,7 @@ impl Settings {
     /// A connection without a login that is closed right after `ApiVersions` has probably reached a SASL listener.
     pub(crate) fn explain_early_close(&self, address: &str, error: RequestError) -> RequestError {
         let is_ended = matches!(&error, RequestError::Broken { source, .. } if is_closed_by_peer(source));
-        if !is_ended {
+        if !is_ended || self.has_worked(address) {
             return error;
         }
         self.wrong_protocol(address, "ends the connection at the first request; the port may want a login (SASL)")
@@ -179,7 +195,7 @@ impl Settings {
             let text = tls::explain(why, host).unwrap_or_else(|| why.to_string());
             return RequestError::Access(format!("TLS with the broker {address}: {text}"));
         }
-        if is_closed_by_peer(error) {
+        if is_closed_by_peer(error) && !self.has_worked(address) {
             return self
                 .wrong_protocol(address, "ends the connection at the TLS handshake; the port may speak plaintext");
         }

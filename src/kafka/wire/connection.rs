@@ -191,6 +191,7 @@ impl Shared {
             response.map_err(|error| settings.explain_early_close(address, error))?;
         }
         let login_until = self.log_in(&mut writer, settings).await?;
+        settings.record_connection(address);
         self.run(Arc::clone(&self).send_requests(writer, login_until));
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! `/v1/history`: failovers, switchovers, incidents and standstills.
+//! `/v1/history`: outages, failovers, switchovers, incidents, standstills and changes of settings.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::Uri;
 use hotspare_api::openapi;
 use hotspare_api::responses::{HistoryDoc, HistoryEntry};
-use hotspare_cluster::EventKind;
+use hotspare_cluster::{EventKind, OperationKind, Outage};
 use hotspare_types::PartitionId;
 
 use super::Shared;
@@ -31,24 +31,46 @@ pub(super) async fn history(
         )));
     }
     let name = parameters.text("kind");
-    let without_events = matches!(name, Some("incident" | "standstill"));
+    let without_events = matches!(name, Some("incident" | "standstill" | "outage" | "operation"));
     let kind = name.filter(|_| !without_events).map(parse_kind).transpose()?;
-    // Incidents and standstills have no sequence number to page by, so only the first page includes them.
+    // Only events have a sequence number to page by, so the other lists are on the first page.
     let includes = |list| before.is_none() && name.is_none_or(|name| name == list);
-    let mut standstills = if includes("standstill") { shared.source.standstills() } else { Vec::new() };
-    standstills.retain(|standstill| partition.is_none_or(|partition| standstill.partitions.contains(&partition)));
+    let (mut events, mut standstills) = (shared.source.history(), shared.source.standstills());
+    let mut outages = Outage::all(&events, &standstills);
+    outages.retain(|outage| {
+        (includes("outage") || includes(outage.kind.name()))
+            && partition.is_none_or(|it| outage.partitions.contains(&it))
+    });
+    let outages = outages.into_iter().rev().take(limit).collect();
+    let mut operations = if includes("operation") { shared.source.operations() } else { Vec::new() };
+    operations.retain(|it| {
+        matches!(
+            it.kind,
+            OperationKind::Configure { .. } | OperationKind::AdoptPartitions { .. } | OperationKind::Finalize { .. }
+        )
+    });
+    let operations = operations.into_iter().rev().take(limit).collect();
+    standstills.retain(|standstill| {
+        includes("standstill") && partition.is_none_or(|partition| standstill.partitions.contains(&partition))
+    });
     let standstills = standstills.into_iter().rev().take(limit).collect();
     let mut incidents = if includes("incident") { shared.source.incidents() } else { Vec::new() };
     incidents.retain(|incident| partition.is_none_or(|partition| incident.partition == partition));
     let incidents = incidents.into_iter().rev().take(limit).collect();
-    let mut events = if without_events { Vec::new() } else { shared.source.history() };
     events.retain(|event| {
-        partition.is_none_or(|partition| event.partition == partition)
+        !without_events
+            && partition.is_none_or(|partition| event.partition == partition)
             && kind.is_none_or(|kind| event.kind == kind)
             && before.is_none_or(|before| event.seq < before)
     });
     let newest = events.into_iter().rev().take(limit);
-    Ok(Json(HistoryDoc { events: newest.map(HistoryEntry::from).collect(), incidents, standstills }))
+    Ok(Json(HistoryDoc {
+        events: newest.map(HistoryEntry::from).collect(),
+        incidents,
+        standstills,
+        outages,
+        operations,
+    }))
 }
 
 fn parse_kind(name: &str) -> Result<EventKind, HttpError> {
@@ -57,7 +79,7 @@ fn parse_kind(name: &str) -> Result<EventKind, HttpError> {
         "failover" => Ok(EventKind::Failover),
         "switchover" => Ok(EventKind::Switchover),
         _ => Err(HttpError::bad_request(format!(
-            "parameter \"kind\" is \"{name}\"; write initial, failover, switchover, incident or standstill"
+            "parameter \"kind\" is \"{name}\"; write outage, initial, failover, switchover, incident, standstill or operation"
         ))),
     }
 }

@@ -12,7 +12,7 @@ use super::error::HttpError;
 const HTML: &str = include_str!("page/assets/index.html");
 
 /// The files served under `/assets/`.
-const ASSETS: [(&str, &str); 16] = [
+const ASSETS: [(&str, &str); 17] = [
     ("actions.js", include_str!("page/assets/actions.js")),
     ("api.js", include_str!("page/assets/api.js")),
     ("banner.js", include_str!("page/assets/banner.js")),
@@ -23,6 +23,7 @@ const ASSETS: [(&str, &str); 16] = [
     ("history.js", include_str!("page/assets/history.js")),
     ("icon.svg", include_str!("page/assets/icon.svg")),
     ("nodes.js", include_str!("page/assets/nodes.js")),
+    ("outages.js", include_str!("page/assets/outages.js")),
     ("page.js", include_str!("page/assets/page.js")),
     ("partitions.js", include_str!("page/assets/partitions.js")),
     ("place.js", include_str!("page/assets/place.js")),

@@ -26,6 +26,8 @@ use crate::replication::DatedResponse;
 const MAX_AGE_DEFAULT: Duration = Duration::from_secs(1);
 /// The maximum number of closed windows returned per series.
 const CLOSED_MAX: usize = 100;
+/// A node hears from Kafka several times a second, so this much silence explains a stale state.
+const KAFKA_SILENCE: Duration = Duration::from_secs(2);
 const CONCURRENT_PARTITIONS: usize = 64;
 
 struct WindowsRequest {
@@ -166,7 +168,8 @@ pub(super) async fn windows(State(shared): State<Arc<Shared>>, uri: Uri) -> Resu
     document.elsewhere = elsewhere(&view, &missing, request.only_active);
     match missing.first() {
         Some((partition, why)) if document.partitions.is_empty() => {
-            Err(query_error(*partition, *why, &document.elsewhere, request.max_age))
+            let is_cut_off = shared.source.health().kafka_contact_age() > KAFKA_SILENCE;
+            Err(query_error(*partition, *why, &document.elsewhere, request.max_age, is_cut_off))
         }
         _ => Ok(Json(document)),
     }
@@ -219,8 +222,20 @@ fn lost_cursor(partition: PartitionId) -> HttpError {
     HttpError::new("cursor_lost", StatusCode::GONE, detail)
 }
 
-fn query_error(partition: PartitionId, why: QueryError, elsewhere: &[String], max_age: Duration) -> HttpError {
-    let ask = if elsewhere.is_empty() { "try again".to_owned() } else { format!("ask {}", elsewhere.join(" or ")) };
+fn query_error(
+    partition: PartitionId,
+    why: QueryError,
+    elsewhere: &[String],
+    max_age: Duration,
+    is_cut_off: bool,
+) -> HttpError {
+    let ask = match elsewhere {
+        _ if is_cut_off => {
+            "Kafka does not respond to this node. A larger max_age accepts the last known state".to_owned()
+        }
+        [] => "try again".to_owned(),
+        _ => format!("ask {}", elsewhere.join(" or ")),
+    };
     let (kind, what) = match why {
         QueryError::Stale(Some(age)) => {
             ("stale", format!("is {} ms old, and max_age is {} ms", age.as_millis(), max_age.as_millis()))

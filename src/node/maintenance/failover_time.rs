@@ -14,11 +14,14 @@ pub struct Estimate {
 impl Estimate {
     /// Compares the estimate with a failover objective.
     #[must_use]
-    pub fn verdict(self, objective: Timespan) -> &'static str {
+    pub fn verdict(self, objective: Timespan) -> String {
+        let Self { typical, worst } = self;
         match ms(objective) {
-            limit if self.worst <= limit => "met",
-            limit if self.typical <= limit => "usually met, missed in the worst case",
-            _ => "missed",
+            limit if worst <= limit => "met".to_owned(),
+            limit if typical <= limit => {
+                format!("met, with {typical:.0} ms; up to {worst:.0} ms only if every step runs into its timeout")
+            }
+            _ => "missed".to_owned(),
         }
     }
 }

@@ -17,7 +17,10 @@ pub fn check(config: &Config) -> Result<Option<TopicProblem>, LogError> {
     for partition in (0..log.partitions(Topic::Changelog)?.unwrap_or(0)).map(PartitionId) {
         origins.extend(block_on(last_commit::<Counters>(&log, partition))?.and_then(|commit| commit.origin));
     }
-    let own_id = Identity::read(&config.node.data_dir).map(|identity| identity.cluster_id).unwrap_or_default();
+    // The folder of a cluster with another name says nothing about this one. A node refuses to start with that folder.
+    let identity =
+        Identity::read(&config.node.data_dir).filter(|identity| identity.cluster_name == config.cluster.name);
+    let own_id = identity.map(|identity| identity.cluster_id).unwrap_or_default();
     Ok(problem(config, &own_id, &origins))
 }
 

@@ -47,6 +47,21 @@ impl ClusterSettings {
     }
 }
 
+/// Settings, and the partitions that have them.
+pub type SettingsInEffect = (Arc<Semantics>, Vec<PartitionId>);
+
+/// The settings in the newest commits. They differ only while a change is under way.
+pub fn in_effect(config: &Config) -> Result<Vec<SettingsInEffect>, LogError> {
+    let (log, mut found) = (KafkaLog::new(config.kafka_options())?, BTreeMap::new());
+    for partition in (0..log.partitions(Topic::Changelog)?.unwrap_or(0)).map(PartitionId) {
+        let (newest, settings) = block_on(effective_settings::<Store>(&log, config.semantics(), partition))?;
+        if newest.is_some_and(|newest| newest.progress.semantics_hash == settings.hash()) {
+            found.entry(settings.settings_hash()).or_insert((settings, Vec::new())).1.push(partition);
+        }
+    }
+    Ok(found.into_values().collect())
+}
+
 /// Builds the request that replaces the cluster's current settings with the configured ones, if they are compatible.
 pub fn plan_apply(config: &Config, cluster: &Semantics) -> Result<Configure, MaintenanceError> {
     if !cluster.incompatible_changes(config.semantics()).is_empty() {

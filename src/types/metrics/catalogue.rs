@@ -109,14 +109,15 @@ catalogue! {
     CONFIG_MISMATCH = "config_mismatch", Gauge, Node, [], "1 if a live node differs in a setting that must be equal on all nodes.";
 
     FAILOVERS = "failovers_total", Counter, History, ["kind": KINDS, "reason": REASONS, "result": RESULTS], "Failovers and switchovers that have ended.";
-    FAILOVER_DURATION = "failover_duration_seconds", Histogram(TOTAL_BOUNDS_S), History, ["kind": KINDS, "reason": REASONS], "Duration of successful failovers and switchovers, from the last sign of life to the report of the first commit.";
+    FAILOVER_DURATION = "failover_duration_seconds", Histogram(TOTAL_BOUNDS_S), History, ["kind": KINDS, "reason": REASONS], "Downtime of each partition in successful failovers and switchovers.";
     FAILOVER_PHASE = "failover_phase_seconds", Histogram(PHASE_BOUNDS_S), History, ["kind": KINDS, "phase": PHASES], "Duration of each phase of successful failovers and switchovers.";
-    FAILOVER_LAST_DURATION = "failover_last_duration_seconds", Gauge, History, ["kind": KINDS], "Duration of the last successful failover or switchover.";
-    FAILOVER_LAST_TIMESTAMP = "failover_last_timestamp_seconds", Gauge, History, ["kind": KINDS], "When the last successful failover or switchover was decided.";
+    FAILOVER_LAST_DURATION = "failover_last_duration_seconds", Gauge, History, ["kind": KINDS], "Duration of the last outage that failovers or switchovers ended: that of its slowest partition.";
+    FAILOVER_LAST_TIMESTAMP = "failover_last_timestamp_seconds", Gauge, History, ["kind": KINDS], "When that outage began.";
+    OUTAGE_LAST = "outage_last_seconds", Gauge, History, ["kind": ["failover", "switchover", "standstill"], "cause": ANY], "Duration of the newest outage of each kind in the retained history.";
     UNAVAILABLE = "unavailable_seconds_total", Counter, History, ["kind": ["failover", "switchover", "standstill"]], "Partition-seconds without a working active. Time that a failover shares with a standstill counts as standstill.";
     AVAILABILITY = "availability_ratio", Gauge, History, [], "Share of partition-time outside failovers, switchovers and standstills, over 30 days or the retained history.";
-    FAILOVER_RECENT = "failover_recent_seconds", Gauge, History, ["reason": FAILOVER_REASONS, "statistic": ["p50_30d", "p99_30d", "max_30d", "max_15m", "drill_max_15m"]], "Exact durations of successful failovers in the retained history; max_15m leaves out those of drills. Absent without such a failover.";
-    FAILOVERS_LAST_HOUR = "failovers_last_hour", Gauge, History, ["kind": KINDS, "reason": REASONS], "Failovers and switchovers of the last hour that have ended.";
+    FAILOVER_RECENT = "failover_recent_seconds", Gauge, History, ["reason": FAILOVER_REASONS, "statistic": ["p50_30d", "p99_30d", "max_30d", "max_15m", "drill_max_15m"]], "Exact durations of the outages that failovers ended, in the retained history; max_15m leaves out those of drills. Absent without such a failover.";
+    FAILOVERS_LAST_HOUR = "failovers_last_hour", Gauge, History, ["kind": KINDS, "reason": REASONS], "Failovers and switchovers of the last hour that have ended, one for each partition.";
     FALSE_FAILOVERS = "false_failovers_total", Counter, History, ["reason": FAILOVER_REASONS], "Failovers whose old active turned out to be alive.";
     FAILOVERS_WITHHELD = "failovers_withheld_total", Counter, History, ["reason": ["no_candidate", "paused", "antiflap", "same_offset", "observe_only", "kafka_unreachable"]], "Failovers that were needed but withheld; a reason counts once while it lasts.";
     FAILOVERS_BLOCKED_NO_QUORUM = "failovers_blocked_no_quorum_total", Counter, Node, [], "Actives that died while there was no quorum to replace them.";
@@ -131,7 +132,7 @@ catalogue! {
 
     FAILOVER_PREDICTED = "failover_predicted_seconds", Gauge, Leader, ["scenario": ["killed", "silent", "switchover"]], "Predicted time to replace the active of the slowest partition; +Inf if a partition has no standby that could take over.";
     FAILOVER_PREDICTION_SAMPLES = "failover_prediction_samples", Gauge, Leader, [], "Failovers of this cluster that the prediction rests on; 0 while it uses built-in times.";
-    FAILOVER_OBJECTIVE = "failover_objective_seconds", Gauge, Leader, ["failure": ["killed", "silent"]], "How long a failover may take: failover.objective and failover.objective_silent.";
+    FAILOVER_OBJECTIVE = "failover_objective_seconds", Gauge, Leader, ["failure": ["killed", "silent", "stalled"]], "How long a failover may take: failover.objective, failover.objective_silent, and the latter plus failover.stalled_after.";
     NODE_STOP_SAFE = "node_stop_safe", Gauge, Leader, ["target": ANY], "1 if hotspare can-stop allows stopping the node now.";
     PAUSED = "paused", Gauge, History, [], "1 while automatic failovers are paused for the cluster or any partition.";
     PAUSE_END = "pause_end_timestamp_seconds", Gauge, History, [], "When the last current pause ends.";

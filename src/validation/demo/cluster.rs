@@ -3,9 +3,8 @@
 use std::io;
 use std::time::Duration;
 
-use hotspare_api::client::{Client, ClientArgs, Format};
+use hotspare_api::client::Client;
 use hotspare_api::document::{PartitionDoc, StatusDoc};
-use hotspare_types::units::Timespan;
 use toml::toml;
 
 use super::options::Options;
@@ -14,7 +13,8 @@ use crate::drill::DrillError;
 use crate::drill::engine::Target;
 use crate::drill::preflight::live_slots;
 use crate::generate::feed::{FeedError, FeedReport};
-use crate::local::{ClusterOptions, LocalCluster, LocalNode, merge};
+use crate::local::supervisor::client_args;
+use crate::local::{ClusterOptions, LocalCluster, merge};
 use crate::worker::Worker;
 
 pub(super) struct DemoCluster<'a> {
@@ -66,11 +66,6 @@ impl<'a> DemoCluster<'a> {
             Some(format!("{} is not ready: {error}", node.slot))
         }))
     }
-}
-
-pub(super) fn client_args(nodes: &[LocalNode]) -> ClientArgs {
-    let servers = nodes.iter().map(|node| node.http.clone()).collect();
-    ClientArgs { servers, timeout: Timespan::from_ms(2000), token_file: None, ca: None, format: Format::Json }
 }
 
 impl Target for DemoCluster<'_> {

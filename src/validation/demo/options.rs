@@ -30,6 +30,8 @@ pub struct Options {
     pub prometheus: bool,
     /// Keeps the topics and the nodes' files after a successful run.
     pub keep: bool,
+    /// Keeps the cluster and its load running after a successful run.
+    pub stay: bool,
     /// Set this flag to cancel.
     pub stop: Arc<AtomicBool>,
 }

@@ -214,7 +214,7 @@ mod tests {
         });
         let json = Report { kills: kills.into(), ..Report::default() }.to_json();
         assert_eq!(json["outages_ms"], json!([40.0, 60.0, null]));
-        assert_eq!(json["outages"]["all"], json!({"count": 2, "min": 40.0, "median": 50.0, "p90": 60.0, "max": 60.0}));
+        assert_eq!(json["outages"]["all"], json!({"count": 2, "min": 40.0, "median": 60.0, "p90": 60.0, "max": 60.0}));
         assert_eq!(json["outages"].as_object().unwrap().keys().collect::<Vec<_>>(), ["active", "all", "both"]);
         assert_eq!(json["phases_median_ms"]["fence"], 2.0);
     }

@@ -96,6 +96,18 @@ impl ClusterClient {
     }
 }
 
+/// Adds the addresses that the nodes advertise, because the drill may take down the node that it was given.
+pub(super) fn with_all_nodes(args: &ClientArgs, status: &StatusDoc) -> ClientArgs {
+    let mut args = args.clone();
+    let needs_tls = args.servers.iter().any(|server| server.starts_with("https:"));
+    for address in status.nodes.iter().filter_map(|node| node.http_address.clone()) {
+        if !args.servers.contains(&address) && (address.starts_with("https:") || !needs_tls) {
+            args.servers.push(address);
+        }
+    }
+    args
+}
+
 pub(super) fn new_request_id() -> String {
     uuid::Uuid::new_v4().to_string()
 }

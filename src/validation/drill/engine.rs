@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use hotspare_api::document::{PartitionDoc, StatusDoc};
-use hotspare_cluster::HistoryEvent;
+use hotspare_api::responses::HistoryDoc;
+use hotspare_cluster::{Outage, Reason};
 use hotspare_system::wall_clock_ms;
 use hotspare_types::{Epoch, PartitionId, Slot, WallTime};
-use serde::Deserialize;
 
 use super::client::ClusterClient;
 use super::report::Sample;
@@ -18,6 +18,8 @@ use super::{DrillError, ms};
 use crate::outage::OutageReader;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// A drill reports what it waits for after this long.
+pub(super) const QUIET_WAIT: Duration = Duration::from_secs(3);
 const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The outage or longest silence of each partition, in milliseconds.
@@ -32,6 +34,9 @@ pub(crate) trait Target {
     fn tick(&mut self, status: &StatusDoc) -> Result<(), DrillError>;
 
     fn recovery_timeout(&self) -> Duration;
+
+    /// Reports what the drill has been waiting for, if that takes long.
+    fn waiting(&mut self, _what: &str) {}
 
     /// Describes what the cluster still lacks, or returns `None` if it is healthy. Fails if further waiting is pointless.
     fn missing(&mut self, status: &StatusDoc, waited: Duration) -> Result<Option<String>, DrillError>;
@@ -101,6 +106,7 @@ pub(crate) struct Drill<'a, T> {
     pub(crate) status: StatusDoc,
     pub(super) client: ClusterClient,
     refreshed_at: Instant,
+    responded_at: Instant,
     stop: &'a AtomicBool,
 }
 
@@ -112,7 +118,7 @@ impl<'a, T: Target> Drill<'a, T> {
         status: StatusDoc,
         stop: &'a AtomicBool,
     ) -> Self {
-        Self { target, reader, status, client, refreshed_at: Instant::now(), stop }
+        Self { target, reader, status, client, refreshed_at: Instant::now(), responded_at: Instant::now(), stop }
     }
 
     /// Like [`poll`], but also calls `Target::tick` in each iteration.
@@ -148,7 +154,10 @@ impl<'a, T: Target> Drill<'a, T> {
         }
         let response = self.client.status();
         self.refreshed_at = Instant::now();
-        response.map(|status| self.status = status).is_ok()
+        let Ok(status) = response else { return false };
+        self.status = status;
+        self.responded_at = self.refreshed_at;
+        true
     }
 
     /// Waits until the cluster has been healthy for [`Target::STABLE_FOR`].
@@ -156,9 +165,16 @@ impl<'a, T: Target> Drill<'a, T> {
         let (start, mut healthy_since) = (Instant::now(), None);
         let is_recovered = self.wait(self.target.recovery_timeout(), |drill| {
             if !drill.refresh() {
+                if drill.responded_at.elapsed() >= QUIET_WAIT {
+                    drill.target.waiting("no node responds");
+                }
                 return Ok(false);
             }
-            let is_healthy = drill.target.missing(&drill.status, start.elapsed())?.is_none();
+            let missing = drill.target.missing(&drill.status, start.elapsed())?;
+            let is_healthy = missing.is_none();
+            if let Some(missing) = missing.filter(|_| start.elapsed() >= QUIET_WAIT) {
+                drill.target.waiting(&missing);
+            }
             healthy_since = is_healthy.then(|| healthy_since.unwrap_or_else(Instant::now));
             Ok(healthy_since.is_some_and(|since| since.elapsed() >= T::STABLE_FOR))
         })?;
@@ -180,29 +196,32 @@ impl<'a, T: Target> Drill<'a, T> {
         victim: &Victim,
         fault: impl FnOnce(&mut Self) -> Result<Times, DrillError>,
     ) -> Result<(Sample, Result<(), DrillError>), DrillError> {
-        let last_seq = self.newest_events(1)?.first().map_or(0, |event| event.seq);
+        let last_seq = self.history(1)?.events.first().map_or(0, |event| event.seq);
         let (at, start) = (WallTime(wall_clock_ms()), Instant::now());
         let times_ms = fault(self)?;
         let recovery = self.wait_recovered();
         let is_complete = victim.epochs.keys().all(|partition| times_ms.contains_key(partition));
+        let HistoryDoc { mut events, mut standstills, .. } = self.history(1000)?;
+        events.retain(|event| event.seq > last_seq);
+        standstills.retain(|standstill| events.last().is_some_and(|first| standstill.until >= first.at));
+        let outages = Outage::all(&events, &standstills).into_iter().filter(|it| it.reason != Some(Reason::Rebalance));
+        let observed_ms = times_ms.values().copied().max_by(f64::total_cmp).filter(|_| is_complete);
         let sample = Sample {
             slot: victim.slot.0.clone(),
             detail: String::new(),
             at,
-            time_ms: times_ms.values().copied().max_by(f64::total_cmp).filter(|_| is_complete),
+            time_ms: observed_ms,
+            observed_ms,
+            outage_ms: outages.map(|outage| outage.duration_ms).max_by(f64::total_cmp),
             times_ms,
             whole_ms: recovery.is_ok().then(|| ms(start.elapsed().saturating_sub(T::STABLE_FOR))),
-            events: self.newest_events(1000)?.into_iter().filter(|event| event.seq > last_seq).collect(),
+            events,
         };
         Ok((sample, recovery))
     }
 
-    pub(super) fn newest_events(&mut self, limit: u32) -> Result<Vec<HistoryEvent>, DrillError> {
-        #[derive(Deserialize)]
-        struct History {
-            events: Vec<HistoryEvent>,
-        }
-        Ok(self.client.get::<History>(&format!("/v1/history?limit={limit}"))?.events)
+    pub(super) fn history(&mut self, limit: u32) -> Result<HistoryDoc, DrillError> {
+        Ok(self.client.get(&format!("/v1/history?limit={limit}"))?)
     }
 
     /// Measures the outage of each of the victim's partitions: the time from the fault to the successor's first commit or output.

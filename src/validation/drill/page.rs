@@ -18,7 +18,7 @@ impl Report {
             (self.scenario_table(baseline))
             (self.sample_chart())
             (self.conditions())
-            (history::charts(self.samples().flat_map(|(_, sample)| &sample.events).collect()))
+            (history::charts(self.samples().flat_map(|(_, sample)| &sample.events).collect(), &[]))
             p { "To repeat this drill: " code { (self.command) } }
         };
         document(&format!("Failover drill of {}", self.cluster), body)
@@ -33,8 +33,8 @@ impl Report {
             testsuite name={ "hotspare drill " (self.cluster) } tests=(self.scenarios.len())
                 failures=(count(Verdict::Fail)) errors=(count(Verdict::Unknown)) timestamp=(self.before.at) {
                 @for result in &self.scenarios {
-                    @let message = format!("{}. {}", result.detail, self.detail);
-                    @let seconds = result.samples.iter().filter_map(|sample| sample.whole_ms).sum::<f64>() / 1000.0;
+                    @let message = if self.detail.ends_with(&result.detail) { result.detail.clone() } else { format!("{}. {}", result.detail, self.detail) };
+                    @let seconds = result.samples.iter().filter_map(|sample| sample.whole_ms).fold(0.0, |sum, ms| sum + ms / 1000.0);
                     "\n  "
                     testcase name=(result.scenario.name()) time=(format!("{seconds:.1}")) {
                         @if result.verdict == Verdict::Fail { failure message=(message) {} }
@@ -55,11 +55,11 @@ impl Report {
     fn scenario_table(&self, baseline: Option<&Baseline>) -> Markup {
         let cell = |text: Option<String>| html! { td { (text.as_deref().unwrap_or("–")) } };
         html! {
-            h2 { "Time without commits" }
+            h2 { "Outages" }
             table {
                 tr {
                     (header_cells(&["scenario", "N", "min", "median", "p95", "p99", "max", "promised", "verdict"]))
-                    @if let Some(baseline) = baseline { th { (baseline.before.at) ": N, median, max" } }
+                    @if let Some(baseline) = baseline { th { "baseline of " (baseline.before.at) } }
                 }
                 @for result in &self.scenarios {
                     @let times = result.times.map_or([None; 5], |ms| [Some(ms.min), Some(ms.median), ms.p95, ms.p99, Some(ms.max)]);
@@ -73,8 +73,8 @@ impl Report {
                 }
             }
             p {
-                "Failures are measured from the fault to the successor's first commit at a read_committed reader. "
-                "Planned changes show the longest time without a commit while input waited, or the pause of the handover."
+                "An outage lasts from the fault to the first commit of the slowest partition, as in the history. A planned change "
+                "costs its pause. The drill checks each time with a read_committed reader of its own."
             }
         }
     }
@@ -91,7 +91,11 @@ impl Report {
             };
             let recovery = sample.whole_ms.map_or("not recovered".to_owned(), |ms| format!("recovered in {ms:.0} ms"));
             let time = format!("{time_ms:.1} ms");
-            bar_row(&name, [(time_ms / longest, colour, format!("{}: {time}, {recovery}", sample.at))], &time)
+            bar_row(
+                &name,
+                [(time_ms / longest, colour, format!("{}: {}, {recovery}", sample.at, sample.describe()))],
+                &time,
+            )
         });
         chart("Each sample", rows)
     }
@@ -107,7 +111,7 @@ impl Report {
                     tr {
                         td { (name) }
                         td { (condition.summary) }
-                        td { @if let Some(nodes) = condition.tolerance { (nodes) " nodes" } @else { "?" } }
+                        td { @if let Some(nodes) = condition.tolerance { (nodes) (if nodes == 1 { " node" } else { " nodes" }) } @else { "?" } }
                         td { (condition.input_lag_records) " records" }
                     }
                 }
@@ -125,7 +129,13 @@ impl Report {
 fn baseline_text(baseline: &Baseline, scenario: Scenario) -> Option<String> {
     let result = baseline.scenarios.iter().find(|result| result.scenario == scenario)?;
     let times = result.times?;
-    Some(format!("{}, {:.1} ms, {:.1} ms, {}", times.count, times.median, times.max, result.verdict.name()))
+    Some(format!(
+        "N {}, median {:.1} ms, max {:.1} ms, {}",
+        times.count,
+        times.median,
+        times.max,
+        result.verdict.name()
+    ))
 }
 
 #[cfg(test)]
@@ -147,7 +157,7 @@ mod tests {
         for (open, close) in [("<svg ", "</svg>"), ("<table>", "</table>"), ("<text ", "</text>")] {
             assert_eq!(html.matches(open).count(), html.matches(close).count(), "{open}");
         }
-        assert!(html.contains("<td>1, 40.0 ms, 40.0 ms, pass</td>"), "{html}");
+        assert!(html.contains("<td>N 1, median 40.0 ms, max 40.0 ms, pass</td>"), "{html}");
         assert!(!html.contains("NaN"));
     }
 }

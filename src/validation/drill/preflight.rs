@@ -9,6 +9,25 @@ use super::Scenario;
 /// Problems of past or incoming data. They do not make a failover less safe, and no failover fixes them.
 const DATA_PROBLEMS: &[Problem] = &[Problem::OutputsLost, Problem::DevicesSplit, Problem::InputRefused];
 
+/// Problems that a starting node or cluster has for a moment.
+const PASSING_PROBLEMS: &[Problem] = &[
+    Problem::ActiveUnknown,
+    Problem::Isolated,
+    Problem::NoActive,
+    Problem::NoLeader,
+    Problem::NoPartitions,
+    Problem::NoPromotableStandby,
+    Problem::NoQuorum,
+    Problem::NodeDown,
+    Problem::Promoting,
+];
+
+/// Describes what keeps a drill from starting, if waiting may help.
+pub(super) fn passing_problem(status: &StatusDoc) -> Option<String> {
+    let may_pass = |code| PASSING_PROBLEMS.contains(&code) || DATA_PROBLEMS.contains(&code);
+    health_problem(status).filter(|_| status.findings.iter().all(|finding| finding.code.is_some_and(may_pass)))
+}
+
 /// Describes the worst problem that matters for a failover.
 fn health_problem(status: &StatusDoc) -> Option<String> {
     if status.findings.is_empty() {
@@ -47,14 +66,6 @@ pub(super) fn objections(status: &StatusDoc, scenarios: &[Scenario], partition: 
     for part in status.partitions.iter().filter(|part| part.promotable == 0) {
         reasons.push(format!("partition {} has no standby that could take over", part.partition));
     }
-    if scenarios.contains(&Scenario::KillSuccessor)
-        && let Some(part) = status.partitions.iter().find(|part| part.standbys.len() < 2)
-    {
-        let (number, standbys) = (part.partition, part.standbys.len());
-        reasons.push(format!(
-            "kill-successor needs two standbys of each partition, and partition {number} has {standbys}: set replication.standbys = 2"
-        ));
-    }
     reasons
 }
 
@@ -71,7 +82,12 @@ impl Redundancy {
     pub(super) fn of(status: &StatusDoc) -> Self {
         Self {
             nodes: live_slots(status).count(),
-            promotable: status.partitions.iter().map(|part| part.promotable).collect(),
+            // The planner removes spare standbys, which a partition has for a while after a restart.
+            promotable: status
+                .partitions
+                .iter()
+                .map(|part| part.promotable.min(status.settings.standbys.max(1)))
+                .collect(),
         }
     }
 
@@ -142,7 +158,6 @@ mod tests {
         assert!(
             objections(&healthy(), &[Scenario::Kill], Some(PartitionId(9)))[0].contains("no partition 9; there are 2")
         );
-        assert!(objections(&healthy(), &[Scenario::KillSuccessor], None)[0].contains("two standbys"));
     }
 
     #[test]
@@ -160,6 +175,9 @@ mod tests {
     fn a_cluster_has_recovered_when_its_redundancy_is_restored() {
         let before = Redundancy::of(&healthy());
         assert_eq!(before.missing(&healthy()), None);
+        let mut spare = healthy();
+        (spare.settings.standbys, spare.partitions[0].promotable) = (1, 2);
+        assert_eq!(Redundancy::of(&spare).missing(&healthy()), None);
         let mut status = healthy();
         status.nodes[0].node.state = Liveness::Dead;
         assert_eq!(before.missing(&status).unwrap(), "2 nodes live, there were 3: hotspare-0");

@@ -9,9 +9,10 @@ use hotspare_replica::status::RECENT_PERIOD;
 use hotspare_types::{Epoch, PartitionId, PromotionPoint, Slot};
 
 use super::client::{ClusterClient, new_request_id};
-use super::engine::{Drill, Target, Times, Victim, is_active_after, partition_of};
+use super::engine::{Drill, QUIET_WAIT, Target, Times, Victim, is_active_after, partition_of};
 use super::lease::Lease;
 use super::preflight::{Redundancy, live_slots};
+use super::progress::Progress;
 use super::report::Sample;
 use super::scenario::Scenario;
 use super::settings::ClusterSettings;
@@ -24,6 +25,9 @@ const OPERATION_TIMEOUT: Duration = Duration::from_secs(60);
 const GAP_MARGIN: Duration = Duration::from_secs(1);
 /// How long a freeze or a cut outlasts the time that the cluster needs to notice it.
 const FAULT_MARGIN: Duration = Duration::from_secs(5);
+/// Long enough for a new status.
+const SETTLE_TIME: Duration = Duration::from_millis(500);
+const TARGET_TRIES: usize = 10;
 const PROMOTION_POINTS: [(PromotionPoint, &str); 4] = [
     (PromotionPoint::Ordered, "when it has the order"),
     (PromotionPoint::Fenced, "after the fence"),
@@ -36,6 +40,7 @@ pub(super) struct RemoteCluster<'a> {
     pub(super) options: &'a Options,
     pub(super) operations: ClusterClient,
     pub(super) lease: Lease,
+    pub(super) progress: Progress<'a>,
     /// The number of live nodes and promotable standbys before the drill.
     pub(super) redundancy: Redundancy,
     /// A node that the drill must undrain if it aborts.
@@ -56,6 +61,10 @@ impl Target for RemoteCluster<'_> {
 
     fn recovery_timeout(&self) -> Duration {
         self.options.back_within + CATCH_UP_TIMEOUT
+    }
+
+    fn waiting(&mut self, what: &str) {
+        self.progress.waiting(what);
     }
 
     fn missing(&mut self, status: &StatusDoc, waited: Duration) -> Result<Option<String>, DrillError> {
@@ -112,6 +121,8 @@ impl Drill<'_, RemoteCluster<'_>> {
         // The planner compares a node's Kafka delays with recent delays of other nodes, so wait until the delays caused by the
         // previous fault have aged out.
         if scenario == Scenario::CutKafka {
+            let seconds = (RECENT_PERIOD * 2).as_secs();
+            self.target.waiting(&format!("{seconds} s, until the cluster has forgotten earlier delays of Kafka"));
             self.pause(RECENT_PERIOD * 2)?;
         }
         let count = u32::try_from(self.status.partitions.len()).unwrap_or(u32::MAX).max(1);
@@ -123,11 +134,10 @@ impl Drill<'_, RemoteCluster<'_>> {
         let lasting_ms =
             |detection: Duration| u64::try_from((detection + FAULT_MARGIN).as_millis()).unwrap_or(u64::MAX);
         let timeout = self.target.options.abort_after.max(scenario.objective(&settings).unwrap_or_default());
-        self.name_targets(match scenario {
+        if scenario == Scenario::KillSuccessor {
             // The planner chooses the successor, so any node may be the second victim.
-            Scenario::KillSuccessor => self.status.nodes.iter().map(|node| node.slot.clone()).collect(),
-            _ => vec![victim.slot.clone()],
-        })?;
+            self.name_targets(self.status.nodes.iter().map(|node| node.slot.clone()).collect())?;
+        }
         let (mut sample, recovery) = self.sample(victim, |drill| match scenario {
             Scenario::Kill | Scenario::KillLeader => drill.fail(victim, Fault::Exit, timeout),
             Scenario::Freeze => {
@@ -145,6 +155,7 @@ impl Drill<'_, RemoteCluster<'_>> {
             Scenario::RestartAll => drill.restart_all(),
         })?;
         let recovery = recovery.and_then(|()| self.name_targets(Vec::new()));
+        sample.judge(scenario.reader_allowance(&settings));
         match scenario {
             Scenario::KillSuccessor => sample.detail = format!("and its successor {point_name}"),
             Scenario::RestartAll => sample.slot = "all".to_owned(),
@@ -161,20 +172,43 @@ impl Drill<'_, RemoteCluster<'_>> {
         Ok(())
     }
 
-    fn choose_victim(&mut self, scenario: Scenario, partition: PartitionId) -> Result<Victim, DrillError> {
-        let active = partition_of(&self.status, partition).and_then(|part| part.active.clone());
-        let leader = self.status.leader.clone().filter(|_| scenario == Scenario::KillLeader);
-        let Some(node) = leader.or_else(|| active.clone()) else {
-            return Err(DrillError::Inconclusive(format!("partition {partition} has no active")));
-        };
-        if active.as_ref() != Some(&node) {
-            // The planner keeps actives off the Raft leader, so move one there first.
-            self.switchover(partition, Some(node.slot.clone()))?;
-            self.wait_recovered()?;
+    /// Names a node as the target, which stops the rebalancing, and waits for a move that had already begun.
+    fn target_node(&mut self, choose: impl Fn(&StatusDoc) -> Option<Slot>) -> Result<Victim, DrillError> {
+        for _ in 0..TARGET_TRIES {
+            let Some(slot) = choose(&self.status) else { break };
+            self.name_targets(vec![slot.clone()])?;
+            self.pause(SETTLE_TIME)?;
+            let is_settled = |status: &StatusDoc| status.partitions.iter().all(|part| part.confirmed);
+            if !is_settled(&self.status) || self.target.redundancy.missing(&self.status).is_some() {
+                self.wait_recovered()?;
+            }
+            if choose(&self.status).as_ref() == Some(&slot) && is_settled(&self.status) {
+                return Ok(Victim::new(&self.status, slot));
+            }
         }
-        let mut victim = Victim::new(&self.status, node.slot);
+        Err(DrillError::Inconclusive(format!("the roles of the nodes keep changing: {}", self.status.summary)))
+    }
+
+    fn choose_victim(&mut self, scenario: Scenario, partition: PartitionId) -> Result<Victim, DrillError> {
+        let mut victim = self.target_node(|status| Some(partition_of(status, partition)?.active.clone()?.slot))?;
+        if scenario == Scenario::KillLeader {
+            self.give_leader_an_active(partition)?;
+            victim = self.target_node(|status| Some(status.leader.clone()?.slot))?;
+        }
         victim.epochs.retain(|id, _| scenario != Scenario::Switchover || *id == partition);
         Ok(victim)
+    }
+
+    /// The planner keeps actives off the Raft leader. With one standby, the leader may have no replica of `preferred`, or none at all.
+    fn give_leader_an_active(&mut self, preferred: PartitionId) -> Result<(), DrillError> {
+        let Some(slot) = self.status.leader.as_ref().map(|leader| leader.slot.clone()) else { return Ok(()) };
+        let chosen = self.target.options.partition;
+        let mut allowed = self.status.partitions.iter().filter(|part| chosen.is_none_or(|it| it == part.partition));
+        if allowed.clone().any(|part| part.active.as_ref().is_some_and(|active| active.slot == slot)) {
+            return Ok(());
+        }
+        let warm = allowed.find(|part| part.standbys.iter().any(|standby| standby.slot == slot));
+        self.switchover(warm.map_or(preferred, |part| part.partition), Some(slot))
     }
 
     fn fail(&mut self, victim: &Victim, fault: Fault, timeout: Duration) -> Result<Times, DrillError> {
@@ -195,14 +229,18 @@ impl Drill<'_, RemoteCluster<'_>> {
         self.reader.tracker().begin(Instant::now());
         change(self)?;
         let timeout = self.target.options.abort_after + self.target.options.back_within;
-        self.wait_for_status(timeout, |status| victim.orphaned_partition(status).is_none())?;
+        self.wait_reporting(&format!("for the successors of {}", victim.slot), timeout, |status| {
+            victim.orphaned_partition(status).is_none()
+        })?;
         if let Some(partition) = victim.orphaned_partition(&self.status) {
             return Err(victim.not_replaced(partition, timeout));
         }
         self.pause(GAP_MARGIN)?;
         let mut events = Vec::new();
         // The only node that the drill was given may be restarting.
-        self.wait(timeout, |drill| Ok(drill.refresh() && drill.newest_events(1000).map(|all| events = all).is_ok()))?;
+        self.wait(timeout, |drill| {
+            Ok(drill.refresh() && drill.history(1000).map(|history| events = history.events).is_ok())
+        })?;
         let tracker = self.reader.tracker();
         let silences = tracker.silences(Instant::now());
         let seen = partitions.iter().filter(|id| !victim.epochs.contains_key(id) || tracker.outage(**id).is_some());
@@ -220,8 +258,7 @@ impl Drill<'_, RemoteCluster<'_>> {
         let mut longest = Times::new();
         for node in self.status.nodes.clone() {
             self.wait_recovered()?;
-            self.name_targets(vec![node.slot.clone()])?;
-            let victim = Victim::new(&self.status, node.slot.clone());
+            let victim = self.target_node(|_| Some(node.slot.clone()))?;
             let restart = |drill: &mut Self| drill.terminate(&node.slot).and_then(|()| drill.wait_recovered());
             for (partition, gap) in self.measure_gaps(&victim, &all, restart)? {
                 longest.entry(partition).and_modify(|max| *max = max.max(gap)).or_insert(gap);
@@ -242,10 +279,26 @@ impl Drill<'_, RemoteCluster<'_>> {
         let before = incarnation(&self.status);
         let timeout = self.target.settings.shutdown_timeout + self.target.options.abort_after;
         self.target.inject(slot, Fault::Terminate)?;
-        if !self.wait_for_status(timeout, |status| incarnation(status) != before)? {
+        if !self.wait_reporting(&format!("for {slot} to stop"), timeout, |status| incarnation(status) != before)? {
             return Err(DrillError::Failed(format!("{slot} is still running {} s after SIGTERM", timeout.as_secs())));
         }
         Ok(())
+    }
+
+    /// Like [`Drill::wait_for_status`], but reports a long wait.
+    fn wait_reporting(
+        &mut self,
+        what: &str,
+        timeout: Duration,
+        condition: impl Fn(&StatusDoc) -> bool,
+    ) -> Result<bool, DrillError> {
+        let start = Instant::now();
+        self.wait(timeout, |drill| {
+            if start.elapsed() >= QUIET_WAIT {
+                drill.target.waiting(what);
+            }
+            Ok(drill.refresh() && condition(&drill.status))
+        })
     }
 
     /// Submits an operation and waits until it has ended.
@@ -263,7 +316,7 @@ impl Drill<'_, RemoteCluster<'_>> {
 
     fn switchover(&mut self, partition: PartitionId, to: Option<Slot>) -> Result<(), DrillError> {
         let selection = Selection { partitions: vec![partition], ..Selection::default() };
-        self.operate(&Switchover { selection, to, allow_cold: false })
+        self.operate(&Switchover { selection, allow_cold: to.is_some(), to })
     }
 
     fn drain(&mut self, slot: &Slot) -> Result<(), DrillError> {
@@ -286,7 +339,9 @@ impl Drill<'_, RemoteCluster<'_>> {
         self.reader.tracker().set_fault_time(killed_at);
         // With two of three nodes down, Raft has no majority until one of them has restarted.
         let timeout = back_within.max(abort_after);
-        if !self.wait_for_status(timeout, |status| is_active_after(status, partition, epoch))? {
+        if !self.wait_reporting("for one of the two killed nodes to restart", timeout, |status| {
+            is_active_after(status, partition, epoch)
+        })? {
             return Err(DrillError::Failed(format!(
                 "partition {partition} has no active {timeout:?} after the second kill"
             )));

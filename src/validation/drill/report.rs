@@ -21,14 +21,38 @@ pub struct Sample {
     /// The variant of the scenario, if it has several.
     pub detail: String,
     pub at: WallTime,
-    /// The outage or longest silence of each affected partition.
+    /// The outage or longest silence of each affected partition, at the drill's own reader.
     pub times_ms: BTreeMap<PartitionId, f64>,
     /// The maximum of `times_ms`, or `None` if the successor of an affected partition was not seen.
+    pub observed_ms: Option<f64>,
+    /// The outage according to the cluster's history.
+    pub outage_ms: Option<f64>,
+    /// The time that is compared with the objective. See [`Sample::judge`].
     pub time_ms: Option<f64>,
     /// Time until the cluster regained its redundancy, or `None` if it did not.
     pub whole_ms: Option<f64>,
     /// The events that the cluster added to its history during this fault or operation.
     pub events: Vec<HistoryEvent>,
+}
+
+impl Sample {
+    /// Takes the outage that the cluster shows everywhere, unless the drill's reader has waited much longer. The reader may
+    /// wait `allowance` more, because commits take time to reach it.
+    pub(super) fn judge(&mut self, allowance: Duration) {
+        self.time_ms =
+            self.observed_ms.map(|observed| self.outage_ms.map_or(observed, |it| it.max(observed - ms(allowance))));
+    }
+
+    /// The judged time, for people.
+    pub(super) fn describe(&self) -> String {
+        match (self.time_ms, self.outage_ms, self.observed_ms) {
+            (Some(time), Some(outage), Some(observed)) if time > outage => {
+                format!("{time:.0} ms; the history says {outage:.0} ms, but a reader waited {observed:.0} ms")
+            }
+            (Some(time), ..) => format!("{time:.0} ms"),
+            (None, ..) => "not seen".to_owned(),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -249,6 +273,8 @@ pub(super) mod tests {
             detail: String::new(),
             at: WallTime(7),
             times_ms,
+            observed_ms: time_ms,
+            outage_ms: time_ms,
             time_ms,
             whole_ms: Some(900.0),
             events,
@@ -275,6 +301,18 @@ pub(super) mod tests {
             ScenarioReport::of(Scenario::KillSuccessor, None, 1, vec![sample(Some(4000.0))]).verdict,
             Verdict::Pass
         );
+    }
+
+    #[test]
+    fn the_history_counts_unless_the_reader_contradicts_it() {
+        let judged = |outage_ms, observed_ms| {
+            let mut sample = Sample { outage_ms, ..sample(observed_ms) };
+            sample.judge(Duration::from_millis(50));
+            sample.describe()
+        };
+        assert_eq!(judged(Some(244.0), Some(255.0)), "244 ms");
+        assert_eq!(judged(Some(55.0), Some(900.0)), "850 ms; the history says 55 ms, but a reader waited 900 ms");
+        assert_eq!([judged(None, Some(70.0)), judged(Some(55.0), None)], ["70 ms", "not seen"]);
     }
 
     pub(in crate::drill) fn report(lost: u64) -> Report {
@@ -325,6 +363,19 @@ pub(super) mod tests {
         );
         assert!(fail.scenarios.iter().all(|result| result.verdict == Verdict::Fail));
         assert_eq!(fail.junit().matches("<failure").count(), 2);
+        let mut slow = report(0);
+        slow.scenarios[0] = ScenarioReport::of(
+            Scenario::Kill,
+            Some(Duration::ZERO),
+            1,
+            vec![Sample { whole_ms: None, ..sample(Some(40.0)) }],
+        );
+        slow.judge(false);
+        assert!(
+            slow.junit().contains(r#"time="0.0"><failure message="0 of 1 within 0 ms; median 40 ms, longest 40 ms">"#),
+            "{}",
+            slow.junit()
+        );
         let mut early = report(0);
         early.ended_early = Some("interrupted".into());
         early.judge(false);

@@ -1,7 +1,7 @@
 //! Runs `hotspare drill run` from the preflight checks to the verdict.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hotspare_api::client::ClientArgs;
 use hotspare_api::document::StatusDoc;
@@ -14,10 +14,11 @@ use hotspare_system::task::block_on;
 use hotspare_types::PartitionId;
 use hotspare_windows::changelog::Counters;
 
-use super::client::ClusterClient;
-use super::engine::Drill;
+use super::client::{ClusterClient, with_all_nodes};
+use super::engine::{Drill, poll};
 use super::lease::Lease;
-use super::preflight::{Redundancy, objections};
+use super::preflight::{Redundancy, objections, passing_problem};
+use super::progress::Progress;
 use super::remote::RemoteCluster;
 use super::report::{Condition, Report, ScenarioReport};
 use super::settings::ClusterSettings;
@@ -27,6 +28,8 @@ use crate::verify;
 
 /// How much later a commit may become visible in the output topic than in the changelog.
 const MARKER_DELAY: Duration = Duration::from_millis(500);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+const START_INTERVAL: Duration = Duration::from_millis(250);
 /// How long verification waits for the cluster to consume the remaining input.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -57,6 +60,19 @@ fn topic_objection(config: &Config, status: &StatusDoc) -> Result<Option<String>
     Ok((!is_own).then(|| format!("this cluster does not write to \"{}\". {repair}", names.of(Topic::Changelog))))
 }
 
+/// Gives nodes that have just started the time to become ready. Returns the last status.
+fn wait_for_start(args: &ClientArgs, options: &Options, progress: &mut Progress<'_>) -> Result<StatusDoc, DrillError> {
+    let (mut client, start) = (ClusterClient::new(args), Instant::now());
+    loop {
+        let status = client.status()?;
+        match passing_problem(&status).filter(|_| start.elapsed() < START_TIMEOUT.min(options.back_within)) {
+            Some(problem) => progress.waiting(&problem),
+            None => return Ok(status),
+        }
+        poll(&options.stop, START_INTERVAL, || Ok(false))?;
+    }
+}
+
 /// Runs a drill and blocks until it ends. An error means that no fault was injected; later problems are in the report.
 pub fn run(
     config: &Config,
@@ -64,13 +80,15 @@ pub fn run(
     options: &Options,
     progress: &mut dyn FnMut(String),
 ) -> Result<Report, DrillError> {
+    let mut progress = Progress::new(progress);
+    let args = &with_all_nodes(args, &wait_for_start(args, options, &mut progress)?);
     let status = dry_run(config, args, options)?;
     let settings = ClusterSettings::new(&status.settings, config);
     let log = KafkaLog::new(config.kafka_options())?;
     let reader = OutageReader::of_commits(&log, u32::try_from(status.partitions.len()).unwrap_or(u32::MAX))?;
     let lease = Lease::acquire(args, options)?;
     if status.format_level < TargetDrill::SINCE {
-        progress(
+        progress.print(
             "alerts will report this drill's failovers, because hotspare upgrade finalize has not run yet".to_owned(),
         );
     }
@@ -93,11 +111,11 @@ pub fn run(
         command: command(options),
     };
     let (operations, redundancy) = (ClusterClient::for_operations(args), Redundancy::of(&status));
-    let mut cluster = RemoteCluster { settings, options, operations, lease, redundancy, drained: None };
+    let mut cluster = RemoteCluster { settings, options, operations, lease, progress, redundancy, drained: None };
     let mut drill = Drill::new(&mut cluster, ClusterClient::new(args), reader, status, &options.stop);
-    let result = run_scenarios(&mut drill, config, &log, &mut report, progress);
+    let result = run_scenarios(&mut drill, config, &log, &mut report);
     if let Err(error) = &result {
-        progress(format!("the drill ends early: {error}"));
+        drill.target.progress.print(format!("the drill ends early: {error}"));
         report.ended_early = Some(error.to_string());
         drill.target.heal(&drill.status);
     }
@@ -107,7 +125,7 @@ pub fn run(
         report.scenarios.push(ScenarioReport::of(skipped, skipped.objective(&settings), options.repeat, Vec::new()));
     }
     if let Err(error) = drill.target.operations.submit(&finish_request(options, &report), "") {
-        progress(format!("cannot record the result in the cluster: {error}"));
+        drill.target.progress.print(format!("cannot record the result in the cluster: {error}"));
     }
     Ok(report)
 }
@@ -117,7 +135,6 @@ fn run_scenarios(
     config: &Config,
     log: &KafkaLog,
     report: &mut Report,
-    progress: &mut dyn FnMut(String),
 ) -> Result<(), DrillError> {
     let RemoteCluster { settings, options, .. } = *drill.target;
     let mut verification = verify::Options {
@@ -131,20 +148,27 @@ fn run_scenarios(
     for partition in (0..drill.reader.partitions).map(PartitionId) {
         verification.outputs_from.insert(partition, log.bounds(Topic::Output, partition)?.1);
     }
-    progress(format!("{} begins: {}", report.drill, drill.status.summary));
+    drill.target.progress.print(format!("{} begins: {}", report.drill, drill.status.summary));
     for &scenario in &options.scenarios {
         let mut samples = Vec::new();
         let result = (0..options.repeat).try_for_each(|turn| {
             let (sample, recovery) = drill.run_scenario(scenario, turn)?;
-            let time = sample.time_ms.map_or_else(|| "not seen".to_owned(), |time| format!("{time:.0} ms"));
-            progress(format!("{} {} of {}: {}: {time}", scenario.name(), turn + 1, options.repeat, sample.slot));
+            let line = format!(
+                "{} {} of {}: {}: {}",
+                scenario.name(),
+                turn + 1,
+                options.repeat,
+                sample.slot,
+                sample.describe()
+            );
+            drill.target.progress.print(line);
             samples.push(sample);
             recovery
         });
         report.scenarios.push(ScenarioReport::of(scenario, scenario.objective(&settings), options.repeat, samples));
         result?;
     }
-    progress("verifying the open windows, and all outputs since the start of the drill".to_owned());
+    drill.target.progress.print("verifying the open windows, and all outputs since the start of the drill".to_owned());
     report.verify = Some(verify::run(config, &verification)?);
     Ok(())
 }

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::settings::ClusterSettings;
 
+/// The time for the fault to strike, and for the markers of a commit to reach a reader.
+const READER_DELAY: Duration = Duration::from_millis(50);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Scenario {
@@ -29,6 +32,7 @@ pub enum Scenario {
     RestartAll,
 }
 
+/// What the drill's own reader measures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Measure {
@@ -62,7 +66,7 @@ impl Scenario {
         }
     }
 
-    /// The longest acceptable outage or silence. There is no objective when two nodes fail.
+    /// The longest acceptable outage. There is no objective when two nodes fail.
     #[must_use]
     pub(super) fn objective(self, settings: &ClusterSettings) -> Option<Duration> {
         let (killed, silent) = (settings.objective, settings.objective_silent);
@@ -71,9 +75,17 @@ impl Scenario {
             Self::Freeze => Some(silent),
             // The planner first waits `stalled_after` for Kafka to respond again.
             Self::CutKafka => Some(settings.stalled_after + silent),
-            // A planned move may add at most a failover's outage to the normal gap between commits.
-            Self::Stop | Self::Switchover | Self::Drain | Self::RestartAll => Some(settings.commit_interval + killed),
+            // A planned move may pause a partition for as long as a failover.
+            Self::Stop | Self::Switchover | Self::Drain | Self::RestartAll => Some(killed),
             Self::KillSuccessor => None,
+        }
+    }
+
+    /// How much longer than the outage a reader may wait for a commit.
+    pub(super) fn reader_allowance(self, settings: &ClusterSettings) -> Duration {
+        match self.measure() {
+            Measure::Outage => READER_DELAY,
+            Measure::Silence => READER_DELAY.max(settings.commit_interval),
         }
     }
 

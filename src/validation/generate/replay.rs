@@ -199,6 +199,12 @@ impl Replay {
         Self { readings, pace, copies: copies.max(1), is_endless, begin_ms, pass_ms, position: (0, 0, 0), sent: 0 }
     }
 
+    /// Resumes after the records that an earlier replay has sent.
+    pub(crate) fn after(mut self, records: u64) -> Self {
+        (0..records).for_each(|_| self.step());
+        Self { sent: 0, ..self }
+    }
+
     fn step(&mut self) {
         let (reading, copy, pass) = self.position;
         self.position = if copy + 1 < self.copies {

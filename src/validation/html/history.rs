@@ -3,68 +3,60 @@
 use std::collections::BTreeMap;
 use std::iter::once;
 
-use hotspare_cluster::{EventKind, EventResult, HistoryEvent, Phases, phases_by_name};
+use hotspare_cluster::{HistoryEvent, Outage, OutageKind, Phases, Standstill, phases_by_name};
 use hotspare_types::metrics::TOTAL_BOUNDS_S;
 use maud::{Markup, html};
 
 use super::{BLUE, CHART_WIDTH, GREEN, LABEL_WIDTH, RED, bar, bar_row, chart, document, header_cells, label};
-use crate::outage::{P95_SAMPLES_MIN, P99_SAMPLES_MIN, percentile};
+use crate::outage::{P95_SAMPLES_MIN, P99_SAMPLES_MIN, Summary};
 
 /// The phase chart shows only this many of the newest events.
 const PHASE_ROWS_MAX: usize = 60;
 const PHASE_COLOURS: [&str; 9] = ["#8c564b", "#e377c2", "#9aa0a6", "#c58af9", "#fcad70", "#78d9ec", BLUE, GREEN, RED];
 
-/// Renders the recovery times in `events`, which may be in any order.
+/// Renders the recovery times of a history, which may be in any order.
 #[must_use]
-pub fn page(cluster: &str, created_at: &str, events: &[HistoryEvent]) -> String {
-    let untimed = events.iter().filter(|event| is_takeover(event) && event.total_ms.is_none()).count();
+pub fn page(cluster: &str, created_at: &str, events: &[HistoryEvent], standstills: &[Standstill]) -> String {
     let body = html! {
-        p {
-            (events.len()) " history events as of " (created_at) "."
-            @if untimed > 0 { " " (untimed) " succeeded but have no duration, because the Raft leader changed meanwhile." }
-        }
-        (charts(events.iter().collect()))
+        p { (events.len()) " history events as of " (created_at) "." }
+        (charts(events.iter().collect(), standstills))
     };
     document(&format!("Recovery times of {cluster}"), body)
 }
 
-fn is_takeover(event: &HistoryEvent) -> bool {
-    event.kind != EventKind::Initial && event.result == EventResult::Success
-}
-
-pub(crate) fn charts(mut events: Vec<&HistoryEvent>) -> Markup {
+pub(crate) fn charts(mut events: Vec<&HistoryEvent>, standstills: &[Standstill]) -> Markup {
     events.sort_by_key(|event| event.seq);
-    let timed: Vec<_> = events.iter().copied().filter(|event| is_takeover(event) && event.total_ms.is_some()).collect();
-    html! { (percentiles(&timed)) (histogram(&timed)) (phases(&timed)) (timeline(&events)) }
+    let outages = Outage::all(events.iter().copied(), standstills);
+    let timed: Vec<_> = events.iter().copied().filter(|event| event.downtime_ms().is_some()).collect();
+    html! { (percentiles(&outages)) (histogram(&outages)) (phases(&timed)) (timeline(&events)) }
 }
 
-fn percentiles(timed: &[&HistoryEvent]) -> Markup {
-    let mut by_reason: BTreeMap<_, Vec<f64>> = BTreeMap::new();
-    for event in timed {
-        by_reason.entry((event.kind.name(), event.reason.name())).or_default().extend(event.total_ms);
+fn percentiles(outages: &[Outage]) -> Markup {
+    let mut by_cause: BTreeMap<_, Vec<f64>> = BTreeMap::new();
+    for outage in outages {
+        by_cause.entry((outage.kind.name(), &outage.cause)).or_default().push(outage.duration_ms);
     }
-    by_reason.values_mut().for_each(|times| times.sort_by(f64::total_cmp));
-    let columns = [(0.0, 1), (0.5, 1), (0.95, P95_SAMPLES_MIN), (0.99, P99_SAMPLES_MIN), (1.0, 1)];
-    let cell = |times: &[f64], (share, samples_min): (f64, usize)| match percentile(times, share) {
-        Some(ms) if times.len() >= samples_min => format!("{ms:.1} ms"),
-        _ => format!("N < {samples_min}"),
+    let cells = |Summary { min, median, p95, p99, max, .. }| {
+        let columns =
+            [(Some(min), 1), (Some(median), 1), (p95, P95_SAMPLES_MIN), (p99, P99_SAMPLES_MIN), (Some(max), 1)];
+        columns.map(|(ms, samples_min)| ms.map_or_else(|| format!("N < {samples_min}"), |ms| format!("{ms:.1} ms")))
     };
     html! {
-        h2 { "From the last sign of life to the first commit" }
+        h2 { "Outages, each as long as its slowest partition" }
         table {
-            tr { (header_cells(&["kind and reason", "N", "min", "median", "p95", "p99", "max"])) }
-            @for ((kind, reason), times) in &by_reason {
-                tr { td { (kind) ", " (reason) } td { (times.len()) } @for column in columns { td { (cell(times, column)) } } }
+            tr { (header_cells(&["kind and cause", "N", "min", "median", "p95", "p99", "max"])) }
+            @for ((kind, cause), times) in &by_cause {
+                tr { td { (kind) ", " (cause) } td { (times.len()) } @for cell in Summary::of(times).into_iter().flat_map(cells) { td { (cell) } } }
             }
         }
-        @if timed.is_empty() { p { "No failover or switchover with a known time yet." } }
+        @if outages.is_empty() { p { "No outage yet." } }
     }
 }
 
-fn histogram(timed: &[&HistoryEvent]) -> Markup {
+fn histogram(outages: &[Outage]) -> Markup {
     let bounds = TOTAL_BOUNDS_S.iter().map(|bound| bound * 1000.0).chain([f64::INFINITY]);
     let mut buckets: Vec<(f64, f64)> = bounds.map(|bound| (bound, 0.0)).collect();
-    for ms in timed.iter().filter(|event| event.kind == EventKind::Failover).filter_map(|event| event.total_ms) {
+    for ms in outages.iter().filter(|outage| outage.kind == OutageKind::Failover).map(|outage| outage.duration_ms) {
         if let Some((_, count)) = buckets.iter_mut().find(|(bound, _)| ms <= *bound) {
             *count += 1.0;
         }
@@ -79,7 +71,8 @@ fn histogram(timed: &[&HistoryEvent]) -> Markup {
 
 fn phases(timed: &[&HistoryEvent]) -> Markup {
     let newest = timed.iter().rev().take(PHASE_ROWS_MAX);
-    let longest = newest.clone().filter_map(|event| event.total_ms).fold(1.0, f64::max);
+    let length = |event: &&HistoryEvent| phases_by_name(&event.phases_ms).iter().map(|(_, ms)| ms).sum();
+    let longest = newest.clone().map(length).fold(1.0, f64::max);
     let coloured = |phases: &Phases| phases_by_name(phases).into_iter().zip(PHASE_COLOURS);
     let legend = html! {
         @for (index, ((name, _), colour)) in coloured(&Phases::default()).enumerate() {
@@ -91,7 +84,7 @@ fn phases(timed: &[&HistoryEvent]) -> Markup {
         let phases = coloured(&event.phases_ms).filter(|((_, ms), _)| *ms > 0.0);
         let segments = phases.map(|((name, ms), colour)| (ms / longest, colour, format!("{name} {ms:.1} ms")));
         let name = format!("{}: {}, partition {}", event.seq, event.reason.name(), event.partition);
-        bar_row(&name, segments, &format!("{:.1} ms", event.total_ms.unwrap_or_default()))
+        bar_row(&name, segments, &format!("{:.1} ms", event.downtime_ms().unwrap_or_default()))
     });
     chart("Where the time went, newest first", once(legend).chain(rows))
 }
@@ -132,16 +125,16 @@ mod tests {
 
     #[test]
     fn percentiles_need_enough_samples() {
-        let few = page("a", "now", &failovers(3));
+        let few = page("a", "now", &failovers(3), &[]);
         assert!(
-            few.contains("<td>failover, process_dead</td><td>4</td><td>20.0 ms</td><td>21.0 ms</td><td>N &lt; 20</td>"),
+            few.contains("<td>failover, process_dead</td><td>4</td><td>20.0 ms</td><td>22.0 ms</td><td>N &lt; 20</td>"),
             "{few}"
         );
-        let many = page("a", "now", &failovers(99));
+        let many = page("a", "now", &failovers(99), &[]);
         // The 100 samples are 20 to 118 ms and the fixture's 45.9 ms.
         assert!(
             many.contains(
-                "<td>100</td><td>20.0 ms</td><td>68.0 ms</td><td>113.0 ms</td><td>117.0 ms</td><td>118.0 ms</td>"
+                "<td>100</td><td>20.0 ms</td><td>69.0 ms</td><td>113.0 ms</td><td>117.0 ms</td><td>118.0 ms</td>"
             ),
             "{many}"
         );
@@ -149,7 +142,7 @@ mod tests {
 
     #[test]
     fn the_page_is_escaped_and_self_contained() {
-        let html = page("<b>&", "now", &failovers(70));
+        let html = page("<b>&", "now", &failovers(70), &[]);
         for foreign in ["http://", "https://", "src=", "href=", "@import", "url("] {
             assert!(!html.contains(foreign), "{foreign}");
         }
@@ -161,6 +154,6 @@ mod tests {
         }
         assert!(html.contains("hotspare-2, partition 1") && html.contains("catch_up 2.0 ms"));
         let numbers = |text: &str| text.contains("NaN") || text.contains("inf\"");
-        assert!(!numbers(&html) && !numbers(&page("a", "now", &[])));
+        assert!(!numbers(&html) && !numbers(&page("a", "now", &[], &[])));
     }
 }

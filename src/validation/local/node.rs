@@ -62,10 +62,12 @@ impl LocalNode {
     fn launch(&mut self, command: &mut Command) -> io::Result<()> {
         self.reap();
         let mut log = File::options().create(true).append(true).open(&self.log)?;
-        writeln!(log, "--- start of {} {:?}", self.slot, self.env)?;
+        // A setting may be a secret.
+        let shown: BTreeMap<_, _> = self.env.iter().filter(|(name, _)| !is_setting_variable(name)).collect();
+        writeln!(log, "--- start of {} {shown:?}", self.slot)?;
         // Do not let the child inherit `HOTSPARE_SECTION__KEY` variables, which would override its configuration file.
         for (name, _) in std::env::vars_os() {
-            if name.to_str().is_some_and(|name| name.starts_with("HOTSPARE_") && name.contains("__")) {
+            if name.to_str().is_some_and(is_setting_variable) {
                 command.env_remove(name);
             }
         }
@@ -110,6 +112,10 @@ impl Drop for LocalNode {
     fn drop(&mut self) {
         self.reap();
     }
+}
+
+pub(super) fn is_setting_variable(name: &str) -> bool {
+    name.starts_with("HOTSPARE_") && name.contains("__")
 }
 
 /// Returns the last lines of a file, or the reason why the file is unreadable.

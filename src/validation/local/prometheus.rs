@@ -1,12 +1,35 @@
 //! A Prometheus server that scrapes local nodes.
 
 use std::path::Path;
+use std::process::Command;
 use std::{fs, io};
 
 use super::node::LocalNode;
 use super::port::Port;
 
-/// Starts Prometheus in the new folder `dir`. `targets` are the HTTP addresses of the nodes.
+const ALERT_RULES: &str = include_str!("../../../deploy/prometheus/hotspare.yml");
+const SCRAPE_INTERVAL_S: u32 = 2;
+
+/// Starts Prometheus for the nodes, in a folder below `dir`, and prints its address. Dropping the result stops it.
+pub(crate) fn start_with_shipped_rules(
+    dir: &Path,
+    nodes: &[LocalNode],
+    print: &mut dyn FnMut(String),
+) -> io::Result<(LocalNode, Port)> {
+    if let Err(error) = Command::new("prometheus").arg("--version").output() {
+        return Err(io::Error::other(format!(
+            "cannot run prometheus: {error}. Repair: install it, or leave out --prometheus"
+        )));
+    }
+    let (port, targets) = (Port::try_reserve()?, nodes.iter().map(|node| node.http.clone()).collect::<Vec<_>>());
+    // The links of the alerts lead to the first node.
+    let rules = targets.first().map_or_else(String::new, |first| ALERT_RULES.replace("localhost:7401", first));
+    let server = start_prometheus(&dir.join("prometheus"), &port, &targets, &rules, SCRAPE_INTERVAL_S)?;
+    print(format!("prometheus shows graphs and alerts at http://{}", port.address()));
+    Ok((server, port))
+}
+
+/// Starts Prometheus in the folder `dir`. `targets` are the HTTP addresses of the nodes.
 pub fn start_prometheus(
     dir: &Path,
     port: &Port,
@@ -20,7 +43,7 @@ pub fn start_prometheus(
         "scrape_configs": [{ "job_name": "hotspare", "static_configs": [{ "targets": targets }] }],
     });
     let file = dir.join("prometheus.yml");
-    fs::create_dir(dir)?;
+    fs::create_dir_all(dir)?;
     fs::write(dir.join("hotspare.yml"), rules)?;
     fs::write(&file, format!("{config:#}"))?;
     let mut server = LocalNode::new("prometheus", "prometheus", &file, &dir.join("log"), &port.address());

@@ -22,7 +22,7 @@ pub fn percentile(sorted: &[f64], share: f64) -> Option<f64> {
 pub struct Summary {
     pub count: usize,
     pub min: f64,
-    /// For an even count, the mean of the two middle values.
+    /// For an even count, the higher of the two middle values, as on the status page and in the metrics.
     pub median: f64,
     pub p90: f64,
     /// `None` with fewer than `P95_SAMPLES_MIN` samples.
@@ -42,8 +42,7 @@ impl Summary {
         sorted.sort_by(f64::total_cmp);
         let count = sorted.len();
         let (min, max) = (*sorted.first()?, *sorted.last()?);
-        let middle = *sorted.get(count / 2)?;
-        let median = if count.is_multiple_of(2) { (sorted.get(count / 2 - 1)? + middle) / 2.0 } else { middle };
+        let median = *sorted.get(count / 2)?;
         let p90 = *sorted.get((count * 9).div_ceil(10) - 1)?;
         let from = |share, samples_min| percentile(&sorted, share).filter(|_| count >= samples_min);
         let (p95, p99) = (from(0.95, P95_SAMPLES_MIN), from(0.99, P99_SAMPLES_MIN));
@@ -61,7 +60,7 @@ mod tests {
         let one = Summary { count: 1, min: 5.0, median: 5.0, p90: 5.0, p95: None, p99: None, max: 5.0 };
         assert_eq!(Summary::of(&[5.0]), Some(one));
         let ten: Vec<f64> = (1..=10).rev().map(f64::from).collect();
-        assert_eq!(Summary::of(&ten), Some(Summary { count: 10, min: 1.0, median: 5.5, p90: 9.0, max: 10.0, ..one }));
+        assert_eq!(Summary::of(&ten), Some(Summary { count: 10, min: 1.0, median: 6.0, p90: 9.0, max: 10.0, ..one }));
         let eleven: Vec<f64> = (1..=11).map(f64::from).collect();
         assert_eq!(Summary::of(&eleven).map(|summary| (summary.median, summary.p90)), Some((6.0, 10.0)));
         let hundred: Vec<f64> = (1..=100).map(f64::from).collect();

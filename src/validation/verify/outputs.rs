@@ -106,11 +106,19 @@ pub(super) struct OutputCheck {
 
 impl OutputCheck {
     /// With `may_repeat`, a window can have the same rank several times, so only the recomputation can tell a duplicate.
-    pub(super) fn new(partition: PartitionId, format: OutputFormat, may_repeat: bool, folder: PathBuf) -> Self {
+    /// Outputs before the offset `own_from` belong to an earlier check, which has reported their repetitions and their order.
+    pub(super) fn new(
+        partition: PartitionId,
+        format: OutputFormat,
+        may_repeat: bool,
+        own_from: u64,
+        folder: PathBuf,
+    ) -> Self {
         let rows = Sorter::new(folder);
         let comparison = Comparison {
             partition,
             may_repeat,
+            own_from,
             texts: BTreeMap::new(),
             window: WindowHistory::default(),
             unmatched: rows.sibling(),
@@ -124,6 +132,7 @@ impl OutputCheck {
         let offset = offset.cast_unsigned();
         match Row::of(self.format, PUBLISHED, offset, key, value.unwrap_or_default()) {
             Some(row) => self.add_published(row),
+            None if offset < self.comparison.own_from => {}
             None => findings
                 .wrong(|| example(self.comparison.partition, "final", offset, "the record is not a hotspare output")),
         }
@@ -210,6 +219,7 @@ struct WindowHistory {
 struct Comparison {
     partition: PartitionId,
     may_repeat: bool,
+    own_from: u64,
     /// Recomputed outputs that seem to be missing from the topic, by sequence number.
     texts: BTreeMap<u64, String>,
     window: WindowHistory,
@@ -271,6 +281,7 @@ impl Comparison {
 
     fn report_repetition(&self, row: Row, is_copy: bool, findings: &mut Findings) {
         match (row.rank, is_copy) {
+            _ if row.position < self.own_from => {}
             (FINAL, true) => {
                 findings.duplicated(|| self.example(row, "the window's final output was already published"))
             }
@@ -287,7 +298,7 @@ impl Comparison {
                     FINAL => "the window's final output was published earlier",
                     _ => "a newer state of the window was published earlier",
                 };
-                if is_older && first.rank != row.rank {
+                if is_older && first.rank != row.rank && row.position >= self.own_from {
                     findings.wrong(|| self.example(row, note));
                 }
             }

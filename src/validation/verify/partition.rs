@@ -135,6 +135,7 @@ impl<'a> Check<'a> {
                 partition,
                 settings.output().format,
                 settings.may_repeat_outputs(),
+                options.outputs_from.get(&partition).map_or(0, |offset| offset.0.cast_unsigned()),
                 folder.clone(),
             ),
             letters: DeadLetterCheck::new(partition, folder.clone()),

@@ -77,7 +77,7 @@ fn clean(mut each: impl FnMut(&Batch)) -> Clean {
 /// Compares the content of an output topic with the recomputed outputs.
 fn compare(topic: &[Output]) -> Findings {
     let (mut outputs, mut findings) =
-        (OutputCheck::new(PARTITION, OutputFormat::Json, false, PathBuf::new()), Findings::default());
+        (OutputCheck::new(PARTITION, OutputFormat::Json, false, 0, PathBuf::new()), Findings::default());
     for (offset, output) in (0..).zip(topic) {
         outputs.read(offset, Some(&output.key), Some(&output.value), &mut findings);
     }
@@ -194,7 +194,7 @@ fn a_doubled_a_wrong_and_an_old_change_are_found() {
 #[test]
 fn outputs_that_may_belong_to_a_later_commit_are_ignored() {
     let (mut outputs, mut findings) =
-        (OutputCheck::new(PARTITION, OutputFormat::Json, false, PathBuf::new()), Findings::default());
+        (OutputCheck::new(PARTITION, OutputFormat::Json, false, 0, PathBuf::new()), Findings::default());
     outputs.read(0, None, Some(br#"{"device":"a","count":1,"final":true}"#), &mut findings);
     outputs.read(7, None, Some(br#"{"device":"b","count":1,"final":true}"#), &mut findings);
     outputs.finish(Some(0), 7, &mut findings).unwrap();
@@ -206,7 +206,7 @@ fn outputs_that_may_belong_to_a_later_commit_are_ignored() {
 fn a_repeated_state_does_not_prove_that_later_outputs_follow_the_start() {
     let wrong = |judged_from: Option<i64>| {
         let (mut outputs, mut findings) =
-            (OutputCheck::new(PARTITION, OutputFormat::Json, true, PathBuf::new()), Findings::default());
+            (OutputCheck::new(PARTITION, OutputFormat::Json, true, 0, PathBuf::new()), Findings::default());
         let output = |device| format!("{{\"device\":\"{device}\",\"count\":1,\"final\":false}}");
         for (offset, device) in (0..).zip(["a", "b"]) {
             outputs.read(offset, Some(b"k"), Some(output(device).as_bytes()), &mut findings);
@@ -222,7 +222,7 @@ fn a_repeated_state_does_not_prove_that_later_outputs_follow_the_start() {
 #[test]
 fn a_resumed_run_ignores_only_outputs_before_its_first_output() {
     let (mut outputs, mut findings) =
-        (OutputCheck::new(PARTITION, OutputFormat::Json, false, PathBuf::new()), Findings::default());
+        (OutputCheck::new(PARTITION, OutputFormat::Json, false, 0, PathBuf::new()), Findings::default());
     let output = |device| format!("{{\"device\":\"{device}\",\"count\":1,\"final\":true}}");
     for (offset, device) in (0..).zip(["a", "b", "c"]) {
         outputs.read(offset, Some(b"k"), Some(output(device).as_bytes()), &mut findings);
@@ -339,7 +339,7 @@ fn after_a_reset_a_window_is_published_as_often_as_the_clean_run_publishes_it() 
         [(&[1, 2][..], (0, 0, 0)), (&[1], (1, 0, 0)), (&[1, 2, 2], (0, 1, 0)), (&[1, 2, 3], (0, 0, 1))]
     {
         let (mut outputs, mut findings) =
-            (OutputCheck::new(PARTITION, OutputFormat::Json, true, PathBuf::new()), Findings::default());
+            (OutputCheck::new(PARTITION, OutputFormat::Json, true, 0, PathBuf::new()), Findings::default());
         for (offset, sum) in (0..).zip(topic) {
             outputs.read(offset, Some(b"a"), Some(output(*sum).as_bytes()), &mut findings);
         }

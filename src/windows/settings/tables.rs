@@ -135,6 +135,11 @@ impl Semantics {
         Value::Object(text)
     }
 
+    /// The `[input]`, `[window]` and `[output]` tables, in the form that [`Semantics::from_toml`] accepts.
+    pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
+        toml::to_string(&self.tables())
+    }
+
     pub(super) fn tables(&self) -> Tables {
         serde_json::from_value(self.settings_json()).unwrap_or_default()
     }

@@ -174,6 +174,20 @@ fn rebalance_fully(world: &mut World) -> usize {
 }
 
 #[test]
+fn no_active_is_rebalanced_to_a_node_without_kafka() {
+    let mut world = World::settled(3, 6, 2);
+    world.die(2, Cause::ProcessDead);
+    world.settle();
+    world.restart(2);
+    world.nodes.get_mut(&NodeId(2)).unwrap().report.replicas.iter_mut().for_each(|r| r.role = Role::Standby);
+    world.settle();
+    world.nodes.get_mut(&NodeId(2)).unwrap().report.kafka_age_ms = 5_000;
+    assert_eq!(rebalance_fully(&mut world), 0);
+    world.nodes.get_mut(&NodeId(2)).unwrap().report.kafka_age_ms = 0;
+    assert_eq!(rebalance_fully(&mut world), 2);
+}
+
+#[test]
 fn rebalancing_weighs_reading_rates_and_converges() {
     let mut world = World::settled(2, 6, 1);
     assert_eq!((rebalance_fully(&mut world), world.loads()), (0, vec![3, 3]));

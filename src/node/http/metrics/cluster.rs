@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hotspare_api::document::{PartitionState, PredictedDoc};
 use hotspare_api::status::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
-use hotspare_cluster::{Liveness, Operation, View, can_stop, unavailable_for_ms};
+use hotspare_cluster::{LastChange, Liveness, Operation, OutageKind, View, can_stop, unavailable_for_ms};
 use hotspare_types::metrics::catalogue::{FAILOVER_REASONS, SWITCHOVER_REASONS};
 use hotspare_types::metrics::{Histogram, Metric, catalogue as all};
 
@@ -124,6 +124,9 @@ pub(super) fn planner(page: &mut Page, facts: &ScrapeInput<'_>) {
     page.fill(&all::FAILOVER_OBJECTIVE, |series| {
         series.add(&["killed"], status.settings.objective_ms.round() / 1000.0);
         series.add(&["silent"], status.settings.objective_silent_ms.round() / 1000.0);
+        if let Some(ms) = status.settings.objective_stalled_ms() {
+            series.add(&["stalled"], ms.round() / 1000.0);
+        }
     });
     page.fill(&all::NODE_STOP_SAFE, |series| {
         for node in &view.nodes {
@@ -165,16 +168,7 @@ pub(super) fn history(page: &mut Page, view: &View) {
     let pairs = kinds_and_reasons().map(|pair| pair.to_vec());
     histograms(page, &all::FAILOVER_DURATION, pairs.collect(), &totals.durations);
     histograms(page, &all::FAILOVER_PHASE, combinations(all::FAILOVER_PHASE.labels), &totals.phases);
-    page.fill(&all::FAILOVER_LAST_DURATION, |series| {
-        totals.last.iter().filter(|(kind, _)| is_change(kind)).for_each(|(kind, last)| {
-            series.add(&[kind], last.total_ms / 1000.0);
-        });
-    });
-    page.fill(&all::FAILOVER_LAST_TIMESTAMP, |series| {
-        totals.last.iter().filter(|(kind, _)| is_change(kind)).for_each(|(kind, last)| {
-            series.add(&[kind], seconds(last.at.0));
-        });
-    });
+    last_outages(page, view);
     page.fill(&all::UNAVAILABLE, |series| {
         series.init_zeros();
         for (key, times) in totals.durations.iter().filter(|(key, _)| is_change(key)) {
@@ -182,6 +176,25 @@ pub(super) fn history(page: &mut Page, view: &View) {
         }
         totals.overlap_ms.iter().for_each(|(kind, ms)| series.add(&[kind], -number(*ms) / 1000.0));
         series.add(&["standstill"], number(totals.standstill_ms.unwrap_or(0)) / 1000.0);
+    });
+}
+
+fn last_outages(page: &mut Page, view: &View) {
+    let statistics = &view.statistics;
+    let last = [OutageKind::Failover, OutageKind::Switchover].map(|kind| {
+        let retained = statistics.last.get(&kind).map(|it| LastChange { at: it.at, total_ms: it.duration_ms });
+        let trimmed = view.totals.last.get(kind.name()).filter(|it| statistics.since.is_none_or(|since| it.at < since));
+        (kind.name(), retained.or(trimmed.copied()))
+    });
+    let last = || last.iter().filter_map(|(kind, last)| Some(([*kind], (*last)?)));
+    page.fill(&all::FAILOVER_LAST_DURATION, |series| {
+        last().for_each(|(kind, it)| series.add(&kind, it.total_ms / 1000.0))
+    });
+    page.fill(&all::FAILOVER_LAST_TIMESTAMP, |series| {
+        last().for_each(|(kind, it)| series.add(&kind, seconds(it.at.0)))
+    });
+    page.fill(&all::OUTAGE_LAST, |series| {
+        statistics.last.values().for_each(|it| series.add(&[it.kind.name(), &it.cause], it.duration_ms / 1000.0));
     });
 }
 

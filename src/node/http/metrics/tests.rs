@@ -375,6 +375,7 @@ fn drills_are_counted_by_scenario_and_verdict_and_objectives_are_those_of_the_se
     let objectives = [
         "hotspare_failover_objective_seconds{failure=\"killed\"} 0.25",
         "hotspare_failover_objective_seconds{failure=\"silent\"} 0.6",
+        "hotspare_failover_objective_seconds{failure=\"stalled\"} 5.6",
     ];
     assert_eq!(shown(&|_| {}), [&["hotspare_drill_running 0"][..], &objectives].concat());
     let drills = [

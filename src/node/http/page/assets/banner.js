@@ -2,6 +2,7 @@
 
 import { h } from "./dom.js";
 import { pageAt, silentFor } from "./feed.js";
+import { cause, missedObjective } from "./outages.js";
 import { counted, sentence, shown, span, took, whole, words } from "./text.js";
 
 /**
@@ -187,10 +188,7 @@ export function tiles(state) {
     (a, b) => (b.promotable < a.promotable ? b : a),
     partitions[0] ?? { promotable: 0, partition: -1 },
   );
-  const failovers = [...state.changes.values()].filter(
-    (change) => change.kind === "failover" && change.result === "success",
-  );
-  const last = failovers.reduce((a, b) => (b.seq > (a?.seq ?? 0) ? b : a), failovers[0]);
+  const last = status.last_outages?.find((outage) => outage.kind !== "switchover");
   const waiting = partitions.reduce(
     (a, b) => ((b.input_lag_records ?? 0) > (a?.input_lag_records ?? 0) ? b : a),
     partitions[0],
@@ -206,7 +204,11 @@ export function tiles(state) {
     tile(
       "Survives",
       tolerance === null ? "?" : tolerance === 0 ? "no failure" : counted(tolerance, "failure"),
-      tolerance === 0 ? "the next one may be an outage" : "whichever node it is",
+      tolerance === null
+        ? "until the problem above is solved"
+        : tolerance === 0
+          ? "the next one may be an outage"
+          : "whichever node it is",
       tolerance === 0,
     ),
     tile(
@@ -230,11 +232,10 @@ export function tiles(state) {
       slow,
     ),
     tile(
-      "Last failover",
-      last ? took(last.total_ms) : "none",
-      last
-        ? `${span(now(state) - Date.parse(last.at))} ago, partition ${last.partition}`
-        : "in the history that is kept",
+      "Last outage",
+      last ? took(last.duration_ms) : "none",
+      last ? `${span(now(state) - Date.parse(last.until))} ago: ${cause(last)}` : "in the history that is kept",
+      missedObjective(last, settings) !== null,
     ),
     tile(
       "Input waiting",

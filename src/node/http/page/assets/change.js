@@ -2,6 +2,7 @@
 
 import { now, sign } from "./banner.js";
 import { h, row, table } from "./dom.js";
+import { cause, missedObjective } from "./outages.js";
 import { clock, counted, quantile, shown, span, took, words } from "./text.js";
 
 /**
@@ -26,56 +27,39 @@ export const KINDS = {
   switchover: "Switchover",
 };
 
-const CAUSES = /** @type {Record<string, string>} */ ({
-  process_dead: "the process died",
-  frozen: "the process was frozen",
-  cut_off_from_peers: "cut off from the other nodes",
-  unreachable: "the node was unreachable",
-  cut_off_from_kafka: "cut off from Kafka",
-  stalled: "commits stood still",
-  stuck: "the active was stuck",
-  promotion_failed: "the promotion before failed",
-  epoch_jump: "Kafka refused the writer",
-  operator: "an operator asked",
-  drain: "the node is drained",
-  shutdown: "the node shut down",
-  rebalance: "to spread the load",
-  initial: "there was none before",
-});
-
-/** @param {Change} change */
-export function cause(change) {
-  return CAUSES[change.cause] ?? words(change.cause);
-}
-
 /**
  * @param {State} state
  * @param {number | null} chosen the number of a change; null: the newest
  */
 export function lastChange(state, chosen) {
   const changes = [...state.changes.values()].sort((a, b) => b.seq - a.seq);
-  const change =
+  if (!state.hasHistory) return [h("p", { class: "quiet" }, "Loading the history…")];
+  const wanted =
     changes.find(({ seq }) => seq === chosen) ?? changes.find((other) => !QUIET.includes(other.cause)) ?? changes[0];
-  if (!change) return [h("p", { class: "quiet" }, "Nothing has happened yet.")];
+  if (!wanted) return [h("p", { class: "quiet" }, "Nothing has happened yet.")];
+  const outages = state.outages ?? [];
+  const outage = outages.find(({ events }) => events.includes(wanted.seq));
+  const standstill = outages.find(({ kind }) => kind === "standstill");
+  if (chosen === null && standstill && Date.parse(standstill.until) >= Date.parse(wanted.at))
+    return stoodStill(state, standstill);
+  // An outage lasts as long as its slowest partition.
+  const change = (chosen === null && state.changes.get(outage?.events[0] ?? 0)) || wanted;
   const from = shown(change.from?.slot);
-  const together = changes.filter(
-    (other) =>
-      other.seq !== change.seq &&
-      other.kind === change.kind &&
-      other.from?.node_id === change.from?.node_id &&
-      Math.abs(Date.parse(other.at) - Date.parse(change.at)) < 1000,
-  );
+  const duration = chosen === null && outage ? outage.duration_ms : (change.pause_ms ?? change.total_ms);
+  const missed = missedObjective(outage && { ...outage, duration_ms: duration ?? 0 }, state.status?.settings);
+  const others = (outage?.partitions.length ?? 1) - 1;
   const goesOn = change.result === "pending";
   const moved =
     from && from !== shown(change.to.slot) ? `from ${from} to ${shown(change.to.slot)}` : `on ${shown(change.to.slot)}`;
   const outcome = {
     pending: "goes on",
-    success: change.total_ms === null ? "is done" : `took ${took(change.total_ms)}`,
+    success:
+      duration === null ? "is done" : `${change.kind === "switchover" ? "paused it for" : "took"} ${took(duration)}`,
     failed: "failed",
     superseded: "was overtaken by a later one",
     withheld: "was withheld",
   }[change.result];
-  const bad = change.result === "failed" || change.result === "withheld";
+  const bad = change.result === "failed" || change.result === "withheld" || missed !== null;
   return [
     h(
       "p",
@@ -86,7 +70,7 @@ export function lastChange(state, chosen) {
         null,
         h("b", null, `${KINDS[change.kind]} of partition ${change.partition}`),
         ` ${moved} ${outcome}`,
-        change.pause_ms !== null && `, with ${took(change.pause_ms)} without output`,
+        missed !== null && `, more than the objective of ${took(missed)}`,
         ".",
       ),
     ),
@@ -94,10 +78,27 @@ export function lastChange(state, chosen) {
       "p",
       { class: "quiet" },
       `${clock(change.at)}, ${span(now(state) - Date.parse(change.at))} ago. Cause: ${from && change.kind === "failover" ? `${from}: ` : ""}${cause(change)}.`,
-      together.length > 0 && ` ${counted(together.length, "other partition")} moved at the same time.`,
-      change.false_positive && " The old process was alive: this failover was not necessary.",
+      others > 0 && ` ${counted(others, "other partition")} moved too${chosen === null ? ", and no slower" : ""}.`,
+      change.drill === true && " This was a drill.",
+      change.false_positive && !change.drill && " The old process was alive: this failover was not necessary.",
     ),
     h("div", { class: "beside" }, waterfall(state, change, changes), evidence(change)),
+  ];
+}
+
+/**
+ * @param {State} state
+ * @param {import("hotspare-api").Outage} outage
+ */
+function stoodStill(state, outage) {
+  const what = h("b", null, `${counted(outage.partitions.length, "partition")} stood still`);
+  return [
+    h("p", { class: "lead" }, sign("degraded"), h("span", null, what, ` for ${took(outage.duration_ms)}.`)),
+    h(
+      "p",
+      { class: "quiet" },
+      `${clock(outage.at)}, ${span(now(state) - Date.parse(outage.at))} ago. Cause: ${cause(outage)}.`,
+    ),
   ];
 }
 

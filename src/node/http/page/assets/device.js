@@ -21,13 +21,14 @@ const CLOSED = 24;
 
 /**
  * `edge` tells which windows were open when the closed ones were asked for.
- * @type {{ device: string, metric: string, answer: Windows | null, closed: Window[], edge: string, problem: string,
+ * @type {{ device: string, metric: string, answer: Windows | null, answeredAt: number, closed: Window[], edge: string, problem: string,
  *   points: Map<string, Map<number, number>> }}
  */
 const seen = {
   device: "",
   metric: "",
   answer: null,
+  answeredAt: 0,
   closed: [],
   edge: "",
   problem: "",
@@ -55,7 +56,7 @@ export async function lookUp(device, metric) {
   try {
     const answer = await get(`/v1/windows?${asked}`);
     if (device !== seen.device || metric !== seen.metric) return;
-    Object.assign(seen, { answer, problem: "" });
+    Object.assign(seen, { answer, answeredAt: performance.now(), problem: "" });
     for (const window of windows(answer)) remember(window);
     const edge = windows(answer).map((window) => `${window.metric} ${window.window_start_ms}`);
     if (String(edge) === seen.edge) return;
@@ -118,7 +119,7 @@ export function device(status) {
   const metrics = [...new Set(found.map((window) => window.metric))];
   return metrics.map((metric) => {
     const list = found.filter((window) => window.metric === metric);
-    return series(metric, list, answer);
+    return series(metric, list, answer, status ? Date.parse(status.at) : Date.now());
   });
 }
 
@@ -146,15 +147,16 @@ function notFound({ complete, missing, elsewhere }, status) {
  * @param {string} metric
  * @param {Window[]} list
  * @param {Windows} answer
+ * @param {number} nowMs
  */
-function series(metric, list, answer) {
+function series(metric, list, answer, nowMs) {
   const of = answer.partitions.find((partition) => partition.windows.includes(/** @type {Window} */ (list[0])))?.as_of;
   const rows = list.map((window) => {
-    const left = window.window_end_ms - window.last_ms;
+    const left = window.window_end_ms - Math.max(nowMs, window.last_ms);
     return row(`${window.window}${window.window_start_ms}`, HEADS, [
       [
         `${clock(window.window_start_ms)} to ${clock(window.window_end_ms)}`,
-        h("small", null, left > 0 ? `so far; ${span(left)} to go` : "waits for late readings"),
+        h("small", null, left > 0 ? `so far; ${span(left)} to go` : "has ended; waits for late readings"),
       ],
       whole(window.count),
       ...[window.mean, window.min, window.max].map(value),
@@ -172,7 +174,7 @@ function series(metric, list, answer) {
         h(
           "small",
           null,
-          ` partition ${list[0]?.partition}, from the ${shown(of.role)} on ${shown(of.slot)}, ${span(of.age_ms)} old`,
+          ` partition ${list[0]?.partition}, from the ${shown(of.role)} on ${shown(of.slot)}, ${span(of.age_ms + performance.now() - seen.answeredAt)} old`,
         ),
     ),
     chart(metric, [...closedBefore(list), ...list]),

@@ -11,7 +11,9 @@ import { placeWith } from "./place.js";
  * @property {string | null} refused Why the node demands a token.
  * @property {Map<number, import("hotspare-api").HistoryEntry>} changes The history by sequence number.
  * @property {import("hotspare-api").Incident[]} incidents Newest first.
- * @property {import("hotspare-api").Standstill[]} standstills Newest first.
+ * @property {import("hotspare-api").Outage[] | null} outages Newest first; null until they have loaded.
+ * @property {import("hotspare-api").Operation[]} drills Newest first.
+ * @property {boolean} hasHistory Whether the changes have loaded.
  * @property {Map<number, Record<string, number>>} phases The completed phases of pending changes.
  * @property {Map<number, number>} begun When the page first saw each pending change.
  */
@@ -38,7 +40,9 @@ export function nothingKnown() {
     refused: null,
     changes,
     incidents: [],
-    standstills: [],
+    outages: null,
+    drills: [],
+    hasHistory: false,
     phases,
     begun,
   };
@@ -50,24 +54,34 @@ export function nothingKnown() {
  * @param {() => void} changed
  */
 export async function follow(state, changed) {
-  /** The counter of each list in the status when the list was last requested; -1 repeats the request at the next status. */
-  const loadedAt = { incident: -1, standstill: 0 };
-  const reload = async (/** @type {keyof typeof loadedAt} */ kind, counter = 0) => {
-    if (loadedAt[kind] === counter) return;
-    loadedAt[kind] = counter;
+  /** What the status said of each list when the list was last requested. */
+  const loadedAt = new Map();
+  /** @type {(path: string, version: unknown, use: (document: any) => void) => Promise<void>} */
+  const reload = async (path, version, use) => {
+    if (loadedAt.get(path) === JSON.stringify([version])) return;
+    loadedAt.set(path, JSON.stringify([version]));
     try {
-      state[`${kind}s`] = (await get(`/v1/history?kind=${kind}&limit=1000`))[`${kind}s`] ?? [];
+      use(await get(path));
       changed();
     } catch {
-      loadedAt[kind] = -1;
+      loadedAt.delete(path);
     }
+  };
+  const reloadLists = (/** @type {import("hotspare-api").StatusDoc} */ status) => {
+    reload(
+      "/v1/history?kind=incident&limit=1000",
+      status.recent_incidents,
+      (it) => (state.incidents = it.incidents ?? []),
+    );
+    reload("/v1/history?kind=outage&limit=1000", status.last_outages, (it) => (state.outages = it.outages));
+    const isDrill = (/** @type {import("hotspare-api").Operation} */ operation) => operation.kind === "drill";
+    // A short drill can begin and end between two statuses, but it leaves an outage.
+    const drills = [status.operations.filter(isDrill).map(({ id }) => id), status.last_outages?.[0]?.until];
+    reload("/v1/operations", drills, (it) => (state.drills = it.operations.filter(isDrill)));
   };
   const take = (/** @type {string} */ kind, /** @type {any} */ data) => {
     state.heardAt = performance.now();
-    if (kind === "status") {
-      reload("incident", data.recent_incidents);
-      reload("standstill", data.standstill_ms_total);
-    }
+    if (kind === "status") reloadLists(data);
     if (kind === "status") [state.status, state.statusAt] = [data, state.heardAt];
     if (kind === "history") keep(state, data);
     if (kind === "phase")
@@ -80,6 +94,8 @@ export async function follow(state, changed) {
   const look = async (/** @type {number} */ limit) => {
     take("status", await get("/v1/status"));
     for (const event of (await get(`/v1/history?limit=${limit}`)).events.reverse()) take("history", event);
+    state.hasHistory = true;
+    changed();
   };
   for (;;) {
     try {

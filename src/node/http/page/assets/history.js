@@ -1,8 +1,9 @@
 // The changes that the cluster remembers.
 
-import { KINDS, cause } from "./change.js";
+import { KINDS } from "./change.js";
 import { h, row, table } from "./dom.js";
-import { clock, counted, listed, quantile, shown, took, whole, words } from "./text.js";
+import { cause, outageTable, times } from "./outages.js";
+import { clock, counted, shown, took, whole, words } from "./text.js";
 
 /**
  * @typedef {import("./feed.js").State} State
@@ -11,16 +12,11 @@ import { clock, counted, listed, quantile, shown, took, whole, words } from "./t
 
 const HEADS = ["Time", "What", "Partition", "From", "To", "Cause", "Result", "Took", ""];
 const INCIDENT_HEADS = ["Time", "Incident", "Partition", "Node", "Description"];
-const STANDSTILL_HEADS = ["Time", "Standstill", "Partition", "Took"];
 const ROWS = 12;
 const all = { shown: false };
 
-/** A percentile of fewer samples would be one of the samples by chance. */
-const PERCENTILES = /** @type {[string, number, number][]} */ ([
-  ["median", 0.5, 1],
-  ["p95", 0.95, 20],
-  ["p99", 0.99, 100],
-]);
+/** A drill freezes a process on purpose. */
+const wasNeedless = (/** @type {Change} */ change) => change.false_positive && !change.drill;
 
 /**
  * @param {State} state
@@ -28,7 +24,7 @@ const PERCENTILES = /** @type {[string, number, number][]} */ ([
  */
 export function found(state, filter) {
   const text = (/** @type {Change} */ change) =>
-    `${change.kind} ${change.cause} ${cause(change)} ${change.result} ${change.from?.slot ?? ""} ${change.to.slot} ${change.by ?? ""} ${change.false_positive ? "false" : ""} ${change.drill ? "drill" : ""}`.toLowerCase();
+    `${change.kind} ${change.cause} ${cause(change)} ${change.result} ${change.from?.slot ?? ""} ${change.to.slot} ${change.by ?? ""} ${wasNeedless(change) ? "false" : ""} ${change.drill ? "drill" : ""}`.toLowerCase();
   return [...state.changes.values()]
     .filter((change) => matches(filter, [change.partition], text(change)))
     .sort((a, b) => b.seq - a.seq);
@@ -49,8 +45,14 @@ function matchingIncidents(state, filter) {
  * @param {State} state
  * @param {string} filter
  */
-function matchingStandstills(state, filter) {
-  return state.standstills.filter(({ partitions, cause }) => matches(filter, partitions, `standstill ${cause}`));
+function matchingOutages(state, filter) {
+  return (state.outages ?? []).filter((it) =>
+    matches(
+      filter,
+      it.partitions,
+      `outage ${it.kind} ${it.cause} ${cause(it)} ${it.node ?? ""} ${it.drill ? "drill" : ""}`,
+    ),
+  );
 }
 
 /**
@@ -66,12 +68,6 @@ function matches(filter, partitions, text) {
   );
 }
 
-/** @param {import("hotspare-api").Standstill} standstill */
-function standstillRow({ at, until, cause, partitions }) {
-  const time = h("time", { datetime: at, title: at }, clock(at));
-  return row(at, STANDSTILL_HEADS, [time, words(cause), listed(partitions), took(Date.parse(until) - Date.parse(at))]);
-}
-
 /**
  * @param {import("hotspare-api").Incident} incident
  * @param {number} index
@@ -83,30 +79,13 @@ function incidentRow({ at, kind, partition, node, detail }, index) {
 }
 
 /**
- * What the changes of a kind took, as far as there are enough of them.
- * @param {Change[]} changes
- * @param {"failover" | "switchover"} kind
- */
-export function times(changes, kind) {
-  const good = changes.filter((change) => change.kind === kind && change.result === "success");
-  const samples = good
-    .map((change) => (kind === "switchover" ? change.pause_ms : change.total_ms))
-    .filter((ms) => ms !== null);
-  const figures = PERCENTILES.filter(([, , least]) => samples.length >= least).map(
-    ([name, share]) => `${name} ${took(quantile(samples, share))}`,
-  );
-  const what =
-    kind === "switchover" ? `${counted(samples.length, "switchover")}, pause` : counted(samples.length, "failover");
-  return samples.length === 0 ? `no ${kind}` : `${what}: ${figures.join(", ")}`;
-}
-
-/**
  * @param {State} state
  * @param {string} filter
  * @param {(seq: number) => void} choose
  * @param {() => void} changed
  */
 export function history(state, filter, choose, changed) {
+  if (!state.hasHistory) return [h("p", { class: "quiet" }, "Loading the history…")];
   const changes = found(state, filter);
   const rows = changes
     .slice(0, all.shown ? changes.length : ROWS)
@@ -118,8 +97,8 @@ export function history(state, filter, choose, changed) {
         shown(change.from?.slot) || "–",
         shown(change.to.slot),
         [cause(change), change.drill === true && h("small", null, "drill")],
-        [words(change.result), change.false_positive && h("small", null, "not necessary")],
-        change.total_ms === null ? "–" : took(change.total_ms),
+        [words(change.result), wasNeedless(change) && h("small", null, "not necessary")],
+        change.total_ms === null ? "–" : took(change.pause_ms ?? change.total_ms),
         h(
           "button",
           { onclick: () => choose(change.seq) },
@@ -130,11 +109,11 @@ export function history(state, filter, choose, changed) {
     );
   const incidents = matchingIncidents(state, filter);
   const incidentRows = incidents.slice(0, all.shown ? incidents.length : ROWS).map(incidentRow);
-  const standstills = matchingStandstills(state, filter);
-  const standstillRows = standstills.slice(0, all.shown ? standstills.length : ROWS).map(standstillRow);
+  const outages = matchingOutages(state, filter);
+  const outagesShown = outages.slice(0, all.shown ? outages.length : ROWS);
   const hidden =
-    changes.length - rows.length + incidents.length - incidentRows.length + standstills.length - standstillRows.length;
-  const wrong = changes.filter((change) => change.false_positive).length;
+    changes.length - rows.length + incidents.length - incidentRows.length + outages.length - outagesShown.length;
+  const wrong = changes.filter(wasNeedless).length;
   const whole_history = filter
     ? ""
     : ` (${whole(state.status?.false_positives_total ?? null)} since the cluster began)`;
@@ -142,10 +121,10 @@ export function history(state, filter, choose, changed) {
     h(
       "p",
       { class: "quiet" },
-      `${times(changes, "failover")}; ${times(changes, "switchover")}; ${counted(wrong, "false positive")}${whole_history}.`,
+      `${times(outages, "failover")}; ${times(outages, "switchover")}; ${counted(wrong, "false positive")}${whole_history}.`,
     ),
+    ...(outages.length > 0 ? [outageTable(outagesShown)] : []),
     changes.length === 0 ? h("p", null, "No change matches.") : table("History", HEADS, rows),
-    ...(standstills.length > 0 ? [table("Standstills", STANDSTILL_HEADS, standstillRows)] : []),
     ...(incidents.length > 0 ? [table("Incidents", INCIDENT_HEADS, incidentRows)] : []),
     ...(hidden > 0
       ? [h("button", { onclick: () => ((all.shown = true), changed()) }, `Show ${whole(hidden)} more`)]
@@ -163,7 +142,7 @@ export function save(state, filter) {
     {
       events: found(state, filter),
       incidents: matchingIncidents(state, filter),
-      standstills: matchingStandstills(state, filter),
+      outages: matchingOutages(state, filter),
     },
     null,
     2,

@@ -9,6 +9,7 @@ import { byId, draw, h } from "./dom.js";
 import { askAgain, follow, moveOn, nothingKnown, silentFor } from "./feed.js";
 import { history, save } from "./history.js";
 import { nodes, views } from "./nodes.js";
+import { drills } from "./outages.js";
 import { partitions } from "./partitions.js";
 import { place, setPlace } from "./place.js";
 import { readings } from "./readings.js";
@@ -74,6 +75,7 @@ function show() {
     byId("change-head").focus();
   };
   draw(byId("history"), history(state, place("history"), choose, changed));
+  draw(byId("drills"), drills(state.drills));
   draw(byId("views"), views(status));
   draw(byId("device"), device(status));
   draw(byId("about"), about(status));

@@ -1,0 +1,96 @@
+//! Finds out for how long a node was down when no other node saw it stop. A running node notes the time in its data folder, and its
+//! next process reports that note in its heartbeats.
+
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hotspare_types::{Role, WallTime};
+
+use super::node::Node;
+use crate::history::{HistoryEvent, Stop};
+use crate::transport::{LastRun, Restart};
+
+const FILE: &str = "last-run";
+/// Every note is padded to this length, so that it overwrites the previous one.
+const FILE_BYTES: usize = 128;
+const NOTE_EVERY: Duration = Duration::from_millis(250);
+
+/// Reads the note of the previous process. A missing or damaged note only shortens an outage in the history.
+pub(super) fn read(data_dir: &Path) -> Option<Restart> {
+    let previous = serde_json::from_slice(&std::fs::read(data_dir.join(FILE)).ok()?).ok()?;
+    Some(Restart { previous, at: Node::wall() })
+}
+
+/// Keeps the note current while this process can be an active.
+pub(super) async fn keep_noting(node: Arc<Node>) {
+    loop {
+        let is_registered =
+            node.replicated.read().nodes.get(&node.me()).is_some_and(|it| it.incarnation == node.incarnation);
+        let has_actives = || node.replicas.report().replicas.iter().any(|replica| replica.role == Role::Active);
+        if is_registered && (!node.is_stopping() || has_actives()) {
+            note(Arc::clone(&node)).await;
+        }
+        tokio::time::sleep(NOTE_EVERY).await;
+    }
+}
+
+/// Writes the note in place and does not flush it, so that it costs no disk IO of its own.
+pub(super) async fn note(node: Arc<Node>) {
+    let stop = if node.is_stopping() { Stop::Planned } else { Stop::Unplanned };
+    let (run, path) =
+        (LastRun { incarnation: node.incarnation, until: Node::wall(), stop }, node.options.data_dir.join(FILE));
+    let write = move || -> io::Result<()> {
+        let text = format!("{:FILE_BYTES$}", serde_json::to_string(&run)?);
+        File::options().create(true).write(true).truncate(false).open(path)?.write_all(text.as_bytes())
+    };
+    // Raft and the checkpoints report a failing disk.
+    let _ = hotspare_system::spawn_blocking(write).await;
+}
+
+/// The end of the process that a promotion replaces, by this node's clock, unless this node has seen that end itself.
+pub(super) fn unseen_end(node: &Node, event: &HistoryEvent) -> Option<LastRun> {
+    let (slot, incarnation) = (&event.from.as_ref()?.slot, event.from_incarnation);
+    if node.detector().verdict(slot, incarnation).is_some() {
+        return None;
+    }
+    let peers = node.peers();
+    let others = peers
+        .iter()
+        .map(|(slot, it)| (slot, it.heartbeat.restart.map(|run| run.earlier_by(it.clock_ahead_ms.unwrap_or(0)))));
+    let restarts: Vec<_> = others.chain([(&node.options.slot, node.restart)]).collect();
+    match restarts.iter().find(|(heard, _)| *heard == slot) {
+        Some((_, restart)) => Some((*restart)?.previous).filter(|run| run.incarnation == incarnation),
+        None => common_end(&restarts.into_iter().map(|(_, restart)| restart).collect::<Option<Vec<_>>>()?),
+    }
+}
+
+/// The end of the node that ran longest, if all of them were down at the same time. It stands for a node that has not come back.
+fn common_end(restarts: &[Restart]) -> Option<LastRun> {
+    let last = restarts.iter().map(|restart| restart.previous).max_by_key(|run| run.until)?;
+    restarts.iter().all(|restart| restart.at >= last.until).then_some(last)
+}
+
+impl Restart {
+    fn earlier_by(self, ms: i64) -> Self {
+        let shifted = |time: WallTime| WallTime(time.0.saturating_sub(ms));
+        Self { previous: LastRun { until: shifted(self.previous.until), ..self.previous }, at: shifted(self.at) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_node_is_taken_to_have_ended_with_the_others_only_if_all_were_down() {
+        let down = |from, to| Restart {
+            previous: LastRun { incarnation: 1, until: WallTime(from), stop: Stop::Planned },
+            at: WallTime(to),
+        };
+        assert_eq!(common_end(&[down(10, 900), down(20, 901)]).map(|run| run.until), Some(WallTime(20)));
+        assert_eq!(common_end(&[down(10, 900), down(1, 2)]), None);
+    }
+}

@@ -1,0 +1,256 @@
+//! Outages: the one definition of downtime, which the history, the status, the metrics and drills all show. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use hotspare_types::{PartitionId, Slot, WallTime};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use strum::IntoStaticStr;
+
+use super::event::{EventKind, HistoryEvent, Reason};
+use super::standstill::{Standstill, StandstillCause, Stop};
+
+/// Promotions for the same reason belong to one outage unless this much time lies between them. A drain moves a few at a time.
+const SAME_FAULT_WITHIN_MS: u64 = 5_000;
+
+/// What an outage was.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, IntoStaticStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum OutageKind {
+    /// Actives failed, and were replaced.
+    Failover,
+    /// Actives paused for a planned handover.
+    Switchover,
+    /// No failover could help, for example because Kafka or the nodes were down.
+    Standstill,
+}
+
+impl OutageKind {
+    /// The name in JSON and metrics.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.into()
+    }
+}
+
+/// The time in which one fault or operation kept partitions from working.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Outage {
+    /// When the first partition stopped.
+    pub at: WallTime,
+    /// When the last partition resumed.
+    pub until: WallTime,
+    /// The downtime of the slowest partition, in milliseconds.
+    pub duration_ms: f64,
+    pub kind: OutageKind,
+    /// The `cause` of the events. For a standstill: `kafka_unreachable`, `no_progress`, `planned_stop` or `nodes_down`.
+    pub cause: String,
+    /// The `reason` of the events; null for a standstill.
+    pub reason: Option<Reason>,
+    /// The node that lost its actives; null for a standstill.
+    pub node: Option<Slot>,
+    pub partitions: BTreeSet<PartitionId>,
+    /// The downtime of all partitions added up, in milliseconds.
+    pub unavailable_ms: f64,
+    /// The numbers of the outage's events. The first one is that of the slowest partition.
+    pub events: Vec<u64>,
+    /// Whether a drill caused the outage.
+    pub drill: bool,
+}
+
+pub(super) fn float_ms(ms: u64) -> f64 {
+    Duration::from_millis(ms).as_secs_f64() * 1000.0
+}
+
+impl Outage {
+    /// The outages of a history, oldest first. A promotion counts once it has succeeded.
+    pub fn all<'a>(
+        events: impl IntoIterator<Item = &'a HistoryEvent>,
+        standstills: impl IntoIterator<Item = &'a Standstill>,
+    ) -> Vec<Self> {
+        let promotions = by_fault(events).into_iter().map(|outage| (outage, false));
+        let mut parts: Vec<_> =
+            promotions.chain(standstills.into_iter().map(|it| (Self::of_standstill(it), true))).collect();
+        parts.sort_by_key(|(outage, _)| outage.at);
+        // A standstill and the promotions that end it are one outage.
+        let (mut outages, mut last_standstill) = (Vec::<Self>::new(), None);
+        for (part, is_standstill) in parts {
+            let previous = outages.len().checked_sub(1).filter(|_| is_standstill);
+            let index = [last_standstill, previous].into_iter().flatten().find(|index| outages[*index].overlaps(&part));
+            match index {
+                Some(index) => outages[index].absorb(part),
+                None => outages.push(part),
+            }
+            if is_standstill {
+                last_standstill = index.or(Some(outages.len() - 1));
+            }
+        }
+        outages
+    }
+
+    fn of_event(event: &HistoryEvent) -> Option<Self> {
+        let duration_ms = event.downtime_ms()?;
+        let at = event.stopped_at();
+        Some(Self {
+            at,
+            until: at.after(super::whole_ms(duration_ms)),
+            duration_ms,
+            kind: if event.kind == EventKind::Switchover { OutageKind::Switchover } else { OutageKind::Failover },
+            cause: event.cause().to_owned(),
+            reason: Some(event.reason),
+            node: event.from.as_ref().map(|from| from.slot.clone()),
+            partitions: BTreeSet::from([event.partition]),
+            unavailable_ms: duration_ms,
+            events: vec![event.seq],
+            drill: event.drill,
+        })
+    }
+
+    fn of_standstill(standstill: &Standstill) -> Self {
+        let cause = match (standstill.stop, standstill.cause) {
+            (Some(Stop::Planned), _) => "planned_stop",
+            (Some(Stop::Unplanned), _) => "nodes_down",
+            (None, StandstillCause::KafkaUnreachable) => "kafka_unreachable",
+            (None, StandstillCause::NoProgress) => "no_progress",
+        };
+        Self {
+            at: standstill.at,
+            until: standstill.until,
+            duration_ms: float_ms(standstill.until.ms_since(standstill.at)),
+            kind: OutageKind::Standstill,
+            cause: cause.to_owned(),
+            reason: None,
+            node: None,
+            partitions: standstill.partitions.clone(),
+            unavailable_ms: float_ms(standstill.unavailable_ms.saturating_sub(standstill.overlap_ms)),
+            events: Vec::new(),
+            drill: false,
+        }
+    }
+
+    fn overlaps(&self, later: &Self) -> bool {
+        later.at <= self.until && !self.partitions.is_disjoint(&later.partitions)
+    }
+
+    /// How well the cause explains a time that several outages share.
+    fn precedence(&self) -> u8 {
+        match (self.kind, self.cause.as_str()) {
+            (OutageKind::Switchover, _) => 0,
+            (OutageKind::Standstill, "no_progress") => 1,
+            (OutageKind::Failover, _) => 2,
+            (OutageKind::Standstill, _) => 3,
+        }
+    }
+
+    /// Adds an outage of the same partitions that began before this one ended.
+    fn absorb(&mut self, mut other: Self) {
+        if other.precedence() > self.precedence() {
+            std::mem::swap(self, &mut other);
+        }
+        self.add(other);
+        self.duration_ms = self.duration_ms.max(float_ms(self.until.ms_since(self.at)));
+    }
+
+    fn add(&mut self, mut other: Self) {
+        if other.duration_ms > self.duration_ms {
+            self.duration_ms = other.duration_ms;
+            std::mem::swap(&mut self.events, &mut other.events);
+        }
+        self.at = self.at.min(other.at);
+        self.until = self.until.max(other.until);
+        self.unavailable_ms += other.unavailable_ms;
+        self.partitions.extend(other.partitions);
+        self.events.extend(other.events);
+    }
+}
+
+/// Groups the promotions that moved partitions away from one process for one reason.
+fn by_fault<'a>(events: impl IntoIterator<Item = &'a HistoryEvent>) -> Vec<Outage> {
+    let mut events: Vec<_> = events.into_iter().collect();
+    events.sort_by_key(|event| event.seq);
+    let (mut outages, mut newest) = (Vec::<Outage>::new(), BTreeMap::new());
+    for (event, part) in events.into_iter().filter_map(|event| Some((event, Outage::of_event(event)?))) {
+        let fault = (event.kind, event.reason, event.from_incarnation, event.operation);
+        let is_same = |outage: &&mut Outage| {
+            part.at <= outage.until.after(SAME_FAULT_WITHIN_MS) && !outage.partitions.contains(&event.partition)
+        };
+        match newest.get(&fault).and_then(|index: &usize| outages.get_mut(*index)).filter(is_same) {
+            Some(outage) => outage.add(part),
+            None => {
+                newest.insert(fault, outages.len());
+                outages.push(part);
+            }
+        }
+    }
+    outages
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// A successful promotion away from process 7, decided at `at_ms`.
+    fn event(seq: u64, partition: u32, reason: &str, at_ms: i64, total_ms: f64) -> HistoryEvent {
+        let kind = if reason == "drain" { "switchover" } else { "failover" };
+        let phases =
+            json!({"detect": 0, "held": 0, "elect": 0, "decide": 0, "fence": 0, "catch_up": 0, "first_output": 0});
+        let event = json!({
+            "seq": seq, "kind": kind, "reason": reason, "partition": partition, "epoch": seq, "result": "success",
+            "at": WallTime(at_ms), "from": {"slot": "a", "node_id": 1}, "from_incarnation": 7, "to": {"slot": "b", "node_id": 2},
+            "evidence": [], "phases_ms": phases, "total_ms": total_ms, "records_caught_up": 0, "readings_replayed": 0,
+            "passed_over": [], "false_positive": false,
+        });
+        serde_json::from_value(event).unwrap()
+    }
+
+    fn standstill(at_ms: i64, until_ms: i64, stop: Option<Stop>) -> Standstill {
+        let (at, until, partitions) = (WallTime(at_ms), WallTime(until_ms), BTreeSet::from([0, 1].map(PartitionId)));
+        let unavailable_ms = 2 * until.ms_since(at);
+        Standstill { at, until, cause: StandstillCause::NoProgress, stop, partitions, unavailable_ms, overlap_ms: 0 }
+    }
+
+    fn summary(events: &[HistoryEvent], standstills: &[Standstill]) -> Vec<String> {
+        let line = |it: Outage| format!("{} {} {} ms {:?}", it.kind.name(), it.cause, it.duration_ms, it.events);
+        Outage::all(events, standstills).into_iter().map(line).collect()
+    }
+
+    #[test]
+    fn one_fault_is_one_outage_as_long_as_its_slowest_partition() {
+        let kill = [event(1, 0, "process_dead", 1_000, 217.0), event(2, 1, "process_dead", 1_000, 244.0)];
+        assert_eq!(summary(&kill, &[]), ["failover process_dead 244 ms [2, 1]"]);
+        assert_eq!(Outage::all(&kill, &[])[0].unavailable_ms, 461.0);
+        let freezes = [
+            event(1, 0, "silent", 1_000, 300.0),
+            event(2, 0, "silent", 3_000, 310.0),
+            event(3, 1, "silent", 9_000, 320.0),
+        ];
+        assert_eq!(summary(&freezes, &[]).len(), 3);
+    }
+
+    #[test]
+    fn a_switchover_costs_its_pause() {
+        let paused =
+            |seq, partition, at_ms, pause_ms| HistoryEvent { pause_ms, ..event(seq, partition, "drain", at_ms, 180.0) };
+        let drain = [paused(1, 0, 1_000, Some(35.0)), paused(2, 1, 1_200, Some(30.0))];
+        assert_eq!(summary(&drain, &[]), ["switchover drain 35 ms [1, 2]"]);
+        assert_eq!(Outage::all(&drain, &[])[0].unavailable_ms, 65.0);
+    }
+
+    #[test]
+    fn the_promotions_after_a_stop_are_no_failovers() {
+        let restart = [event(1, 0, "process_dead", 360_000, 55.0), event(2, 1, "process_dead", 360_000, 50.0)];
+        let stop = standstill(0, 360_055, Some(Stop::Planned));
+        assert_eq!(summary(&restart, &[stop]), ["standstill planned_stop 360055 ms [1, 2]"]);
+    }
+
+    #[test]
+    fn a_failover_that_ends_a_long_wait_is_a_slow_failover() {
+        let late = [event(1, 0, "stuck", 30_000, 500.0), event(2, 2, "process_dead", 20_000, 40.0)];
+        let outages = summary(&late, &[standstill(0, 30_250, None)]);
+        assert_eq!(outages, ["failover stuck 30500 ms [1]", "failover process_dead 40 ms [2]"]);
+    }
+}

@@ -1,0 +1,25 @@
+//! The flags that name a configuration.
+
+use std::path::PathBuf;
+
+use hotspare_api::Exit;
+use hotspare_config::Config;
+use hotspare_validation::librdkafka;
+
+use crate::failure::Failure;
+
+#[derive(clap::Args)]
+pub(crate) struct ConfigArguments {
+    /// The configuration file.
+    #[arg(long, value_name = "FILE", default_value = hotspare_config::DEFAULT_PATH, global = true)]
+    pub config: PathBuf,
+    /// Override a setting of the file and the environment, for example `failover.suspect_after=400ms`.
+    #[arg(long = "set", value_name = "KEY=VALUE", global = true)]
+    pub sets: Vec<String>,
+}
+
+impl ConfigArguments {
+    pub(crate) fn load(&self) -> Result<Config, Failure> {
+        librdkafka::load_config(&self.config, &self.sets).map_err(|errors| Failure::new(Exit::Usage, errors))
+    }
+}
