@@ -57,7 +57,11 @@ fn outages(cluster: &TestCluster<'_>) -> Vec<Value> {
 /// Applies a fault, which returns for how long it has kept all partitions from working. The fault must become one outage of all
 /// partitions that is at least that long, and at most as long as the test has waited. Returns that outage.
 fn observe(cluster: &mut TestCluster<'_>, cause: &str, fault: impl FnOnce(&mut TestCluster<'_>) -> Duration) -> Value {
-    wait_status(cluster, "the cluster is healthy", |status| status["health"] == "ok");
+    // Faults that follow one another at once are one outage.
+    wait_status(cluster, "the cluster has been healthy for a while", |status| {
+        let (now, until) = (&status["at"], &status["last_outages"][0]["until"]);
+        status["health"] == "ok" && (until.is_null() || unix_s(now) - unix_s(until) > LAST_SIGN.as_secs_f64())
+    });
     // A node that stops a moment before the others still hands its partitions over.
     let faults = |cluster: &TestCluster<'_>| {
         Vec::from_iter(outages(cluster).into_iter().filter(|it| it["kind"] != "switchover"))

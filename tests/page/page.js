@@ -293,11 +293,6 @@ const scenarios = [
     "a kill is seen live, beside its evidence",
     async () => {
       const page = await open();
-      if (PICTURES) {
-        // They show what is usual, too.
-        await harness("kill active 0");
-        await harness("start");
-      }
       const killed = await harness("active 0");
       const other = pages.findIndex((_, node) => `hotspare-${node}` !== killed);
       await page.goto(address(other));
@@ -316,10 +311,6 @@ const scenarios = [
         page.getByRole("table", { name: "Outages" }),
       ])
         await part.getByText(took(outage.duration_ms)).first().waitFor();
-      await page.setViewportSize({ width: 1280, height: 830 });
-      await picture(page, "light");
-      await page.emulateMedia({ colorScheme: "dark" });
-      await picture(page, "dark");
       await harness("start");
       await headline(page).getByText("Healthy").waitFor();
       await close(page);
