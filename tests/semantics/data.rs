@@ -35,7 +35,7 @@ fn telemetry(text: &str) -> String {
 fn nab() -> String {
     let (mut records, mut offset) = (String::new(), 0);
     for (device, text) in nab_files() {
-        for (index, line) in text.lines().skip(1).take(budget(1_000, usize::MAX)).enumerate() {
+        for (index, line) in text.lines().skip(1).take(budget(400, usize::MAX)).enumerate() {
             let (time, value) = line.split_once(',').expect("two fields");
             let civil: jiff::civil::DateTime = time.parse().expect("a time");
             let timestamp_ms = jiff::tz::TimeZone::UTC.to_timestamp(civil).expect("a time").as_millisecond();
@@ -65,7 +65,8 @@ fn compare(config: &str, records: &str, wanted: &str) {
 fn hopping_windows_of_ten_thousand_records_with_copies() {
     let text = std::fs::read_to_string(beside("data/iot-telemetry/raw_data_large.json")).expect("a text");
     let config = format!("{IOT}[window]\nkind = \"hopping\"\nsize = \"1h\"\nadvance = \"10m\"\ngrace = \"1m\"\n");
-    compare(&config, &telemetry(&text), "\"duplicate\":400,");
+    let records: String = telemetry(&text).split_inclusive('\n').take(budget(2_040, usize::MAX)).collect();
+    compare(&config, &records, budget("\"duplicate\":80,", "\"duplicate\":400,"));
 }
 
 #[test]
@@ -73,7 +74,7 @@ fn sessions_of_real_devices_with_idle_close() {
     let text = unpacked(&beside("data/iot-telemetry/raw_data_xlarge.json.gz"));
     let config = format!("{IOT}[window]\nkind = \"session\"\ngap = \"8s\"\nidle_close = \"1m\"\nretention = \"1h\"\n");
     // The time of the reference grows faster than the number of records.
-    let records: String = telemetry(&text).split_inclusive('\n').take(budget(5_000, usize::MAX)).collect();
+    let records: String = telemetry(&text).split_inclusive('\n').take(budget(2_500, usize::MAX)).collect();
     compare(&config, &records, "\"records\":");
 }
 
