@@ -7,10 +7,11 @@ mod formats;
 mod golden;
 mod large;
 mod meters;
+mod payloads;
 mod propose;
 mod reference;
 
-use hotspare_validation::sample::Source;
+use hotspare_validation::sample::{Report, Source, TryError};
 use std::path::{Path, PathBuf};
 
 /// A path under `tests/`.
@@ -20,24 +21,25 @@ fn beside(name: &str) -> PathBuf {
 
 /// What `hotspare try` prints for a configuration and a file of records.
 fn tried(config: &str, records: &str) -> String {
-    with_files(config, records, hotspare_validation::sample::run)
+    with_files(config, records, hotspare_validation::sample::run).0
 }
 
 /// What `hotspare try --explain` prints.
 fn explained(config: &str, records: &str) -> String {
-    with_files(config, records, hotspare_validation::sample::explain)
+    with_files(config, records, hotspare_validation::sample::explain).0
 }
 
 fn with_files(
     config: &str,
     records: &str,
-    run: impl Fn(&Path, Source<'_>, &mut Vec<u8>) -> Result<Option<String>, hotspare_validation::sample::TryError>,
-) -> String {
+    run: impl Fn(&Path, Source<'_>, &mut Vec<u8>) -> Result<Report, TryError>,
+) -> (String, Report) {
     let folder = tempfile::tempdir().expect("a folder");
     let (config_path, records_path) = (folder.path().join("config.toml"), folder.path().join("records.jsonl"));
     std::fs::write(&config_path, config).expect("written");
     std::fs::write(&records_path, records).expect("written");
     let mut out = Vec::new();
-    run(&config_path, Source::File(&records_path), &mut out).unwrap_or_else(|error| panic!("{error}\n{config}"));
-    String::from_utf8(out).expect("UTF-8")
+    let report =
+        run(&config_path, Source::File(&records_path), &mut out).unwrap_or_else(|error| panic!("{error}\n{config}"));
+    (String::from_utf8(out).expect("UTF-8"), report)
 }

@@ -36,10 +36,11 @@ pub(crate) fn run(args: &TryArgs, err: &mut dyn Write) -> CommandResult {
     let mut out = io::BufWriter::new(io::stdout().lock());
     let source = args.records.as_deref().map_or(Source::Topic { records_max: args.max_records }, Source::File);
     let run = if args.explain { sample::explain } else { sample::run };
-    let note = run(&args.config, source, &mut out).map_err(Failure::other)?;
+    let report = run(&args.config, source, &mut out).map_err(Failure::other)?;
     out.flush()?;
-    if let Some(note) = note {
-        writeln!(err, "{note}")?;
+    let warnings = report.warnings.iter().map(|warning| format!("warning: {warning}"));
+    for line in report.notes.into_iter().chain(report.summary).chain(warnings) {
+        writeln!(err, "{line}")?;
     }
     Ok(Exit::Done)
 }

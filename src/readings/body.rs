@@ -2,23 +2,50 @@
 //!
 //! A body is the part of a record with one device and one time: a JSON object, a SenML record or a line of line protocol.
 
+mod computed;
+
 use std::borrow::Cow;
 
 use crate::evidence::{
     BodyEvidence, Candidate, Evidence, Metric, Reading, SourceDescription, Sources, ValueEvidence, ValueLocation,
 };
+use crate::fields::Body;
 use crate::identity::BodyIdentity;
 use crate::outcome::{Outcome, Reason};
 use crate::pointer::Pointer;
 use crate::rules::{InputRules, NameRules, NumberRules, Selector, Source, TimeSource, ValueRules};
-use crate::source::{self, Body};
+use crate::source;
 use crate::value::{self, Content, ValueError};
-use crate::{InputRecord, explain};
+use crate::{InputRecord, event_time, explain};
 
 pub(crate) struct BodyContext<'a, 'd, B> {
     pub(crate) rules: &'a InputRules,
     pub(crate) record: &'a InputRecord<'d>,
     pub(crate) body: B,
+}
+
+impl<'d, B: Body<'d>> BodyContext<'_, 'd, B> {
+    fn describe_time(&self, source: &TimeSource) -> SourceDescription {
+        let mut start = match source {
+            TimeSource::Record => explain::describe_record_time(self.record),
+            TimeSource::From(source) => match source::find(source, self.record, &self.body) {
+                found if self.rules.time.record_time_if_absent && found.is_absent() => {
+                    explain::describe_record_time(self.record)
+                }
+                found => explain::describe_source(source, &found),
+            },
+        };
+        match self.rules.time.period.as_ref().map(|period| event_time::period_offset(period, &self.body)) {
+            None => {}
+            Some(Some(offset_ms)) => start.location += &format!(" plus {offset_ms} ms"),
+            Some(None) => start.location += " plus a period that is absent or not above 0",
+        }
+        start
+    }
+
+    fn failure_at(&self, source: &Source) -> Option<String> {
+        explain::describe_failed(source, &source::find(source, self.record, &self.body))
+    }
 }
 
 impl<'d, B: Body<'d>> Sources for BodyContext<'_, 'd, B> {
@@ -46,29 +73,27 @@ impl<'d, B: Body<'d>> Sources for BodyContext<'_, 'd, B> {
     }
 
     fn time(&self) -> SourceDescription {
-        let mut start = match &self.rules.time.source {
-            TimeSource::Record => explain::describe_record_time(self.record),
-            TimeSource::From(source) => match source::find(source, self.record, &self.body) {
-                found if self.rules.time.record_time_if_absent && found.is_absent() => {
-                    explain::describe_record_time(self.record)
-                }
-                found => explain::describe_source(source, &found),
-            },
-        };
-        match self.rules.time.period.as_ref().map(|period| source::period_offset(period, &self.body)) {
-            None => {}
-            Some(Some(offset_ms)) => start.location += &format!(" plus {offset_ms} ms"),
-            Some(None) => start.location += " plus a period that is absent or not above 0",
-        }
-        start
+        self.describe_time(&self.rules.time.source)
     }
 
     fn raw_time(&self) -> Result<i64, Reason> {
-        source::raw_time(self.rules, self.record, &self.body)
+        event_time::raw_time(self.rules, &self.rules.time.source, self.record, &self.body)
+    }
+
+    fn failure(&self) -> Option<String> {
+        let of_filter =
+            |source| explain::describe_failed(source, &source::find_for_filter(source, self.record, &self.body));
+        let mut filters = self.rules.filters.iter().map(|filter| &filter.source);
+        filters.find_map(of_filter).or_else(|| self.rules.sources().find_map(|source| self.failure_at(source)))
+    }
+
+    fn series(&self) -> Option<String> {
+        self.body.series()
     }
 }
 
 /// The device, time and other fields that all values of one body (a JSON object, SenML record or line) share.
+#[derive(Clone)]
 pub(crate) struct BodyFields<'a, 'd> {
     /// The index of the body in its record.
     pub(crate) index: u32,
@@ -83,6 +108,7 @@ pub(crate) struct BodyFields<'a, 'd> {
 }
 
 /// A value before it is converted to a number.
+#[derive(Clone, Copy)]
 pub(crate) struct RawValue<'a> {
     pub(crate) metric: Metric<'a>,
     pub(crate) location: ValueLocation<'a>,
@@ -96,15 +122,31 @@ impl<'a, 'd> BodyFields<'a, 'd> {
     #[inline(always)]
     pub(crate) fn of(of: &'a BodyContext<'_, 'd, impl Body<'d>>, index: u32) -> Self {
         let BodyContext { rules, record, body } = of;
-        Self {
-            index,
-            device: source::device(rules, record, body),
-            time_ms: source::time(rules, record, body),
-            identity: BodyIdentity::of(rules, record, index, body),
-            labels: source::labels(rules, record, body),
-            excluded_by: source::excluded_by(rules, record, body),
-            sources: of,
+        let found = (source::device(rules, record, body), event_time::time(rules, &rules.time.source, record, body));
+        Self::new(of, index, found, of)
+    }
+
+    /// For formats that find the device and the time themselves.
+    #[inline(always)]
+    pub(crate) fn new(
+        BodyContext { rules, record, body }: &BodyContext<'_, 'd, impl Body<'d>>,
+        index: u32,
+        (device, time_ms): (Result<Cow<'d, str>, Reason>, Result<i64, Reason>),
+        sources: &'a dyn Sources,
+    ) -> Self {
+        let identity = BodyIdentity::of(rules, record, index, body);
+        let mut fields = Self { index, device, time_ms, identity, labels: Vec::new(), excluded_by: None, sources };
+        if !rules.filters.is_empty() || !rules.labels.is_empty() {
+            let found = source::excluded_by(rules, record, body).and_then(|excluded_by| {
+                fields.excluded_by = excluded_by;
+                source::labels(rules, record, body)
+            });
+            match found {
+                Ok(labels) => fields.labels = labels,
+                Err(reason) => fields.device = Err(reason),
+            }
         }
+        fields
     }
 
     /// Checks one value and passes `visit` the reading, or the outcome of the first failed check.
@@ -149,65 +191,79 @@ impl<'a, 'd> BodyFields<'a, 'd> {
         BodyEvidence { sources: self.sources, device, time_ms: self.time_ms, value, excluded_by }
     }
 
-    /// Reports a body without values to `visit`: as rejected, or as `missing` if a filter excludes it.
+    /// Reports a body without values to `visit`: as rejected, or as `missing` if a filter or `skip_unmapped` excludes it.
     pub(crate) fn emit_without_value(&self, visit: &mut impl FnMut(Candidate<'_>)) {
         let reason = self.device.as_ref().err().or(self.time_ms.as_ref().err()).unwrap_or(&Reason::NoValue);
-        let outcome = if self.excluded_by.is_some() { Outcome::Missing } else { Outcome::Rejected(*reason) };
+        let is_skipped = self.excluded_by.is_some() || self.sources.rules().skips_unmapped;
+        let outcome = if is_skipped { Outcome::Missing } else { Outcome::Rejected(*reason) };
         let (reading, evidence) = (Err(outcome), Evidence::Body(self.evidence(None)));
         visit(Candidate { body: Some(self.index), metric: None, reading, evidence });
     }
 
     /// Emits a candidate reading for each `[[input.value]]` match in the body, or one rejection if nothing matches.
-    pub(crate) fn emit_values(
-        &self,
-        BodyContext { rules, record, body }: &BodyContext<'_, 'd, impl Body<'d>>,
-        visit: &mut impl FnMut(Candidate<'_>),
-    ) {
-        let mut has_value = false;
+    pub(crate) fn emit_values(&self, of: &BodyContext<'_, 'd, impl Body<'d>>, visit: &mut impl FnMut(Candidate<'_>)) {
+        let (BodyContext { rules, record, body }, mut has_value) = (of, false);
         let name_of = |name: &NameRules| source::metric_name(name, rules, record, body);
-        for_each_value(&rules.values, body, name_of, |rule, pointer, name, content| {
-            has_value = true;
-            let metric = match name {
-                Some(name) => Metric::of_data(rules, name),
-                None => Metric::Named(&rule.name),
-            };
-            let (location, numbers) = (ValueLocation::Pointer(pointer.text()), &rule.numbers);
-            self.emit(&RawValue { metric, location, content, numbers, base: 0.0 }, visit);
-        });
+        for_each_value(
+            &rules.values,
+            body,
+            name_of,
+            #[inline(always)]
+            |rule, pointer, name, content| {
+                has_value = true;
+                let metric = match name {
+                    Some(name) => Metric::of_data(rules, name),
+                    None => Metric::Named(&rule.name),
+                };
+                let (location, numbers) = (ValueLocation::Pointer(pointer.map_or("", Pointer::text)), &rule.numbers);
+                let written = &RawValue { metric, location, content, numbers, base: 0.0 };
+                match &rule.computation {
+                    None => self.emit(written, visit),
+                    Some(computation) => self.emit_computed(of, computation, (written, pointer.is_some()), visit),
+                }
+            },
+        );
         if !has_value {
             self.emit_without_value(visit);
         }
     }
 }
 
-/// Visits each configured value in the body. Passes the metric name if the name comes from the data.
+/// Visits each configured value in the body, with its pointer unless it is computed, and with its name if that comes from the data.
 #[inline]
 fn for_each_value<'d>(
     values: &[ValueRules],
     body: &impl Body<'d>,
     name_of: impl Fn(&NameRules) -> Option<Cow<'d, str>>,
-    mut visit: impl FnMut(&ValueRules, &Pointer, Option<&str>, &Content<'_>),
+    mut visit: impl FnMut(&ValueRules, Option<&Pointer>, Option<&str>, &Content<'_>),
 ) {
     for rule in values {
         match &rule.selector {
             selector if selector.pointer().is_some_and(|pointer| body.is_repeated(pointer)) => {}
+            Selector::NamedField { value: pointer, name } => {
+                let Some(content) = body.get(pointer) else { continue };
+                visit(rule, Some(pointer), name_of(name).as_deref(), &content);
+            }
             Selector::Field(pointer) => {
                 if let Some(content) = &body.get(pointer) {
-                    visit(rule, pointer, None, content);
+                    visit(rule, Some(pointer), None, content);
                 }
             }
             Selector::Metric(_) => {}
-            Selector::NamedField { value: pointer, name } => {
-                let Some(content) = body.get(pointer) else { continue };
-                visit(rule, pointer, name_of(name).as_deref(), &content);
-            }
             Selector::Members(pointer) => {
                 let members = body.members(pointer);
                 let is_value = |(name, content): &&(Cow<'_, str>, Content<'_>)| {
                     !name.is_empty() && value::is_numeric(content, &rule.numbers)
                 };
                 let values = members.iter().filter(is_value);
-                values.for_each(|(name, content)| visit(rule, pointer, Some(name), content));
+                values.for_each(|(name, content)| visit(rule, Some(pointer), Some(name), content));
+            }
+            Selector::Computed { fields, is_unconditional } => {
+                let is_own =
+                    |field: &Pointer| !body.is_repeated(field) && (*is_unconditional || body.get(field).is_some());
+                if fields.is_empty() || fields.iter().any(is_own) {
+                    visit(rule, None, None, &Content::Null);
+                }
             }
         }
     }

@@ -2,6 +2,7 @@
 
 mod avro;
 mod cbor;
+mod container;
 mod csv;
 mod cursor;
 mod framing;
@@ -10,6 +11,8 @@ mod protobuf;
 mod schema_files;
 mod schemas;
 
+use container::Container;
+use cursor::Cursor;
 pub use framing::{Framing, possible_schema_ids};
 pub(crate) use protobuf::looks_like_protobuf;
 use schema_files::SchemaFiles;
@@ -24,6 +27,7 @@ use crate::canonical::Canonical;
 use crate::checks::Errors;
 use crate::document::{
     self, BadJson, Builder, DecodeError, DecodeRules, Document, PROJECTED_BYTES_MIN, Projection, Projector,
+    document_end,
 };
 use crate::fault::{Fault, Position, RecordPart};
 use crate::format::Format;
@@ -47,11 +51,24 @@ pub(crate) struct Codec {
 /// Buffers that are reused between records.
 #[derive(Debug, Default)]
 pub(crate) struct Scratch {
-    pub(crate) json: document::Scratch,
+    json: document::Scratch,
+    /// Where each of the concatenated JSON documents ends.
+    ends: Vec<usize>,
+    container: Container,
     projector: Projector,
     builder: Builder,
     occurrences: Vec<protobuf::Occurrence>,
     csv: csv::Scratch,
+}
+
+/// A record with several documents is decoded twice. The second pass reuses what the first has found.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pass {
+    /// With the limit on what a container decompresses to.
+    First {
+        bytes_max: u32,
+    },
+    Again,
 }
 
 impl Codec {
@@ -86,6 +103,15 @@ impl Codec {
         ] {
             errors.out_of_place(&format!("{table}.{key}"), is_misplaced, formats);
         }
+        let is_misplaced = match schema.framing {
+            Some(Framing::Container) => format != Format::Avro || part == RecordPart::Key,
+            Some(Framing::SingleObject) => format != Format::Avro,
+            _ => false,
+        };
+        if is_misplaced {
+            errors
+                .add(&format!("{table}.framing"), "container is only for avro values, and single_object only for avro");
+        }
         let is_bare = kind.is_none() || (schema.file.is_some() && schema.ids.is_empty());
         let framing = schema.framing.unwrap_or(if is_bare { Framing::None } else { Framing::Confluent });
         let files = kind.and_then(|kind| SchemaFiles::compile(&schema, table, (kind, framing), errors));
@@ -113,7 +139,67 @@ impl Codec {
 
     #[inline]
     pub(crate) fn uses_registry(&self) -> bool {
-        matches!(self.format, Format::Avro | Format::Protobuf) && self.files.is_none()
+        matches!(self.format, Format::Avro | Format::Protobuf) && self.files.is_none() && !self.is_container()
+    }
+
+    #[inline]
+    pub(crate) fn is_container(&self) -> bool {
+        self.framing == Framing::Container
+    }
+
+    /// Names the form of Avro that the bytes have, if the settings expect another.
+    pub(crate) fn other_form(&self, bytes: &[u8]) -> Option<&'static str> {
+        Some(match Framing::of_avro(bytes).filter(|found| *found != self.framing)? {
+            Framing::Container => {
+                "the value is an Avro container: set format = \"avro\", and only framing = \"container\" in [input.schema]"
+            }
+            _ => {
+                "the value is single-object Avro: set format = \"avro\", and framing = \"single_object\" in [input.schema]"
+            }
+        })
+    }
+
+    /// Visits the datums of a container, or else concatenated JSON documents.
+    pub(crate) fn for_each_document(
+        &self,
+        Scratch { json, ends, container, builder, .. }: &mut Scratch,
+        (record, bytes): (&InputRecord<'_>, &[u8]),
+        decode: Option<&DecodeRules>,
+        pass: Pass,
+        visit: &mut dyn FnMut(&Document<'_>),
+    ) -> Result<(), Fault> {
+        if self.is_container() {
+            let fault = |error| {
+                let reason = if error == DecodeError::TooLarge { Reason::TooLarge } else { Reason::BadAvro };
+                Fault::Undecodable { part: self.part, reason, error }
+            };
+            if let Pass::First { bytes_max } = pass {
+                container.open(bytes, bytes_max).map_err(fault)?;
+            }
+            let (plan, mut rest) = (container.plan().map_err(fault)?, Cursor(&container.datums));
+            builder.begin(rest.0.len());
+            for _ in 0..container.count {
+                rest = builder.begin_next().and_then(|()| avro::decode_next(plan, rest, builder)).map_err(fault)?;
+                visit(&builder.finish(decode).map_err(|bad| self.syntax_error(bad))?);
+            }
+            return rest.expect_end().map_err(fault);
+        }
+        let (text, mut begin) = (self.json_text(record, bytes)?, 0);
+        if pass != Pass::Again {
+            ends.clear();
+        }
+        for index in 0.. {
+            if index == ends.len() {
+                ends.push(document_end(text, begin).map_err(|at| self.syntax_error(BadJson { at, is_inner: false }))?);
+            }
+            let in_record = |bad: BadJson| BadJson { at: if bad.is_inner { bad.at } else { bad.at + begin }, ..bad };
+            visit(&json.parse(&text[begin..ends[index]], decode).map_err(|bad| self.syntax_error(in_record(bad)))?);
+            begin = ends[index];
+            if begin == text.len() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// The id of the registry schema that decoding needs.
@@ -123,7 +209,7 @@ impl Codec {
     }
 
     /// Strips the schema id from JSON. JSON never begins with a zero byte, so framed and bare records can be mixed.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn json_text<'d>(&self, record: &InputRecord<'d>, bytes: &'d [u8]) -> Result<&'d [u8], Fault> {
         match bytes {
             [0, ..] => {
@@ -155,7 +241,7 @@ impl Codec {
         .map_err(|bad| self.syntax_error(bad))
     }
 
-    pub(crate) fn syntax_error(&self, BadJson { at, is_inner }: BadJson) -> Fault {
+    fn syntax_error(&self, BadJson { at, is_inner }: BadJson) -> Fault {
         let message = match self.part {
             RecordPart::Key => "the key is not JSON (RFC 8259): error",
             RecordPart::Value if is_inner => INVALID_EMBEDDED,

@@ -1,15 +1,17 @@
 //! Validates and compiles the `[input]` settings that all formats share.
 
+mod values;
+
+use values::{compile_values, number_rules};
+
 use crate::checks::Errors;
 use crate::format::{Format, Layout};
 use crate::period::PeriodRules;
 use crate::pointer::Pointer;
-use crate::rules::{
-    DedupBy, DedupRules, DeviceRules, FilterRules, InputRules, NameRules, NumberRules, Segment, Selector, Source,
-    TimeRules, TimeSource, ValueRules,
-};
+use crate::rules::{DedupBy, DedupRules, DeviceRules, FilterRules, InputRules, Segment, Source, TimeRules, TimeSource};
 use crate::section::InputSection;
-use crate::tables::{DedupSection, Encoding, FilterSection, LimitsSection, TimeFallback, ValueSection};
+use crate::tables::{DedupSection, Encoding, FilterSection, LimitsSection, Literal, TimeFallback, ValueSection};
+use crate::time_format::TimeFormat;
 use crate::timestamp;
 
 const WITH_POINTERS: &str = "from = \"body\" and \"document\", or for \"key\" with a format in [input.key]";
@@ -40,6 +42,7 @@ pub(crate) fn compile(input: &InputSection, errors: &mut Errors) -> Option<Input
         series_max: input.limits.max_series,
         entries_max: input.limits.max_entries,
         limits_repetition: true,
+        skips_unmapped: input.skip_unmapped,
         readings_max: usize::try_from(input.limits.max_readings_per_record).ok()?,
     })
 }
@@ -60,7 +63,9 @@ fn compile_device(input: &InputSection, errors: &mut Errors) -> Option<DeviceRul
         "a device without pointers",
     );
     let of = |pointer| SourceKeys { prefix: "input.device.", from: &section.from, pointer, default };
-    let source = of(section.pointer.as_ref().or(first).map(String::as_str)).source(input, errors)?;
+    let keys = of(section.pointer.as_ref().or(first).map(String::as_str));
+    let source =
+        keys.expression(section.expression.as_deref(), input, errors).unwrap_or_else(|| keys.source(input, errors))?;
     let more: Option<Vec<_>> = rest.iter().map(|pointer| of(Some(pointer)).source(input, errors)).collect();
     let is_outside = matches!(source, Source::Key | Source::Header(_));
     errors.out_of_place(
@@ -82,12 +87,20 @@ fn compile_filters(input: &InputSection, errors: &mut Errors) -> Option<Vec<Filt
     let dropped = input.drop.iter().enumerate().map(|(index, section)| ("drop", index, section));
     let mut compile = |(name, index, section): (&str, usize, &FilterSection)| {
         let table = format!("input.{name}[{index}]");
+        let (prefix, keeps) = (&format!("{table}."), name == "keep");
+        let keys = SourceKeys { prefix, from: &section.from, pointer: section.pointer.as_deref(), default: "" };
+        if let Some(source) = keys.expression(section.expression.as_deref(), input, errors) {
+            errors.out_of_place(
+                &format!("{table}.equals"),
+                !section.equals.is_empty(),
+                "filters without an expression",
+            );
+            return Some(FilterRules { source: source?, equals: vec![Literal::Flag(true)], keeps });
+        }
         if section.equals.is_empty() {
             errors.add(&format!("{table}.equals"), "is required: the values to match, such as [\"good\"]");
         }
-        let source =
-            source_without_default(&format!("{table}."), &section.from, section.pointer.as_deref(), input, errors);
-        Some(FilterRules { source: source?, equals: section.equals.clone(), keeps: name == "keep" })
+        Some(FilterRules { source: keys.without_default(input, errors)?, equals: section.equals.clone(), keeps })
     };
     let filters: Vec<_> = kept.chain(dropped).map(&mut compile).collect();
     filters.into_iter().collect()
@@ -96,34 +109,12 @@ fn compile_filters(input: &InputSection, errors: &mut Errors) -> Option<Vec<Filt
 fn compile_labels(input: &InputSection, errors: &mut Errors) -> Option<Vec<Source>> {
     let mut labels = Vec::new();
     for (index, section) in input.label.iter().enumerate() {
-        let table = format!("input.label[{index}]");
-        labels.push(source_without_default(
-            &format!("{table}."),
-            &section.from,
-            section.pointer.as_deref(),
-            input,
-            errors,
-        ));
+        let prefix = &format!("input.label[{index}].");
+        let keys = SourceKeys { prefix, from: &section.from, pointer: section.pointer.as_deref(), default: "" };
+        let computed = keys.expression(section.expression.as_deref(), input, errors);
+        labels.push(computed.unwrap_or_else(|| keys.without_default(input, errors)));
     }
     labels.into_iter().collect()
-}
-
-/// Compiles the `from` and `pointer` keys of a filter, label or metric name. No format has a default pointer for these.
-fn source_without_default(
-    prefix: &str,
-    from: &str,
-    pointer: Option<&str>,
-    input: &InputSection,
-    errors: &mut Errors,
-) -> Option<Source> {
-    if pointer.is_none() && (from == "body" || from == "document") {
-        errors.add(&format!("{prefix}pointer"), "is required: a pointer to the field, such as \"/quality\"");
-        return None;
-    }
-    if input.format.profile().layout == Layout::BuiltIn && from == "body" {
-        return errors.pointer(&format!("{prefix}pointer"), pointer?).map(Source::Body);
-    }
-    SourceKeys { prefix, from, pointer, default: "" }.source(input, errors)
 }
 
 fn compile_time(input: &InputSection, errors: &mut Errors) -> Option<TimeRules> {
@@ -132,6 +123,9 @@ fn compile_time(input: &InputSection, errors: &mut Errors) -> Option<TimeRules> 
     let location =
         SourceKeys { prefix: "input.time.", from: &section.from, pointer: section.pointer.as_deref(), default };
     let source = match (profile.layout, section.from.as_str()) {
+        _ if let Some(source) = location.expression(section.expression.as_deref(), input, errors) => {
+            source.map(TimeSource::From)
+        }
         (_, "record") => {
             errors.out_of_place("input.time.pointer", section.pointer.is_some(), WITH_POINTERS);
             Some(TimeSource::Record)
@@ -145,7 +139,26 @@ fn compile_time(input: &InputSection, errors: &mut Errors) -> Option<TimeRules> 
     if profile.layout == Layout::BuiltIn {
         unsupported("input.time.unit", section.unit.is_some(), input.format, errors);
         unsupported("input.time.zone", section.zone.is_some(), input.format, errors);
+        unsupported("input.time.format", section.format.is_some(), input.format, errors);
+        unsupported("input.time.expression", section.expression.is_some(), input.format, errors);
     }
+    let is_written = section.from != "record" || input.value.iter().any(ValueSection::has_own_time);
+    errors.out_of_place("input.time.format", section.format.is_some() && !is_written, "times that devices write");
+    errors.out_of_place("input.time.local", section.local && !is_written, "times that devices write");
+    errors.out_of_place("input.time.local", section.local && section.zone.is_none(), "use with input.time.zone");
+    errors.out_of_place(
+        "input.time.unit",
+        section.unit.is_some() && section.format.is_some(),
+        "times without a format",
+    );
+    let format = section.format.as_deref().and_then(|text| TimeFormat::compile(text, errors));
+    let shift_ms = match section.shift.as_deref().unwrap_or("0s") {
+        text if let Some(length) = text.strip_prefix('-') => {
+            errors.duration_ms("input.time.shift", length).map(|ms| -ms)
+        }
+        text => errors.duration_ms("input.time.shift", text),
+    };
+    let is_batch = input.records.is_some() || input.each.is_some() || !input.unnest.is_empty();
     let zone = match &section.zone {
         None => None,
         Some(name) => Some(errors.zone("input.time.zone", name)?),
@@ -156,7 +169,10 @@ fn compile_time(input: &InputSection, errors: &mut Errors) -> Option<TimeRules> 
         record_time_if_absent: (profile.has_optional_time && is_default)
             || section.on_absent == TimeFallback::RecordTime,
         source,
-        period: PeriodRules::compile(section, input.records.is_some() || !input.unnest.is_empty(), errors),
+        period: PeriodRules::compile(section, is_batch, errors),
+        format,
+        is_local: section.local,
+        shift_ms: shift_ms?,
         unit: section.unit.unwrap_or(profile.time_unit),
         zone_name: zone.as_ref().and_then(|zone| zone.iana_name().map(str::to_owned)),
         zone,
@@ -176,6 +192,27 @@ struct SourceKeys<'a> {
 }
 
 impl SourceKeys<'_> {
+    /// `None` if the table has no expression, and `Some(None)` if that is invalid.
+    fn expression(&self, text: Option<&str>, input: &InputSection, errors: &mut Errors) -> Option<Option<Source>> {
+        let (text, key) = (text?, |name: &str| format!("{}{name}", self.prefix));
+        errors.out_of_place(&key("from"), self.from != "body", "use without an expression");
+        errors.out_of_place(&key("pointer"), self.pointer.is_some(), "use without an expression");
+        Some(errors.expression(&key("expression"), text, input, None).map(Source::Expression))
+    }
+
+    /// For a filter, a label or a metric name. No format has a default pointer for these.
+    fn without_default(&self, input: &InputSection, errors: &mut Errors) -> Option<Source> {
+        let key = format!("{}pointer", self.prefix);
+        if self.pointer.is_none() && (self.from == "body" || self.from == "document") {
+            errors.add(&key, "is required: a pointer to the field, such as \"/quality\"");
+            return None;
+        }
+        if input.format.profile().layout == Layout::BuiltIn && self.from == "body" {
+            return errors.pointer(&key, self.pointer?).map(Source::Body);
+        }
+        self.source(input, errors)
+    }
+
     fn source(&self, input: &InputSection, errors: &mut Errors) -> Option<Source> {
         let (format, pointer_key) = (input.format, format!("{}pointer", self.prefix));
         let has_pointer = self.pointer.is_some();
@@ -201,12 +238,14 @@ impl SourceKeys<'_> {
         match self.from.strip_prefix("header:") {
             Some(name) if !name.is_empty() => Some(Source::Header(name.to_owned())),
             None if self.from == "key" => Some(Source::Key),
+            None if self.from == "series" && input.format == Format::Influx => Some(Source::Series),
             None if self.from == "member" => {
                 errors.out_of_place(&format!("{}from", self.prefix), input.unnest.is_empty(), "use with input.unnest");
                 Some(Source::MemberName)
             }
             _ => {
                 let document = if input.format.profile().layout == Layout::Nested { " document," } else { "" };
+                let document = if input.format == Format::Influx { " series," } else { document };
                 let record = if self.prefix == "input.time." { ", record" } else { "" };
                 let message =
                     format!("{:?} is invalid; use one of body,{document} key, header:NAME{record}", self.from);
@@ -214,93 +253,6 @@ impl SourceKeys<'_> {
                 None
             }
         }
-    }
-}
-
-fn compile_values(input: &InputSection, errors: &mut Errors) -> Option<Vec<ValueRules>> {
-    let sections = input.values();
-    let mut values = Vec::with_capacity(sections.len());
-    for (index, section) in sections.iter().enumerate() {
-        let name = section.name.as_str();
-        if section.members {
-            errors.out_of_place(&value_key(index, "name"), !name.is_empty(), "values without members");
-        } else if name.is_empty() {
-            errors.add(&value_key(index, "name"), "is required: the name of the metric");
-        } else if sections.iter().take(index).any(|other| other.name == name) {
-            errors.add(&value_key(index, "name"), format!("{name:?} is used twice; names must be unique"));
-        }
-        for (key, number) in [("scale", section.scale), ("offset", section.offset)] {
-            if number.is_some_and(|number| !number.is_finite()) {
-                errors.add(&value_key(index, key), "must be a finite number");
-            }
-        }
-        if let Some(selector) = compile_selector(index, section, input, errors) {
-            values.push(ValueRules { name: name.to_owned(), selector, numbers: number_rules(input, section) });
-        }
-    }
-    if values.len() == sections.len() { Some(values) } else { None }
-}
-
-fn compile_selector(
-    index: usize,
-    section: &ValueSection,
-    input: &InputSection,
-    errors: &mut Errors,
-) -> Option<Selector> {
-    let (key, format) = (|name| value_key(index, name), input.format);
-    let layout = format.profile().layout;
-    let has_name = section.name_pointer.is_some() || section.name_from.is_some();
-    let name_key = key(if section.name_from.is_some() { "name_from" } else { "name_pointer" });
-    errors.out_of_place(
-        &key("name_segment"),
-        section.name_segment.is_some() && !has_name,
-        "use with name_from or name_pointer",
-    );
-    let segment = compile_segment(&key("name_separator"), section.name_segment, section.name_separator, errors);
-    if layout == Layout::Nested {
-        errors.out_of_place(&name_key, has_name && section.members, "values without members");
-    } else {
-        unsupported(&key("members"), section.members, format, errors);
-        unsupported(&name_key, has_name, format, errors);
-    }
-    if layout == Layout::BuiltIn {
-        unsupported(&key("pointer"), section.pointer.is_some(), format, errors);
-        if section.metric.as_deref() == Some("") {
-            errors.add(&key("metric"), "is empty; write \"value\" to select values without a name");
-        }
-        return Some(Selector::Metric(section.metric.as_ref().unwrap_or(&section.name).clone()));
-    }
-    let name = (has_name && layout == Layout::Nested && !section.members).then(|| {
-        let from = section.name_from.as_deref().unwrap_or("body");
-        source_without_default(&key("name_"), from, section.name_pointer.as_deref(), input, errors)
-    });
-    unsupported(&key("metric"), section.metric.is_some(), format, errors);
-    if section.pointer.is_none() {
-        errors
-            .add(&key("pointer"), "is required: a pointer to the value, such as \"/value\"; influx: \"/fields/NAME\"");
-    }
-    let value = errors.pointer(&key("pointer"), section.pointer.as_deref()?)?;
-    Some(match name {
-        Some(source) => Selector::NamedField { value, name: NameRules { source: source?, segment } },
-        None if section.members => Selector::Members(value),
-        None => Selector::Field(value),
-    })
-}
-
-fn value_key(index: usize, name: &str) -> String {
-    format!("input.value[{index}].{name}")
-}
-
-/// The number conversion settings of one `[[input.value]]`. Unset ones are inherited from `[input]`.
-fn number_rules(input: &InputSection, section: &ValueSection) -> NumberRules {
-    NumberRules {
-        missing: section.missing.as_ref().unwrap_or(&input.missing).clone(),
-        missing_text: section.missing_text.as_ref().unwrap_or(&input.missing_text).clone(),
-        booleans: section.booleans.unwrap_or(input.booleans),
-        numeric_strings: section.numeric_strings.unwrap_or(input.numeric_strings),
-        decimal_scale: section.decimal_scale,
-        linear: Some((section.scale.unwrap_or(1.0), section.offset.unwrap_or(0.0))).filter(|it| *it != (1.0, 0.0)),
-        since_ms: i64::MIN,
     }
 }
 

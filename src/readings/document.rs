@@ -10,6 +10,7 @@
 mod builder;
 mod connect;
 mod marks;
+mod non_finite;
 mod parser;
 mod pattern;
 mod projection;
@@ -23,6 +24,7 @@ use base64::Engine as _;
 use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 pub(crate) use builder::{Builder, DecodeError, Name, Names};
+pub(crate) use non_finite::quote_non_finite;
 pub(crate) use parser::document_end;
 use parser::parse_text;
 pub(crate) use pattern::Lookups;
@@ -48,6 +50,7 @@ pub(crate) enum DecodeRules {
     Embedded {
         pointer: Pointer,
         is_base64: bool,
+        allows_nan: bool,
     },
     ConnectDecimals,
 }
@@ -209,7 +212,7 @@ impl Scratch {
     fn decode(&mut self, text: &str, names: Option<&str>, rules: &DecodeRules) -> Result<(), BadJson> {
         self.decoded_lookups.clear();
         let (inner_at, document) = (self.nodes.len(), self.undecoded(text, names));
-        let DecodeRules::Embedded { pointer, is_base64 } = rules else {
+        let DecodeRules::Embedded { pointer, is_base64, allows_nan } = rules else {
             for (NodeId(at), value) in document.connect_decimals() {
                 let (start, end) = (value.to_bits() as u32, (value.to_bits() >> 32) as u32);
                 self.nodes[at] = Node { kind: Kind::Double, start, end, ..self.nodes[at] };
@@ -224,6 +227,9 @@ impl Scratch {
         };
         let bad_at = |at| BadJson { at, is_inner: true };
         self.decoded = if *is_base64 { from_base64(&inner).ok_or(bad_at(0))? } else { inner.into_owned() };
+        if *allows_nan && let Some(quoted) = quote_non_finite(self.decoded.as_bytes()) {
+            self.decoded = String::from_utf8(quoted).map_err(|_| bad_at(0))?;
+        }
         parse_text(&self.decoded, None, &mut self.nodes, &mut self.marks).map_err(bad_at)?;
         let start = u32::try_from(inner_at).map_err(|_| bad_at(0))?;
         let node = self.nodes.get_mut(node_id.0).ok_or(bad_at(0))?;
@@ -277,7 +283,7 @@ impl<'d> Document<'d> {
     }
 
     /// The members of an object in order. If a key repeats, the last member wins.
-    pub(crate) fn unique_members(&self, node_id: NodeId) -> Vec<(Cow<'d, str>, Content<'d>)> {
+    pub(crate) fn unique_members<T>(&self, node_id: NodeId, read: impl Fn(NodeId) -> T) -> Vec<(Cow<'d, str>, T)> {
         /// Up to this many members, comparing all pairs is faster than hashing.
         const COMPARED_MAX: usize = 48;
         let members: Vec<_> = self.members(node_id).collect();
@@ -288,7 +294,7 @@ impl<'d> Document<'d> {
                 _ => seen.insert(name),
             };
             if is_last {
-                unique.push((name.clone(), self.content(*node_id)));
+                unique.push((name.clone(), read(*node_id)));
             }
         }
         unique.reverse();

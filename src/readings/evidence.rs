@@ -99,6 +99,11 @@ impl<'a> Metric<'a> {
         if name.len() > rules.name_bytes_max { Metric::TooLong(name) } else { Metric::Named(name) }
     }
 
+    pub(crate) fn text(self) -> &'a str {
+        let (Metric::Named(name) | Metric::TooLong(name)) = self;
+        name
+    }
+
     pub(crate) fn name(self) -> Result<&'a str, Reason> {
         match self {
             Metric::Named(name) => Ok(name),
@@ -112,6 +117,9 @@ pub(crate) enum ValueLocation<'a> {
     Pointer(&'a str),
     /// The raw name of a line protocol or SenML field.
     Field(&'a str),
+    Expression(&'a str),
+    /// Which expression failed, and why.
+    Failed(&'a str),
 }
 
 /// The content and location of a field, key or header, formatted for `hotspare try --explain`.
@@ -135,4 +143,12 @@ pub(crate) trait Sources {
 
     /// The event time before `[input.limits]` is applied.
     fn raw_time(&self) -> Result<i64, Reason>;
+
+    /// Describes the first expression that fails for a filter, the device, the time or a label.
+    fn failure(&self) -> Option<String>;
+
+    /// The measurement and the tags of a line.
+    fn series(&self) -> Option<String> {
+        None
+    }
 }

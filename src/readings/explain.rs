@@ -4,6 +4,7 @@ use crate::InputRecord;
 use crate::evidence::{
     BodyEvidence, Candidate, Evidence, Metric, SourceDescription, Sources, ValueEvidence, ValueLocation,
 };
+use crate::expression::Failure;
 use crate::fault::{Fault, Position};
 use crate::outcome::{Outcome, Reason};
 use crate::rules::{FilterRules, InputRules, Source};
@@ -47,6 +48,7 @@ pub(crate) fn describe_source(source: &Source, found: &SourceValue<'_>) -> Sourc
         SourceValue::Nothing => "nothing".to_owned(),
         SourceValue::Bytes(bytes) => std::str::from_utf8(bytes).map_or("bytes that are not UTF-8".to_owned(), quoted),
         SourceValue::Content(content) => describe_content(content),
+        SourceValue::Failed(failure) => format!("a failure ({failure})"),
     };
     let location = match source {
         Source::Body(pointer) => describe_pointer(pointer.text()),
@@ -56,8 +58,25 @@ pub(crate) fn describe_source(source: &Source, found: &SourceValue<'_>) -> Sourc
         Source::KeyField(pointer) => format!("{} of the key", describe_pointer(pointer.text())),
         Source::MemberName => "the member name".to_owned(),
         Source::Header(name) => format!("the header {}", quoted(name)),
+        Source::Series => "the measurement and its tags".to_owned(),
+        Source::Expression(expression) => describe_expression(expression.text()),
     };
     SourceDescription { what, location }
+}
+
+/// Puts the expression on one line.
+fn describe_expression(text: &str) -> String {
+    format!("`{}`", Vec::from_iter(text.trim().lines().map(str::trim)).join(" "))
+}
+
+pub(crate) fn describe_failure(expression: &str, failure: &Failure) -> String {
+    format!("{} fails: {failure}", describe_expression(expression))
+}
+
+/// `None` unless the source is an expression that has failed.
+pub(crate) fn describe_failed(source: &Source, found: &SourceValue<'_>) -> Option<String> {
+    let (Source::Expression(expression), SourceValue::Failed(failure)) = (source, found) else { return None };
+    Some(describe_failure(expression.text(), failure))
 }
 
 pub(crate) fn describe_record_time(record: &InputRecord<'_>) -> SourceDescription {
@@ -92,6 +111,9 @@ impl Candidate<'_> {
             Evidence::Body(body) if body.excluded_by.is_some() => body.why_excluded(),
             Evidence::Body(body) => match outcome {
                 Outcome::Rejected(reason) => body.why_rejected(*reason),
+                _ if body.value.is_none() => {
+                    format!("{}, and input.skip_unmapped is set", why_no_value(body.sources.rules()))
+                }
                 _ => body.why_invalid_value(),
             },
         })
@@ -108,23 +130,24 @@ fn device_part(sources: &dyn Sources, device: &str) -> String {
 
 fn metric_part(value: &ValueEvidence<'_>) -> Option<String> {
     let Metric::Named(name) = value.metric else { return None };
-    Some(format!("metric {} from {}", quoted(name), describe_location(value.location)))
-}
-
-fn describe_location(location: ValueLocation<'_>) -> String {
-    match location {
+    let location = match value.location {
         ValueLocation::Pointer(pointer) => describe_pointer(pointer),
         ValueLocation::Field(name) => format!("field {}", quoted(name)),
-    }
+        ValueLocation::Expression(text) => describe_expression(text),
+        ValueLocation::Failed(_) => "an expression".to_owned(),
+    };
+    Some(format!("metric {} from {location}", quoted(name)))
 }
 
 fn time_part(sources: &dyn Sources, time_ms: i64) -> String {
     let SourceDescription { what, location } = sources.time();
+    let shift_ms = sources.rules().time.shift_ms;
+    let shift = if shift_ms == 0 { String::new() } else { format!(", shifted by {shift_ms} ms") };
     match sources.raw_time() {
-        Ok(raw_ms) if raw_ms != time_ms => {
-            format!("time {time_ms}, the record's timestamp, for the implausible {raw_ms} from {what} at {location}")
-        }
-        _ => format!("time {time_ms} from {what} at {location}"),
+        Ok(raw_ms) if raw_ms + shift_ms != time_ms => format!(
+            "time {time_ms}, the record's timestamp{shift}, for the implausible {raw_ms} from {what} at {location}"
+        ),
+        _ => format!("time {time_ms} from {what} at {location}{shift}"),
     }
 }
 
@@ -144,7 +167,7 @@ fn describe_fault(fault: Fault) -> String {
             Position::Byte(offset) => format!("{message} at byte {offset}"),
             Position::Element(index) => format!("{message} at array index {index}"),
         },
-        Fault::Empty => "the record has no value that [input] selects".to_owned(),
+        Fault::Empty | Fault::Skipped => "the record has no value that [input] selects".to_owned(),
         Fault::TooMany { candidates } => {
             format!("the record has {candidates} readings, more than input.limits.max_readings_per_record")
         }
@@ -156,6 +179,9 @@ impl BodyEvidence<'_> {
         let filter = self.excluded_by.and_then(|index| self.sources.rules().filters.get(index));
         let Some(FilterRules { source, equals, keeps }) = filter else { return String::new() };
         let SourceDescription { what, location } = self.sources.at(source);
+        if matches!(source, Source::Expression(_)) {
+            return format!("left out by [[input.{}]]: {location} gives {what}", if *keeps { "keep" } else { "drop" });
+        }
         let expected: Vec<_> = equals.iter().map(describe_literal).collect();
         let (table, is) = if *keeps { ("keep", "is none of") } else { ("drop", "is one of") };
         format!("left out by [[input.{table}]]: {what} at {location} {is} {}", expected.join(", "))
@@ -166,15 +192,17 @@ impl BodyEvidence<'_> {
         match reason {
             Reason::NoDevice | Reason::BadDevice | Reason::DeviceTooLong => why_no_device(sources, reason),
             Reason::MetricTooLong => {
-                let name = self.value.as_ref().map_or("", |value| match value.metric {
-                    Metric::Named(name) | Metric::TooLong(name) => name,
-                });
+                let name = self.value.as_ref().map_or("", |value| value.metric.text());
                 let (bytes, bytes_max) = (name.len(), rules.name_bytes_max);
                 format!("{} has {bytes} bytes, more than input.limits.max_device_id = {bytes_max}", quoted(name))
             }
             Reason::NoTime | Reason::NoZone | Reason::BadTime => why_no_time(sources, reason),
             Reason::BeforeMinTime | Reason::Future => why_implausible(sources, reason),
             Reason::NoValue => why_no_value(rules),
+            Reason::BadExpression => match self.value.map(|value| value.location) {
+                Some(ValueLocation::Failed(failure)) if self.device.and(self.time_ms).is_ok() => failure.to_owned(),
+                _ => sources.failure().unwrap_or_default(),
+            },
             _ => self.why_invalid_value(),
         }
     }
@@ -232,7 +260,15 @@ fn why_no_time(sources: &dyn Sources, reason: Reason) -> String {
         ),
         Reason::NoTime => format!("{what} at {location}"),
         Reason::NoZone => format!("{what} at {location} has no offset, and input.time.zone is not set"),
+        _ if let Some(format) = &sources.rules().time.format => {
+            format!("{what} at {location} is not a time in the format {}", quoted(format.text()))
+        }
         _ if has_more_than_time(&what) => format!("{what} at {location} has unexpected text after the time"),
+        _ if what.starts_with('"') && !crate::number::is_number_text(what.trim_matches('"')) => {
+            format!(
+                "{what} at {location} is not an ISO 8601 time in the years 0001 to 9998, and input.time.format is not set"
+            )
+        }
         _ => format!("{what} at {location} is not a time in the years 0001 to 9998"),
     }
 }
@@ -270,7 +306,7 @@ fn why_implausible(sources: &dyn Sources, reason: Reason) -> String {
 }
 
 fn why_no_value(rules: &InputRules) -> String {
-    let pointers = rules.values.iter().filter_map(|rule| rule.selector.pointer());
+    let pointers = rules.values.iter().flat_map(|rule| rule.selector.fields());
     let pointers: Vec<_> = pointers.map(|pointer| describe_pointer(pointer.text())).collect();
     if pointers.is_empty() {
         "there is no numeric field".to_owned()

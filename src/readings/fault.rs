@@ -54,6 +54,8 @@ pub enum Fault {
     },
     /// The record contains nothing that could be a reading.
     Empty,
+    /// The same with `input.skip_unmapped`.
+    Skipped,
     TooMany {
         candidates: usize,
     },
@@ -69,6 +71,7 @@ impl Fault {
             Fault::Framing(_) | Fault::NoSchemaId(_) => Reason::SchemaRegistryFraming.into(),
             Fault::Malformed { reason, .. } | Fault::Undecodable { reason, .. } => reason.into(),
             Fault::Empty => Reason::NoValue.into(),
+            Fault::Skipped => Outcome::Missing,
             Fault::TooMany { .. } => Reason::TooManyReadings.into(),
         }
     }

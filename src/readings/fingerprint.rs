@@ -36,6 +36,12 @@ impl Canonical {
         if rules.time.record_time_if_absent && !profile.has_optional_time {
             self.text("input.time.on_absent", "record_time");
         }
+        if let Some(format) = &rules.time.format {
+            self.text("input.time.format", format.text());
+        }
+        self.number("input.time.local", rules.time.is_local.into(), 0);
+        self.number("input.time.shift", rules.time.shift_ms, 0);
+        self.number("input.skip_unmapped", rules.skips_unmapped.into(), 0);
         self.values(rules);
         for filter in &rules.filters {
             self.source(if filter.keeps { "input.keep" } else { "input.drop" }, &filter.source, "");
@@ -78,6 +84,8 @@ impl Canonical {
             Source::KeyField(pointer) => self.text(&format!("{name}.key"), pointer.text()),
             Source::MemberName => self.text(&format!("{name}.member"), ""),
             Source::Header(header) => self.text(&format!("{name}.header"), header),
+            Source::Series => self.text(&format!("{name}.series"), ""),
+            Source::Expression(expression) => self.text(&format!("{name}.expression"), expression.text()),
             Source::Pack => {} // the default
         }
     }
@@ -92,7 +100,7 @@ impl Canonical {
                 self.text("input.value.pointer", pointer.text());
             }
             match &value.selector {
-                Selector::Field(_) => {}
+                Selector::Field(_) | Selector::Computed { .. } => {}
                 Selector::NamedField { name, .. } => {
                     match &name.source {
                         Source::Body(pointer) => self.text("input.value.name_pointer", pointer.text()),
@@ -104,6 +112,14 @@ impl Canonical {
                 Selector::Metric(metric) => self.text("input.value.metric", metric),
             }
             self.numbers(&value.numbers);
+            if let Some(computation) = &value.computation {
+                computation.value.iter().for_each(|it| self.text("input.value.expression", it.text()));
+                computation.name.iter().for_each(|it| self.text("input.value.name_expression", it.text()));
+                if let Some(source) = computation.time_source() {
+                    // No pointer is a default here.
+                    self.source("input.value.time", source, "-");
+                }
+            }
         }
     }
 

@@ -1,7 +1,7 @@
 //! Guesses why a record was rejected and which setting helps, for `hotspare try --explain`.
 
 use crate::codec::{self, INVALID_EMBEDDED};
-use crate::document::{DecodeRules, NodeId, Scratch, document_end, from_base64};
+use crate::document::{DecodeRules, NodeId, Scratch, document_end, from_base64, quote_non_finite};
 use crate::evidence::{Candidate, Evidence};
 use crate::fault::Fault;
 use crate::format::Format;
@@ -58,7 +58,7 @@ pub(crate) fn json(candidate: &Candidate<'_>, decode: Option<&DecodeRules>, valu
     let mut scratch = Scratch::default();
     match (candidate.evidence, candidate.reading.err()?) {
         (Evidence::Fault(Fault::Malformed { message: INVALID_EMBEDDED, .. }), _) => {
-            let DecodeRules::Embedded { pointer, is_base64: false } = decode? else { return None };
+            let DecodeRules::Embedded { pointer, is_base64: false, .. } = decode? else { return None };
             let document = scratch.parse(value, None).ok()?;
             let content = document.content(document.resolve(NodeId::ROOT, pointer)?);
             matches!(content, Content::Text(text) if looks_like_base64(&text))
@@ -82,6 +82,11 @@ pub(crate) fn json_syntax(candidate: &Candidate<'_>, value: &[u8]) -> Option<&'s
         return Some(UTF16_HINT);
     }
     let Ok(text) = std::str::from_utf8(value) else { return Some("the value is not valid UTF-8") };
+    if quote_non_finite(value).is_some_and(|quoted| document_end(&quoted, 0).is_ok()) {
+        return Some(
+            "the value has a bare nan or inf: set allow_nan = true in [input], so that its other values count",
+        );
+    }
     if looks_like_base64(text.trim()) {
         return Some("the value is base64: configure the producer to write JSON");
     }

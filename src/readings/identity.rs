@@ -3,8 +3,9 @@
 use sha2::{Digest, Sha256};
 
 use crate::InputRecord;
+use crate::event_time;
+use crate::fields::Body;
 use crate::rules::{DedupBy, InputRules};
-use crate::source::{self, Body};
 
 /// A deduplication key: two readings of a series with the same key are duplicates.
 ///
@@ -52,7 +53,7 @@ impl BodyIdentity {
         let identity = match &dedup.by {
             DedupBy::Reading => {
                 // With a longer period, the times differ, and overlapping arrays repeat a sample at another position.
-                let offset_ms = rules.time.period.as_ref().and_then(|period| source::period_offset(period, body));
+                let offset_ms = rules.time.period.as_ref().and_then(|period| event_time::period_offset(period, body));
                 let shares_times = offset_ms.is_some_and(|offset_ms| offset_ms < i64::from(body.position()));
                 return if shares_times { Self::OfSample(body.position()) } else { Self::OfReading };
             }

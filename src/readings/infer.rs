@@ -93,10 +93,14 @@ pub fn propose(sample: &Sample, topic: &str, trial: Trial) -> Result<String, Pro
         ParsedSample::Senml { documents, records } => {
             senml::propose(topic, &decoded, records, &senml::Packs::of(&documents))
         }
-        ParsedSample::Influx { lines, bad } => influx::propose(topic, bad, &decoded, &lines),
+        ParsedSample::Influx { lines, bad } => {
+            let by_tag = influx::propose(topic, bad, &decoded, &lines, false);
+            let merges = trial(&by_tag, sample, usize::MAX)?.needs_all_tags;
+            if merges { influx::propose(topic, bad, &decoded, &lines, true) } else { by_tag }
+        }
     };
     let (outcomes, warnings) = remedy::improve(&mut toml, |toml| trial(toml, sample, usize::MAX))?;
-    Ok(trial::header(sample, &outcomes, &warnings) + &remedy::with_state_limits(&toml))
+    Ok(trial::header(sample, &outcomes, &warnings) + &remedy::with_state_limits(&toml) + &trial::footer(&outcomes))
 }
 
 /// Tries each choice of `decode` and `records`, and returns the proposal that yields the most readings.

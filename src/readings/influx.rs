@@ -17,11 +17,11 @@ use crate::canonical::Canonical;
 use crate::codec::Schemas;
 use crate::evidence::{Candidate, Metric, ValueLocation};
 use crate::fault::{Fault, Position};
+use crate::fields::Body;
 use crate::input_format::InputFormat;
 use crate::outcome::Reason;
 use crate::pointer::Pointer;
 use crate::rules::{InputRules, NumberRules, ValueRules};
-use crate::source::Body;
 use crate::value::Content;
 use crate::{InputRecord, repetition};
 
@@ -315,6 +315,23 @@ impl<'d> Body<'d> for Line<'d> {
 
     fn get_in_document(&self, pointer: &Pointer) -> Option<Content<'d>> {
         self.get(pointer)
+    }
+
+    fn members(&self, pointer: &Pointer) -> Vec<(Cow<'d, str>, Content<'d>)> {
+        let pairs = match pointer.text() {
+            "/tags" => self.tags,
+            "/fields" => self.fields,
+            _ => &[],
+        };
+        pairs.iter().map(|pair| (unescaped(self.text, pair.key, NAMES), self.content(pair))).collect()
+    }
+
+    fn series(&self) -> Option<String> {
+        let mut tags =
+            Vec::from_iter(self.tags.iter().map(|tag| [tag.key, tag.value].map(|it| written(self.text, it))));
+        tags.sort_unstable();
+        let tags = tags.into_iter().flat_map(|[key, value]| [",", key, "=", value]);
+        Some([written(self.text, self.node.name)].into_iter().chain(tags).collect())
     }
 }
 

@@ -13,9 +13,12 @@ mod codec;
 mod compile;
 mod document;
 mod document_body;
+mod event_time;
 mod evidence;
 mod explain;
+mod expression;
 mod fault;
+mod fields;
 mod fingerprint;
 mod format;
 mod gzip;
@@ -33,10 +36,13 @@ mod pointer;
 mod probe;
 mod remap;
 mod repetition;
+mod resolve;
+mod review;
 mod rules;
 mod scalar;
 pub mod scan;
 mod schema_id;
+mod scope;
 mod section;
 mod senml;
 mod source;
@@ -45,9 +51,11 @@ mod tables;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod text;
+mod time_format;
 mod timestamp;
 mod unnest;
 mod value;
+mod variable;
 pub mod zones;
 
 pub use codec::{CsvSection, Framing, SchemaBundle, SchemaKind, SchemaSection, Schemas, possible_schema_ids};
@@ -63,6 +71,7 @@ use input_format::InputFormat;
 pub use inspect::InspectedValue;
 pub use outcome::{Outcome, Reason};
 pub use probe::Probe;
+pub use review::Review;
 pub use rules::InputRules;
 pub(crate) use scalar::base64_decimal;
 pub use schema_id::SchemaId;
@@ -190,6 +199,7 @@ impl Reader {
     /// Decodes a record and emits its candidate readings, valid or not, in order. Every record has at least one.
     pub fn read(&mut self, input: &Input, record: &InputRecord<'_>, mut visit: impl FnMut(Candidate<'_>)) {
         let Err(fault) = self.decode(input, record, &mut visit) else { return };
+        let fault = if fault == Fault::Empty && input.rules.skips_unmapped { Fault::Skipped } else { fault };
         let mut candidate = Candidate::whole_record(fault);
         if let Fault::BadSchema(id) = fault {
             candidate.evidence = evidence::Evidence::Caused(fault, self.schemas.error(id).unwrap_or_default());
@@ -207,14 +217,17 @@ impl Reader {
         let (schemas, rules) = (&self.schemas, &input.rules);
         let value = input.decompressed(record.value.ok_or(Fault::Null)?, &mut self.decompressed)?;
         match &input.decoder {
-            Decoder::Mapping(mapping) => mapping.read(&mut self.mapping, schemas, rules, record, value, visit),
+            Decoder::Mapping(mapping) => mapping
+                .read(&mut self.mapping, schemas, rules, record, value, visit)
+                .or_else(|fault| mapping.recover(fault, &mut self.mapping, schemas, rules, (record, value), visit)),
             _ if value.first() == Some(&0) => Err(Fault::Framing(RecordPart::Value)),
             Decoder::Senml(senml) => senml.read(&mut self.senml, schemas, rules, record, value, visit),
             Decoder::Influx(influx) => influx.read(&mut self.influx, schemas, rules, record, value, visit),
         }
     }
 
-    /// The document of a record's uncompressed value or of its key, as JSON. `None` if it cannot be decoded.
+    /// The document of a record's uncompressed value or of its key, as JSON. `None` if it cannot be decoded. An Avro container
+    /// is an array of its datums.
     pub fn document(&mut self, input: &Input, part: RecordPart, record: &InputRecord<'_>) -> Option<serde_json::Value> {
         let Decoder::Mapping(mapping) = &input.decoder else { return None };
         mapping.to_json(&mut self.mapping, &self.schemas, part, record)

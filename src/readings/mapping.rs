@@ -3,19 +3,19 @@
 use crate::body::{BodyContext, BodyFields, count_values};
 use crate::canonical::Canonical;
 use crate::checks::Errors;
-use crate::codec::{self, Codec, Schemas};
-use crate::document::{BadJson, DecodeRules, Document, NodeId, Projection, document_end};
-use crate::document_body::DocumentBody;
+use crate::codec::{self, Codec, Pass, Schemas};
+use crate::document::{DecodeRules, Document, NodeId, Projection, quote_non_finite};
+use crate::document_body::{Bodies, DocumentBody};
 use crate::evidence::Candidate;
 use crate::fault::{Fault, Position, RecordPart};
+use crate::fields::Body;
 use crate::format::{Format, Layout};
 use crate::input_format::InputFormat;
-use crate::outcome::Reason;
-use crate::pointer::Pointer;
+use crate::outcome::{Outcome, Reason};
+use crate::pointer::{Pointer, Token};
 use crate::rules::{InputRules, Selector, ValueRules};
 use crate::schema_id::SchemaId;
 use crate::section::{Documents, InputSection};
-use crate::source::Body;
 use crate::unnest::Table;
 use crate::{InputRecord, hints, repetition};
 
@@ -23,8 +23,12 @@ use crate::{InputRecord, hints, repetition};
 pub(crate) struct Mapping {
     value: Codec,
     key: Option<Codec>,
-    /// Whether a record may hold several documents.
+    /// Whether a record may hold several JSON documents.
     is_many: bool,
+    allows_nan: bool,
+    /// The most that the blocks of an Avro container may decompress to. `None` without containers.
+    container_bytes_max: Option<u32>,
+    each: Option<Pointer>,
     decode: Option<DecodeRules>,
     records: Option<RecordsRules>,
     unnest: Vec<Pointer>,
@@ -38,6 +42,8 @@ struct RecordsRules {
     pointer: Pointer,
     /// Whether a single object is accepted in place of the array.
     takes_object: bool,
+    /// Whether a record without the array has no values, instead of being malformed.
+    is_optional: bool,
 }
 
 /// Buffers that are reused between records.
@@ -60,6 +66,9 @@ impl Mapping {
             ("decode_base64", is_base64 && decode.is_none(), "use with input.decode"),
             ("records_object", takes_object && records.is_none(), "use with input.records"),
             ("records", records.is_some() && is_flat(format), nested),
+            ("each", input.each.is_some() && is_flat(format), nested),
+            ("each", input.each.is_some() && records.is_some(), "use without input.records"),
+            ("allow_nan", input.allow_nan && !is_json, "format = \"json\""),
             ("decode", decode.is_some() && is_flat(format), nested),
             ("unnest", !input.unnest.is_empty() && is_flat(format), nested),
             ("documents", is_many && !is_json, "format = \"json\""),
@@ -81,16 +90,25 @@ impl Mapping {
         let unnest = input.unnest.iter().filter_map(|pointer| errors.pointer("input.unnest", pointer)).collect();
         // CSV decodes to an array of lines.
         let records = errors.optional_pointer("input.records", if format == Format::Csv { Some("") } else { records });
-        let decode = errors
-            .optional_pointer("input.decode", decode)?
-            .map(|pointer| DecodeRules::Embedded { pointer, is_base64 });
+        let decode = errors.optional_pointer("input.decode", decode)?.map(|pointer| DecodeRules::Embedded {
+            pointer,
+            is_base64,
+            allows_nan: input.allow_nan,
+        });
         let decode = decode.or(connect_decimals.then_some(DecodeRules::ConnectDecimals));
+        let each = errors.optional_pointer("input.each", input.each.as_deref())?;
+        if each.as_ref().is_some_and(|each| !each.tokens().iter().any(Token::is_wildcard)) {
+            errors.add("input.each", "needs a * for the array or object that holds the readings, as in \"/samples/*\"");
+        }
         Some(Self {
+            container_bytes_max: value.is_container().then_some(input.limits.max_decompressed_bytes),
+            allows_nan: input.allow_nan,
+            each,
             value,
             key,
             is_many,
             decode,
-            records: records?.map(|pointer| RecordsRules { pointer, takes_object }),
+            records: records?.map(|pointer| RecordsRules { pointer, takes_object, is_optional: input.skip_unmapped }),
             unnest,
             projection: None,
         })
@@ -100,7 +118,7 @@ impl Mapping {
     pub(crate) fn projected(mut self, rules: &InputRules) -> Self {
         let mut pointers = rules.value_pointers();
         match &self.decode {
-            _ if self.records.is_some() || !self.unnest.is_empty() => return self,
+            _ if self.records.is_some() || self.each.is_some() || !self.unnest.is_empty() => return self,
             Some(DecodeRules::ConnectDecimals) => return self,
             Some(DecodeRules::Embedded { pointer, .. }) => pointers.push(pointer),
             None => {}
@@ -126,6 +144,14 @@ impl Mapping {
         part: RecordPart,
         record: &InputRecord<'_>,
     ) -> Option<serde_json::Value> {
+        if let (RecordPart::Value, Some(bytes_max)) = (part, self.container_bytes_max) {
+            let (mut datums, input) = (Vec::new(), (record, record.value?));
+            let visit = &mut |document: &Document<'_>| datums.push(document.to_json(NodeId::ROOT));
+            self.value
+                .for_each_document(&mut scratch.value, input, self.decode.as_ref(), Pass::First { bytes_max }, visit)
+                .ok()?;
+            return Some(datums.into());
+        }
         let (codec, decode) =
             if part == RecordPart::Key { (self.key.as_ref()?, None) } else { (&self.value, self.decode.as_ref()) };
         Some(
@@ -136,7 +162,7 @@ impl Mapping {
         )
     }
 
-    /// Reads a record of concatenated JSON documents. Validates all documents before it emits the first candidate.
+    /// Reads concatenated JSON documents or an Avro container. Validates all documents before it emits the first candidate.
     #[inline(never)]
     fn read_many(
         &self,
@@ -146,44 +172,79 @@ impl Mapping {
         value: &[u8],
         visit: &mut impl FnMut(Candidate<'_>),
     ) -> Result<(), Fault> {
-        let syntax_error = |at, is_inner| self.value.syntax_error(BadJson { at, is_inner });
-        let (mut documents, mut begin, mut tally, mut fault) = (Vec::new(), 0, Tally::default(), Ok(()));
-        while begin < value.len() || documents.is_empty() {
-            let end = document_end(value, begin).map_err(|at| syntax_error(at, false))?;
-            let document = scratch.json.parse(&value[begin..end], self.decode.as_ref());
-            let document = document
-                .map_err(|bad| syntax_error(if bad.is_inner { bad.at } else { bad.at + begin }, bad.is_inner))?;
-            let bodies = self.bodies(DocumentBody::root(&document, key));
+        let (mut tally, mut fault, decode) = (Tally::default(), Ok(()), self.decode.as_ref());
+        let first = Pass::First { bytes_max: self.container_bytes_max.unwrap_or(0) };
+        self.value.for_each_document(scratch, (record, value), decode, first, &mut |document| {
+            let bodies = self.bodies(DocumentBody::root(document, key));
             fault = fault.and(bodies.and_then(|bodies| self.count(rules, record, bodies, &mut tally)));
-            documents.push(begin..end);
-            begin = end;
-        }
+        })?;
         fault.and(tally.check(rules))?;
         let mut index = 0;
-        for range in documents {
-            let document =
-                scratch.json.parse(&value[range], self.decode.as_ref()).map_err(|bad| self.value.syntax_error(bad))?;
-            index = self.emit(rules, record, self.bodies(DocumentBody::root(&document, key))?, index, visit);
+        self.value.for_each_document(scratch, (record, value), decode, Pass::Again, &mut |document| {
+            if let Ok(bodies) = self.bodies(DocumentBody::root(document, key)) {
+                index = self.emit(rules, record, bodies, index, visit);
+            }
+        })
+    }
+
+    /// Reads a record with a bare `nan` again, or names the form of a record that has another one than the settings say.
+    #[cold]
+    pub(crate) fn recover(
+        &self,
+        fault: Fault,
+        scratch: &mut Scratch,
+        schemas: &Schemas,
+        rules: &InputRules,
+        (record, value): (&InputRecord<'_>, &[u8]),
+        visit: &mut dyn FnMut(Candidate<'_>),
+    ) -> Result<(), Fault> {
+        if self.allows_nan
+            && matches!(fault, Fault::Malformed { reason: Reason::BadJson, .. })
+            && let Some(quoted) = quote_non_finite(self.value.json_text(record, value)?)
+        {
+            return self.read(scratch, schemas, rules, record, &quoted, &mut |candidate| visit(candidate));
         }
-        Ok(())
+        Err(match (fault.outcome(), self.value.other_form(value)) {
+            (Outcome::Rejected(reason), Some(message)) => Fault::Malformed { reason, message, at: Position::Whole },
+            _ => fault,
+        })
+    }
+
+    /// The path in the document of a pointer into the body, with `*` for the levels of a batch.
+    pub(crate) fn path_of(&self, pointer: &Pointer) -> Vec<String> {
+        let names = |pointer: &Pointer| Vec::from_iter(pointer.tokens().iter().map(|token| token.name.clone()));
+        let mut own = names(pointer);
+        if let Some(array) = self.unnest.iter().find(|array| pointer.tokens().starts_with(array.tokens())) {
+            own.insert(array.tokens().len(), "*".to_owned());
+        }
+        let records = self.records.as_ref().map(|records| [names(&records.pointer), vec!["*".to_owned()]].concat());
+        let datums = self.container_bytes_max.map(|_| vec!["*".to_owned()]);
+        datums.into_iter().chain(records).chain(self.each.as_ref().map(names)).chain([own]).flatten().collect()
     }
 
     #[inline]
-    fn bodies<'a, 'd>(&self, root: DocumentBody<'a, 'd>) -> Result<Bodies<'a, 'd>, Fault> {
-        let Some(RecordsRules { pointer, takes_object }) = &self.records else {
-            return Ok(Bodies { node: root, is_array: false });
+    fn bodies<'a, 'd>(&'a self, root: DocumentBody<'a, 'd>) -> Result<Bodies<'a, 'd>, Fault> {
+        let Some(RecordsRules { pointer, takes_object, is_optional }) = &self.records else {
+            return Ok(self.each.as_ref().map_or(Bodies::One(root), |each| Bodies::Matches(root, each)));
         };
         let document = root.document;
         match document.resolve(NodeId::ROOT, pointer) {
-            Some(node_id) if document.is_array(node_id) || (*takes_object && document.is_object(node_id)) => {
-                Ok(Bodies { node: DocumentBody { node_id, ..root }, is_array: document.is_array(node_id) })
+            Some(node_id) if document.is_array(node_id) => Ok(Bodies::Elements(DocumentBody { node_id, ..root })),
+            Some(node_id) if *takes_object && document.is_object(node_id) => {
+                Ok(Bodies::One(DocumentBody { node_id, ..root }))
             }
+            None if *is_optional => Ok(Bodies::None(root)),
             _ => Err(Fault::Malformed {
                 reason: Reason::NoRecords,
                 message: "input.records does not point to an array",
                 at: Position::Whole,
             }),
         }
+    }
+
+    #[inline]
+    fn has_many_documents(&self) -> bool {
+        self.is_many || self.container_bytes_max.is_some()
     }
 
     /// Whether a cheap upper bound shows that so many bodies are within `max_readings_per_record`.
@@ -204,23 +265,26 @@ impl Mapping {
         bodies: Bodies<'_, 'd>,
         tally: &mut Tally,
     ) -> Result<(), Fault> {
-        let mut count = bodies.len();
+        let (mut count, mut fault) = (bodies.len(), Ok(()));
         if !self.unnest.is_empty() {
             count = 0;
-            for body in bodies.iter() {
-                let table = Table::of(body, &self.unnest, rules)?;
-                count += table.length;
-                tally.candidates += table.rows().map(|row| count_values(&rules.values, &row)).sum::<usize>();
-                tally.shared_bytes +=
-                    table.length * table.rows().nth(1).map_or(0, |row| repetition::row_bytes(rules, &row));
-            }
-        } else if self.is_many || !self.is_within_limit(rules, count) {
-            tally.candidates += bodies.iter().map(|body| count_values(&rules.values, &body)).sum::<usize>();
+            bodies.for_each(|body| match fault.and_then(|()| Table::of(body, &self.unnest, rules)) {
+                Ok(table) => {
+                    count += table.length;
+                    tally.candidates += table.rows().map(|row| count_values(&rules.values, &row)).sum::<usize>();
+                    tally.shared_bytes +=
+                        table.length * table.rows().nth(1).map_or(0, |row| repetition::row_bytes(rules, &row));
+                }
+                Err(error) => fault = Err(error),
+            });
+            fault?;
+        } else if self.has_many_documents() || !self.is_within_limit(rules, count) {
+            bodies.for_each(|body| tally.candidates += count_values(&rules.values, &body));
         }
         tally.bodies += count;
         if tally.bodies > repetition::UNCHECKED_BODIES_MAX {
-            tally.record_bytes.get_or_insert_with(|| repetition::record_bytes(rules, record, &bodies.node));
-            tally.shared_bytes += count * repetition::document_bytes(rules, &bodies.node);
+            tally.record_bytes.get_or_insert_with(|| repetition::record_bytes(rules, record, bodies.node()));
+            tally.shared_bytes += count * repetition::document_bytes(rules, bodies.node());
         }
         Ok(())
     }
@@ -235,28 +299,31 @@ impl Mapping {
         first: u32,
         visit: &mut impl FnMut(Candidate<'_>),
     ) -> u32 {
-        if !self.unnest.is_empty() {
-            return self.emit_rows(rules, record, bodies, first, visit);
+        match bodies {
+            Bodies::One(body) if self.unnest.is_empty() => {
+                emit_body(&BodyContext { rules, record, body }, first, visit)
+            }
+            _ => self.emit_batch(rules, record, bodies, first, visit),
         }
-        if !bodies.is_array {
-            return emit_body(&BodyContext { rules, record, body: bodies.node }, first, visit);
-        }
-        bodies.iter().fold(first, |index, body| emit_body(&BodyContext { rules, record, body }, index, visit))
     }
 
     #[inline(never)]
-    fn emit_rows<'d>(
+    fn emit_batch<'d>(
         &self,
         rules: &InputRules,
         record: &InputRecord<'d>,
         bodies: Bodies<'_, 'd>,
-        first: u32,
+        mut index: u32,
         visit: &mut impl FnMut(Candidate<'_>),
     ) -> u32 {
-        let tables = bodies.iter().flat_map(|body| Table::of(body, &self.unnest, rules));
-        tables.fold(first, |first, table| {
-            table.rows().fold(first, |index, body| emit_body(&BodyContext { rules, record, body }, index, visit))
-        })
+        bodies.for_each(|body| {
+            if self.unnest.is_empty() {
+                index = emit_body(&BodyContext { rules, record, body }, index, visit);
+            } else if let Ok(table) = Table::of(body, &self.unnest, rules) {
+                table.rows().for_each(|body| index = emit_body(&BodyContext { rules, record, body }, index, visit));
+            }
+        });
+        index
     }
 }
 
@@ -284,19 +351,13 @@ impl InputFormat for Mapping {
             key_document = codec.decode(&mut scratch.key, schemas, (record, bytes), (None, None))?;
             key = Some(&key_document);
         }
-        if self.is_many {
-            return self.read_many(
-                &mut scratch.value,
-                rules,
-                (record, key),
-                self.value.json_text(record, value)?,
-                visit,
-            );
+        if self.has_many_documents() {
+            return self.read_many(&mut scratch.value, rules, (record, key), value, visit);
         }
         let options = (self.decode.as_ref(), self.projection.as_ref());
         let document = self.value.decode(&mut scratch.value, schemas, (record, value), options)?;
         let bodies = self.bodies(DocumentBody::root(&document, key))?;
-        if bodies.is_array || !self.is_within_limit(rules, 1) {
+        if !matches!(bodies, Bodies::One(_)) || !self.is_within_limit(rules, 1) {
             let mut tally = Tally::default();
             self.count(rules, record, bodies, &mut tally)?;
             tally.check(rules)?;
@@ -311,7 +372,7 @@ impl InputFormat for Mapping {
             key.fingerprint(canonical);
         }
         match &self.decode {
-            Some(DecodeRules::Embedded { pointer, is_base64 }) => {
+            Some(DecodeRules::Embedded { pointer, is_base64, .. }) => {
                 canonical.text("input.decode", pointer.text());
                 canonical.number("input.decode_base64", i64::from(*is_base64), 0);
             }
@@ -324,6 +385,9 @@ impl InputFormat for Mapping {
         }
         canonical.number("input.documents", i64::from(self.is_many), 0);
         self.unnest.iter().for_each(|pointer| canonical.text("input.unnest", pointer.text()));
+        self.each.iter().for_each(|pointer| canonical.text("input.each", pointer.text()));
+        canonical.number("input.allow_nan", self.allows_nan.into(), 0);
+        canonical.number("input.limits.max_decompressed_bytes", self.container_bytes_max.map_or(0, i64::from), 0);
     }
 
     fn hint(&self, candidate: &Candidate<'_>, value: &[u8]) -> Option<String> {
@@ -331,30 +395,10 @@ impl InputFormat for Mapping {
     }
 
     fn takes_arrays(&self) -> bool {
-        let array = self.records.as_ref().map(|records| &records.pointer).or(self.unnest.first());
-        self.value.is_json()
-            && array.is_some_and(|array| array.tokens().first().is_none_or(|token| token.index.is_some()))
-    }
-}
-
-/// The nodes that hold readings: a single node, or each element of the `input.records` array.
-#[derive(Clone, Copy)]
-struct Bodies<'a, 'd> {
-    node: DocumentBody<'a, 'd>,
-    is_array: bool,
-}
-
-impl<'a, 'd> Bodies<'a, 'd> {
-    fn len(self) -> usize {
-        self.iter().count()
-    }
-
-    fn iter(self) -> impl Iterator<Item = DocumentBody<'a, 'd>> {
-        let Self { node, is_array } = self;
-        let elements = is_array.then(|| node.document.elements(node.node_id).zip(0..)).into_iter().flatten();
-        elements
-            .map(move |(node_id, position)| DocumentBody { node_id, position, ..node })
-            .chain((!is_array).then_some(node))
+        let array =
+            self.records.as_ref().map(|records| &records.pointer).or(self.each.as_ref()).or(self.unnest.first());
+        let is_position = |token: &Token| token.index.is_some() || token.is_wildcard();
+        self.value.is_json() && array.is_some_and(|array| array.tokens().first().is_none_or(is_position))
     }
 }
 

@@ -69,6 +69,8 @@ pub enum Reason {
     TooManySeries = 28,
     /// The partition has reached `max_entries`.
     StateFull = 29,
+    /// An expression of the mapping fails on the reading.
+    BadExpression = 30,
 }
 
 impl Reason {

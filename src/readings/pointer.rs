@@ -28,6 +28,13 @@ impl Pointer {
         Some(Self { text: text.to_owned(), tokens })
     }
 
+    /// The pointer through these member names and indices.
+    pub(crate) fn of_path(path: &[String]) -> Self {
+        let escaped: Vec<_> = path.iter().map(|name| name.replace('~', "~0").replace('/', "~1")).collect();
+        let text = escaped.iter().flat_map(|name| ["/", name]).collect();
+        Self { text, tokens: escaped.iter().map(|name| Token::parse(name)).collect() }
+    }
+
     pub fn text(&self) -> &str {
         &self.text
     }
@@ -38,6 +45,11 @@ impl Pointer {
 }
 
 impl Token {
+    /// In `input.each`, `*` stands for all elements or members.
+    pub(crate) fn is_wildcard(&self) -> bool {
+        self.name == "*"
+    }
+
     fn parse(escaped: &str) -> Self {
         let name = escaped.replace("~1", "/").replace("~0", "~");
         let is_index = name == "0" || (!name.starts_with('0') && name.bytes().all(|byte| byte.is_ascii_digit()));

@@ -5,9 +5,10 @@
 
 use crate::InputRecord;
 use crate::fault::{Fault, Position};
+use crate::fields::Body;
 use crate::outcome::Reason;
 use crate::rules::{DedupBy, InputRules, Source};
-use crate::source::{self, Body, SourceValue};
+use crate::source::{self, SourceValue};
 
 /// Records with at most this many bodies are not checked.
 pub(crate) const UNCHECKED_BODIES_MAX: usize = 16;

@@ -2,9 +2,12 @@
 
 use jiff::tz::TimeZone;
 
+use crate::expression::Expression;
 use crate::period::PeriodRules;
 use crate::pointer::Pointer;
 use crate::tables::{Encoding, Literal, TimeUnit};
+use crate::time_format::TimeFormat;
+use crate::variable::Variable;
 
 #[derive(Clone, Debug)]
 pub struct InputRules {
@@ -29,6 +32,7 @@ pub struct InputRules {
     pub readings_max: usize,
     /// Whether the limit on shared data applies (SEMANTICS 3.10). Rules version 1 does not have it.
     pub limits_repetition: bool,
+    pub skips_unmapped: bool,
     pub series_max: Option<u32>,
     pub entries_max: Option<u32>,
 }
@@ -64,17 +68,21 @@ impl InputRules {
 
     /// Every pointer into the value of a record. The parser may skip all that these do not lead to.
     pub(crate) fn value_pointers(&self) -> Vec<&Pointer> {
-        let sources = self.sources().filter_map(|source| match source {
-            Source::Body(pointer) | Source::Document(pointer) => Some(pointer),
-            Source::Pack | Source::Key | Source::KeyField(_) | Source::MemberName | Source::Header(_) => None,
-        });
-        let values = self.values.iter().filter_map(|value| match &value.selector {
-            Selector::Field(pointer) | Selector::NamedField { value: pointer, .. } | Selector::Members(pointer) => {
-                Some(pointer)
+        let computations = || self.values.iter().filter_map(|value| value.computation.as_deref());
+        let sources = self.sources().chain(computations().filter_map(Computation::time_source));
+        let expressions = computations().flat_map(|it| it.value.iter().chain(&it.name));
+        let values = self.values.iter().filter_map(|value| value.selector.pointer());
+        let mut pointers: Vec<_> = values.chain(self.id_pointer()).chain(self.period_pointer()).collect();
+        let mut variables: Vec<_> = expressions.flat_map(Expression::variables).collect();
+        for source in sources {
+            match source {
+                Source::Body(pointer) | Source::Document(pointer) => pointers.push(pointer),
+                Source::Expression(expression) => variables.extend(expression.variables()),
+                _ => {}
             }
-            Selector::Metric(_) => None,
-        });
-        sources.chain(values).chain(self.id_pointer()).chain(self.period_pointer()).collect()
+        }
+        pointers.extend(variables.into_iter().filter_map(Variable::value_pointer));
+        pointers
     }
 }
 
@@ -100,6 +108,9 @@ pub enum Source {
     /// The name of the object member that `input.unnest` turned into this body.
     MemberName,
     Header(String),
+    /// The measurement and all tags of a line.
+    Series,
+    Expression(Expression<Variable>),
 }
 
 #[derive(Clone, Debug)]
@@ -136,7 +147,11 @@ pub struct TimeRules {
     pub source: TimeSource,
     /// Whether a missing time falls back to the Kafka timestamp.
     pub record_time_if_absent: bool,
+    pub format: Option<TimeFormat>,
     pub unit: TimeUnit,
+    /// Whether a time that is written as UTC is a local time of `zone`.
+    pub is_local: bool,
+    pub shift_ms: i64,
     pub period: Option<PeriodRules>,
     pub zone: Option<TimeZone>,
     /// Rules version 1: a local time that occurs twice means the earlier instant, whatever the Kafka timestamp is.
@@ -152,6 +167,21 @@ pub struct ValueRules {
     pub name: String,
     pub selector: Selector,
     pub numbers: NumberRules,
+    pub computation: Option<Box<Computation>>,
+}
+
+/// The expressions and the own time of an `[[input.value]]`.
+#[derive(Clone, Debug)]
+pub struct Computation {
+    pub value: Option<Expression<Variable>>,
+    pub name: Option<Expression<Variable>>,
+    pub time: Option<TimeSource>,
+}
+
+impl Computation {
+    pub(crate) fn time_source(&self) -> Option<&Source> {
+        if let Some(TimeSource::From(source)) = &self.time { Some(source) } else { None }
+    }
 }
 
 /// Which input fields an `[[input.value]]` reads, and how their metrics are named.
@@ -165,13 +195,23 @@ pub enum Selector {
     Members(Pointer),
     /// The values that have this metric name in a format that names its own metrics, such as SenML.
     Metric(String),
+    /// The result of an expression that reads these fields of the body. Unless it `is_unconditional`, one of them must exist.
+    Computed { fields: Vec<Pointer>, is_unconditional: bool },
 }
 
 impl Selector {
     pub(crate) fn pointer(&self) -> Option<&Pointer> {
         match self {
             Self::Field(pointer) | Self::NamedField { value: pointer, .. } | Self::Members(pointer) => Some(pointer),
-            Self::Metric(_) => None,
+            Self::Metric(_) | Self::Computed { .. } => None,
+        }
+    }
+
+    /// The fields that hold the value, or that it is computed from.
+    pub(crate) fn fields(&self) -> &[Pointer] {
+        match self {
+            Self::Computed { fields, .. } => fields,
+            _ => self.pointer().map_or(&[], std::slice::from_ref),
         }
     }
 }
@@ -189,6 +229,16 @@ pub struct NumberRules {
     pub linear: Option<(f64, f64)>,
     /// Only windows that start after this time include the metric.
     pub since_ms: i64,
+}
+
+impl NumberRules {
+    /// The conversion of what an expression computes. The other settings have been applied to its fields.
+    #[inline]
+    pub(crate) fn for_results(&self) -> Self {
+        let Self { linear, since_ms, .. } = *self;
+        let (missing, missing_text) = (Vec::new(), Vec::new());
+        Self { missing, missing_text, booleans: true, numeric_strings: true, decimal_scale: None, linear, since_ms }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use crate::checks::{Errors, SemanticsError};
-use crate::codec::{CsvSection, SchemaSection};
+use crate::codec::{CsvSection, Framing, SchemaSection};
 use crate::format::Format;
 use crate::senml::SenmlSection;
 use crate::start::InputStart;
@@ -72,6 +72,10 @@ pub struct InputSection {
     /// Pointer to an array of readings. An empty string means that the record itself is the array.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub records: Option<String>,
+    /// Pointer to the readings of a batch, instead of `records`. Each `*` stands for all elements of an array or all members of an
+    /// object, as in `/devices/*/samples/*`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub each: Option<String>,
     /// Pointer to a string that contains JSON. The parsed JSON replaces the string.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub decode: Option<String>,
@@ -86,6 +90,12 @@ pub struct InputSection {
     pub unnest: Vec<String>,
     /// json: whether to decode the decimals that the `schema` of a Kafka Connect envelope declares.
     pub connect_decimals: bool,
+    /// json: whether a bare `nan` or `inf` is read like a quoted one, so that it costs only its own value.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub allow_nan: bool,
+    /// Whether records and readings without any mapped value get the outcome `missing`, instead of being rejected.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skip_unmapped: bool,
     /// Numbers that mean "no measurement", such as `-999`.
     pub missing: Vec<f64>,
     /// Strings that mean "no measurement", such as `"n/a"`.
@@ -136,6 +146,9 @@ impl Default for InputSection {
             start: InputStart::Earliest,
             format: Format::Json,
             records: None,
+            each: None,
+            allow_nan: false,
+            skip_unmapped: false,
             decode: None,
             decode_base64: false,
             records_object: false,
@@ -173,6 +186,46 @@ impl InputSection {
         Cow::Owned(vec![ValueSection { name: "value".to_owned(), pointer, ..ValueSection::default() }])
     }
 
+    /// The keys in use that versions before format level 6 do not know.
+    pub fn mapping_extensions(&self) -> Vec<&'static str> {
+        let any_value = |has: fn(&ValueSection) -> bool| self.value.iter().any(has);
+        let schemas = self.schema.iter().chain(self.key.iter().flat_map(|key| &key.schema));
+        let mut framings = schemas.filter_map(|schema| schema.framing);
+        let (filters, labels) = (self.keep.iter().chain(&self.drop), self.label.iter());
+        let mut others =
+            filters.map(|it| (&it.from, &it.expression)).chain(labels.map(|it| (&it.from, &it.expression)));
+        let keys = [
+            ("input.each", self.each.is_some()),
+            ("input.allow_nan", self.allow_nan),
+            ("input.skip_unmapped", self.skip_unmapped),
+            ("input.schema.framing", framings.any(|it| matches!(it, Framing::Container | Framing::SingleObject))),
+            ("input.device.from", self.device.from == "series"),
+            ("input.device.expression", self.device.expression.is_some()),
+            ("input.time.from", self.time.from == "series"),
+            ("input.time.expression", self.time.expression.is_some()),
+            ("input.time.format", self.time.format.is_some()),
+            ("input.time.local", self.time.local),
+            ("input.time.shift", self.time.shift.is_some()),
+            ("input.value.expression", any_value(|value| value.expression.is_some())),
+            ("input.value.name_expression", any_value(|value| value.name_expression.is_some())),
+            ("input.value.time_pointer", any_value(|value| value.time_pointer.is_some())),
+            ("input.value.time_expression", any_value(|value| value.time_expression.is_some())),
+            ("a filter or label", others.any(|(from, expression)| from == "series" || expression.is_some())),
+        ];
+        keys.into_iter().filter(|(_, is_used)| *is_used).map(|(key, _)| key).collect()
+    }
+
+    /// Describes the settings that cannot have an effect. Released versions accepted them, so they are not errors.
+    pub fn warnings(&self) -> Vec<String> {
+        let time = &self.time;
+        let has_one_time = !self.value.iter().any(ValueSection::has_own_time);
+        let is_set = [("zone", time.zone.is_some()), ("unit", time.unit.is_some())];
+        let unused = is_set.into_iter().filter(|(_, is_set)| *is_set && time.from == "record" && has_one_time);
+        unused
+            .map(|(key, _)| format!("input.time.{key} has no effect with from = \"record\". Repair: remove it"))
+            .collect()
+    }
+
     /// Reads the schema files into the settings. Relative paths start at the directory of the configuration file.
     pub fn load_schemas(&mut self, config_file: Option<&Path>) -> Result<(), Vec<SemanticsError>> {
         let (directory, mut errors) = (config_file.and_then(Path::parent).unwrap_or(Path::new("")), Errors::default());
@@ -188,6 +241,8 @@ impl InputSection {
     /// Copies the settings of `new` that can change without invalidating the existing state.
     pub fn apply_compatible_changes(&mut self, new: &Self, may_add_values: bool) {
         self.start = new.start;
+        self.allow_nan = new.allow_nan;
+        self.skip_unmapped = new.skip_unmapped;
         self.limits.clone_from(&new.limits);
         self.missing.clone_from(&new.missing);
         self.missing_text.clone_from(&new.missing_text);

@@ -10,9 +10,9 @@ use crate::checks::Errors;
 use crate::codec::{INVALID_JSON, Schemas};
 use crate::document::{self, Document, NodeId};
 use crate::document_body::DocumentBody;
+use crate::event_time;
 use crate::evidence::{Candidate, Metric, SourceDescription, Sources, ValueLocation};
 use crate::fault::{Fault, Position};
-use crate::identity::BodyIdentity;
 use crate::input_format::InputFormat;
 use crate::outcome::Reason;
 use crate::rules::{InputRules, NumberRules, Selector, Source, TimeSource, ValueRules};
@@ -317,7 +317,7 @@ impl<'a, 'd: 'a> Pack<'a, 'd> {
 
     fn raw_time(&self, entry: &Entry) -> Result<i64, Reason> {
         match &self.rules.time.source {
-            TimeSource::Record => source::record_time(self.record),
+            TimeSource::Record => event_time::record_time(self.record),
             TimeSource::From(_) => self.own_time(entry),
         }
     }
@@ -358,11 +358,8 @@ impl<'d> EntryContext<'_, '_, 'd> {
             _ => source::device(rules, record, &self.body()),
         };
         let time_ms =
-            self.pack.raw_time(self.entry).and_then(|time_ms| source::apply_time_limits(rules, record, time_ms));
-        let identity = BodyIdentity::of(rules, record, index, &self.body());
-        let labels = source::labels(rules, record, &self.body());
-        let excluded_by = source::excluded_by(rules, record, &self.body());
-        BodyFields { index, device, time_ms, identity, labels, excluded_by, sources: self }
+            self.pack.raw_time(self.entry).and_then(|time_ms| event_time::apply_time_limits(rules, record, time_ms));
+        BodyFields::new(&BodyContext { rules, record, body: self.body() }, index, (device, time_ms), self)
     }
 }
 
@@ -378,6 +375,11 @@ impl Sources for EntryContext<'_, '_, '_> {
     fn at(&self, source: &Source) -> SourceDescription {
         let Pack { rules, record, .. } = *self.pack;
         BodyContext { rules, record, body: self.body() }.at(source)
+    }
+
+    fn failure(&self) -> Option<String> {
+        let Pack { rules, record, .. } = *self.pack;
+        BodyContext { rules, record, body: self.body() }.failure()
     }
 
     fn device(&self) -> SourceDescription {

@@ -1,52 +1,18 @@
-//! Extracts the device, time and labels of a reading, and applies filters and time limits. SEMANTICS 3.3.
+//! Extracts the device, metric name and labels of a reading, and applies filters. SEMANTICS 3.3 and 3.7.
 
 use std::borrow::Cow;
 
 use crate::document::{NodeId, Scratch};
+use crate::expression::{Expression, Failure};
+use crate::fields::Body;
 use crate::outcome::Reason;
-use crate::period::{Period, PeriodRules};
-use crate::pointer::Pointer;
-use crate::rules::{InputRules, NameRules, Segment, Source, TimeSource};
-use crate::scalar::Scalar;
+use crate::rules::{InputRules, NameRules, Segment, Source};
 use crate::scan::short_text;
+use crate::scope::{self, BodyScope};
 use crate::tables::{Encoding, Literal};
-use crate::timestamp::{self, TimeError};
 use crate::value::{Content, trim};
+use crate::variable::Variable;
 use crate::{InputRecord, number};
-
-/// The part of a record that holds one device, one time and their values: a JSON object, a SenML record or a line.
-pub(crate) trait Body<'d> {
-    /// Resolves the pointer relative to the body.
-    fn get(&self, pointer: &Pointer) -> Option<Content<'d>>;
-
-    /// Resolves the pointer relative to the whole document.
-    fn get_in_document(&self, pointer: &Pointer) -> Option<Content<'d>>;
-
-    /// The members of the object at the pointer. If a name repeats, the last member wins.
-    fn members(&self, _pointer: &Pointer) -> Vec<(Cow<'d, str>, Content<'d>)> {
-        Vec::new()
-    }
-
-    /// Resolves the pointer in the key that `[input.key]` decodes.
-    fn get_in_key(&self, _pointer: &Pointer) -> Option<Content<'d>> {
-        None
-    }
-
-    /// The name of the object member that this body stands for.
-    fn member_name(&self) -> Option<Content<'d>> {
-        None
-    }
-
-    /// The index of the body in its array.
-    fn position(&self) -> u32 {
-        0
-    }
-
-    /// Whether an earlier body has the very same field, because the field is outside the arrays of `input.unnest`.
-    fn is_repeated(&self, _pointer: &Pointer) -> bool {
-        false
-    }
-}
 
 /// The data found at a [`Source`].
 pub(crate) enum SourceValue<'d> {
@@ -54,6 +20,7 @@ pub(crate) enum SourceValue<'d> {
     /// A record key or header value.
     Bytes(&'d [u8]),
     Content(Content<'d>),
+    Failed(Box<Failure>),
 }
 
 #[inline(always)]
@@ -67,13 +34,38 @@ pub(crate) fn find<'d>(source: &Source, record: &InputRecord<'d>, body: &impl Bo
         Source::MemberName => of_content(body.member_name()),
         Source::Header(name) => record.header(name).map_or(SourceValue::Nothing, SourceValue::Bytes),
         Source::Pack => SourceValue::Nothing, // the format reads these fields itself
+        Source::Series => of_content(body.series().map(|series| Content::Text(series.into()))),
+        Source::Expression(expression) => evaluate(expression, record, body),
+    }
+}
+
+/// An expression that needs an absent or null field finds nothing, like a pointer to that field.
+#[inline(never)]
+fn evaluate<'d>(expression: &Expression<Variable>, record: &InputRecord<'d>, body: &impl Body<'d>) -> SourceValue<'d> {
+    match expression.evaluate(&BodyScope::new(record, body)) {
+        Ok(value) => SourceValue::Content(scope::to_content(value)),
+        Err(Failure::Absent(_) | Failure::Null) => SourceValue::Nothing,
+        Err(failure) => SourceValue::Failed(failure.into()),
+    }
+}
+
+/// Like [`find`], but an expression must give true or false.
+#[inline(always)]
+pub(crate) fn find_for_filter<'d>(source: &Source, record: &InputRecord<'d>, body: &impl Body<'d>) -> SourceValue<'d> {
+    match (source, find(source, record, body)) {
+        (Source::Expression(_), SourceValue::Content(result))
+            if !matches!(result, Content::Bool(_) | Content::Null) =>
+        {
+            SourceValue::Failed(Failure::invalid("the result is neither true nor false").into())
+        }
+        (_, found) => found,
     }
 }
 
 impl<'d> SourceValue<'d> {
     pub(crate) fn into_text(self) -> Option<Cow<'d, str>> {
         match self {
-            SourceValue::Nothing => None,
+            SourceValue::Nothing | SourceValue::Failed(_) => None,
             SourceValue::Bytes(bytes) => std::str::from_utf8(bytes).ok().map(Cow::Borrowed),
             SourceValue::Content(content) => content.into_text(),
         }
@@ -85,7 +77,7 @@ impl<'d> SourceValue<'d> {
             SourceValue::Nothing | SourceValue::Content(Content::Null) => true,
             SourceValue::Bytes(bytes) => std::str::from_utf8(bytes).is_ok_and(|text| trim(text).is_empty()),
             SourceValue::Content(Content::Text(text)) => trim(text).is_empty(),
-            SourceValue::Content(_) => false,
+            SourceValue::Content(_) | SourceValue::Failed(_) => false,
         }
     }
 
@@ -107,17 +99,31 @@ impl<'d> SourceValue<'d> {
     }
 }
 
-/// The index of the first `keep` or `drop` filter that excludes the body's readings. SEMANTICS 3.7.
-pub(crate) fn excluded_by<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Option<usize> {
-    rules.filters.iter().position(|filter| {
-        let found = find(&filter.source, record, body);
-        filter.equals.iter().any(|literal| found.is(literal)) != filter.keeps
-    })
+/// The index of the first `keep` or `drop` filter that excludes the body's readings. If none does, a failed filter rejects them.
+#[inline(always)]
+pub(crate) fn excluded_by<'d>(
+    rules: &InputRules,
+    record: &InputRecord<'d>,
+    body: &impl Body<'d>,
+) -> Result<Option<usize>, Reason> {
+    let mut result = Ok(None);
+    for (index, filter) in rules.filters.iter().enumerate() {
+        match find_for_filter(&filter.source, record, body) {
+            SourceValue::Failed(_) => result = Err(Reason::BadExpression),
+            found if filter.equals.iter().any(|literal| found.is(literal)) != filter.keeps => return Ok(Some(index)),
+            _ => {}
+        }
+    }
+    result
 }
 
 /// The label values, separated by 0xFF. A null label is empty. SEMANTICS 3.7.
 #[inline(always)]
-pub(crate) fn labels<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Vec<u8> {
+pub(crate) fn labels<'d>(
+    rules: &InputRules,
+    record: &InputRecord<'d>,
+    body: &impl Body<'d>,
+) -> Result<Vec<u8>, Reason> {
     let mut labels = Vec::new();
     for (index, source) in rules.labels.iter().enumerate() {
         if index > 0 {
@@ -125,13 +131,14 @@ pub(crate) fn labels<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &im
         }
         let text = match find(source, record, body) {
             SourceValue::Content(Content::Bool(flag)) => Cow::Borrowed(if flag { "true" } else { "false" }),
+            SourceValue::Failed(_) => return Err(Reason::BadExpression),
             found => found.into_text().unwrap_or_default(),
         };
         if text.len() <= rules.name_bytes_max {
             labels.extend_from_slice(text.as_bytes());
         }
     }
-    labels
+    Ok(labels)
 }
 
 #[inline(always)]
@@ -152,6 +159,7 @@ fn device_text<'d>(rules: &InputRules, found: SourceValue<'d>) -> Result<Cow<'d,
         SourceValue::Nothing | SourceValue::Content(Content::Null) => Err(Reason::NoDevice),
         SourceValue::Bytes(bytes) => decoded(rules.device.encoding, bytes),
         SourceValue::Content(content) => content.into_text().ok_or(Reason::BadDevice),
+        SourceValue::Failed(_) => Err(Reason::BadExpression),
     }
 }
 
@@ -226,131 +234,4 @@ pub(crate) fn device_from<'d>(rules: &InputRules, whole: Cow<'d, str>) -> Result
         length if length > rules.name_bytes_max => Err(Reason::DeviceTooLong),
         _ => Ok(device),
     }
-}
-
-/// The event time of a reading, after `[input.limits]` is applied.
-pub(crate) fn time<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Result<i64, Reason> {
-    apply_time_limits(rules, record, raw_time(rules, record, body)?)
-}
-
-/// The event time of a reading, before `[input.limits]` is applied.
-#[inline(always)]
-pub(crate) fn raw_time<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Result<i64, Reason> {
-    let start_ms = start_time(rules, record, body)?;
-    let Some(period) = &rules.time.period else { return Ok(start_ms) };
-    let offset_ms = period_offset(period, body).ok_or(Reason::BadTime)?;
-    timestamp::in_range(start_ms.saturating_add(offset_ms)).map_err(reason_of)
-}
-
-/// The milliseconds from the start of an array to this body. `None` if the record has no valid period.
-#[inline(never)]
-pub(crate) fn period_offset<'d>(period: &PeriodRules, body: &impl Body<'d>) -> Option<i64> {
-    let period = match period {
-        _ if body.position() == 0 => return Some(0),
-        PeriodRules::Fixed(period) => *period,
-        PeriodRules::Field(pointer, unit) => {
-            Period::new(trim(&body.get(pointer).or_else(|| body.get_in_document(pointer))?.into_text()?), *unit)?
-        }
-    };
-    period.times(body.position())
-}
-
-/// The time that the record states, before any period is added.
-#[inline(always)]
-fn start_time<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> Result<i64, Reason> {
-    let TimeSource::From(source) = &rules.time.source else { return record_time(record) };
-    match time_at(rules, record, find(source, record, body)) {
-        Err(Reason::NoTime) if rules.time.record_time_if_absent => record_time(record),
-        time_ms => time_ms,
-    }
-}
-
-#[inline(always)]
-fn time_at(rules: &InputRules, record: &InputRecord<'_>, found: SourceValue<'_>) -> Result<i64, Reason> {
-    match found {
-        SourceValue::Nothing | SourceValue::Content(Content::Null) => Err(Reason::NoTime),
-        SourceValue::Bytes(bytes) => text_time(rules, record, std::str::from_utf8(bytes).map_err(|_| Reason::BadTime)?),
-        SourceValue::Content(Content::Text(text)) => text_time(rules, record, &text),
-        SourceValue::Content(Content::Number(written)) => number_time(rules, written),
-        SourceValue::Content(Content::Binary(scalar)) => binary_time(rules, scalar),
-        SourceValue::Content(Content::Bool(_) | Content::Container) => Err(Reason::BadTime),
-    }
-}
-
-/// Checks the time limits. With `on_implausible = "record_time"`, falls back to the Kafka timestamp.
-pub(crate) fn apply_time_limits(rules: &InputRules, record: &InputRecord<'_>, time_ms: i64) -> Result<i64, Reason> {
-    let Err(reason) = check_time_limits(rules, record, time_ms) else {
-        return Ok(time_ms);
-    };
-    if !rules.time.record_time_if_implausible || record.timestamp_ms < 0 {
-        return Err(reason);
-    }
-    let time_ms = record_time(record)?;
-    check_time_limits(rules, record, time_ms)?;
-    Ok(time_ms)
-}
-
-pub(crate) fn record_time(record: &InputRecord<'_>) -> Result<i64, Reason> {
-    if record.timestamp_ms < 0 {
-        return Err(Reason::NoTime);
-    }
-    timestamp::in_range(record.timestamp_ms).map_err(reason_of)
-}
-
-fn text_time(rules: &InputRules, record: &InputRecord<'_>, text: &str) -> Result<i64, Reason> {
-    let text = trim(text);
-    if text.is_empty() {
-        return Err(Reason::NoTime);
-    }
-    if number::is_number_text(text) {
-        return number_time(rules, text);
-    }
-    let (earlier_ms, later_ms) = timestamp::meanings_of_iso(text, rules.time.zone.as_ref()).map_err(reason_of)?;
-    if earlier_ms == later_ms || rules.time.always_earlier || record.timestamp_ms < 0 {
-        return Ok(earlier_ms);
-    }
-    // A reading can be long under way, but the clock of its device is at most a little ahead.
-    let ahead_max_ms = rules.future_max_ms.unwrap_or(i64::MAX).min((later_ms - earlier_ms) / 2);
-    // A timestamp that is more than a week later, as in an import, says nothing.
-    let is_later = (later_ms - ahead_max_ms..=later_ms + 7 * 86_400_000).contains(&record.timestamp_ms);
-    Ok(if is_later { later_ms } else { earlier_ms })
-}
-
-fn number_time(rules: &InputRules, text: &str) -> Result<i64, Reason> {
-    timestamp::from_number(text, rules.time.unit).map_err(reason_of)
-}
-
-#[inline(never)]
-fn binary_time(rules: &InputRules, scalar: Scalar) -> Result<i64, Reason> {
-    let time_ms = match scalar {
-        Scalar::Instant(time_us) => time_us.div_euclid(1000),
-        Scalar::Integer(number) => timestamp::integer_to_ms(number, rules.time.unit),
-        Scalar::Double(number) => return number_time(rules, ryu_js::Buffer::new().format(number)),
-    };
-    timestamp::in_range(time_ms).map_err(reason_of)
-}
-
-fn reason_of(error: TimeError) -> Reason {
-    match error {
-        TimeError::BadTime => Reason::BadTime,
-        TimeError::NoZone => Reason::NoZone,
-    }
-}
-
-fn check_time_limits(rules: &InputRules, record: &InputRecord<'_>, time_ms: i64) -> Result<(), Reason> {
-    if time_ms < rules.time_min_ms {
-        return Err(Reason::BeforeMinTime);
-    }
-    // Skip `max_past` and `max_future` if the Kafka timestamp is itself implausible. A producer that sets it in seconds yields a
-    // date in 1970.
-    if record.timestamp_ms < rules.time_min_ms.max(0) {
-        return Ok(());
-    }
-    if rules.past_max_ms.is_some_and(|max_ms| time_ms < record.timestamp_ms.saturating_sub(max_ms)) {
-        return Err(Reason::BeforeMinTime);
-    }
-    if rules.future_max_ms.is_some_and(|max_ms| time_ms > record.timestamp_ms.saturating_add(max_ms)) {
-        return Err(Reason::Future);
-    }
-    Ok(())
 }

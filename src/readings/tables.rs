@@ -8,11 +8,15 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 pub struct DeviceSection {
     /// `body`: in the reading. `document`: in the document around the array of readings. `key`: in the record's key.
-    /// `header:NAME`: in a header of the record. `member`: the name of a member that `input.unnest` reads.
+    /// `header:NAME`: in a header of the record. `member`: the name of a member that `input.unnest` reads. `series`, for influx:
+    /// the measurement with all its tags.
     pub from: String,
     /// JSON Pointer for `body` and `document`, or for a `key` that `[input.key]` decodes. Default: `/device_id`, or `/tags/device_id` for influx. Not for senml.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pointer: Option<String>,
+    /// An expression that gives the name, instead of `from` and `pointer`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expression: Option<String>,
     /// Several pointers instead of `pointer`. Their values are joined with `/` to form the name.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub pointers: Vec<String>,
@@ -31,6 +35,7 @@ impl Default for DeviceSection {
         Self {
             from: "body".to_owned(),
             pointer: None,
+            expression: None,
             pointers: Vec::new(),
             encoding: Encoding::Text,
             segment: None,
@@ -62,6 +67,12 @@ pub struct TimeSection {
     /// JSON Pointer for `body` and `document`, or for a `key` that `[input.key]` decodes. Default: `/ts`, or `/timestamp` for influx. Not for senml.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pointer: Option<String>,
+    /// An expression that gives the time as a string or a number, instead of `from` and `pointer`. Not for senml.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expression: Option<String>,
+    /// The format of times that are not ISO 8601, such as `%d.%m.%Y %H:%M`. Not for senml.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub format: Option<String>,
     /// The unit of numeric times: `s`, `ms`, `us`, `ns`, or `auto` to infer it from the magnitude. Default: `auto`, or
     /// `ns` for influx. Not for senml.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -69,6 +80,12 @@ pub struct TimeSection {
     /// Time zone of times without an offset, such as `Europe/Berlin`. Not for senml.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
+    /// Set it if devices write the local time of `zone` as if it were UTC: as an epoch number, or with `Z`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub local: bool,
+    /// A duration that is added to each time. With `-1ms`, a value that is stamped with the end of its interval counts in that interval.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shift: Option<String>,
     /// What to do with a time outside `[input.limits]`. `reject` rejects the reading. `record_time` uses the Kafka
     /// timestamp instead.
     pub on_implausible: TimeFallback,
@@ -92,8 +109,12 @@ impl Default for TimeSection {
         Self {
             from: "body".to_owned(),
             pointer: None,
+            expression: None,
+            format: None,
             unit: None,
             zone: None,
+            local: false,
+            shift: None,
             on_implausible: TimeFallback::Reject,
             on_absent: TimeFallback::Reject,
             period: None,
@@ -157,9 +178,21 @@ pub enum TimeFallback {
 pub struct ValueSection {
     /// The metric name in the outputs. Required and unique.
     pub name: String,
-    /// Pointer to the value in the reading. Required, except for senml.
+    /// Pointer to the value in the reading. Required, except for senml and with `expression`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pointer: Option<String>,
+    /// An expression that computes the value. With `pointer`, the variable `value` holds the field. Null means "no measurement".
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expression: Option<String>,
+    /// An expression that gives the metric name. With `members`, the variable `field` holds the name of the member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name_expression: Option<String>,
+    /// Pointer to the time of this value, if it has its own. The other settings of `[input.time]` apply.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_pointer: Option<String>,
+    /// An expression instead of `time_pointer`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_expression: Option<String>,
     /// Pointer to the metric name in the reading. Readings without a name there use `name`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name_pointer: Option<String>,
@@ -201,23 +234,26 @@ pub struct ValueSection {
     pub numeric_strings: Option<bool>,
 }
 
-/// `[[input.keep]]` and `[[input.drop]]`: a filter that compares a field with a list of values.
+/// `[[input.keep]]` and `[[input.drop]]`: a filter. It is an expression, or compares a field with a list of values.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct FilterSection {
+    /// A condition, such as `body.quality == "good"`, instead of the other keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expression: Option<String>,
     /// `body`, `document`, `key`, `header:NAME` or `member`, as for the device.
     pub from: String,
     /// JSON Pointer. Required for `body` and `document`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pointer: Option<String>,
-    /// Strings, numbers or booleans. The filter matches if the field equals one of them. Required.
+    /// Strings, numbers or booleans. The filter matches if the field equals one of them.
     pub equals: Vec<Literal>,
 }
 
 impl Default for FilterSection {
     fn default() -> Self {
-        Self { from: "body".to_owned(), pointer: None, equals: Vec::new() }
+        Self { expression: None, from: "body".to_owned(), pointer: None, equals: Vec::new() }
     }
 }
 
@@ -246,11 +282,14 @@ pub struct LabelSection {
     /// JSON Pointer. Required for `body` and `document`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pointer: Option<String>,
+    /// An expression that gives the label, instead of `from` and `pointer`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expression: Option<String>,
 }
 
 impl Default for LabelSection {
     fn default() -> Self {
-        Self { name: String::new(), from: "body".to_owned(), pointer: None }
+        Self { name: String::new(), from: "body".to_owned(), pointer: None, expression: None }
     }
 }
 
@@ -318,8 +357,13 @@ impl Default for DedupSection {
 }
 
 impl ValueSection {
+    pub fn has_own_time(&self) -> bool {
+        self.time_pointer.is_some() || self.time_expression.is_some()
+    }
+
     /// The name of the metric, unless the data can name it.
     pub fn fixed_name(&self) -> Option<String> {
-        (!self.members && self.name_pointer.is_none() && self.name_from.is_none()).then(|| self.name.clone())
+        let sources = [&self.name_pointer, &self.name_from, &self.name_expression];
+        (!self.members && sources.iter().all(|source| source.is_none())).then(|| self.name.clone())
     }
 }

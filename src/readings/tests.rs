@@ -1,4 +1,5 @@
 mod binary;
+mod computed;
 mod limits;
 mod shapes;
 

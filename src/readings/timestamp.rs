@@ -1,10 +1,11 @@
 //! Parses numeric and ISO 8601 timestamps to Unix milliseconds.
 
-use jiff::civil::DateTime;
-use jiff::tz::{AmbiguousOffset, TimeZone};
+use jiff::Timestamp;
+use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
 use crate::number;
 use crate::tables::TimeUnit;
+use crate::time_format::WrittenTime;
 
 /// The earliest supported time, 0001-01-01T00:00:00Z.
 pub(crate) const TIME_MIN_MS: i64 = -62_135_596_800_000;
@@ -78,25 +79,41 @@ fn unit_by_size(size: i128) -> TimeUnit {
 /// Parses `YYYY-MM-DD`, then `T`, `t` or a space, then `hh:mm[:ss[.digits]]`, then an optional `Z`, `z` or offset. RFC
 /// 9557 suffixes such as `[Europe/Berlin]` may follow an offset.
 pub(crate) fn from_iso(text: &str, zone: Option<&TimeZone>) -> Result<i64, TimeError> {
-    meanings_of_iso(text, zone).map(|(earlier_ms, _)| earlier_ms)
+    meanings(parse_iso(text).ok_or(TimeError::BadTime)?, zone).map(|(earlier_ms, _)| earlier_ms)
 }
 
-/// Like [`from_iso`], but returns both meanings of a local time that occurs twice. For other times the two are equal.
-pub(crate) fn meanings_of_iso(text: &str, zone: Option<&TimeZone>) -> Result<(i64, i64), TimeError> {
+#[inline]
+pub(crate) fn parse_iso(text: &str) -> Option<WrittenTime> {
     let (written, has_suffix) = without_brackets(text);
     let mut scanner = Scanner { rest: written.as_bytes() };
-    let local = scanner.local().ok_or(TimeError::BadTime)?;
-    let location = scanner.zone_suffix().ok_or(TimeError::BadTime)?;
-    if has_suffix && matches!(location, ZoneSuffix::Local) {
-        return Err(TimeError::BadTime);
-    }
-    let local_ms = local.to_ms().ok_or(TimeError::BadTime)?;
-    let [first_ms, second_ms] = match (location, zone) {
-        (ZoneSuffix::Offset { minutes }, _) => [minutes * 60_000; 2],
-        (ZoneSuffix::Local, Some(zone)) => local.offsets_ms(zone).ok_or(TimeError::BadTime)?,
-        (ZoneSuffix::Local, None) => return Err(TimeError::NoZone),
+    let local = scanner.local()?;
+    let offset_ms = match scanner.zone_suffix()? {
+        ZoneSuffix::Local if has_suffix => return None,
+        ZoneSuffix::Local => None,
+        ZoneSuffix::Offset { minutes } => Some(minutes * 60_000),
     };
-    Ok((in_range(local_ms - first_ms)?, in_range(local_ms - second_ms)?))
+    Some(WrittenTime { local_ms: local.to_ms()?, offset_ms })
+}
+
+/// Both meanings of a local time that occurs twice. For other times the two are equal.
+#[inline]
+pub(crate) fn meanings(time: WrittenTime, zone: Option<&TimeZone>) -> Result<(i64, i64), TimeError> {
+    let [first_ms, second_ms] = match (time.offset_ms, zone) {
+        (Some(offset_ms), _) => [offset_ms; 2],
+        (None, Some(zone)) => offsets_ms(time.local_ms, zone).ok_or(TimeError::BadTime)?,
+        (None, None) => return Err(TimeError::NoZone),
+    };
+    Ok((in_range(time.local_ms - first_ms)?, in_range(time.local_ms - second_ms)?))
+}
+
+/// The UTC offsets at the first and last occurrence of a local time. In a gap, the offset before the transition applies.
+fn offsets_ms(local_ms: i64, zone: &TimeZone) -> Option<[i64; 2]> {
+    let time = Offset::UTC.to_datetime(Timestamp::from_millisecond(local_ms).ok()?);
+    let offsets = match zone.to_ambiguous_timestamp(time).offset() {
+        AmbiguousOffset::Unambiguous { offset } | AmbiguousOffset::Gap { before: offset, .. } => [offset; 2],
+        AmbiguousOffset::Fold { before, after } => [before, after],
+    };
+    Some(offsets.map(|offset| i64::from(offset.seconds()) * 1000))
 }
 
 /// Strips trailing `[...]` suffixes and returns whether there were any.
@@ -154,24 +171,6 @@ impl LocalTime {
         let day_of_year = (153 * ((self.month + 9) % 12) + 2) / 5 + self.day - 1;
         let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
         Some(era * 146_097 + day_of_era - 719_468)
-    }
-
-    /// The UTC offsets at the first and last occurrence of this local time. In a gap, the offset before the transition applies.
-    fn offsets_ms(&self, zone: &TimeZone) -> Option<[i64; 2]> {
-        let narrow = |number: i64| i8::try_from(number).ok();
-        let year = i16::try_from(self.year).ok()?;
-        let (month, day, hour, minute) =
-            (narrow(self.month)?, narrow(self.day)?, narrow(self.hour)?, narrow(self.minute)?);
-        // A leap second counts as the first second of the next minute.
-        let (second, carry) = if self.second == 60 { (59, 1) } else { (self.second, 0) };
-        let nanosecond = i32::try_from(self.millisecond * 1_000_000).ok()?;
-        let time = DateTime::new(year, month, day, hour, minute, narrow(second)?, nanosecond).ok()?;
-        let time = time.checked_add(jiff::SignedDuration::from_secs(carry)).ok()?;
-        let offsets = match zone.to_ambiguous_timestamp(time).offset() {
-            AmbiguousOffset::Unambiguous { offset } | AmbiguousOffset::Gap { before: offset, .. } => [offset; 2],
-            AmbiguousOffset::Fold { before, after } => [before, after],
-        };
-        Some(offsets.map(|offset| i64::from(offset.seconds()) * 1000))
     }
 }
 

@@ -3,14 +3,15 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use crate::document::{Lookups, NodeId};
+use crate::document::{Document, Lookups, NodeId};
 use crate::document_body::DocumentBody;
 use crate::fault::{Fault, Position};
+use crate::fields::Body;
 use crate::outcome::Reason;
 use crate::pointer::Pointer;
 use crate::rules::InputRules;
-use crate::source::Body;
 use crate::value::Content;
+use crate::variable::Root;
 
 /// The unnested arrays or objects of one body, side by side.
 pub(crate) struct Table<'a, 'd> {
@@ -62,7 +63,7 @@ impl<'a, 'd> Table<'a, 'd> {
             // A value outside the empty arrays still needs a row.
             let row = Row { table: &table, index: 0 };
             let has_value =
-                rules.values.iter().filter_map(|rule| rule.selector.pointer()).any(|it| row.resolve(it).is_some());
+                rules.values.iter().flat_map(|rule| rule.selector.fields()).any(|it| row.resolve(it).is_some());
             table.length = usize::from(has_value);
         }
         Ok(table)
@@ -110,7 +111,18 @@ impl<'d> Body<'d> for Row<'_, '_, 'd> {
     }
 
     fn members(&self, pointer: &Pointer) -> Vec<(Cow<'d, str>, Content<'d>)> {
-        self.resolve(pointer).map_or_else(Vec::new, |node_id| self.table.outer.document.unique_members(node_id))
+        let document = self.table.outer.document;
+        self.resolve(pointer)
+            .map_or_else(Vec::new, |node_id| document.unique_members(node_id, |it| document.content(it)))
+    }
+
+    fn locate(&self, root: Root, pointer: &Pointer) -> Option<(&Document<'d>, NodeId)> {
+        let outer = &self.table.outer;
+        if root == Root::Body { Some((outer.document, self.resolve(pointer)?)) } else { outer.locate(root, pointer) }
+    }
+
+    fn level_name(&self, level: usize) -> Option<Content<'d>> {
+        self.table.outer.level_name(level)
     }
 
     fn member_name(&self) -> Option<Content<'d>> {

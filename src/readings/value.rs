@@ -32,6 +32,15 @@ impl<'d> Content<'d> {
         }
     }
 
+    /// The length of a string, or of a number as it is written.
+    pub(crate) fn text_bytes(&self) -> usize {
+        match self {
+            Self::Text(text) => text.len(),
+            Self::Number(written) => written.len(),
+            _ => 0,
+        }
+    }
+
     pub(crate) fn to_json(&self) -> serde_json::Value {
         match self {
             Self::Bool(value) => (*value).into(),
@@ -107,7 +116,8 @@ pub(crate) fn is_numeric(content: &Content<'_>, rules: &NumberRules) -> bool {
 }
 
 /// The value before `scale` and `offset`.
-fn unscaled(content: &Content<'_>, rules: &NumberRules, base: f64) -> Result<f64, ValueError> {
+#[inline]
+pub(crate) fn unscaled(content: &Content<'_>, rules: &NumberRules, base: f64) -> Result<f64, ValueError> {
     match content {
         Content::Null => Err(ValueError::Null),
         Content::Bool(value) if rules.booleans => unless_missing(f64::from(u8::from(*value)), rules),

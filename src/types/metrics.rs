@@ -12,7 +12,7 @@ pub use meters::{Meters, MetricValues};
 /// one broker and one topic setting.
 pub const SERIES_FIXED: usize = 835;
 /// Additional series per replica (on the Raft leader, per partition).
-pub const SERIES_OF_PARTITION: usize = 71;
+pub const SERIES_OF_PARTITION: usize = 72;
 /// Additional series per peer.
 pub const SERIES_OF_PEER: usize = 17;
 /// Additional series per combination of HTTP route and status code.

@@ -31,14 +31,17 @@ pub fn repair(reason: &str) -> &'static str {
         "device_too_long" | "metric_too_long" => "send shorter names, or raise input.limits.max_device_id",
         "no_time" => "point input.time.pointer to the time of the reading, or set input.time.from = \"record\"",
         "no_zone" => "set input.time.zone to the time zone of the devices",
-        "bad_time" => "point input.time.pointer to an ISO 8601 time or a Unix time, and check input.time.unit",
+        "bad_time" => {
+            "point input.time.pointer to an ISO 8601 time or a Unix time, and check input.time.unit, or set input.time.format"
+        }
         "before_min_time" => {
             "check input.time.unit and the device clocks; for old data, raise input.limits.max_past or lower input.limits.min_time"
         }
         "future" => "check input.time.unit, input.time.zone and the device clocks, or raise input.limits.max_future",
-        "no_value" => "point input.value.pointer to the measured value",
+        "no_value" => "point input.value.pointer to the measured value, or set input.skip_unmapped",
         "not_numeric" => "point input.value.pointer to a number, or set input.booleans or input.missing_text",
         "not_finite" => "correct the device, or list its text for \"no measurement\" in input.missing_text",
+        "bad_expression" => "correct the expression; hotspare try --explain shows why it fails",
         "too_many_series" => {
             "check that device names repeat, then set window.retention or raise input.limits.max_series"
         }

@@ -3,6 +3,7 @@
 mod lookahead;
 mod source;
 mod spool;
+mod summary;
 mod topic;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,11 +11,10 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use hotspare_readings::InputRecord;
 use hotspare_readings::text::{as_string, write_string};
+use hotspare_readings::{InputRecord, Review};
 use hotspare_registry::SchemaSource;
 use hotspare_types::{Epoch, Offset, PartitionId, text_file};
-use hotspare_windows::changelog::Counters;
 use hotspare_windows::settings::{Emit, OutputFormat, Semantics};
 use hotspare_windows::store::{Store, StoredSchemas};
 use hotspare_windows::window::is_final;
@@ -32,23 +32,30 @@ const BATCH_BYTES_MAX: usize = 1024 * 1024;
 /// How many timers fire between two checks of these limits.
 const TIMERS_MAX: usize = 256;
 
+/// What a person should know about a run.
+#[derive(Debug)]
+pub struct Report {
+    /// How the sample was read. Empty for a file of records.
+    pub notes: Vec<String>,
+    pub warnings: Vec<String>,
+    pub summary: Vec<String>,
+}
+
 /// Processes a sample. Writes outputs, dead letters, counters and open windows as JSON
 /// lines, ordered by partition. Writes nothing unless the whole sample can be read.
 ///
 /// With `emit = "changes"` only final outputs are written, because the others depend on commit timing.
-///
-/// Returns a note that says how the sample was read, unless it is a file of records.
-pub fn run(config: &Path, records: Source<'_>, out: &mut impl Write) -> Result<Option<String>, TryError> {
+pub fn run(config: &Path, records: Source<'_>, out: &mut impl Write) -> Result<Report, TryError> {
     let mut run = Run::new(config)?;
     run.collected.results = Some(Spool::default());
-    let note = run.read(config, records, |store, record, between| store.apply_in_steps(record, between))?;
+    let report = run.read(config, records, |store, record, between| store.apply_in_steps(record, between))?;
     run.finish(out)?;
-    Ok(note)
+    Ok(report)
 }
 
 /// Like [`run`], but writes one line per reading with its outcome, in file order. `hotspare try --help` describes the
 /// format.
-pub fn explain(config: &Path, records: Source<'_>, out: &mut impl Write) -> Result<Option<String>, TryError> {
+pub fn explain(config: &Path, records: Source<'_>, out: &mut impl Write) -> Result<Report, TryError> {
     let mut run = Run::new(config)?;
     run.read(config, records, |store, record, between| {
         let (id, offset) = (store.partition(), record.offset);
@@ -114,12 +121,13 @@ impl Run {
         config: &Path,
         source: Source<'_>,
         mut apply: impl FnMut(&mut Store, &InputRecord<'_>, &mut Between<'_>) -> io::Result<()>,
-    ) -> Result<Option<String>, TryError> {
+    ) -> Result<Report, TryError> {
         let tables: &[_] =
             if matches!(source, Source::File(_)) { &["schema_registry"] } else { &["schema_registry", "kafka"] };
         let settings = hotspare_config::parse_tables(Some(config), &self.config_text, std::env::vars(), &[], tables)?;
         let mut schemas = SchemaSource::new(&settings.schema_registry, StoredSchemas::default());
         let semantics = Arc::clone(&self.semantics);
+        let mut review = Review::default();
         let mut take = |run: &mut Self, entry, lookahead: Option<&mut Lookahead>| -> Result<(), TryError> {
             match entry {
                 Entry::Fact(id, fact) => {
@@ -136,6 +144,7 @@ impl Run {
                     let (record, store) = (record.at(offset.0), &mut run.partition(id).store);
                     lookahead.into_iter().for_each(|lookahead| lookahead.prepare(store, record.timestamp_ms));
                     schemas.supply(store, &record)?;
+                    store.review(&mut review, id, &record);
                     run.process(id, &record, &mut apply)?;
                 }
             }
@@ -159,11 +168,11 @@ impl Run {
         }
         let ids: Vec<_> = self.partitions.keys().copied().collect();
         ids.into_iter().try_for_each(|id| self.commit(id))?;
-        let warnings =
-            semantics.metric_warnings(semantics.configured_metrics().as_ref().unwrap_or(&self.collected.metrics));
-        let notes: Vec<_> =
-            layout.notes.into_iter().chain(warnings.iter().map(|text| format!("warning: {text}"))).collect();
-        Ok(Some(notes.join("\n")).filter(|note| !note.is_empty()))
+        let metrics = semantics.configured_metrics();
+        let mut warnings = semantics.metric_warnings(metrics.as_ref().unwrap_or(&self.collected.metrics));
+        warnings.extend(settings.input.warnings().into_iter().chain(review.warnings(semantics.input())));
+        let stores: Vec<_> = self.partitions.values().map(|partition| &partition.store).collect();
+        Ok(Report { notes: layout.notes, warnings, summary: summary::describe(&stores) })
     }
 
     fn partition(&mut self, id: PartitionId) -> &mut Partition {
@@ -217,7 +226,7 @@ impl Run {
     fn finish(self, out: &mut impl Write) -> io::Result<()> {
         self.collected.results.unwrap_or_default().write_to(out)?;
         let counters: Vec<_> = self.partitions.values().map(|partition| partition.store.counters()).collect();
-        writeln!(out, "{{\"counters\":{}}}", counters_text(&counters))?;
+        writeln!(out, "{{\"counters\":{}}}", summary::counters_json(&counters))?;
         let mut written = Ok(());
         for partition in self.partitions.values() {
             partition.store.for_each_open_window(|window| {
@@ -275,27 +284,6 @@ fn write_window(out: &mut impl Write, name: &str, semantics: &Semantics, window:
     out.write_all(b"}\n")
 }
 
-/// Sums the counters of all partitions. Rejection reasons are sorted by name, and zero counts are omitted.
-fn counters_text(partitions: &[&Counters]) -> String {
-    let sum = |counter: fn(&Counters) -> u64| partitions.iter().map(|counters| counter(counters)).sum::<u64>();
-    let mut rejected = BTreeMap::new();
-    for (reason, count) in partitions.iter().flat_map(|counters| counters.rejected.by_name()) {
-        *rejected.entry(reason.name()).or_insert(0) += count;
-    }
-    rejected.retain(|_, count| *count > 0u64);
-    let rejected: Vec<_> = rejected.iter().map(|(reason, count)| format!("\"{reason}\":{count}")).collect();
-    format!(
-        "{{\"records\":{},\"counted\":{},\"late\":{},\"missing\":{},\"duplicate\":{},\"null_record\":{},\"rejected\":{{{}}}}}",
-        sum(|counters| counters.records),
-        sum(|counters| counters.counted),
-        sum(|counters| counters.late),
-        sum(|counters| counters.missing),
-        sum(|counters| counters.duplicate),
-        sum(|counters| counters.null_record),
-        rejected.join(",")
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::Write;
@@ -316,8 +304,9 @@ mod tests {
         };
         let (config, records) = (file(config), file(records));
         let mut out = Vec::new();
-        let note = run(config.path(), Source::File(records.path()), &mut out).map_err(|error| error.to_string())?;
-        Ok((String::from_utf8(out).expect("UTF-8"), note))
+        let report = run(config.path(), Source::File(records.path()), &mut out).map_err(|error| error.to_string())?;
+        let note = [report.notes, report.warnings].concat().join("\n");
+        Ok((String::from_utf8(out).expect("UTF-8"), Some(note).filter(|note| !note.is_empty())))
     }
 
     #[test]
@@ -409,7 +398,7 @@ mod tests {
         std::fs::write(&config, CONFIG).expect("written");
         std::fs::write(&records, file).expect("written");
         let mut out = Vec::new();
-        assert!(run(&config, Source::File(&records), &mut out).expect("a result").is_none());
+        assert!(run(&config, Source::File(&records), &mut out).expect("a result").notes.is_empty());
         assert!(String::from_utf8_lossy(&out).contains("\"counted\":1,"), "{out:?}");
     }
 

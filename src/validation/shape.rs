@@ -48,6 +48,11 @@ impl Shape {
         if let Some(decode) = &input.decode {
             return refuse("input.decode", decode, "the generator does not support embedded JSON");
         }
+        if let Some(key) =
+            input.mapping_extensions().into_iter().find(|key| !["input.allow_nan", "input.skip_unmapped"].contains(key))
+        {
+            return refuse(key, "...", "the generator cannot write records for it; replay a sample file instead");
+        }
         let mut body = Value::Object(Map::new());
         let mut document = Value::Object(Map::new());
         let pointer = |pointer: &Option<String>, default: &str| pointer.as_deref().unwrap_or(default).to_owned();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use hotspare_readings::InputRecord;
+use hotspare_readings::testing::container;
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
@@ -65,6 +66,7 @@ pub fn of(target: &str) -> Vec<Vec<u8>> {
     match target {
         "changelog" => cases.iter().flat_map(changelog_of).collect(),
         "checkpoint" => Vec::new(),
+        "codecs" => ["null", "deflate", "snappy"].map(|codec| container(codec, &[b"\x02a\x2a", b"\x02b\x02"])).into(),
         "config" => cases.iter().map(|case| config(case).as_bytes().to_vec()).collect(),
         _ => cases.iter().filter(|case| is_format(case)).flat_map(values).collect(),
     }

@@ -29,7 +29,19 @@ pub const TARGETS: [Target; 7] = [
     ("config", config_file),
 ];
 
-const JSON: [&str; 4] = [
+const JSON: [&str; 6] = [
+    r#"each = '/*/*'
+    allow_nan = true
+    skip_unmapped = true
+    device.expression = 'string(names[0]) + key.split("/")[1]'
+    time = {expression = 'has(body.ts) ? body.ts : timestamp', zone = 'Europe/Berlin', local = true, shift = '-1ms'}
+    value = [{name = 'v', expression = 'size(parents[0]) * body'}, {pointer = '', members = true, expression = 'signed(value, 8)'}]
+    "#,
+    r#"time = {format = '%Y-%m-%dT%H:%M', zone = 'UTC', on_absent = 'record_time'}
+    drop = [{expression = 'body.exists(name, body[name] == document)'}]
+    label = [{name = 'l', expression = 'body.device_id.substring(1).replace("", body.device_id)'}]
+    value = [{name = 'v', pointer = '/value', expression = 'int(value) % 7', name_expression = 'body.q', time_pointer = '/t'}]
+    "#,
     "connect_decimals = true\nunnest = ['/r', '/value']\ntime = {period_pointer = '/ts', period_unit = 'hz'}\n",
     "[input.dedup]\nby = \"reading\"\n[window]\nsize = \"7m\"\n",
     "records = \"/r\"\ndecode = \"/p\"\nbooleans = true\nmissing = [-200]\n[input.device]\nfrom = \"document\"\n[input.time]\nzone = \"Europe/Berlin\"\n\
@@ -38,13 +50,15 @@ const JSON: [&str; 4] = [
     "records = \"\"\n[input.device]\nfrom = \"key\"\nsegment = 1\n[input.time]\nfrom = \"header:t\"\n",
 ];
 const SENML: [&str; 2] = ["[input.dedup]\nby = \"reading\"\n", "booleans = true\n[input.senml]\nsplit = \":\"\n"];
-const INFLUX: [&str; 2] = [
+const INFLUX: [&str; 3] = [
+    "device.from = 'series'\nvalue = [{name = 'f', expression = 'math.least(body.fields.map(name, body.fields[name]))'}]\n",
     "booleans = true\n",
     "[input.device]\npointer = \"/name\"\n[input.time]\nunit = \"auto\"\nzone = \"UTC\"\n[[input.value]]\nname = \"f\"\npointer = \"/fields/f\"\n",
 ];
 
 /// The formats of the `codecs` target, with schemas that have recursion and most types.
-const CODECS: [(&str, &str); 6] = [
+const CODECS: [(&str, &str); 7] = [
+    ("avro", "schema.framing = 'container'"),
     (
         "avro",
         r#"schema.file = 's'

@@ -7,6 +7,8 @@ from typing import NamedTuple
 
 from output_config import CounterRule
 
+TOLERANCE_MS = 300_000
+
 
 class Point(NamedTuple):
     time_ms: int
@@ -83,10 +85,37 @@ class Counter:
         self.jump: Jump | None = None
         self.total = Fraction(0)
         self.restarts = 0
+        self.restarted_ms: int | None = None
 
     def read(self, point: Point, following: Point | None) -> tuple[Fraction, int]:
         """The increase and the restarts that the point books."""
         total, restarts = self.total, self.restarts
+        if not self._restart_on_schedule(point, following):
+            self._judge(point, following)
+        self.last = point.value
+        return self.total - total, self.restarts - restarts
+
+    def _restart_on_schedule(self, point: Point, following: Point | None) -> bool:
+        last_restart, level = self.rule.last_restart, self.level.at
+        if last_restart is None:
+            return False
+        if self.restarted_ms is None:
+            self.restarted_ms = last_restart(level.time_ms - TOLERANCE_MS)
+        due_ms = last_restart(point.time_ms + (TOLERANCE_MS if point.value < level.value else -TOLERANCE_MS * (level.value > 0)))
+        if due_ms <= self.restarted_ms:
+            return False
+        falls_again = following and following.value < point.value and last_restart(following.time_ms + TOLERANCE_MS) <= due_ms
+        if point.value < 0 or (falls_again and point.value > level.value):
+            self._book("skip", point)
+        else:
+            self._book("drop" if self._is_too_large(point.value, point) else "restart", point)
+            self.jump, self.restarted_ms = None, due_ms
+        return True
+
+    def _falls_back(self, point: Point) -> bool:
+        return self.rule.falls_back and point.value > 0
+
+    def _judge(self, point: Point, following: Point | None) -> None:
         self._correct(point)
         if self.rule.wrap_at and point.value > self.rule.wrap_at:
             verdict = "skip"
@@ -99,15 +128,13 @@ class Counter:
         else:
             verdict = self._rise(point, following)
         self._book(verdict, point)
-        self.last = point.value
-        return self.total - total, self.restarts - restarts
 
     def _correct(self, point: Point) -> None:
         jump, level = self.jump, self.level
         if jump:
             jump.level = replace(jump.level, skipped=jump.level.skipped + 1)
             old = replace(jump.level, pace=level.pace) if jump.moves else jump.level
-            may_resume = not (jump.moves or jump.verdict == "wrap" or self.rule.both_ways)
+            may_resume = not (jump.moves or jump.verdict == "wrap" or self.rule.both_ways or self._falls_back(level.at))
             if old.returns(point, level.at) or (may_resume and old.resumes(point, level.at)):
                 self.level, self.total, self.restarts, self.jump = jump.level, jump.total, jump.restarts, None
                 self.last = self.level.at.value
@@ -152,7 +179,10 @@ class Counter:
         is_due = can_wrap and size - fall <= 2 * expected
         if following and level.returns(following, point):
             return "skip"
-        if not is_due and (level.is_high(point.value) or (following and level.resumes(following, point))):
+        if not is_due and self._falls_back(point):
+            if point.value > 2 * expected:
+                return "drop"
+        elif not is_due and (level.is_high(point.value) or (following and level.resumes(following, point))):
             return "skip"
         if is_due and (point.value > 0 or level.skipped == 0):
             return "wrap"

@@ -32,6 +32,7 @@ class TimeRule:
     zone: str | None
     implausible_takes_record_time: bool
     absent_takes_record_time: bool
+    shift_ms: int
 
 
 @dataclass
@@ -177,6 +178,7 @@ def _time(table, format_name):
         zone=None if is_senml else table.zone("zone"),
         implausible_takes_record_time=table.take("on_implausible", "reject", ["reject", "record_time"]) != "reject",
         absent_takes_record_time=table.take("on_absent", "reject", ["reject", "record_time"]) != "reject",
+        shift_ms=table.signed_duration("shift"),
     )
     if is_senml and time.source.place not in ("body", "record"):
         table.refuse("from: senml has its times in the body")

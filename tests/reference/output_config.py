@@ -1,5 +1,6 @@
 """[output] and its tables."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
@@ -29,6 +30,9 @@ class CounterRule:
     wrap_at: float | None
     both_ways: bool
     restarts: bool
+    falls_back: bool = False
+    restarts_each: str | None = None
+    last_restart: Callable[[int], int] | None = None  # the latest scheduled restart up to a time
 
 
 @dataclass
@@ -97,7 +101,8 @@ def _counter(table: Table) -> CounterRule:
     if any(number is not None and number <= 0 for number in numbers):
         table.refuse("max_step, max_rate and wrap_at must be above 0")
     per_ms = table.duration("max_rate_per", "1h") if max_rate else 1
-    return CounterRule(max_step, max_rate, per_ms, wrap_at, table.take("both_ways", False), table.take("restarts", False))
+    return CounterRule(max_step, max_rate, per_ms, wrap_at, table.take("both_ways", False), table.take("restarts", False),
+                       table.take("falls_back", False), table.take("restarts_each"))
 
 
 def _percentages(table):

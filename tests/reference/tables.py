@@ -51,6 +51,11 @@ class Table:
                 return total_ms
         return self.refuse(f"{key}: {text!r} is not a duration, or none above 0")
 
+    def signed_duration(self, key: str) -> int:
+        text = self.take(key, "0s")
+        length_ms = Table("", {key: text.removeprefix("-")}).duration(key, None, may_be_zero=True)
+        return -length_ms if text.startswith("-") else length_ms
+
     def number(self, key, default=None):
         """A finite double, or the default."""
         value = self.take(key, default)

@@ -1,9 +1,10 @@
 """When a reading was taken, and whether that can be."""
 
 from decimals import BLANKS, is_number_text
+from input_config import Input
 from instants import BadTime, NoZone, from_iso, from_number, in_range
 from json_text import ABSENT, NumberText
-from records import Refused, content_at, is_nothing
+from records import Record, Refused, content_at, is_nothing
 
 
 def time_of(rules, record, body, document):
@@ -52,6 +53,14 @@ def checked_range(time_ms):
 
 def plausible(rules, record, time_ms):
     """The time to count at, or why there is none."""
+    time_ms = _unshifted(rules, record, time_ms)
+    if isinstance(time_ms, Refused) or not rules.time.shift_ms:
+        return time_ms
+    time_ms = checked_range(time_ms + rules.time.shift_ms)
+    return Refused("before_min_time") if isinstance(time_ms, int) and time_ms < rules.min_time_ms else time_ms
+
+
+def _unshifted(rules: Input, record: Record, time_ms: int) -> int | Refused:
     refusal = _implausibility(rules, record, time_ms)
     if refusal is None:
         return time_ms

@@ -8,10 +8,10 @@ use hotspare_readings::Reason;
 use super::explain::outcome;
 use super::{explained, tried};
 
-/// A configuration of the page and the lines of the table below it: values and outcomes.
+/// A configuration of the page and the lines of the table below it: values, outcomes and reasons.
 struct Section {
     config: String,
-    rows: Vec<(String, String)>,
+    rows: Vec<(String, String, String)>,
 }
 
 fn sections() -> Vec<Section> {
@@ -27,8 +27,8 @@ fn sections() -> Vec<Section> {
             (line, Some(section)) if is_config => section.config += &format!("{line}\n"),
             (line, Some(section)) if line.starts_with("| `") => {
                 let (value, rest) = line["| `".len()..].split_once("` | ").expect("a value");
-                let (outcomes, _) = rest.split_once(" | ").expect("outcomes");
-                section.rows.push((value.to_owned(), outcomes.to_owned()));
+                let (outcomes, why) = rest.split_once(" | ").expect("outcomes");
+                section.rows.push((value.to_owned(), outcomes.to_owned(), why.to_owned()));
             }
             _ => {}
         }
@@ -58,9 +58,9 @@ fn every_line_of_the_page_has_the_outcome_that_it_says() {
     let mut met = BTreeSet::new();
     for Section { config, rows } in sections() {
         assert!(!rows.is_empty(), "{config}");
-        let records: String = rows.iter().enumerate().map(|(offset, (value, _))| record(offset, value)).collect();
+        let records: String = rows.iter().enumerate().map(|(offset, (value, ..))| record(offset, value)).collect();
         let text = explained(&config, &records);
-        for (offset, (value, wanted)) in rows.iter().enumerate() {
+        for (offset, (value, wanted, why)) in rows.iter().enumerate() {
             let place = format!("p0 o{offset}");
             let is_here = |line: &&str| {
                 line.strip_prefix(&place).is_some_and(|rest| rest.starts_with(':') || rest.starts_with(" body"))
@@ -68,6 +68,12 @@ fn every_line_of_the_page_has_the_outcome_that_it_says() {
             let lines: Vec<_> = text.lines().filter(is_here).collect();
             let found: Vec<_> = lines.iter().map(|line| outcome(line).0).collect();
             assert_eq!(found.join(", "), *wanted, "{value}\n{lines:?}");
+            for reading in why.split('`').skip(1).step_by(2) {
+                let [device, metric, "=", number] = Vec::from_iter(reading.split(' '))[..] else { continue };
+                let parts =
+                    [format!("device {device:?}"), format!("metric {metric:?}"), format!("value {number} from")];
+                assert!(lines.iter().any(|line| parts.iter().all(|part| line.contains(part))), "{reading}\n{lines:?}");
+            }
             met.extend(found.into_iter().map(str::to_owned));
         }
     }

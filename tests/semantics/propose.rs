@@ -13,7 +13,7 @@ fn propose(file: &[u8], topic: &str) -> Result<String, ProposeError> {
     hotspare_windows::proposal::propose(&sample, topic)
 }
 
-fn proposed(sample: &str) -> String {
+pub fn proposed(sample: &str) -> String {
     let text = propose(sample.as_bytes(), "iot").unwrap_or_else(|error| panic!("{error}\n{sample}"));
     Semantics::from_toml(&text).expect("a configuration");
     text

@@ -18,7 +18,7 @@ const DEFAULT_SEED: u64 = 1;
 /// JSON configurations that together use every setting.
 const CONFIGS: [&str; 11] = [
     "[input]\ntopic = \"t\"\n",
-    "[input]\ntopic = \"t\"\nrecords = \"/r\"\n[input.device]\nfrom = \"document\"\nsegment = 1\n[input.time]\nunit = \"ms\"\n\
+    "[input]\ntopic = \"t\"\nrecords = \"/r\"\n[input.device]\nfrom = \"document\"\nsegment = 1\n[input.time]\nunit = \"ms\"\nshift = \"-90s\"\n\
      [[input.value]]\nname = \"v\"\npointer = \"/value\"\n[[input.value]]\nname = \"w\\\"\\n\"\npointer = \"/w/0\"\nbooleans = true\n\
      [window]\ngrace = \"30m\"\n[output]\ndead_letter = [\"late\", \"missing\", \"duplicate\", \"null_record\"]\n",
     "[input]\ntopic = \"t\"\ndecode = \"/p\"\nbooleans = true\n[input.time]\nzone = \"America/New_York\"\n\
@@ -174,7 +174,7 @@ fn messy_records_give_the_bytes_of_the_reference() {
 fn random_fleets_of_meters_give_the_bytes_of_the_reference() {
     let mut unmet: Vec<_> =
         "offset starts_at idle_close_early fill on_time missing_ends_hold covered integral max_rate_per \
-        wrap_at both_ways restarts radians"
+        wrap_at both_ways falls_back restarts_each restarts radians"
             .split(' ')
             .collect();
     for seed in (first_seed()..).take(RANDOM_CONFIGS) {

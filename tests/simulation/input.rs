@@ -30,6 +30,14 @@ pub const ADDRESSES: [&str; 12] = [
 /// The event time of the first plain record.
 pub const FIRST_MS: i64 = BEGIN_MS - 86_400_000;
 
+/// Gives the same readings as the default mapping, so that the ledger applies. It fails on a value that is no number.
+const EXPRESSIONS: &str = r#"allow_nan = true
+skip_unmapped = true
+device.expression = 'key.startsWith("d") ? key : body.device_id'
+keep = [{ expression = 'has(body.ts)' }]
+value = [{ name = "value", expression = '[body.value].map(x, x * 2)[0] / 2', time_expression = 'body.ts' }]
+"#;
+
 /// Records for one seed.
 pub enum Input {
     /// Mostly valid readings from three devices per partition, which open and close many windows.
@@ -50,7 +58,7 @@ impl Input {
     }
 
     /// The sections `[input]`, `[window]` and `[output]`.
-    pub fn semantics(&mut self) -> String {
+    pub fn semantics(&mut self, seed: u64) -> String {
         match self {
             Self::Messy(messy) => messy.config(),
             Self::Plain(dice, _) => {
@@ -73,8 +81,13 @@ impl Input {
                 let emit =
                     if window.contains("session") { "final" } else { dice.pick(&["final", "changes", "on_time"]) };
                 let dedup = dice.pick(&["", "[input.dedup]\nby = \"reading\"\nkeep = \"30s\"\n"]);
+                let dice = &mut Dice::new(seed, 52);
+                let mapping = dice.pick(&["", "", EXPRESSIONS]);
+                let schedule = if window.contains("kind") { "" } else { "restarts_each = \"window\", " };
+                let counter = dice.pick(&["", "falls_back = true, ", schedule]);
+                let extra = extra.replace("wrap_at", &format!("{counter}wrap_at"));
                 format!(
-                    "[input]\ntopic = \"t\"\n{limits}{dedup}{window}\n[output]\nemit = \"{emit}\"\ndead_letter = [\"late\", \"rejected\"]\n{extra}"
+                    "[input]\ntopic = \"t\"\n{mapping}{limits}{dedup}{window}\n[output]\nemit = \"{emit}\"\ndead_letter = [\"late\", \"rejected\"]\n{extra}"
                 )
             }
         }

@@ -106,7 +106,7 @@ impl World {
         mistake.inspect(|mistake| mistake.arm());
         let mut input = Input::new(seed, shape);
         let oracle = Oracle::of_seed(seed, shape.partitions).filter(|_| shape == Shape::USUAL);
-        let semantics = oracle.as_ref().map_or_else(|| input.semantics(), Oracle::semantics);
+        let semantics = oracle.as_ref().map_or_else(|| input.semantics(seed), Oracle::semantics);
         // If replicas hold the only copies of the state, two faults must not destroy all of them.
         let needs_two = shape != Shape::USUAL || scenario.is_some_and(Scenario::destroys_records);
         let standbys = if needs_two { 2 } else { Dice::new(seed, 10).pick(&[1, 2, 2]) };

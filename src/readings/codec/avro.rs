@@ -6,7 +6,7 @@ mod plan;
 
 use jiff::Timestamp;
 use jiff::tz::Offset;
-pub(super) use plan::Plan;
+pub(super) use plan::{Plan, fingerprint};
 use plan::{Precision, Type};
 
 use super::cursor::Cursor;
@@ -14,10 +14,16 @@ use crate::document::{Builder, DecodeError};
 use crate::scalar::Uuid;
 
 pub(super) fn decode(plan: &Plan, payload: &[u8], out: &mut Builder) -> Result<(), DecodeError> {
+    decode_next(plan, Cursor(payload), out)?.expect_end()
+}
+
+/// Decodes one datum, and returns the bytes after it.
+#[inline]
+pub(super) fn decode_next<'p>(plan: &Plan, input: Cursor<'p>, out: &mut Builder) -> Result<Cursor<'p>, DecodeError> {
     out.use_names(&plan.names);
-    let mut decoder = Decoder { named: &plan.named, input: Cursor(payload), out };
+    let mut decoder = Decoder { named: &plan.named, input, out };
     decoder.value(&plan.root)?;
-    decoder.input.expect_end()
+    Ok(Cursor(&input.0[input.0.len() - decoder.input.0.len()..]))
 }
 
 struct Decoder<'a> {
@@ -106,7 +112,7 @@ impl<'a> Decoder<'a> {
 }
 
 #[inline]
-fn bytes<'a>(input: &mut Cursor<'a>, fixed_length: Option<usize>) -> Result<&'a [u8], DecodeError> {
+pub(super) fn bytes<'a>(input: &mut Cursor<'a>, fixed_length: Option<usize>) -> Result<&'a [u8], DecodeError> {
     let length = match fixed_length {
         Some(length) => length as u64,
         None => input.signed()?.cast_unsigned(),

@@ -7,6 +7,9 @@ use crate::{InputRecord, RecordPart, SchemaId, gzip};
 /// The longest prefix that holds a schema id.
 const PREFIX_BYTES_MAX: u64 = 9;
 
+pub(super) const CONTAINER_MAGIC: &[u8] = b"Obj\x01";
+const SINGLE_OBJECT_MAGIC: &[u8] = b"\xC3\x01";
+
 /// How a record names its schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -17,6 +20,10 @@ pub enum Framing {
     Confluent,
     /// The 8-byte global id of Apicurio 2, in a header or after a zero byte before the payload.
     Apicurio,
+    /// avro: an object container file, which holds its schema and any number of datums.
+    Container,
+    /// avro: the single-object encoding, which names the schema by its fingerprint.
+    SingleObject,
     /// The bare payload.
     None,
 }
@@ -24,7 +31,7 @@ pub enum Framing {
 impl SchemaId {
     pub(super) fn parse(text: &str, framing: Framing) -> Option<Self> {
         match (framing, text.replace('-', "")) {
-            (Framing::Apicurio, _) => text.parse().ok().map(Self::Global),
+            (Framing::Apicurio | Framing::SingleObject, _) => text.parse().ok().map(Self::Global),
             (_, hex) if hex.len() == 32 => Some(Self::Guid(u128::from_str_radix(&hex, 16).ok()?.to_be_bytes())),
             _ => text.parse().ok().map(Self::Number),
         }
@@ -39,11 +46,21 @@ pub struct Frame<'a> {
 }
 
 impl Framing {
+    /// The framing of Avro's own specification that the bytes begin with.
+    pub(crate) fn of_avro(bytes: &[u8]) -> Option<Self> {
+        let magics = [(CONTAINER_MAGIC, Self::Container), (SINGLE_OBJECT_MAGIC, Self::SingleObject)];
+        magics.into_iter().find(|(magic, _)| bytes.starts_with(magic)).map(|(_, framing)| framing)
+    }
+
     /// `None` if the bytes do not have this framing.
     #[inline]
     pub fn split<'a>(self, part: RecordPart, record: &InputRecord<'a>, bytes: &'a [u8]) -> Option<Frame<'a>> {
         let header = record.header(match (self, part) {
-            (Self::None, _) => return None,
+            (Self::None | Self::Container, _) => return None,
+            (Self::SingleObject, _) => {
+                let (id, payload) = bytes.strip_prefix(SINGLE_OBJECT_MAGIC)?.split_first_chunk()?;
+                return Some(Frame { id: SchemaId::Global(u64::from_le_bytes(*id)), header_rest: None, payload });
+            }
             (Self::Confluent, RecordPart::Value) => "__value_schema_id",
             (Self::Confluent, RecordPart::Key) => "__key_schema_id",
             (Self::Apicurio, RecordPart::Value) => "apicurio.value.globalId",

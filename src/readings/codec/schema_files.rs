@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::avro;
 use super::framing::Framing;
 use super::schemas::{Schema, SchemaBundle, SchemaKind, Schemas};
 use crate::SchemaId;
@@ -13,7 +14,7 @@ use crate::canonical::Canonical;
 use crate::checks::Errors;
 
 /// Each commit records the settings, and with them the schema files.
-const CONTENT_BYTES_MAX: usize = 64 << 10;
+pub(super) const CONTENT_BYTES_MAX: usize = 64 << 10;
 
 /// How records name their schema, and where the schemas are. Without `file` and `ids`, Avro and Protobuf schemas come
 /// from the schema registry. Paths are relative to the configuration file.
@@ -21,13 +22,13 @@ const CONTENT_BYTES_MAX: usize = 64 << 10;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct SchemaSection {
-    /// `confluent`, `apicurio` (8-byte ids) or `none`. Default: `none` for json or with only `file`, otherwise `confluent`.
+    /// `confluent`, `apicurio` (8-byte ids), `none`, and for avro `container` or `single_object`. Default: `none` for json or with only `file`, otherwise `confluent`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub framing: Option<Framing>,
     /// The `.avsc` or `.proto` file for all records whose schema id is not in `ids`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
-    /// The schema file for each schema id, such as `{ 1 = "v1.avsc", 2 = "v2.avsc" }`.
+    /// The schema file for each schema id, such as `{ 1 = "v1.avsc", 2 = "v2.avsc" }`. With `single_object`, the keys are only labels.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub ids: BTreeMap<String, String>,
     /// Files that the schema files import or refer to.
@@ -98,7 +99,13 @@ impl SchemaFiles {
         if is_bare && section.file.is_none() {
             errors.add(&key("file"), "is required with framing = \"none\": the schema of all records");
         }
-        if section.file.is_none() && section.ids.is_empty() {
+        let has_files = section.file.is_some() || !section.ids.is_empty();
+        if framing == Framing::Container && has_files {
+            errors.add(table, "a container holds its own schema; remove file and ids");
+        } else if framing == Framing::SingleObject && !has_files {
+            errors.add(&key("file"), "is required with framing = \"single_object\": the schema of the records");
+        }
+        if !has_files {
             errors.out_of_place(&key("imports"), !section.imports.is_empty(), "use with file or ids");
             return None;
         }
@@ -107,11 +114,14 @@ impl SchemaFiles {
             let repair = "remove comments and unused types, or use a schema registry";
             errors.add(table, format!("the files have {bytes} bytes, more than {CONTENT_BYTES_MAX}; {repair}"));
         }
-        let compile = |name: &str, file: &String, errors: &mut Errors| {
+        let bundle = |file: &String| {
             let imports = section.contents.iter().filter(|(path, _)| section.imports.contains(path) && *path != file);
             let references = imports.map(|(path, text)| (path.clone(), text.clone())).collect();
-            let schema = match section.contents.get(file) {
-                Some(text) => Schema::compile(&SchemaBundle { kind, text: text.clone(), references }),
+            Some(SchemaBundle { kind, text: section.contents.get(file)?.clone(), references })
+        };
+        let compile = |name: &str, file: &String, errors: &mut Errors| {
+            let schema = match bundle(file) {
+                Some(bundle) => Schema::compile(&bundle),
                 None => Schema::Invalid(format!("it is not in {table}.contents")),
             };
             if let Schema::Invalid(error) = &schema {
@@ -122,8 +132,15 @@ impl SchemaFiles {
         };
         let mut files =
             Self { fallback: section.file.as_ref().map(|file| compile("file", file, errors)), ..Self::default() };
+        let fingerprint = |file| {
+            let bundle = bundle(file).filter(|_| framing == Framing::SingleObject)?;
+            avro::fingerprint(&bundle.text, &bundle.references).map(SchemaId::Global)
+        };
+        if framing == Framing::SingleObject {
+            files.by_id.0.extend(section.file.as_ref().and_then(fingerprint).zip(files.fallback.take()));
+        }
         for (id, file) in &section.ids {
-            match SchemaId::parse(id, framing) {
+            match fingerprint(file).or_else(|| SchemaId::parse(id, framing)) {
                 Some(id) => _ = files.by_id.0.insert(id, compile("ids", file, errors)),
                 None => errors.add(&key("ids"), format!("{id:?} is not a schema id; write a number or a GUID")),
             }

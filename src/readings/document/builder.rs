@@ -32,6 +32,11 @@ pub enum DecodeError {
     CellCount,
     AmbiguousNumber,
     LongColumnName,
+    NoContainer,
+    BadOwnSchema,
+    UnknownCodec,
+    BadBlock,
+    TooLarge,
 }
 
 impl DecodeError {
@@ -50,6 +55,11 @@ impl DecodeError {
             Self::CellCount => "a line does not have one cell for each column",
             Self::AmbiguousNumber => "a cell such as 1.234 is ambiguous with decimal_comma; write 1234 or 1,234",
             Self::LongColumnName => "a column name has more than 256 bytes",
+            Self::NoContainer => "it does not begin like an Avro container, which input.schema.framing expects",
+            Self::BadOwnSchema => "the schema in the container is invalid, or has more than 64 KiB",
+            Self::UnknownCodec => "the container is compressed with another codec than deflate and snappy",
+            Self::BadBlock => "a block of the container is corrupt",
+            Self::TooLarge => "the container decompresses to more than input.limits.max_decompressed_bytes",
         }
     }
 }
@@ -94,6 +104,13 @@ impl Builder {
         }
         self.nodes_max = (NODES_FREE + bytes * NODES_PER_BYTE).min(NODES_MAX);
         self.clear();
+    }
+
+    /// Starts a further document of the same payload. All of them share the limit on their size.
+    pub(crate) fn begin_next(&mut self) -> Result<(), DecodeError> {
+        self.nodes_max = self.nodes_max.checked_sub(self.scratch.nodes.len()).ok_or(DecodeError::TooManyValues)?;
+        self.clear();
+        Ok(())
     }
 
     pub(crate) fn clear(&mut self) {

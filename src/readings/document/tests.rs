@@ -13,7 +13,7 @@ fn look(text: &str, decode: Option<&str>, pointer: &str) -> Result<Option<String
 }
 
 fn rules(decode: Option<&Pointer>) -> Option<DecodeRules> {
-    decode.map(|pointer| DecodeRules::Embedded { pointer: pointer.clone(), is_base64: false })
+    decode.map(|pointer| DecodeRules::Embedded { pointer: pointer.clone(), is_base64: false, allows_nan: false })
 }
 
 fn look_in(

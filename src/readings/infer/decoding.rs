@@ -10,6 +10,7 @@ use super::structure::documents_of;
 use super::writer::{TomlWriter, quoted};
 use super::{ProposeError, csv, device};
 use crate::checks::Errors;
+use crate::document::quote_non_finite;
 use crate::{
     DECOMPRESSED_BYTES_DEFAULT, Format, Framing, Input, InputSection, KeySection, Reader, RecordPart, SchemaId,
     SchemaKind, SchemaSection, binary_formats, gzip, looks_like_protobuf, possible_schema_ids,
@@ -40,6 +41,7 @@ impl DecodedSample {
         let input = InputSection { topic: "sample".to_owned(), ..InputSection::default() };
         let mut decoded = Self { sample, input, compressed, key_pointer: None, merges_keys: false, csv_comment: "" };
         decoded.decode_keys()?;
+        decoded.quote_non_finite();
         if let Some((format, schema)) = detect(&decoded.sample, RecordPart::Value)? {
             (decoded.input.format, decoded.input.schema) = (format, schema);
             decoded.decode_values()?;
@@ -48,6 +50,16 @@ impl DecodedSample {
             decoded.decode_values()?;
         }
         Ok(decoded)
+    }
+
+    fn quote_non_finite(&mut self) {
+        for value in self.sample.records.iter_mut().flat_map(|record| &mut record.value) {
+            let is_object =
+                |quoted: &Vec<u8>| documents_of(quoted).is_some_and(|all| all[0].is_object() || all[0].is_array());
+            if let Some(quoted) = quote_non_finite(value).filter(is_object) {
+                (*value, self.input.allow_nan) = (quoted, true);
+            }
+        }
     }
 
     /// Decodes the values as CSV, if they look like it.
@@ -75,9 +87,12 @@ impl DecodedSample {
 
     fn decode_values(&mut self) -> Result<(), ProposeError> {
         let documents = self.documents(RecordPart::Value)?;
+        let is_container = self.input.schema.as_ref().is_some_and(|schema| schema.framing == Some(Framing::Container));
         for (record, document) in self.sample.records.iter_mut().zip(documents) {
             let text = document.map(|document| match document {
-                Value::Array(lines) if self.input.format == Format::Csv => lines.iter().map(Value::to_string).collect(),
+                Value::Array(lines) if self.input.format == Format::Csv || is_container => {
+                    lines.iter().map(Value::to_string).collect()
+                }
                 document => document.to_string(),
             });
             record.value = text.filter(|text| !text.is_empty()).map(String::into_bytes);
@@ -113,6 +128,9 @@ impl DecodedSample {
         let mut writer = TomlWriter::new(topic, format, comment);
         if self.compressed > 0 {
             writer.set("compression", "\"gzip\"", &format!("{} values are compressed", self.compressed));
+        }
+        if self.input.allow_nan && format == Format::Json {
+            writer.set("allow_nan", "true", "some values have a bare nan or inf, which is not JSON");
         }
         if self.input.connect_decimals {
             writer.set("connect_decimals", "true", "the Kafka Connect schema in the values declares decimals");
@@ -174,7 +192,18 @@ fn has_connect_decimal(value: &[u8]) -> bool {
 fn detect(sample: &Sample, part: RecordPart) -> Result<Option<(Format, Option<SchemaSection>)>, ProposeError> {
     let id_of = |record: &SampleRecord| possible_schema_ids(&record.at(0))[part as usize];
     let ids: BTreeSet<_> = payloads(sample, part).filter_map(|(record, _)| id_of(record)).collect();
-    let framing = if is_most(sample, part, |record, _| matches!(id_of(record), Some(SchemaId::Global(_)))) {
+    let is_avro = |framing| {
+        part == RecordPart::Value && is_most(sample, part, |_, bytes| Framing::of_avro(bytes) == Some(framing))
+    };
+    let framing = if is_avro(Framing::Container) {
+        return Ok(Some((
+            Format::Avro,
+            Some(SchemaSection { framing: Some(Framing::Container), ..SchemaSection::default() }),
+        )));
+    } else if is_avro(Framing::SingleObject) {
+        sample.schema_files.as_ref().ok_or(ProposeError::NoSchemaFile(Format::Avro))?;
+        Framing::SingleObject
+    } else if is_most(sample, part, |record, _| matches!(id_of(record), Some(SchemaId::Global(_)))) {
         Framing::Apicurio
     } else if is_most(sample, part, |record, _| id_of(record).is_some()) {
         Framing::Confluent

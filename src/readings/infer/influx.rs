@@ -8,7 +8,7 @@ use super::field::Fields;
 use super::{device, time};
 use crate::Format;
 
-pub(super) fn propose(topic: &str, bad: usize, decoded: &DecodedSample, lines: &[Value]) -> String {
+pub(super) fn propose(topic: &str, bad: usize, decoded: &DecodedSample, lines: &[Value], by_series: bool) -> String {
     let fields = Fields::of(lines);
     let comment = format!("{} lines of line protocol, {bad} malformed", fields.bodies);
     let mut writer = decoded.writer(topic, Format::Influx, &comment);
@@ -26,7 +26,16 @@ pub(super) fn propose(topic: &str, bad: usize, decoded: &DecodedSample, lines: &
     {
         device = discriminator.add_to(device);
     }
-    writer.device(&device);
+    if by_series {
+        writer.table("[input.device]");
+        writer.set(
+            "from",
+            "\"series\"",
+            "UNSURE: the measurement with all its tags, because fewer tags would merge series",
+        );
+    } else {
+        writer.device(&device);
+    }
     writer.time(&time::of_lines(fields.by_pointer.get("/timestamp"), fields.bodies), Format::Influx);
     writer.note("");
     writer.note("Without [[input.value]] every numeric field is read, as MEASUREMENT.FIELD. There are:");

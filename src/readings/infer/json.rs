@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::decoding::DecodedSample;
 use super::device::{self, Device};
 use super::discriminator::{self, ComparedBody};
-use super::field::{last_token, parent};
+use super::field::{Field, last_token, parent};
 use super::shape::{Period, Shape};
 use super::structure::{Body, Decoding, Part, View};
 use super::time::{self, Time};
@@ -120,6 +120,8 @@ fn with_shape(context: Context<'_>, decoded: &Decoding, view: &View<'_>, shape: 
         metric.write(&mut writer, &device);
     }
     write_booleans(&mut writer, view, &values);
+    write_states(&mut writer, view);
+    write_own_times(&mut writer, view, &time, &values);
     write_decimals(&mut writer, view);
     write_quality(&mut writer, view);
     write_exclusions(&mut writer, &values);
@@ -140,6 +142,45 @@ fn merges_elements(view: &View<'_>, device: &Device, time: &Time, values: &Value
         let mut present = values.values.iter().filter(|value| body.value.pointer(value.pointer).is_some());
         present.any(|value| !seen.insert((body.record_index, identity.clone(), value.pointer)))
     })
+}
+
+/// Points out fields whose strings stand for two states.
+fn write_states(writer: &mut TomlWriter, view: &View<'_>) {
+    for (pointer, field) in view.body.in_order() {
+        let is_pair = |pair: &&[&str; 2]| field.texts.keys().all(|text| pair.contains(&text.as_str()));
+        let pairs = [["ON", "OFF"], ["on", "off"], ["OPEN", "CLOSED"], ["open", "closed"]];
+        if let Some([one, zero]) = pairs.iter().find(is_pair).filter(|_| !field.texts.is_empty() && !field.is_in_array)
+        {
+            writer.note("");
+            writer.note(&format!("{one} and {zero}; to count them as 1 and 0:"));
+            writer.note("[[input.value]]");
+            writer.note(&format!("name = {}", quoted(&last_token(pointer))));
+            writer.note(&format!("pointer = {}", quoted(pointer)));
+            writer.note(&format!("expression = '{{\"{one}\": 1, \"{zero}\": 0}}[value]'"));
+        }
+    }
+}
+
+/// Points out a time whose name begins like that of a value, such as `gas_timestamp` beside `gas_m3`.
+fn write_own_times(writer: &mut TomlWriter, view: &View<'_>, time: &Time, values: &Values<'_>) {
+    let stem = |pointer: &str| pointer.rsplit_once(['_', '/']).map_or("", |(stem, _)| stem).to_owned();
+    let is_other = |(pointer, field): &(&str, &Field)| {
+        let is_text =
+            !field.is_numeric() && !field.texts.is_empty() && field.texts.keys().all(|text| time::is_time(text));
+        !time.is_at(pointer) && (is_text || time::is_other_time(pointer, field))
+    };
+    for (pointer, _) in view.body.in_order().into_iter().filter(is_other) {
+        let own = stem(pointer);
+        let is_shared = own.is_empty() || time.pointer.as_deref().is_some_and(|time| stem(time) == own);
+        if let Some(value) = values.values.iter().find(|value| !is_shared && stem(value.pointer) == own) {
+            writer.note("");
+            writer.note(&format!(
+                "UNSURE: if {} has its own time, add time_pointer = {} to it",
+                value.metric,
+                quoted(pointer)
+            ));
+        }
+    }
 }
 
 /// Points out short base64 strings, which is how Kafka Connect writes decimals. Without its schema, the scale is unknown.

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_types::Offset;
+use hotspare_types::{Offset, PartitionId};
 
 use crate::{Format, InputRecord, SchemaBundle, SchemaId, SchemaSection};
 
 #[derive(Clone, Debug, Default)]
 pub struct Sample {
     pub records: Vec<SampleRecord>,
+    /// The partition of each record. Empty if it is not known.
+    pub partitions: Vec<PartitionId>,
     /// A description of the detected file layout.
     pub how: &'static str,
     /// Whether the file has timestamps, keys and headers, not payloads only.

@@ -122,7 +122,16 @@ pub(super) fn of_json(view: &View<'_>, within: &str) -> Time {
 fn of_record(view: &View<'_>) -> Time {
     let records = &view.sample.records;
     let without = records.iter().filter(|record| record.timestamp_ms < 0).count();
-    let comment = if without == 0 {
+    let looks_like_time = |(pointer, field): &(&str, &Field)| {
+        let name = normalized(&last_token(pointer));
+        let is_named = ["time", "date", "stamp"].iter().any(|part| name.contains(part)) || name == "ts";
+        let is_written = |text: &String| text.bytes().filter(u8::is_ascii_digit).count() >= 4;
+        is_named && !name.contains("uptime") && !field.texts.is_empty() && field.texts.keys().all(is_written)
+    };
+    let unread: Vec<_> = view.body.in_order().into_iter().filter(looks_like_time).map(|(pointer, _)| pointer).collect();
+    let comment = if !unread.is_empty() {
+        format!("UNSURE: {} may hold the time in another form; see format and expression", unread.join(" and "))
+    } else if without == 0 {
         "the readings have no time of their own".to_owned()
     } else {
         format!(

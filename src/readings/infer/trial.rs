@@ -13,6 +13,10 @@ pub struct Outcomes {
     pub records: u64,
     /// The number of readings per outcome or rejection reason.
     pub counts: BTreeMap<&'static str, u64>,
+    /// What a [`crate::Review`] finds. Only a trial of all records has a review.
+    pub warnings: Vec<String>,
+    pub totals: Vec<String>,
+    pub needs_all_tags: bool,
 }
 
 impl Outcomes {
@@ -56,6 +60,23 @@ pub(super) fn header(sample: &Sample, outcomes: &Outcomes, warnings: &str) -> St
     if !sample.has_metadata {
         head += "# The sample has no keys, headers or Kafka timestamps, so times were checked against the time of the file.\n";
     }
+    for warning in &outcomes.warnings {
+        head += &format!("# UNSURE: {}.\n", warning.replace(char::is_control, " "));
+    }
+    if outcomes.count("no_value") > 0 {
+        head += "# If the records without a value are of another kind, skip_unmapped = true keeps them out of the dead letters.\n";
+    }
     head + warnings
         + "# Review each line, especially those marked UNSURE. Then check the readings with `hotspare try --explain`.\n\n"
+}
+
+/// Suggests `increase`, as a comment.
+pub(super) fn footer(outcomes: &Outcomes) -> String {
+    if outcomes.totals.is_empty() {
+        return String::new();
+    }
+    let metrics = toml::Value::from(outcomes.totals.clone()).to_string().replace(char::is_control, " ");
+    format!(
+        "\n# These grow like the total of a meter. For the consumption in each window:\n# [output.increase]\n# metrics = {metrics}\n"
+    )
 }

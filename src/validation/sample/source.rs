@@ -89,8 +89,9 @@ impl Source<'_> {
     pub fn collect(self, settings: &Sections) -> Result<(Sample, Vec<String>), TryError> {
         let mut sample = Sample::default();
         let layout = self.read(settings, None, |entry| {
-            if let Entry::Record(_, _, record) = entry {
+            if let Entry::Record(partition, _, record) = entry {
                 sample.records.push(record);
+                sample.partitions.push(partition);
             }
             Ok(())
         })?;

@@ -33,6 +33,13 @@ pub struct IncreaseSection {
     /// Set it for a meter that also runs backwards. A fall is then a negative step, never a restart.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     both_ways: bool,
+    /// Set it for a meter that continues from an older total after a power cut. The fall adds nothing, and each step after it counts.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    falls_back: bool,
+    /// For a counter that begins at 0 each day or shift: the name of the `[[window]]` at whose starts it does so. `window` stands
+    /// for the first one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restarts_each: Option<String>,
     /// Adds the field `restarts`: how often the counter began again at 0.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     restarts: bool,
@@ -49,11 +56,19 @@ pub(crate) struct Settings {
     pub(super) wrap_at: Option<f64>,
     pub(super) both_ways: bool,
     pub(super) has_restarts: bool,
+    pub(super) falls_back: bool,
+    /// The index of the window definition at whose starts the counter restarts.
+    pub(super) schedule: Option<u8>,
 }
 
 impl Settings {
     pub(super) fn has_limit(&self) -> bool {
         self.step_max.is_some() || self.rate_max.is_some()
+    }
+
+    /// Whether a fall to this value can be one to an older total.
+    pub(super) fn is_fall_back(&self, value: f64) -> bool {
+        self.falls_back && value > 0.0
     }
 
     /// The most that the counter can move in this many steps and this time.
@@ -64,7 +79,14 @@ impl Settings {
 }
 
 impl IncreaseSection {
-    pub(crate) fn compile(&self, errors: &mut Errors) -> Option<PerMetric<Settings>> {
+    /// The keys in use that versions before format level 6 do not know.
+    pub(crate) fn extensions(&self) -> impl Iterator<Item = &'static str> {
+        let schedule = self.restarts_each.as_ref().map(|_| "output.increase.restarts_each");
+        self.falls_back.then_some("output.increase.falls_back").into_iter().chain(schedule)
+    }
+
+    /// `windows` has the name of each window definition, and whether its windows follow one another without overlapping.
+    pub(crate) fn compile(&self, windows: &[(Option<&str>, bool)], errors: &mut Errors) -> Option<PerMetric<Settings>> {
         for (key, number) in [("max_step", self.max_step), ("max_rate", self.max_rate), ("wrap_at", self.wrap_at)] {
             if let Some(number) = number.filter(|number| !(number.is_finite() && *number > 0.0)) {
                 errors.add(&format!("output.increase.{key}"), format!("{number} must be a number above 0"));
@@ -72,7 +94,23 @@ impl IncreaseSection {
         }
         let per_key = "output.increase.max_rate_per";
         errors.out_of_place(per_key, self.max_rate_per.is_some() && self.max_rate.is_none(), "use with max_rate");
+        for key in self.extensions() {
+            errors.out_of_place(key, self.both_ways, "meters without both_ways");
+        }
+        let schedule = self.restarts_each.as_deref().and_then(|name| {
+            let index = windows.iter().position(|(found, _)| *found == Some(name)).or((name == "window").then_some(0));
+            let index = index.filter(|index| windows.get(*index).is_some_and(|(_, is_tiled)| *is_tiled));
+            if index.is_none() {
+                let message = format!(
+                    "{name:?} is not the name of a tumbling or calendar [[window]]; add one for the day or shift"
+                );
+                errors.add("output.increase.restarts_each", message);
+            }
+            u8::try_from(index?).ok()
+        });
         let settings = Settings {
+            falls_back: self.falls_back,
+            schedule,
             step_max: self.max_step,
             rate_max: self.max_rate,
             rate_per_ms: errors.length_ms(per_key, self.max_rate_per.as_deref().unwrap_or("1h"))?,
@@ -86,7 +124,8 @@ impl IncreaseSection {
 
 impl PerMetric<Settings> {
     pub(crate) fn fingerprint(&self, canonical: &mut Canonical) {
-        let Settings { step_max, rate_max, rate_per_ms, wrap_at, both_ways, has_restarts } = self.settings;
+        let Settings { step_max, rate_max, rate_per_ms, wrap_at, both_ways, has_restarts, falls_back, schedule } =
+            self.settings;
         let bits = |number: Option<f64>| number.map_or(0, |number| number.to_bits().cast_signed());
         self.fingerprint_as(canonical, "output.increase", &step_max.unwrap_or(0.0).to_be_bytes());
         canonical.number("output.increase.max_rate", bits(rate_max), 0);
@@ -94,6 +133,8 @@ impl PerMetric<Settings> {
         canonical.number("output.increase.wrap_at", bits(wrap_at), 0);
         canonical.number("output.increase.both_ways", both_ways.into(), 0);
         canonical.number("output.increase.restarts", has_restarts.into(), 0);
+        canonical.number("output.increase.falls_back", falls_back.into(), 0);
+        canonical.number("output.increase.restarts_each", schedule.map_or(-1, i64::from), -1);
     }
 }
 

@@ -21,6 +21,8 @@ const IMPLAUSIBLE: f64 = 1000.0;
 const WAITS_MAX: u32 = 3;
 /// A jump can be taken back until the counter has moved this many times.
 const MOVES_MAX: u8 = 5;
+/// A counter that restarts on a schedule may do so this much earlier or later.
+const SCHEDULE_TOLERANCE_MS: i64 = 300_000;
 
 /// What was unusual about a reading of a counter.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -36,6 +38,7 @@ enum Verdict {
     Restart,
     Wrap,
     Dropped,
+    FallBack,
     OutOfRange,
     Dip,
     Glitch,
@@ -60,6 +63,7 @@ impl fmt::Display for StepEvent {
             Verdict::Restart => "is a restart: the counter counts from 0 again",
             Verdict::Wrap => "is a wrap of the counter",
             Verdict::Dropped => "is dropped: it is above max_step or max_rate, or looks like a replaced meter",
+            Verdict::FallBack => "is a fall back to an older total, from which the counter continues",
             Verdict::OutOfRange => "is dropped: the reading is above wrap_at",
             Verdict::Dip => "is a small dip, which is ignored",
             Verdict::Glitch => "is a glitch, which is ignored: the next reading returns",
@@ -72,10 +76,12 @@ impl fmt::Display for StepEvent {
 
 impl Meter {
     /// Judges the next reading in order of time, and books its step. `ahead` holds the following reading, if it is known.
+    /// `last_restart` gives the latest scheduled restart at or before a time.
     pub(crate) fn step(
         &mut self,
         point: Point,
         ahead: &[Point],
+        last_restart: Option<impl Fn(i64) -> i64>,
         totals: &mut Totals,
         settings: OrderedSettings,
     ) -> Option<StepEvent> {
@@ -85,8 +91,14 @@ impl Meter {
             return None;
         };
         let from = state.level.point.value;
+        let next = ahead.first().copied();
+        if let Some(last_restart) = last_restart
+            && let Some(verdict) = state.restart_on_schedule(point, next, last_restart, totals, settings)
+        {
+            return Some(StepEvent { verdict, from, to: point.value });
+        }
         let revision = state.revise(point, totals, &settings);
-        let step = Step { level: state.level, last: state.last, point, next: ahead.first().copied(), settings };
+        let step = Step { level: state.level, last: state.last, point, next, settings };
         let verdict = step.verdict();
         state.book(&step, verdict, totals);
         state.last = point.value;
@@ -95,6 +107,42 @@ impl Meter {
 }
 
 impl MeterState {
+    /// Judges the first reading after a scheduled restart, which counts from 0 even if it is above the level.
+    fn restart_on_schedule(
+        &mut self,
+        point: Point,
+        next: Option<Point>,
+        last_restart: impl Fn(i64) -> i64,
+        totals: &mut Totals,
+        settings: Settings,
+    ) -> Option<Verdict> {
+        let level = self.level.point;
+        let done_ms = *self.restarted_ms.get_or_insert_with(|| last_restart(level.time_ms - SCHEDULE_TOLERANCE_MS));
+        let tolerance_ms = match (point.value < level.value, level.value > 0.0) {
+            (true, _) => SCHEDULE_TOLERANCE_MS,
+            (false, true) => -SCHEDULE_TOLERANCE_MS,
+            (false, false) => 0,
+        };
+        let due_ms = Some(last_restart(point.time_ms + tolerance_ms)).filter(|due_ms| *due_ms > done_ms)?;
+        let step = Step { level: self.level, last: self.last, point, next, settings };
+        let falls_again = next.is_some_and(|next| {
+            next.value < point.value && last_restart(next.time_ms + SCHEDULE_TOLERANCE_MS) <= due_ms
+        });
+        let verdict = if point.value < 0.0 || falls_again && point.value > level.value {
+            Verdict::Glitch
+        } else if step.is_over_limit(point.value) {
+            Verdict::Dropped
+        } else {
+            Verdict::Restart
+        };
+        self.book(&step, verdict, totals);
+        self.last = point.value;
+        if verdict != Verdict::Glitch {
+            (self.jump, self.restarted_ms) = (None, Some(due_ms));
+        }
+        Some(verdict)
+    }
+
     /// Corrects an earlier verdict that this reading proves wrong.
     fn revise(&mut self, point: Point, totals: &mut Totals, settings: &Settings) -> Option<StepEvent> {
         let (level, value) = (self.level, self.level.point.value);
@@ -102,7 +150,8 @@ impl MeterState {
             jump.before.skipped = jump.before.skipped.saturating_add(1);
             let jump = *jump;
             let before = if jump.moves == 0 { jump.before } else { Level { pace: level.pace, ..jump.before } };
-            let is_fresh_fall = jump.moves == 0 && jump.kind != JumpKind::Wrap && !settings.both_ways;
+            let is_fresh_fall =
+                jump.moves == 0 && jump.kind != JumpKind::Wrap && !settings.both_ways && !settings.is_fall_back(value);
             if before.is_return(level.point, point, is_fresh_fall) {
                 totals.book(value, jump.base);
                 match jump.kind {
@@ -142,7 +191,7 @@ impl MeterState {
                 self.level.skipped = before.skipped.saturating_add(1);
                 return;
             }
-            Verdict::Dropped => self.jump = jump(to, JumpKind::Other),
+            Verdict::Dropped | Verdict::FallBack => self.jump = jump(to, JumpKind::Other),
             Verdict::Restart => {
                 totals.book(to.min(0.0), to);
                 totals.restarts = totals.restarts.wrapping_add(1);
@@ -225,10 +274,13 @@ impl Step {
         };
         let counts_on =
             |next: Point| next.value > point.value && !(next.value > level.point.value && level.is_spike(next));
-        if !is_due_to_wrap && level.is_dip(point.value) {
+        let may_fall_back = settings.is_fall_back(point.value) && !is_due_to_wrap;
+        if !is_due_to_wrap && !may_fall_back && level.is_dip(point.value) {
             Verdict::Dip
-        } else if next.is_some_and(|next| level.is_return(point, next, !is_due_to_wrap)) {
+        } else if next.is_some_and(|next| level.is_return(point, next, !is_due_to_wrap && !may_fall_back)) {
             Verdict::Glitch
+        } else if may_fall_back && point.value > 2.0 * expected {
+            Verdict::FallBack
         } else if is_due_to_wrap && (point.value > 0.0 || level.skipped == 0) {
             Verdict::Wrap
         } else if point.value <= 0.0 && !next.is_some_and(counts_on) {

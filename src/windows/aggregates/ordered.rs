@@ -22,6 +22,11 @@ impl OrderedSettings {
         self.increase.is_some()
     }
 
+    /// The index of the window definition at whose starts the counter restarts.
+    pub(crate) fn restart_schedule(&self) -> Option<u8> {
+        self.increase?.schedule
+    }
+
     pub(crate) fn missing_ends_hold(&self) -> bool {
         self.mean.is_some_and(|mean| mean.missing_ends_hold)
     }

@@ -53,7 +53,7 @@ pub enum ReconfigureError {
     Rules,
     /// Older programs, which may still be in the cluster, cannot follow these settings.
     #[error(
-        "rules version 2 or later is needed for {}, and the cluster still computes with version 1. Repair: start all nodes with this \
+        "a newer rules version is needed for {}, and the cluster still computes with an older one. Repair: start all nodes with this \
          program, run hotspare upgrade finalize, and try again",
         .0.join(", ")
     )]

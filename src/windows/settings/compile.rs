@@ -15,7 +15,9 @@ pub(super) fn compile(
     let mut errors = Errors::default();
     let input_rules = Input::compile(input, &mut errors);
     let window_rules = window::compile(window, &mut errors);
-    let output_rules = OutputRules::compile(output, &input.label, &mut errors);
+    let is_tiled = |kind| matches!(kind, WindowKind::Tumbling | WindowKind::Calendar);
+    let windows: Vec<_> = window.0.iter().map(|section| (section.name.as_deref(), is_tiled(section.kind))).collect();
+    let output_rules = OutputRules::compile(output, &input.label, &windows, &mut errors);
     let has_kind = |kind| window.0.iter().any(|section| section.kind == kind);
     if has_kind(WindowKind::Session) && output.emit != Emit::Final {
         errors.add("output.emit", "must be \"final\" with session windows, because their bounds can still change");

@@ -36,6 +36,7 @@ pub(super) fn with_mapping(base: &InputSection, mapping: &InputSection) -> Input
     let (base, mapping) = (base.clone(), mapping.clone());
     InputSection {
         records: mapping.records,
+        each: mapping.each,
         records_object: mapping.records_object,
         decode: mapping.decode,
         decode_base64: mapping.decode_base64,
@@ -63,11 +64,11 @@ fn is_remapped(old: &InputSection, new: &InputSection) -> bool {
 /// The metrics whose values under `old` and `new` cannot be compared.
 fn rescaled_metrics(old: &InputSection, new: &InputSection) -> Vec<Option<String>> {
     let (old, new) = (old.values(), new.values());
-    let changed = new.iter().filter(|new| {
-        let source = (&new.name, &new.pointer, &new.metric, new.scale, new.offset, new.decimal_scale);
-        !old.iter()
-            .any(|old| (&old.name, &old.pointer, &old.metric, old.scale, old.offset, old.decimal_scale) == source)
-    });
+    let source = |it: &ValueSection| {
+        let ValueSection { name, pointer, metric, expression, scale, offset, decimal_scale, .. } = it.clone();
+        (name, pointer, metric, expression, scale, offset, decimal_scale)
+    };
+    let changed = new.iter().filter(|new| !old.iter().any(|old| source(old) == source(new)));
     changed.map(ValueSection::fixed_name).collect()
 }
 

@@ -53,6 +53,7 @@ pub(super) fn unknown_settings(settings: &Semantics) -> Vec<String> {
             unknown.push(format!("a window.size above {WINDOWS_PER_READING_MAX} times window.advance"));
         }
     }
+    unknown.extend(settings.tables().input.mapping_extensions().into_iter().map(str::to_owned));
     unknown.sort_unstable();
     unknown.dedup();
     unknown

@@ -99,11 +99,16 @@ pub struct OutputRules {
 
 impl OutputRules {
     /// Compiles the `[output]` table. The result is valid only if no validation error was recorded.
-    pub(super) fn compile(section: &OutputSection, labels: &[LabelSection], errors: &mut Errors) -> Self {
+    pub(super) fn compile(
+        section: &OutputSection,
+        labels: &[LabelSection],
+        windows: &[(Option<&str>, bool)],
+        errors: &mut Errors,
+    ) -> Self {
         let aggregates = Aggregates {
             variance: section.variance,
             time_weighted_mean: section.time_weighted_mean.as_ref().and_then(|section| section.compile(errors)),
-            increase: section.increase.as_ref().and_then(|section| section.compile(errors)),
+            increase: section.increase.as_ref().and_then(|section| section.compile(windows, errors)),
             percentiles: section.percentiles.as_ref().and_then(|section| section.compile(errors)),
             circular_mean: section.circular_mean.as_ref().map(CircularMeanSection::compile),
             labels: labels.iter().map(|label| OwnedName::new(&label.name)).collect(),

@@ -129,7 +129,15 @@ impl Semantics {
 
     /// Refuses settings that are newer than this rules version.
     pub(super) fn check_rules_version(&self, version: u32) -> Result<(), ReconfigureError> {
-        let unknown = if version == 1 { level_4::unknown_settings(self) } else { Vec::new() };
+        let unknown = match version {
+            1 => level_4::unknown_settings(self),
+            2 => {
+                let tables = self.tables();
+                let of_counters = tables.output.increase.iter().flat_map(|increase| increase.extensions());
+                tables.input.mapping_extensions().into_iter().chain(of_counters).map(str::to_owned).collect()
+            }
+            _ => Vec::new(),
+        };
         if unknown.is_empty() { Ok(()) } else { Err(ReconfigureError::RulesVersion(unknown)) }
     }
 

@@ -81,7 +81,11 @@ impl<'a> Fold<'a> {
         let ahead = ahead.iter().flatten().filter(|next| self.break_ms(series, time_ms, next.time_ms).is_none());
         let ahead: Vec<_> =
             ahead.filter_map(|next| Some(Point { time_ms: next.time_ms, value: next.value? })).collect();
-        state.meter.step(Point { time_ms, value: point.value? }, &ahead, &mut state.subtotal.totals, self.settings)
+        let schedule =
+            self.settings.restart_schedule().and_then(|index| Definition::at(self.definition.semantics, index));
+        let last_restart = schedule.map(|definition| move |time_ms| definition.starts_around(time_ms).1);
+        let point = Point { time_ms, value: point.value? };
+        state.meter.step(point, &ahead, last_restart, &mut state.subtotal.totals, self.settings)
     }
 
     /// The last window start at or before a time.

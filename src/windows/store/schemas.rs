@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_types::Offset;
 use hotspare_types::bytes::{Reader, write_bytes};
 use hotspare_types::changelog::{VERSION, strip_version};
+use hotspare_types::{Offset, PartitionId};
 
 use super::Store;
 use crate::changelog::ChangelogError;
-use hotspare_readings::{InputRecord, SchemaBundle, SchemaId, SchemaKind};
+use hotspare_readings::{InputRecord, Review, SchemaBundle, SchemaId, SchemaKind};
 
 /// A partition accepts no further schema once its schemas have this size.
 const SCHEMAS_BYTES_MAX: usize = 32 << 20;
@@ -37,6 +37,11 @@ impl StoredSchemas {
 }
 
 impl Store {
+    /// Adds a record to the review of a sample, with the schemas of this store.
+    pub fn review(&mut self, review: &mut Review, partition: PartitionId, record: &InputRecord<'_>) {
+        review.add(&mut self.reader, self.semantics.input(), partition, record);
+    }
+
     /// Whether the settings take schemas from a registry.
     #[must_use]
     pub fn uses_registry(&self) -> bool {

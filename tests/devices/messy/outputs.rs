@@ -104,6 +104,14 @@ impl Messy {
             self.option(text, 30, "max_rate", &["40", "2\nmax_rate_per = \"1m\""]);
             self.option(text, 35, "wrap_at", &["128", "10000"]);
             self.option(text, 25, "both_ways", &["true"]);
+            // By the seed, so that the other random choices stay as they are.
+            let is_tiled = !text.contains("session") && !text.contains("hopping");
+            match self.seed % 7 {
+                _ if text.contains("both_ways") => {}
+                0..3 => *text += "falls_back = true\n",
+                3..6 if is_tiled => *text += "restarts_each = \"window\"\n",
+                _ => {}
+            }
             self.option(text, 60, "restarts", &["true"]);
             self.option(text, 30, "metrics", &METRICS);
         }

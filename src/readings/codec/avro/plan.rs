@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Once};
 
+use apache_avro::rabin::Rabin;
 use apache_avro::schema::{InnerDecimalSchema, RecordSchema, UuidSchema};
 use apache_avro::{AvroResult, Schema, validator};
 use serde_json::Value;
@@ -58,12 +59,12 @@ impl Plan {
     pub(crate) fn compile(text: &str, references: &BTreeMap<String, String>) -> Result<Self, String> {
         AnyName::install();
         let mut references =
-            references.values().map(|text| without_annotations(text)).collect::<Result<Vec<_>, _>>()?;
+            references.values().map(|text| without(ANNOTATIONS, text)).collect::<Result<Vec<_>, _>>()?;
         // Several reference names may lead to one schema.
         references.sort();
         references.dedup();
         let (root, references) =
-            Schema::parse_str_with_list(&without_annotations(text)?, references).map_err(|error| error.to_string())?;
+            Schema::parse_str_with_list(&without(ANNOTATIONS, text)?, references).map_err(|error| error.to_string())?;
         let mut compiler = Compiler::default();
         for reference in &references {
             compiler.compile(reference);
@@ -75,20 +76,35 @@ impl Plan {
     }
 }
 
-/// Removes what does not affect the bytes. Registries hold schemas whose defaults or comments the parser rejects.
-fn without_annotations(text: &str) -> Result<String, String> {
-    fn strip(value: &mut Value) {
+/// These do not affect the bytes. Registries hold schemas whose defaults or comments the parser rejects.
+const ANNOTATIONS: &[&str] = &["default", "doc", "aliases", "order"];
+
+/// The CRC-64-AVRO of the schema's parsing canonical form, which has no logical types.
+pub(crate) fn fingerprint(text: &str, references: &BTreeMap<String, String>) -> Option<u64> {
+    let plain = |text: &String| without(&[ANNOTATIONS, &["logicalType"]].concat(), text).ok();
+    let references: Vec<_> = references.values().map(plain).collect::<Option<_>>()?;
+    let compute = || {
+        let (root, references) = Schema::parse_str_with_list(&plain(&text.to_owned())?, references).ok()?;
+        let whole = Schema::parse_str(&root.independent_canonical_form(&references).ok()?).ok()?;
+        whole.fingerprint::<Rabin>().bytes.try_into().ok().map(u64::from_le_bytes)
+    };
+    AnyName::install();
+    std::panic::catch_unwind(compute).ok()?
+}
+
+fn without(attributes: &[&str], text: &str) -> Result<String, String> {
+    fn strip(attributes: &[&str], value: &mut Value) {
         match value {
-            Value::Array(elements) => elements.iter_mut().for_each(strip),
+            Value::Array(elements) => elements.iter_mut().for_each(|element| strip(attributes, element)),
             Value::Object(members) => {
-                members.retain(|name, _| !["default", "doc", "aliases", "order"].contains(&name.as_str()));
-                members.values_mut().for_each(strip);
+                members.retain(|name, _| !attributes.contains(&name.as_str()));
+                members.values_mut().for_each(|member| strip(attributes, member));
             }
             _ => {}
         }
     }
     let mut schema = serde_json::from_str(text).map_err(|error| format!("it is not JSON: {error}"))?;
-    strip(&mut schema);
+    strip(attributes, &mut schema);
     Ok(schema.to_string())
 }
 

@@ -14,6 +14,8 @@ pub(super) struct MeterState {
     /// The value of the latest reading, even if it was skipped.
     pub(super) last: f64,
     pub(super) jump: Option<Jump>,
+    /// With `restarts_each`, the latest scheduled restart that the level has behind it.
+    pub(super) restarted_ms: Option<i64>,
 }
 
 /// The latest accepted reading, from which the next step is measured.
@@ -49,15 +51,21 @@ pub(super) enum JumpKind {
 
 const EMPTY: u8 = 0;
 const NO_JUMP: u8 = 1;
+/// A prefix with `restarted_ms`, from format level 6 on.
+const SCHEDULED: u8 = 5;
 
 impl Meter {
     pub(crate) fn starting_at(point: Point) -> Self {
         let level = Level { point, pace: 0.0, interval_ms: 1.0, skipped: 0 };
-        Self(Some(MeterState { level, last: point.value, jump: None }))
+        Self(Some(MeterState { level, last: point.value, jump: None, restarted_ms: None }))
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let Some(MeterState { level, last, jump }) = &self.0 else { return out.push(EMPTY) };
+        let Some(MeterState { level, last, jump, restarted_ms }) = &self.0 else { return out.push(EMPTY) };
+        if let Some(restarted_ms) = restarted_ms {
+            out.push(SCHEDULED);
+            write_signed(out, *restarted_ms);
+        }
         out.push(jump.map_or(NO_JUMP, |jump| jump.kind as u8));
         level.encode(out);
         if level.skipped > 0 {
@@ -71,10 +79,11 @@ impl Meter {
     }
 
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Option<Self> {
-        let tag = reader.byte()?;
-        if tag == EMPTY {
-            return Some(Self(None));
-        }
+        let (restarted_ms, tag) = match reader.byte()? {
+            EMPTY => return Some(Self(None)),
+            SCHEDULED => (Some(reader.signed()?), reader.byte()?),
+            tag => (None, tag),
+        };
         let level = Level::decode(reader)?;
         let last = if level.skipped > 0 { reader.double()? } else { level.point.value };
         let mut jump = None;
@@ -83,7 +92,7 @@ impl Meter {
             let (before, base) = (Level::decode(reader)?, reader.double()?);
             jump = Some(Jump { before, base, kind, moves: reader.byte().filter(|moves| *moves < u8::MAX)? });
         }
-        Some(Self(Some(MeterState { level, last, jump })))
+        Some(Self(Some(MeterState { level, last, jump, restarted_ms })))
     }
 }
 

@@ -123,3 +123,40 @@ fn folding_and_rebasing_keep_all_that_is_in_force() {
         assert_round_trip(settings);
     }
 }
+
+#[test]
+fn settings_that_older_versions_cannot_read_need_the_newest_rules_and_have_their_own_hash() {
+    let settings = [
+        "",
+        "each = '/*'",
+        "allow_nan = true",
+        "skip_unmapped = true",
+        "format = 'avro'\nschema.framing = 'container'",
+        "format = 'influx'\ndevice.from = 'series'",
+        "device.expression = 'key'",
+        "time.expression = 'key'",
+        "time.format = '%F'",
+        "time = { zone = 'UTC', local = true }",
+        "time.shift = '-1ms'",
+        "keep = [{ expression = 'true' }]",
+        "drop = [{ expression = 'true' }]",
+        "label = [{ name = 'l', expression = 'key' }]",
+        "value = [{ name = 'value', pointer = '/value', expression = 'key' }]",
+        "value = [{ name = 'value', pointer = '/value', name_expression = 'key' }]",
+        "value = [{ name = 'value', pointer = '/value', time_expression = 'key' }]",
+        "value = [{ name = 'value', pointer = '/value', time_pointer = '' }]",
+        "[output.increase]\nfalls_back = true",
+        "[output.increase]\nrestarts_each = 'window'",
+    ];
+    let mut hashes = std::collections::BTreeSet::new();
+    for text in settings {
+        let settings = Arc::new(Semantics::from_toml(&format!("[input]\ntopic = 't'\n{text}")).unwrap());
+        assert!(hashes.insert(settings.hash()), "{text}");
+        assert_eq!(Semantics::from_serialized(settings.serialized()).unwrap().hash(), settings.hash(), "{text}");
+        assert_eq!(
+            [4, 5, 6].map(|level| settings.at_format_level(level).is_ok()),
+            [text.is_empty(), text.is_empty(), true],
+            "{text}"
+        );
+    }
+}

@@ -1,0 +1,162 @@
+//! The values of expressions, and the ways in which an evaluation fails.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::Arc;
+
+/// The work that one evaluation may do.
+const STEPS_MAX: usize = 10_000;
+const BYTES_PER_STEP: usize = 16;
+/// A message shows at most this many characters of a string.
+const SHOWN_CHARACTERS_MAX: usize = 40;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Value<'a> {
+    Null,
+    Bool(bool),
+    Int(i64),
+    Double(f64),
+    /// An integer from a record that a double cannot hold. It is a double in arithmetic, and keeps its digits otherwise.
+    Long(i128),
+    Text(Cow<'a, str>),
+    List(Arc<Vec<Value<'a>>>),
+    Map(Arc<Vec<(Value<'a>, Value<'a>)>>),
+}
+
+pub(crate) type Evaluated<'a> = Result<Value<'a>, Failure>;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Failure {
+    /// The record lacks this variable.
+    #[error("{0} is absent")]
+    Absent(Arc<str>),
+    #[error("an operand is null")]
+    Null,
+    #[error("{0}")]
+    Invalid(Box<str>),
+}
+
+impl Failure {
+    #[cold]
+    pub(crate) fn invalid(message: impl fmt::Display) -> Self {
+        Self::Invalid(message.to_string().into())
+    }
+
+    /// The failure of an operator or function that does not take these operands.
+    #[cold]
+    pub(super) fn of_operands(operation: impl fmt::Display, operands: &[Value<'_>]) -> Self {
+        if operands.contains(&Value::Null) {
+            return Self::Null;
+        }
+        let shown: Vec<_> = operands.iter().map(ToString::to_string).collect();
+        Self::invalid(format_args!("{operation} does not take {}", shown.join(" and ")))
+    }
+}
+
+impl<'a> Value<'a> {
+    /// A number from a record. As in CEL's JSON mapping it is a double, so that dividing two fields never truncates.
+    pub(crate) fn of_integer(number: i128) -> Self {
+        if number.unsigned_abs() <= 1 << f64::MANTISSA_DIGITS {
+            Self::Double(number as f64)
+        } else {
+            Self::Long(number)
+        }
+    }
+
+    pub(crate) fn text(text: impl Into<Cow<'a, str>>) -> Self {
+        Self::Text(text.into())
+    }
+
+    #[inline]
+    pub(crate) fn to_double(&self) -> Option<f64> {
+        match *self {
+            Self::Double(number) => Some(number),
+            Self::Int(number) => Some(number as f64),
+            Self::Long(number) => Some(number as f64),
+            _ => None,
+        }
+    }
+
+    /// The number, if it has no fraction and fits.
+    pub(super) fn to_whole(&self) -> Option<i128> {
+        match *self {
+            Self::Int(number) => Some(number.into()),
+            Self::Long(number) => Some(number),
+            Self::Double(number) if number.fract() == 0.0 && number.abs() < 1e38 => Some(number as i128),
+            _ => None,
+        }
+    }
+
+    /// What CEL's `string` returns.
+    pub(crate) fn to_text(&self) -> Option<Cow<'_, str>> {
+        Some(match self {
+            Self::Text(text) => Cow::Borrowed(text),
+            Self::Bool(flag) => flag.to_string().into(),
+            Self::Int(number) => number.to_string().into(),
+            Self::Long(number) => number.to_string().into(),
+            Self::Double(number) => ryu_js::Buffer::new().format(*number).to_owned().into(),
+            Self::Null | Self::List(_) | Self::Map(_) => return None,
+        })
+    }
+
+    /// A copy that does not allocate.
+    #[inline]
+    pub(super) fn borrowed(&self) -> Value<'_> {
+        match self {
+            Self::Double(number) => Value::Double(*number),
+            Self::Int(number) => Value::Int(*number),
+            Self::Text(text) => Value::text(&**text),
+            other => other.clone(),
+        }
+    }
+
+    pub(crate) fn text_bytes(&self) -> usize {
+        if let Self::Text(text) = self { text.len() } else { 0 }
+    }
+}
+
+impl fmt::Display for Value<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Null => f.write_str("null"),
+            Self::Text(text) => {
+                write!(f, "the string {:?}", String::from_iter(text.chars().take(SHOWN_CHARACTERS_MAX)))
+            }
+            Self::List(items) => write!(f, "a list of {}", items.len()),
+            Self::Map(_) => f.write_str("a map"),
+            scalar => f.write_str(&scalar.to_text().unwrap_or_default()),
+        }
+    }
+}
+
+/// The steps that an evaluation has left. Counting steps instead of time gives the same result on every node.
+pub(crate) struct Budget(usize);
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self(STEPS_MAX)
+    }
+}
+
+impl Budget {
+    /// After one failure all later calls fail too.
+    #[inline(always)]
+    pub(crate) fn spend(&mut self, steps: usize) -> Result<(), Failure> {
+        match self.0.checked_sub(steps) {
+            Some(left) => self.0 = left,
+            None => return Err(self.exhaust()),
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub(crate) fn spend_on_bytes(&mut self, bytes: usize) -> Result<(), Failure> {
+        self.spend(1 + bytes / BYTES_PER_STEP)
+    }
+
+    #[cold]
+    fn exhaust(&mut self) -> Failure {
+        self.0 = 0;
+        Failure::invalid(format_args!("it needs more than {STEPS_MAX} steps"))
+    }
+}
