@@ -138,7 +138,7 @@ fn a_reader_that_was_kept_warm_leaves_nothing_out() {
     broker.produce(input, &[Rec::new(0, "k", "v")]);
     for round in 0..4 {
         let log = KafkaLog::new(fixture.options.clone()).expect("a log");
-        log.keep_warm(&[P0]);
+        log.keep_warm(&[P0], false);
         std::thread::sleep(Duration::from_millis(100));
         let (mut reader, mut next, begin) = (block_on(log.input_reader(P0)).expect("a reader"), 0, Instant::now());
         reader.assign(P0, Offset(0)).expect("assigned");

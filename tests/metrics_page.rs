@@ -17,11 +17,7 @@ fn markdown() -> String {
     for metric in ALL {
         line(&mut text, metric);
     }
-    text.push_str(&checked());
-    for metric in ALL {
-        let tests = checks(metric.name).map(|(file, test)| format!("`{file}`: `{test}`"));
-        writeln!(text, "| `hotspare_{}` | {} |", metric.name, tests.collect::<Vec<_>>().join("<br>")).ok();
-    }
+    text.push_str(&series_counts());
     text
 }
 
@@ -31,35 +27,15 @@ fn checks(name: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     CHECKS.iter().filter(is_checked).map(|(_, file, test)| (*file, *test))
 }
 
-fn checked() -> String {
+fn series_counts() -> String {
     let large = SERIES_FIXED + 96 * SERIES_OF_PARTITION + 11 * SERIES_OF_PEER;
     format!(
         "
 ## How many series
 
 A node exports at most {fixed} fixed series, {partition} per replica, {peer} per peer, {route} per HTTP route and status code, one per broker
-and checked topic setting, and `process_*`. With 96 replicas in a cluster of 12 nodes, that is {large} series plus HTTP. With
+and checked topic setting, and `process_*`. Each alarm rule adds two per replica, and several topics add one per partition. With 96 replicas in a cluster of 12 nodes, that is {large} series plus HTTP. With
 `metrics.per_partition = false`, the number does not grow with the replicas.
-
-How long a scrape takes on a node that is the active of 96 partitions with a million series, 5,985 lines of metrics
-(`cargo test --release --test process -- --ignored --nocapture scrapes_of_a_node`; 2,000 scrapes each, one after the other, node, broker and
-load on two cores, 9 December 2026):
-
-| | median | p99 | max |
-|---|---:|---:|---:|
-| nothing arrives, two runs | 2.2 ms | 4.0 and 4.1 ms | 9.8 ms |
-| 4,000 readings a second, two runs | 2.4 ms | 18 and 19 ms | 52 ms |
-| 4,000 readings a second, the node before the broker and the load (`nice -n -10`) | 2.5 ms | 6.7 ms | 9.3 ms |
-
-Slow scrapes wait for other processes on the same cores.
-
-## Tests
-
-`src/node/http/metrics/tests.rs` checks that each metric is exported with these labels. `tests/metrics/prometheus.rs` checks that all rules and
-dashboards return data, and that kills fire the right alerts. These tests check the values:
-
-| name | test |
-|---|---|
 ",
         fixed = SERIES_FIXED,
         partition = SERIES_OF_PARTITION,

@@ -1,10 +1,12 @@
 //! Operations on real processes: switchover, failover, pause, drain, and their authorization.
 
+mod alarms;
 mod dead_letters;
 mod input;
 mod past;
 mod rules;
 mod settings;
+mod topics;
 mod verify;
 
 use std::process::Command;

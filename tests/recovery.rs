@@ -308,7 +308,7 @@ fn nodes_that_are_restarted_with_other_settings_go_on_with_those_of_the_changelo
     // Every node has the new file now, and has taken over with the old settings.
     cluster.wait_clean();
     let problems = cluster.nodes[0].status().expect("a status")["problems"].to_string();
-    assert!(problems.contains("hotspare-0, hotspare-1, hotspare-2 are not those of the cluster"), "{problems}");
+    assert!(problems.contains("hotspare-0, hotspare-1, hotspare-2 differ from the cluster's"), "{problems}");
     let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
     let output = command.args(["config", "diff", "--config"]).arg(&cluster.nodes[0].config).output();
     let output = output.expect("the command runs");

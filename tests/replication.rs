@@ -241,7 +241,10 @@ fn a_forged_offset_beyond_the_input_is_refused_with_both_numbers() {
         status.progress.as_ref().is_some_and(|it| it.commit == forged.commit)
     });
     let end = node.promote(2).1.join().expect("no panic");
-    assert!(matches!(&end, TenureEnd::Failed(why) if why.contains("up to offset 5000, and it ends at 50")), "{end:?}");
+    assert!(
+        matches!(&end, TenureEnd::Failed(why) if why.contains("up to offset 5000, but the input ends at 50")),
+        "{end:?}"
+    );
 }
 
 #[test]

@@ -418,7 +418,7 @@ fn check_options(options: &Options) -> Result<(), StartError> {
     }
     if s.suspect_after < s.heartbeat_interval * 4 {
         return bad(format!(
-            "failover.suspect_after is {} ms; it must be at least four failover.heartbeat_interval, {} ms",
+            "failover.suspect_after is {} ms; it must be at least four times failover.heartbeat_interval, that is {} ms",
             s.suspect_after.as_millis(),
             (s.heartbeat_interval * 4).as_millis()
         ));

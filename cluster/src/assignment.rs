@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use hotspare_types::{Epoch, NodeId, PartitionId};
+use hotspare_types::{Epoch, InputPartition, NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -37,6 +37,9 @@ pub struct Assignment {
     /// A promotion of this partition has succeeded, so its changelog once held a commit. Never reset.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub had_state: bool,
+    /// What the partition reads, in a cluster with several input topics.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input: Option<InputPartition>,
 }
 
 /// Describes the decision to promote a node.

@@ -24,7 +24,7 @@ pub fn can_stop(view: &View, slots: &[Slot]) -> Result<Vec<String>, String> {
         let lacking: Vec<_> =
             lacking.iter().map(|node| format!("; {} {} the Raft log", node.slot, why(node))).collect();
         let (all, lacking) = (view.voters.len(), lacking.concat());
-        objections.push(format!("{voters} of {all} voters would be left, a quorum is {quorum}{lacking}"));
+        objections.push(format!("{voters} of {all} voters would be left, and a quorum needs {quorum}{lacking}"));
     }
     if view.leader.is_none() {
         objections.push("no raft leader is known here, so nothing could be handed over".to_owned());

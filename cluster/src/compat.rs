@@ -34,11 +34,30 @@ pub(crate) fn level_at_handshake(reported: u32) -> u32 {
     if reported == 0 { HANDSHAKE_LEVEL_SINCE - 1 } else { reported }
 }
 
-/// Whether two versions differ in the major number or by more than one minor number. Unparsable versions count as
+/// Programs work together if they are at most this many minor versions apart.
+pub(crate) const MINORS_APART_MAX: u64 = 2;
+
+/// Version 0.1 refuses peers after 0.2, and can be part of a cluster below this format level.
+const WITHOUT_0_1_SINCE: u32 = 5;
+const FOR_0_1: &str = "0.2.0+";
+
+/// The version to send to peers. While one of them may have version 0.1, 0.3.0 is sent as `0.2.0+0.3.0`.
+pub(crate) fn announced_version(version: &str, cluster_level: u32) -> String {
+    let prefix =
+        if cluster_level < WITHOUT_0_1_SINCE && major_and_minor(version) == Some((0, 3)) { FOR_0_1 } else { "" };
+    format!("{prefix}{version}")
+}
+
+/// Undoes [`announced_version`].
+pub(crate) fn real_version(announced: &str) -> &str {
+    announced.strip_prefix(FOR_0_1).unwrap_or(announced)
+}
+
+/// Whether two versions differ in the major number or are too many minor versions apart. Unparsable versions count as
 /// compatible.
 pub(crate) fn versions_incompatible(one: &str, other: &str) -> bool {
-    match (major_and_minor(one), major_and_minor(other)) {
-        (Some(one), Some(other)) => one.0 != other.0 || one.1.abs_diff(other.1) > 1,
+    match (major_and_minor(real_version(one)), major_and_minor(real_version(other))) {
+        (Some(one), Some(other)) => one.0 != other.0 || one.1.abs_diff(other.1) > MINORS_APART_MAX,
         _ => false,
     }
 }
@@ -54,13 +73,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_adjacent_minor_versions_are_compatible() {
+    fn versions_that_are_three_minor_versions_apart_are_incompatible() {
         for (one, other) in
-            [("1.4.0", "1.4.9"), ("1.4.0", "1.3.2"), ("1.3.0", "1.4.0"), ("simulated", "1.0.0"), ("", "1.9.0")]
+            [("1.4.0", "1.4.9"), ("1.4.0", "1.3.2"), ("0.1.0", "0.3.0"), ("simulated", "1.0.0"), ("", "1.9.0")]
         {
             assert!(!versions_incompatible(one, other), "{one} {other}");
         }
-        for (one, other) in [("1.4.0", "1.2.9"), ("1.2.0", "1.4.0"), ("1.0.0", "2.0.0")] {
+        for (one, other) in [("1.4.0", "1.1.9"), ("0.2.0+0.3.0", "0.0.1"), ("1.0.0", "2.0.0")] {
             assert!(versions_incompatible(one, other), "{one} {other}");
         }
     }

@@ -203,7 +203,7 @@ fn operations() -> Vec<OperationKind> {
         OperationKind::RestartInput { which: which.clone(), from: InputPosition::Start },
         OperationKind::ResetDevice { device: "meter-7".into(), time: Some(WallTime(0)) },
         OperationKind::ResetLogTime,
-        OperationKind::AdoptPartitions { count: 14 },
+        OperationKind::AdoptPartitions { count: 14, inputs: Vec::new() },
         OperationKind::Drill { scenarios: vec!["kill".into()], for_ms: 30_000 },
         OperationKind::TargetDrill { drill: OperationId(812), slots: vec![slot()] },
         OperationKind::FinishDrill {
@@ -262,7 +262,7 @@ fn commands() -> Vec<Command> {
         Command::Drained { node: NodeId(3), at: AT },
         Command::Withheld(Box::new(WithheldCommand { partition: P, why: Some("paused".into()), event: None })),
         Command::Tombstone { node: NodeId(4), at: AT },
-        Command::CreatePartitions { count: 12 },
+        Command::CreatePartitions { count: 12, inputs: Vec::new() },
         Command::Order(Box::new(order)),
         Command::SetStandbys { partition: P, revision: 9, standbys: vec![NodeId(3), NodeId(57)] },
         Command::Outcome {
@@ -304,6 +304,7 @@ fn notices() -> Vec<Notice> {
         revision: 9,
         adopted: true,
         had_state: true,
+        input: None,
     };
     vec![Notice::Goodbye, Notice::Assigned(vec![(P, assignment)]), message(HandoverStep::Ready), message(left)]
 }
@@ -320,7 +321,7 @@ fn requests() -> Vec<Request> {
     let message =
         ChunkRequest { partition: P, file: Some("00000000000000000007-9.ckpt".into()), at: 262_144, bytes_max: 9 };
     vec![
-        Request::Propose(Batch { commands: vec![Command::CreatePartitions { count: 12 }] }),
+        Request::Propose(Batch { commands: vec![Command::CreatePartitions { count: 12, inputs: Vec::new() }] }),
         Request::Outcome(outcome()),
         Request::Reports(vec![AgedReport { report: Report::Outcome(outcome()), age_ms: 12.5 }]),
         Request::ViewOf(slot()),

@@ -5,7 +5,7 @@ use hotspare_types::{Offset, PartitionId, ProblemReport, ReplicaReport, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::compat::major_and_minor;
+use crate::compat::{MINORS_APART_MAX, major_and_minor};
 use crate::history::CandidateReason;
 use crate::kafka_outage::KafkaOutage;
 use crate::report::NodeReport;
@@ -82,10 +82,10 @@ impl<'a> Host<'a> {
     }
 }
 
-/// Whether `version` is at least two minor versions behind the active, and so may be unable to read its records.
+/// Whether `version` is at least three minor versions behind the active, and so may be unable to read its records.
 fn is_too_old(version: &str, active: &str) -> bool {
     match (major_and_minor(active), major_and_minor(version)) {
-        (Some(active), Some(here)) => here.0 < active.0 || (here.0 == active.0 && here.1 + 1 < active.1),
+        (Some(active), Some(here)) => here.0 < active.0 || (here.0 == active.0 && here.1 + MINORS_APART_MAX < active.1),
         _ => false,
     }
 }

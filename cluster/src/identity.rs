@@ -68,7 +68,7 @@ pub enum IdentityError {
         wanted: String,
     },
     /// The identity was written by a newer program.
-    #[error("{} has format {found}, this program reads up to {FORMAT}. Repair: run the newer program again", path.display())]
+    #[error("{} has format {found}, but this version reads up to {FORMAT}. Repair: run the newer version again", path.display())]
     Newer { path: PathBuf, found: u8 },
     #[error(
         "{} is damaged ({why}). Repair: restore it from a copy of this volume, or give this node an empty folder; \

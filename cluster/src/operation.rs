@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use hotspare_types::{Epoch, InputPosition, NodeId, OperationId, PartitionId, Slot, WallTime};
+use hotspare_types::{Epoch, InputPartition, InputPosition, NodeId, OperationId, PartitionId, Slot, WallTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
@@ -125,10 +125,13 @@ pub enum OperationKind {
     },
     /// Sets log time back to the real time in each partition where it is ahead.
     ResetLogTime,
-    /// Starts consuming partitions that were added to the input topic.
+    /// Starts consuming partitions that were added to the input.
     AdoptPartitions {
         /// The new total number of partitions.
         count: u32,
+        /// With several input topics: what each partition reads, the existing ones first.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        inputs: Vec<InputPartition>,
     },
 }
 
@@ -156,6 +159,7 @@ impl OperationKind {
         match self {
             Self::TargetDrill { .. } => DRILL_TARGETS_SINCE,
             Self::ResetLogTime => 6,
+            Self::AdoptPartitions { inputs, .. } if !inputs.is_empty() => 6,
             Self::ResetDevice { .. } => 5,
             Self::Drill { .. }
             | Self::FinishDrill { .. }

@@ -48,6 +48,8 @@ pub(crate) struct Facts<'a> {
     /// When a node last appeared or failed.
     pub(crate) calm_since: Moment,
     pub(crate) partitions_of_input: Option<u32>,
+    /// See [`NodeReport::proposed_inputs`].
+    pub(crate) proposed_inputs: &'a [hotspare_types::InputPartition],
     pub(crate) standbys: u32,
     /// Members of the Raft group that vote.
     pub(crate) voters: BTreeSet<NodeId>,
@@ -324,7 +326,9 @@ fn place_new_partitions(facts: &Facts<'_>, state: &State, settings: &Settings, p
     if count == 0 || !(all_there || waited) {
         return;
     }
-    plan.commands.push(Command::CreatePartitions { count });
+    let inputs = facts.proposed_inputs.to_vec();
+    let count = if inputs.is_empty() { count } else { u32::try_from(inputs.len()).unwrap_or(count) };
+    plan.commands.push(Command::CreatePartitions { count, inputs });
     placement::initial(facts, state, (0..count).map(PartitionId), settings, plan);
 }
 

@@ -118,7 +118,8 @@ impl Survivor {
         let quorum = voters / 2 + 1;
         if left >= quorum {
             return refused(format!(
-                "{left} of {voters} voters are not lost, and {quorum} are a quorum: start them instead of running a recovery"
+                "{left} of {voters} voters are not lost, and a quorum needs only {quorum}: start them instead of \
+                 running a recovery"
             ));
         }
         Ok(())

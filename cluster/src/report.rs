@@ -1,8 +1,8 @@
 //! Reports from the data plane to the control plane.
 
 use hotspare_types::{
-    CheckpointChunk, ChunkRequest, Epoch, IncidentReport, Offset, PartitionId, Problem, ProblemReport, PromotionPhases,
-    ReplicaReport,
+    CheckpointChunk, ChunkRequest, Epoch, IncidentReport, InputPartition, Offset, PartitionId, Problem, ProblemReport,
+    PromotionPhases, ReplicaReport,
 };
 use serde::{Deserialize, Serialize};
 
@@ -52,8 +52,14 @@ pub trait Replicas: Send + Sync + 'static {
 /// Short report of a node, carried in each heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// The partition count of the input topic, once it is known.
+    /// The number of input partitions, once it is known.
     pub partitions_of_input: Option<u32>,
+    /// With several input topics: what each of those partitions would read, unless the cluster has recorded all that.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub proposed_inputs: Vec<InputPartition>,
+    /// The value of `input.retired` in effect.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retired_topics: Vec<String>,
     /// Whether Kafka answers this node.
     pub kafka_ok: bool,
     /// Milliseconds since Kafka last answered this node.

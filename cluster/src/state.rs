@@ -1,8 +1,10 @@
 //! The replicated state, and how commands change it. Pure: the same commands give the same state on every node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use hotspare_types::{Epoch, NodeId, OperationId, PartitionId, PromotionPhases, Slot, WallTime, invariants};
+use hotspare_types::{
+    Epoch, InputPartition, NodeId, OperationId, PartitionId, PromotionPhases, Slot, WallTime, invariants,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::assignment::{Assignment, Order};
@@ -106,6 +108,9 @@ pub(crate) struct Partition {
     /// Whether a promotion of this partition has ever succeeded. See [`Assignment::had_state`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) had_state: bool,
+    /// What the partition reads, in a cluster with several input topics. It never changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) input: Option<InputPartition>,
 }
 
 /// The progress of a partition's latest promotion.
@@ -156,6 +161,7 @@ impl Partition {
             revision: self.revision,
             adopted: self.adopted,
             had_state: self.had_state,
+            input: self.input.clone(),
         }
     }
 
@@ -199,7 +205,7 @@ impl State {
             Command::Drained { node, at } => self.drained(node, at),
             Command::Withheld(withheld) => self.record_withheld(*withheld, events_max),
             Command::Tombstone { node, at } => self.tombstone(index, node, at),
-            Command::CreatePartitions { count } => self.create_partitions(count),
+            Command::CreatePartitions { count, inputs } => self.create_partitions(count, inputs),
             Command::Order(order) => self.apply_order(index, *order, events_max),
             Command::SetStandbys { partition, revision, standbys } => {
                 self.set_standbys(index, partition, revision, standbys)
@@ -276,12 +282,37 @@ impl State {
         Vec::new()
     }
 
-    fn create_partitions(&mut self, count: u32) -> Vec<Effect> {
+    fn create_partitions(&mut self, count: u32, inputs: Vec<InputPartition>) -> Vec<Effect> {
         if !self.partitions.is_empty() || count > PARTITIONS_MAX {
             return vec![Effect::Ignored("the partitions exist already, or are too many")];
         }
         self.partitions = (0..count).map(|p| (PartitionId(p), Partition::default())).collect();
+        self.record_inputs(inputs);
         Vec::new()
+    }
+
+    fn record_inputs(&mut self, inputs: Vec<InputPartition>) {
+        self.partitions.values_mut().zip(inputs).for_each(|(entry, input)| entry.input = Some(input));
+    }
+
+    /// Says what adopting partitions would do, or why it is refused. The numbering only grows.
+    pub(crate) fn check_adoption(&self, count: u32, inputs: &[InputPartition]) -> Result<String, String> {
+        let (known, recorded) = (self.partitions.len(), || self.partitions.values().map(|entry| entry.input.as_ref()));
+        let names_more = !inputs.is_empty() && recorded().any(|input| input.is_none());
+        if count as usize + usize::from(names_more) <= known || count > PARTITIONS_MAX {
+            return Err(format!("there are {known} partitions already, and at most {PARTITIONS_MAX} are possible"));
+        }
+        if inputs.is_empty() && recorded().all(|input| input.is_none()) {
+            return Ok(format!("partitions {known} to {}", count - 1));
+        }
+        let keeps_numbers = recorded().zip(inputs).all(|(old, new)| old.is_none_or(|old| old == new));
+        if !keeps_numbers || inputs.len() != count as usize || BTreeSet::from_iter(inputs).len() != inputs.len() {
+            return Err(
+                "\"inputs\" must list the cluster's partitions in their order, and then the new ones".to_owned()
+            );
+        }
+        let new = if known < inputs.len() { &inputs[known..] } else { inputs };
+        Ok(format!("partitions {}", new.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")))
     }
 
     fn apply_order(&mut self, index: u64, order: OrderCommand, events_max: usize) -> Vec<Effect> {

@@ -43,7 +43,7 @@ impl NamedFile {
 
     pub fn read(&self) -> Result<Vec<u8>, TlsError> {
         std::fs::read(&self.path).map_err(|error| {
-            self.error(format!("it cannot be read: {error}"), "name a file that this user may read, in PEM form")
+            self.error(format!("it cannot be read: {error}"), "use a PEM file that this user can read")
         })
     }
 }
@@ -63,8 +63,8 @@ pub fn authorities(file: &NamedFile, bytes: &[u8]) -> Result<Arc<RootCertStore>,
     let mut store = RootCertStore::empty();
     for certificate in certificates(file, bytes)? {
         store.add(certificate).map_err(|error| {
-            let why = format!("certificate {} in it cannot be an authority: {error}", store.len() + 1);
-            file.error(why, "give the certificates of authorities in PEM form, as openssl x509 writes them")
+            let why = format!("certificate {} in the file is not a valid CA certificate: {error}", store.len() + 1);
+            file.error(why, "provide CA certificates in PEM format, as written by openssl x509")
         })?;
     }
     Ok(Arc::new(store))
@@ -88,7 +88,7 @@ pub fn certified_key(
         }
         Err(error) => Err(key_file.error(
             format!("it cannot be used: {error}"),
-            "use a key of ECDSA P-256 or P-384, Ed25519, or RSA from 2048 bits",
+            "use an ECDSA P-256 or P-384 key, an Ed25519 key, or an RSA key of at least 2048 bits",
         )),
     }
 }
@@ -122,7 +122,7 @@ pub fn digest(contents: &[&[u8]]) -> u64 {
 
 fn not_pem(file: &NamedFile, what: &str, error: &PemError) -> TlsError {
     let why = match error {
-        PemError::NoItemsFound => format!("there is no {what} in PEM form in it"),
+        PemError::NoItemsFound => format!("the file contains no {what} in PEM format"),
         error => format!("it is not in PEM form: {error}"),
     };
     file.error(why, format!("put a {what} there that begins with -----BEGIN"))

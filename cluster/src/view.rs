@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hotspare_types::metrics::Histogram;
-use hotspare_types::{Epoch, NodeId, Offset, PartitionId, ProblemReport, Slot, WallTime};
+use hotspare_types::{Epoch, InputPartition, NodeId, Offset, PartitionId, ProblemReport, Slot, WallTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -82,6 +82,22 @@ pub struct View {
     /// Statistics of the retained history, a fraction of a second old.
     pub statistics: Statistics,
     pub meters: ControlPlaneMetrics,
+}
+
+impl View {
+    /// With several input topics: the longest numbering that a live node proposes, if it adds to the cluster's.
+    #[must_use]
+    pub fn proposed_inputs(&self) -> &[InputPartition] {
+        let reports =
+            self.nodes.iter().filter(|node| node.state == Liveness::Live).filter_map(|node| node.report.as_ref());
+        let is_recorded = self.partitions.iter().all(|partition| partition.input.is_some());
+        let adds = |inputs: &&[InputPartition]| inputs.len() + usize::from(!is_recorded) > self.partitions.len();
+        reports
+            .map(|report| &report.proposed_inputs[..])
+            .max_by_key(|inputs| inputs.len())
+            .filter(adds)
+            .unwrap_or_default()
+    }
 }
 
 /// Control plane metrics since the start of this process. The histograms use `SHORT_BOUNDS_S`.
@@ -182,6 +198,8 @@ impl NodeView {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct PartitionView {
     pub partition: PartitionId,
+    /// What the partition reads, in a cluster with several input topics.
+    pub input: Option<InputPartition>,
     pub epoch: Epoch,
     pub active: Option<NodeId>,
     pub standbys: Vec<NodeId>,

@@ -73,6 +73,9 @@ pub struct StatusDoc {
     /// What happened to recent readings; null if no node reports it.
     #[serde(default)]
     pub readings: Option<ReadingsDoc>,
+    /// The number of open alarms; null without an `[[alarm]]`.
+    #[serde(default)]
+    pub open_alarms: Option<u64>,
     /// Settings of the responding node.
     #[serde(default)]
     pub settings: SettingsDoc,
@@ -197,7 +200,10 @@ pub struct RefusalsDoc {
 impl fmt::Display for RefusalsDoc {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { refused, total, reason, repair, .. } = self;
-        write!(f, "{refused} of the last {total} readings did not count, most often as {reason}. Repair: {repair}")
+        write!(
+            f,
+            "{refused} of the last {total} readings were not counted; the most common reason is {reason}. Repair: {repair}"
+        )
     }
 }
 
@@ -337,6 +343,12 @@ pub struct ReplicaDoc {
 pub struct PartitionDoc {
     /// The partition.
     pub partition: PartitionId,
+    /// What the partition reads, in a cluster with several input topics.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input: Option<hotspare_types::InputPartition>,
+    /// Whether the partition's topic is retired.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub retired: bool,
     /// The partition's current epoch.
     pub epoch: Epoch,
     /// Whether the partition has a working active.

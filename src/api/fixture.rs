@@ -49,6 +49,7 @@ fn report(partition: u32, role: Role, applied: i64, lso: i64) -> ReplicaReport {
         loop_age_ms: 1,
         next_input: None,
         readings_per_s: 0,
+        open_alarms: None,
         problem: None,
         problem_code: None,
         barred: false,
@@ -98,6 +99,7 @@ fn node(id: u64, slot: &str, heard_ms: u64, replicas: Vec<ReplicaReport>) -> Nod
 
 fn partition(number: u32, epoch: u64, active: u64, standby: u64, age_ms: i64) -> PartitionView {
     PartitionView {
+        input: None,
         partition: PartitionId(number),
         epoch: Epoch(epoch),
         active: Some(NodeId(active)),

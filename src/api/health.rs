@@ -81,7 +81,12 @@ pub fn checks(probe: Probe, facts: &ProbeFacts) -> Vec<Check> {
                 facts.node_id != NodeId(0),
                 "this node has not joined the cluster yet",
             ),
-            check("leader_seen", Problem::NoLeader, facts.leader_seen, "no Raft leader was seen since the start"),
+            check(
+                "leader_seen",
+                Problem::NoLeader,
+                facts.leader_seen,
+                "no Raft leader has been seen since this node started",
+            ),
             check(
                 "raft",
                 Problem::RaftStopped,

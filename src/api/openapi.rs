@@ -9,7 +9,7 @@ use crate::document::{PartitionDoc, StatusDoc};
 use crate::operations::{AcceptedResponse, Inject, InjectResponse, Join, JoinResponse, ROUTES, Route, TokenRole};
 use crate::request::inline_schema;
 use crate::responses::{
-    CanStopDoc, ErrorDoc, HistoryDoc, HistoryEntry, NodeList, OperationList, PartitionList, WindowsDoc,
+    AlarmsDoc, CanStopDoc, ErrorDoc, HistoryDoc, HistoryEntry, NodeList, OperationList, PartitionList, WindowsDoc,
 };
 
 /// The name, JSON type and description of a query parameter.
@@ -40,6 +40,15 @@ pub const WINDOWS: &[Parameter] = &[
     ("cursor", "string", "The `next` value of the previous page."),
     ("closed", "integer", "Also return this many closed windows per series, at most 100. Needs `device`."),
 ];
+pub const ALARMS: &[Parameter] = &[
+    ("alarm", "string", "Only the rule of this name."),
+    ("device", "string", "Only this device."),
+    ("metric", "string", "Only this metric."),
+    PARTITION,
+    MAX_AGE,
+    ("limit", "integer", "The approximate number of alarms on a page, if lower than the node's limit."),
+    ("cursor", "string", "The `next` value of the previous page."),
+];
 
 const PREFLIGHT_PATH: &str = "/v1/preflight/{action}";
 
@@ -68,6 +77,7 @@ fn get_routes(schemas: &mut SchemaGenerator) -> Vec<(&'static str, &'static [Par
         ("/v1/history", HISTORY, content::<HistoryDoc<HistoryEntry>>(schemas), "Outages, promotions and incidents."),
         ("/v1/events", &[], media("text/event-stream"), "Changes as server-sent events. Honors Last-Event-ID."),
         ("/v1/windows", WINDOWS, content::<WindowsDoc>(schemas), "Open windows from this node's replicas."),
+        ("/v1/alarms", ALARMS, content::<AlarmsDoc>(schemas), "Open alarms from this node's replicas."),
         ("/v1/operations", &[], content::<OperationList>(schemas), "Recent operations, newest first."),
         ("/v1/operations/{id}", WAIT, content::<Operation>(schemas), "One operation."),
         ("/v1/can-stop/{slot}", &[], content::<CanStopDoc>(schemas), "Whether these comma-separated nodes can stop."),

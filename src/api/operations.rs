@@ -363,11 +363,14 @@ impl Request for Configure {
     }
 }
 
-/// Start consuming partitions that were added to the input topic.
+/// Start consuming partitions or topics that were added to the input.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct AdoptPartitions {
-    /// The new number of partitions. Default: the partition count of the input topic.
+    /// The new number of partitions. Default: the number of input partitions.
     pub count: Option<u32>,
+    /// With several input topics: what each partition reads, the existing ones first. Default: the numbering that the nodes propose.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub inputs: Vec<hotspare_types::InputPartition>,
 }
 
 impl Request for AdoptPartitions {
@@ -375,9 +378,11 @@ impl Request for AdoptPartitions {
     const ROLE: TokenRole = TokenRole::Admin;
 
     fn resolve(self, view: &View) -> Result<OperationKind, String> {
-        let count = self.count.or(view.partitions_of_input);
+        let inputs = if self.inputs.is_empty() { view.proposed_inputs().to_vec() } else { self.inputs };
+        let listed = u32::try_from(inputs.len()).ok().filter(|count| *count > 0);
+        let count = self.count.or(listed).or(view.partitions_of_input);
         let count = count.ok_or("the partition count of the input is not known yet; set \"count\"")?;
-        Ok(OperationKind::AdoptPartitions { count })
+        Ok(OperationKind::AdoptPartitions { count, inputs })
     }
 }
 

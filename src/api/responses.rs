@@ -1,5 +1,7 @@
 //! The response bodies other than the status document.
 
+use std::collections::BTreeMap;
+
 use hotspare_cluster::{HistoryEvent, Incident, Operation, Outage, PartitionPreflight, Standstill};
 use hotspare_types::{Epoch, Offset, PartitionId, Role, Slot};
 use schemars::JsonSchema;
@@ -86,6 +88,9 @@ impl From<HistoryEvent> for HistoryEntry {
 pub struct WindowDoc {
     pub device: String,
     pub metric: String,
+    /// The input topic, if the cluster has several. `partition` is then a partition of that topic.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
     /// The name of the window definition, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub window: Option<String>,
@@ -129,6 +134,47 @@ pub struct PartitionWindows {
     #[schemars(with = "Vec<WindowDoc>")]
     pub closed: Vec<Box<RawValue>>,
     pub as_of: AsOf,
+}
+
+/// An event of the alarm topic.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct AlarmDoc {
+    /// The same in a `raised` event and its `cleared` event.
+    pub id: String,
+    /// The name of the rule.
+    pub alarm: String,
+    /// `raised` or `cleared`.
+    pub state: String,
+    pub reason: String,
+    pub device: String,
+    /// Null for the silence of a whole device.
+    pub metric: Option<String>,
+    /// The input topic, if the cluster has several. `partition` is then a partition of that topic.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
+    pub partition: PartitionId,
+    pub time_ms: i64,
+    /// When the condition or the silence began.
+    pub since_ms: i64,
+    pub raised_ms: i64,
+    pub value: Option<f64>,
+    pub labels: BTreeMap<String, Option<String>>,
+}
+
+/// The response of `/v1/alarms`.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct AlarmsDoc {
+    /// Whether all requested partitions are included.
+    pub complete: bool,
+    /// The requested partitions that this node could not serve.
+    pub missing: Vec<PartitionId>,
+    /// HTTP addresses of nodes that hold the missing partitions.
+    pub elsewhere: Vec<String>,
+    /// The `cursor` of the next page, or null on the last page.
+    pub next: Option<String>,
+    /// The `raised` event of each open alarm.
+    #[schemars(with = "Vec<AlarmDoc>")]
+    pub alarms: Vec<Box<RawValue>>,
 }
 
 /// The commit that a query result reflects.

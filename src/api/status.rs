@@ -63,6 +63,7 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
             .filter(|_| !verdict::is_majority_stopped(view) && !is_kafka_down(view)),
         last_outages,
         readings: readings::readings(view),
+        open_alarms: readings::open_alarms(view),
         settings: snapshot.settings,
         has_quorum: has_quorum(view),
         leader: view.leader.map(|id| member(view, id)),
@@ -188,8 +189,11 @@ fn partition_doc(partition: &PartitionView, snapshot: &Snapshot) -> PartitionDoc
     let report = active.and_then(|node| Some((node, node.report.as_ref()?.replica(partition.partition)?)));
     let standbys: Vec<StandbyDoc> = partition.standbys.iter().map(|id| standby_doc(*id, partition, view)).collect();
     let problem = verdict::standstill(view, partition);
+    let retired = active.and_then(|node| node.report.as_ref()).map_or(&[][..], |report| &report.retired_topics);
     PartitionDoc {
         partition: partition.partition,
+        input: partition.input.clone(),
+        retired: partition.input.as_ref().is_some_and(|input| retired.contains(&input.topic)),
         epoch: partition.epoch,
         state: partition_state(view, partition),
         active: partition.active.map(|id| member(view, id)),

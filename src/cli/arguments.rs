@@ -29,7 +29,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         command: crate::local::LocalArgs,
     },
-    /// Compute the windows of a sample file or of the newest records, without a cluster.
+    /// Compute the windows and alarms of a sample file or of the newest records, without a cluster.
     Try(crate::try_sample::TryArgs),
     /// Write, check or change a configuration.
     Config {
@@ -63,6 +63,13 @@ pub(crate) enum Command {
     },
     /// Show the open windows of a device.
     Windows(crate::windows::WindowsArgs),
+    /// Show the open alarms, and follow their events.
+    Alarms {
+        #[command(flatten)]
+        config: ConfigArguments,
+        #[command(flatten)]
+        command: crate::alarms::AlarmsArgs,
+    },
     /// Show the state of the cluster.
     Status(crate::status::StatusArgs),
     /// List the members of the Raft group.
@@ -105,7 +112,7 @@ pub(crate) enum Command {
     },
     /// Show outages, promotions, incidents and changes of settings, newest first.
     History(crate::history::HistoryArgs),
-    /// Recompute all windows from the input and compare them with the published windows.
+    /// Recompute all windows and alarms from the input, and compare them with the published ones.
     Verify(crate::verify::VerifyArgs),
     /// Compute the windows of a time range again from the input, into a file or another topic.
     Recompute {
@@ -152,11 +159,11 @@ pub(crate) enum ConfigCommand {
         #[command(flatten)]
         command: crate::config_check::CheckArgs,
     },
-    /// Print [input], [window] and [output] of the running cluster as TOML.
+    /// Print [input], [window], [output] and [[alarm]] of the running cluster as TOML.
     Show(ConfigArguments),
-    /// Compare [input], [window] and [output] with the settings of the running cluster. Exits with 3 if they differ.
+    /// Compare [input], [window], [output] and [[alarm]] with the settings of the running cluster. Exits with 3 if they differ.
     Diff(ConfigArguments),
-    /// Apply [input], [window] and [output] to the running cluster. Refuses changes that are incompatible with its
+    /// Apply [input], [window], [output] and [[alarm]] to the running cluster. Refuses changes that are incompatible with its
     /// state.
     Apply {
         #[command(flatten)]

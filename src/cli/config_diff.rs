@@ -7,7 +7,10 @@ use hotspare_api::client::Client;
 use hotspare_api::responses::OperationList;
 use hotspare_cluster::Operation;
 use hotspare_config::Config;
-use hotspare_node::maintenance::settings::{Comparison, differences, in_effect, plan_apply, read_settings};
+use hotspare_node::maintenance::settings::{
+    Comparison, create_alarm_topic, differences, in_effect, plan_apply, read_settings,
+};
+use hotspare_windows::settings::InputSection;
 
 use crate::failure::{CommandResult, Failure};
 use crate::operate::OperationArgs;
@@ -56,12 +59,13 @@ pub(crate) fn apply(
     err: &mut dyn Write,
     confirm: impl Fn(&str) -> bool,
 ) -> CommandResult {
-    let Some(cluster) = read_settings(config)?.outdated()? else {
+    let outdated = read_settings(config)?.outdated()?;
+    let Some(cluster) = outdated.first() else {
         writeln!(out, "nothing to change: the cluster has these settings")?;
         return Ok(Exit::Done);
     };
-    out.write_all(render(&differences(&cluster, config.semantics())).as_bytes())?;
-    let request = plan_apply(config, &cluster)?;
+    out.write_all(render(&differences(cluster, config.semantics())).as_bytes())?;
+    let request = plan_apply(config, &outdated)?;
     if let Some(Operation { id, by, at, .. }) = replacement(config, args) {
         writeln!(
             err,
@@ -72,7 +76,15 @@ pub(crate) fn apply(
             return Err(Failure::Refused("nothing was changed".to_owned()));
         }
     }
-    args.submit(&request, out, err)
+    if !args.dry_run {
+        create_alarm_topic(config)?;
+    }
+    let exit = args.submit(&request, out, err)?;
+    let selection = |input: &InputSection| (input.topics.clone(), input.topic_pattern.clone());
+    if exit != Exit::Done || args.dry_run || selection(&cluster.input_section()) == selection(&config.input) {
+        return Ok(exit);
+    }
+    crate::topics::adopt(config, &args.next_request(), out, err)
 }
 
 /// The operation that has replaced the settings of this file, if any. The submission reports an unreachable cluster.

@@ -10,7 +10,7 @@ use hotspare_kafka::{Admin, ClusterDescription};
 use hotspare_readings::{Format, SchemaSection};
 use hotspare_types::text_file;
 use hotspare_validation::sample::Source;
-use hotspare_windows::proposal::propose;
+use hotspare_windows::proposal::{combine, propose};
 use serde_json::Value;
 
 use crate::failure::{CommandResult, Failure};
@@ -26,9 +26,9 @@ pub(crate) struct InitArgs {
     /// A sample file: one payload per line, one JSON document, CSV, or the output of `kcat -J`. Default: the input topic.
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
-    /// The input topic [default: the one in --config, otherwise readings].
+    /// The input topic [default: the one in --config, otherwise readings]. Repeat it to sample several topics.
     #[arg(long)]
-    topic: Option<String>,
+    topic: Vec<String>,
     /// How many of the topic's newest records to read.
     #[arg(long, value_name = "N", default_value_t = 1000, conflicts_with = "from")]
     max_records: u32,
@@ -50,14 +50,19 @@ pub(crate) struct InitArgs {
 }
 
 pub(crate) fn run(args: &InitArgs, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
-    let settings = settings(args).map_err(|error| Failure::new(Exit::Usage, error))?;
+    let mut settings = settings(args).map_err(|error| Failure::new(Exit::Usage, error))?;
     let source = args.from.as_deref().map_or(Source::Topic { records_max: args.max_records }, Source::File);
-    let (mut sample, notes) = source.collect(&settings).map_err(Failure::other)?;
-    sample.schema_files = schema_files(args).map_err(|error| Failure::new(Exit::Usage, error))?;
-    notes.iter().try_for_each(|note| writeln!(err, "{note}"))?;
-    let topic = &settings.input.topic;
-    let name = args.from.as_ref().map_or_else(|| format!("topic \"{topic}\""), |path| path.display().to_string());
-    let text = propose(&sample, topic).map_err(|error| Failure::other(format!("{name}: {error}")))?;
+    let mut proposals = Vec::new();
+    for topic in topics(args, &settings) {
+        settings.input.topic.clone_from(&topic);
+        let (mut sample, notes) = source.collect(&settings).map_err(Failure::other)?;
+        sample.schema_files = schema_files(args).map_err(|error| Failure::new(Exit::Usage, error))?;
+        notes.iter().try_for_each(|note| writeln!(err, "{note}"))?;
+        let name = args.from.as_ref().map_or_else(|| format!("topic \"{topic}\""), |path| path.display().to_string());
+        let text = propose(&sample, &topic).map_err(|error| Failure::other(format!("{name}: {error}")))?;
+        proposals.push((topic, text));
+    }
+    let text = combine(&proposals);
     if let Some(name) = &args.cluster {
         return whole_file(name, &text, args, &settings, out, err);
     }
@@ -113,7 +118,7 @@ fn whole_file(
     }
     text += &format!("\n{input}");
     if !input.contains("\n[window]") {
-        text += "\n[window]\nsize = \"1h\"\ngrace = \"5m\"   # for how long a window takes late readings\n";
+        text += "\n[window]\nsize = \"1h\"\ngrace = \"5m\"   # how long a window accepts late readings\n";
     }
     text += "\n[output]\nemit = \"changes\"   # every change of a window; \"final\" publishes each window once, after its grace\n";
     hotspare_config::check_text(&text).map_err(|errors| Failure::new(Exit::Usage, errors))?;
@@ -158,8 +163,13 @@ fn settings(args: &InitArgs) -> Result<Sections, String> {
     if args.kafka.is_given() || settings.kafka.servers().is_empty() {
         settings.kafka = args.kafka.section()?;
     }
-    if args.topic.is_some() || settings.input.topic.is_empty() {
-        settings.input.topic = args.topic.clone().unwrap_or_else(|| "readings".to_owned());
-    }
     Ok(settings)
+}
+
+fn topics(args: &InitArgs, settings: &Sections) -> Vec<String> {
+    let only = Some(settings.input.topic.as_str()).filter(|topic| !topic.is_empty()).unwrap_or("readings");
+    [&args.topic, &settings.input.topics]
+        .into_iter()
+        .find(|it| !it.is_empty())
+        .map_or_else(|| vec![only.to_owned()], Vec::clone)
 }

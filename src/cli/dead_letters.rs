@@ -102,7 +102,8 @@ fn show_letter(letter: &Letter, out: &mut dyn Write) -> io::Result<()> {
     let part = |label, text: &Option<String>| {
         text.as_ref().map_or_else(String::new, |text| format!("{label}{}", one_line(text)))
     };
-    let Letter { at, partition, offset, key, value, readings } = letter;
+    let Letter { at, topic, partition, offset, key, value, readings } = letter;
+    let partition = topic.as_ref().map_or_else(|| partition.to_string(), |topic| format!("{topic}-{partition}"));
     writeln!(out, "{at}  partition {partition}  input offset {offset}{}{}", part("  key ", key), part("\n  ", value))?;
     for reading in readings.iter().take(READINGS_SHOWN_MAX) {
         let parts =

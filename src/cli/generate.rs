@@ -149,6 +149,12 @@ fn job(args: &GenerateArgs) -> Result<Job, String> {
             Some(hotspare_validation::librdkafka::load_config(path, &[]).map_err(|errors| errors.to_string())?)
         }
     };
+    let of_topic = |config: Config| match &args.topic {
+        _ if !config.input.has_several_topics() => Ok(config),
+        Some(topic) => config.for_input(&hotspare_types::InputPartition::new(topic, 0)),
+        None => Err("the configuration has several input topics; choose one with --topic".to_owned()),
+    };
+    let config = config.map(of_topic).transpose()?;
     let mut options = options(args, config.as_ref())?;
     options.duration = args.duration.map(Timespan::get);
     options.ledger.clone_from(&args.ledger);

@@ -6,7 +6,7 @@ use clap::Command;
 
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Set up", &["config", "try", "topics", "local", "node", "completions"]),
-    ("Observe", &["status", "outputs", "windows", "dead-letters", "history", "members"]),
+    ("Observe", &["status", "outputs", "windows", "alarms", "dead-letters", "history", "members"]),
     ("Test", &["demo", "generate", "drill", "verify"]),
     ("Move partitions", &["switchover", "failover", "drain", "undrain", "pause", "resume"]),
     ("Change the cluster", &["can-stop", "upgrade", "adopt-partitions", "remove", "replace", "join"]),
@@ -34,6 +34,8 @@ hotspare status --check --server http://node-1:7401,http://node-2:7401
 hotspare outputs --config hotspare.toml --follow
 hotspare outputs --device meter-17 -n 10
 hotspare windows meter-17 --metric energy
+hotspare alarms --device freezer-7
+hotspare alarms --follow --config hotspare.toml -o json
 hotspare dead-letters --config hotspare.toml --since 1h
 hotspare dead-letters --device meter-17 --reason late -n 100 -o json
 hotspare history -v

@@ -1,5 +1,6 @@
 //! The `hotspare` command: parses arguments, calls the other crates and prints the results.
 
+mod alarms;
 mod arguments;
 mod config_arguments;
 mod config_check;
@@ -71,6 +72,9 @@ fn run(command: Command, mut parser: clap::Command, out: &mut dyn Write, err: &m
             ConfigCommand::Apply { config, common } => config_diff::apply(&config.load()?, &common, out, err, confirm),
         },
         Command::Windows(args) => windows::run(&args, out, err),
+        Command::Alarms { config, command } => {
+            alarms::run(&command, command.follow.then(|| config.load()).transpose()?.as_ref(), out, err)
+        }
         Command::Status(args) => status::run(&args, out, err),
         Command::Members(args) => members::run(&args, out),
         Command::History(args) => history::run(&args, out),

@@ -39,6 +39,11 @@ pub(crate) struct OperationArgs {
 }
 
 impl OperationArgs {
+    /// The flags for a second operation of the same command.
+    pub(crate) fn next_request(&self) -> Self {
+        Self { request_id: self.request_id.as_ref().map(|id| format!("{id}-2")), ..self.clone() }
+    }
+
     pub(crate) fn submit<R: Request>(&self, request: &R, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
         self.post(R::PATH, &request.body(&self.reason, self.dry_run), out, err)
     }

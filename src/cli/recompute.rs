@@ -42,8 +42,8 @@ pub(crate) fn run(args: RecomputeArgs, config: &Config, err: &mut dyn Write) -> 
     if from >= to {
         return Err(Failure::new(Exit::Usage, format!("--from {from} must be before --to {to}")));
     }
-    let own = [&config.input.topic, config.topics.output(), config.topics.changelog(), config.topics.dead_letters()];
-    if let Some(topic) = topic.as_deref().filter(|topic| own.contains(topic)) {
+    let is_input = config.input.selector();
+    if let Some(topic) = topic.as_deref().filter(|topic| is_input(topic) || config.is_own_topic(topic)) {
         let why = format!(
             "refused: the cluster uses the topic \"{topic}\". Repair: name another topic, such as \"{topic}-corrected\""
         );
@@ -78,7 +78,7 @@ pub(crate) fn run(args: RecomputeArgs, config: &Config, err: &mut dyn Write) -> 
         "readings in all input that was read: {counted} counted, {late} late, {missing} missing, {rejected} rejected"
     )?;
     for (count, note) in [
-        (late, "late readings did not count; a longer grace takes them, such as --set window.grace=1d"),
+        (late, "late readings were not counted; to include them, use a longer grace, such as --set window.grace=1d"),
         (still_open, "of these windows have ended, but a reading that is still to come could change them"),
         (unfinished, "windows were left out because they have not ended"),
     ] {

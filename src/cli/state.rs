@@ -168,7 +168,12 @@ fn execute(plan: Plan, log: &KafkaLog, config: &Config, out: &mut dyn Write) -> 
 fn resume_at(args: &ImportArgs, config: &Config) -> Result<ResumeAt, BackupError> {
     let with_offsets = |group: &String| {
         let admin = config.kafka_admin();
-        admin.group_offsets(group, &config.input.topic).map(|offsets| (group.clone(), offsets))
+        let mut all = std::collections::BTreeMap::new();
+        for topic in config.find_inputs(&config.input, |names| admin.list_topics(names))?.keys() {
+            let offsets = admin.group_offsets(group, topic)?.into_iter();
+            all.extend(offsets.map(|(number, offset)| (hotspare_types::InputPartition::new(topic, number.0), offset)));
+        }
+        Ok::<_, hotspare_kafka::LogError>((group.clone(), all))
     };
     Ok(ResumeAt {
         offsets: args.offsets.iter().copied().collect(),
@@ -201,7 +206,8 @@ pub(crate) fn inspect(path: &Path, out: &mut dyn Write) -> CommandResult {
     for partition in manifest.without_fingerprint() {
         writeln!(
             out,
-            "note: the input had no consumed record of partition {partition}; an import for another topic may need --offsets"
+            "note: the input topic held no consumed record of partition {partition} at export; an import for another \
+             topic may need --offsets"
         )?;
     }
     show_files(&files, out)

@@ -3,12 +3,16 @@
 use std::io::{self, Write};
 
 use hotspare_api::Exit;
+use hotspare_api::client::Client;
+use hotspare_api::document::StatusDoc;
 use hotspare_api::operations::{AdoptPartitions, parse_partition};
 use hotspare_config::Config;
 use hotspare_kafka::KafkaLog;
 use hotspare_node::maintenance::amend::{self, Goal};
 use hotspare_node::maintenance::{self, MaintenanceError};
-use hotspare_node::topics::{ClusterDescription, RepairPlan, Severity, TopicProblem, create, ensure, repair, wanted};
+use hotspare_node::topics::{
+    ClusterDescription, RepairPlan, Severity, TopicProblem, TopicSpec, create, ensure, repair,
+};
 use hotspare_types::{InputPosition, PartitionId};
 
 use crate::failure::{CommandResult, Failure};
@@ -86,7 +90,7 @@ pub(crate) fn run(
                 Ok(problem) => ready.problems.extend(problem),
                 Err(error) => writeln!(out, "warning: cannot tell which cluster the changelog belongs to: {error}")?,
             }
-            Ok(report(config, &ready.found, &ready.problems, out)?)
+            Ok(report(&ready.wanted, &ready.found, &ready.problems, out)?)
         }
         TopicsCommand::Create { dry_run } => run_create(config, *dry_run, out),
         TopicsCommand::Repair { name } => run_repair(config, name, out, confirm),
@@ -112,7 +116,7 @@ fn run_amend(
     confirm: Confirm<'_>,
 ) -> CommandResult {
     let log = KafkaLog::new(config.kafka_options())?;
-    let amendments = amend::plan(&log, goal, &args.partition)?;
+    let amendments = amend::plan(&log, config, goal, &args.partition)?;
     if amendments.is_empty() {
         writeln!(out, "nothing to change: the changelog already matches")?;
         return Ok(Exit::Done);
@@ -141,8 +145,7 @@ fn run_amend(
 fn run_create(config: &Config, dry_run: bool, out: &mut dyn Write) -> CommandResult {
     let (created, ready) = if dry_run {
         let ready = ensure(config, false)?;
-        let all_wanted = wanted(config, ready.input_partitions(config));
-        (create(config, &all_wanted, &ready.found, true)?, ready)
+        (create(config, &ready.wanted, &ready.found, true)?, ready)
     } else {
         let ready = ensure(config, true)?;
         (ready.created.clone(), ready)
@@ -156,7 +159,7 @@ fn run_create(config: &Config, dry_run: bool, out: &mut dyn Write) -> CommandRes
     let is_planned =
         |problem: &TopicProblem| problem.setting == "exists" && created.iter().any(|c| c.name == problem.topic);
     let left: Vec<TopicProblem> = ready.problems.iter().filter(|problem| !is_planned(problem)).cloned().collect();
-    Ok(report(config, &ready.found, &left, out)?)
+    Ok(report(&ready.wanted, &ready.found, &left, out)?)
 }
 
 fn run_repair(config: &Config, name: &str, out: &mut dyn Write, confirm: Confirm<'_>) -> CommandResult {
@@ -165,7 +168,7 @@ fn run_repair(config: &Config, name: &str, out: &mut dyn Write, confirm: Confirm
     if plan.settings.is_empty() && plan.partitions.is_none() {
         ready.problems.retain(|problem| problem.topic == name);
         writeln!(out, "this command has nothing to repair")?;
-        return Ok(report(config, &ready.found, &ready.problems, out)?);
+        return Ok(report(&ready.wanted, &ready.found, &ready.problems, out)?);
     }
     print_plan(&plan, out)?;
     if !confirm(&format!("Apply these changes to {role} \"{name}\"?")) {
@@ -176,19 +179,30 @@ fn run_repair(config: &Config, name: &str, out: &mut dyn Write, confirm: Confirm
     Ok(Exit::Done)
 }
 
-/// Grows the cluster's topics to the partition count of the input, then asks the cluster to use the new partitions.
+/// Grows the cluster's topics to the number of input partitions, then asks the cluster to use the new partitions.
 pub(crate) fn adopt(config: &Config, args: &OperationArgs, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
-    let (count, plans) = maintenance::repair::plan_adoption(config).map_err(|error| match error {
+    let assigned = || {
+        let status = Client::new(&args.client).get("/v1/status").and_then(|reply| reply.document::<StatusDoc>());
+        let status = status.map_err(|error| MaintenanceError::Refused(error.to_string()))?;
+        Ok(status.partitions.into_iter().map(|partition| partition.input).collect())
+    };
+    let log = KafkaLog::new(config.kafka_options())?;
+    let plan = maintenance::adoption::plan(&log, config, assigned).map_err(|error| match error {
         MaintenanceError::Topics(error) => Failure::new(Exit::Unreachable, error),
         other => other.into(),
     })?;
-    for plan in &plans {
+    plan.notes.iter().try_for_each(|note| writeln!(err, "left out: {note}"))?;
+    if plan.is_done {
+        writeln!(err, "the cluster reads all partitions of its topics")?;
+        return Ok(Exit::Done);
+    }
+    for plan in &plan.repairs {
         print_plan(plan, out)?;
         if !args.dry_run {
             repair(config, plan).map_err(|error| Failure::new(Exit::Refused, error))?;
         }
     }
-    args.submit(&AdoptPartitions { count: Some(count) }, out, err)
+    args.submit(&AdoptPartitions { count: Some(plan.count), inputs: plan.inputs }, out, err)
 }
 
 fn print_plan(plan: &RepairPlan, out: &mut dyn Write) -> io::Result<()> {
@@ -200,19 +214,19 @@ fn print_plan(plan: &RepairPlan, out: &mut dyn Write) -> io::Result<()> {
 
 /// Prints a table of the topics, followed by their problems.
 fn report(
-    config: &Config,
+    wanted: &[TopicSpec],
     found: &ClusterDescription,
     problems: &[TopicProblem],
     out: &mut dyn Write,
 ) -> io::Result<Exit> {
     let columns = ["TOPIC", "ROLE", "PARTITIONS", "REPLICAS", "STATE"].map(|title| (title, Align::Left));
     let mut rows = Vec::new();
-    for wanted in wanted(config, None) {
+    for wanted in wanted {
         let (fatal, warnings) = count(problems, &wanted.name);
         let topic = found.topics.get(&wanted.name);
         let number = |number: Option<u32>| number.map_or("-".to_owned(), |number| number.to_string());
         let state = match (topic, fatal, warnings) {
-            (None, 0, _) => "to be created".to_owned(),
+            (None, 0, 0) => "to be created".to_owned(),
             (None, ..) => "missing".to_owned(),
             (_, 0, 0) => "ok".to_owned(),
             (_, 0, warnings) => format!("{warnings} warning{}", plural(warnings)),
@@ -220,7 +234,7 @@ fn report(
         };
         let role = wanted.role.to_string().trim_end_matches(" topic").to_owned();
         rows.push(vec![
-            wanted.name,
+            wanted.name.clone(),
             role,
             number(topic.map(|topic| topic.partitions)),
             number(topic.map(|topic| topic.replication_factor)),

@@ -10,7 +10,7 @@ use crate::failure::{CommandResult, Failure};
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct TryArgs {
-    /// The configuration file. Only [input], [window], [output], [kafka] and [schema_registry] are used.
+    /// The configuration file. Only [input], [window], [output], [[alarm]], [kafka] and [schema_registry] are used.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
     /// Show the outcome of each reading and the reason for it.
@@ -23,10 +23,14 @@ pub(crate) struct TryArgs {
     /// p is the partition, o the offset, and body the position in the record. Next come the decoded values and their
     /// sources. The last part is the outcome with its reason: `counted: in [START, END)`, `late`, `missing`, `duplicate`,
     /// `null_record` or `rejected REASON`. Times are milliseconds since 1970. Long texts are cut after 120 characters.
+    /// Notes on alarms follow, including the events that log time has caused since the last reading.
     #[arg(long, verbatim_doc_comment)]
     explain: bool,
     /// A sample file: one payload per line, one JSON array, CSV, or the output of `kcat -J`. Default: the input topic.
     records: Option<PathBuf>,
+    /// With several input topics: the one whose settings apply, and which is sampled.
+    #[arg(long, value_name = "NAME")]
+    topic: Option<String>,
     /// How many of the topic's newest records to read.
     #[arg(long, value_name = "N", default_value_t = 1000, conflicts_with = "records")]
     max_records: u32,
@@ -36,7 +40,7 @@ pub(crate) fn run(args: &TryArgs, err: &mut dyn Write) -> CommandResult {
     let mut out = io::BufWriter::new(io::stdout().lock());
     let source = args.records.as_deref().map_or(Source::Topic { records_max: args.max_records }, Source::File);
     let run = if args.explain { sample::explain } else { sample::run };
-    let report = run(&args.config, source, &mut out).map_err(Failure::other)?;
+    let report = run(&args.config, args.topic.as_deref(), source, &mut out).map_err(Failure::other)?;
     out.flush()?;
     let warnings = report.warnings.iter().map(|warning| format!("warning: {warning}"));
     for line in report.notes.into_iter().chain(report.summary).chain(warnings) {

@@ -32,6 +32,8 @@ pub(crate) enum Part {
     Changelog,
     /// The dead-letter topic.
     DeadLetters,
+    /// The alarm topic, if the cluster has alarms.
+    Alarms,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -60,7 +62,7 @@ pub(crate) struct VerifyArgs {
     #[arg(long, value_name = "DIR")]
     pub states: Option<PathBuf>,
     /// Topics to compare with the recomputed results.
-    #[arg(long, value_enum, value_delimiter = ',', default_value = "output,changelog,dead-letters")]
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "output,changelog,dead-letters,alarms")]
     pub against: Vec<Part>,
     /// Format of the result.
     #[arg(short, long, value_enum, default_value = "table")]
@@ -100,6 +102,7 @@ impl VerifyArgs {
                 output: has(Part::Output),
                 changelog: has(Part::Changelog),
                 dead_letters: has(Part::DeadLetters),
+                alarms: has(Part::Alarms),
             },
             catch_up_timeout: CATCH_UP_TIMEOUT,
             ..Options::default()
@@ -149,6 +152,7 @@ fn exit_code(error: &VerifyError) -> Exit {
     match error {
         VerifyError::Log { .. } | VerifyError::Stalled { .. } => Exit::Unreachable,
         VerifyError::NoTopic(_)
+        | VerifyError::NoCommit(_)
         | VerifyError::NoPartition { .. }
         | VerifyError::OtherSemantics { .. }
         | VerifyError::State { .. }
@@ -191,7 +195,10 @@ mod tests {
         let options = args.options();
         assert_eq!((options.from, options.to), (Some(Offset(7)), Some(Offset(9))));
         assert_eq!(options.partitions, Some(vec![PartitionId(3)]));
-        assert_eq!(options.against, ComparedTopics { output: true, changelog: false, dead_letters: true });
+        assert_eq!(
+            options.against,
+            ComparedTopics { output: true, changelog: false, dead_letters: true, alarms: false }
+        );
         for wrong in [["--from", "now"], ["--to", "-1"], ["--against", "input"]] {
             assert!(parse(&wrong).is_err(), "{wrong:?}");
         }

@@ -1,8 +1,10 @@
 //! Converts the configuration into the options of the Kafka client.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hotspare_kafka::{Admin, ClientKind, KafkaOptions, PropertySource, TopicNames};
+use hotspare_kafka::{Admin, ClientKind, InputMap, KafkaOptions, LogError, PropertySource, TopicNames};
+use hotspare_windows::settings::InputSection;
 
 use crate::{KafkaSection, Sections};
 
@@ -47,13 +49,35 @@ impl Sections {
         Admin::new(&self.kafka.clients(&self.cluster.name), self.kafka.operation_timeout.get())
     }
 
+    /// Whether the cluster writes to this topic, or would with alarms.
+    #[must_use]
+    pub fn is_own_topic(&self, topic: &str) -> bool {
+        [self.topics.changelog(), self.topics.output(), self.topics.dead_letters(), &self.topics.alarms]
+            .contains(&topic)
+    }
+
+    /// The partition counts of the topics that `input` selects among those that `list` finds.
+    pub fn find_inputs(
+        &self,
+        input: &InputSection,
+        list: impl FnOnce(Option<&[&str]>) -> Result<BTreeMap<String, u32>, LogError>,
+    ) -> Result<BTreeMap<String, u32>, LogError> {
+        let names: Vec<_> =
+            input.topics.iter().chain([&input.topic]).map(String::as_str).filter(|it| !it.is_empty()).collect();
+        let (mut found, is_selected) = (list(input.topic_pattern.is_none().then_some(&names[..]))?, input.selector());
+        found.retain(|topic, _| is_selected(topic) && (names.contains(&topic.as_str()) || !self.is_own_topic(topic)));
+        Ok(found)
+    }
+
     #[must_use]
     pub fn topic_names(&self) -> TopicNames {
         TopicNames {
             input: self.input.topic.clone(),
+            inputs: InputMap::default(),
             changelog: self.topics.changelog().to_owned(),
             output: self.topics.output().to_owned(),
             dead_letters: self.topics.dead_letters().to_owned(),
+            alarms: self.topics.alarms.clone(),
         }
     }
 }

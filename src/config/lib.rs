@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 pub use error::{ConfigError, ConfigErrors, Origin};
 pub use hotspare_types::units::{ByteSize, Timespan, UnitError};
-use hotspare_types::{PartitionId, text_file};
+use hotspare_types::{InputPartition, PartitionId, text_file};
 use hotspare_windows::settings::Semantics;
 pub use rules::PropertyValidator;
 pub use sections::{KafkaSection, Properties, Property, SecretError, Sections};
@@ -86,6 +86,18 @@ impl Config {
     #[must_use]
     pub fn with_semantics(&self, semantics: Arc<Semantics>) -> Self {
         Self { semantics, ..self.clone() }
+    }
+
+    /// A copy with the settings of one partition, whose `[input]` has that partition's topic alone.
+    #[must_use]
+    pub fn for_partition(&self, semantics: Arc<Semantics>) -> Self {
+        let input = semantics.input_section().for_topic(semantics.topic()).unwrap_or_else(|_| self.input.clone());
+        Self { sections: Sections { input, ..self.sections.clone() }, ..self.with_semantics(semantics) }
+    }
+
+    /// Like [`Self::for_partition`], with the configured settings. An error says why they do not apply to this input.
+    pub fn for_input(&self, input: &InputPartition) -> Result<Self, String> {
+        self.semantics.for_input(input).map(|semantics| self.for_partition(semantics))
     }
 
     /// What a command in a message must end with to use the same file: ` --config FILE`, quoted for a shell, or nothing.
@@ -160,7 +172,10 @@ impl Config {
             drill: Drill { enabled: self.drill.enabled, probe: self.drill.probe },
         };
         // Serialising plain structs to memory does not fail; if it ever did, all nodes would still agree.
-        xxhash_rust::xxh3::xxh3_64(&serde_json::to_vec(&settings).unwrap_or_default())
+        let text = serde_json::to_string(&settings).unwrap_or_default();
+        // Older versions have no alarm topic, and must compute the same hash unless it is named.
+        let default_alarm_topic = format!(",\"alarms\":\"{}-alarms\"", self.cluster.name);
+        xxhash_rust::xxh3::xxh3_64(text.replace(&default_alarm_topic, "").as_bytes())
     }
 }
 
@@ -240,14 +255,15 @@ fn load_text(
     fill_derived_defaults(&mut sections, env);
 
     let loaded = sections.input.load_schemas(path);
-    let semantics = loaded.and_then(|()| Semantics::compile(&sections.input, &sections.window, &sections.output));
+    let semantics =
+        loaded.and_then(|()| Semantics::compile(&sections.input, &sections.window, &sections.output, &sections.alarm));
     let mut found = Vec::new();
     for rule in rules::check(&sections, validator) {
         let keys = std::iter::once(&rule.key).chain(&rule.other_key);
         let origin = keys.map(|key| sources.origin_of(key)).find(|origin| *origin != Origin::Default);
         found.push(ConfigError { origin: origin.unwrap_or(Origin::Default), key: rule.key, message: rule.message });
     }
-    if semantics.as_ref().is_ok_and(|it| it.input().uses_registry()) && sections.schema_registry.url.is_empty() {
+    if semantics.as_ref().is_ok_and(uses_registry) && sections.schema_registry.url.is_empty() {
         let message = "is required for this input, unless [input.schema] names schema files".to_owned();
         found.push(ConfigError { origin: Origin::Default, key: "schema_registry.url".to_owned(), message });
     }
@@ -266,6 +282,16 @@ fn load_text(
         }
         _ => Err(errors),
     }
+}
+
+fn uses_registry(semantics: &Semantics) -> bool {
+    let (all, input) = (Arc::new(semantics.clone()), semantics.input_section());
+    let mut each = input
+        .topics
+        .iter()
+        .chain(input.overrides.keys())
+        .filter_map(|it| all.for_input(&InputPartition::new(it, 0)).ok());
+    semantics.input().uses_registry() || each.any(|settings| settings.input().uses_registry())
 }
 
 fn set_from_env<'a>(sources: &mut Sources<'a>, env: &'a [(String, String)]) {
@@ -320,6 +346,7 @@ fn fill_derived_defaults(sections: &mut Sections, env: &[(String, String)]) {
     or(&mut topics.changelog, format!("{}-changelog", cluster.name));
     or(&mut topics.output, format!("{}-windows", cluster.name));
     or(&mut topics.dead_letters, format!("{}-dead-letters", cluster.name));
+    or(&mut topics.alarms, format!("{}-alarms", cluster.name));
     or(&mut kafka.group_id, cluster.name.clone());
     or(&mut node.slot, host_name(env));
     or(&mut node.zone, node.zones.get(&node.slot).cloned().unwrap_or_default());

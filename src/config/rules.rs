@@ -174,9 +174,11 @@ fn topics(sections: &Sections, violations: &mut Violations) {
         ("topics.dead_letters", &topics.dead_letters),
     ];
     let mut taken = vec![("input.topic", &sections.input.topic)];
-    for (key, name) in ours {
-        let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-        if name.len() > 249 || name == "." || name == ".." || !name.bytes().all(is_legal) {
+    taken.extend(sections.input.topics.iter().map(|topic| ("input.topics", topic)));
+    // An existing cluster may already use the default name of the alarm topic for something else.
+    let alarms = (!sections.alarm.is_empty()).then_some(("topics.alarms", &topics.alarms));
+    for (key, name) in ours.into_iter().chain(alarms) {
+        if !hotspare_windows::settings::is_topic_name(name) {
             violations.add(
                 key,
                 format!(

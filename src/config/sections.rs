@@ -10,7 +10,7 @@ mod service;
 
 pub use cluster::{ClusterSection, FailoverSection, Fencing, NodeSection, PeersSection, PlannerSection, RaftSection};
 pub use data::{ActiveSection, CheckpointSection, ReplicationSection, StateSection, TopicsSection};
-use hotspare_windows::settings::{InputSection, OutputSection, WindowsSection};
+use hotspare_windows::settings::{AlarmSection, InputSection, OutputSection, WindowsSection};
 pub(crate) use kafka::RESERVED_PROPERTIES;
 pub use kafka::{KafkaSection, Properties, Property, SecretError};
 pub use registry::SchemaRegistrySection;
@@ -66,6 +66,8 @@ pub struct Sections {
     pub window: WindowsSection,
     /// The content and format of window results.
     pub output: OutputSection,
+    /// Rules that raise and clear alarms.
+    pub alarm: Vec<AlarmSection>,
     /// The active replica of a partition.
     pub active: ActiveSection,
     /// Standby replicas.

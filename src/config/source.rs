@@ -42,7 +42,7 @@ impl<'a> Sources<'a> {
                 let span = error.span().unwrap_or(0..0);
                 let is_duplicate = error.message().contains("duplicate key");
                 let hint = if is_duplicate {
-                    "; an earlier line has it too, so join the two"
+                    "; it is also on an earlier line, so merge the two"
                 } else {
                     quotes_hint(text, span.start)
                 };

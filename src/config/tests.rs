@@ -228,7 +228,7 @@ fn broken_toml_is_reported_with_its_line() {
     let twice = load_with("[cluster]\nname = \"a\"\nname = \"b\"\n", &[], &[]).unwrap_err().to_string();
     assert_eq!(
         twice,
-        "hotspare.toml:3: name: invalid TOML: duplicate key; an earlier line has it too, so join the two"
+        "hotspare.toml:3: name: invalid TOML: duplicate key; it is also on an earlier line, so merge the two"
     );
 }
 
@@ -349,6 +349,9 @@ fn a_duplicate_key_is_named_and_a_flag_may_quote_a_property() {
         crate::parse_tables(Some("a.toml".as_ref()), text, std::iter::empty(), sets, &["kafka"])
     };
     let error = parse("[input]\ntopic = 'a'\n[input]\n", &[]).unwrap_err().to_string();
-    assert!(error.starts_with("a.toml:3: input: invalid TOML: duplicate key; an earlier line"), "{error}");
+    assert!(
+        error.starts_with("a.toml:3: input: invalid TOML: duplicate key; it is also on an earlier line"),
+        "{error}"
+    );
     assert_eq!(parse("", &["kafka.properties.\"bootstrap.servers\"=k:1".to_owned()]).unwrap().kafka.servers(), "k:1");
 }

@@ -104,6 +104,11 @@ impl Admin {
         Ok(block_on(self.brokers.partitions(topic))?)
     }
 
+    /// Like [`Log::list_topics`](crate::Log::list_topics).
+    pub fn list_topics(&self, names: Option<&[&str]>) -> Result<BTreeMap<String, u32>, LogError> {
+        Ok(block_on(self.brokers.list_topics(names))?)
+    }
+
     /// Describes the topics that exist. Never triggers automatic topic creation.
     pub fn find(&self, names: &[&str]) -> Result<ClusterDescription, LogError> {
         let response = block_on(self.brokers.metadata(names))?;

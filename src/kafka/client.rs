@@ -19,11 +19,13 @@ use uuid::Uuid;
 use crate::client::options::KafkaOptions;
 use crate::consumer::read_back::{Sharing, read_back};
 use crate::error::LogError;
-use crate::log::{Chunk, FenceResult, FirstReads, Log, LogIdentity, OffsetSpec, Reader, Topics};
+use crate::log::{
+    Chunk, FenceResult, FirstReads, Log, LogIdentity, OffsetSpec, Reader, Renumbered, Topics, includes_alarms,
+};
 use crate::producer::leaders::EndOffsets;
 use crate::producer::transaction::{TransactionWriter, WRITTEN_TOPICS, is_fence_complete};
 use crate::properties::{ClientKind, ignored_properties};
-use crate::record::Topic;
+use crate::record::{InputMap, Topic};
 use crate::wire::brokers::CoordinatorType;
 use crate::wire::metadata::topic_metadata;
 use crate::wire::offsets::{OffsetLookup, bounds};
@@ -43,8 +45,8 @@ pub struct KafkaLog {
 /// The work of the warm-up task. At most one runs at a time.
 #[derive(Default)]
 struct WarmUp {
-    /// The partitions of the newest request that the task has not begun.
-    wanted: Option<Vec<PartitionId>>,
+    /// The partitions of the newest request that the task has not begun, and whether they have alarms.
+    wanted: Option<(Vec<PartitionId>, bool)>,
     is_running: bool,
 }
 
@@ -84,14 +86,14 @@ impl KafkaLog {
         specs: [OffsetSpec; N],
     ) -> Result<[Offset; N], LogError> {
         let ClientFactory { options, reading, .. } = &*self.clients;
-        Ok(bounds(reading, options.topics.of(topic), partition_index(partition), specs).await?.map(Offset))
+        let (name, number) = options.topics.locate(topic, partition);
+        Ok(bounds(reading, &name, partition_index(number), specs).await?.map(Offset))
     }
 
-    async fn new_writer(&self, partition: PartitionId) -> Result<TransactionWriter, LogError> {
+    async fn new_writer(&self, partition: PartitionId, has_alarms: bool) -> Result<TransactionWriter, LogError> {
         let (options, coordinator) = (&self.clients.options, self.clients.coordinator(partition));
-        let topics = WRITTEN_TOPICS.map(|topic| options.topics.of(topic));
         let (compressor, within) = (options.compressor()?, options.operation_timeout);
-        Ok(TransactionWriter::fence(coordinator, (&topics, partition), compressor, within).await?)
+        Ok(TransactionWriter::fence(coordinator, (&options.topics, has_alarms), partition, compressor, within).await?)
     }
 
     /// Completes a fence. Also returns whether the topics are unchanged.
@@ -106,7 +108,7 @@ impl KafkaLog {
         mut ends: Vec<EndOffsets>,
     ) -> Result<(FenceResult, bool), LogError> {
         for attempt in 0..ABORT_ATTEMPTS {
-            let open = WRITTEN_TOPICS.into_iter().zip(&ends).filter(|(_, end)| end.stable < end.high_watermark);
+            let open = WRITTEN_TOPICS.iter().copied().zip(&ends).filter(|(_, end)| end.stable < end.high_watermark);
             let open: Vec<_> = open.map(|(topic, _)| topic).collect();
             if is_fence_complete(&open, attempt) {
                 let changelog_end = Offset(ends[0].stable);
@@ -128,7 +130,8 @@ impl KafkaLog {
 
     async fn first_reads(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<FirstReads, LogError> {
         let ClientFactory { options, reading, .. } = &*self.clients;
-        let input = [(options.topics.input.as_str(), partition_index(partition))];
+        let (name, number) = options.topics.locate(Topic::Input, partition);
+        let input = [(&*name, partition_index(number))];
         let [start, stable] = [OffsetSpec::Start, OffsetSpec::Stable].map(|it| OffsetLookup::send(reading, &input, it));
         let chunks = read_back(reading, partition_index(partition), &self.named(from), Sharing::Shared).await?;
         let input_bounds = (Offset(start.wait_for_all().await?[0]), Offset(stable.wait_for_all().await?[0]));
@@ -139,7 +142,15 @@ impl KafkaLog {
 #[async_trait]
 impl Topics for KafkaLog {
     fn reader(&self, topic: Topic, _name: &str) -> Result<Box<dyn Reader>, LogError> {
-        Ok(Box::new(self.clients.reader(topic, Uuid::nil())?))
+        Ok(Box::new(self.clients.reader(topic, self.clients.options.topics.of(topic), Uuid::nil())?))
+    }
+
+    fn inputs(&self) -> &InputMap {
+        &self.clients.options.topics.inputs
+    }
+
+    fn input_topic_reader(&self, topic: &str, _name: &str) -> Result<Box<dyn Reader>, LogError> {
+        Ok(Box::new(self.clients.reader(Topic::Input, topic, Uuid::nil())?))
     }
 
     async fn range(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
@@ -156,8 +167,8 @@ impl Topics for KafkaLog {
     fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError> {
         let ClientFactory { options, reading, .. } = &*self.clients;
         let count = block_on(reading.partitions(options.topics.of(topic)))?;
-        if let Some(count) = count.filter(|_| topic == Topic::Input) {
-            options.input_partitions.store(count, Ordering::Relaxed);
+        if let Some(count) = count.filter(|_| matches!(topic, Topic::Input | Topic::Changelog)) {
+            options.input_partitions.fetch_max(count, Ordering::Relaxed);
         }
         Ok(count)
     }
@@ -165,18 +176,23 @@ impl Topics for KafkaLog {
 
 #[async_trait]
 impl Log for KafkaLog {
-    async fn input_reader(&self, _partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
+    async fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
         let ClientFactory { options, reading, .. } = &*self.clients;
-        let cached = reading.cached(&options.topics.input);
+        let (name, number) = options.topics.locate(Topic::Input, partition);
+        let cached = reading.cached(&name);
         let is_fresh = cached.error.is_none() && cached.refreshed_at.is_some_and(|at| at.elapsed() < TOPIC_ID_AGE_MAX);
-        let metadata = if is_fresh { cached } else { reading.refresh(&options.topics.input).await? };
-        Ok(Box::new(self.clients.reader(Topic::Input, metadata.id)?))
+        let metadata = if is_fresh { cached } else { reading.refresh(&name).await? };
+        Ok(Renumbered::wrap(Box::new(self.clients.reader(Topic::Input, &name, metadata.id)?), partition, number))
+    }
+
+    fn list_topics(&self, names: Option<&[&str]>) -> Result<BTreeMap<String, u32>, LogError> {
+        Ok(block_on(self.clients.reading.list_topics(names))?)
     }
 
     async fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
         let ClientFactory { options, reading, .. } = &*self.clients;
-        let named: Vec<_> =
-            partitions.iter().map(|(topic, it)| (options.topics.of(*topic), partition_index(*it))).collect();
+        let located: Vec<_> = partitions.iter().map(|(topic, it)| options.topics.locate(*topic, *it)).collect();
+        let named: Vec<_> = located.iter().map(|(name, number)| (&**name, partition_index(*number))).collect();
         let offsets = OffsetLookup::send(reading, &named, spec).wait().await;
         if offsets.iter().any(Result::is_err) {
             // Let the next lookup find the current leaders. It reports its own errors.
@@ -190,8 +206,8 @@ impl Log for KafkaLog {
         Ok(warm::connect(&self.clients, partition).await?)
     }
 
-    async fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
-        let mut writer = self.new_writer(partition).await?;
+    async fn fence_topics(&self, partition: PartitionId, has_alarms: bool) -> Result<FenceResult, LogError> {
+        let mut writer = self.new_writer(partition, has_alarms).await?;
         let ends = writer.refresh_ends().await?;
         Ok(self.abort_leftovers(partition, writer, ends).await?.0)
     }
@@ -201,7 +217,7 @@ impl Log for KafkaLog {
         partition: PartitionId,
         from: &[(Topic, Offset)],
     ) -> Result<(FenceResult, Option<FirstReads>), LogError> {
-        let mut writer = self.new_writer(partition).await?;
+        let mut writer = self.new_writer(partition, includes_alarms(from)).await?;
         writer.begin_early();
         let (ends, reads) = tokio::join!(writer.refresh_ends(), self.first_reads(partition, from));
         let (fenced, is_unchanged) = self.abort_leftovers(partition, writer, ends?).await?;
@@ -215,13 +231,13 @@ impl Log for KafkaLog {
             return Ok(chunks);
         }
         // The cached leaders or topic ids may be stale.
-        reading.metadata(&WRITTEN_TOPICS.map(|topic| options.topics.of(topic))).await?;
+        reading.metadata(&options.topics.written(includes_alarms(from))).await?;
         read().await
     }
 
-    fn keep_warm(&self, partitions: &[PartitionId]) {
+    fn keep_warm(&self, partitions: &[PartitionId], has_alarms: bool) {
         let mut state = self.warming.lock();
-        state.wanted = Some(partitions.to_vec());
+        state.wanted = Some((partitions.to_vec(), has_alarms));
         if std::mem::replace(&mut state.is_running, true) {
             return;
         }
@@ -232,16 +248,19 @@ impl Log for KafkaLog {
             state.wanted.take()
         };
         task::io().spawn(async move {
-            while let Some(wanted) = next() {
-                warm::maintain(&clients, &wanted).await;
+            while let Some((wanted, has_alarms)) = next() {
+                warm::maintain(&clients, &wanted, has_alarms).await;
             }
         });
     }
 
     fn check_access(&self) -> Result<(), LogError> {
         let ClientFactory { options, reading, writing, .. } = &*self.clients;
-        block_on(reading.check_access(&[Topic::Input, Topic::Changelog].map(|topic| options.topics.of(topic)), false))?;
-        block_on(writing.check_access(&WRITTEN_TOPICS.map(|topic| options.topics.of(topic)), true))?;
+        // One of several input topics stops only its own partitions.
+        let is_one_of_several = options.topics.input.is_empty() || !options.topics.inputs.is_empty();
+        let read = [Topic::Input, Topic::Changelog].map(|topic| options.topics.of(topic));
+        block_on(reading.check_access(&read[usize::from(is_one_of_several)..], false))?;
+        block_on(writing.check_access(&options.topics.written(false), true))?;
         let first = options.transactional_id(PartitionId(0));
         let _coordinator = block_on(writing.find_coordinator(CoordinatorType::Transactions, &first))?;
         Ok(())

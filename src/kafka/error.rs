@@ -76,7 +76,7 @@ pub(super) enum RequestError {
     Unreachable { address: String, source: Arc<io::Error> },
     /// An address from the cluster metadata is unreachable.
     #[error(
-        "no connection to the broker {address}, which is the address that Kafka gives for it: {source}. Repair: that broker's \
+        "cannot connect to the broker at its advertised address {address}: {source}. Repair: that broker's \
          advertised.listeners must name an address that this host reaches"
     )]
     Misadvertised { address: String, source: Arc<io::Error> },

@@ -22,9 +22,9 @@ pub use client::KafkaLog;
 pub use client::options::KafkaOptions;
 pub use error::{CommitError, LOGIN, LogError, forbidden};
 pub use log::{
-    BrokerTime, Chunk, CommitResult, Event, FenceResult, FetchStatus, FirstReads, Log, LogEntry, LogIdentity,
+    BrokerTime, Chunk, CommitResult, Event, FenceResult, FetchStatus, FirstReads, Log, LogEntry, LogIdentity, NoInput,
     ObservedEnd, OffsetSpec, Reader, Sink, Topics, Writer,
 };
 pub use properties::{ClientKind, Properties, PropertySource};
-pub use record::{Message, OwnedRecord, Producer, Record, Topic, TopicNames};
+pub use record::{InputMap, Message, OwnedRecord, Producer, Record, Topic, TopicNames};
 pub use wire::cut::cut;

@@ -1,5 +1,7 @@
 //! The traits through which replicas use Kafka.
 
+mod readers;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
@@ -7,9 +9,11 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use hotspare_system::task::block_on;
 use hotspare_types::{Offset, PartitionId};
+pub use readers::NoInput;
+pub(crate) use readers::Renumbered;
 
 use crate::error::{CommitError, LogError};
-use crate::record::{Message, OwnedRecord, Record, Topic};
+use crate::record::{InputMap, Message, OwnedRecord, Record, Topic};
 
 #[derive(Debug)]
 pub enum Event<'a> {
@@ -123,6 +127,9 @@ pub trait Writer: Send + Sync {
     /// offset after the marker of the last commit to that topic. Sends no request.
     fn end(&self, topic: Topic) -> Offset;
 
+    /// Lets the writer write to the alarm topic too, unless it already does. Fails if the topic is missing or forbidden.
+    async fn add_alarm_topic(&mut self) -> Result<(), LogError>;
+
     /// The longest pause that a broker's quota asked for during the last transaction.
     fn throttle(&self) -> Duration {
         Duration::ZERO
@@ -179,7 +186,22 @@ pub enum OffsetSpec {
 /// Read access to the topics of one hotspare cluster. The methods that are not async block.
 #[async_trait]
 pub trait Topics: Send + Sync {
+    /// For the input, this reads the configured topic by its own numbers; see [`Topics::partition_reader`].
     fn reader(&self, topic: Topic, name: &str) -> Result<Box<dyn Reader>, LogError>;
+
+    /// What each partition reads. All methods that take [`Topic::Input`] and a partition follow it.
+    fn inputs(&self) -> &InputMap;
+
+    /// Reads one of several input topics by its own numbers.
+    fn input_topic_reader(&self, topic: &str, name: &str) -> Result<Box<dyn Reader>, LogError>;
+
+    /// Returns a reader for this partition alone.
+    fn partition_reader(&self, topic: Topic, partition: PartitionId, name: &str) -> Result<Box<dyn Reader>, LogError> {
+        let Some(input) = self.inputs().get(partition).filter(|_| topic == Topic::Input) else {
+            return self.reader(topic, name);
+        };
+        Ok(Renumbered::wrap(self.input_topic_reader(&input.topic, name)?, partition, PartitionId(input.partition)))
+    }
 
     /// The log start offset and the last stable offset.
     async fn range(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError>;
@@ -206,6 +228,9 @@ pub trait Log: Topics {
     /// Returns a reader for an input partition. It knows the id of the topic before its first fetch.
     async fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError>;
 
+    /// The partition counts of these topics, or of all. Topics that are missing or forbidden are left out. Blocks.
+    fn list_topics(&self, names: Option<&[&str]>) -> Result<BTreeMap<String, u32>, LogError>;
+
     /// Looks up one offset of each partition, with one request to each leader and without retries.
     async fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>>;
 
@@ -213,7 +238,12 @@ pub trait Log: Topics {
     async fn prepare(&self, partition: PartitionId) -> Result<(), LogError>;
 
     /// Fences every earlier writer of the partition.
-    async fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError>;
+    async fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
+        self.fence_topics(partition, false).await
+    }
+
+    /// Like [`Log::fence`]. With `has_alarms`, the fence and the writer also cover the alarm topic.
+    async fn fence_topics(&self, partition: PartitionId, has_alarms: bool) -> Result<FenceResult, LogError>;
 
     /// Fences, and then reads back from these offsets, in as few round trips as possible. The caller is expected to commit soon.
     /// Partitions that do this at the same time share their requests, so a chunk may be empty. The reads are left out if they fail.
@@ -222,7 +252,7 @@ pub trait Log: Topics {
         partition: PartitionId,
         from: &[(Topic, Offset)],
     ) -> Result<(FenceResult, Option<FirstReads>), LogError> {
-        let fenced = self.fence(partition).await?;
+        let fenced = self.fence_topics(partition, includes_alarms(from)).await?;
         let reads = async {
             let chunks = self.read_back(partition, from).await.ok()?;
             Some(FirstReads { chunks, input_bounds: self.range(Topic::Input, partition).await.ok()? })
@@ -235,7 +265,7 @@ pub trait Log: Topics {
     async fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError>;
 
     /// Keeps connections open for the partitions that this node may have to take over. Call it every few seconds.
-    fn keep_warm(&self, partitions: &[PartitionId]);
+    fn keep_warm(&self, partitions: &[PartitionId], has_alarms: bool);
 
     /// Checks connectivity and all ACLs that replicas need. The error says how to fix the problem. Blocks.
     fn check_access(&self) -> Result<(), LogError> {
@@ -258,6 +288,10 @@ pub trait Log: Topics {
     }
 
     async fn identity(&self) -> Result<LogIdentity, LogError>;
+}
+
+pub(crate) fn includes_alarms(offsets: &[(Topic, Offset)]) -> bool {
+    offsets.iter().any(|(topic, _)| *topic == Topic::Alarms)
 }
 
 /// Consecutive entries of a partition, and the bounds of the partition when they were read.

@@ -1,9 +1,12 @@
 //! Consumed records, messages to produce, and the topics that they belong to.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use hotspare_types::Offset;
+use hotspare_system::sync::Mutex;
 use hotspare_types::bytes::Reader;
+use hotspare_types::{InputPartition, Offset, PartitionId};
 
 /// Each record also exposes the key of the record this many positions ahead, so that the caller can prefetch that key's state.
 pub(crate) const PREFETCH_DISTANCE: usize = 5;
@@ -101,6 +104,17 @@ pub enum Topic {
     Changelog,
     Output,
     DeadLetters,
+    /// Exists only for a cluster with alarms.
+    Alarms,
+}
+
+impl Topic {
+    /// The topics to which an active writes.
+    #[must_use]
+    pub const fn written(has_alarms: bool) -> &'static [Self] {
+        let all = &[Self::Changelog, Self::Output, Self::DeadLetters, Self::Alarms];
+        if has_alarms { all } else { all.split_at(3).0 }
+    }
 }
 
 impl std::fmt::Display for Topic {
@@ -110,16 +124,39 @@ impl std::fmt::Display for Topic {
             Self::Changelog => "changelog",
             Self::Output => "output",
             Self::DeadLetters => "dead-letter",
+            Self::Alarms => "alarm",
         })
+    }
+}
+
+/// What each partition reads. A partition without an entry reads its own number in the configured topic. Clones share the entries.
+#[derive(Clone, Debug, Default)]
+pub struct InputMap(Arc<Mutex<BTreeMap<PartitionId, InputPartition>>>);
+
+impl InputMap {
+    #[must_use]
+    pub fn get(&self, partition: PartitionId) -> Option<InputPartition> {
+        self.0.lock().get(&partition).cloned()
+    }
+
+    pub fn set(&self, partition: PartitionId, input: InputPartition) {
+        self.0.lock().insert(partition, input);
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
     }
 }
 
 #[derive(Debug, Clone, Default)]
 pub struct TopicNames {
+    /// Empty if the configuration has several input topics.
     pub input: String,
+    pub inputs: InputMap,
     pub changelog: String,
     pub output: String,
     pub dead_letters: String,
+    pub alarms: String,
 }
 
 impl TopicNames {
@@ -130,7 +167,21 @@ impl TopicNames {
             Topic::Changelog => &self.changelog,
             Topic::Output => &self.output,
             Topic::DeadLetters => &self.dead_letters,
+            Topic::Alarms => &self.alarms,
         }
+    }
+
+    /// The topic and the number under which Kafka knows a partition.
+    #[must_use]
+    pub fn locate(&self, topic: Topic, partition: PartitionId) -> (Cow<'_, str>, PartitionId) {
+        match (topic == Topic::Input).then(|| self.inputs.get(partition)).flatten() {
+            Some(input) => (input.topic.into(), PartitionId(input.partition)),
+            None => (self.of(topic).into(), partition),
+        }
+    }
+
+    pub(crate) fn written(&self, has_alarms: bool) -> Vec<&str> {
+        Topic::written(has_alarms).iter().map(|topic| self.of(*topic)).collect()
     }
 }
 

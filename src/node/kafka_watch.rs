@@ -16,7 +16,8 @@ use hotspare_types::{Problem, ProblemReport, RecentMax};
 use tokio::sync::watch;
 
 use crate::http::Health;
-use crate::topics::{Severity, TopicProblem, TopicsReport};
+use crate::input_watch::{SharedFindings, follow_cluster_inputs};
+use crate::topics::{Role, Severity, TopicProblem, TopicsReport};
 use crate::{NodeError, topics};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -33,6 +34,7 @@ const CLUSTER_KNOWN_WITHIN: Duration = Duration::from_secs(10);
 /// blocks.
 pub(super) struct KafkaWatch {
     log: Arc<dyn Log>,
+    inputs: SharedFindings,
     partitions: AtomicU32,
     contact: Mutex<Contact>,
     problem: Mutex<Option<ProblemReport>>,
@@ -76,9 +78,14 @@ impl Contact {
 }
 
 impl KafkaWatch {
-    pub(super) fn start(log: Arc<dyn Log>, health: Arc<Health>, meters: Meters) -> std::io::Result<Arc<Self>> {
+    pub(super) fn start(
+        log: Arc<dyn Log>,
+        inputs: SharedFindings,
+        health: Arc<Health>,
+        meters: Meters,
+    ) -> std::io::Result<Arc<Self>> {
         let (contact, partitions) = (Mutex::new(Contact::new(Instant::now())), AtomicU32::new(0));
-        let watch = Arc::new(Self { log, partitions, contact, problem: Mutex::default() });
+        let watch = Arc::new(Self { log, inputs, partitions, contact, problem: Mutex::default() });
         let this = Arc::downgrade(&watch);
         thread::Builder::new().name("kafka-watch".to_owned()).spawn(move || poll(&this, &health, &meters))?;
         Ok(watch)
@@ -133,10 +140,12 @@ fn poll(watch: &Weak<KafkaWatch>, health: &Health, meters: &Meters) {
     while let Some(watch) = watch.upgrade() {
         fail::fail_point!("kafka_watch_panic", |_| panic!("failpoint kafka_watch_panic"));
         let log = &watch.log;
-        match log.partitions(Topic::Input) {
+        // One of several input topics says nothing about Kafka as a whole.
+        let topic = if watch.inputs.lock().is_some() { Topic::Changelog } else { Topic::Input };
+        match log.partitions(topic) {
             Ok(count) => {
                 watch.refreshed_contact().record(Instant::now());
-                watch.partitions.store(count.unwrap_or(0), Ordering::Relaxed);
+                watch.partitions.store(count.filter(|_| topic == Topic::Input).unwrap_or(0), Ordering::Relaxed);
                 health.record_kafka_response();
                 watch.set_problem(throttling(&log.throttled()).map(|text| Problem::KafkaThrottled.report(text)));
                 let round_trips = log.round_trips();
@@ -164,7 +173,7 @@ fn throttling(pauses: &BTreeMap<String, Duration>) -> Option<String> {
     let texts: Vec<_> = pauses.iter().map(|(broker, pause)| format!("{broker} {} ms", pause.as_millis())).collect();
     (!texts.is_empty()).then(|| {
         format!(
-            "brokers ask for pauses ({}): raise this client's quota, kafka-configs.sh --entity-type clients",
+            "brokers are throttling this client ({}): raise its quota with kafka-configs.sh --entity-type clients",
             texts.join(", ")
         )
     })
@@ -182,14 +191,14 @@ pub(super) async fn wait_for_topics(
 ) -> Result<TopicsReport, NodeError> {
     let (mut last_problem, started_at) = (String::new(), Instant::now());
     loop {
-        let (log, settings) = (Arc::clone(log), Arc::clone(config));
+        let (log, mut settings, create) = (Arc::clone(log), Config::clone(config), config.topics.create);
         let ensured = tokio::task::spawn_blocking(move || {
             log.check_access().map_err(|error| error.to_string())?;
-            topics::ensure(&settings, settings.topics.create).map_err(|error| error.to_string())
+            check(&*log, &mut settings, create).map_err(|error| error.to_string())
         });
         let ensured = ensured.await.unwrap_or_else(|error| Err(error.to_string()));
         if let Ok(report) = &ensured {
-            update_topic_gauges(config, report, partitions(), meters);
+            update_topic_gauges(report, partitions(), meters);
         }
         let problem = match ensured {
             // Check again: this client may lack permissions on the new topics.
@@ -225,6 +234,16 @@ pub(super) async fn wait_for_topics(
     }
 }
 
+/// Like [`topics::ensure`], but no problem with one of several input topics stops the node.
+fn check(log: &dyn Log, config: &mut Config, create_missing: bool) -> Result<TopicsReport, topics::TopicsError> {
+    follow_cluster_inputs(log, config);
+    let mut report = topics::ensure(config, create_missing)?;
+    let of_inputs =
+        report.problems.iter_mut().filter(|it| it.role == Role::Input && config.semantics().has_several_topics());
+    of_inputs.for_each(|problem| problem.severity = Severity::Warning);
+    Ok(report)
+}
+
 /// Whether the input has more partitions than the changelog.
 fn has_grown(problem: &TopicProblem) -> bool {
     let number = |text: &str| text.parse::<u32>().ok();
@@ -253,24 +272,26 @@ pub(super) async fn check_topics(
     mut ended: watch::Receiver<bool>,
 ) {
     let (interval, mut checked_at, mut was_missing) = (config.topics.check_interval.get(), Instant::now(), false);
+    // Keeps the cluster's settings for the time when the changelog is missing.
+    let followed = Arc::new(Mutex::new(Config::clone(&config)));
     loop {
         tokio::select! {
             _ = ended.wait_for(|set| *set) => return,
             () = tokio::time::sleep(interval.min(CHANGELOG_EVERY)) => {}
         }
-        let log = Arc::clone(&log);
+        let (log, asked) = (Arc::clone(&log), Arc::clone(&log));
         let is_missing =
-            matches!(tokio::task::spawn_blocking(move || log.partitions(Topic::Changelog)).await, Ok(Ok(None)));
+            matches!(tokio::task::spawn_blocking(move || asked.partitions(Topic::Changelog)).await, Ok(Ok(None)));
         if !std::mem::replace(&mut was_missing, is_missing) && !is_missing && checked_at.elapsed() < interval {
             continue;
         }
         checked_at = Instant::now();
-        let (settings, create) = (Arc::clone(&config), is_missing && config.topics.create);
-        let ensured = tokio::task::spawn_blocking(move || topics::ensure(&settings, create)).await;
+        let (settings, create) = (Arc::clone(&followed), is_missing && config.topics.create);
+        let ensured = tokio::task::spawn_blocking(move || check(&*log, &mut settings.lock(), create)).await;
         let ensured =
             ensured.map_err(|error| error.to_string()).and_then(|ensured| ensured.map_err(|error| error.to_string()));
         if let Ok(report) = &ensured {
-            update_topic_gauges(&config, report, partitions(), &meters);
+            update_topic_gauges(report, partitions(), &meters);
         }
         match ensured {
             Ok(report) if blocking(&report.problems, partitions()).is_empty() => health.set_topic_problem(None),
@@ -287,15 +308,17 @@ pub(super) async fn check_topics(
 
 /// Sets the gauge `topic_setting_wrong` for each checked topic setting. An input topic with more partitions than the cluster
 /// consumes also counts as wrong.
-fn update_topic_gauges(config: &Config, report: &TopicsReport, partitions: u32, meters: &Meters) {
-    for wanted in topics::wanted(config, None) {
+fn update_topic_gauges(report: &TopicsReport, partitions: u32, meters: &Meters) {
+    for wanted in &report.wanted {
         let settings = wanted.settings.iter().map(|setting| setting.name);
         for setting in settings.chain(["exists", "partitions", "replication.factor", "message.timestamp.type"]) {
             meters.set(&TOPIC_SETTING_WRONG, &[&wanted.name, setting], 0.0);
         }
     }
-    if partitions > 0 && report.input_partitions(config).is_some_and(|count| count > partitions) {
-        meters.set(&TOPIC_SETTING_WRONG, &[&config.input.topic, "partitions"], 1.0);
+    if partitions > 0
+        && let Some((topic, _)) = report.inputs.iter().find(|(_, count)| **count > partitions)
+    {
+        meters.set(&TOPIC_SETTING_WRONG, &[topic, "partitions"], 1.0);
     }
     for problem in &report.problems {
         meters.set(&TOPIC_SETTING_WRONG, &[&problem.topic, problem.setting], 1.0);

@@ -8,6 +8,7 @@ pub mod devices;
 mod faults;
 mod folder;
 pub mod http;
+mod input_watch;
 mod kafka_watch;
 pub mod maintenance;
 mod memory;
@@ -37,6 +38,7 @@ use hotspare_system::failpoints;
 use hotspare_system::failpoints::VersionOverride;
 use hotspare_system::sync::Mutex;
 use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport, Problem, Role};
+use input_watch::{InputFindings, InputWatch, SharedFindings};
 use kafka_watch::KafkaWatch;
 pub use process::run_process;
 use supervisor::{Supervisor, SupervisorOptions};
@@ -83,6 +85,7 @@ struct Reporter {
     slot: String,
     statuses: Statuses,
     watch: Arc<KafkaWatch>,
+    inputs: SharedFindings,
     readings: Arc<Mutex<RecentReadings>>,
     health: Arc<Health>,
     semantics_hash: u64,
@@ -106,9 +109,15 @@ impl Replicas for Reporter {
             sizes.add(status);
         });
         let settings_differ = in_force.iter().any(|hash| *hash != self.semantics_hash);
+        let inputs = self.inputs.lock().clone();
+        let inputs =
+            inputs.unwrap_or_else(|| InputFindings { partitions: self.watch.partitions(), ..InputFindings::default() });
         NodeReport {
-            warnings: capacity::warnings(&self.slot, limits.into_iter(), sizes.memory_usage()),
-            partitions_of_input: self.watch.partitions(),
+            warnings: [capacity::warnings(&self.slot, limits.into_iter(), sizes.memory_usage()), inputs.warnings]
+                .concat(),
+            partitions_of_input: inputs.partitions,
+            proposed_inputs: inputs.proposed,
+            retired_topics: inputs.retired,
             kafka_ok: self.watch.is_ok(),
             kafka_age_ms: self.watch.age_ms(),
             kafka_heard_ms: self.watch.heard_ms(),
@@ -174,7 +183,7 @@ async fn run(config: Config) -> Result<(), NodeError> {
     let listeners = http::bind(&config.http).await?;
     let log: Arc<dyn Log> = Arc::new(KafkaLog::new(config.kafka_options())?);
     let health = Arc::new(Health::default());
-    let mut parts = start_control_plane(&config, log, &health, &version_override, tls.clone()).await?;
+    let (mut parts, _input_watch) = start_control_plane(&config, log, &health, &version_override, tls.clone()).await?;
     parts.restore.peers = Some(Arc::new(peers::ClusterPeers::new(parts.cluster.clone())));
     let cluster = parts.cluster.clone();
     let app = App {
@@ -210,20 +219,28 @@ async fn run(config: Config) -> Result<(), NodeError> {
     result
 }
 
-/// Starts the control plane and the Kafka monitor that feeds its heartbeats.
+/// Starts the control plane and the Kafka monitors that feed its heartbeats.
 async fn start_control_plane(
     config: &Config,
     log: Arc<dyn Log>,
     health: &Arc<Health>,
     version_override: &VersionOverride,
     tls: Option<Arc<PeerTls>>,
-) -> Result<SupervisorOptions, NodeError> {
+) -> Result<(SupervisorOptions, Arc<InputWatch>), NodeError> {
     let (statuses, devices) = (Statuses::default(), devices::Devices::default());
+    let findings: SharedFindings =
+        Arc::new(Mutex::new(config.semantics().has_several_topics().then(InputFindings::default)));
     let reporter = Reporter {
         slot: config.node.slot.to_string(),
         statuses: statuses.clone(),
         readings: reading_watch::start(statuses.clone()),
-        watch: KafkaWatch::start(Arc::clone(&log), Arc::clone(health), statuses.meters().clone())?,
+        watch: KafkaWatch::start(
+            Arc::clone(&log),
+            Arc::clone(&findings),
+            Arc::clone(health),
+            statuses.meters().clone(),
+        )?,
+        inputs: Arc::clone(&findings),
         health: Arc::clone(health),
         semantics_hash: config.semantics().settings_hash(),
         config_hash: config.cluster_wide_hash(),
@@ -233,7 +250,15 @@ async fn start_control_plane(
         auth: Auth::new(&config.auth.tokens_file, config.auth.failures_per_s_max),
     };
     let cluster = Cluster::start(options::cluster(config, version_override, tls), Arc::new(reporter)).await?;
-    Ok(SupervisorOptions {
+    let input_watch = InputWatch {
+        config: config.clone(),
+        log: Arc::clone(&log),
+        cluster: cluster.clone(),
+        statuses: statuses.clone(),
+        findings,
+        runtime: tokio::runtime::Handle::current(),
+    };
+    let parts = SupervisorOptions {
         cluster,
         registry: Arc::new(Registry::new(&config.schema_registry)),
         restore: options::restore(config, &log, &statuses, &devices),
@@ -244,7 +269,8 @@ async fn start_control_plane(
         log,
         statuses,
         handover_timeout: config.node.shutdown_timeout.get() / 2,
-    })
+    };
+    Ok((parts, input_watch.start()?))
 }
 
 /// Runs a node without HTTP servers, signals or topic checks until `stop` resolves. Calls `started` once the control
@@ -257,7 +283,7 @@ pub async fn run_simulated(
     stop: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
     let health = Arc::new(Health::default());
-    let parts = start_control_plane(config, log, &health, &VersionOverride::default(), None).await?;
+    let (parts, _input_watch) = start_control_plane(config, log, &health, &VersionOverride::default(), None).await?;
     started(&parts.cluster, &parts.statuses);
     let cluster = parts.cluster.clone();
     let (end_work, work_ended) = watch::channel(false);

@@ -1,5 +1,6 @@
 //! The logic of the commands that work on Kafka, a data folder or the configuration instead of through a node.
 
+pub mod adoption;
 pub mod amend;
 pub mod failover_time;
 pub mod owner;

@@ -177,10 +177,11 @@ impl Supervisor {
         for (partition, assignment) in mine {
             let duty = self.duty(assignment, &cluster_id);
             let is_active = matches!(duty, Duty::Lead(_));
-            let start = || Supervised {
-                handle: PartitionHandle::start(&self.context, *partition),
-                tenure: None,
-                leaving: None,
+            let start = || {
+                if let Some(input) = &assignment.input {
+                    self.context.restorer.log.inputs().set(*partition, input.clone());
+                }
+                Supervised { handle: PartitionHandle::start(&self.context, *partition), tenure: None, leaving: None }
             };
             self.partitions.entry(*partition).or_insert_with(start).handle.direct(|directive| {
                 directive.duty = duty;
@@ -228,7 +229,9 @@ impl Supervisor {
         // Partitions that leave need nothing new, and a warm-up would compete with their promotions.
         let has_new = wanted.iter().any(|partition| self.warm.binary_search(partition).is_err());
         if has_new || self.warmed_at.elapsed() > WARM_EVERY {
-            self.context.restorer.log.keep_warm(&wanted);
+            let mut has_alarms = false;
+            self.context.restorer.statuses.for_each(|_, status| has_alarms |= !status.alarms.is_empty());
+            self.context.restorer.log.keep_warm(&wanted, has_alarms);
             self.warm = wanted;
             self.warmed_at = Instant::now();
         }

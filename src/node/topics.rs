@@ -6,6 +6,7 @@
 mod admin;
 mod error;
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 pub use admin::{CreatedTopic, RepairPlan, TopicsReport, create, ensure, plan_repair, repair};
@@ -13,6 +14,7 @@ pub use error::TopicsError;
 use hotspare_config::Config;
 use hotspare_config::sections::TopicsSection;
 pub use hotspare_kafka::{ClusterDescription, TopicDescription};
+use hotspare_types::InputPartition;
 
 /// How far in the future the input topic may allow record timestamps when windows close by log time: one day.
 const TIMESTAMP_AHEAD_MAX_MS: u64 = 86_400_000;
@@ -25,6 +27,7 @@ pub enum Role {
     Changelog,
     Output,
     DeadLetters,
+    Alarms,
 }
 
 impl fmt::Display for Role {
@@ -34,6 +37,7 @@ impl fmt::Display for Role {
             Role::Changelog => "changelog topic",
             Role::Output => "output topic",
             Role::DeadLetters => "dead-letter topic",
+            Role::Alarms => "alarm topic",
         })
     }
 }
@@ -145,10 +149,22 @@ impl fmt::Display for TopicProblem {
     }
 }
 
-/// The specifications of the four configured topics, input first.
+/// The specifications of the topics that the configuration needs, inputs first. A pattern stands for no topic.
 #[must_use]
 pub fn wanted(config: &Config, input_partitions: Option<u32>) -> Vec<TopicSpec> {
-    let topics = &config.topics;
+    wanted_with(config, [], input_partitions)
+}
+
+/// Like [`wanted`], with further input topics that match the pattern.
+fn wanted_with(
+    config: &Config,
+    found: impl IntoIterator<Item = String>,
+    input_partitions: Option<u32>,
+) -> Vec<TopicSpec> {
+    let (input, settings) = (config.semantics().input_section(), config.semantics());
+    let named = input.topics.iter().chain([&input.topic]).filter(|name| !name.is_empty() && !input.is_retired(name));
+    let inputs: BTreeSet<_> = named.cloned().chain(found).collect();
+    let (topics, of_topic) = (&config.topics, |name: &str| settings.for_input(&InputPartition::new(name, 0)));
     let ours = |role, name: &str, settings| TopicSpec {
         role,
         name: name.to_owned(),
@@ -157,21 +173,23 @@ pub fn wanted(config: &Config, input_partitions: Option<u32>) -> Vec<TopicSpec> 
         settings,
         timestamps_bounded: false,
     };
-    let input = TopicSpec {
+    let input = |name: String| TopicSpec {
         role: Role::Input,
-        name: config.input.topic.clone(),
         partitions: None,
         replication_factor: None,
         settings: Vec::new(),
         // Idle series time out by log time, so a single far-future record timestamp would expire them all.
-        timestamps_bounded: config.semantics().has_expiry(),
+        timestamps_bounded: of_topic(&name).is_ok_and(|it| it.has_expiry() || it.alarms().has_deadlines()),
+        name,
     };
-    vec![
-        input,
+    let mut all: Vec<_> = inputs.into_iter().map(input).collect();
+    all.extend([
         ours(Role::Changelog, topics.changelog(), changelog_settings(topics)),
         ours(Role::Output, topics.output(), plain_settings(topics)),
         ours(Role::DeadLetters, topics.dead_letters(), plain_settings(topics)),
-    ]
+    ]);
+    all.extend(settings.has_alarm_rules().then(|| ours(Role::Alarms, &topics.alarms, plain_settings(topics))));
+    all
 }
 
 fn setting(name: &'static str, value: impl ToString, rule: Comparison, severity: Severity) -> SettingSpec {
@@ -224,10 +242,12 @@ pub fn problems(config: &Config, wanted: &[TopicSpec], found: &ClusterDescriptio
 }
 
 fn missing(config: &Config, wanted: &TopicSpec) -> TopicProblem {
+    let is_one_of_several = wanted.role == Role::Input && config.semantics().has_several_topics();
     let repair = match wanted.role {
         Role::Input => {
             format!(
-                "correct input.topic, or kafka-topics.sh --bootstrap-server {} --create --topic {} --partitions 4",
+                "correct {}, or kafka-topics.sh --bootstrap-server {} --create --topic {} --partitions 4",
+                if is_one_of_several { "input.topics" } else { "input.topic" },
                 config.kafka.servers(),
                 wanted.name
             )
@@ -241,7 +261,7 @@ fn missing(config: &Config, wanted: &TopicSpec) -> TopicProblem {
         value: "no".to_owned(),
         wanted: "yes".to_owned(),
         rule: Comparison::Equal,
-        severity: Severity::Fatal,
+        severity: if is_one_of_several { Severity::Warning } else { Severity::Fatal },
         repair,
     }
 }
@@ -285,7 +305,7 @@ fn check_timestamps(config: &Config, wanted: &TopicSpec, topic: &TopicDescriptio
         topic: wanted.name.clone(),
         setting,
         value: topic.settings.get(setting).map_or("?", String::as_str).to_owned(),
-        wanted: "LogAppendTime for window.idle_close, window.retention, window.fill and on-time outputs".to_owned(),
+        wanted: "LogAppendTime for window.idle_close, window.retention, window.fill, on-time outputs and alarms with silent or for".to_owned(),
         rule: Comparison::Equal,
         severity: Severity::Fatal,
         repair: format!(

@@ -13,11 +13,11 @@ mod value;
 
 use std::sync::Arc;
 
-pub(crate) use compile::Resolve;
-pub(crate) use evaluate::Scope;
+pub use compile::Resolve;
+pub use evaluate::Scope;
 use formula::Formula;
 use node::Node;
-pub(crate) use value::{Budget, Evaluated, Failure, Value};
+pub use value::{Budget, Evaluated, Failure, Value};
 
 /// A compiled expression whose variables have the type `V`.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ impl<V> Eq for Expression<V> {}
 
 impl<V: Clone> Expression<V> {
     /// The error describes the first mistake and its position.
-    pub(crate) fn compile(text: &str, resolve: &Resolve<'_, V>) -> Result<Self, String> {
+    pub fn compile(text: &str, resolve: &Resolve<'_, V>) -> Result<Self, String> {
         let mut compiler = compile::Compiler::new(text, resolve);
         let root = compiler.compile()?;
         let (variables, has_presence_test) = (compiler.variables, compiler.has_presence_test);
@@ -63,11 +63,11 @@ impl<V: Clone> Expression<V> {
 }
 
 impl<V> Expression<V> {
-    pub(crate) fn text(&self) -> &str {
+    pub fn text(&self) -> &str {
         &self.0.text
     }
 
-    pub(crate) fn variables(&self) -> &[V] {
+    pub fn variables(&self) -> &[V] {
         &self.0.variables
     }
 
@@ -82,7 +82,7 @@ impl<V> Expression<V> {
         self.0.formula.as_ref()?.compute(&get)
     }
 
-    pub(crate) fn evaluate<'a>(&'a self, scope: &'a dyn Scope<'a, V>) -> Evaluated<'a> {
+    pub fn evaluate<'a>(&'a self, scope: &'a dyn Scope<'a, V>) -> Evaluated<'a> {
         evaluate::Evaluator::new(scope).evaluate(&self.0.root)
     }
 }

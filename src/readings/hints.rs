@@ -84,7 +84,8 @@ pub(crate) fn json_syntax(candidate: &Candidate<'_>, value: &[u8]) -> Option<&'s
     let Ok(text) = std::str::from_utf8(value) else { return Some("the value is not valid UTF-8") };
     if quote_non_finite(value).is_some_and(|quoted| document_end(&quoted, 0).is_ok()) {
         return Some(
-            "the value has a bare nan or inf: set allow_nan = true in [input], so that its other values count",
+            "the value has a bare nan or inf: set allow_nan = true in [input], so that the record's other values are \
+             counted",
         );
     }
     if looks_like_base64(text.trim()) {

@@ -43,7 +43,8 @@ pub enum ProposeError {
     Empty,
     /// No format can parse the majority of the records.
     #[error(
-        "of {records} records {json} are JSON and {influx} hold lines of line protocol; most must be of one format: json, avro, protobuf, cbor, msgpack, csv, senml or influx"
+        "of {records} records, {json} are JSON and {influx} are line protocol; most records must share one format: \
+         json, avro, protobuf, cbor, msgpack, csv, senml or influx"
     )]
     UnknownFormat {
         /// Records with a value.
@@ -59,7 +60,7 @@ pub enum ProposeError {
     )]
     NoSchemas { format: Format, ids: Vec<String> },
     #[error(
-        "the values are binary, have no schema id, and are neither CBOR nor MessagePack. They may be {0}: name its schema with --schema FILE"
+        "the values are binary, have no schema id, and are neither CBOR nor MessagePack. They may be {0}: pass the schema with --schema FILE"
     )]
     NoSchemaFile(Format),
     #[error("{}", .0.join("; "))]

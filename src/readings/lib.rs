@@ -16,7 +16,7 @@ mod document_body;
 mod event_time;
 mod evidence;
 mod explain;
-mod expression;
+pub mod expression;
 mod fault;
 mod fields;
 mod fingerprint;
@@ -53,6 +53,7 @@ pub mod testing;
 pub mod text;
 mod time_format;
 mod timestamp;
+mod topics;
 mod unnest;
 mod value;
 mod variable;
@@ -82,6 +83,7 @@ pub use tables::{
     DECOMPRESSED_BYTES_DEFAULT, DedupSection, DeviceSection, Encoding, FilterSection, LabelSection, LimitsSection,
     Literal, PeriodUnit, TimeFallback, TimeSection, TimeUnit, ValueSection,
 };
+pub use topics::is_topic_name;
 
 use crate::canonical::Canonical;
 use crate::checks::Errors;

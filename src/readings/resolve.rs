@@ -46,13 +46,14 @@ fn resolve(
         ("headers", [header]) => Ok(Variable::Header(header.clone())),
         ("headers", _) => Err("write headers[\"NAME\"]".to_owned()),
         ("timestamp", []) => Ok(Variable::Timestamp),
+        ("topic", []) => Ok(Variable::Topic(input.topic.clone())),
         ("member", []) => only_if(!input.unnest.is_empty(), Variable::Member, "with input.unnest"),
         ("value", []) => {
             let needs = "in an [[input.value]] with a pointer; for the field of that name, write body.value";
             only_if(value.is_some_and(|value| value.pointer.is_some()), Variable::Value, needs)
         }
         ("field", []) => only_if(value.is_some_and(|it| it.members), Variable::ValueName, "with members = true"),
-        ("names" | "timestamp" | "member" | "value" | "field", _) => Err(format!("{name} has no members")),
+        ("names" | "timestamp" | "topic" | "member" | "value" | "field", _) => Err(format!("{name} has no members")),
         _ => Err(format!("unknown variable {name}; for a field of the reading, write body.{name}")),
     }
 }

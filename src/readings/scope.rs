@@ -90,6 +90,7 @@ impl<'a, 'd, B: Body<'d>> BodyScope<'a, 'd, B> {
             Variable::Key => text(self.record.key?),
             Variable::Header(name) => text(self.record.header(name)?),
             Variable::Timestamp => Ok(Value::Int(Some(self.record.timestamp_ms).filter(|ms| *ms >= 0)?)),
+            Variable::Topic(name) => Ok(Value::text(name.clone())),
             Variable::Name(level) => Ok(to_value(self.body.level_name(*level)?)),
             Variable::Member => Ok(to_value(self.body.member_name()?)),
             Variable::ValueName => Ok(Value::text(self.value_name)),

@@ -1,9 +1,11 @@
 //! The `[input]` table of the configuration.
 
 use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
 
 use crate::checks::{Errors, SemanticsError};
 use crate::codec::{CsvSection, Framing, SchemaSection};
@@ -60,8 +62,24 @@ impl Default for KeySection {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct InputSection {
-    /// The input topic. Required. hotspare never changes this topic.
+    /// The input topic. Required without `topics` or `topic_pattern`. hotspare never changes an input topic.
     pub topic: String,
+    /// Several input topics, instead of `topic`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub topics: Vec<String>,
+    /// A regular expression. Each topic whose whole name matches it is an input topic, except the cluster's own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topic_pattern: Option<String>,
+    /// Topics that are no longer read. Retiring a topic publishes its open windows, and cannot be undone.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub retired: Vec<String>,
+    /// With several topics: whether new topics and partitions are read without `hotspare adopt-partitions`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub adopt_automatically: bool,
+    /// `[input.override.NAME]`: keys of `[input]` that differ for the topic with this name, or for the topics that match this
+    /// regular expression. Each key replaces the common one as a whole.
+    #[serde(rename = "override", skip_serializing_if = "BTreeMap::is_empty")]
+    pub overrides: BTreeMap<String, Map<String, Value>>,
     /// Where a new cluster starts to consume: `earliest`, `latest`, or a time with an offset such as
     /// `2026-03-01T00:00:00Z`. An existing cluster continues from its stored offsets.
     pub start: InputStart,
@@ -143,6 +161,11 @@ impl Default for InputSection {
     fn default() -> Self {
         Self {
             topic: String::new(),
+            topics: Vec::new(),
+            topic_pattern: None,
+            retired: Vec::new(),
+            adopt_automatically: false,
+            overrides: BTreeMap::new(),
             start: InputStart::Earliest,
             format: Format::Json,
             records: None,
@@ -186,6 +209,12 @@ impl InputSection {
         Cow::Owned(vec![ValueSection { name: "value".to_owned(), pointer, ..ValueSection::default() }])
     }
 
+    /// The names of all metrics, or `None` if names can come from the data.
+    pub fn fixed_metrics(&self) -> Option<BTreeSet<String>> {
+        let values = self.values();
+        if values.is_empty() { None } else { values.iter().map(ValueSection::fixed_name).collect() }
+    }
+
     /// The keys in use that versions before format level 6 do not know.
     pub fn mapping_extensions(&self) -> Vec<&'static str> {
         let any_value = |has: fn(&ValueSection) -> bool| self.value.iter().any(has);
@@ -195,6 +224,7 @@ impl InputSection {
         let mut others =
             filters.map(|it| (&it.from, &it.expression)).chain(labels.map(|it| (&it.from, &it.expression)));
         let keys = [
+            ("several input topics", self.has_several_topics()),
             ("input.each", self.each.is_some()),
             ("input.allow_nan", self.allow_nan),
             ("input.skip_unmapped", self.skip_unmapped),
@@ -233,6 +263,18 @@ impl InputSection {
         for (table, section) in [("input.schema", self.schema.as_mut()), ("input.key.schema", key)] {
             if let Some(section) = section {
                 section.load(table, directory, &mut errors);
+            }
+        }
+        for (name, table) in &mut self.overrides {
+            for key in ["schema", "key"] {
+                // Compiling reports a table that cannot be read.
+                let Some(Ok(mut only)) = table.get(key).map(|value| Self::deserialize(json!({ key: value }))) else {
+                    continue;
+                };
+                errors.0.extend(
+                    only.load_schemas(config_file).err().into_iter().flatten().map(|error| error.in_override(name)),
+                );
+                table.insert(key.to_owned(), json!(only)[key].take());
             }
         }
         if errors.0.is_empty() { Ok(()) } else { Err(errors.0) }

@@ -9,6 +9,8 @@ pub enum Variable {
     Key,
     Header(String),
     Timestamp,
+    /// Holds the name of the input topic.
+    Topic(String),
     /// The member name or index that this wildcard of `input.each` has matched.
     Name(usize),
     /// The member name of a row of `input.unnest`.

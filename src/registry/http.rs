@@ -33,7 +33,8 @@ pub enum RegistryError {
     )]
     Unreachable { url: String, cause: String },
     #[error(
-        "the schema registry refuses the login at {url} with status {status}. Repair: check the credentials in [schema_registry] and their permission to read schemas"
+        "the schema registry rejects the credentials at {url} with status {status}. Repair: check the credentials in \
+         [schema_registry] and their permission to read schemas"
     )]
     Refused { url: String, status: u16 },
     #[error(

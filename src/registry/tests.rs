@@ -182,7 +182,7 @@ fn a_failing_registry_holds_the_record() {
         mock.set("/schemas/ids/7", status, json!({"error_code": status}));
         let problem = apply(&mut gate(&settings), &mut store(), 0).unwrap_err();
         assert!(problem.contains(&format!("status {status}")), "{problem}");
-        assert_eq!(problem.contains("refuses the login"), matches!(status, 401 | 403));
+        assert_eq!(problem.contains("rejects the credentials"), matches!(status, 401 | 403));
     }
     let problem = apply(&mut gate(&SchemaRegistrySection::default()), &mut store(), 0).unwrap_err();
     assert!(problem.contains("set schema_registry.url"), "{problem}");

@@ -31,6 +31,7 @@ use crate::control::{Directives, Ending, HandoverResult, Order, PromotionStats, 
 use crate::drill_hook;
 use crate::machine::Replica;
 use crate::offset_watch::{CHECK_INTERVAL, Watched};
+use crate::pacer::EarlyCommits;
 use crate::scheduler::{Scheduler, Turn};
 use crate::standby::{Dropped, Standby};
 use crate::status::{InputStatus, PromotionBar, Published};
@@ -145,12 +146,16 @@ struct ActiveLoop<M: StateMachine> {
     committed_input: Offset,
     /// When the last commit began.
     committed_at: Instant,
+    /// Limits how often alarm events bring a commit forward.
+    early_commits: EarlyCommits,
     reported_at: Instant,
     clock: InputClock,
     position: ReadPosition,
     watched: Arc<Mutex<Watched>>,
     /// The last operation whose task this tenure has run.
     done: Option<OperationId>,
+    /// The operation whose task waits for the end of the input, because it retires the topic.
+    retiring: Option<OperationId>,
     /// Whether the tenure has looked for newer computation rules under the current settings.
     has_checked_rules: bool,
     /// Whether the gate holds the next record.
@@ -202,7 +207,9 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.tenure.turn = None;
         // The final input position is known only after the in-flight commit has finished.
         let end = match self.await_commit().await.err().unwrap_or(end) {
-            TenureEnd::Interrupted(reason) => self.tenure.await_kafka(reason).await,
+            TenureEnd::Interrupted(reason) => {
+                self.tenure.await_kafka(reason, self.owned.replica.needs_alarm_topic()).await
+            }
             end => end,
         };
         self.set_gate_state(GateState::Open);
@@ -260,8 +267,9 @@ impl<M: StateMachine> ActiveLoop<M> {
         if replica.state().clock().is_used && !clock::is_wall_clock_confirmed(wall_ms, replica.followed_commit_ms) {
             self.commit(true).await?;
         }
-        self.input.set_linger(self.tenure.options.short_linger());
+        self.input.set_linger(self.linger(false));
         let readings = self.step(FIRST_POLL, true).await?;
+        self.finish_retirement().await?;
         self.tenure.scheduler.pacer().end_promotion(self.tenure.partition, Instant::now());
         self.tenure.turn = None;
         if let Some((operation, restart)) = &promoted.restarted {

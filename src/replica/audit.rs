@@ -243,9 +243,13 @@ pub(super) fn is_replaced(receipt: &Receipt, chunk: &Chunk) -> bool {
     !receipt.topic_id.is_empty() && !chunk.topic_id.is_empty() && receipt.topic_id != chunk.topic_id
 }
 
-/// The receipt of the output topic or of the dead-letter topic.
+/// The receipt of a topic other than the changelog.
 pub(super) fn receipt_of(receipts: &mut Receipts, topic: Topic) -> &mut Option<Receipt> {
-    if topic == Topic::Output { &mut receipts.output } else { &mut receipts.dead_letters }
+    match topic {
+        Topic::Output => &mut receipts.output,
+        Topic::Alarms => &mut receipts.alarms,
+        _ => &mut receipts.dead_letters,
+    }
 }
 
 #[cfg(test)]

@@ -121,7 +121,11 @@ impl StateMachine for Counter {
         let next = empty_progress(self.before_seal.progress.as_ref().map_or(1, |last| last.commit + 1));
         let progress = Progress { epoch, next_input_offset, digest, entries, counters: RecordCount(consumed), ..next };
         self.sealed.progress = Some(progress.clone());
-        let buffers = BatchBuffers { entries: changes.into(), outputs: std::mem::take(&mut self.outputs).into() };
+        let buffers = BatchBuffers {
+            entries: changes.into(),
+            outputs: std::mem::take(&mut self.outputs).into(),
+            ..BatchBuffers::default()
+        };
         Batch { buffers, dead_letters: Vec::new(), progress }
     }
 

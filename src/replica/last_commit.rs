@@ -1,5 +1,6 @@
 //! Finds the last commit of a changelog partition by reading only its tail.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -51,6 +52,27 @@ pub async fn effective_settings<M: StateMachine>(
             .map(Arc::new),
     };
     Ok((found, settings.unwrap_or_else(|| Arc::clone(own))))
+}
+
+/// If the cluster has several input topics, returns the settings of each partition that has a commit, and tells `log` what those
+/// partitions read.
+pub async fn read_inputs<M: StateMachine>(
+    log: &dyn Topics,
+    own: &Arc<M::Settings>,
+) -> Result<Option<BTreeMap<PartitionId, Arc<M::Settings>>>, LogError> {
+    let (mut has_several_topics, mut all) = (own.has_several_topics(), BTreeMap::new());
+    for partition in (0..log.partitions(Topic::Changelog)?.unwrap_or(0)).map(PartitionId) {
+        let (newest, settings) = effective_settings::<M>(log, own, partition).await?;
+        has_several_topics |= settings.has_several_topics();
+        if !has_several_topics {
+            break;
+        }
+        if let Some(input) = settings.input_of(partition).filter(|_| newest.is_some()) {
+            log.inputs().set(partition, input);
+            all.insert(partition, settings);
+        }
+    }
+    Ok(has_several_topics.then_some(all))
 }
 
 /// The epoch of the last commit, or 0 if there is none. Epochs never decrease.

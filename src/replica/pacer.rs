@@ -30,6 +30,32 @@ const SHARE_MIN: usize = 4 << 10;
 /// The budget starts again after it has not been needed for this long.
 const BUDGET_KEPT: Duration = Duration::from_secs(10);
 
+/// How many commits of one active may come early in a row.
+const EARLY_COMMITS_MAX: u32 = 10;
+
+/// Lets a batch with alarm events be committed at once. Each such commit uses up one commit interval of credit, so a flapping sensor
+/// causes no more commits than any other input.
+#[derive(Debug)]
+pub(crate) struct EarlyCommits {
+    /// When the commits so far will be paid for.
+    paid_at: Instant,
+}
+
+impl EarlyCommits {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self { paid_at: now }
+    }
+
+    /// The time until the next commit may come.
+    pub(crate) fn wait(&self, interval: Duration, now: Instant) -> Duration {
+        self.paid_at.saturating_duration_since(now).saturating_sub(interval * (EARLY_COMMITS_MAX - 1))
+    }
+
+    pub(crate) fn record(&mut self, interval: Duration, now: Instant) {
+        self.paid_at = (self.paid_at.max(now) + interval).min(now + interval * EARLY_COMMITS_MAX);
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Pacer {
     /// The partitions with a tenure that has begun to fence, and those of them that have not committed yet.
@@ -178,6 +204,24 @@ mod tests {
             commit(&mut pacer, 200, 9_000, now)
         };
         assert_eq!([1, 4, 16, 100, 500].map(slowest), [100, 100, 400, 2_500, 2_999]);
+    }
+
+    #[test]
+    fn alarm_events_are_committed_at_once_but_a_flapping_sensor_only_once_an_interval() {
+        let mut now = Instant::now();
+        let mut commits = EarlyCommits::new(now);
+        let mut commit_after = |pause: Duration| {
+            let wait = commits.wait(BASE, now + pause);
+            now += pause + wait;
+            commits.record(BASE, now);
+            wait
+        };
+        let waits: Vec<_> = (0..13).map(|_| commit_after(Duration::ZERO)).collect();
+        assert_eq!(waits, [&[Duration::ZERO; 10][..], &[BASE; 3]].concat());
+        assert_eq!(
+            [3 * BASE, Duration::ZERO, Duration::ZERO, Duration::ZERO].map(commit_after)[2..],
+            [Duration::ZERO, BASE]
+        );
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Keeps the output and dead-letter topics in step with the state. Records that Kafka aborted or lost are written again, and records that
-//! are ahead of the state are not published twice when the input is replayed.
+//! Keeps the output, dead-letter and alarm topics in step with the state. Records that Kafka aborted or lost are written again, and
+//! records that are ahead of the state are not published twice when the input is replayed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -23,9 +23,10 @@ pub(super) type Finding = (IncidentKind, String);
 /// Returns the deduplication key and the version of an output, as the state machine's settings define them.
 pub(super) type IdentifyOutput = Arc<dyn Fn(&[u8]) -> Option<(u128, u64)> + Send + Sync>;
 
-/// Tracks what an active has written to the output and dead-letter topics.
+/// Tracks what an active has written to the topics beside the changelog.
 pub(super) struct Publisher {
-    topics: [TopicPublisher; 2],
+    /// The alarm topic comes last, while it is in use.
+    topics: Vec<TopicPublisher>,
     /// Deduplication of replayed outputs ends when an input record at or after this offset is committed.
     pub(super) replay_end: Offset,
 }
@@ -44,13 +45,18 @@ struct TopicPublisher {
 impl Default for Publisher {
     fn default() -> Self {
         let topics = [Topic::Output, Topic::DeadLetters].map(|topic| TopicPublisher::new(topic, Receipt::default()));
-        Self { topics, replay_end: Offset(0) }
+        Self { topics: topics.into(), replay_end: Offset(0) }
     }
 }
 
 impl Publisher {
     /// Starts a tenure from the receipts of the last commit.
-    pub(super) fn start(&mut self, mut receipts: Receipts, writer: &dyn Writer) {
+    pub(super) fn start(&mut self, mut receipts: Receipts, writer: &dyn Writer, has_alarms: bool) {
+        if has_alarms {
+            self.add_alarm_topic(writer);
+        } else {
+            self.topics.retain(|own| own.topic != Topic::Alarms);
+        }
         for own in &mut self.topics {
             let from = writer.end(own.topic);
             let receipt = receipt_of(&mut receipts, own.topic).take().unwrap_or(Receipt { from, ..Receipt::default() });
@@ -58,6 +64,14 @@ impl Publisher {
                 own.journal = Journal::after(receipt.clone());
             }
             own.receipt = receipt;
+        }
+    }
+
+    /// The writer must have the topic.
+    pub(super) fn add_alarm_topic(&mut self, writer: &dyn Writer) {
+        if self.topics.iter().all(|own| own.topic != Topic::Alarms) {
+            let receipt = Receipt { from: writer.end(Topic::Alarms), ..Receipt::default() };
+            self.topics.push(TopicPublisher::new(Topic::Alarms, receipt));
         }
     }
 
@@ -87,7 +101,12 @@ impl Publisher {
     }
 
     /// Adds the missing records to a transaction, and removes those that are already published.
-    pub(super) fn prepare(&mut self, transaction: &mut Transaction) {
+    pub(super) fn prepare(&mut self, transaction: &mut Transaction, uses_alarms: bool) {
+        if !uses_alarms && transaction.published(Topic::Alarms).next().is_none() {
+            // From here on, the operator may delete the topic.
+            self.topics.retain(|own| own.topic != Topic::Alarms || !own.missing.is_empty());
+            transaction.origin.receipts.alarms = None;
+        }
         for own in &mut self.topics {
             if let Some(ahead) = &own.ahead {
                 transaction.suppress(own.topic, |message| ahead.covers(message));
@@ -130,15 +149,15 @@ impl TopicPublisher {
         let fresh = Receipt { topic_id: chunk.topic_id.clone(), from: auditor.writer.end(topic), ..Receipt::default() };
         if chunk.is_denied && chunk.stable < chunk.end {
             return Err(LogError::Unavailable(format!(
-                "a transaction in the {topic} topic stays open, and the active may not read whose it is. Repair: grant the user of the \
-                 nodes Read on that topic (docs/operate/kafka.md)"
+                "a transaction in the {topic} topic stays open, and the active lacks permission to identify its \
+                 producer. Repair: grant the nodes' principal Read on that topic (docs/operate/kafka.md)"
             )));
         }
         if chunk.is_denied || is_replaced(&self.receipt, &chunk) {
             if chunk.is_denied && !self.is_denied {
                 let detail = format!(
-                    "the active may not read the {topic} topic, so it cannot notice or repair what Kafka loses there. Repair: grant \
-                     the user of the nodes Read on that topic (docs/operate/kafka.md)"
+                    "the active lacks permission to read the {topic} topic, so it cannot detect or repair lost \
+                     records there. Repair: grant the nodes' principal Read on that topic (docs/operate/kafka.md)"
                 );
                 findings.push((IncidentKind::ReadBackDenied, detail));
             }
@@ -220,7 +239,11 @@ impl TopicPublisher {
 }
 
 fn describe_loss(topic: Topic, since_ms: Option<i64>) -> String {
-    let what = if topic == Topic::Output { "windows that were published" } else { "dead letters that were written" };
+    let what = match topic {
+        Topic::Output => "windows that were published",
+        Topic::Alarms => "alarm events that were published",
+        _ => "dead letters that were written",
+    };
     let now = WallTime(wall_clock_ms());
     let when = since_ms.map_or_else(|| format!("before {now}"), |ms| format!("between {} and {now}", WallTime(ms)));
     format!(
@@ -275,7 +298,7 @@ impl Journal {
     }
 }
 
-/// The outputs and dead letters that a topic holds.
+/// The records that a topic holds.
 struct PublishedSet {
     identify: IdentifyOutput,
     /// The highest published version for each deduplication key. Records without versions have `u64::MAX`.

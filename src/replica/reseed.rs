@@ -108,10 +108,16 @@ pub(super) fn reseed<M: StateMachine>(
 
 /// Builds receipts for a state that has none. They point to the topics' offsets at `time_ms`, the state's Unix timestamp, so that
 /// replaying the input publishes nothing twice.
-pub fn receipts_since(log: &dyn Log, partition: PartitionId, time_ms: i64) -> Result<Receipts, LogError> {
+pub fn receipts_since(
+    log: &dyn Log,
+    partition: PartitionId,
+    time_ms: i64,
+    has_alarms: bool,
+) -> Result<Receipts, LogError> {
     let since =
         |topic| log.offset_for_time(topic, partition, time_ms).map(|from| Some(Receipt { from, ..Receipt::default() }));
-    Ok(Receipts { output: since(Topic::Output)?, dead_letters: since(Topic::DeadLetters)? })
+    let alarms = if has_alarms && log.partitions(Topic::Alarms)?.is_some() { since(Topic::Alarms)? } else { None };
+    Ok(Receipts { output: since(Topic::Output)?, dead_letters: since(Topic::DeadLetters)?, alarms })
 }
 
 fn record(key: &[u8], value: Option<&[u8]>) -> OwnedRecord {

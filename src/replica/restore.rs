@@ -117,8 +117,9 @@ impl<M: StateMachine> Restorer<M> {
         // The settings in the changelog take precedence over this node's configuration.
         let (newest, mut settings) = effective_settings::<M>(&*self.log, &self.semantics, partition).await?;
         if newest.is_none() {
-            settings = settings.for_format_level(self.statuses.format_level()).map_err(RestoreError::Settings)?;
+            settings = self.for_empty(partition, &settings).map_err(RestoreError::Settings)?;
         }
+        self.locate_input(partition, &settings).map_err(RestoreError::Settings)?;
         let requirements = Requirements {
             cluster: self.checkpoints.cluster.clone(),
             kafka_cluster_id: identity.kafka_cluster_id.clone(),
@@ -133,6 +134,37 @@ impl<M: StateMachine> Restorer<M> {
         Ok(Changelog { identity, requirements, start, end, newest, settings })
     }
 
+    fn for_empty(&self, partition: PartitionId, settings: &Arc<M::Settings>) -> Result<Arc<M::Settings>, String> {
+        let settings = match self.log.inputs().get(partition) {
+            Some(input) => settings.for_input(&input)?,
+            None if !settings.has_several_topics() => Arc::clone(settings),
+            None => {
+                return Err(
+                    "the cluster has not recorded which topic it reads. Repair: hotspare adopt-partitions".to_owned()
+                );
+            }
+        };
+        settings.for_format_level(self.statuses.format_level())
+    }
+
+    /// Tells the Kafka client what the partition reads, unless that is the one topic of this node's configuration.
+    fn locate_input(&self, partition: PartitionId, settings: &M::Settings) -> Result<(), String> {
+        let Some(recorded) = settings.input_of(partition) else { return Ok(()) };
+        match self.log.inputs().get(partition) {
+            Some(assigned) if assigned != recorded => {
+                return Err(format!(
+                    "the changelog has the state of {recorded}, but the cluster has given this partition to {assigned}. Repair: \
+                     use the changelog topic with which this cluster was formed"
+                ));
+            }
+            None if settings.has_several_topics() || self.semantics.has_several_topics() => {
+                self.log.inputs().set(partition, recorded)
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
     /// Returns the replica and the name of its source. Blocks.
     fn restore(
         &self,
@@ -144,8 +176,8 @@ impl<M: StateMachine> Restorer<M> {
         let (partition, Changelog { start, end, .. }) = (status.partition, &changelog);
         let differences = changelog.settings.differing_keys(&self.semantics);
         if !differences.is_empty() {
-            tracing::warn!(%partition, settings = differences.join(", "), "this node's configuration differs from the settings of \
-                the changelog, which count; hotspare config diff shows the values");
+            tracing::warn!(%partition, settings = differences.join(", "), "this node's configuration differs from the \
+                settings in the changelog, which take precedence; hotspare config diff shows the values");
         }
         let mut checkpoints =
             Checkpointer::open(&self.checkpoints, changelog.identity.clone(), status, &self.scheduler)?;
@@ -194,7 +226,7 @@ impl<M: StateMachine> Restorer<M> {
             Ok(Box::new(replica))
         };
         let (replica, refused) = directory.newest_valid(expect, load).unwrap_or_else(|error| {
-            tracing::error!(%partition, %error, "folder of the checkpoints cannot be read");
+            tracing::error!(%partition, %error, "cannot read the checkpoint folder");
             self.statuses.meters().count(&CHECKPOINT_FAILURES, &["load"]);
             (None, Vec::new())
         });

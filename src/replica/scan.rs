@@ -22,11 +22,17 @@ pub fn scan(
     range: Range<Offset>,
     mut each: impl FnMut(&Record<'_>) + Send,
 ) -> Result<(), LogError> {
-    block_on(read_through(&mut *log.reader(topic, "state")?, partition, range.clone(), STALL_TIMEOUT, |record| {
-        if range.contains(&record.offset) {
-            each(record)
-        }
-    }))
+    block_on(read_through(
+        &mut *log.partition_reader(topic, partition, "state")?,
+        partition,
+        range.clone(),
+        STALL_TIMEOUT,
+        |record| {
+            if range.contains(&record.offset) {
+                each(record)
+            }
+        },
+    ))
 }
 
 /// Like [`scan`], but also visits any later records that arrive with the last fetch.

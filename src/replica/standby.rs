@@ -242,7 +242,7 @@ impl<M: StateMachine> Standby<M> {
                     // Report without panicking: a disk fault can cause a divergence, and the rebuild repairs it.
                     invariants::report(&violation, Some(partition));
                 }
-                let which = if found.sound { "" } else { "; its entries do not give its own digest" };
+                let which = if found.sound { "" } else { "; its entries do not match its own digest" };
                 let reason = format!(
                     "digest differs from the active's at commit {}: here {:032x}, active {:032x}{which}; rebuilding",
                     found.commit, found.here, found.active
@@ -263,7 +263,7 @@ impl<M: StateMachine> Standby<M> {
             }
             FollowError::OutdatedSettings => {
                 let reason = "rebuilding with the settings of the changelog";
-                tracing::warn!(%partition, reason, "replica has other settings than the changelog");
+                tracing::warn!(%partition, reason, "replica's settings differ from the changelog's");
                 let dropped = Dropped::Rebuild { distrust: false, was_in_sync: true };
                 (Role::Restoring, Problem::ConfigMismatch.report(reason), dropped)
             }

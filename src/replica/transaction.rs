@@ -13,18 +13,21 @@ use hotspare_types::record::DeadLetter;
 
 use crate::audit::{hash, receipt_of};
 
+/// The topics beside the changelog, in write order.
+const PUBLISHED: [Topic; 3] = [Topic::Output, Topic::Alarms, Topic::DeadLetters];
+
 /// What one transaction writes.
 #[derive(Debug)]
 pub struct Transaction {
     /// Keys of unreadable changelog records, with their right values.
     repaired: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    /// Outputs and dead letters of earlier commits that Kafka did not keep.
+    /// Published records of earlier commits that Kafka did not keep.
     pub(super) rewritten: Vec<(Topic, OwnedRecord)>,
     buffers: BatchBuffers,
     dead_letters: Vec<Arc<DeadLetter>>,
     pub(super) commit: Commit,
-    /// The indexes of the batch's outputs that are already published.
-    suppressed: BTreeSet<usize>,
+    /// The indexes of the batch's outputs and alarm events that are already published.
+    suppressed: BTreeSet<(Topic, usize)>,
     /// Shortened replacements for dead letters that were too large for the broker, by index.
     shortened: BTreeMap<usize, DeadLetter>,
     pub(super) origin: Origin,
@@ -47,7 +50,7 @@ impl Transaction {
 
     /// Fills in the receipts for the next attempt with this writer.
     pub(super) fn seal(&mut self, writer: &dyn Writer) {
-        for topic in [Topic::Output, Topic::DeadLetters] {
+        for topic in PUBLISHED {
             let last = self.published(topic).zip(1..).last().map(|(message, count)| (count, hash(&message)));
             if let (Some((records, last_hash)), Some(receipt)) = (last, receipt_of(&mut self.origin.receipts, topic)) {
                 (receipt.from, receipt.records, receipt.last_hash) = (writer.end(topic), records, last_hash);
@@ -56,7 +59,7 @@ impl Transaction {
         self.headers.take();
     }
 
-    /// All messages in write order: changelog entries, outputs, dead letters, and finally the progress record.
+    /// All messages in write order: changelog entries, outputs, alarm events, dead letters, and finally the progress record.
     #[must_use]
     pub fn messages(&self) -> Vec<Message<'_>> {
         let Self { repaired, buffers, dead_letters, progress, .. } = self;
@@ -64,19 +67,24 @@ impl Transaction {
         let mut messages = Vec::with_capacity(self.letters_at() + dead_letters.len() + 1);
         messages.extend(repaired.iter().map(|(key, value)| message(Topic::Changelog, key, value.as_deref())));
         messages.extend(buffers.entries.changelog().map(|entry| message(Topic::Changelog, entry.key, entry.value)));
-        messages.extend(self.published(Topic::Output).chain(self.published(Topic::DeadLetters)));
+        messages.extend(PUBLISHED.into_iter().flat_map(|topic| self.published(topic)));
         messages.push(Message { headers, ..message(Topic::Changelog, PROGRESS_KEY, Some(progress)) });
         messages
     }
 
-    /// The messages for the output topic or for the dead-letter topic.
+    /// The batch's outputs or alarm events, with their indexes.
+    fn results(&self, topic: Topic) -> impl Iterator<Item = (usize, Message<'_>)> {
+        let records = if topic == Topic::Alarms { &self.buffers.alarms } else { &self.buffers.outputs };
+        let results = records.outputs().take_while(move |_| topic != Topic::DeadLetters);
+        results.map(move |result| message(topic, result.key, Some(result.value))).enumerate()
+    }
+
+    /// The messages for a topic other than the changelog.
     pub(super) fn published(&self, topic: Topic) -> impl Iterator<Item = Message<'_>> {
         let rewritten =
             self.rewritten.iter().filter(move |(to, _)| *to == topic).map(|(to, record)| record.message(*to));
-        let outputs = (self.buffers.outputs.outputs().enumerate())
-            .take_while(move |_| topic == Topic::Output)
-            .filter(|(index, _)| !self.suppressed.contains(index))
-            .map(|(_, output)| message(Topic::Output, output.key, Some(output.value)));
+        let outputs = self.results(topic).filter(move |(index, _)| !self.suppressed.contains(&(topic, *index)));
+        let outputs = outputs.map(|(_, message)| message);
         let letters = (self.dead_letters.iter().enumerate())
             .take_while(move |_| topic == Topic::DeadLetters)
             .map(|(index, letter)| letter_message(self.shortened.get(&index).unwrap_or(letter)));
@@ -85,11 +93,10 @@ impl Transaction {
 
     /// Leaves out the batch's records that a topic already holds.
     pub(super) fn suppress(&mut self, topic: Topic, is_published: impl Fn(&Message<'_>) -> bool) {
-        if topic == Topic::Output {
-            let outputs = self.buffers.outputs.outputs().map(|output| message(topic, output.key, Some(output.value)));
-            self.suppressed =
-                outputs.enumerate().filter_map(|(index, it)| is_published(&it).then_some(index)).collect();
-        } else {
+        let published = self.results(topic).filter(|(_, message)| is_published(message));
+        let published: Vec<_> = published.map(|(index, _)| (topic, index)).collect();
+        self.suppressed.extend(published);
+        if topic == Topic::DeadLetters {
             self.dead_letters.retain(|letter: &Arc<DeadLetter>| {
                 !shorter_forms(letter).iter().chain([&**letter]).any(|form| is_published(&letter_message(form)))
             });
@@ -104,7 +111,7 @@ impl Transaction {
 
     /// The index of the batch's first dead letter among the messages.
     fn letters_at(&self) -> usize {
-        let outputs = self.buffers.outputs.outputs().len() - self.suppressed.len();
+        let outputs = self.buffers.outputs.len() + self.buffers.alarms.len() - self.suppressed.len();
         self.repaired.len() + self.buffers.entries.changelog().len() + self.rewritten.len() + outputs
     }
 

@@ -49,6 +49,11 @@ impl<C> Batch<C> {
     pub fn outputs(&self) -> impl DoubleEndedIterator<Item = Output<'_>> + ExactSizeIterator {
         self.buffers.outputs.outputs()
     }
+
+    /// The events of alarms in publishing order.
+    pub fn alarms(&self) -> impl Iterator<Item = Output<'_>> {
+        self.buffers.alarms.outputs()
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,7 +63,7 @@ pub struct ChangelogRecord<'a> {
     pub value: Option<&'a [u8]>,
 }
 
-/// A record of the output topic.
+/// A record of the output topic or of the alarm topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Output<'a> {
     pub key: &'a [u8],
@@ -70,6 +75,7 @@ pub struct Output<'a> {
 pub struct BatchBuffers {
     pub entries: Arc<Records>,
     pub outputs: Arc<Records>,
+    pub alarms: Arc<Records>,
 }
 
 /// Key-value records packed into one buffer.
@@ -89,6 +95,16 @@ impl Records {
         write_value(&mut self.bytes);
         self.ends.push((start, start + key.len(), self.bytes.len()));
         &self.bytes[start..]
+    }
+
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.ends.len()
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.ends.is_empty()
     }
 
     #[must_use]

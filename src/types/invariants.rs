@@ -274,7 +274,7 @@ impl Violations {
                 partition = partition.map(|partition| partition.0),
                 found = violation.found,
                 count,
-                "{} This does not hold: report it with this line, and check the results with: hotspare verify",
+                "{} This invariant was violated: report a bug with this line, and check the results with: hotspare verify",
                 invariant.meaning()
             );
         }

@@ -6,6 +6,7 @@ pub mod changelog;
 mod chunk;
 mod huge_pages;
 mod ids;
+mod input;
 pub mod invariants;
 pub mod metrics;
 mod operation;
@@ -25,6 +26,7 @@ mod wall_time;
 
 pub use chunk::{CHUNK_BYTES_MAX, CheckpointChunk, ChunkRequest};
 pub use ids::{Epoch, EventId, NodeId, Offset, PartitionId, Slot};
+pub use input::InputPartition;
 pub use operation::{InputPosition, OperationId};
 pub use problem::{Problem, ProblemReport, Severity};
 pub use recent_max::RecentMax;
@@ -45,5 +47,5 @@ pub use wall_time::WallTime;
 ///   several window definitions, time-ordered aggregates, percentiles and labels. Only a configuration that older
 ///   programs reject writes those records.
 /// - 5: reseeded changelogs, versioned rules, and incidents in the history.
-/// - 6: rules version 3, with its changelog entries and the operation `reset_log_time`.
+/// - 6: rules version 3, with its changelog entries and the operation `reset_log_time`; alarms; several input topics.
 pub const FORMAT_LEVEL: u32 = 6;

@@ -45,6 +45,9 @@ pub struct ReplicaReport {
     /// The reading rate over the last full minute, or 0 if unknown.
     #[serde(default)]
     pub readings_per_s: u64,
+    /// The number of open alarms, if the settings have rules.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub open_alarms: Option<u64>,
     /// Why the replica is blocked or its promotion failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,

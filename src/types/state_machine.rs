@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::batch::{Batch, BatchSize};
 use crate::changelog::{ChangelogError, Progress, ProgressCounters, RestoreOutcome};
 use crate::record::InputRecord;
-use crate::{Epoch, Offset, OperationId, PartitionId};
+use crate::{Epoch, InputPartition, Offset, OperationId, PartitionId};
 
 /// The deterministic state of one partition, stored as key-value entries.
 ///
@@ -48,6 +48,20 @@ pub trait StateMachine: Send + Sized + 'static {
     /// Whether a commit of the open batch may publish an output or a dead letter.
     fn has_outputs(&self) -> bool {
         true
+    }
+
+    /// Whether a batch may have records for the alarm topic.
+    fn uses_alarms(&self) -> bool {
+        false
+    }
+
+    /// Whether the open batch has records for the alarm topic, which should not wait for the commit interval.
+    fn has_alarm_events(&self) -> bool {
+        false
+    }
+
+    fn alarm_counts(&self) -> Vec<AlarmCount> {
+        Vec::new()
     }
 
     /// Closes the open batch as the next commit, and opens a new batch.
@@ -159,6 +173,36 @@ pub trait MachineSettings: Send + Sync + Sized + 'static {
     /// The configuration keys whose values differ.
     fn differing_keys(&self, other: &Self) -> Vec<String>;
 
+    /// What a partition with these settings reads, if the settings say so.
+    fn input_of(&self, _partition: PartitionId) -> Option<InputPartition> {
+        None
+    }
+
+    /// The settings with which an empty partition starts to read this input. An error explains the refusal.
+    fn for_input(self: &Arc<Self>, _input: &InputPartition) -> Result<Arc<Self>, String> {
+        Ok(Arc::clone(self))
+    }
+
+    /// Whether the partitions of the cluster may read different topics.
+    fn has_several_topics(&self) -> bool {
+        false
+    }
+
+    /// Whether the partition has stopped reading for good. All its timers are due then.
+    fn is_retired(&self) -> bool {
+        false
+    }
+
+    /// Whether this request would retire a partition with these settings.
+    fn is_retired_by(&self, _request: &SettingsRequest) -> bool {
+        false
+    }
+
+    /// Whether these settings need the alarm topic.
+    fn has_alarms(&self) -> bool {
+        false
+    }
+
     /// Whether the encoded settings are predecessors that are too old to appear in [`Self::compatible_hashes`].
     fn has_forgotten(&self, _encoded: &str) -> bool {
         false
@@ -193,6 +237,16 @@ pub struct Summary {
     pub limit: Option<LimitUsage>,
     /// The hash of the settings without their history, which is comparable with a configuration file.
     pub settings_hash: u64,
+}
+
+/// The alarms of one rule.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AlarmCount {
+    pub rule: Arc<str>,
+    /// The open alarms at the last commit.
+    pub open: u64,
+    /// How often a condition was neither true nor false, since this replica was built.
+    pub failures: u64,
 }
 
 /// What the active knows about the time of an input record.

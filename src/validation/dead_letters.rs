@@ -13,7 +13,7 @@ use hotspare_registry::SchemaSource;
 use hotspare_replica::last_commit::effective_settings;
 use hotspare_replica::scan::scan;
 use hotspare_system::task::block_on;
-use hotspare_types::{PartitionId, WallTime, rejection};
+use hotspare_types::{InputPartition, PartitionId, WallTime, rejection};
 use hotspare_windows::store::{Store, StoredSchemas};
 pub use letter::{Letter, Refusal};
 use serde::Serialize;
@@ -73,15 +73,17 @@ pub struct DeviceCount {
 pub fn read(config: &Config, query: &Query) -> Result<Option<Summary>, LogError> {
     let (log, topic) = (KafkaLog::new(config.kafka_options())?, Topic::DeadLetters);
     let Some(partitions) = log.partitions(topic)? else { return Ok(None) };
+    let (mut schemas, mut registry_error) =
+        (SchemaSource::new(&config.schema_registry, StoredSchemas::default()), None);
     // A user may be allowed to read the dead letters but not the changelog.
     let settings = block_on(effective_settings::<Store>(&log, config.semantics(), PartitionId(0)));
     let settings = settings.map_or_else(|_| Arc::clone(config.semantics()), |(_, settings)| settings);
-    let mut store = Store::new(settings, PartitionId(0));
-    let (mut schemas, mut registry_error) =
-        (SchemaSource::new(&config.schema_registry, StoredSchemas::default()), None);
-    let mut inspect = |record: &InputRecord<'_>| {
+    let mut stores = BTreeMap::new();
+    let mut inspect = |topic: &str, record: &InputRecord<'_>| {
+        let own = || settings.for_input(&InputPartition::new(topic, 0)).unwrap_or_else(|_| Arc::clone(&settings));
+        let store = stores.entry(topic.to_owned()).or_insert_with(|| Store::new(own(), PartitionId(0)));
         if registry_error.is_none() {
-            registry_error = schemas.supply(&mut store, record).err().map(|error| error.to_string());
+            registry_error = schemas.supply(store, record).err().map(|error| error.to_string());
         }
         store.inspect(record)
     };
@@ -92,7 +94,7 @@ pub fn read(config: &Config, query: &Query) -> Result<Option<Summary>, LogError>
         scan(&log, topic, partition, from..end, |record| {
             let at = WallTime(record.timestamp_ms);
             if query.since.is_none_or(|since| at >= since) && query.until.is_none_or(|until| at < until) {
-                match Letter::parse(partition, record, &mut inspect) {
+                match Letter::parse(settings.has_several_topics(), record, &mut inspect) {
                     Some(letter) => summary.add(letter, query),
                     None => summary.foreign_records += 1,
                 }

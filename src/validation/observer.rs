@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use hotspare_config::Config;
-use hotspare_kafka::{Event, LogError, Properties, Reader, Record, Topic, TopicNames, Topics, forbidden};
+use hotspare_kafka::{Event, InputMap, LogError, Properties, Reader, Record, Topic, TopicNames, Topics, forbidden};
 use hotspare_types::{Offset, PartitionId};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
@@ -72,15 +72,23 @@ fn connect(client: &ClientConfig, properties: &Properties, cluster: &str, name: 
 #[async_trait]
 impl Topics for Observer {
     fn reader(&self, topic: Topic, name: &str) -> Result<Box<dyn Reader>, LogError> {
+        self.input_topic_reader(self.topics.of(topic), name)
+    }
+
+    fn inputs(&self) -> &InputMap {
+        &self.topics.inputs
+    }
+
+    fn input_topic_reader(&self, topic: &str, name: &str) -> Result<Box<dyn Reader>, LogError> {
         let client = connect(&self.client, &self.properties, &self.cluster, name)?;
-        let topic = self.topics.of(topic).to_owned();
-        Ok(Box::new(TopicReader { client, topic, timeout: self.timeout, ends: BTreeMap::new() }))
+        Ok(Box::new(TopicReader { client, topic: topic.to_owned(), timeout: self.timeout, ends: BTreeMap::new() }))
     }
 
     async fn range(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
         // This client consumes nothing, but must be polled to refresh its OAuth token.
         self.queries.poll(Duration::ZERO);
-        bounds(&self.queries, self.topics.of(topic), partition, self.timeout)
+        let (name, partition) = self.topics.locate(topic, partition);
+        bounds(&self.queries, &name, partition, self.timeout)
     }
 
     fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError> {
@@ -91,7 +99,8 @@ impl Topics for Observer {
     }
 
     fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
-        let (mut times, position) = (TopicPartitionList::new(), (self.topics.of(topic), number(partition)));
+        let (name, located) = self.topics.locate(topic, partition);
+        let (mut times, position) = (TopicPartitionList::new(), (&*name, number(located)));
         times
             .add_partition_offset(position.0, position.1, rdkafka::Offset::Offset(time_ms.max(0)))
             .map_err(log_error)?;

@@ -6,15 +6,18 @@ mod range;
 mod replay;
 mod results;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use hotspare_config::Config;
-use hotspare_kafka::{Topic, Topics};
+use hotspare_kafka::{LogError, Topic, Topics};
 use hotspare_registry::RegistryError;
+use hotspare_replica::last_commit::read_inputs;
+use hotspare_system::task::block_on;
 use hotspare_system::wall_clock_ms;
-use hotspare_types::{PartitionId, WallTime};
+use hotspare_types::{InputPartition, PartitionId, WallTime};
 use hotspare_windows::store::Store;
 pub use range::Loss;
 pub use results::Results;
@@ -86,8 +89,8 @@ const REPAIR: &str = "Repair: choose a later --from, or accept windows that may 
 #[derive(Debug, thiserror::Error)]
 pub enum RecomputeError {
     #[error(
-        "the input no longer holds the whole range: partition {partition} {loss}, so it can be trusted to have all readings only \
-         after {complete_after}, and the windows need them from {needed} on. {REPAIR}"
+        "the input no longer holds the whole range: partition {partition} {loss}, so it is known to be complete only \
+         after {complete_after}, but the windows need readings from {needed} on. {REPAIR}"
     )]
     Incomplete { partition: PartitionId, loss: Loss, complete_after: WallTime, needed: WallTime },
     #[error(
@@ -110,18 +113,49 @@ pub fn run(
     progress: &mut dyn FnMut(&Report),
 ) -> Result<(Results, Report), RecomputeError> {
     let log = Observer::new(config).map_err(|source| VerifyError::Log { what: "from Kafka".to_owned(), source })?;
-    run_on(config, (&log, &InputTopic::describe(config)), options, progress)
+    let partitions = partition_configs(config, &log)?;
+    let mut topics = BTreeMap::new();
+    for (_, own) in &partitions {
+        topics.entry(own.input.topic.as_str()).or_insert_with(|| InputTopic::describe(own));
+    }
+    let partitions: Vec<_> = partitions.iter().map(|(id, own)| (*id, own, &topics[own.input.topic.as_str()])).collect();
+    run_on(config, (&log, &partitions), options, progress)
+}
+
+/// The configuration of each input partition. Partitions that a cluster reads keep their numbers, and retired ones are left out.
+fn partition_configs(config: &Config, log: &Observer) -> Result<Vec<(PartitionId, Config)>, VerifyError> {
+    let numbers = (0..).map(PartitionId);
+    if !config.input.has_several_topics() {
+        return Ok(numbers.zip(vec![config.clone(); verify::input_partitions(config, log)? as usize]).collect());
+    }
+    let error = |source| VerifyError::Log { what: "the input topics".to_owned(), source };
+    let recorded = block_on(read_inputs::<Store>(log, config.semantics())).map_err(error)?.unwrap_or_default();
+    let known = (0..recorded.keys().last().map_or(0, |last| last.0 + 1)).map(|it| log.inputs().get(PartitionId(it)));
+    let found = config.find_inputs(&config.input, |names| config.kafka_admin().list_topics(names)).map_err(error)?;
+    if let Some(missing) =
+        config.input.topics.iter().find(|it| !found.contains_key(*it) && !config.input.is_retired(it))
+    {
+        return Err(VerifyError::NoTopic(missing.clone()));
+    }
+    let inputs =
+        numbers.zip(InputPartition::number(known, &found)).filter(|(_, input)| found.contains_key(&input.topic));
+    let configure = |(partition, input): (PartitionId, InputPartition)| {
+        let own = config.for_input(&input).map_err(|why| error(LogError::Configuration(why)))?;
+        log.inputs().set(partition, input);
+        Ok((partition, own))
+    };
+    inputs.map(configure).collect()
 }
 
 fn run_on(
     config: &Config,
-    (log, topic): (&dyn Topics, &InputTopic),
+    (log, partitions): (&dyn Topics, &[(PartitionId, &Config, &InputTopic)]),
     options: &Options,
     progress: &mut dyn FnMut(&Report),
 ) -> Result<(Results, Report), RecomputeError> {
     let (stop, now_ms) = (AtomicBool::new(false), wall_clock_ms());
     let (mut plans, mut report) = (Vec::new(), Report::default());
-    for partition in verify::partitions(config, log, &verify::Options::default())? {
+    for &(partition, config, topic) in partitions {
         let input = RangeReader { log, topic: Topic::Input, name: &config.input.topic, partition, stop: &stop };
         let found = Cluster::find(config, &input, &topic.id);
         let cluster = if options.allow_partial { found.unwrap_or(None) } else { found? };
@@ -129,9 +163,9 @@ fn run_on(
         let coverage = Coverage::find((&input, topic), (config.semantics(), known), options, now_ms)?;
         let needs_check = known.is_some() && coverage.loss.is_some();
         report.offsets_total += (coverage.end.0 - coverage.start.0) * (1 + i64::from(needs_check));
-        plans.push((input, coverage, cluster, needs_check));
+        plans.push((config, input, coverage, cluster, needs_check));
     }
-    for (input, coverage, cluster, needs_check) in &plans {
+    for (config, input, coverage, cluster, needs_check) in &plans {
         let Some(cluster) = cluster.as_ref().filter(|_| *needs_check) else { continue };
         let done = report.offsets_read + coverage.end.0 - coverage.start.0;
         cluster.check_windows(config, options, (input, coverage), |offsets| {
@@ -141,7 +175,8 @@ fn run_on(
         report.offsets_read = done;
     }
     let mut run = Run { config, options, now_ms, results: Results::new(config)?, report, progress };
-    for (input, coverage, cluster, _) in &plans {
+    for (config, input, coverage, cluster, _) in &plans {
+        run.config = config;
         run.partition(coverage, input, cluster.as_ref())?;
     }
     Ok((run.results, run.report))

@@ -11,6 +11,8 @@ use hotspare_windows::store::Store;
 pub(crate) enum TimeFact {
     LogTime(i64),
     Arrival(Timestamps),
+    /// Holds the start and the end.
+    Outage(i64, i64),
 }
 
 impl TimeFact {
@@ -20,6 +22,10 @@ impl TimeFact {
             Self::LogTime(log_time_ms) => store.record_log_time(before, log_time_ms, timers_max),
             Self::Arrival(timestamps) => {
                 store.record_arrival(before, timestamps);
+                true
+            }
+            Self::Outage(from_ms, to_ms) => {
+                store.record_outage(before, (from_ms, to_ms));
                 true
             }
         }
@@ -32,9 +38,14 @@ pub(crate) fn recorded_facts(state: &Store) -> VecDeque<(Offset, TimeFact)> {
         // A fact that is ahead of log time would fire timers that the cluster has not committed yet.
         Fact::LogTime(before) if value <= state.log_time_ms() => Some((before, TimeFact::LogTime(value))),
         Fact::Arrival(from) => Some((from, TimeFact::Arrival(Timestamps::from_value(value)))),
+        Fact::Outage(from_ms, before) => Some((before, TimeFact::Outage(from_ms, value))),
         _ => None,
     });
     let mut facts: Vec<_> = facts.collect();
-    facts.sort_by_key(|(offset, fact)| (*offset, matches!(fact, TimeFact::Arrival(_))));
+    facts.sort_by_key(|(offset, fact)| match *fact {
+        TimeFact::LogTime(time_ms) => (*offset, time_ms, false),
+        TimeFact::Outage(from_ms, _) => (*offset, from_ms, true),
+        TimeFact::Arrival(_) => (*offset, i64::MAX, true),
+    });
     facts.into()
 }

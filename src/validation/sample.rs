@@ -14,7 +14,7 @@ use std::sync::Arc;
 use hotspare_readings::text::{as_string, write_string};
 use hotspare_readings::{InputRecord, Review};
 use hotspare_registry::SchemaSource;
-use hotspare_types::{Epoch, Offset, PartitionId, text_file};
+use hotspare_types::{Epoch, InputPartition, Offset, PartitionId, text_file};
 use hotspare_windows::settings::{Emit, OutputFormat, Semantics};
 use hotspare_windows::store::{Store, StoredSchemas};
 use hotspare_windows::window::is_final;
@@ -41,12 +41,12 @@ pub struct Report {
     pub summary: Vec<String>,
 }
 
-/// Processes a sample. Writes outputs, dead letters, counters and open windows as JSON
+/// Processes a sample. Writes outputs, dead letters, alarm events, counters and open windows as JSON
 /// lines, ordered by partition. Writes nothing unless the whole sample can be read.
 ///
 /// With `emit = "changes"` only final outputs are written, because the others depend on commit timing.
-pub fn run(config: &Path, records: Source<'_>, out: &mut impl Write) -> Result<Report, TryError> {
-    let mut run = Run::new(config)?;
+pub fn run(config: &Path, topic: Option<&str>, records: Source<'_>, out: &mut impl Write) -> Result<Report, TryError> {
+    let mut run = Run::new(config, topic)?;
     run.collected.results = Some(Spool::default());
     let report = run.read(config, records, |store, record, between| store.apply_in_steps(record, between))?;
     run.finish(out)?;
@@ -55,8 +55,13 @@ pub fn run(config: &Path, records: Source<'_>, out: &mut impl Write) -> Result<R
 
 /// Like [`run`], but writes one line per reading with its outcome, in file order. `hotspare try --help` describes the
 /// format.
-pub fn explain(config: &Path, records: Source<'_>, out: &mut impl Write) -> Result<Report, TryError> {
-    let mut run = Run::new(config)?;
+pub fn explain(
+    config: &Path,
+    topic: Option<&str>,
+    records: Source<'_>,
+    out: &mut impl Write,
+) -> Result<Report, TryError> {
+    let mut run = Run::new(config, topic)?;
     run.read(config, records, |store, record, between| {
         let (id, offset) = (store.partition(), record.offset);
         let mut written = Ok(());
@@ -84,7 +89,8 @@ struct Run {
 struct Collected {
     /// The metrics that have had a series.
     metrics: BTreeSet<String>,
-    /// Outputs and dead letters to print at the end. `None` with `--explain`.
+    alarm_events: usize,
+    /// Outputs, dead letters and alarm events to print at the end. `None` with `--explain`.
     results: Option<Spool<(Kind, PartitionId)>>,
 }
 
@@ -100,19 +106,24 @@ struct Partition {
 enum Kind {
     Output,
     DeadLetter,
+    Alarm,
 }
 
 impl Run {
-    fn new(config: &Path) -> Result<Self, TryError> {
+    fn new(config: &Path, topic: Option<&str>) -> Result<Self, TryError> {
         let text = text_file::read(config).map_err(|source| FileError::Read { path: config.to_owned(), source })?;
         let semantics = Semantics::from_toml_file(&text, Some(config))
             .map_err(|errors| TryError::Config { path: config.to_path_buf(), errors })?;
-        Ok(Self {
-            config_text: text,
-            semantics: Arc::new(semantics),
-            partitions: BTreeMap::new(),
-            collected: Collected::default(),
-        })
+        let semantics = match (Arc::new(semantics), topic) {
+            (all, Some(topic)) => all.for_input(&InputPartition::new(topic, 0)).map_err(TryError::Topic)?,
+            (all, None) if all.has_several_topics() => {
+                return Err(TryError::Topic(
+                    "the configuration has several input topics; choose one with --topic".to_owned(),
+                ));
+            }
+            (only, None) => only,
+        };
+        Ok(Self { config_text: text, semantics, partitions: BTreeMap::new(), collected: Collected::default() })
     }
 
     /// Calls `apply` with each record of the sample and the store of its partition.
@@ -124,7 +135,12 @@ impl Run {
     ) -> Result<Report, TryError> {
         let tables: &[_] =
             if matches!(source, Source::File(_)) { &["schema_registry"] } else { &["schema_registry", "kafka"] };
-        let settings = hotspare_config::parse_tables(Some(config), &self.config_text, std::env::vars(), &[], tables)?;
+        let mut settings =
+            hotspare_config::parse_tables(Some(config), &self.config_text, std::env::vars(), &[], tables)?;
+        if let Some(source) = self.semantics.source() {
+            settings.input =
+                settings.input.for_topic(&source.topic).map_err(|error| TryError::Topic(error.to_string()))?;
+        }
         let mut schemas = SchemaSource::new(&settings.schema_registry, StoredSchemas::default());
         let semantics = Arc::clone(&self.semantics);
         let mut review = Review::default();
@@ -172,7 +188,10 @@ impl Run {
         let mut warnings = semantics.metric_warnings(metrics.as_ref().unwrap_or(&self.collected.metrics));
         warnings.extend(settings.input.warnings().into_iter().chain(review.warnings(semantics.input())));
         let stores: Vec<_> = self.partitions.values().map(|partition| &partition.store).collect();
-        Ok(Report { notes: layout.notes, warnings, summary: summary::describe(&stores) })
+        let mut summary = summary::describe(&stores);
+        summary.extend(summary::alarms(&stores, self.collected.alarm_events));
+        warnings.extend(summary::alarm_failures(&stores));
+        Ok(Report { notes: layout.notes, warnings, summary })
     }
 
     fn partition(&mut self, id: PartitionId) -> &mut Partition {
@@ -180,7 +199,11 @@ impl Run {
     }
 
     fn with_collected(&mut self, id: PartitionId) -> (&mut Partition, &mut Collected) {
-        let new = || Partition { store: Store::new(Arc::clone(&self.semantics), id), next_offset: Offset(0) };
+        let own = || self.semantics.for_input(&InputPartition::new(self.semantics.topic(), id.0));
+        let new = || Partition {
+            store: Store::new(own().unwrap_or_else(|_| Arc::clone(&self.semantics)), id),
+            next_offset: Offset(0),
+        };
         (self.partitions.entry(id).or_insert_with(new), &mut self.collected)
     }
 
@@ -193,8 +216,13 @@ impl Run {
         self.partition(id);
         self.commit(id)?;
         let Partition { store, next_offset } = self.partition(id);
-        let next = store.plan_reconfiguration(&wanted, *next_offset).map_err(|refusal| refusal.to_string());
-        Ok(next.map(|next| drop(store.reconfigure(next))))
+        match store.plan_reconfiguration(&wanted, *next_offset) {
+            Ok(next) => store.apply_change(next),
+            Err(refusal) => return Ok(Err(refusal.to_string())),
+        }
+        // The alarms of removed rules are cleared now.
+        store.raise_log_time(i64::MIN, usize::MAX);
+        Ok(Ok(()))
     }
 
     fn process(
@@ -253,6 +281,7 @@ impl Collected {
         for event in store.take_series_events().iter().filter(|event| event.is_added) {
             self.metrics.extend(store.metric_of(event.series).map(str::to_owned));
         }
+        self.alarm_events += batch.alarms().count();
         let is_on_time = store.semantics().emit() == Emit::OnTime;
         let Some(results) = &mut self.results else { return Ok(()) };
         let format = store.semantics().output().format;
@@ -267,6 +296,8 @@ impl Collected {
                 "{{\"dead_letter\":{{\"partition\":{id},\"offset\":{offset},\"reasons\":\"{reasons}\",\"readings\":{readings}}}}}"
             )?;
         }
+        let alarms = batch.alarms().flat_map(|event| [b"{\"alarm\":", event.value, b"}\n"]);
+        results.append((Kind::Alarm, id), &alarms.collect::<Vec<&[u8]>>().concat())?;
         results.append((Kind::Output, id), &outputs)?;
         results.append((Kind::DeadLetter, id), &dead_letters)
     }
@@ -304,7 +335,8 @@ mod tests {
         };
         let (config, records) = (file(config), file(records));
         let mut out = Vec::new();
-        let report = run(config.path(), Source::File(records.path()), &mut out).map_err(|error| error.to_string())?;
+        let report =
+            run(config.path(), None, Source::File(records.path()), &mut out).map_err(|error| error.to_string())?;
         let note = [report.notes, report.warnings].concat().join("\n");
         Ok((String::from_utf8(out).expect("UTF-8"), Some(note).filter(|note| !note.is_empty())))
     }
@@ -398,7 +430,7 @@ mod tests {
         std::fs::write(&config, CONFIG).expect("written");
         std::fs::write(&records, file).expect("written");
         let mut out = Vec::new();
-        assert!(run(&config, Source::File(&records), &mut out).expect("a result").notes.is_empty());
+        assert!(run(&config, None, Source::File(&records), &mut out).expect("a result").notes.is_empty());
         assert!(String::from_utf8_lossy(&out).contains("\"counted\":1,"), "{out:?}");
     }
 

@@ -7,6 +7,7 @@
 //!
 //! Verification ends at the newest progress record, so it works on a running cluster.
 
+mod alarms;
 mod arrivals;
 mod changelog;
 mod clean_run;
@@ -20,7 +21,7 @@ pub(crate) mod sorter;
 mod start;
 mod state;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,7 +30,7 @@ use std::time::Duration;
 pub use findings::{Example, Examples, Findings};
 use hotspare_config::Config;
 use hotspare_kafka::{LogError, Topic, Topics};
-use hotspare_replica::last_commit::effective_settings;
+use hotspare_replica::last_commit::{effective_settings, read_inputs};
 use hotspare_system::sync::Mutex;
 use hotspare_system::task::block_on;
 use hotspare_types::{Offset, PartitionId};
@@ -50,11 +51,12 @@ pub struct ComparedTopics {
     pub output: bool,
     pub changelog: bool,
     pub dead_letters: bool,
+    pub alarms: bool,
 }
 
 impl Default for ComparedTopics {
     fn default() -> Self {
-        Self { output: true, changelog: true, dead_letters: true }
+        Self { output: true, changelog: true, dead_letters: true, alarms: true }
     }
 }
 
@@ -75,8 +77,8 @@ pub struct Options {
     /// resumed run can report a foreign output only after the first recomputed one.
     pub outputs_from: BTreeMap<PartitionId, Offset>,
     pub against: ComparedTopics,
-    /// Id of the input topic; empty if it is not known.
-    pub input_topic_id: String,
+    /// The id of each input topic that exists, if known.
+    pub input_topic_ids: Option<BTreeMap<String, String>>,
     /// Id of the changelog topic; empty if it is not known.
     pub changelog_topic_id: String,
     /// How long to wait for the cluster to consume the input that existed when verification started.
@@ -170,11 +172,13 @@ pub enum VerifyError {
     Replaced { partition: PartitionId, why: String },
     #[error("topic \"{0}\" does not exist; check with: hotspare topics check")]
     NoTopic(String),
+    #[error("topic \"{0}\" has no commit to verify; start the cluster first")]
+    NoCommit(String),
     #[error("the input has {count} partitions, numbered from 0; there is no partition {partition}")]
     NoPartition { partition: PartitionId, count: u32 },
     #[error(
-        "{missing} outputs or dead letters are missing, but {what} begins at offset {begin}, because retention has deleted older \
-         records, so they may not be lost. Choose a later start with --since"
+        "{missing} published records are missing, but retention may have deleted them: {what} begins at \
+         offset {begin}. Choose a later start with --since"
     )]
     Deleted { what: String, begin: i64, missing: u64 },
     #[error(
@@ -205,11 +209,15 @@ fn observe(config: &Config, options: &Options) -> Result<(Observer, Options), Ve
     let log = Observer::new(config).map_err(error)?;
     // Fetch the topic ids with our own Kafka client, because the rdkafka crate does not expose them.
     let admin = config.kafka_admin();
-    let topics = [config.input.topic.as_str(), config.topics.changelog()];
-    let mut found = admin.find(&topics).map_err(error)?;
-    let [input_topic_id, changelog_topic_id] =
-        topics.map(|topic| found.topics.remove(topic).map(|topic| topic.id).unwrap_or_default());
-    Ok((log, Options { input_topic_id, changelog_topic_id, ..options.clone() }))
+    let all = block_on(read_inputs::<Store>(&log, config.semantics())).map_err(error)?;
+    let named: BTreeSet<_> = all.iter().flat_map(BTreeMap::values).map(|settings| settings.topic()).collect();
+    let found = admin.list_topics(Some(&Vec::from_iter(named))).map_err(error)?;
+    let inputs =
+        if all.is_some() { found.keys().map(String::as_str).collect() } else { vec![config.input.topic.as_str()] };
+    let found = admin.find(&[&inputs[..], &[config.topics.changelog()]].concat()).map_err(error)?;
+    let mut input_topic_ids: BTreeMap<_, _> = found.topics.into_iter().map(|(name, topic)| (name, topic.id)).collect();
+    let changelog_topic_id = input_topic_ids.remove(config.topics.changelog()).unwrap_or_default();
+    Ok((log, Options { input_topic_ids: Some(input_topic_ids), changelog_topic_id, ..options.clone() }))
 }
 
 fn no_start(since: Option<&str>, oldest: Option<&str>, input_begin: Offset) -> String {
@@ -267,23 +275,37 @@ fn for_each_partition<T: Send>(
 fn with_changelog_settings(config: &Config, log: &dyn Topics, partition: PartitionId) -> Result<Config, VerifyError> {
     let error = |source| VerifyError::Log { what: format!("the changelog of partition {partition}"), source };
     let (_, settings) = block_on(effective_settings::<Store>(log, config.semantics(), partition)).map_err(error)?;
-    Ok(config.with_semantics(settings))
+    Ok(config.for_partition(settings))
 }
 
-pub(crate) fn partitions(
-    config: &Config,
-    log: &dyn Topics,
-    options: &Options,
-) -> Result<Vec<PartitionId>, VerifyError> {
-    let count = log
-        .partitions(Topic::Input)
-        .map_err(|source| VerifyError::Log { what: format!("topic \"{}\"", config.input.topic), source })?
-        .ok_or_else(|| VerifyError::NoTopic(config.input.topic.clone()))?;
-    let Some(wanted) = &options.partitions else { return Ok((0..count).map(PartitionId).collect()) };
-    match wanted.iter().find(|partition| partition.0 >= count) {
-        Some(&partition) => Err(VerifyError::NoPartition { partition, count }),
+fn partitions(config: &Config, log: &dyn Topics, options: &Options) -> Result<Vec<PartitionId>, VerifyError> {
+    let error = |source| VerifyError::Log { what: "the input topics".to_owned(), source };
+    let all: Vec<_> = match block_on(read_inputs::<Store>(log, config.semantics())).map_err(error)? {
+        Some(mut all) => {
+            // A retired topic may be deleted, and then nothing is left to compare with.
+            let ids = options.input_topic_ids.as_ref();
+            all.retain(|_, settings| {
+                !settings.is_retired() || ids.is_none_or(|ids| ids.contains_key(settings.topic()))
+            });
+            if all.is_empty() {
+                return Err(VerifyError::NoCommit(config.topics.changelog().to_owned()));
+            }
+            all.into_keys().collect()
+        }
+        None => (0..input_partitions(config, log)?).map(PartitionId).collect(),
+    };
+    let Some(wanted) = &options.partitions else { return Ok(all) };
+    match wanted.iter().find(|partition| !all.contains(partition)) {
+        Some(&partition) => Err(VerifyError::NoPartition { partition, count: all.last().map_or(0, |last| last.0 + 1) }),
         None => Ok(wanted.clone()),
     }
+}
+
+/// The partition count of the only input topic.
+pub(crate) fn input_partitions(config: &Config, log: &dyn Topics) -> Result<u32, VerifyError> {
+    log.partitions(Topic::Input)
+        .map_err(|source| VerifyError::Log { what: format!("topic \"{}\"", config.input.topic), source })?
+        .ok_or_else(|| VerifyError::NoTopic(config.input.topic.clone()))
 }
 
 fn is_stopped(stop: &AtomicBool) -> bool {

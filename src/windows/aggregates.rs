@@ -91,6 +91,16 @@ impl Aggregates {
             || self.percentiles.as_ref().is_some_and(|percentiles| percentiles.settings.has_field(field))
     }
 
+    /// Whether the outputs of some metric have this field of an aggregate.
+    pub(crate) fn has(&self, field: &str) -> bool {
+        let optional = [
+            (variance::FIELDS, self.variance != variance::Variance::None),
+            (time_weighted_mean::FIELDS, self.time_weighted_mean.is_some()),
+            (increase::FIELDS, self.increase.is_some()),
+        ];
+        self.reserves(field) && optional.iter().all(|(fields, is_enabled)| *is_enabled || !fields.contains(&field))
+    }
+
     /// Writes all aggregates of a window without a reading.
     pub(crate) fn write_empty<'a>(
         &'a self,

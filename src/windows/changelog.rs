@@ -13,6 +13,8 @@
 //! | 17 unfinished record | empty | how far the next input record has been applied (`unfinished.rs`) |
 //! | 18 arrival | input offset | who sets the timestamps from that offset on, and when the records were read (`fact.rs`) |
 //! | 19 clock | a number | a time or an offset that holds for the whole partition (`fact.rs`) |
+//! | 20 subject | device, and for a series its metric | signs of life, open alarms and running durations (`subject.rs`) |
+//! | 21 outage | input offset, the start | the end of a time in which the input was not known to be readable (`fact.rs`) |
 //!
 //! Variable-length integers use the shortest LEB128 form, and all other numbers are big-endian. Every state has exactly
 //! one encoding, and decoders refuse all others.
@@ -29,6 +31,7 @@ mod entry;
 mod fact;
 mod progress;
 mod series;
+mod subject;
 mod unfinished;
 
 pub(crate) use auxiliary::{Bookmark, Codec, FoldState, PendingPoint, Subtotal};
@@ -41,6 +44,7 @@ pub use progress::Progress;
 pub(crate) use series::{
     SeriesKey, SeriesMetadata, decode_log_time, decode_series, log_time_value, read_series_value, write_series_value,
 };
+pub(crate) use subject::{decode_subject, write_subject};
 pub(crate) use unfinished::{Revision, UnfinishedRecord};
 
 /// The first byte of each kind of key.
@@ -59,6 +63,9 @@ pub mod kind {
     pub const UNFINISHED_RECORD: u8 = 17;
     pub const ARRIVAL: u8 = 18;
     pub const CLOCK: u8 = 19;
+    /// A series or device that alarms watch.
+    pub const SUBJECT: u8 = 20;
+    pub const OUTAGE: u8 = 21;
 }
 
 /// The version byte of window and series values that do not fit format version 1.

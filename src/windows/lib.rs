@@ -1,7 +1,8 @@
-//! Aggregates readings into event-time windows. Results depend on the input alone: this crate uses no Kafka, no clock and no
-//! async runtime.
+//! Aggregates readings into event-time windows, and raises alarms. Results depend on the input alone: this crate uses no Kafka,
+//! no clock and no async runtime.
 
 mod aggregates;
+pub mod alarms;
 pub mod changelog;
 pub mod proposal;
 pub mod settings;

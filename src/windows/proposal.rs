@@ -18,6 +18,37 @@ pub fn propose(sample: &Sample, topic: &str) -> Result<String, ProposeError> {
     infer::propose(sample, topic, outcomes)
 }
 
+/// Joins the proposals for several topics. Equal mappings are written once; otherwise each topic gets an override. Tables other
+/// than `[input]` come from the first proposal.
+#[must_use]
+pub fn combine(proposals: &[(String, String)]) -> String {
+    let [(_, first), _, ..] = proposals else { return proposals.iter().map(|(_, text)| text.as_str()).collect() };
+    let mapping = |text: &str| {
+        let mut input = text.parse::<toml::Table>().ok()?.remove("input")?;
+        input.as_table_mut()?.remove("topic");
+        Some(input)
+    };
+    let is_shared = proposals.iter().all(|(_, text)| mapping(text) == mapping(first));
+    let names = serde_json::Value::from_iter(proposals.iter().map(|(topic, _)| topic.as_str()));
+    let (mut inputs, mut others) = (format!("[input]\ntopics = {names}\n"), String::new());
+    for (index, (topic, text)) in proposals.iter().enumerate().take(if is_shared { 1 } else { usize::MAX }) {
+        let table = if is_shared { "[input".to_owned() } else { format!("[input.override.\"{topic}\"") };
+        let mut is_input = true;
+        inputs += if is_shared { "" } else { "\n" };
+        for line in text.split_inclusive('\n') {
+            if line.starts_with('[') {
+                is_input = line.trim_start_matches('[').starts_with("input");
+            }
+            if !is_input {
+                others += if index == 0 { line } else { "" };
+            } else if !(line.starts_with("topic =") || is_shared && line.starts_with("[input]")) {
+                inputs += &if line.starts_with('[') { line.replacen("[input", &table, 1) } else { line.to_owned() };
+            }
+        }
+    }
+    format!("{inputs}\n{others}")
+}
+
 /// Runs the proposed settings on the first `records_max` records.
 fn outcomes(toml: &str, sample: &Sample, records_max: usize) -> Result<Outcomes, ProposeError> {
     let refused = |errors: Vec<SemanticsError>| {

@@ -1,4 +1,4 @@
-//! Validates and compiles the `[input]`, `[window]` and `[output]` settings, which together determine all results.
+//! Validates and compiles the `[input]`, `[window]`, `[output]` and `[[alarm]]` settings, which together determine all results.
 
 mod change;
 mod compatible;
@@ -12,10 +12,12 @@ mod reach;
 mod rules;
 mod selected_metrics;
 mod tables;
+mod topics;
 mod window;
 
 pub(crate) use change::GivenUp;
 pub use change::{Change, Predecessor, ReconfigureError};
+use hotspare_types::InputPartition;
 use hotspare_types::text_file::quotes_hint;
 pub use output::{DeadLetterOutcome, Emit, OutputRules, OutputSection};
 pub use reach::Reach;
@@ -25,25 +27,31 @@ pub use tables::Difference;
 pub use window::{WindowKind, WindowRules, WindowSection, WindowsSection};
 
 use crate::aggregates::{Aggregates, PartSet};
+pub use crate::alarms::AlarmSection;
+use crate::alarms::Alarms;
 use crate::window::Hops;
 pub use crate::window::{CalendarUnit, OutputFormat};
 pub use hotspare_readings::checks::SemanticsError;
 pub use hotspare_readings::{
     DedupSection, DeviceSection, Documents, Encoding, FilterSection, Format, InputSection, InputStart, LabelSection,
-    LimitsSection, Literal, SenmlSection, TimeFallback, TimeSection, TimeUnit, ValueSection,
+    LimitsSection, Literal, SenmlSection, TimeFallback, TimeSection, TimeUnit, ValueSection, is_topic_name,
 };
 use hotspare_readings::{Input, Outcome, zones};
 
-/// The compiled, immutable `[input]`, `[window]` and `[output]` settings.
+/// The compiled, immutable `[input]`, `[window]`, `[output]` and `[[alarm]]` settings.
 #[derive(Clone, Debug)]
 pub struct Semantics {
     topic: String,
+    has_several_topics: bool,
+    source: Option<InputPartition>,
+    is_retired: bool,
     input: Input,
     windows: Vec<WindowRules>,
     retention_ms: Option<i64>,
     emit: Emit,
     output: OutputRules,
     dead_letter: Vec<DeadLetterOutcome>,
+    alarms: Alarms,
     hash: u64,
     /// The hash of the configured values alone, without the computation version, time zone data and change history.
     settings_hash: u64,
@@ -70,11 +78,13 @@ impl Semantics {
         input: &InputSection,
         window: &WindowsSection,
         output: &OutputSection,
+        alarm: &[AlarmSection],
     ) -> Result<Self, Vec<SemanticsError>> {
-        compile::compile(input, window, output)
+        let (input, window, output, alarm) = (input.clone(), window.clone(), output.clone(), alarm.to_vec());
+        tables::Tables { input, window, output, alarm, source: None }.compile()
     }
 
-    /// Compiles the `[input]`, `[window]` and `[output]` tables of a TOML text, and ignores other tables. A syntax
+    /// Compiles the tables of a TOML text that determine results, and ignores other tables. A syntax
     /// error or an unknown setting yields one error with an empty key.
     pub fn from_toml(text: &str) -> Result<Self, Vec<SemanticsError>> {
         #[derive(Default, Deserialize)]
@@ -83,14 +93,16 @@ impl Semantics {
             input: InputSection,
             window: WindowsSection,
             output: OutputSection,
+            alarm: Vec<AlarmSection>,
         }
         let sections: Sections = toml::from_str(text).map_err(|error| {
             let hint = error.span().map_or("", |span| quotes_hint(text, span.start));
             vec![SemanticsError { key: String::new(), message: format!("{}{hint}", error.to_string().trim_end()) }]
         })?;
-        Self::compile(&sections.input, &sections.window, &sections.output)
+        Self::compile(&sections.input, &sections.window, &sections.output, &sections.alarm)
     }
 
+    /// With several topics and no [`Self::source`], the first of them.
     #[must_use]
     pub fn topic(&self) -> &str {
         &self.topic
@@ -126,10 +138,11 @@ impl Semantics {
         self.retention_ms.is_some() || self.windows.iter().all(|rules| rules.idle_close_ms.is_some())
     }
 
-    /// Whether log time alone can cause outputs: with `idle_close`, `retention` or `emit = "on_time"`.
+    /// Whether log time alone can cause outputs: with `idle_close`, `retention` or `emit = "on_time"`, or after retirement.
     #[must_use]
     pub fn has_expiry(&self) -> bool {
         self.emit == Emit::OnTime
+            || self.is_retired
             || self.retention_ms.is_some()
             || self.windows.iter().any(|rules| rules.idle_close_ms.is_some())
     }
@@ -137,13 +150,16 @@ impl Semantics {
     /// Whether any result depends on log time.
     #[must_use]
     pub fn uses_log_time(&self) -> bool {
-        self.has_expiry() || self.dedup_keep_ms().is_some()
+        self.has_expiry() || self.dedup_keep_ms().is_some() || !self.alarms.is_empty()
     }
 
     /// The least distance between two facts of a kind if producers set the timestamps: a sixtieth of the shortest timeout.
     pub(crate) fn time_step_ms(&self) -> i64 {
-        let timeouts_ms =
-            self.windows.iter().map(|rules| rules.idle_close_ms).chain([self.retention_ms, self.dedup_keep_ms()]);
+        let timeouts_ms = self.windows.iter().map(|rules| rules.idle_close_ms).chain([
+            self.retention_ms,
+            self.dedup_keep_ms(),
+            self.alarms.shortest_wait_ms(),
+        ]);
         (timeouts_ms.flatten().min().unwrap_or(i64::MAX) / 60).clamp(Self::TIME_STEP_MIN_MS, Self::TIME_STEP_MAX_MS)
     }
 
@@ -155,6 +171,11 @@ impl Semantics {
     /// How long a series may be idle, in log time, before it is removed. `None` means forever.
     pub(crate) fn retention_ms(&self) -> Option<i64> {
         self.retention_ms
+    }
+
+    #[inline]
+    pub fn alarms(&self) -> &Alarms {
+        &self.alarms
     }
 
     pub fn output(&self) -> &OutputRules {

@@ -3,6 +3,8 @@
 //! The active applies input records, builds the batch for one transaction, and then commits the batch or rolls it back.
 //! A standby applies changelog records. Equal digests prove that both reach the same state.
 
+mod alarm_state;
+mod alarms;
 mod allocator;
 mod arena;
 mod closing;
@@ -24,6 +26,7 @@ mod limits;
 mod log_time;
 mod names;
 mod open_batch;
+mod outages;
 mod pages;
 mod panes;
 mod part;
@@ -46,6 +49,7 @@ mod small_map;
 mod state_machine;
 mod storage;
 mod stored;
+mod subjects;
 mod timers;
 mod trail;
 mod value;
@@ -62,7 +66,7 @@ pub use hotspare_types::batch::{BatchSize, ChangelogRecord, Output};
 pub use hotspare_types::record::DeadLetter;
 use hotspare_types::{Epoch, Offset, PartitionId};
 pub use ids::SeriesId;
-pub use query::{Cursor, OpenWindow, Query, QueryPage, StaleCursor};
+pub use query::{Cursor, OpenWindow, Query, QueryKind, QueryPage, StaleCursor};
 pub use schemas::StoredSchemas;
 pub use series_table::SeriesEvent;
 pub use sizing::SeriesCost;
@@ -71,7 +75,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::changelog::{
     ChangelogError, Counters, EntryKey, Fact, Progress, UnfinishedRecord, decode_log_time, decode_series,
-    log_time_value,
+    decode_subject, log_time_value, write_subject,
 };
 use crate::settings::{Change, ReconfigureError, Semantics};
 use hotspare_readings::Reader;
@@ -284,8 +288,11 @@ impl Store {
             EntryKey::Schema(id) => self.restore_schema(id, key, value).map(|()| applied(value)),
             // The current settings write only window and progress records, so skip this entry. If other settings wrote it, the
             // next progress record will reveal the mismatch.
-            EntryKey::Identity(..) | EntryKey::Fact(Fact::LogTime(_)) if !self.semantics.has_series_entries() => {
-                Ok(RestoreOutcome::Unknown)
+            EntryKey::Identity(..) if !self.semantics.has_series_entries() => Ok(RestoreOutcome::Unknown),
+            EntryKey::Subject(names) => {
+                let decoded = value.map(|value| decode_subject(key, value).map(|subject| (value, subject)));
+                self.engine.restore_subject(&self.semantics, (key, names), decoded.transpose()?);
+                Ok(applied(value))
             }
             // Never skipped: a reset writes series entries before the progress record that turns them on.
             EntryKey::Series(series) => {
@@ -432,6 +439,12 @@ impl Store {
                 emit(&EntryKey::Identity(names, identity), &log_time_value(since_ms));
             }
         });
+        let mut value = Vec::new();
+        for (_, names, subject) in self.engine.alarms.subjects.iter() {
+            value.clear();
+            write_subject(&mut value, subject);
+            emit(&EntryKey::Subject(names), &value);
+        }
         self.engine.unfinished.iter().for_each(|record| emit(&EntryKey::UnfinishedRecord, &record.encode()));
         self.engine.schemas.iter().for_each(|(id, value)| emit(&EntryKey::Schema(id), value));
         self.facts().for_each(|(fact, value)| emit(&EntryKey::Fact(fact), &log_time_value(value)));

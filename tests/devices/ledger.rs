@@ -1,6 +1,7 @@
-//! The ledger: what the devices have sent, and whether the published windows agree with it. The simulation and the nemesis share
+//! The ledger: what the devices have sent, and whether the published windows and alarms agree with it. The simulation and the nemesis share
 //! this module. It uses no code of hotspare, so it also finds wrong decisions that a replay would repeat.
 
+pub mod alarms;
 mod expected;
 pub mod fleet;
 pub mod settings;
@@ -42,18 +43,27 @@ pub struct Ledger {
     sent: BTreeMap<String, Vec<Sent>>,
     /// The latest output, by device and definition, and then by the start of the window.
     outputs: BTreeMap<(String, String), BTreeMap<i64, Value>>,
+    /// `None` unless all settings have the [`alarms::RULES`].
+    pub alarms: Option<alarms::Events>,
 }
 
 impl Ledger {
     pub fn new(settings: Vec<Settings>) -> Self {
         let names = settings.iter().flat_map(|settings| &settings.windows).map(|window| window.name);
         let rules = names.filter_map(|name| Some((name, Rules::of(name, &settings)?))).collect();
-        Self { settings, rules, sent: BTreeMap::new(), outputs: BTreeMap::new() }
+        Self { settings, rules, sent: BTreeMap::new(), outputs: BTreeMap::new(), alarms: None }
+    }
+
+    /// A ledger that checks only the [`alarms::RULES`].
+    pub fn for_alarms() -> Self {
+        Self { alarms: Some(alarms::Events::default()), ..Self::new(Vec::new()) }
     }
 
     pub fn record(&mut self, sent: Sent) {
         let earlier = self.sent.entry(sent.reading.device.clone()).or_default();
-        if !self.settings[0].dedup || earlier.iter().rev().all(|earlier| earlier.reading != sent.reading) {
+        if !self.settings.iter().any(|settings| settings.dedup)
+            || earlier.iter().rev().all(|earlier| earlier.reading != sent.reading)
+        {
             earlier.push(sent);
         }
     }
@@ -73,6 +83,11 @@ impl Ledger {
         }
     }
 
+    /// Takes the next committed event of an alarm.
+    pub fn publish_alarm(&mut self, event: &[u8]) -> Result<(), String> {
+        self.alarms.as_mut().ok_or("an event without a rule")?.publish(event)
+    }
+
     /// The longest time after the last reading at which a timer can be due.
     pub fn silence_max_ms(&self) -> i64 {
         let waits = self.settings.iter().flat_map(|settings| {
@@ -82,7 +97,7 @@ impl Ledger {
             })
         });
         let step_ms = self.settings.iter().any(Settings::has_long_steps).then_some(LONG_STEP_MS);
-        waits.max().unwrap_or(0) + step_ms.unwrap_or(0)
+        waits.chain(self.alarms.is_some().then_some(alarms::SILENT_MS)).max().unwrap_or(0) + step_ms.unwrap_or(0)
     }
 
     /// Compares the outputs of a partition with the readings that the cluster has consumed.
@@ -91,6 +106,7 @@ impl Ledger {
         let no_outputs = BTreeMap::new();
         for (device, sent) in self.sent.iter().filter(|(_, sent)| sent[0].reading.partition == partition) {
             let readings: Vec<_> = sent.iter().take_while(is_consumed).collect();
+            self.alarms.iter().try_for_each(|events| events.check(device, &readings, stage))?;
             let mut is_counted = vec![false; readings.len()];
             let (added, original): (Vec<_>, Vec<_>) = self.rules.iter().partition(|(_, rules)| rules.is_added);
             for (name, rules) in original.into_iter().chain(added) {

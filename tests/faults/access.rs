@@ -33,17 +33,20 @@ fn who_is_not_let_in_learns_why_and_what_repairs_it() {
     std::fs::write(&authority, other.cert.pem()).expect("written");
     let (authority, plaintext) = (authority.display().to_string(), broker.bootstrap());
     for (settings, texts) in [
-        (&[("sasl.password", "wrong")][..], &["refuses the login of \"hotspare\"", "\"sasl.password\""][..]),
-        (&[("sasl.mechanism", "PLAIN")], &["does not offer the login PLAIN, but SCRAM-SHA-512", "\"sasl.mechanism\""]),
+        (&[("sasl.password", "wrong")][..], &["refuses to authenticate \"hotspare\"", "\"sasl.password\""][..]),
+        (
+            &[("sasl.mechanism", "PLAIN")],
+            &["does not offer the SASL mechanism PLAIN, only SCRAM-SHA-512", "\"sasl.mechanism\""],
+        ),
         (
             &[("security.protocol", "sasl_plaintext")],
-            &["the port may want TLS", "\"security.protocol\" is SASL_PLAINTEXT"],
+            &["the port may require TLS", "\"security.protocol\" is SASL_PLAINTEXT"],
         ),
-        (&[("security.protocol", "ssl")], &["the port may want a login", "\"security.protocol\" is SSL"]),
+        (&[("security.protocol", "ssl")], &["the port may require SASL", "\"security.protocol\" is SSL"]),
         (&[("bootstrap.servers", plaintext)], &["TLS", "\"security.protocol\" is SASL_SSL"]),
         (
             &[("bootstrap.servers", plaintext), ("security.protocol", "sasl_plaintext")],
-            &["wants no login there", "\"security.protocol\" is SASL_PLAINTEXT"],
+            &["does not use SASL on this port", "\"security.protocol\" is SASL_PLAINTEXT"],
         ),
         (&[("ssl.ca.location", &authority)], &["ssl.ca.location", "Repair"]),
         (&[("ssl.ca.location", "/nowhere/ca.pem")], &["/nowhere/ca.pem", "Repair"]),
@@ -79,8 +82,8 @@ fn grant(cluster: &TestCluster<'_>, user: &str, function: &str) {
     assert!(granted > 0, "the manual names no rights");
 }
 
-#[test]
-fn a_node_without_rights_names_the_command_that_gives_them_and_works_with_those_of_the_manual() {
+/// A broker that checks ACLs, and the configuration with which a node logs in.
+fn broker_with_acls() -> (Broker, String) {
     let login = "org.apache.kafka.common.security.plain.PlainLoginModule required user_hotspare=\"secret\" user_checker=\"secret\";";
     let broker = Broker::start_with_listeners(
         &[
@@ -96,6 +99,36 @@ fn a_node_without_rights_names_the_command_that_gives_them_and_works_with_those_
          \"sasl.mechanism\" = \"PLAIN\"\n\"sasl.username\" = \"hotspare\"\n\"sasl.password\" = \"secret\"",
         broker.listener("LOGIN")
     );
+    (broker, secured)
+}
+
+#[test]
+fn a_forbidden_topic_stops_only_its_own_partitions() {
+    let (broker, secured) = broker_with_acls();
+    ["open", "closed"].into_iter().for_each(|topic| broker.create_topic(topic, 1, &[]));
+    let plan =
+        TestCluster::of(&broker, 1, 1).config(MESSY).config(&secured).config("[input]\ntopics = ['closed', 'open']");
+    let mut cluster = plan.without("input", "topic").prepare();
+    allow(
+        &broker,
+        "hotspare",
+        "--operation All --topic test- --topic open --transactional-id test- --resource-pattern-type prefixed",
+    );
+    allow(&broker, "hotspare", "--operation Describe --topic closed");
+    cluster.nodes[0].start();
+    ["open", "closed"].into_iter().for_each(|topic| broker.produce(topic, &Workload::new(1, 1).chunk(200)));
+    cluster.wait_until("one topic works, and the status names the other", WITHIN, |cluster| {
+        let is_named = cluster.nodes[0].status()?["problems"].to_string().contains("0 (closed-0)");
+        (is_named && cluster.nodes[0].is_ready() && cluster.progress(1).pop()?.counters.records == 200).then_some(())
+    });
+    allow(&broker, "hotspare", "--operation Read --topic closed");
+    cluster
+        .wait_until("both work", WITHIN, |cluster| (cluster.progress(0).pop()?.counters.records == 200).then_some(()));
+}
+
+#[test]
+fn a_node_without_rights_names_the_command_that_gives_them_and_works_with_those_of_the_manual() {
+    let (broker, secured) = broker_with_acls();
     let mut cluster = TestCluster::of(&broker, 1, 1).config(MESSY).config(&secured).prepare();
     cluster.nodes[0].start();
     let command = format!(
@@ -118,7 +151,12 @@ fn a_node_without_rights_names_the_command_that_gives_them_and_works_with_those_
         (!cluster.broker.read_committed(&format!("{}-windows", cluster.name)).is_empty()).then_some(())
     });
     cluster.wait_until("the history names the missing right", WITHIN, |cluster| {
-        cluster.nodes[0].http_get("/v1/history").ok()?.body.contains("may not read the output topic").then_some(())
+        cluster.nodes[0]
+            .http_get("/v1/history")
+            .ok()?
+            .body
+            .contains("lacks permission to read the output topic")
+            .then_some(())
     });
     // The node's user may not read the outputs, and the checker has no ACLs yet.
     for (user, right) in [("hotspare", "Read"), ("checker", "Describe")] {
@@ -141,7 +179,7 @@ fn a_leader_whose_advertised_address_is_wrong_is_named() {
     let server = format!("[kafka.properties]\n\"bootstrap.servers\" = {:?}", own.address());
     let mut cluster = TestCluster::of(&broker, 1, 1).config(MESSY).config(&server).prepare();
     cluster.nodes.iter_mut().for_each(Node::start);
-    let said = format!("{}, which is the address that Kafka gives for it", advertised.address());
+    let said = format!("at its advertised address {}", advertised.address());
     cluster.wait_until("the address is named", WITHIN, |cluster| {
         let log = cluster.nodes[0].log_text();
         (log.contains(&said) && log.contains("advertised.listeners")).then_some(())

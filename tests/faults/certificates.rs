@@ -106,7 +106,7 @@ fn nodes_with_certificates_survive_deaths_and_take_renewed_ones() {
     // A reload ignores an invalid key file.
     std::fs::write(certificates.folder.path().join("hotspare-0-key.pem"), "none").expect("written");
     cluster.nodes[0].sighup();
-    says(&mut cluster, 0, "there is no private key in PEM form in it. Repair: ");
+    says(&mut cluster, 0, "the file contains no private key in PEM format. Repair: ");
     cluster.wait_clean();
 }
 

@@ -74,7 +74,7 @@ fn an_output_topic_that_takes_no_record_is_an_outage_by_name_and_no_pass() {
     let take = |bytes| admin.set(&output, &[("max.message.bytes", bytes)]).expect("it is set");
     take("150");
     cluster.broker.produce(&cluster.topic, &workload.chunk(300));
-    wait_named(&mut cluster, "outage", &["partition 0 stands still", "larger than the output topic takes"]);
+    wait_named(&mut cluster, "outage", &["partition 0 is stalled", "exceeds the size limit of the output topic"]);
     let (code, said) = run(&cluster, &["verify"]);
     assert!(
         code == Some(7) && said.contains("were not read yet") && said.contains("verdict: unread"),

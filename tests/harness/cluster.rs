@@ -187,6 +187,10 @@ impl<'b> TestCluster<'b> {
         format!("{}-dead-letters", self.name)
     }
 
+    pub fn alarm_topic(&self) -> String {
+        format!("{}-alarms", self.name)
+    }
+
     /// Contains a folder for each node, with `hotspare.toml`, `log` and `data`.
     pub fn dir(&self) -> &Path {
         self.local.dir()

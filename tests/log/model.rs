@@ -169,6 +169,8 @@ impl Cluster for Model {
         let options = ModelOptions {
             cluster: "log".to_owned(),
             topics: TopicNames {
+                inputs: Default::default(),
+                alarms: "alarms".to_owned(),
                 input: "readings".to_owned(),
                 changelog: "changelog".to_owned(),
                 output: "windows".to_owned(),

@@ -33,6 +33,8 @@ pub fn options_for(broker: &Broker, cluster: &str) -> KafkaOptions {
         group_id: cluster.to_owned(),
         cluster: cluster.to_owned(),
         topics: TopicNames {
+            inputs: Default::default(),
+            alarms: String::new(),
             input: topic("readings"),
             changelog: topic("changelog"),
             output: topic("windows"),

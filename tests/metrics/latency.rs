@@ -110,7 +110,7 @@ fn measure(node: &Node, what: &str) {
 }
 
 #[test]
-#[ignore = "a measurement of some minutes; docs/reference/metrics.md has the command"]
+#[ignore = "a measurement of some minutes: cargo test --release --test process -- --ignored --nocapture scrapes_of_a_node"]
 fn scrapes_of_a_node_with_96_partitions_and_a_million_series() {
     let mut cluster = TestCluster::of(Broker::shared(), 1, PARTITIONS).config(RULES).start();
     let begin = Instant::now();

@@ -132,7 +132,7 @@ fn kills_fire_the_alerts_that_they_should_and_every_expression_gives_data() {
     let mut cluster = TestCluster::of(Broker::shared(), 3, 2)
         .config(MESSY)
         .config("[replication]\nstandbys = 2\n[checkpoint]\ninterval = \"1s\"\n[node]\nstate_bytes_max = \"1GiB\"")
-        .config("[input.limits]\nmax_series = 1000")
+        .config("[input.limits]\nmax_series = 1000\n[[alarm]]\nname = 'high'\nraise = 'value > 1e9'")
         .start();
     let mut workload = Workload::new(12, 2);
     let changes_of = |node: &Node| node.metric("hotspare_raft_leader_changes_total", "").expect("a running node");

@@ -2,6 +2,13 @@
 
 /// Metric names, with the file and name of a test that checks their values.
 pub(super) const CHECKS: &[(&str, &str, &str)] = &[
+    ("alarms_open", "tests/operations/alarms.rs", "rules_are_added_to_a_running_cluster_shown_exported_and_removed"),
+    ("alarm_failures_total", "tests/operations/alarms.rs", "the_recipe_of_the_guide_keeps_alertmanager_in_step"),
+    (
+        "partition_input_info",
+        "tests/operations/topics.rs",
+        "topics_are_added_grown_recreated_and_retired_under_load_and_kills",
+    ),
     (
         "build_info node_info config_info active_claims changelog_applied_offset changelog_lso_offset checkpoint_bytes \
          checkpoint_last_timestamp_seconds commit_number consumed_total dead_letters_total devices_on_two_partitions \

@@ -34,7 +34,7 @@ fn feed_hours(cluster: &mut TestCluster<'_>, hours: std::ops::Range<i64>) {
     cluster.wait_clean();
 }
 
-fn replace_node(cluster: &mut TestCluster<'_>, node: usize, program: &str) {
+pub(super) fn replace_node(cluster: &mut TestCluster<'_>, node: usize, program: &str) {
     cluster.nodes[node].sigterm();
     cluster.nodes[node].wait_exit(WITHIN);
     cluster.nodes[node] = cluster.nodes[node].run_by(program);

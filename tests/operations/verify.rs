@@ -57,7 +57,7 @@ impl Partition {
         let (kafka, world) = (Arc::new(Mutex::new(kafka)), Arc::new(SeededWorld::new(1, 0, BEGIN_MS)));
         let options = ModelOptions {
             cluster: "plant".to_owned(),
-            topics: TopicNames { input, changelog, output, dead_letters },
+            topics: TopicNames { input, changelog, output, dead_letters, ..TopicNames::default() },
             transaction_timeout: Duration::from_secs(10),
             operation_timeout: Duration::from_secs(10),
         };

@@ -244,7 +244,9 @@ const scenarios = [
       await page.route(/kind=outage/, (route) => route.fulfill({ json: { outages } }));
       await page.goto(address(0));
       await page
-        .getByText("98 of the last 99 readings did not count, most often as no_zone. Repair: set the zone.")
+        .getByText(
+          "98 of the last 99 readings were not counted; the most common reason is no_zone. Repair: set the zone.",
+        )
         .waitFor();
       assert.match(await page.getByRole("table", { name: "Outages" }).innerText(), /2021.*a planned stop.*90 s/s);
       const tiles = await page.locator("#tiles").innerText();

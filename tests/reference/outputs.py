@@ -10,6 +10,13 @@ from percentiles import percentile
 
 def text_of_output(config, partition, series, definition, window, is_final, points=None):
     """The text of a window's output, in the format of the configuration. `points` are judged up to its end."""
+    fields, labels, has_overflow = content_of_output(config, partition, series, definition, window, points)
+    has_fill = any(rule.fill_ms for rule in config.windows)
+    return formats.write(config.output_at(window.start).format, fields, labels, {"overflow": has_overflow, "final": is_final}, has_fill)
+
+
+def content_of_output(config, partition, series, definition, window, points):
+    """The fields, the labels, and whether a result is beyond the doubles."""
     output = config.output_at(window.start)
     readings = sorted(window.readings, key=by_time)
     values = [reading.value for reading in readings]
@@ -39,8 +46,7 @@ def text_of_output(config, partition, series, definition, window, is_final, poin
     labels = dict(zip((label.name for label in config.input.labels), (last or definition.last_closed).labels))
     has_overflow = OVERFLOW in fields.values()
     fields = {name: None if value is OVERFLOW else value for name, value in fields.items()}
-    has_fill = any(rule.fill_ms for rule in config.windows)
-    return formats.write(output.format, fields, labels, {"overflow": has_overflow, "final": is_final}, has_fill)
+    return fields, labels, has_overflow
 
 
 def _spread(kind, values):

@@ -82,8 +82,8 @@ fn standbys_adopt_new_settings_and_an_uncommitted_change_is_rolled_back() {
 
 #[test]
 fn records_that_precede_their_settings_force_a_rebuild_if_any_was_skipped() {
-    // The standby's settings keep a series entry, but skip a log-time fact.
-    for (has_fact, expected) in [(false, Some(Some(true))), (true, None)] {
+    // The standby's settings keep a series entry, but skip a deduplication key.
+    for (has_identity, expected) in [(false, Some(Some(true))), (true, None)] {
         let (mut active, mut standby) = (replica(), replica());
         active.set_tenure_origin(Origin::default());
         read(&mut active, 0, 1);
@@ -93,9 +93,9 @@ fn records_that_precede_their_settings_force_a_rebuild_if_any_was_skipped() {
         let _gone = commit(&mut active, 1);
         read(&mut active, 1, 2);
         let next = commit(&mut active, 2);
-        if has_fact {
-            let mut key = Vec::new();
-            EntryKey::Fact(hotspare_windows::changelog::Fact::LogTime(Offset(1))).write_key(&mut key);
+        if has_identity {
+            let key = [&[4, 1, b'a', 1, b'm'][..], &[0; 16]].concat();
+            assert!(matches!(EntryKey::decode(&key), Some(EntryKey::Identity(..))));
             assert_eq!(standby.follow(standby.next(), Some(&key), None), Ok(false));
         }
         let is_equal = follow(&mut standby, &next, 0).map(|_| standby.digest_equal());

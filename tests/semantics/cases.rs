@@ -19,6 +19,8 @@ struct Expected<'a> {
     outputs: Vec<&'a RawValue>,
     #[serde(borrow)]
     dead_letters: Vec<&'a RawValue>,
+    #[serde(borrow, default)]
+    alarms: Vec<&'a RawValue>,
     #[serde(borrow)]
     counters: &'a RawValue,
     #[serde(borrow)]
@@ -66,13 +68,14 @@ fn every_case_gives_the_bytes_of_the_page() {
         let wanted = [
             lines("output", &expected.outputs),
             lines("dead_letter", &expected.dead_letters),
+            lines("alarm", &expected.alarms),
             lines("counters", &[expected.counters]),
             lines("open", &expected.open),
         ];
         assert_eq!(tried(&case.config, &records), wanted.concat(), "{name}");
         checked += 1;
     }
-    assert_eq!(checked, 100);
+    assert_eq!(checked, 106);
 }
 
 /// A configuration of `tests/reference/refused.json`.
@@ -89,7 +92,7 @@ fn is_accepted(config: &str) -> bool {
     std::fs::write(&config_path, config).expect("written");
     std::fs::write(&records_path, "{\"partition\":0,\"offset\":0,\"timestamp\":0,\"value\":null}\n").expect("written");
     let mut out = Vec::<u8>::new();
-    hotspare_validation::sample::run(&config_path, super::Source::File(&records_path), &mut out).is_ok()
+    hotspare_validation::sample::run(&config_path, None, super::Source::File(&records_path), &mut out).is_ok()
 }
 
 #[test]

@@ -28,7 +28,10 @@ fn parts(line: &str) -> Vec<&str> {
 /// The outcome in a line, and its reason.
 pub fn outcome(line: &str) -> (&str, &str) {
     let (place, _) = line.split_once(": ").expect("a place");
-    let last = parts(line).into_iter().rfind(|part| !part.starts_with("increase: ")).expect("an outcome");
+    let last = parts(line)
+        .into_iter()
+        .rfind(|part| !part.starts_with("increase: ") && !part.starts_with("alarm "))
+        .expect("an outcome");
     let last = last.strip_prefix(place).map_or(last, |rest| &rest[2..]);
     last.split_once(": ").expect("an outcome and why")
 }

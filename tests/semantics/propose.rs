@@ -106,7 +106,7 @@ fn local_times_need_a_zone_and_sentinels_are_suspected() {
         "[input.limits] max_series = 100000 max_entries = 1000000 max_past = \"off\"",
     ];
     assert_eq!(settings(&text), wanted);
-    assert!(text.contains("UNSURE: far from the others (25 of 2500)"), "{text}");
+    assert!(text.contains("UNSURE: an outlier (25 of 2500)"), "{text}");
     assert!(text.contains("counted 2475, missing 25 of 2500 readings"), "{text}");
 }
 

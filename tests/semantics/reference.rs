@@ -13,7 +13,7 @@ const RECORDS_PER_CONFIG: usize = 500;
 
 /// Random configurations of each format.
 const RANDOM_CONFIGS: usize = 30;
-const DEFAULT_SEED: u64 = 1;
+pub const DEFAULT_SEED: u64 = 1;
 
 /// JSON configurations that together use every setting.
 const CONFIGS: [&str; 11] = [

@@ -9,7 +9,7 @@ use hotspare_system::simulation::faults::Dice;
 
 use crate::world::{STORM_BEGIN, STORM_END};
 
-const TOPICS: [Topic; 3] = [Topic::Changelog, Topic::Output, Topic::DeadLetters];
+const TOPICS: [Topic; 4] = [Topic::Changelog, Topic::Output, Topic::DeadLetters, Topic::Alarms];
 
 /// The kind of accident that a seed has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -95,7 +95,7 @@ impl Scenario {
     }
 }
 
-/// Any subset of the next commit and abort markers of the three topics.
+/// Any subset of the next commit and abort markers of the written topics.
 fn lost_markers(dice: &mut Dice, partition: u32) -> impl Iterator<Item = Accident> {
     let markers = move |topic| [true, false].map(|commit| Accident::LoseMarker { topic, partition, commit });
     TOPICS.into_iter().flat_map(markers).filter(|_| dice.chance(500))

@@ -16,6 +16,7 @@ use hotspare_validation::verify;
 use hotspare_windows::changelog::Progress;
 
 use crate::accidents::Scenario;
+use crate::topics::Inputs;
 use crate::world::{Nodes, Seen, Shape, VOTERS};
 
 /// The status must not be OK when the cluster has been unable to read or publish for this long.
@@ -24,6 +25,7 @@ const OUTAGE_SHOWN_WITHIN: Duration = Duration::from_secs(10);
 pub struct Checks {
     shape: Shape,
     scenario: Option<Scenario>,
+    inputs: Inputs,
     /// By process, whether Kafka had lost a marker before the process started.
     started_after_loss: BTreeMap<u64, bool>,
     /// The failed checks.
@@ -50,11 +52,12 @@ fn running(nodes: &Nodes) -> Vec<Seen> {
 }
 
 impl Checks {
-    pub fn new(shape: Shape, scenario: Option<Scenario>) -> Self {
+    pub fn new(shape: Shape, scenario: Option<Scenario>, inputs: Inputs) -> Self {
         let (failures, missing, actives, newest, history, commits) = Default::default();
         Self {
             shape,
             scenario,
+            inputs,
             started_after_loss: BTreeMap::new(),
             failures,
             missing,
@@ -168,6 +171,9 @@ impl Checks {
         if nodes.len() < self.shape.nodes {
             return Err("a node does not run".into());
         }
+        if nodes.iter().any(|node| self.inputs.awaits_retirement(node)) {
+            return Err("the topic is not retired".into());
+        }
         let views: Vec<_> = nodes.iter().map(|node| node.cluster.view()).collect();
         for view in &views {
             if view.leader.is_none() || view.voters.len() != VOTERS || view.partitions != views[0].partitions {
@@ -187,16 +193,20 @@ impl Checks {
         let all: Vec<_> = nodes.iter().map(|node| node.statuses.all()).collect();
         for number in 0..self.shape.partitions {
             let partition = PartitionId(number);
-            let end = kafka.bounds(&config.input.topic, number).map_err(|code| code.to_string())?.end;
-            for topic in [config.topics.changelog(), config.topics.output(), config.topics.dead_letters()] {
+            let (input, input_number) = self.inputs.of(number);
+            let end = kafka.bounds(input, input_number).map_err(|code| code.to_string())?.end;
+            for topic in
+                [config.topics.changelog(), config.topics.output(), config.topics.dead_letters(), &config.topics.alarms]
+            {
                 if kafka.bounds(topic, number).is_ok_and(|bounds| bounds.stable < bounds.end) {
                     return Err(format!("a transaction in {topic}/{number} has no marker"));
                 }
             }
             // Aborted records and control records need no commit.
             let has_records = |from| {
-                let found = kafka.fetch(&config.input.topic, number, from, Isolation::Committed, usize::MAX);
-                found.is_ok_and(|(found, _)| found.iter().any(|entry| entry.data().is_some()))
+                let found = kafka.fetch(input, input_number, from, Isolation::Committed, usize::MAX);
+                !self.inputs.retires(number)
+                    && found.is_ok_and(|(found, _)| found.iter().any(|entry| entry.data().is_some()))
             };
             let replicas: Vec<_> = all.iter().filter_map(|all| all.get(&partition)).collect();
             let shown = || {

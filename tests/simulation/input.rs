@@ -38,6 +38,15 @@ keep = [{ expression = 'has(body.ts)' }]
 value = [{ name = "value", expression = '[body.value].map(x, x * 2)[0] / 2', time_expression = 'body.ts' }]
 "#;
 
+/// Rules of every kind. The timestamps of plain records are a day old, and they come ten times as fast as their times say.
+const ALARMS: [&str; 5] = [
+    "[[alarm]]\nname = 'high'\nraise = 'value > 500'\nclear = 'value < 200'\n",
+    "[[alarm]]\nname = 'rising'\nraise = 'value > previous.value'\nfor = '3s'\n",
+    "[[alarm]]\nname = 'offline'\nsilent = '10s'\n",
+    "[[alarm]]\nname = 'no-value'\nmetrics = ['value']\nsilent = '12s'\n",
+    "[[alarm]]\nname = 'sparse'\nraise = 'window.count < 3'\n",
+];
+
 /// Records for one seed.
 pub enum Input {
     /// Mostly valid readings from three devices per partition, which open and close many windows.
@@ -57,10 +66,10 @@ impl Input {
         }
     }
 
-    /// The sections `[input]`, `[window]` and `[output]`.
+    /// The tables that determine the results.
     pub fn semantics(&mut self, seed: u64) -> String {
         match self {
-            Self::Messy(messy) => messy.config(),
+            Self::Messy(messy) => messy.config() + if seed % 3 == 1 { ALARMS[0] } else { "" },
             Self::Plain(dice, _) => {
                 let window = dice.pick(&[
                     "[window]\nsize = \"10s\"",
@@ -86,6 +95,11 @@ impl Input {
                 let schedule = if window.contains("kind") { "" } else { "restarts_each = \"window\", " };
                 let counter = dice.pick(&["", "falls_back = true, ", schedule]);
                 let extra = extra.replace("wrap_at", &format!("{counter}wrap_at"));
+                let dice = &mut Dice::new(seed, 53);
+                let rules = ALARMS.iter().filter(|_| seed % 8 < 5 && dice.chance(600)).copied().collect::<String>();
+                let named =
+                    if window.contains("name") { "window = '10s'\nraise = 'window." } else { "raise = 'window." };
+                let extra = extra + &rules.replace("raise = 'window.", named);
                 format!(
                     "[input]\ntopic = \"t\"\n{mapping}{limits}{dedup}{window}\n[output]\nemit = \"{emit}\"\ndead_letter = [\"late\", \"rejected\"]\n{extra}"
                 )

@@ -111,7 +111,8 @@ pub struct NodeLog {
 
 impl NodeLog {
     pub fn new(owner: &str, way: impl Fn(bool) -> Way, kafka: &Arc<Mutex<Kafka>>, config: &Config) -> Self {
-        let log = |follows| ModelLog::new(Arc::clone(kafka), Arc::new(way(follows)), options(owner, config));
+        let options = options(owner, config);
+        let log = |follows| ModelLog::new(Arc::clone(kafka), Arc::new(way(follows)), options.clone());
         Self { log: log(false), following: log(true) }
     }
 
@@ -125,6 +126,14 @@ impl NodeLog {
 impl Topics for NodeLog {
     fn reader(&self, topic: Topic, name: &str) -> Result<Box<dyn Reader>, LogError> {
         self.following.reader(topic, name)
+    }
+
+    fn inputs(&self) -> &hotspare_kafka::InputMap {
+        self.log.inputs()
+    }
+
+    fn input_topic_reader(&self, topic: &str, name: &str) -> Result<Box<dyn Reader>, LogError> {
+        self.following.input_topic_reader(topic, name)
     }
 
     async fn range(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
@@ -146,6 +155,10 @@ impl Log for NodeLog {
         self.log.input_reader(partition).await
     }
 
+    fn list_topics(&self, names: Option<&[&str]>) -> Result<std::collections::BTreeMap<String, u32>, LogError> {
+        self.log.list_topics(names)
+    }
+
     async fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
         self.log.offsets(partitions, spec).await
     }
@@ -154,16 +167,16 @@ impl Log for NodeLog {
         self.log.prepare(partition).await
     }
 
-    async fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
-        self.log.fence(partition).await
+    async fn fence_topics(&self, partition: PartitionId, has_alarms: bool) -> Result<FenceResult, LogError> {
+        self.log.fence_topics(partition, has_alarms).await
     }
 
     async fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
         self.log.read_back(partition, from).await
     }
 
-    fn keep_warm(&self, partitions: &[PartitionId]) {
-        self.log.keep_warm(partitions);
+    fn keep_warm(&self, partitions: &[PartitionId], has_alarms: bool) {
+        self.log.keep_warm(partitions, has_alarms);
     }
 
     async fn identity(&self) -> Result<LogIdentity, LogError> {
@@ -177,21 +190,24 @@ pub fn log_outside(kafka: &Arc<Mutex<Kafka>>, config: &Config) -> ModelLog {
     ModelLog::new(Arc::clone(kafka), Arc::new(Outside(now_ms)), options("plant", config))
 }
 
-/// A Kafka with the topics of this configuration. `is_append_time` is the timestamp type of the input.
-pub fn broker(config: &Config, partitions: u32, is_append_time: bool) -> Kafka {
+pub fn topic_config(compact: bool, log_append_time: bool) -> TopicConfig {
+    TopicConfig {
+        compact,
+        log_append_time,
+        segment_records_max: 30,
+        segment_ms: 2_000,
+        delete_retention_ms: 600_000,
+        ..TopicConfig::default()
+    }
+}
+
+/// A Kafka with the cluster's own topics.
+pub fn broker(config: &Config, partitions: u32) -> Kafka {
     let mut kafka = Kafka::default();
     kafka.advance_to(BEGIN_MS);
     let names = config.topic_names();
-    for topic in [&names.input, &names.changelog, &names.output, &names.dead_letters] {
-        let settings = TopicConfig {
-            compact: *topic == names.changelog,
-            log_append_time: *topic != names.input || is_append_time,
-            segment_records_max: 30,
-            segment_ms: 2_000,
-            delete_retention_ms: 600_000,
-            ..TopicConfig::default()
-        };
-        kafka.create_topic(topic, partitions, settings).expect("it is new");
+    for topic in [&names.changelog, &names.output, &names.dead_letters, &names.alarms] {
+        kafka.create_topic(topic, partitions, topic_config(*topic == names.changelog, true)).expect("it is new");
     }
     kafka
 }

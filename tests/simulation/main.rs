@@ -13,6 +13,7 @@ mod oracle;
 mod overrides;
 mod producers;
 mod storm;
+mod topics;
 mod world;
 
 use std::process::ExitCode;

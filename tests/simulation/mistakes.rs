@@ -95,6 +95,14 @@ impl Topics for Mistaken {
         })
     }
 
+    fn inputs(&self) -> &hotspare_kafka::InputMap {
+        self.log.inputs()
+    }
+
+    fn input_topic_reader(&self, topic: &str, name: &str) -> Result<Box<dyn Reader>, LogError> {
+        self.log.input_topic_reader(topic, name)
+    }
+
     async fn range(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
         self.log.range(topic, partition).await
     }
@@ -115,11 +123,15 @@ impl Log for Mistaken {
         Ok(if self.mistake == Mistake::CaughtUpByTimeout { reader } else { Careless::wrap(reader, self.mistake) })
     }
 
-    async fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
-        let fenced = self.log.fence(partition).await?;
+    async fn fence_topics(&self, partition: PartitionId, has_alarms: bool) -> Result<FenceResult, LogError> {
+        let fenced = self.log.fence_topics(partition, has_alarms).await?;
         let changelog_end = if self.mistake == Mistake::NotCaughtUp { Offset(0) } else { fenced.changelog_end };
         let writer = Box::new(Sloppy { writer: fenced.writer, mistake: self.mistake, written: BTreeMap::new() });
         Ok(FenceResult { writer, changelog_end, ..fenced })
+    }
+
+    fn list_topics(&self, names: Option<&[&str]>) -> Result<std::collections::BTreeMap<String, u32>, LogError> {
+        self.log.list_topics(names)
     }
 
     async fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
@@ -144,8 +156,8 @@ impl Log for Mistaken {
         Ok(chunks)
     }
 
-    fn keep_warm(&self, partitions: &[PartitionId]) {
-        self.log.keep_warm(partitions);
+    fn keep_warm(&self, partitions: &[PartitionId], has_alarms: bool) {
+        self.log.keep_warm(partitions, has_alarms);
     }
 
     async fn identity(&self) -> Result<LogIdentity, LogError> {
@@ -193,6 +205,10 @@ impl Sloppy {
 
 #[async_trait]
 impl Writer for Sloppy {
+    async fn add_alarm_topic(&mut self) -> Result<(), LogError> {
+        self.writer.add_alarm_topic().await
+    }
+
     fn end(&self, topic: Topic) -> Offset {
         self.writer.end(topic)
     }

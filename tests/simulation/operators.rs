@@ -75,6 +75,16 @@ pub fn other_settings(mut settings: Value, number: u64) -> String {
         2 => settings["output"]["percentiles"] = json!({ "of": [90] }),
         _ => {}
     }
+    // Rules come, change and go, together with the other changes.
+    match number / 7 % 4 {
+        0 => settings["alarm"] = json!([]),
+        1 => {
+            settings["alarm"] =
+                json!([{ "name": "high", "raise": "value > 300", "for": "2s" }, { "name": "offline", "silent": "11s" }])
+        }
+        2 => settings["alarm"] = json!([{ "name": "high", "metrics": ["value"], "silent": "10s" }]),
+        _ => {}
+    }
     let time = |times: [&str; 3]| Value::from(times[usize::try_from(number / 5 % 3).expect("few")]);
     if settings["window"].is_null() {
         settings["window"] = json!({});

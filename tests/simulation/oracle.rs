@@ -9,9 +9,10 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use crate::kafka::BEGIN_MS;
+use crate::topics::Inputs;
 use hotspare_devices::ledger::fleet::Fleet;
 use hotspare_devices::ledger::settings::{Settings, pick};
-use hotspare_devices::ledger::{Ledger, Stage};
+use hotspare_devices::ledger::{Ledger, Stage, alarms};
 
 /// How late a timer may fire.
 const TIMER_DELAY_MAX: Duration = Duration::from_secs(3);
@@ -23,8 +24,8 @@ pub struct Oracle {
     pub is_append_time: bool,
     /// The configurations: the first one, and those to which operators may change.
     configs: Vec<String>,
-    /// For each partition, the offset of the next output that the ledger gets.
-    next_outputs: Vec<i64>,
+    /// For each partition, the offsets of the next output and of the next alarm event that the ledger gets.
+    next_offsets: Vec<[i64; 2]>,
 }
 
 impl Oracle {
@@ -40,13 +41,20 @@ impl Oracle {
             settings.push(settings[last].changed(&mut random));
         }
         tracing::info!(?settings);
-        Some(Self {
-            fleet: Fleet::new(seed, partitions, BEGIN_MS),
-            is_append_time: random.random_bool(0.5),
-            configs: settings.iter().map(|settings| format!("[input]\ntopic = \"t\"\n{}", settings.toml())).collect(),
-            ledger: Ledger::new(settings),
-            next_outputs: vec![0; partitions as usize],
-        })
+        let is_append_time = random.random_bool(0.5);
+        // A short retention would forget the devices before they count as offline.
+        let has_alarms = random.random_bool(0.7) && settings.iter().all(|settings| settings.retention_ms.is_none());
+        let rules = if has_alarms { alarms::RULES } else { "" };
+        let configs = settings.iter().map(|it| format!("[input]\ntopic = \"t\"\n{}{rules}", it.toml())).collect();
+        let mut ledger = Ledger::new(settings);
+        ledger.alarms = has_alarms.then(Default::default);
+        let (fleet, next_offsets) = (Fleet::new(seed, partitions, BEGIN_MS), vec![[0; 2]; partitions as usize]);
+        Some(Self { fleet, ledger, is_append_time, configs, next_offsets })
+    }
+
+    /// Whether silence itself gives records.
+    pub fn needs_silence(&self) -> bool {
+        self.ledger.alarms.is_some() || self.configs.iter().any(|config| config.contains("fill"))
     }
 
     pub fn semantics(&self) -> String {
@@ -66,19 +74,27 @@ impl Oracle {
     }
 
     /// Compares the committed outputs with the ledger. Returns false if a commit is under way, so that nothing can be said.
-    pub fn check(&mut self, kafka: &Kafka, topics: &TopicNames, partition: u32, stage: Stage) -> Result<bool, String> {
+    pub fn check(
+        &mut self,
+        kafka: &Kafka,
+        (topics, inputs): (&TopicNames, &Inputs),
+        partition: u32,
+        stage: Stage,
+    ) -> Result<bool, String> {
         let is_decided = |topic: &str| kafka.bounds(topic, partition).is_ok_and(|bounds| bounds.stable == bounds.end);
-        if !is_decided(&topics.changelog) || !is_decided(&topics.output) {
+        if ![&topics.changelog, &topics.output, &topics.alarms].into_iter().all(|topic| is_decided(topic)) {
             return Ok(false);
         }
-        let next = &mut self.next_outputs[partition as usize];
-        let found = kafka.fetch(&topics.output, partition, *next, Isolation::Committed, usize::MAX);
-        let (outputs, end) = found.map_err(|code| format!("the outputs cannot be read: {code}"))?;
-        for output in outputs.iter().filter_map(|entry| entry.data()?.value.as_deref()) {
-            tracing::debug!(output = %String::from_utf8_lossy(output), "published");
-            self.ledger.publish(output)?;
+        let sinks = [(&topics.output, Ledger::publish as fn(&mut _, &_) -> _), (&topics.alarms, Ledger::publish_alarm)];
+        for ((topic, publish), next) in sinks.into_iter().zip(&mut self.next_offsets[partition as usize]) {
+            let found = kafka.fetch(topic, partition, *next, Isolation::Committed, usize::MAX);
+            let (records, end) = found.map_err(|code| format!("{topic} cannot be read: {code}"))?;
+            for record in records.iter().filter_map(|entry| entry.data()?.value.as_deref()) {
+                tracing::debug!(record = %String::from_utf8_lossy(record), "published");
+                publish(&mut self.ledger, &inputs.without_topic(partition, record)?[..])?;
+            }
+            *next = end;
         }
-        *next = end;
         self.ledger.check(partition, stage).map(|()| true)
     }
 }

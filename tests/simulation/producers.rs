@@ -5,8 +5,9 @@ use std::time::Duration;
 use hotspare_kafka::model::{Kafka, NewRecord};
 
 use crate::input::Input;
-use crate::kafka::{BEGIN_MS, OpenTransaction};
+use crate::kafka::{BEGIN_MS, OpenTransaction, topic_config};
 use crate::oracle::Oracle;
+use crate::topics::Inputs;
 use hotspare_devices::ledger::Sent;
 use hotspare_devices::ledger::fleet::Reading;
 
@@ -18,7 +19,7 @@ pub struct Producers {
     input: Input,
     /// If the seed has a ledger, its devices send instead of `input`.
     pub oracle: Option<Oracle>,
-    topic: String,
+    pub inputs: Inputs,
     partitions: u32,
     sent: usize,
     /// The open transaction that blocks the input, if any.
@@ -27,12 +28,14 @@ pub struct Producers {
 }
 
 impl Producers {
-    pub fn new(input: Input, oracle: Option<Oracle>, topic: String, partitions: u32) -> Self {
-        Self { input, oracle, topic, partitions, sent: 0, connector: None, next_at: FEED_BEGIN }
+    pub fn new(input: Input, oracle: Option<Oracle>, inputs: Inputs, partitions: u32) -> Self {
+        Self { input, oracle, inputs, partitions, sent: 0, connector: None, next_at: FEED_BEGIN }
     }
 
     /// Sends the records that are due.
     pub fn feed(&mut self, kafka: &mut Kafka, now: Duration) {
+        let is_append_time = self.oracle.as_ref().is_some_and(|oracle| oracle.is_append_time);
+        self.inputs.create(kafka, self.partitions, &topic_config(false, is_append_time), now);
         if now < self.next_at || now > FEED_END {
             return;
         }
@@ -49,6 +52,9 @@ impl Producers {
             return;
         };
         for reading in oracle.fleet.due(now_ms) {
+            if self.end(kafka, reading.partition).is_none() {
+                continue;
+            }
             self.sent += 1;
             // A device repeats a reading whose transaction was aborted.
             while !self.send(kafka, record(&reading)) {
@@ -63,8 +69,13 @@ impl Producers {
 
     /// The offset of the record that was just committed.
     fn last_offset(&self, kafka: &Kafka, partition: u32) -> i64 {
-        let end = kafka.bounds(&self.topic, partition).expect("the input exists").end;
-        end - 1 - i64::from(self.is_transactional())
+        self.end(kafka, partition).expect("the input exists") - 1 - i64::from(self.is_transactional())
+    }
+
+    /// `None` while the partition does not exist.
+    fn end(&self, kafka: &Kafka, partition: u32) -> Option<i64> {
+        let (topic, number) = self.inputs.of(partition);
+        kafka.bounds(topic, number).ok().map(|bounds| bounds.end)
     }
 
     /// Some records are sent in transactions, because control records take offsets too.
@@ -74,20 +85,25 @@ impl Producers {
 
     /// Returns whether the record has become part of the input. The broker may reject it, or its transaction may be aborted.
     fn send(&self, kafka: &mut Kafka, (partition, record): (u32, NewRecord)) -> bool {
+        let (topic, partition) = self.inputs.of(partition);
         if !self.is_transactional() {
-            return kafka.append(&self.topic, partition, &[record]).is_ok();
+            return kafka.append(topic, partition, &[record]).is_ok();
         }
         let commit = self.sent.is_multiple_of(2);
-        let open = OpenTransaction::begin(kafka, "gateway", &self.topic, (partition, record));
+        let open = OpenTransaction::begin(kafka, "gateway", topic, (partition, record));
         open.and_then(|open| open.end(kafka, commit)).is_ok() && commit
     }
 
     /// A device with a wrong clock sends to every partition.
     pub fn send_strays(&self, kafka: &mut Kafka, offset_ms: i64, count: u32) {
         for partition in (0..self.partitions).filter(|_| self.oracle.is_some()) {
+            if self.end(kafka, partition).is_none() {
+                continue;
+            }
+            let (topic, number) = self.inputs.of(partition);
             let strays = Reading::strays(partition, kafka.now_ms(), offset_ms, count);
             let records: Vec<_> = strays.map(|reading| record(&reading).1).collect();
-            kafka.append(&self.topic, partition, &records).expect("a default topic accepts the timestamps");
+            kafka.append(topic, number, &records).expect("a default topic accepts the timestamps");
         }
     }
 
@@ -100,8 +116,10 @@ impl Producers {
         if is_open {
             self.sent += 1;
             let record = self.input.next(self.sent);
-            self.connector =
-                record.and_then(|record| OpenTransaction::begin(kafka, "connector", &self.topic, record).ok());
+            self.connector = record.and_then(|(partition, record)| {
+                let (topic, number) = self.inputs.of(partition);
+                OpenTransaction::begin(kafka, "connector", topic, (number, record)).ok()
+            });
         }
     }
 }

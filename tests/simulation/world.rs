@@ -29,6 +29,7 @@ use crate::mistakes::{Mistake, Mistaken};
 use crate::oracle::Oracle;
 use crate::producers::{FEED_END, Producers};
 use crate::storm::{self, Event};
+use crate::topics::Inputs;
 use hotspare_devices::ledger::Stage;
 
 pub const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
@@ -107,15 +108,24 @@ impl World {
         let mut input = Input::new(seed, shape);
         let oracle = Oracle::of_seed(seed, shape.partitions).filter(|_| shape == Shape::USUAL);
         let semantics = oracle.as_ref().map_or_else(|| input.semantics(seed), Oracle::semantics);
+        // After a retirement, no device goes offline and no empty window is published, as the ledger would expect.
+        let needs_silence = oracle.as_ref().is_some_and(Oracle::needs_silence);
+        let retired_at = oracle.as_ref().map(|_| FEED_END + Duration::from_millis(200));
+        let mut inputs = Inputs::of_seed(seed, &semantics, shape == Shape::USUAL && scenario.is_none(), retired_at);
+        if needs_silence && inputs.retires(1) {
+            inputs = Inputs::of_seed(seed, &semantics, false, None);
+        }
+        let semantics = inputs.toml(&semantics);
         // If replicas hold the only copies of the state, two faults must not destroy all of them.
         let needs_two = shape != Shape::USUAL || scenario.is_some_and(Scenario::destroys_records);
         let standbys = if needs_two { 2 } else { Dice::new(seed, 10).pick(&[1, 2, 2]) };
-        tracing::info!(semantics, standbys);
+        tracing::info!(semantics, standbys, ?inputs);
         let names = &NAMES[..shape.nodes];
         let config = |name: &&str| Arc::new(input::config(names, name, folder.path(), &semantics, seed, standbys));
         let configs: Vec<_> = names.iter().map(config).collect();
-        let kafka = kafka::broker(&configs[0], shape.partitions, oracle.as_ref().is_some_and(|it| it.is_append_time));
-        let producers = Producers::new(input, oracle, configs[0].input.topic.clone(), shape.partitions);
+        let mut kafka = kafka::broker(&configs[0], shape.partitions);
+        let mut producers = Producers::new(input, oracle, inputs.clone(), shape.partitions);
+        producers.feed(&mut kafka, Duration::ZERO);
         let weather = Weather { dice: Dice::new(seed, 3), cut_off: [].into(), stalled: [].into(), trouble_permille: 0 };
         Self {
             seed,
@@ -135,7 +145,7 @@ impl World {
             starts: Vec::new(),
             dice: Dice::new(seed, 5),
             ends: Arc::default(),
-            checks: Checks::new(shape, scenario),
+            checks: Checks::new(shape, scenario, inputs),
         }
     }
 
@@ -274,7 +284,8 @@ impl World {
         let Some(oracle) = &mut self.producers.oracle else { return Ok(true) };
         let (kafka, topics) = (self.kafka.lock(), self.configs[0].topic_names());
         (0..self.shape.partitions).try_fold(true, |is_complete, partition| {
-            Ok(oracle.check(&kafka, &topics, partition, stage(&self.checks, partition))? && is_complete)
+            Ok(oracle.check(&kafka, (&topics, &self.producers.inputs), partition, stage(&self.checks, partition))?
+                && is_complete)
         })
     }
 
@@ -306,6 +317,9 @@ impl World {
             let stage = |checks: &Checks, partition| Stage::Before(checks.consumed.get(&partition).map_or(0, |it| *it));
             let result = self.compare_ledger(stage);
             self.checks.failures.extend(result.err());
+        }
+        if is_time(now, TIDY_EVERY) {
+            self.change_inputs();
         }
         for host in self.shape.hosts() {
             self.look_at_end(host);
@@ -344,7 +358,7 @@ impl World {
         let is_again = self.nodes[host.0].lock().is_some();
         if is_again && self.seed % 5 == 4 {
             // Simulate an edit of the node's configuration file while it was down.
-            let other = format!("[input]\ntopic = \"{}\"\n[window]\nsize = \"7s\"\n", config.input.topic);
+            let other = format!("[input]\ntopic = \"{}\"\n[window]\nsize = \"7s\"\n", self.producers.inputs.of(0).0);
             let other = Semantics::from_toml(&other).expect("a configuration");
             config = Arc::new(config.with_semantics(Arc::new(other)));
         }

@@ -254,7 +254,8 @@ async fn join(node: &Node, from: &Hello, new: NewNode) -> Response {
             let wanted = if lost { settings.suspect_after } else { settings.slot_takeover_after };
             if silent < wanted {
                 return Response::Wait(format!(
-                    "node {old} of {} was heard {} ms ago; an empty disk takes its slot after {} ms of silence",
+                    "node {old} of {} was last seen {} ms ago; a node with an empty disk can take its slot after {} \
+                     ms of silence",
                     new.slot,
                     silent.as_millis(),
                     wanted.as_millis()

@@ -233,6 +233,11 @@ impl Leader {
             me,
             leader_since,
             calm_since: self.calm_since,
+            proposed_inputs: counts
+                .clone()
+                .map(|r| &r.proposed_inputs[..])
+                .max_by_key(|it| it.len())
+                .unwrap_or_default(),
             partitions_of_input: counts.filter_map(|r| r.partitions_of_input).max(),
             standbys: node.options.standbys,
             voters: node.raft_status().voters,
@@ -356,7 +361,7 @@ fn peer_facts<'a>(
         replicas_here: heartbeat.replicas_here,
         nofailover: heartbeat.nofailover,
         preferred: heartbeat.preferred,
-        version: heartbeat.version.clone(),
+        version: crate::compat::real_version(&heartbeat.version).to_owned(),
         last_heard_ms: None,
         address: heartbeat.address.clone(),
         zone: heartbeat.zone.clone(),

@@ -403,10 +403,14 @@ impl Node {
             node_id: identity.node_id,
             store_uuid: identity.store_uuid,
             incarnation: self.incarnation,
-            version: self.options.version.clone(),
+            version: self.announced_version(),
             format_level: self.options.format_level,
             cluster_level: self.replicated.read().format_level,
         }
+    }
+
+    fn announced_version(&self) -> String {
+        crate::compat::announced_version(&self.options.version, self.format_level())
     }
 
     pub(crate) fn heartbeat(&self) -> Heartbeat {
@@ -426,7 +430,7 @@ impl Node {
             store_uuid: identity.store_uuid,
             address: self.options.advertise.clone(),
             zone: self.options.zone.clone(),
-            version: self.options.version.clone(),
+            version: self.announced_version(),
             replicas_here: self.options.replicas_here,
             nofailover: self.options.nofailover,
             preferred: self.options.preferred,

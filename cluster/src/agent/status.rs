@@ -42,13 +42,15 @@ pub(crate) fn view(node: &Node) -> View {
     }));
     if node.is_removed() {
         let text = format!(
-            "node id {} was removed from the cluster, so this node does nothing. Repair: hotspare join --discard-state, \
-             at this node, makes it join under a new id",
+            "node id {} was removed from the cluster, so this node does nothing. Repair: run hotspare join \
+             --discard-state on this node to rejoin under a new id",
             identity.node_id
         );
         problems.push(Problem::NodeRemoved.report(text));
     } else if let Some(why) = node.foreign() {
-        let text = format!("peers refuse this node: {why}. If they are right: hotspare join --discard-state here");
+        let text = format!(
+            "peers refuse this node: {why}. To join their cluster and delete this node's state, run hotspare join --discard-state"
+        );
         problems.push(Problem::IdentityRejected.report(text));
     }
     if status.leader.is_none() {
@@ -153,7 +155,7 @@ fn nodes(node: &Node, status: &RaftStatus, now: Moment) -> Vec<NodeView> {
             suspect_after_ms: detector.suspect_timeout(&known.slot, now).filter(|_| !mine).map(ms),
             clock_ahead_ms: if mine { Some(0) } else { peer.and_then(|p| p.clock_ahead_ms) }.map(|ms| ms - median_ms),
             stopping: known.stopping || heartbeat.is_some_and(|t| t.report.stopping),
-            version: heartbeat.map(|t| t.version.clone()),
+            version: heartbeat.map(|t| compat::real_version(&t.version).to_owned()),
             format_level: heartbeat.map(|t| compat::level(t.format_level)),
             leader: heartbeat.and_then(|t| t.leader),
             report: heartbeat.map(|t| t.report.clone()),
@@ -175,6 +177,7 @@ fn partitions(state: &State, settings: &Settings) -> Vec<PartitionView> {
         let switchover = entry.order.as_ref().filter(|o| o.kind == EventKind::Switchover);
         PartitionView {
             partition: *partition,
+            input: entry.input.clone(),
             epoch: entry.epoch,
             active: entry.active,
             standbys: entry.standbys.clone(),

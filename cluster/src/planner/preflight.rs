@@ -7,7 +7,7 @@ use super::{Facts, OperatorIntent};
 use crate::drill::DRILL_MS_MAX;
 use crate::history::{EventKind, Reason};
 use crate::operation::{OperationError, OperationKind, PAUSE_MS_MAX, PartitionSelector, Preflight};
-use crate::state::{PARTITIONS_MAX, State};
+use crate::state::State;
 
 mod membership;
 mod moves;
@@ -46,7 +46,7 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, kind: &OperationKind) 
         OperationKind::UnsafeRecover { .. } => refused("unsafe-recover works only on a stopped node".to_owned()),
         OperationKind::Finalize { level } => match upgrade::finalize_obstacle(facts, state, *level) {
             Some(why) => refused(why),
-            None => allowed(format!("every node supports format level {level}; older programs will no longer start")),
+            None => allowed(format!("every node supports format level {level}; older versions will no longer start")),
         },
         OperationKind::Drill { for_ms, .. } => drill(state, *for_ms),
         OperationKind::TargetDrill { drill, slots } => {
@@ -66,15 +66,10 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, kind: &OperationKind) 
         }
         OperationKind::ResetLogTime => exclusive_tasks(state, "log time is set back to now where it is ahead"),
         OperationKind::RestartInput { which, .. } => restart_input(facts, state, which),
-        OperationKind::AdoptPartitions { count } => {
+        OperationKind::AdoptPartitions { count, inputs } => {
             check_exclusive(state)?;
-            let known = state.partitions.len();
-            if *count as usize <= known || *count > PARTITIONS_MAX {
-                return refused(format!(
-                    "there are {known} partitions already, and at most {PARTITIONS_MAX} are possible"
-                ));
-            }
-            allowed(format!("partitions {known} to {} will be consumed too; this cannot be undone", count - 1))
+            let adopted = state.check_adoption(*count, inputs).map_err(OperationError::refused)?;
+            allowed(format!("{adopted} will be consumed too; this cannot be undone"))
         }
         OperationKind::Remove { slot } => membership::remove(facts, state, find_node(state, slot)?),
         OperationKind::Replace { slot } => membership::replace(facts, state, find_node(state, slot)?),

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use hotspare_types::{Epoch, NodeId, OperationId, PartitionId, Slot, WallTime};
+use hotspare_types::{Epoch, InputPartition, NodeId, OperationId, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::Node;
@@ -30,6 +30,7 @@ impl Batch {
             let items = match command {
                 Command::Order(order) => order.standbys.len() + order.evidence.len() + order.passed_over.len(),
                 Command::Form { nodes, .. } => 2 * nodes.len(),
+                Command::CreatePartitions { inputs, .. } => inputs.len(),
                 Command::SetStandbys { standbys, .. } => standbys.len(),
                 Command::Note { standstill: Some(report), .. } => report.partitions.len(),
                 Command::Note { text, .. } => 2 * text.len() / ITEM_BYTES,
@@ -91,7 +92,12 @@ pub(crate) enum Command {
         at: WallTime,
     },
     /// Creates the partitions of a new cluster.
-    CreatePartitions { count: u32 },
+    CreatePartitions {
+        count: u32,
+        /// What each partition reads. Empty for a cluster with one input topic.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        inputs: Vec<InputPartition>,
+    },
     /// Promotes a node to be the active of a partition.
     Order(Box<OrderCommand>),
     /// Replaces the standbys, unless the partition has changed since `revision`.

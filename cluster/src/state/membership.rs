@@ -109,7 +109,8 @@ impl State {
             entry.floor = entry.floor.max(entry.epoch).max(seen);
             entry.had_state |= seen > Epoch(0);
         }
-        let detail = format!("{} ids are never used again; epochs go on above those of the changelogs", others.len());
+        let detail =
+            format!("{} ids are never used again; epochs continue above those in the changelogs", others.len());
         self.operations.record(
             OperationKind::UnsafeRecover { lost, cluster_id_before: before },
             by,

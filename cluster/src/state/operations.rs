@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use hotspare_types::{Epoch, NodeId, OperationId, PartitionId, Slot, WallTime};
+use hotspare_types::{Epoch, InputPartition, NodeId, OperationId, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Effect, OrderCommand, PARTITIONS_MAX, Partition, State};
+use super::{Effect, OrderCommand, Partition, State};
 use crate::compat;
 use crate::drill::Verdict;
 use crate::history::{EventResult, HistoryEvent};
@@ -200,7 +200,7 @@ impl State {
             | OperationKind::ResetDevice { .. }
             | OperationKind::ResetLogTime
             | OperationKind::RestartInput { .. } => {}
-            OperationKind::AdoptPartitions { count } => self.adopt(id, count, at),
+            OperationKind::AdoptPartitions { count, inputs } => self.adopt(id, count, inputs, at),
             OperationKind::Pause { partition, for_ms } => self.pause(id, partition, for_ms, at),
             OperationKind::Resume { partition } => {
                 *self.pause_of(partition) = None;
@@ -298,14 +298,15 @@ impl State {
     }
 
     /// Partitions are only ever added.
-    fn adopt(&mut self, id: OperationId, count: u32, at: WallTime) {
+    fn adopt(&mut self, id: OperationId, count: u32, inputs: Vec<InputPartition>, at: WallTime) {
         let known = u32::try_from(self.partitions.len()).unwrap_or(u32::MAX);
-        if count <= known || count > PARTITIONS_MAX {
+        let Ok(adopted) = self.check_adoption(count, &inputs) else {
             return self.end(id, OperationState::Failed, Some(format!("there are {known} partitions")), at);
-        }
+        };
         self.partitions
             .extend((known..count).map(|p| (PartitionId(p), Partition { adopted: true, ..Partition::default() })));
-        self.end(id, OperationState::Done, Some(format!("partitions {known} to {} are read too", count - 1)), at);
+        self.record_inputs(inputs);
+        self.end(id, OperationState::Done, Some(format!("{adopted} are read too")), at);
     }
 
     /// Records that a partition's active has completed or failed its task.

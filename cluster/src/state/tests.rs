@@ -17,7 +17,7 @@ fn formed() -> State {
     let mut state = State::default();
     let nodes = vec![new_node(1, "a"), new_node(2, "b"), new_node(3, "c")];
     state.apply(1, Command::Form { cluster_id: "x".into(), nodes, format_level: 0 }, 10);
-    state.apply(2, Command::CreatePartitions { count: 2 }, 10);
+    state.apply(2, Command::CreatePartitions { count: 2, inputs: Vec::new() }, 10);
     state
 }
 

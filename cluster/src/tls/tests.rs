@@ -89,17 +89,17 @@ fn files_that_cannot_work_are_refused_with_the_repair() {
     let (_, other_key) = ca.issue(&["hotspare-0"], |_| {});
     refused(folder, "tls.peer_cert", "it cannot be read");
     write(folder, "", &key, &ca.pem());
-    refused(folder, "tls.peer_cert", "there is no certificate in PEM form in it");
+    refused(folder, "tls.peer_cert", "the file contains no certificate in PEM format");
     write(folder, "-----BEGIN CERTIFICATE-----\n??\n-----END CERTIFICATE-----\n", &key, &ca.pem());
     refused(folder, "tls.peer_cert", "it is not in PEM form");
     write(folder, "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", &key, &ca.pem());
     refused(folder, "tls.peer_cert", "cannot be read");
     write(folder, &cert, &cert, &ca.pem());
-    refused(folder, "tls.peer_key", "there is no private key in PEM form in it");
+    refused(folder, "tls.peer_key", "the file contains no private key in PEM format");
     write(folder, &cert, &other_key, &ca.pem());
     refused(folder, "tls.peer_key", "it is not the key of the certificate in tls.peer_cert");
     write(folder, &cert, &key, "# none\n");
-    refused(folder, "tls.peer_ca", "there is no certificate in PEM form in it");
+    refused(folder, "tls.peer_ca", "the file contains no certificate in PEM format");
     write(folder, &cert, &key, &Authority::new().pem());
     refused(folder, "tls.peer_cert", "it was not issued by a CA in tls.peer_ca");
     let (cert, key) = ca.issue(&["hotspare-0"], |params| {

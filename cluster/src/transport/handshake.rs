@@ -149,7 +149,8 @@ pub(crate) fn check(ours: &Hello, theirs: &Hello, known: &MemberRecord) -> Resul
     }
     if known.tombstoned {
         let detail = format!(
-            "node id {} of {} was removed and never returns; hotspare join --discard-state at that node lets it join under a new one",
+            "node id {} of {} was removed permanently; run hotspare join --discard-state on that node to rejoin under \
+             a new id",
             theirs.node_id, theirs.slot
         );
         return Err(Refusal::new(RefusalReason::Tombstoned, detail));
@@ -176,8 +177,8 @@ fn wrong_version(new: &Hello, old: &Hello) -> Option<String> {
     }
     compat::versions_incompatible(&new.version, &old.version).then(|| {
         format!(
-            "{} has version {}, {} has {}: only neighbouring minor versions work together; upgrade the older one by one \
-             minor version after the other",
+            "{} has version {}, {} has {}: they are more than two minor versions apart; upgrade the older one to a version in \
+             between first",
             old.slot, old.version, new.slot, new.version
         )
     })
@@ -241,7 +242,7 @@ mod tests {
         let version = Err(RefusalReason::Version);
         assert_eq!(both(with("1.5.2", 4, 3)), Ok(1));
         assert_eq!(both(with("1.3.0", 3, 0)), Ok(1));
-        assert_eq!(both(with("1.2.9", 3, 3)), version);
+        assert_eq!(both(with("1.1.9", 3, 3)), version);
         assert_eq!(both(with("1.5.0", 4, 4)), version, "its cluster writes what this one cannot read");
         assert_eq!(both(with("1.3.0", 2, 2)), version);
         assert_eq!(both(with("", 0, 0)), version, "one that tells nothing knows level 2 at most");

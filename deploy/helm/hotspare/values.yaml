@@ -48,6 +48,7 @@ config:
     properties:
       bootstrap.servers: kafka:9092
   input:
+    # topics or topic_pattern replaces it (docs/guide/several-topics.md).
     topic: readings
     # Recommended, but no default, so that an upgrade adds no limit (docs/operate/sizing.md):
     # limits: {max_series: 100000, max_entries: 1000000}

@@ -19,6 +19,7 @@ spec:
         operations: [Read, Write, DescribeConfigs]
       - resource: {type: topic, name: plant-dead-letters}
         operations: [Read, Write, DescribeConfigs]
+      # With [[alarm]] rules, add the same for plant-alarms, and a topic like plant-windows.
       - resource: {type: transactionalId, name: plant-, patternType: prefix}
         operations: [Write]
       - resource: {type: group, name: plant}

@@ -41,7 +41,7 @@ pub(super) fn report(view: &View, findings: &mut Vec<Finding>) {
         let error = live().find_map(|node| node.report.as_ref()?.kafka_problem.as_deref()).unwrap_or("no response");
         let repair = if error.contains("Repair:") { "" } else { ". Repair: check the brokers and the network" };
         format!(
-            "no node has reached Kafka for {} s, so all partitions stand still until it is back: {}{repair}",
+            "no node has reached Kafka for {} s, so all partitions are stalled until it is back: {}{repair}",
             for_ms / 1000,
             error.trim_start_matches("kafka: ")
         )

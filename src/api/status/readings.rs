@@ -1,4 +1,6 @@
-//! Adds up the recent readings that the nodes report.
+//! Adds up the recent readings and the open alarms that the nodes report.
+
+use std::collections::BTreeMap;
 
 use hotspare_cluster::{Liveness, ReadingCounts, RecentReadings, View};
 use hotspare_types::rejection::repair;
@@ -25,6 +27,17 @@ pub(super) fn readings(view: &View) -> Option<ReadingsDoc> {
         Some(RefusingDoc { refusals: refusals(&it.sample)?, partitions: it.partitions.into_iter().collect() })
     });
     (!reporters.is_empty()).then_some(document)
+}
+
+/// Each partition counts with the newest commit that any of its replicas reports, so a failover does not change the sum.
+pub(super) fn open_alarms(view: &View) -> Option<u64> {
+    let mut newest = BTreeMap::new();
+    let live = view.nodes.iter().filter(|node| node.state == Liveness::Live);
+    for replica in live.filter_map(|node| node.report.as_ref()).flat_map(|report| &report.replicas) {
+        let known = newest.entry(replica.partition).or_default();
+        *known = (replica.commit, replica.open_alarms).max(*known);
+    }
+    newest.into_values().filter_map(|(_, open)| open).reduce(u64::saturating_add)
 }
 
 fn refusals(sample: &ReadingCounts) -> Option<RefusalsDoc> {

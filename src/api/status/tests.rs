@@ -65,8 +65,7 @@ fn a_partition_without_a_working_active_is_an_outage() {
 #[test]
 fn other_problems_degrade_the_cluster() {
     let standby = "no promotable standby for 1";
-    let other_settings =
-        "[input], [window] or [output] in the configuration of hotspare-0 are not those of the cluster";
+    let other_settings = "[input], [window] or [output] in the configuration of hotspare-0 differ from the cluster's";
     let cases: [(Change, &str); 13] = [
         (|s| s.view.nodes[0].report.as_mut().unwrap().settings_differ = true, other_settings),
         (split, "2 devices on more than one partition, so their windows are split, such as \"b\" on 0, 3"),
@@ -96,7 +95,7 @@ fn every_node_reports_a_stalled_partition_as_an_outage_with_its_cause() {
     first_problem(
         refused,
         HealthState::Outage,
-        "partition 0 stands still: input has waited for 12 s, and nothing was committed: kafka refuses it",
+        "partition 0 is stalled: input has waited for 12 s, and nothing was committed: kafka refuses it",
     );
     assert_eq!(status_after(refused).problems.len(), 1, "the cause is listed once");
     let slow = |s: &mut Snapshot| reported(s, 0, 0).waiting_ms = 9_900;
@@ -125,7 +124,8 @@ fn an_open_input_transaction_is_reported_with_its_offset_but_is_not_an_outage() 
     let open = |s: &mut Snapshot| {
         reported(s, 0, 0).open_transaction = Some(OpenTransaction { offset: Offset(812), for_ms: 25_000 });
     };
-    let text = "partition 0 waits for a producer to end the transaction that begins at input offset 812, for 25 s";
+    let text =
+        "partition 0 has been waiting 25 s for a producer to end the transaction that begins at input offset 812";
     first_problem(open, HealthState::Degraded, text);
 }
 
@@ -215,7 +215,7 @@ fn disk_failures_and_clock_skew_of_peers_are_reported() {
     });
     let problems = status.problems.join("\n");
     assert!(problems.contains("the disk of hotspare-1 failed: no space left"), "{problems}");
-    assert!(problems.contains("the clock of hotspare-0 is 3600 s behind those of most nodes"), "{problems}");
+    assert!(problems.contains("the clock of hotspare-0 is 3600 s behind the clocks of most nodes"), "{problems}");
 }
 
 #[test]
@@ -347,7 +347,7 @@ fn a_successor_that_has_not_committed_or_is_stuck_again_is_an_outage() {
         s.view.partitions[0].failovers_recent = 1;
         reported(s, 0, 0).loop_age_ms = 1_000;
     };
-    first_problem(stuck, HealthState::Outage, "partition 0 stands still");
+    first_problem(stuck, HealthState::Outage, "partition 0 is stalled");
     let unconfirmed = status_after(|s| s.view.partitions[0].confirmed = false);
     assert_eq!(unconfirmed.health, HealthState::Ok, "the commit counts even if Raft has not recorded it");
 }

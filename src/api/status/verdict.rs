@@ -146,8 +146,13 @@ fn counted(count: usize, what: &str) -> String {
 
 fn list(partitions: &[PartitionDoc], which: impl Fn(&PartitionDoc) -> bool) -> Option<String> {
     let names: Vec<String> =
-        partitions.iter().filter(|p| which(p)).map(|partition| partition.partition.to_string()).collect();
+        partitions.iter().filter(|p| which(p)).map(|it| named(it.partition, it.input.as_ref())).collect();
     (!names.is_empty()).then(|| names.join(", "))
+}
+
+/// A partition's number and, with several topics, its input: `7 (freezers-3)`.
+fn named(partition: PartitionId, input: Option<&hotspare_types::InputPartition>) -> String {
+    input.map_or_else(|| partition.to_string(), |input| format!("{partition} ({input})"))
 }
 
 /// Why a partition produces no output although input is waiting. All nodes reach the same result.
@@ -166,7 +171,7 @@ pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<Probl
         InputStall::Standstill { for_ms, cause } => {
             let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
             let text =
-                format!("stands still: input has waited for {} s, and nothing was committed{cause}", for_ms / 1000);
+                format!("is stalled: input has waited for {} s, and nothing was committed{cause}", for_ms / 1000);
             let code = partition_problem(view, partition).map(|problem| problem.code);
             (code.filter(|code| *code == Problem::SchemaRegistryUnavailable).unwrap_or(Problem::PartitionStalled), text)
         }
@@ -177,14 +182,14 @@ pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<Probl
         // An open transaction on the input topic is not a hotspare outage: the producer controls how long its transactions last.
         InputStall::OpenTransaction { offset, for_ms } => {
             let text = format!(
-                "waits for a producer to end the transaction that begins at input offset {offset}, for {} s: nothing after \
-                 it can be read",
+                "has been waiting {} s for a producer to end the transaction that begins at input offset {offset}: \
+                 nothing after it can be read",
                 for_ms / 1000
             );
             (Problem::OpenTransaction, text)
         }
     };
-    Some(code.report(format!("partition {} {text}", partition.partition)))
+    Some(code.report(format!("partition {} {text}", named(partition.partition, partition.input.as_ref()))))
 }
 
 /// Adds the problems that replicas report, grouping partitions with the same text and skipping causes already listed.
@@ -204,7 +209,7 @@ fn replica_problems(view: &View, findings: &mut Vec<Finding>) {
         if partition_state(view, partition) != PartitionState::Active {
             *health = HealthState::Outage;
         }
-        partitions.push(partition.partition.to_string());
+        partitions.push(named(partition.partition, partition.input.as_ref()));
     }
     for (text, (code, health, partitions)) in by_text {
         findings.push(Finding { health, ..Finding::new(code, format!("partition {}: {text}", partitions.join(", "))) });
@@ -226,7 +231,13 @@ fn partitions(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Find
     let standstills = view.partitions.iter().filter_map(|partition| standstill(view, partition));
     findings.extend(standstills.map(|problem| Finding::new(problem.code, problem.text)));
     let known = partitions.len();
-    if let Some(count) = view.partitions_of_input.filter(|count| known > 0 && *count as usize > known) {
+    if let Some(new) = view.proposed_inputs().get(known..).filter(|new| known > 0 && !new.is_empty()) {
+        let mut topics: Vec<_> = new.iter().map(|input| input.topic.as_str()).collect();
+        topics.dedup();
+        let (count, topics) = (counted(new.len(), "partition"), topics.join(", "));
+        let text = format!("this cluster does not read {count} of {topics} yet. Repair: hotspare adopt-partitions");
+        findings.push(Finding::new(Problem::PartitionsNotAdopted, text));
+    } else if let Some(count) = view.partitions_of_input.filter(|count| known > 0 && *count as usize > known) {
         let text = format!(
             "the input topic has {count} partitions, and this cluster reads {known} of them. Repair: hotspare adopt-partitions"
         );
@@ -234,7 +245,7 @@ fn partitions(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Find
     }
     replica_problems(view, findings);
     if let Some(names) = list(partitions, |p| p.state == PartitionState::Unknown) {
-        let text = format!("the active of {names} was not heard of yet");
+        let text = format!("no heartbeat yet from the active of {names}");
         findings.push(Finding::new(Problem::ActiveUnknown, text));
     }
     if let Some(names) = list(partitions, |p| p.promotable == 0 && snapshot.settings.standbys > 0) {
@@ -326,8 +337,8 @@ fn nodes(document: &StatusDoc, findings: &mut Vec<Finding>) {
         if off_ms.abs() >= CLOCK_SKEW_MS_MAX {
             let (off_s, way) = (off_ms.abs() / 1000, if off_ms > 0 { "ahead of" } else { "behind" });
             let text = format!(
-                "the clock of {} is {off_s} s {way} those of most nodes: no window depends on it, but times in the history and \
-                 the ages of its checkpoints do; check its time service",
+                "the clock of {} is {off_s} s {way} the clocks of most nodes: this affects history times and \
+                 checkpoint ages, but not windows; check its time synchronization",
                 node.slot
             );
             findings.push(Finding::new(Problem::ClockSkew, text));
@@ -349,7 +360,8 @@ fn other_settings(view: &View, findings: &mut Vec<Finding>) {
             "are older than the cluster's, which stay in effect. Repair: restart these nodes with the file that was applied; \
              hotspare config show prints its settings"
         } else {
-            "are not those of the cluster, which keeps its own: hotspare config diff shows them, hotspare config apply applies them"
+            "differ from the cluster's, which stay in effect: hotspare config diff shows them, hotspare config apply \
+             applies them"
         };
         let text = format!("[input], [window] or [output] in the configuration of {} {advice}", slots.join(", "));
         findings.push(Finding::new(Problem::ConfigMismatch, text));
@@ -378,7 +390,8 @@ fn replicas(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Findin
         findings.push(Finding::new(Problem::KafkaUnreachable, format!("Kafka answered this node {age}")));
     }
     if let Some((device, partitions)) = &snapshot.split_example {
-        let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
+        let input = |id: PartitionId| document.partitions.iter().find(|it| it.partition == id)?.input.as_ref();
+        let partitions: Vec<String> = partitions.iter().map(|id| named(*id, input(*id))).collect();
         let text = format!(
             "{} on more than one partition, so their windows are split, such as \"{}\" on {}: produce records with the \
              device as the key",

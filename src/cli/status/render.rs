@@ -17,6 +17,7 @@ const ID_CHARS: usize = 4;
 pub(crate) fn render(status: &StatusDoc) -> String {
     let mut text = headline(status);
     text.extend(status.readings.as_ref().map(readings));
+    text.extend(status.open_alarms.map(|open| format!("Open alarms: {open}\n")));
     if let Some(outage) = status.last_outages.iter().find(|outage| outage.kind != OutageKind::Switchover) {
         writeln!(text, "Last outage, {} ago: {}", age(status.at.ms_since(outage.until)), describe_outage(outage)).ok();
     }
@@ -140,7 +141,15 @@ fn partitions(status: &StatusDoc) -> String {
             or_unknown(partition.commit_age_ms, age),
         ]
     };
-    table(&columns, &status.partitions.iter().map(row).collect::<Vec<_>>())
+    let (mut columns, mut rows) = (columns.to_vec(), status.partitions.iter().map(row).collect::<Vec<_>>());
+    if status.partitions.iter().any(|partition| partition.input.is_some()) {
+        columns.insert(1, ("INPUT", Left));
+        for (row, PartitionDoc { input, retired, .. }) in rows.iter_mut().zip(&status.partitions) {
+            let name = input.as_ref().map(ToString::to_string).unwrap_or_default();
+            row.insert(1, if *retired { format!("{name} (retired)") } else { name });
+        }
+    }
+    table(&columns, &rows)
 }
 
 fn active(partition: &PartitionDoc, status: &StatusDoc) -> String {

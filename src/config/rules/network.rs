@@ -55,7 +55,7 @@ pub(super) fn registry(registry: &SchemaRegistrySection, violations: &mut Violat
     if registry.url.contains('@') {
         violations.add(
             "schema_registry.url",
-            "must not hold a login, because messages show it; set username and password_file",
+            "must not contain credentials, because the URL appears in messages; set username and password_file",
         );
     } else if let Some(url) = registry.urls().find(|url| !url.starts_with("http://") && !url.starts_with("https://")) {
         violations.add("schema_registry.url", format!("\"{url}\" must begin with http:// or https://"));

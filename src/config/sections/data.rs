@@ -5,7 +5,7 @@ use hotspare_types::units::{ByteSize, Timespan};
 use super::section;
 
 section! {
-    /// `[topics]`: the three topics that hotspare writes. Must be the same on all nodes.
+    /// `[topics]`: the topics that hotspare writes. Must be the same on all nodes.
     pub struct TopicsSection {
         /// The topic that stores the state. Default: `CLUSTER-changelog`.
         pub changelog: String = String::new(),
@@ -13,6 +13,8 @@ section! {
         pub output: String = String::new(),
         /// The topic for rejected and late records. Default: `CLUSTER-dead-letters`.
         pub dead_letters: String = String::new(),
+        /// The topic for the events of alarms. Only a cluster with an `[[alarm]]` needs it. Default: `CLUSTER-alarms`.
+        pub alarms: String = String::new(),
         /// Whether nodes create these topics if they are missing.
         pub create: bool = true,
         /// The Kafka replication factor. Set it to `1` if Kafka has only one broker.

@@ -170,10 +170,10 @@ impl Settings {
             return error;
         }
         if is_ended {
-            let what = "closes the connection without a response; a proxy may have no broker behind it, or the port may want TLS";
+            let what = "closes the connection without a response; a proxy may have no broker behind it, or the port may require TLS";
             return self.wrong_protocol(address, what);
         }
-        self.wrong_protocol(address, "does not speak Kafka's protocol in plaintext there; the port may want TLS")
+        self.wrong_protocol(address, "does not speak the Kafka protocol in plaintext; the port may require TLS")
     }
 
     /// A connection without a login that is closed right after `ApiVersions` has probably reached a SASL listener.
@@ -182,7 +182,10 @@ impl Settings {
         if !is_ended || self.has_worked(address) {
             return error;
         }
-        self.wrong_protocol(address, "ends the connection at the first request; the port may want a login (SASL)")
+        self.wrong_protocol(
+            address,
+            "closes the connection at the first request; the port may require SASL authentication",
+        )
     }
 
     pub(crate) fn explain_handshake_error(&self, address: &str, host: &str, error: &io::Error) -> RequestError {
@@ -205,8 +208,8 @@ impl Settings {
 
     fn wrong_protocol(&self, address: &str, what: &str) -> RequestError {
         RequestError::Access(format!(
-            "the broker {address} {what}. kafka.properties \"security.protocol\" is {}. Repair: the port of another listener, or that \
-             listener's protocol (PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL)",
+            "the broker {address} {what}. kafka.properties \"security.protocol\" is {}. Repair: use another \
+             listener's port, or set this listener's protocol (PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL)",
             self.protocol()
         ))
     }
@@ -222,12 +225,15 @@ impl Settings {
         match ResponseError::try_from_code(code) {
             None => Ok(()),
             Some(ResponseError::UnsupportedSaslMechanism) => Err(RequestError::Access(format!(
-                "the broker {address} does not offer the login {wanted}, but {}. Repair: kafka.properties \"sasl.mechanism\"",
+                "the broker {address} does not offer the SASL mechanism {wanted}, only {}. Repair: set \
+                 kafka.properties \"sasl.mechanism\"",
                 offered.join(", ")
             ))),
-            Some(ResponseError::IllegalSaslState) => Err(self.wrong_protocol(address, "wants no login there")),
+            Some(ResponseError::IllegalSaslState) => {
+                Err(self.wrong_protocol(address, "does not use SASL on this port"))
+            }
             Some(error) => {
-                Err(RequestError::Access(format!("the broker {address} refuses the login {wanted}: {error}")))
+                Err(RequestError::Access(format!("the broker {address} refuses the SASL mechanism {wanted}: {error}")))
             }
         }
     }
@@ -236,8 +242,8 @@ impl Settings {
         let why = why.trim_end_matches('.');
         RequestError::Access(match text(&self.properties, "sasl.username") {
             Some(user) => format!(
-                "the broker {address} refuses the login of \"{user}\": {why}. Repair: kafka.properties \"sasl.username\" and \
-                 \"sasl.password\", or the user's credentials in Kafka"
+                "the broker {address} refuses to authenticate \"{user}\": {why}. Repair: check kafka.properties \
+                 \"sasl.username\" and \"sasl.password\", or the user's credentials in Kafka"
             ),
             None => format!(
                 "the broker {address} refuses the token: {why}. Repair: check the token source in kafka.properties \

@@ -52,8 +52,8 @@ pub fn token(properties: &Properties) -> Result<Token, SettingError> {
         None | Some("default") => Err(SettingError::new(
             METHOD,
             "OAUTHBEARER has no source of tokens",
-            "write oidc, with client.id, client.secret and token.endpoint.url beside it; \
-             or name a file with a token: sasl.oauthbearer.token.endpoint.url = \"file:///path\"",
+            "set it to oidc, and set client.id, client.secret and token.endpoint.url; or read the token from a file: \
+             sasl.oauthbearer.token.endpoint.url = \"file:///path\"",
         )),
         Some(other) => Err(SettingError::new(METHOD, "there is no such method", "write oidc").with_value(other)),
     }

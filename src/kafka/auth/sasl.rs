@@ -29,7 +29,8 @@ enum Exchange {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum LoginError {
     #[error(
-        "the broker refuses the login: {0}. Repair: set sasl.username and sasl.password as they were given to the broker"
+        "SASL authentication failed: {0}. Repair: set sasl.username and sasl.password to the credentials configured \
+         in Kafka"
     )]
     Refused(String),
     /// The server does not know the password or violates the protocol.
@@ -66,8 +67,8 @@ impl Login {
             "OAUTHBEARER" => ("OAUTHBEARER", Exchange::Bearer(bearer(&oauth::token(properties)?))),
             other => {
                 let why = "hotspare does not support this mechanism";
-                let repair =
-                    "use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER, which a broker can offer beside others";
+                let repair = "use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER, which a broker can enable alongside \
+                     other mechanisms";
                 return Err(SettingError::new(name, why, repair).with_value(other));
             }
         };

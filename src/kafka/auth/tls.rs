@@ -75,7 +75,7 @@ fn config(properties: &Properties) -> Result<ClientConfig, SettingError> {
         SettingError::new(
             own.property,
             format!("the key or its certificate cannot be used: {error}"),
-            "use a key of ECDSA P-256, P-384 or P-521, Ed25519, or RSA from 2048 bits",
+            "use an ECDSA P-256, P-384 or P-521 key, an Ed25519 key, or an RSA key of at least 2048 bits",
         )
     };
     let key = provider().key_provider.load_private_key(own.key).map_err(unusable)?;
@@ -83,7 +83,7 @@ fn config(properties: &Properties) -> Result<ClientConfig, SettingError> {
     if key.public_key().is_some_and(|public| public != certified) {
         return Err(SettingError::new(
             own.property,
-            "the key is not that of the certificate",
+            "the key does not match the certificate",
             "use a matching certificate and key, and replace both together",
         ));
     }
@@ -133,8 +133,8 @@ fn revocations(path: &str) -> Result<Vec<CertificateRevocationListDer<'static>>,
     match CertificateRevocationListDer::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>() {
         Ok(lists) if !lists.is_empty() => Ok(lists),
         _ => {
-            let repair = "put a list there that begins with -----BEGIN X509 CRL-----";
-            Err(SettingError::new(PROPERTY, "there is no list of revoked certificates in PEM form in it", repair)
+            let repair = "use a CRL that begins with -----BEGIN X509 CRL-----";
+            Err(SettingError::new(PROPERTY, "it contains no certificate revocation list in PEM format", repair)
                 .with_value(path))
         }
     }

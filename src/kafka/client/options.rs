@@ -14,6 +14,7 @@ use crate::properties::{ClientKind, PropertySource};
 use crate::record::{Topic, TopicNames};
 use crate::wire::batch_builder::BatchCompressor;
 use crate::wire::brokers::Brokers;
+use crate::wire::pool::TopicKey;
 
 /// The default size limits of a fetch response and of each partition in it.
 const RESPONSE_BYTES: u64 = 8 << 20;
@@ -46,7 +47,7 @@ pub struct KafkaOptions {
     pub changelog_bytes_max: u64,
     /// The limit for input bytes that are fetched but not yet applied, divided among all input partitions.
     pub input_bytes_max: u64,
-    /// The partition count of the input topic; 0 until it is known.
+    /// The number of input partitions; 0 until it is known.
     pub input_partitions: Arc<AtomicU32>,
 }
 
@@ -64,7 +65,7 @@ impl KafkaOptions {
     /// The options of a topic's session, and the limits of each of its readers.
     pub(crate) fn fetch_options(
         &self,
-        topic: Topic,
+        (topic, name): (Topic, &str),
         brokers: &Arc<Brokers>,
     ) -> Result<(SessionOptions, ReaderLimits), LogError> {
         let properties = (self.clients)(ClientKind::Consumer).map_err(LogError::Configuration)?;
@@ -89,8 +90,8 @@ impl KafkaOptions {
         let small = |bytes| i32::try_from(bytes).unwrap_or(i32::MAX);
         let session = SessionOptions {
             brokers: Arc::clone(brokers),
-            topic,
-            name: self.topics.of(topic).to_owned(),
+            topic: TopicKey::of(name),
+            name: name.to_owned(),
             wait: Duration::from_millis(number(&["fetch.wait.max.ms"], WAIT_MS)),
             bytes_max: small(response_bytes),
             queued_bytes_max: all_bytes.unwrap_or(usize::MAX),
@@ -135,7 +136,7 @@ mod tests {
         };
         let of = |options: &KafkaOptions, topic| {
             let brokers = Brokers::new(Access::new(Arc::clone(&options.clients), ClientKind::Consumer), Duration::ZERO);
-            let (session, reader) = options.fetch_options(topic, &brokers).unwrap();
+            let (session, reader) = options.fetch_options((topic, "t"), &brokers).unwrap();
             (session.wait.as_millis(), (session.bytes_max, reader.partition_bytes), session.rack)
         };
         let options = given(&[]);

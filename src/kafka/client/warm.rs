@@ -7,11 +7,10 @@ use hotspare_types::PartitionId;
 
 use super::factory::ClientFactory;
 use crate::error::RequestError;
-use crate::producer::transaction::WRITTEN_TOPICS;
 use crate::record::Topic;
 use crate::wire::brokers::{Brokers, CoordinatorType};
 use crate::wire::partition_index;
-use crate::wire::pool::Lane;
+use crate::wire::pool::{Lane, TopicKey};
 
 /// Coordinators are looked up again at this age, because they move when brokers restart.
 const COORDINATOR_AGE_MAX: Duration = Duration::from_secs(60);
@@ -20,7 +19,7 @@ type Lanes = BTreeSet<(String, Lane)>;
 
 /// Opens the connections that a promotion of this partition needs.
 pub(super) async fn connect(clients: &ClientFactory, partition: PartitionId) -> Result<(), RequestError> {
-    let lanes = [&clients.writing, &clients.reading].into_iter().zip(needed_lanes(clients, &[partition]).await?);
+    let lanes = [&clients.writing, &clients.reading].into_iter().zip(needed_lanes(clients, &[partition], false).await?);
     for (brokers, lanes) in lanes {
         for (address, lane) in lanes {
             brokers.pool.connection(&address, lane).await?;
@@ -30,16 +29,18 @@ pub(super) async fn connect(clients: &ClientFactory, partition: PartitionId) -> 
 }
 
 /// Keeps all connections alive. Opens what a promotion of these partitions needs, and spare connections for the lanes in use.
-pub(super) async fn maintain(clients: &ClientFactory, partitions: &[PartitionId]) {
+pub(super) async fn maintain(clients: &ClientFactory, partitions: &[PartitionId], has_alarms: bool) {
     let ClientFactory { options, reading, writing, .. } = clients;
-    let topics = [Topic::Changelog, Topic::Output, Topic::DeadLetters, Topic::Input].map(|it| options.topics.of(it));
+    let written = options.topics.written(has_alarms);
     for brokers in [reading, writing] {
         brokers.pool.keep_alive(2 * options.transaction_timeout.max(options.operation_timeout));
     }
     let lanes = async {
-        reading.metadata(&topics).await?;
-        writing.metadata(&topics[..WRITTEN_TOPICS.len()]).await?;
-        needed_lanes(clients, partitions).await
+        let inputs: BTreeSet<_> = partitions.iter().map(|it| options.topics.locate(Topic::Input, *it).0).collect();
+        let inputs = inputs.iter().map(AsRef::as_ref).filter(|topic: &&str| !topic.is_empty());
+        reading.metadata(&Vec::from_iter(written.iter().copied().chain(inputs))).await?;
+        writing.metadata(&written).await?;
+        needed_lanes(clients, partitions, has_alarms).await
     };
     let [mut writes, mut reads] = match lanes.await {
         Ok(lanes) => lanes,
@@ -65,9 +66,13 @@ pub(super) async fn maintain(clients: &ClientFactory, partitions: &[PartitionId]
 }
 
 /// The lanes of the writing and of the reading client that a promotion of these partitions uses, by the cached leaders.
-async fn needed_lanes(clients: &ClientFactory, partitions: &[PartitionId]) -> Result<[Lanes; 2], RequestError> {
+async fn needed_lanes(
+    clients: &ClientFactory,
+    partitions: &[PartitionId],
+    has_alarms: bool,
+) -> Result<[Lanes; 2], RequestError> {
     let ClientFactory { options, reading, writing, .. } = clients;
-    let written = WRITTEN_TOPICS.map(|topic| options.topics.of(topic));
+    let written = options.topics.written(has_alarms);
     let lanes_of = |brokers: &Brokers, topics: &[&str], lanes: &[Lane]| {
         let mut wanted = Lanes::new();
         for metadata in topics.iter().map(|topic| brokers.cached(topic)) {
@@ -78,9 +83,12 @@ async fn needed_lanes(clients: &ClientFactory, partitions: &[PartitionId]) -> Re
     };
     let mut writes = lanes_of(writing, &written, &[Lane::Control, Lane::Produce]);
     let mut reads = lanes_of(reading, &written, &[Lane::Control]);
-    let input_lanes = [Lane::Control, Lane::Fetch(Topic::Input), Lane::LongPoll(Topic::Input)];
-    reads.append(&mut lanes_of(reading, &[&options.topics.input], &input_lanes));
     for partition in partitions {
+        let (topic, number) = options.topics.locate(Topic::Input, *partition);
+        if let Some(leader) = reading.cached(&topic).leader(partition_index(number)) {
+            let key = TopicKey::of(&topic);
+            reads.extend([Lane::Control, Lane::Fetch(key), Lane::LongPoll(key)].map(|lane| (leader.to_owned(), lane)));
+        }
         let id = options.transactional_id(*partition);
         let found = writing.coordinator(CoordinatorType::Transactions, &id, COORDINATOR_AGE_MAX).await?;
         writes.extend(found.ok().map(|address| (address, Lane::Coordinator)));

@@ -25,8 +25,8 @@ use crate::wire::partition_index;
 /// The maximum number of events in one poll.
 const EVENTS_MAX: usize = 1024;
 
-/// The input offsets to commit for lag monitoring, by partition.
-pub(crate) type ConsumedOffsets = Arc<Mutex<BTreeMap<i32, i64>>>;
+/// The input offsets to commit for lag monitoring, by topic and partition.
+pub(crate) type ConsumedOffsets = Arc<Mutex<BTreeMap<String, BTreeMap<i32, i64>>>>;
 
 /// The memory limits of one reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -262,7 +262,11 @@ impl Reader for SessionReader {
     }
 
     fn note_progress(&mut self, partition: PartitionId, next: Offset) {
-        self.progress.lock().insert(partition_index(partition), next.0);
+        self.progress
+            .lock()
+            .entry(self.session.options.name.clone())
+            .or_default()
+            .insert(partition_index(partition), next.0);
     }
 
     fn topic_id(&self) -> String {

@@ -19,11 +19,10 @@ use super::request::{Fetch, PartitionResponse};
 use super::subscription::{AssignmentId, RETRY_BACKOFF, Subscription};
 use crate::error::RequestError;
 use crate::log::ObservedEnd;
-use crate::record::Topic;
 use crate::wire::brokers::Brokers;
 use crate::wire::connection::Connection;
 use crate::wire::metadata::TopicMetadata;
-use crate::wire::pool::Lane;
+use crate::wire::pool::{Lane, TopicKey};
 
 /// The pause between requests for a partition at its end, while the long poll in flight does not cover it.
 const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -39,7 +38,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) struct SessionOptions {
     pub(crate) brokers: Arc<Brokers>,
-    pub(crate) topic: Topic,
+    pub(crate) topic: TopicKey,
     pub(crate) name: String,
     /// How long the broker may wait for records (`fetch.wait.max.ms`).
     pub(crate) wait: Duration,

@@ -102,6 +102,15 @@ impl Kafka {
         Ok(())
     }
 
+    pub fn add_topic_partition(&mut self, name: &str) -> Result<(), Code> {
+        self.topics.get_mut(name).ok_or(Code::UnknownTopicOrPartition)?.partitions.push(Partition::new());
+        Ok(())
+    }
+
+    pub(super) fn partition_counts(&self) -> BTreeMap<String, u32> {
+        self.topics.keys().filter_map(|name| Some((name.clone(), self.describe(name)?.1))).collect()
+    }
+
     pub fn delete_topic(&mut self, name: &str) -> Result<(), Code> {
         self.topics.remove(name).map(drop).ok_or(Code::UnknownTopicOrPartition)
     }

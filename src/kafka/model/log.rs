@@ -1,5 +1,6 @@
 //! Implements [`Log`] for the in-memory Kafka.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -12,8 +13,8 @@ use super::reader::{self, ModelReader};
 use super::writer::ModelWriter;
 use super::{Bounds, Code, Content, Entry, Kafka, ModelOptions, World};
 use crate::error::LogError;
-use crate::log::{Chunk, FenceResult, Log, LogEntry, LogIdentity, OffsetSpec, Reader, Topics, Writer as _};
-use crate::record::{OwnedRecord, Topic};
+use crate::log::{Chunk, FenceResult, Log, LogEntry, LogIdentity, OffsetSpec, Reader, Renumbered, Topics, Writer as _};
+use crate::record::{InputMap, OwnedRecord, Topic};
 
 /// One node's client for the topics of its hotspare cluster on the in-memory Kafka.
 pub struct ModelLog {
@@ -37,18 +38,26 @@ impl ModelLog {
 
 #[async_trait]
 impl Topics for ModelLog {
-    fn reader(&self, topic: Topic, _name: &str) -> Result<Box<dyn Reader>, LogError> {
-        let name = self.options.topics.of(topic).to_owned();
-        Ok(Box::new(ModelReader::new(self.link.clone(), name, self.options.operation_timeout)))
+    fn reader(&self, topic: Topic, name: &str) -> Result<Box<dyn Reader>, LogError> {
+        self.input_topic_reader(self.options.topics.of(topic), name)
+    }
+
+    fn inputs(&self) -> &InputMap {
+        &self.options.topics.inputs
+    }
+
+    fn input_topic_reader(&self, topic: &str, _name: &str) -> Result<Box<dyn Reader>, LogError> {
+        Ok(Box::new(ModelReader::new(self.link.clone(), topic.to_owned(), self.options.operation_timeout)))
     }
 
     async fn range(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        reader::bounds(&self.link, self.options.topics.of(topic), partition, self.options.operation_timeout).await
+        let (name, number) = self.options.topics.locate(topic, partition);
+        reader::bounds(&self.link, &name, number, self.options.operation_timeout).await
     }
 
     fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
-        let find =
-            |kafka: &mut Kafka| offset(kafka, self.options.topics.of(topic), partition, OffsetSpec::Since(time_ms));
+        let (name, number) = self.options.topics.locate(topic, partition);
+        let find = |kafka: &mut Kafka| offset(kafka, &name, number, OffsetSpec::Since(time_ms));
         Ok(block_on(self.link.retry_until_deadline(self.options.operation_timeout, find))?)
     }
 
@@ -61,18 +70,26 @@ impl Topics for ModelLog {
 
 #[async_trait]
 impl Log for ModelLog {
-    async fn input_reader(&self, _partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
-        let (options, name) = (&self.options, self.options.topics.of(Topic::Input).to_owned());
+    async fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
+        let (options, (name, number)) = (&self.options, self.options.topics.locate(Topic::Input, partition));
         let found =
             self.link.retry_until_deadline(options.operation_timeout, |kafka| Ok(kafka.describe(&name))).await?;
-        let mut reader = ModelReader::new(self.link.clone(), name, options.operation_timeout);
+        let mut reader = ModelReader::new(self.link.clone(), name.into_owned(), options.operation_timeout);
         reader.topic_id = found.map(|(id, _)| id);
-        Ok(Box::new(reader))
+        Ok(Renumbered::wrap(Box::new(reader), partition, number))
+    }
+
+    fn list_topics(&self, names: Option<&[&str]>) -> Result<BTreeMap<String, u32>, LogError> {
+        let list = |kafka: &mut Kafka| Ok(kafka.partition_counts());
+        let mut found = block_on(self.link.retry_until_deadline(self.options.operation_timeout, list))?;
+        found.retain(|topic, _| names.is_none_or(|names| names.contains(&topic.as_str())));
+        Ok(found)
     }
 
     async fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
         let find = |kafka: &Kafka, (topic, partition): (Topic, PartitionId)| {
-            offset(kafka, self.options.topics.of(topic), partition, spec).map_err(|code| Failure::Refused(code).into())
+            let (name, number) = self.options.topics.locate(topic, partition);
+            offset(kafka, &name, number, spec).map_err(|code| Failure::Refused(code).into())
         };
         let find_all = |kafka: &mut Kafka| Ok(partitions.iter().map(|partition| find(kafka, *partition)).collect());
         let found = self.link.retry_until_deadline(self.options.operation_timeout, find_all).await;
@@ -83,9 +100,10 @@ impl Log for ModelLog {
         Ok(())
     }
 
-    async fn fence(&self, partition: PartitionId) -> Result<FenceResult, LogError> {
+    async fn fence_topics(&self, partition: PartitionId, has_alarms: bool) -> Result<FenceResult, LogError> {
         let writer =
-            ModelWriter::fence(self.link.clone(), Arc::clone(&self.options), partition, self.keeps_epoch).await?;
+            ModelWriter::fence(self.link.clone(), Arc::clone(&self.options), partition, has_alarms, self.keeps_epoch)
+                .await?;
         Ok(FenceResult { changelog_end: writer.end(Topic::Changelog), writer: Box::new(writer), method: "direct" })
     }
 
@@ -102,7 +120,7 @@ impl Log for ModelLog {
             .await?)
     }
 
-    fn keep_warm(&self, _partitions: &[PartitionId]) {}
+    fn keep_warm(&self, _partitions: &[PartitionId], _has_alarms: bool) {}
 
     async fn identity(&self) -> Result<LogIdentity, LogError> {
         let describe = |kafka: &mut Kafka| Ok(kafka.describe(&self.options.topics.changelog));

@@ -16,12 +16,12 @@ pub struct ModelOptions {
 }
 
 impl ModelOptions {
-    /// The cluster `plant`, with the topics `readings`, `changelog`, `windows` and `dead-letters`.
+    /// The cluster `plant`, with the topics `readings`, `changelog`, `windows`, `dead-letters` and `alarms`.
     #[must_use]
     pub fn sample(transaction_timeout: Duration, operation_timeout: Duration) -> Self {
-        let [cluster, input, changelog, output, dead_letters] =
-            ["plant", "readings", "changelog", "windows", "dead-letters"].map(str::to_owned);
-        let topics = TopicNames { input, changelog, output, dead_letters };
+        let [cluster, input, changelog, output, dead_letters, alarms] =
+            ["plant", "readings", "changelog", "windows", "dead-letters", "alarms"].map(str::to_owned);
+        let topics = TopicNames { input, inputs: Default::default(), changelog, output, dead_letters, alarms };
         Self { cluster, topics, transaction_timeout, operation_timeout }
     }
 

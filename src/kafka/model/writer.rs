@@ -27,6 +27,7 @@ pub(super) struct ModelWriter {
     link: Link,
     options: Arc<ModelOptions>,
     partition: PartitionId,
+    has_alarms: bool,
     transactional_id: String,
     producer: Producer,
     /// The next sequence number of each topic.
@@ -51,6 +52,7 @@ impl ModelWriter {
         link: Link,
         options: Arc<ModelOptions>,
         partition: PartitionId,
+        has_alarms: bool,
         keeps_epoch: bool,
     ) -> Result<Self, LogError> {
         let (transactional_id, producer) = (options.transactional_id(partition), Producer::NONE);
@@ -59,6 +61,7 @@ impl ModelWriter {
             link,
             options,
             partition,
+            has_alarms,
             transactional_id,
             producer,
             sequences,
@@ -71,7 +74,7 @@ impl ModelWriter {
         writer.producer = writer.init_producer().await?;
         for aborts in 0..ABORTS_MAX {
             let ends = writer.refresh_ends().await?;
-            let open = WRITTEN_TOPICS.into_iter().zip(ends).filter(|(_, bounds)| bounds.stable < bounds.end);
+            let open = WRITTEN_TOPICS.iter().copied().zip(ends).filter(|(_, bounds)| bounds.stable < bounds.end);
             let open: Vec<_> = open.map(|(topic, _)| topic).collect();
             if is_fence_complete(&open, aborts) {
                 return Ok(writer);
@@ -110,7 +113,7 @@ impl ModelWriter {
     async fn bounds(&self) -> Result<Vec<Bounds>, Failure> {
         self.link
             .retry_until_deadline(self.options.operation_timeout, |kafka| {
-                WRITTEN_TOPICS
+                Topic::written(self.has_alarms)
                     .iter()
                     .map(|topic| kafka.bounds(self.options.topics.of(*topic), self.partition.0))
                     .collect()
@@ -120,7 +123,7 @@ impl ModelWriter {
 
     async fn refresh_ends(&mut self) -> Result<Vec<Bounds>, Failure> {
         let bounds = self.bounds().await?;
-        self.ends = std::array::from_fn(|index| bounds[index].end);
+        self.ends = std::array::from_fn(|index| bounds.get(index).map_or(0, |bounds| bounds.end));
         Ok(bounds)
     }
 
@@ -205,7 +208,8 @@ impl ModelWriter {
     /// Writes all messages into a transaction that stays open. Returns the offset after the last one in each topic.
     async fn send(&mut self, messages: &[Message<'_>]) -> Result<ByTopic<Option<i64>>, CommitError> {
         let is_written = |topic: &Topic| messages.iter().any(|message| message.topic == *topic);
-        let mut topics: Vec<_> = WRITTEN_TOPICS.into_iter().filter(is_written).collect();
+        let mut topics: Vec<_> = WRITTEN_TOPICS.iter().copied().filter(is_written).collect();
+        assert!(self.has_alarms || !topics.contains(&Topic::Alarms), "the writer lacks the alarm topic");
         self.begin(&topics).await.map_err(classify)?;
         // The real writer sends to all topics before it reads a response. Only a late request can tell which batch arrives first.
         if topics.len() > 1 && self.link.kafka.lock().has_late_requests() {
@@ -300,6 +304,15 @@ impl Writer for ModelWriter {
             self.broken = Some(error.clone());
         }
         result
+    }
+
+    async fn add_alarm_topic(&mut self) -> Result<(), LogError> {
+        if !self.has_alarms {
+            let bounds = |kafka: &mut Kafka| kafka.bounds(&self.options.topics.alarms, self.partition.0);
+            let bounds = self.link.retry_until_deadline(self.options.operation_timeout, bounds).await?;
+            (self.has_alarms, self.ends[index_of(Topic::Alarms)]) = (true, bounds.end);
+        }
+        Ok(())
     }
 
     fn end(&self, topic: Topic) -> Offset {

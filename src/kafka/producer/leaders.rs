@@ -10,7 +10,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 
 use super::coordinator::Coordinator;
-use crate::error::{RequestError, check};
+use crate::error::{LogError, RequestError, check};
 use crate::log::BrokerTime;
 use crate::log::OffsetSpec;
 use crate::wire::brokers::topic_name;
@@ -45,6 +45,17 @@ impl Leaders {
         let (connections, topics) = (vec![None; topics.len()], topics.iter().map(|it| (*it).to_owned()).collect());
         let (in_flight, may_be_stale, throttle) = Default::default();
         Self { coordinator, topics, partition, connections, in_flight, may_be_stale, throttle, broker_time: None }
+    }
+
+    /// Adds a topic after checking that it has this partition, and that the client may write to it. Returns its high watermark.
+    pub(super) async fn add_topic(&mut self, topic: &str) -> Result<i64, LogError> {
+        let brokers = &self.coordinator.brokers;
+        brokers.check_access(&[topic], true).await?;
+        brokers.metadata(&[topic]).await?;
+        let ends = OffsetLookup::send(brokers, &[(topic, self.partition)], OffsetSpec::End).wait_for_all().await?;
+        self.topics.push(topic.to_owned());
+        self.connections.push(None);
+        Ok(ends[0])
     }
 
     /// Discards the responses in flight. The next request looks the leaders up again.

@@ -12,15 +12,15 @@ use kafka_protocol::error::ResponseError;
 
 use super::coordinator::{Coordinator, EarlyTransaction};
 use super::leaders::{EndOffsets, Leaders};
-use crate::error::{CommitError, RequestError};
+use crate::error::{CommitError, LogError, RequestError};
 use crate::log::{BrokerTime, CommitResult, Writer};
-use crate::record::{Message, Producer, Topic};
+use crate::record::{Message, Producer, Topic, TopicNames};
 use crate::wire::batch_builder::{BatchBuilder, BatchCompressor};
 use crate::wire::partition_index;
 use crate::wire::pool::retry_backoff;
 
-/// The topics that a writer produces to. A topic index refers to this array.
-pub(crate) const WRITTEN_TOPICS: [Topic; 3] = [Topic::Changelog, Topic::Output, Topic::DeadLetters];
+/// The topics that a writer can produce to. A topic index refers to this array. Only some writers have the last.
+pub(crate) const WRITTEN_TOPICS: &[Topic] = Topic::written(true);
 
 /// How many of the [`WRITTEN_TOPICS`] an early transaction includes. Dead letters are rare.
 const EARLY_TOPICS: usize = 2;
@@ -32,6 +32,7 @@ const IN_FLIGHT_MAX: usize = 4;
 pub(crate) struct TransactionWriter {
     coordinator: Coordinator,
     leaders: Leaders,
+    alarm_topic: String,
     producer: Producer,
     /// The first transaction, if the fence has begun it.
     early: Option<EarlyTransaction>,
@@ -105,13 +106,15 @@ impl TransactionWriter {
     /// Fences every earlier writer of the partition. The writer needs [`Self::refresh_ends`] before its first transaction.
     pub(crate) async fn fence(
         coordinator: Coordinator,
-        (topics, partition): (&[&str], PartitionId),
+        (topics, has_alarms): (&TopicNames, bool),
+        partition: PartitionId,
         compressor: BatchCompressor,
         within: Duration,
     ) -> Result<Self, RequestError> {
         Ok(Self {
             producer: coordinator.fence(None, within).await?,
-            leaders: Leaders::new(coordinator.clone(), topics, partition_index(partition)),
+            leaders: Leaders::new(coordinator.clone(), &topics.written(has_alarms), partition_index(partition)),
+            alarm_topic: topics.alarms.clone(),
             coordinator,
             early: None,
             partition,
@@ -134,7 +137,7 @@ impl TransactionWriter {
     /// Looks up the end offsets, which only this writer can advance.
     pub(crate) async fn refresh_ends(&mut self) -> Result<Vec<EndOffsets>, RequestError> {
         let ends = self.leaders.ends().await?;
-        self.ends = std::array::from_fn(|topic| ends[topic].high_watermark);
+        self.ends = std::array::from_fn(|topic| ends.get(topic).map_or(0, |end| end.high_watermark));
         Ok(ends)
     }
 
@@ -161,7 +164,8 @@ impl TransactionWriter {
             self.ends = [0; WRITTEN_TOPICS.len()];
             // Brokers before 3.6 accept a delayed batch, which the next commit would publish. Write and abort a dummy
             // record in each topic, so that every leader learns the new epoch and rejects such a batch.
-            match self.send_all(&WRITTEN_TOPICS.map(Message::to_abort)).await {
+            let topics = WRITTEN_TOPICS.iter().take(self.leaders.topics.len());
+            match self.send_all(&topics.copied().map(Message::to_abort).collect::<Vec<_>>()).await {
                 Ok(_) => self.end_aborted().await?,
                 Err(SendError::Error(error)) => return Err(error),
                 Err(SendError::BatchTooLarge(..)) => {
@@ -474,6 +478,13 @@ impl Writer for TransactionWriter {
                 Err(abort) => return Err(CommitError::Fatal(format!("{error}; the abort failed: {abort}"))),
             }
         }
+    }
+
+    async fn add_alarm_topic(&mut self) -> Result<(), LogError> {
+        if self.leaders.topics.len() < WRITTEN_TOPICS.len() {
+            self.ends[topic_index(Topic::Alarms)] = self.leaders.add_topic(&self.alarm_topic).await?;
+        }
+        Ok(())
     }
 
     fn end(&self, topic: Topic) -> Offset {

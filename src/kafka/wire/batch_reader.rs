@@ -230,7 +230,7 @@ impl Batches {
             let invalid = |what: String| Err(BatchError(format!("the batch at offset {} {what}", header.first)));
             if header.magic > MAGIC {
                 return invalid(format!(
-                    "has the format {}, which is not known. Repair: a newer hotspare",
+                    "has the format {}, which is not supported. Repair: upgrade hotspare",
                     header.magic
                 ));
             }

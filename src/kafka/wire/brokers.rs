@@ -231,6 +231,20 @@ impl Brokers {
         Ok(u32::try_from(found.partitions.len()).ok().filter(|count| *count > 0))
     }
 
+    /// The partition counts of these topics, or of all. Topics that are missing, forbidden or internal are left out.
+    pub(crate) async fn list_topics(
+        self: &Arc<Self>,
+        names: Option<&[&str]>,
+    ) -> Result<BTreeMap<String, u32>, RequestError> {
+        let response = match names {
+            Some(names) => self.metadata(names).await?,
+            None => Arc::new(self.call_any(&MetadataRequest::default().with_topics(None)).await?),
+        };
+        let found =
+            response.topics.iter().filter(|it| it.error_code == 0 && !it.is_internal && !it.partitions.is_empty());
+        Ok(found.filter_map(|it| Some((it.name.as_ref()?.to_string(), it.partitions.len().try_into().ok()?))).collect())
+    }
+
     /// Checks that this client may read or write the topics that exist, and can reach their leaders.
     pub(crate) async fn check_access(self: &Arc<Self>, topics: &[&str], is_writing: bool) -> Result<(), RequestError> {
         let (operation, what) = if is_writing { (MAY_WRITE, "Produce") } else { (MAY_READ, "Fetch") };

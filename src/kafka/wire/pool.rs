@@ -11,7 +11,6 @@ use hotspare_system::task;
 use super::connection::{Connection, ping_request};
 use crate::auth::access::Access;
 use crate::error::RequestError;
-use crate::record::Topic;
 
 /// The first pause before connecting again to a broker, and the longest before that or any other retry.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -37,9 +36,19 @@ pub(crate) enum Lane {
     /// Produce requests, which wait for replication and for quotas.
     Produce,
     /// Fetch requests that do not wait for new records.
-    Fetch(Topic),
+    Fetch(TopicKey),
     /// Fetch requests that wait for new records.
-    LongPoll(Topic),
+    LongPoll(TopicKey),
+}
+
+/// Stands for the name of a topic, because each topic has fetches of its own. Topics with equal keys only delay each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TopicKey(u32);
+
+impl TopicKey {
+    pub(crate) fn of(topic: &str) -> Self {
+        Self(crc32c::crc32c(topic.as_bytes()))
+    }
 }
 
 pub(crate) struct Pool {

@@ -44,7 +44,7 @@ pub(super) fn read_state(
     let refused = |why: &str| BackupError::Refused(format!("changelog partition {partition}: {why}"));
     let Some(newest) = newest_commit(log, partition)? else { return Ok(None) };
     let settings = settings_of(config, newest.progress.semantics_hash, newest.origin.as_ref()).ok_or_else(|| {
-        refused("it was written with unknown settings. Repair: use the program and the configuration of the nodes")
+        refused("it was written with unknown settings. Repair: use the same version and configuration as the nodes")
     })?;
     let mut store = Store::new(settings, partition);
     let (mut origin, mut is_reseeding, mut too_new) = (None, false, None);

@@ -7,7 +7,8 @@ use hotspare_kafka::{Log, Topic};
 use hotspare_replica::checkpoint::{Directory, DirectoryOptions, Header};
 use hotspare_system::task::block_on;
 use hotspare_system::wall_clock_ms;
-use hotspare_types::PartitionId;
+use hotspare_types::state_machine::MachineSettings as _;
+use hotspare_types::{InputPartition, PartitionId};
 use hotspare_windows::changelog::Counters;
 
 use super::BackupError;
@@ -29,11 +30,16 @@ pub fn export(log: &dyn Log, config: &Config, folder: &Path) -> Result<(), Backu
     let partitions = (0..count).map(|partition| export_partition(log, config, folder, PartitionId(partition)));
     let manifest = Manifest {
         cluster: config.cluster.name.clone(),
-        input_topic: config.input.topic.clone(),
+        input_topic: describe_inputs(config),
         created_at_ms: wall_clock_ms(),
         partitions: partitions.collect::<Result<_, _>>()?,
     };
     manifest.write(folder)
+}
+
+fn describe_inputs(config: &Config) -> String {
+    let names = [&config.input.topic].into_iter().chain(&config.input.topics).chain(&config.input.topic_pattern);
+    Vec::from_iter(names.map(String::as_str).filter(|name| !name.is_empty())).join(", ")
 }
 
 fn export_partition(
@@ -49,8 +55,11 @@ fn export_partition(
         )));
     };
     let next = progress.next_input_offset;
-    let has_input = partition.0 < log.partitions(Topic::Input)?.unwrap_or(0)
-        && origin.topic_mismatch(&block_on(log.input_reader(partition))?.topic_id(), next).is_none();
+    let input =
+        store.semantics().input_of(partition).unwrap_or_else(|| InputPartition::new(&config.input.topic, partition.0));
+    let found = log.list_topics(Some(&[&input.topic]))?.get(&input.topic).is_some_and(|count| input.partition < *count);
+    log.inputs().set(partition, input);
+    let has_input = found && origin.topic_mismatch(&block_on(log.input_reader(partition))?.topic_id(), next).is_none();
     let fingerprint = if has_input { Fingerprint::take(log, partition, next)? } else { None };
     let header = Header {
         origin: Some(origin),

@@ -1,11 +1,13 @@
 //! Plans the import of a backup into the empty changelog of a new cluster.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
 use hotspare_config::Config;
 use hotspare_kafka::{ClusterDescription, Log};
 use hotspare_replica::checkpoint::CheckpointFile;
+use hotspare_types::state_machine::MachineSettings as _;
 use hotspare_types::{Epoch, PartitionId};
 use hotspare_windows::changelog::{Counters, Origin, Progress, Receipt, Receipts};
 use hotspare_windows::settings::Semantics;
@@ -25,12 +27,14 @@ pub fn plan_import(log: &dyn Log, config: &Config, folder: &Path, resume: &Resum
     let manifest = Manifest::read(folder)?;
     let files = manifest.open_files(folder)?;
     let topics = topics::ensure(config, false)?.found;
-    let input_topic_id = check_input(config, &topics, files.len(), resume)?;
+    let all = files.iter().map(|checkpoint| rebased_settings(config, checkpoint)).collect::<Result<Vec<_>, _>>()?;
+    check_inputs(&topics, &all, resume)?;
     let writer = format!("hotspare state import of backup {}", manifest.checksum());
     let mut plan = Plan::default();
-    for (checkpoint, entry) in files.into_iter().zip(&manifest.partitions) {
+    for ((checkpoint, entry), settings) in files.into_iter().zip(&manifest.partitions).zip(all) {
         let (partition, progress) = (checkpoint.header.partition, checkpoint.progress::<Counters>()?);
-        let settings = rebased_settings(config, &checkpoint)?;
+        let input_topic_id = topics.topics.get(settings.topic()).map_or("", |topic| &topic.id);
+        settings.input_of(partition).into_iter().for_each(|input| log.inputs().set(partition, input));
         let found = check_unused(log, config, partition, &writer)?;
         let exported = checkpoint.header.origin.clone().unwrap_or_default();
         let source = SourcePosition {
@@ -38,7 +42,10 @@ pub fn plan_import(log: &dyn Log, config: &Config, folder: &Path, resume: &Resum
             is_same_topic: !input_topic_id.is_empty() && input_topic_id == exported.input_topic_id,
             fingerprint: entry.fingerprint.as_ref(),
         };
-        let ResumePoint { offset, warning } = resume.resolve(log, partition, &source)?;
+        let ResumePoint { offset, warning } = match settings.is_retired() {
+            true => ResumePoint { offset: source.next, warning: None },
+            false => resume.resolve(log, partition, &source)?,
+        };
         let is_exact = warning.is_none();
         let verdict = warning.map_or_else(
             || ", exactly after the last consumed record".to_owned(),
@@ -82,29 +89,28 @@ pub fn plan_import(log: &dyn Log, config: &Config, folder: &Path, resume: &Resum
     Ok(plan)
 }
 
-/// Checks that the input topic's partitions match the backup and `--offsets`. Returns the topic's id.
-fn check_input<'a>(
-    config: &Config,
-    topics: &'a ClusterDescription,
-    count: usize,
-    resume: &ResumeAt,
-) -> Result<&'a str, BackupError> {
-    let name = &config.input.topic;
-    let input = topics
-        .topics
-        .get(name)
-        .ok_or_else(|| BackupError::Refused(format!("input topic \"{name}\" does not exist")))?;
-    if input.partitions as usize != count {
-        return Err(BackupError::Refused(format!(
-            "the backup has {count} partitions, and input topic \"{name}\" has {}. Each device must stay in its partition",
-            input.partitions
-        )));
+/// Checks that the partitions of the input topics match the backup and `--offsets`.
+fn check_inputs(topics: &ClusterDescription, all: &[Arc<Semantics>], resume: &ResumeAt) -> Result<(), BackupError> {
+    let mut counts = BTreeMap::<&str, usize>::new();
+    all.iter().filter(|it| !it.is_retired()).for_each(|settings| *counts.entry(settings.topic()).or_default() += 1);
+    for (name, count) in counts {
+        let input = topics
+            .topics
+            .get(name)
+            .ok_or_else(|| BackupError::Refused(format!("input topic \"{name}\" does not exist")))?;
+        if input.partitions as usize != count {
+            return Err(BackupError::Refused(format!(
+                "the backup has {count} partitions, and input topic \"{name}\" has {}. Each device must stay in its partition",
+                input.partitions
+            )));
+        }
     }
-    match resume.offsets.keys().find(|partition| partition.0 >= input.partitions) {
+    match resume.offsets.keys().find(|partition| partition.0 as usize >= all.len()) {
         Some(partition) => Err(BackupError::Refused(format!(
-            "--offsets names partition {partition}, but the backup has {count} partitions"
+            "--offsets names partition {partition}, but the backup has {} partitions",
+            all.len()
         ))),
-        None => Ok(&input.id),
+        None => Ok(()),
     }
 }
 
@@ -145,7 +151,7 @@ fn check_unused(
     )))
 }
 
-/// Keeps only the receipts whose topic id matches the new cluster's output or dead-letter topic.
+/// Keeps only the receipts whose topic id matches that of the new cluster's topic.
 fn valid_receipts(config: &Config, topics: &ClusterDescription, receipts: Receipts) -> Receipts {
     let valid = |receipt: Option<Receipt>, name: &str| {
         let id = &topics.topics.get(name)?.id;
@@ -154,5 +160,6 @@ fn valid_receipts(config: &Config, topics: &ClusterDescription, receipts: Receip
     Receipts {
         output: valid(receipts.output, config.topics.output()),
         dead_letters: valid(receipts.dead_letters, config.topics.dead_letters()),
+        alarms: valid(receipts.alarms, &config.topics.alarms),
     }
 }

@@ -61,9 +61,14 @@ impl Plan {
         config: &Config,
         mut done: impl FnMut(PartitionId, &Progress),
     ) -> Result<(), BackupError> {
-        let problems = topics::ensure(config, config.topics.create)?.problems;
-        if let Some(problem) = problems.iter().find(|problem| problem.severity == Severity::Fatal) {
+        let report = topics::ensure(config, config.topics.create)?;
+        if let Some(problem) = report.problems.iter().find(|problem| problem.severity == Severity::Fatal) {
             return Err(BackupError::Refused(problem.to_string()));
+        }
+        // Retired topics keep their partitions, but add none to a new changelog.
+        let count = self.steps.iter().map(|step| step.partition.0 + 1).max().unwrap_or(0);
+        for growth in report.growth(count, |role| role != topics::Role::Input) {
+            topics::repair(config, &growth)?;
         }
         self.steps.iter().try_for_each(|step| step.check_unchanged(log))?;
         self.steps.iter().filter(|step| step.found.is_none()).try_for_each(|step| step.mark_unfinished(log))?;

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use hotspare_config::Config;
 use hotspare_kafka::{Log, LogError, Topic};
 use hotspare_replica::checkpoint::{CheckpointFile, Directory, RefusalReason};
-use hotspare_replica::last_commit::effective_settings;
+use hotspare_replica::last_commit::{effective_settings, read_inputs};
 use hotspare_replica::reseed::receipts_since;
 use hotspare_system::task::block_on;
+use hotspare_types::state_machine::MachineSettings as _;
 use hotspare_types::{Epoch, InputPosition, Offset, PartitionId, WallTime};
 use hotspare_windows::changelog::{Counters, Origin, Progress, Receipts};
 use hotspare_windows::store::Store;
@@ -77,6 +78,17 @@ pub fn plan_discard(
             plan.lines.push(format!("partition {partition}: the changelog is complete, so its state stays"));
             continue;
         }
+        let mut notes = Vec::new();
+        // This also finds out what the partition reads.
+        let best = best_checkpoint(log, config, &checkpoint_folder(config), partition, &mut notes)?;
+        let input = log.inputs().get(partition);
+        if input.is_none() && config.input.has_several_topics() {
+            plan.lines.push(format!(
+                "partition {partition}: neither the changelog nor a checkpoint here says which topic it reads"
+            ));
+            plan.unrepaired.push(partition);
+            continue;
+        }
         let (first, end) = log.bounds(Topic::Input, partition)?;
         let offset = if from == InputPosition::Start { first } else { end };
         plan.lines.push(format!(
@@ -96,8 +108,12 @@ pub fn plan_discard(
                 .without_lineage()
                 .map_or(settings, Arc::new);
         }
+        if let Some(input) = input {
+            settings = settings.for_input(&input).map_err(BackupError::Refused)?;
+        }
+        plan.lines.append(&mut notes);
         let mut progress = Store::new(Arc::clone(&settings), partition).batch(Epoch(0), offset).progress;
-        if let Some(best) = best_checkpoint(log, config, &checkpoint_folder(config), partition, &mut plan.lines)? {
+        if let Some(best) = best {
             // Continue the old checkpoint's commit numbers, so that a later reseed prefers checkpoints written after the discard.
             progress.commit = best.progress.commit;
             // Older programs may still be in the cluster.
@@ -114,7 +130,7 @@ pub fn plan_discard(
             input_topic_id: block_on(log.input_reader(partition))?.topic_id(),
             begun_anew_at: progress.commit + 1,
             receipts: if from == InputPosition::Start {
-                published_since(log, partition, 0)?
+                published_since(log, partition, 0, !settings.alarms().is_empty())?
             } else {
                 Receipts::default()
             },
@@ -131,7 +147,12 @@ fn checkpoint_folder(config: &Config) -> PathBuf {
 
 fn selected(log: &dyn Log, config: &Config, only: &[PartitionId]) -> Result<Vec<PartitionId>, BackupError> {
     let missing = || BackupError::Refused(format!("input topic \"{}\" does not exist", config.input.topic));
-    let of_input = log.partitions(Topic::Input)?.ok_or_else(missing)?;
+    let of_input = match block_on(read_inputs::<Store>(log, config.semantics()))?.is_some() {
+        true => log.partitions(Topic::Output)?.ok_or_else(|| {
+            BackupError::Refused(format!("output topic \"{}\" does not exist", config.topics.output()))
+        })?,
+        false => log.partitions(Topic::Input)?.ok_or_else(missing)?,
+    };
     let count = log.partitions(Topic::Changelog)?.unwrap_or(of_input).min(of_input);
     if let Some(partition) = only.iter().find(|partition| partition.0 >= count) {
         return Err(BackupError::Refused(format!(
@@ -186,9 +207,12 @@ fn reseed_step(log: &dyn Log, config: &Config, path: &Path, partition: Partition
     let newest = newest_commit(log, partition)?;
     let newest_origin = newest.as_ref().and_then(|newest| newest.origin.as_ref());
     let settings = settings_of(config, header.semantics_hash, header.origin.as_ref().or(newest_origin));
-    let Some(settings) = settings.filter(|settings| settings.topic() == config.input.topic) else {
+    let Some(settings) = settings
+        .filter(|it| it.topic() == config.input.topic || it.has_several_topics() || config.input.has_several_topics())
+    else {
         return refused(RefusalReason::Semantics { found: header.semantics_hash, wanted: config.semantics().hash() });
     };
+    settings.input_of(partition).into_iter().for_each(|input| log.inputs().set(partition, input));
     let mut origin = header.origin.clone().unwrap_or_default();
     // Reject a checkpoint from another Kafka cluster if it lacks the input topic's id: nodes could not detect that its offsets do
     // not apply.
@@ -197,7 +221,8 @@ fn reseed_step(log: &dyn Log, config: &Config, path: &Path, partition: Partition
         return refused(RefusalReason::KafkaClusterId { found: header.kafka_cluster_id.clone(), wanted });
     }
     if origin.receipts == Receipts::default() {
-        origin.receipts = published_since(log, partition, header.created_at_ms - CLOCK_MARGIN_MS)?;
+        origin.receipts =
+            published_since(log, partition, header.created_at_ms - CLOCK_MARGIN_MS, !settings.alarms().is_empty())?;
     }
     origin.cluster_id = newest_origin.map(|origin| origin.cluster_id.clone()).unwrap_or_default();
     "hotspare state reseed".clone_into(&mut origin.node);
@@ -205,13 +230,21 @@ fn reseed_step(log: &dyn Log, config: &Config, path: &Path, partition: Partition
     Ok(Step { partition, found, checkpoint: Some(checkpoint), settings, progress, origin, keeps_facts: true })
 }
 
-fn published_since(log: &dyn Log, partition: PartitionId, time_ms: i64) -> Result<Receipts, LogError> {
+fn published_since(
+    log: &dyn Log,
+    partition: PartitionId,
+    time_ms: i64,
+    has_alarms: bool,
+) -> Result<Receipts, LogError> {
     let has_topics = log.partitions(Topic::Output)?.is_some() && log.partitions(Topic::DeadLetters)?.is_some();
-    if has_topics { receipts_since(log, partition, time_ms.max(0)) } else { Ok(Receipts::default()) }
+    if has_topics { receipts_since(log, partition, time_ms.max(0), has_alarms) } else { Ok(Receipts::default()) }
 }
 
 /// Why the input cannot be replayed from the checkpoint's input offset, if it cannot.
 fn input_gap(log: &dyn Log, step: &Step) -> Result<Option<String>, LogError> {
+    if step.settings.is_retired() {
+        return Ok(None);
+    }
     let next = step.progress.next_input_offset;
     let (first, end) = log.bounds(Topic::Input, step.partition)?;
     let replaced = step.origin.topic_mismatch(&block_on(log.input_reader(step.partition))?.topic_id(), next);

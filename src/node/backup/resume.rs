@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use hotspare_kafka::{Log, LogError, Topic};
-use hotspare_types::{Offset, PartitionId};
+use hotspare_types::{InputPartition, Offset, PartitionId};
 
 use super::BackupError;
 use super::fingerprint::Fingerprint;
@@ -17,7 +17,7 @@ pub struct ResumeAt {
     /// Partitions not in `offsets` resume at the first record at or after this time, in milliseconds since 1970.
     pub time_ms: Option<i64>,
     /// Partitions not in `offsets` resume at the committed offsets of this consumer group.
-    pub group: Option<(String, BTreeMap<PartitionId, Offset>)>,
+    pub group: Option<(String, BTreeMap<InputPartition, Offset>)>,
 }
 
 /// How far the backed-up cluster had read an input partition.
@@ -52,8 +52,8 @@ impl ResumeAt {
         let (first, end) = log.bounds(Topic::Input, partition)?;
         if !(first..=end).contains(&offset) {
             return Err(BackupError::Refused(format!(
-                "partition {partition} would resume at offset {offset}, but the input has offsets {first} to {end}. Repair: \
-                 choose one of them with --offsets"
+                "partition {partition} would resume at offset {offset}, but the input has offsets {first} to {end}. \
+                 Repair: choose an offset in that range with --offsets"
             )));
         }
         let warning = match exact.map(|exact| (offset.cmp(&exact), exact.0.abs_diff(offset.0), exact)) {
@@ -77,7 +77,12 @@ impl ResumeAt {
             let missing = format!(
                 "group \"{group}\" has no offset for partition {partition}. Repair: add --offsets {partition}=OFFSET"
             );
-            return offsets.get(&partition).copied().map(Some).ok_or(BackupError::Refused(missing));
+            return log
+                .inputs()
+                .get(partition)
+                .and_then(|input| offsets.get(&input).copied())
+                .map(Some)
+                .ok_or(BackupError::Refused(missing));
         }
         Ok(self.time_ms.map(|time_ms| log.offset_for_time(Topic::Input, partition, time_ms.max(0))).transpose()?)
     }

@@ -12,8 +12,9 @@ use super::error::HttpError;
 const HTML: &str = include_str!("page/assets/index.html");
 
 /// The files served under `/assets/`.
-const ASSETS: [(&str, &str); 17] = [
+const ASSETS: [(&str, &str); 18] = [
     ("actions.js", include_str!("page/assets/actions.js")),
+    ("alarms.js", include_str!("page/assets/alarms.js")),
     ("api.js", include_str!("page/assets/api.js")),
     ("banner.js", include_str!("page/assets/banner.js")),
     ("change.js", include_str!("page/assets/change.js")),

@@ -34,7 +34,7 @@ impl RequestClass {
             "/livez" | "/readyz" | "/startupz" | "/active" | "/standby" => Self::Health,
             "/metrics" => Self::Scrape,
             "/v1/operations/{id}" => Self::Wait,
-            "/v1/windows" => Self::Query,
+            "/v1/windows" | "/v1/alarms" => Self::Query,
             "/v1/events" => Self::Events,
             _ if !method.is_safe() => Self::Operation,
             _ => Self::Other,

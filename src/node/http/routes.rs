@@ -46,6 +46,7 @@ pub(super) fn all(with_page: bool) -> Routes {
         ("/v1/history", get(history::history)),
         ("/v1/events", get(events::events)),
         ("/v1/windows", get(windows::windows)),
+        ("/v1/alarms", get(windows::alarms)),
         ("/v1/operations", get(operations::list)),
         ("/v1/operations/{id}", get(operations::show)),
         ("/v1/can-stop/{slot}", get(operations::can_stop)),

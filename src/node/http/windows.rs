@@ -1,4 +1,4 @@
-//! `GET /v1/windows`: queries this node's replicas for open windows.
+//! `GET /v1/windows` and `/v1/alarms`: query this node's replicas for open windows and alarms.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
@@ -10,12 +10,12 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use futures_util::{StreamExt as _, stream};
 use hotspare_api::openapi;
-use hotspare_api::responses::{AsOf, PartitionWindows, WindowsDoc};
+use hotspare_api::responses::{AlarmsDoc, AsOf, PartitionWindows, WindowsDoc};
 use hotspare_cluster::{Liveness, PartitionView, View};
 use hotspare_replica::queries::QueryError;
 use hotspare_types::units::Timespan;
 use hotspare_types::{NodeId, PartitionId, Slot};
-use hotspare_windows::store::{Cursor, Query};
+use hotspare_windows::store::{Cursor, Query, QueryKind};
 use serde_json::value::RawValue;
 
 use super::Shared;
@@ -43,8 +43,7 @@ struct WindowsRequest {
 }
 
 impl WindowsRequest {
-    fn parse(uri: &Uri, windows_max: usize) -> Result<Self, HttpError> {
-        let parameters = Parameters::of(uri)?.only(openapi::WINDOWS)?;
+    fn parse(parameters: &Parameters, kind: QueryKind, windows_max: usize) -> Result<Self, HttpError> {
         let text = |name| parameters.text(name).map(str::to_owned);
         let partition = parameters.parse("partition", "its number, from 0")?.map(PartitionId);
         let cursor = parameters.text("cursor").map(read_cursor).transpose()?;
@@ -68,7 +67,7 @@ impl WindowsRequest {
         let windows_max = limit.map_or(windows_max, |limit| limit.get().min(windows_max));
         let from = cursor.and_then(|(_, from)| from);
         Ok(Self {
-            query: Query { device: text("device"), metric: text("metric"), from, windows_max },
+            query: Query { kind, device: text("device"), metric: text("metric"), from, windows_max },
             first: cursor.map_or(PartitionId(0), |(partition, _)| partition),
             partition,
             range_ms,
@@ -114,7 +113,20 @@ fn read_cursor(text: &str) -> Result<(PartitionId, Option<Cursor>), HttpError> {
 }
 
 pub(super) async fn windows(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Json<WindowsDoc>, HttpError> {
-    let request = WindowsRequest::parse(&uri, shared.options.query_windows_max)?;
+    find(&shared, &Parameters::of(&uri)?.only(openapi::WINDOWS)?, QueryKind::Windows).await.map(Json)
+}
+
+pub(super) async fn alarms(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Json<AlarmsDoc>, HttpError> {
+    let parameters = Parameters::of(&uri)?.only(openapi::ALARMS)?;
+    let kind = QueryKind::Alarms(parameters.text("alarm").map(str::to_owned));
+    let WindowsDoc { complete, missing, elsewhere, next, partitions } = find(&shared, &parameters, kind).await?;
+    let alarms = partitions.into_iter().flat_map(|partition| partition.windows).collect();
+    Ok(Json(AlarmsDoc { complete, missing, elsewhere, next, alarms }))
+}
+
+/// Returns one page. Alarms take the place of windows in it.
+async fn find(shared: &Shared, parameters: &Parameters, kind: QueryKind) -> Result<WindowsDoc, HttpError> {
+    let request = WindowsRequest::parse(parameters, kind, shared.options.query_windows_max)?;
     let view = shared.source.view();
     let requested: Vec<PartitionId> = match request.partition {
         Some(partition) if view.partitions.iter().all(|known| known.partition != partition) => {
@@ -124,8 +136,9 @@ pub(super) async fn windows(State(shared): State<Arc<Shared>>, uri: Uri) -> Resu
         Some(partition) => vec![partition],
         None => view.partitions.iter().map(|known| known.partition).filter(|known| *known >= request.first).collect(),
     };
-    // A device can be on any partition, so search them concurrently. A full listing pages through them in order.
-    let concurrency = if request.query.device.is_some() { CONCURRENT_PARTITIONS } else { 1 };
+    // A device or an alarm can be on any partition, so search them concurrently. A full listing pages through them in order.
+    let is_listing = request.query.device.is_none() && request.query.kind == QueryKind::Windows;
+    let concurrency = if is_listing { 1 } else { CONCURRENT_PARTITIONS };
     let is_active =
         |id| view.partitions.iter().any(|known| known.partition == id && known.active == Some(view.node_id));
     let ask = |partition| {
@@ -146,7 +159,7 @@ pub(super) async fn windows(State(shared): State<Arc<Shared>>, uri: Uri) -> Resu
             }
         };
         document.next = dated.answer.found.next.map(|next| write_cursor(partition, Some(next)));
-        let mut found = partition_windows(&shared, &request, partition, dated);
+        let mut found = partition_windows(shared, &request, partition, dated);
         if let (Some(device), 1.., false) = (&request.query.device, request.closed, found.windows.is_empty()) {
             let metric = request.query.metric.clone();
             found.closed = shared.source.closed(partition, device.clone(), metric, request.closed).await;
@@ -171,7 +184,7 @@ pub(super) async fn windows(State(shared): State<Arc<Shared>>, uri: Uri) -> Resu
             let is_cut_off = shared.source.health().kafka_contact_age() > KAFKA_SILENCE;
             Err(query_error(*partition, *why, &document.elsewhere, request.max_age, is_cut_off))
         }
-        _ => Ok(Json(document)),
+        _ => Ok(document),
     }
 }
 
@@ -184,10 +197,11 @@ fn partition_windows(
     let DatedResponse { answer, role, lag_records, age } = dated;
     let windows = answer.found.windows();
     let windows = windows.filter(|window| request.is_in_range(window.start_ms, window.end_ms));
+    let texts = windows.map(|window| window.text).chain(answer.found.alarms.iter().cloned());
     PartitionWindows {
         partition,
         // Parsing drops no window, because the store always renders valid JSON.
-        windows: windows.filter_map(|window| RawValue::from_string(window.text).ok()).collect(),
+        windows: texts.filter_map(|text| RawValue::from_string(text).ok()).collect(),
         closed: Vec::new(),
         as_of: AsOf {
             slot: Slot(shared.options.slot.clone()),

@@ -1,12 +1,14 @@
 //! Rewrites the last progress record, for `hotspare topics take-over` and `hotspare topics restart-input`.
 
+use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, Log, Topic, Topics as _};
 use hotspare_replica::amendment::{InputRestart, MIRROR_WARNING, amend};
-use hotspare_replica::last_commit::{LastCommit, last_commit};
+use hotspare_replica::last_commit::{LastCommit, last_commit, read_inputs};
 use hotspare_replica::reseed::RewriteError;
 use hotspare_system::task::block_on;
 use hotspare_types::{InputPosition, PartitionId};
 use hotspare_windows::changelog::{Counters, Origin};
+use hotspare_windows::store::Store;
 
 use super::{MaintenanceError, refuse};
 
@@ -41,8 +43,20 @@ enum Change {
 }
 
 /// Plans the changes to the given partitions, or to all partitions if `only` is empty.
-pub fn plan(log: &KafkaLog, goal: Goal<'_>, only: &[PartitionId]) -> Result<Vec<Amendment>, MaintenanceError> {
+pub fn plan(
+    log: &KafkaLog,
+    config: &Config,
+    goal: Goal<'_>,
+    only: &[PartitionId],
+) -> Result<Vec<Amendment>, MaintenanceError> {
     let partitions = (0..log.partitions(Topic::Changelog)?.unwrap_or(0)).map(PartitionId);
+    let reads = matches!(goal, Goal::RestartInput(_));
+    let inputs = if reads {
+        block_on(read_inputs::<Store>(log, config.semantics()))?.unwrap_or_default()
+    } else {
+        Default::default()
+    };
+    let partitions = partitions.filter(|partition| inputs.get(partition).is_none_or(|settings| !settings.is_retired()));
     let plans =
         partitions.filter(|partition| only.is_empty() || only.contains(partition)).map(|partition| match goal {
             Goal::TakeOver { cluster_id } => take_over(log, partition, cluster_id),

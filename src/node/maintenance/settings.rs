@@ -9,7 +9,7 @@ use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
 use hotspare_replica::last_commit::effective_settings;
 use hotspare_system::task::block_on;
 use hotspare_types::PartitionId;
-use hotspare_windows::settings::{Difference, Semantics};
+use hotspare_windows::settings::{Difference, ReconfigureError, Semantics};
 use hotspare_windows::store::Store;
 
 use super::{MaintenanceError, refuse};
@@ -28,22 +28,27 @@ pub enum Comparison {
 
 pub struct ClusterSettings {
     pub partitions: BTreeMap<Comparison, Vec<PartitionId>>,
-    /// The committed settings of one of the partitions that differ from the configuration, if any.
-    other: Option<Arc<Semantics>>,
+    /// For each input topic, the committed settings of one of its partitions that differ from the configuration.
+    other: BTreeMap<String, Arc<Semantics>>,
     /// A message for each partition whose version of the aggregation rules has changed, or is older than this binary's.
     pub rules: Vec<String>,
 }
 
 impl ClusterSettings {
-    /// The settings that `config apply` would replace, or `None` if the cluster already matches the configuration.
-    pub fn outdated(self) -> Result<Option<Arc<Semantics>>, MaintenanceError> {
+    /// The settings that `config apply` would replace, one for each topic that differs.
+    pub fn outdated(self) -> Result<Vec<Arc<Semantics>>, MaintenanceError> {
         if self.partitions.contains_key(&Comparison::Unrecorded) {
             return refuse(
                 "input.topic differs, or an older version wrote the last commit without its settings. Repair: keep the topic, \
                  or upgrade all nodes first",
             );
         }
-        Ok(self.other)
+        if self.partitions.keys().all(|comparison| *comparison == Comparison::NoCommit) {
+            return refuse(
+                "the cluster has no commit yet, so the nodes' own files apply. Repair: try again once it runs",
+            );
+        }
+        Ok(self.other.into_values().collect())
     }
 }
 
@@ -63,19 +68,39 @@ pub fn in_effect(config: &Config) -> Result<Vec<SettingsInEffect>, LogError> {
 }
 
 /// Builds the request that replaces the cluster's current settings with the configured ones, if they are compatible.
-pub fn plan_apply(config: &Config, cluster: &Semantics) -> Result<Configure, MaintenanceError> {
-    if !cluster.incompatible_changes(config.semantics()).is_empty() {
-        return refuse(
-            "some changes are incompatible with the cluster's state. Repair: leave them out, or start a second cluster \
-             (docs/guide/changing-settings.md)",
-        );
+pub fn plan_apply(config: &Config, outdated: &[Arc<Semantics>]) -> Result<Configure, MaintenanceError> {
+    for cluster in outdated {
+        match cluster.check_change(config.semantics()) {
+            Err(ReconfigureError::Settings(refused)) => {
+                let keys = Vec::from_iter(refused.into_iter().map(|it| it.key)).join(", ");
+                let of = if config.semantics().has_several_topics() {
+                    format!(" for \"{}\" ({keys})", cluster.topic())
+                } else {
+                    String::new()
+                };
+                return refuse(format!(
+                    "some changes are incompatible with the cluster's state{of}. Repair: leave them out, or start a second cluster \
+                     (docs/guide/changing-settings.md)"
+                ));
+            }
+            result => result.or_else(|error| refuse(error.to_string()))?,
+        }
     }
-    cluster.check_change(config.semantics()).or_else(|error| refuse(error.to_string()))?;
     if let Some(why) = input_topic_problem(config) {
         return refuse(why);
     }
-    let before = Some(format!("{:016x}", cluster.settings_hash()));
+    let before = outdated.first().map(|cluster| format!("{:016x}", cluster.settings_hash()));
     Ok(Configure { settings: config.semantics().settings_json(), before })
+}
+
+/// Creates the alarm topic if the configuration needs it and allows that.
+pub fn create_alarm_topic(config: &Config) -> Result<(), MaintenanceError> {
+    if !config.semantics().has_alarm_rules() {
+        return Ok(());
+    }
+    let report = ensure(config, config.topics.create)?;
+    let problem = report.problems.iter().find(|it| it.role == Role::Alarms && it.severity == Severity::Fatal);
+    problem.map_or(Ok(()), |problem| refuse(problem.to_string()))
 }
 
 /// Why the input topic is unsuitable for these settings. Ignores Kafka errors, because the caller has just reached
@@ -89,7 +114,7 @@ fn input_topic_problem(config: &Config) -> Option<String> {
 pub fn read_settings(config: &Config) -> Result<ClusterSettings, LogError> {
     let log = KafkaLog::new(config.kafka_options())?;
     let own = config.semantics();
-    let mut result = ClusterSettings { partitions: BTreeMap::new(), other: None, rules: Vec::new() };
+    let mut result = ClusterSettings { partitions: BTreeMap::new(), other: BTreeMap::new(), rules: Vec::new() };
     for partition in (0..log.partitions(Topic::Changelog)?.unwrap_or(0)).map(PartitionId) {
         let (newest, settings) = block_on(effective_settings::<Store>(&log, own, partition))?;
         result.rules.extend(rules(&settings).map(|rules| format!("partition {partition}: {rules}")));
@@ -99,7 +124,7 @@ pub fn read_settings(config: &Config) -> Result<ClusterSettings, LogError> {
             Some(_) if settings.settings_hash() == own.settings_hash() => Comparison::Same,
             Some(_) => {
                 let differences = differences(&settings, own);
-                result.other = Some(settings);
+                result.other.insert(settings.topic().to_owned(), settings);
                 Comparison::Different(differences)
             }
         };
@@ -136,8 +161,9 @@ pub fn differences(cluster: &Semantics, own: &Semantics) -> Vec<Vec<String>> {
 }
 
 fn effect(difference: &Difference, is_refused: bool) -> &'static str {
-    const MAPPING: [&str; 14] = [
+    const MAPPING: [&str; 15] = [
         "records",
+        "each",
         "decode",
         "decode_base64",
         "records_object",
@@ -158,6 +184,12 @@ fn effect(difference: &Difference, is_refused: bool) -> &'static str {
     let is_new = difference.one.is_none();
     match difference.key.rsplit('.').next() {
         _ if is_refused => "needs a second cluster",
+        _ if difference.key == "input.retired" => "publishes the open windows of these topics as final",
+        _ if matches!(table, "topic" | "topics" | "topic_pattern") => "new topics are read from their start",
+        _ if below("alarm.").is_some() && difference.other.is_none() && difference.key.matches('.').count() == 1 => {
+            "clears its open alarms"
+        }
+        _ if below("alarm.").is_some() => "from the next reading on",
         _ if MAPPING.contains(&table) && !(is_new && difference.key.matches('.').count() == 2 && table == "value") => {
             "for readings from the next window on"
         }

@@ -1,12 +1,13 @@
 //! Describes, creates and repairs topics. All calls block.
 
+use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use hotspare_config::Config;
 use hotspare_kafka::{Admin, LogError, NewTopic};
 
-use super::{ClusterDescription, Role, Severity, TopicProblem, TopicSpec, TopicsError, problems, wanted};
+use super::{ClusterDescription, Role, Severity, TopicProblem, TopicSpec, TopicsError, problems, wanted_with};
 
 /// How often to check whether a change has become visible on the brokers.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -175,7 +176,12 @@ fn describe_until(
 /// The result of checking the topics.
 #[derive(Clone, Debug)]
 pub struct TopicsReport {
+    pub wanted: Vec<TopicSpec>,
     pub found: ClusterDescription,
+    /// The partition counts of the input topics that exist.
+    pub inputs: BTreeMap<String, u32>,
+    /// How many partitions the cluster's own topics must have. `None` if there is no input.
+    pub partitions: Option<u32>,
     pub created: Vec<CreatedTopic>,
     /// Whether missing topics have appeared during the check, created by this process or another.
     pub has_new_topics: bool,
@@ -188,33 +194,52 @@ impl TopicsReport {
         self.problems.iter().all(|problem| problem.severity != Severity::Fatal)
     }
 
-    /// Number of partitions of the input; `None` if it does not exist.
+    /// One plan for each existing topic with such a role that has fewer partitions than `count`.
     #[must_use]
-    pub fn input_partitions(&self, config: &Config) -> Option<u32> {
-        self.found.topics.get(&config.input.topic).map(|topic| topic.partitions)
+    pub fn growth(&self, count: u32, has_role: impl Fn(Role) -> bool) -> Vec<RepairPlan> {
+        let plan = |wanted: &TopicSpec| {
+            let before = Some(self.found.topics.get(&wanted.name)?.partitions).filter(|before| *before < count)?;
+            Some(RepairPlan { topic: wanted.name.clone(), settings: Vec::new(), partitions: Some((before, count)) })
+        };
+        self.wanted.iter().filter(|wanted| has_role(wanted.role)).filter_map(plan).collect()
     }
 }
 
-/// Checks the four configured topics. With `create_missing`, first creates the missing ones, except the input.
+/// Checks the topics that the configuration needs. With `create_missing`, first creates the missing ones, except the input.
 ///
 /// Wrong settings are returned in the report, not as an error.
 pub fn ensure(config: &Config, create_missing: bool) -> Result<TopicsReport, TopicsError> {
-    let admin = admin(config)?;
-    let names: Vec<String> = wanted(config, None).into_iter().map(|wanted| wanted.name).collect();
+    let (admin, settings) = (admin(config)?, config.semantics());
+    let failed = |error| TopicsError::new(config, error);
+    // Leave out those of several input topics that are missing or forbidden, so that they do not fail the check of the others.
+    let listed = settings
+        .has_several_topics()
+        .then(|| config.find_inputs(&settings.input_section(), |it| admin.list_topics(it)));
+    let listed = listed.transpose().map_err(failed)?;
+    let specify = |partitions| wanted_with(config, listed.iter().flat_map(BTreeMap::keys).cloned(), partitions);
+    let is_described =
+        |it: &TopicSpec| it.role != Role::Input || listed.as_ref().is_none_or(|all| all.contains_key(&it.name));
+    let names: Vec<String> = specify(None).into_iter().filter(is_described).map(|wanted| wanted.name).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let mut found = admin.find(&names).map_err(|error| TopicsError::new(config, error))?;
-    let input_partitions =
-        |found: &ClusterDescription| found.topics.get(&config.input.topic).map(|topic| topic.partitions);
-    let mut all_wanted = wanted(config, input_partitions(&found));
+    let mut found = admin.find(&names).map_err(failed)?;
+    let count = |found: &ClusterDescription, name: &str| found.topics.get(name).map(|topic| topic.partitions);
+    let needed = |found: &ClusterDescription| match &listed {
+        None => count(found, settings.topic()),
+        // Adoption grows the changelog. One that was deleted gets its size back from the output topic.
+        Some(listed) => count(found, config.topics.changelog())
+            .or_else(|| listed.values().copied().reduce(u32::saturating_add).max(count(found, config.topics.output()))),
+    };
     let (mut created, mut has_new_topics) = (Vec::new(), false);
     let all_exist = |found: &ClusterDescription| names.iter().all(|name| found.topics.contains_key(*name));
-    if create_missing && input_partitions(&found).is_some() && !all_exist(&found) {
-        created = create(config, &all_wanted, &found, false)?;
+    if create_missing && needed(&found).is_some() && !all_exist(&found) {
+        created = create(config, &specify(needed(&found)), &found, false)?;
         // Also wait for the topics that another process has just created.
         found = describe_until(config, || admin.find(&names), all_exist)?;
         has_new_topics = all_exist(&found);
-        all_wanted = wanted(config, input_partitions(&found));
     }
-    let problems = problems(config, &all_wanted, &found);
-    Ok(TopicsReport { found, created, has_new_topics, problems })
+    let (partitions, wanted) = (needed(&found), specify(needed(&found)));
+    let inputs =
+        listed.unwrap_or_else(|| partitions.iter().map(|count| (settings.topic().to_owned(), *count)).collect());
+    let problems = problems(config, &wanted, &found);
+    Ok(TopicsReport { wanted, found, inputs, partitions, created, has_new_topics, problems })
 }

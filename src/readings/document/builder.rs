@@ -57,7 +57,7 @@ impl DecodeError {
             Self::LongColumnName => "a column name has more than 256 bytes",
             Self::NoContainer => "it does not begin like an Avro container, which input.schema.framing expects",
             Self::BadOwnSchema => "the schema in the container is invalid, or has more than 64 KiB",
-            Self::UnknownCodec => "the container is compressed with another codec than deflate and snappy",
+            Self::UnknownCodec => "the container is compressed with a codec other than deflate or snappy",
             Self::BadBlock => "a block of the container is corrupt",
             Self::TooLarge => "the container decompresses to more than input.limits.max_decompressed_bytes",
         }

@@ -15,7 +15,7 @@ const DEPTH_MAX: u16 = 32;
 const PATTERN_BYTES_MAX: usize = 16 << 10;
 
 /// Finds the variable with this name, followed by constant members and indices: `body.a[0]` is `("body", ["a", "0"])`.
-pub(crate) type Resolve<'a, V> = dyn Fn(&str, &[String]) -> Result<V, String> + 'a;
+pub type Resolve<'a, V> = dyn Fn(&str, &[String]) -> Result<V, String> + 'a;
 
 pub(super) struct Compiler<'a, V> {
     text: &'a str,

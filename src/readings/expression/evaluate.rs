@@ -7,7 +7,7 @@ use super::operators;
 use super::value::{Budget, Evaluated, Failure, Value};
 
 /// Supplies the variables of an expression.
-pub(crate) trait Scope<'a, V> {
+pub trait Scope<'a, V> {
     /// `None` if the variable is absent. Reading a string, list or map spends from the budget.
     fn get(&self, variable: &V, budget: &mut Budget) -> Option<Evaluated<'a>>;
 

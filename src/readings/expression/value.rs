@@ -11,7 +11,7 @@ const BYTES_PER_STEP: usize = 16;
 const SHOWN_CHARACTERS_MAX: usize = 40;
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Value<'a> {
+pub enum Value<'a> {
     Null,
     Bool(bool),
     Int(i64),
@@ -23,10 +23,10 @@ pub(crate) enum Value<'a> {
     Map(Arc<Vec<(Value<'a>, Value<'a>)>>),
 }
 
-pub(crate) type Evaluated<'a> = Result<Value<'a>, Failure>;
+pub type Evaluated<'a> = Result<Value<'a>, Failure>;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Failure {
+pub enum Failure {
     /// The record lacks this variable.
     #[error("{0} is absent")]
     Absent(Arc<str>),
@@ -38,7 +38,7 @@ pub(crate) enum Failure {
 
 impl Failure {
     #[cold]
-    pub(crate) fn invalid(message: impl fmt::Display) -> Self {
+    pub fn invalid(message: impl fmt::Display) -> Self {
         Self::Invalid(message.to_string().into())
     }
 
@@ -63,7 +63,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    pub(crate) fn text(text: impl Into<Cow<'a, str>>) -> Self {
+    pub fn text(text: impl Into<Cow<'a, str>>) -> Self {
         Self::Text(text.into())
     }
 
@@ -110,7 +110,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    pub(crate) fn text_bytes(&self) -> usize {
+    pub fn text_bytes(&self) -> usize {
         if let Self::Text(text) = self { text.len() } else { 0 }
     }
 }
@@ -130,7 +130,7 @@ impl fmt::Display for Value<'_> {
 }
 
 /// The steps that an evaluation has left. Counting steps instead of time gives the same result on every node.
-pub(crate) struct Budget(usize);
+pub struct Budget(usize);
 
 impl Default for Budget {
     fn default() -> Self {
@@ -150,7 +150,7 @@ impl Budget {
     }
 
     #[inline]
-    pub(crate) fn spend_on_bytes(&mut self, bytes: usize) -> Result<(), Failure> {
+    pub fn spend_on_bytes(&mut self, bytes: usize) -> Result<(), Failure> {
         self.spend(1 + bytes / BYTES_PER_STEP)
     }
 

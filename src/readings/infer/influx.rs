@@ -46,9 +46,7 @@ pub(super) fn propose(topic: &str, bad: usize, decoded: &DecodedSample, lines: &
         let suspect = if sentinels.is_empty() {
             String::new()
         } else {
-            format!(
-                "; UNSURE: {sentinels:?} is far from the others: write it into `missing` if it means nothing was measured"
-            )
+            format!("; UNSURE: {sentinels:?} is an outlier: add it to `missing` if it means nothing was measured")
         };
         writer.note(&format!("  {name}: in {} lines{range}{suspect}", field.numbers.len()));
     }

@@ -109,9 +109,8 @@ impl TomlWriter {
         let (sentinels, numbers) = (field.sentinels(), field.numbers.len());
         if !sentinels.is_empty() {
             let count = field.numbers.iter().filter(|number| sentinels.contains(number)).count();
-            let comment = format!(
-                "UNSURE: far from the others ({count} of {numbers}): devices send it when they measured nothing"
-            );
+            let comment =
+                format!("UNSURE: an outlier ({count} of {numbers}): devices may send it when they have no measurement");
             self.set("missing", &toml::Value::from(sentinels).to_string(), &comment);
         }
         // In a mostly non-numeric field, strings are states such as "on". Only known markers mean "missing" there.

@@ -164,7 +164,7 @@ fn each_datum_of_a_container_is_a_document() {
         assert_eq!(outcomes(&config, &bytes[..bytes.len() - 1]), ["- bad_avro"]);
         assert_eq!(outcomes(&config, &container(codec, &datums)), ["- too_large"]);
     }
-    assert!(explanations(&config, &container("xz", &datums))[0].contains("another codec"));
+    assert!(explanations(&config, &container("xz", &datums))[0].contains("a codec other than"));
     let bare = input("avro", &schema_file(AVRO_READING));
     assert!(explanations(&bare, &container("null", &datums))[0].contains("is an Avro container"));
 }

@@ -114,7 +114,9 @@ impl<M: StateMachine> CommitJob<M> {
     fn describe(&self, error: &CommitError) -> String {
         let CommitError::TooLarge { index, bytes } = error else { return error.to_string() };
         let topic = self.transaction.messages().get(*index).map_or(Topic::Changelog, |message| message.topic);
-        format!("a record of {bytes} bytes is larger than the {topic} topic takes. Repair: raise its max.message.bytes")
+        format!(
+            "a record of {bytes} bytes exceeds the size limit of the {topic} topic. Repair: raise its max.message.bytes"
+        )
     }
 }
 
@@ -128,7 +130,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.owned.checkpoints.take_uncommitted(&self.owned.replica);
         let writer = self.writer.take().expect("the last commit has returned the writer");
         let (partition, epoch, next_input) = (self.tenure.partition, self.tenure.epoch(), self.next_input);
-        self.committed_at = Instant::now();
+        self.record_commit();
         self.first_record_ms = self.first_record_ms.or(self.oldest_ms);
         let mut commit = CommitJob {
             partition,

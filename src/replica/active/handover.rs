@@ -30,7 +30,7 @@ impl Handover {
     /// Logs an error if the old active reported a different input offset than the changelog holds.
     pub(super) fn compare(&self, partition: PartitionId, found: Offset) {
         if let Some(reported) = self.predecessor.and_then(|it| it.next_input).filter(|reported| *reported != found) {
-            tracing::error!(%partition, %reported, %found, "the old active reported another input offset than the changelog holds");
+            tracing::error!(%partition, %reported, %found, "the old active reported an input offset that differs from the changelog's");
         }
     }
 }

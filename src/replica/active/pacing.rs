@@ -17,12 +17,6 @@ const LINGER_MAX: Duration = Duration::from_millis(5);
 /// While consumers wait for outputs, the input reader pauses for the commit interval divided by this.
 const LINGER_DIVISOR: u32 = 20;
 
-impl ActiveOptions {
-    pub(super) fn short_linger(&self) -> Duration {
-        (self.commit_interval / LINGER_DIVISOR).min(LINGER_MAX)
-    }
-}
-
 impl<M: StateMachine> ActiveLoop<M> {
     /// How long to wait for input.
     pub(super) fn poll_timeout(&self) -> Duration {
@@ -38,24 +32,48 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.tenure.options.commit_bytes_max = self.commit_bytes_max.min(bytes_max);
     }
 
+    /// How long the input reader may pause to fetch more with one request. Any reading may raise an alarm, which cannot wait.
+    pub(super) fn linger(&self, is_quiet: bool) -> Duration {
+        let interval = self.tenure.options.commit_interval;
+        match (self.owned.replica.state().uses_alarms(), is_quiet) {
+            (true, _) => Duration::ZERO,
+            (false, true) => interval,
+            (false, false) => (interval / LINGER_DIVISOR).min(LINGER_MAX),
+        }
+    }
+
+    fn interval(&self, batch: BatchKind) -> Duration {
+        let ActiveOptions { commit_interval, is_interval_flexible, .. } = self.tenure.options;
+        if is_interval_flexible {
+            self.tenure.scheduler.pacer().interval(commit_interval, batch, Instant::now())
+        } else {
+            commit_interval
+        }
+    }
+
     /// The time until the open batch must be committed, or `None` if it is empty. Also sets the pace of the input reader.
     pub(super) fn commit_due_in(&mut self) -> Option<Duration> {
-        let (options, replica) = (self.tenure.options, &self.owned.replica);
-        let pending = Some(replica.pending()).filter(|pending| !pending.is_empty())?;
-        let is_quiet = options.is_interval_flexible && !replica.state().has_outputs();
-        self.input.set_linger(if is_quiet { options.commit_interval } else { options.short_linger() });
-        let interval = if options.is_interval_flexible {
-            let batch = if is_quiet && pending.records < REPLAY_RECORDS_MAX {
-                BatchKind::Quiet
-            } else if self.position != ReadPosition::Unread {
-                BatchKind::Usual
-            } else {
-                BatchKind::Backlog
-            };
-            self.tenure.scheduler.pacer().interval(options.commit_interval, batch, Instant::now())
+        let state = self.owned.replica.state();
+        let (pending, is_urgent) =
+            (Some(state.pending()).filter(|pending| !pending.is_empty())?, state.has_alarm_events());
+        let is_quiet = self.tenure.options.is_interval_flexible && !state.has_outputs() && !is_urgent;
+        self.input.set_linger(self.linger(is_quiet));
+        let interval = self.interval(if is_quiet && pending.records < REPLAY_RECORDS_MAX {
+            BatchKind::Quiet
+        } else if self.position != ReadPosition::Unread || is_urgent {
+            BatchKind::Usual
         } else {
-            options.commit_interval
-        };
-        Some(interval.saturating_sub(self.committed_at.elapsed()))
+            BatchKind::Backlog
+        });
+        let due_in = interval.saturating_sub(self.committed_at.elapsed());
+        Some(if is_urgent { due_in.min(self.early_commits.wait(interval, Instant::now())) } else { due_in })
+    }
+
+    /// Call it before each commit.
+    pub(super) fn record_commit(&mut self) {
+        self.committed_at = Instant::now();
+        if self.owned.replica.state().has_alarm_events() {
+            self.early_commits.record(self.interval(BatchKind::Usual), self.committed_at);
+        }
     }
 }

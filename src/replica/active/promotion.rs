@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fail::fail_point;
-use hotspare_kafka::{FenceResult, FirstReads, LogError, OffsetSpec, Reader, Topic, Writer};
+use hotspare_kafka::{FenceResult, FirstReads, LogError, NoInput, OffsetSpec, Reader, Topic, Writer};
 use hotspare_system::task;
 use hotspare_types::changelog::Origin;
 use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
-use hotspare_types::state_machine::StateMachine;
+use hotspare_types::state_machine::{MachineSettings as _, StateMachine};
 use hotspare_types::{Offset, OperationId, Problem, PromotionPoint, Role, invariants};
 
 use super::clock::InputClock;
@@ -20,6 +20,7 @@ use crate::checkpointer::OwnedReplica;
 use crate::control::{Directive, StartPosition, TenureEvent};
 use crate::drill_hook;
 use crate::machine::Replica;
+use crate::pacer::EarlyCommits;
 use crate::standby::{Dropped, Standby};
 use crate::status::{Activity, PromotionBar};
 
@@ -45,6 +46,8 @@ pub(super) struct PromotionResult {
 struct Fenced {
     result: FenceResult,
     input: Box<dyn Reader>,
+    /// False if `input` only stands in for a topic that is retired, or about to be.
+    has_input: bool,
     /// What was read back with the fence.
     early_read: Option<EarlyRead>,
     input_bounds: Option<Bounds>,
@@ -85,7 +88,8 @@ impl<M: StateMachine> Tenure<M> {
     async fn fence_and_catch_up(&mut self, standby: &mut Standby<M>) -> Result<Fenced, Interruption> {
         let (partition, epoch, ordered_at) = (self.partition, self.epoch(), Instant::now());
         drill_hook::trigger(PromotionPoint::Ordered, partition, epoch);
-        let mut input = self.retry_until_deadline(ordered_at, || self.log.input_reader(partition)).await?;
+        let input = self.open_input(standby, ordered_at).await?;
+        let (has_input, mut input) = (input.is_some(), input.unwrap_or_else(|| Box::new(NoInput::default())));
         // Check the changelog's owner before fencing, so that another cluster's active is never fenced.
         while self.status.update(|status| status.caught_up_at.is_none()) {
             self.follow_in_time(standby, ordered_at, "read to its end").await?;
@@ -102,14 +106,15 @@ impl<M: StateMachine> Tenure<M> {
         let (begin, applied_before) = (Instant::now(), standby.newest().next());
         standby.set_promoting(true);
         self.read_ahead(standby.newest(), &mut *input)?;
-        let offsets = last_commit_offsets(standby.newest());
+        let (offsets, has_alarms) =
+            (last_commit_offsets(standby.newest()).filter(|_| has_input), standby.newest().needs_alarm_topic());
         self.scheduler.pacer().begin_promotion(partition, begin);
         self.turn = self.scheduler.promotion_turn().await;
         if self.ending().is_some() {
             // A successor may have fenced meanwhile.
             return Err(TenureEnd::Stopped.into());
         }
-        let (result, reads) = self.fence(begin, offsets.as_deref()).await?;
+        let (result, reads) = self.fence(begin, offsets.as_deref(), has_alarms).await?;
         fail_point!("after_fence");
         drill_hook::trigger(PromotionPoint::Fenced, partition, epoch);
         let (fenced_at, lso) = (Instant::now(), result.changelog_end);
@@ -133,7 +138,31 @@ impl<M: StateMachine> Tenure<M> {
             restarted: None,
         };
         let (chunks, input_bounds) = reads.map(|FirstReads { chunks, input_bounds }| (chunks, input_bounds)).unzip();
-        Ok(Fenced { result, input, early_read: offsets.zip(chunks), input_bounds, prefetched_for, begin, promoted })
+        Ok(Fenced {
+            result,
+            input,
+            has_input,
+            early_read: offsets.zip(chunks),
+            input_bounds,
+            prefetched_for,
+            begin,
+            promoted,
+        })
+    }
+
+    /// Returns `None` for a retired topic, and for one that is to be retired and cannot be read although Kafka responds.
+    async fn open_input(&self, standby: &mut Standby<M>, begin: Instant) -> Result<Option<Box<dyn Reader>>, TenureEnd> {
+        if standby.newest().settings().is_retired() {
+            return Ok(None);
+        }
+        let settings = Arc::clone(standby.newest().settings());
+        let attempt = || async {
+            match self.log.input_reader(self.partition).await {
+                Err(_) if self.is_to_retire(&settings) && self.log.identity().await.is_ok() => Ok(None),
+                result => result.map(Some),
+            }
+        };
+        self.retry_until_deadline(begin, attempt).await
     }
 
     /// Fences. The replica has usually applied the last commit already, so that commit is read back in the same round trips.
@@ -141,11 +170,12 @@ impl<M: StateMachine> Tenure<M> {
         &self,
         begin: Instant,
         offsets: Option<&[(Topic, Offset)]>,
+        has_alarms: bool,
     ) -> Result<(FenceResult, Option<FirstReads>), TenureEnd> {
         let attempt = || async {
             match offsets {
                 Some(offsets) => self.log.fence_and_read(self.partition, offsets).await,
-                None => Ok((self.log.fence(self.partition).await?, None)),
+                None => Ok((self.log.fence_topics(self.partition, has_alarms).await?, None)),
             }
         };
         self.retry_until_deadline(begin, attempt).await
@@ -161,12 +191,20 @@ impl<M: StateMachine> Tenure<M> {
         if !owned.replica.may_begin(self.epoch(), self.is_renewed) {
             return Err(TenureEnd::Overtaken(owned.replica.epoch_seen()));
         }
+        if owned.replica.settings().is_retired() {
+            (*input, fenced.has_input) = (Box::new(NoInput::default()), false);
+        } else if !fenced.has_input && !self.is_to_retire(owned.replica.settings()) {
+            return Err(TenureEnd::Failed("the input topic is not retired after all".to_owned()));
+        }
         self.check_origin(&owned.replica, &**input)?;
         self.recover(owned, &mut *result.writer, fenced.early_read.take()).await?;
         let restarts = |origin: Option<&Arc<Origin>>| origin.map(|origin| (origin.begun_anew_at, origin.reseeded_at));
         if restarts(fenced.prefetched_for.as_ref()) != restarts(owned.replica.origin()) {
             // Discard the prefetched input, because an input restart or a reseed may have moved the input offset.
             input.unassign(self.partition).map_err(|error| TenureEnd::Failed(error.to_string()))?;
+        }
+        if !fenced.has_input {
+            fenced.input_bounds = Some([owned.replica.next_input().unwrap_or_default(); 2].into());
         }
         let (next, restarted) =
             self.begin_input(&mut owned.replica, &mut **input, fenced.input_bounds, fenced.begin).await?;
@@ -197,7 +235,8 @@ impl<M: StateMachine> Tenure<M> {
             // Record that the state does not cover the input from offset 0, so that verification starts at this commit.
             origin.begun_anew_at = 1;
         }
-        if let Some((_, restart)) = &promoted.restarted {
+        if let Some((operation, restart)) = &promoted.restarted {
+            origin.restarted_by = Some(*operation);
             let commit = replica.progress().map_or(0, |progress| progress.commit) + 1;
             replica.state_mut().count_lost(restart.record(&mut origin, commit));
         }
@@ -212,11 +251,13 @@ impl<M: StateMachine> Tenure<M> {
             batch_begin: next_input,
             committed_input: next_input,
             committed_at: now,
+            early_commits: EarlyCommits::new(now),
             reported_at: now,
             clock: InputClock::new(log_time_ms, now),
             position: ReadPosition::Unread,
             watched: self.scheduler.watch_offsets(&self.log, self.partition),
             done: None,
+            retiring: None,
             has_checked_rules: false,
             is_held: false,
             oldest_ms: None,
@@ -292,9 +333,9 @@ impl<M: StateMachine> Tenure<M> {
         let leader_epoch = replica.origin().and_then(|origin| origin.input_leader_epoch);
         if next > end && leader_epoch.is_none() {
             return Err(TenureEnd::Failed(format!(
-                "the changelog says that the input was read up to offset {next}, and it ends at {end}: the topic has lost records, or \
-                 another program wrote the progress record. Repair: hotspare restart-input --from end --all continues with what \
-                 comes next; who may write to the changelog is in docs/operate/kafka.md"
+                "the changelog says that the input was read up to offset {next}, but the input ends at {end}: the \
+                 topic has lost records, or another program wrote the progress record. Repair: hotspare restart-input \
+                 --from end --all resumes with new records; see docs/operate/kafka.md for the changelog's ACLs"
             )));
         }
         if next > end {
@@ -371,5 +412,10 @@ impl<M: StateMachine> Tenure<M> {
 fn last_commit_offsets<M: StateMachine>(replica: &Replica<M>) -> Option<Vec<(Topic, Offset)>> {
     let receipts = &replica.origin()?.receipts;
     let (output, letters) = (receipts.output.as_ref()?.from, receipts.dead_letters.as_ref()?.from);
-    Some(vec![(Topic::Output, output), (Topic::DeadLetters, letters), (Topic::Changelog, replica.progress_offset()?)])
+    let mut offsets = vec![(Topic::Output, output), (Topic::DeadLetters, letters)];
+    if replica.needs_alarm_topic() {
+        offsets.push((Topic::Alarms, receipts.alarms.as_ref()?.from));
+    }
+    offsets.push((Topic::Changelog, replica.progress_offset()?));
+    Some(offsets)
 }

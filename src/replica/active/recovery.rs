@@ -36,7 +36,7 @@ pub(super) type EarlyRead = (Vec<(Topic, Offset)>, Vec<Chunk>);
 #[derive(Default)]
 struct Inspection {
     facts: Facts,
-    /// What the output and dead-letter topics have lost.
+    /// What the other topics have lost.
     findings: Vec<Finding>,
     /// The id of the changelog topic.
     topic_id: String,
@@ -58,7 +58,7 @@ pub(super) async fn check(auditor: Auditor<'_>, expected: &Expectation, slowdown
 
 impl<M: StateMachine> Tenure<M> {
     /// Checks after the fence that Kafka has kept the last commit. Reseeds the changelog if it lacks the state, and plans the
-    /// repair of the output and dead-letter topics.
+    /// repair of the other topics.
     pub(super) async fn recover(
         &self,
         owned: &mut OwnedReplica<M>,
@@ -101,7 +101,7 @@ impl<M: StateMachine> Tenure<M> {
     async fn inspect(
         &self,
         OwnedReplica { replica, checkpoints }: &mut OwnedReplica<M>,
-        writer: &dyn Writer,
+        writer: &mut dyn Writer,
         early: Option<EarlyRead>,
     ) -> Result<Inspection, LogError> {
         let mut found = Inspection::default();
@@ -111,7 +111,12 @@ impl<M: StateMachine> Tenure<M> {
             return Ok(found);
         }
         let receipts = replica.origin().map(|origin| origin.receipts.clone()).unwrap_or_default();
-        replica.publisher.start(receipts, writer);
+        let has_alarms = replica.needs_alarm_topic();
+        if has_alarms {
+            // The fence lacks the topic if the commit that added the alarms came with the catch-up.
+            writer.add_alarm_topic().await?;
+        }
+        replica.publisher.start(receipts, writer, has_alarms);
         let (expected, is_detached) = (replica.expectation(), replica.is_detached());
         let auditor = Auditor { log: &*self.log, partition: self.partition, writer };
         let mut chunks = match early {
@@ -134,7 +139,7 @@ impl<M: StateMachine> Tenure<M> {
         Ok(found)
     }
 
-    /// Whether the input still holds all records between the replica's fallback and the replica, and the output and dead-letter
+    /// Whether the input still holds all records between the replica's fallback and the replica, and the published
     /// topics are readable for deduplication.
     async fn can_replay(&self, newer: &mut Replica<M>) -> Result<bool, LogError> {
         let Some(from) = newer.fallback().map(|older| older.next_input().unwrap_or_default()) else { return Ok(false) };
@@ -144,7 +149,7 @@ impl<M: StateMachine> Tenure<M> {
             return Ok(false);
         }
         // Check the leader epoch too, because the input may have been truncated and have grown again.
-        let mut input = self.log.reader(Topic::Input, "replay")?;
+        let mut input = self.log.partition_reader(Topic::Input, self.partition, "replay")?;
         input.resume(self.partition, to, newer.origin().and_then(|origin| origin.input_leader_epoch))?;
         let mut is_intact = None;
         let mut sink = |event: Event<'_>| _ = is_intact.get_or_insert(!matches!(event, Event::Error(..)));
@@ -200,7 +205,7 @@ impl<M: StateMachine> Tenure<M> {
 
     /// Waits until all topics are available again. This replica thus stays the active through a Kafka outage, because only it has
     /// copies of the recent outputs that Kafka may have lost.
-    pub(super) async fn await_kafka(&self, reason: String) -> TenureEnd {
+    pub(super) async fn await_kafka(&self, reason: String, has_alarms: bool) -> TenureEnd {
         let partition = self.partition;
         tracing::warn!(%partition, epoch = %self.epoch(), reason, "interrupted, reading back when kafka is available");
         self.status.update(|status| {
@@ -213,8 +218,9 @@ impl<M: StateMachine> Tenure<M> {
                 break TenureEnd::Stopped;
             }
             let highest = async {
-                self.log.range(Topic::Output, partition).await?;
-                self.log.range(Topic::DeadLetters, partition).await?;
+                for topic in Topic::written(has_alarms).iter().filter(|topic| **topic != Topic::Changelog) {
+                    self.log.range(*topic, partition).await?;
+                }
                 highest_epoch::<M::Counters>(&*self.log, partition).await
             };
             match highest.await {
@@ -240,7 +246,7 @@ impl<M: StateMachine> ActiveLoop<M> {
     /// Publishes the input lag that the last lookup has found. Reads the last commit back if that lookup found an unexpected offset.
     pub(super) async fn check_offsets(&mut self) -> Result<(), TenureEnd> {
         let (found, next) = (std::mem::take(&mut self.watched.lock().found), self.next_input);
-        if let Some((stable, end)) = found.input_ends {
+        if let Some((stable, end)) = found.input_ends.filter(|_| !self.owned.replica.settings().is_retired()) {
             self.tenure.status.update(|status| {
                 status.input_lag_records = Some((end.0 - next.0).max(0));
                 // Records in a producer's open transaction cannot be read, so they do not wait.

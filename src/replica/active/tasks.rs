@@ -2,12 +2,21 @@
 
 use std::sync::Arc;
 
+use hotspare_kafka::{LogError, NoInput};
 use hotspare_types::state_machine::{DeviceReset, MachineSettings, SettingsChange, SettingsRequest, StateMachine};
 use hotspare_types::{IncidentKind, OperationId};
 
 use super::clock::Now;
-use super::{ActiveLoop, GateState, TenureEnd};
+use super::{ActiveLoop, GateState, ReadPosition, Tenure, TenureEnd};
 use crate::control::{TaskKind, TenureEvent};
+
+impl<M: StateMachine> Tenure<M> {
+    /// Whether the task of the directive retires the partition's topic.
+    pub(super) fn is_to_retire(&self, settings: &M::Settings) -> bool {
+        let task = self.directives.read(|directive| directive.task.clone());
+        matches!(task.as_ref().map(|task| &task.kind), Some(TaskKind::Configure(request)) if settings.is_retired_by(request))
+    }
+}
 
 impl<M: StateMachine> ActiveLoop<M> {
     /// Runs the task of the directive, unless it is done, and reports the result.
@@ -21,11 +30,22 @@ impl<M: StateMachine> ActiveLoop<M> {
             self.upgrade_rules().await?;
         }
         let Some(task) = task.filter(|task| self.done != Some(task.operation)) else { return Ok(()) };
+        if self.has_unread_input()
+            && (self.retiring == Some(task.operation) || self.tenure.is_to_retire(self.owned.replica.settings()))
+        {
+            self.retiring = Some(task.operation);
+            return Ok(());
+        }
         self.done = Some(task.operation);
         let result = match &task.kind {
             TaskKind::Configure(request) => self.configure(request, allows_new_rules).await?,
             TaskKind::ResetDevice(reset) => self.reset_device(reset, &task.by).await?,
             TaskKind::ResetLogTime => self.reset_log_time(task.operation, &task.by).await?,
+            TaskKind::RestartInput(_)
+                if self.replica().origin().is_some_and(|it| it.restarted_by == Some(task.operation)) =>
+            {
+                Ok("the previous active has restarted the input".to_owned())
+            }
             TaskKind::RestartInput(_) => Err("the active can read its input, so no restart is needed".to_owned()),
         };
         tracing::info!(partition = %self.tenure.partition, operation = %task.operation, by = task.by, ?result, "task done");
@@ -43,11 +63,40 @@ impl<M: StateMachine> ActiveLoop<M> {
         let now_ms = self.clock.real_time_ms(Now::read());
         let plan = self.owned.replica.state().plan_change(request, self.next_input, allows_upgrade, now_ms);
         if let Ok(SettingsChange { settings: Some(next), .. }) = &plan {
+            if next.has_alarms()
+                && let Err(error) = self.add_alarm_topic().await
+            {
+                return Ok(Err(format!("the alarm topic cannot be used: {error}. Repair: hotspare topics create")));
+            }
             self.commit_settings(Arc::clone(next)).await?;
+            self.commit_changes().await?;
+            if next.is_retired() {
+                let leader_epoch = self.input.leader_epoch(self.tenure.partition, self.next_input);
+                self.input = Box::new(NoInput::default());
+                let resumed = self.input.resume(self.tenure.partition, self.next_input, leader_epoch);
+                resumed.map_err(|error| TenureEnd::Failed(error.to_string()))?;
+            }
             // The new settings may use other rules.
             self.has_checked_rules = false;
         }
         Ok(plan.map(|change| change.description))
+    }
+
+    fn has_unread_input(&self) -> bool {
+        self.position == ReadPosition::Unread && self.tenure.status.update(|status| status.main_problem().is_none())
+    }
+
+    /// Publishes the windows that a predecessor had left when it died during a retirement.
+    pub(super) async fn finish_retirement(&mut self) -> Result<(), TenureEnd> {
+        if self.owned.replica.settings().is_retired() { self.commit_changes().await } else { Ok(()) }
+    }
+
+    /// No commit may be in flight.
+    async fn add_alarm_topic(&mut self) -> Result<(), LogError> {
+        let writer = self.writer.as_mut().expect("the last commit has returned the writer");
+        writer.add_alarm_topic().await?;
+        self.owned.replica.publisher.add_alarm_topic(&**writer);
+        Ok(())
     }
 
     /// Resets a device at the next input offset, in a commit of its own.

@@ -23,7 +23,7 @@ pub enum CheckpointError {
         bytes: usize,
     },
     /// The entries do not match the header: the in-memory state is corrupt or changed during the write.
-    #[error("checkpoint \"{}\" not written: {found_entries} entries with digest {found_digest:032x} were given, the header says {wanted_entries} with {wanted_digest:032x}; the state in memory is not what its digest says, rebuild this replica", path.display())]
+    #[error("checkpoint \"{}\" not written: {found_entries} entries with digest {found_digest:032x} were found, but the header says {wanted_entries} with {wanted_digest:032x}; the state in memory does not match its digest, so rebuild this replica", path.display())]
     EntriesDiffer { path: PathBuf, found_entries: u64, found_digest: u128, wanted_entries: u64, wanted_digest: u128 },
     /// The file failed verification after it was written.
     #[error("checkpoint \"{}\" not written: reading it back failed: {reason}", path.display())]

@@ -163,9 +163,9 @@ impl<M: StateMachine> Replica<M> {
         }
         if self.unreadable.has_progress() || (self.mismatch.is_some() && !self.unreadable.is_empty()) {
             return SyncState::Incomplete(format!(
-                "a changelog record cannot be read, so this replica is not promoted: {}. Repair: none while there is an \
-                 active, which replaces it with its next record of this key; if the version is too new, upgrade this node; \
-                 else hotspare topics restart-input --from last",
+                "a changelog record cannot be read, so this replica is not promoted: {}. Repair: none is needed if \
+                 there is an active, because its next write of this key replaces the record. If the version is too \
+                 new, upgrade this node. Otherwise, run hotspare topics restart-input --from last",
                 self.unreadable
             ));
         }

@@ -123,8 +123,8 @@ impl<M: StateMachine> Replica<M> {
             (false, false) => return None,
         };
         Some(format!(
-            "{cause}, so this replica lacks entries and is not promoted. Repair: none while a running node holds the state; else \
-             hotspare state reseed, on a node with a checkpoint"
+            "{cause}, so this replica lacks entries and is not promoted. Repair: none is needed while a running node \
+             holds the state; otherwise, run hotspare state reseed on a node with a checkpoint"
         ))
     }
 }

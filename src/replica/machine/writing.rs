@@ -92,7 +92,7 @@ impl<M: StateMachine> Replica<M> {
         let (repaired, origin) = (self.repair(&batch), origin.cloned().unwrap_or_default());
         self.phase = Phase::InFlight;
         let mut transaction = Transaction::new(batch, repaired, origin);
-        self.publisher.prepare(&mut transaction);
+        self.publisher.prepare(&mut transaction, self.state.uses_alarms());
         transaction
     }
 
@@ -151,6 +151,11 @@ impl<M: StateMachine> Replica<M> {
         } else {
             self.state.roll_back();
         }
+    }
+
+    /// Whether a tenure needs the alarm topic: for new events, or to check the last ones.
+    pub(crate) fn needs_alarm_topic(&self) -> bool {
+        self.state.uses_alarms() || self.origin().is_some_and(|origin| origin.receipts.alarms.is_some())
     }
 
     /// What the topics must contain if Kafka has kept the last commit.

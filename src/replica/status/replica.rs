@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_types::changelog::{Origin, Progress, ProgressCounters};
-use hotspare_types::state_machine::{LimitUsage, StateMachine};
+use hotspare_types::state_machine::{AlarmCount, LimitUsage, StateMachine};
 use hotspare_types::{
     Epoch, Offset, OpenTransaction, PartitionId, Problem, ProblemReport, RecentMax, ReplicaReport, Role,
 };
@@ -50,6 +50,8 @@ pub struct ReplicaStatus<C> {
     pub snapshot_bytes: u64,
     /// The limit of the state that is nearest to being reached.
     pub limit: Option<LimitUsage>,
+    /// One count for each rule.
+    pub alarms: Vec<AlarmCount>,
     /// The number of unread input records. Set only for an active.
     pub input_lag_records: Option<i64>,
     /// Whether the digest equals the active's.
@@ -145,6 +147,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
                 self.consumed_at = self.commit_at;
             }
             self.consumed = summary.consumed;
+            self.alarms = replica.state().alarm_counts();
             self.failure = None;
         }
         self.barred.take_if(|bar| !bar.still_applies(replica));
@@ -238,6 +241,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             unreadable_ms: ms(self.input.unreadable_for()),
             next_input: self.progress.as_ref().map(|progress| progress.next_input_offset),
             readings_per_s: self.rate.per_s(),
+            open_alarms: self.alarms.iter().map(|count| count.open).reduce(u64::saturating_add),
             problem_code: problem.as_ref().map(|problem| problem.code),
             problem: problem.map(|problem| problem.text.chars().take(PROBLEM_CHARS_MAX).collect()),
             barred: self.barred.is_some(),

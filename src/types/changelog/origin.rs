@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 
 use super::receipts::{Receipts, is_default};
-use crate::Offset;
+use crate::{Offset, OperationId};
 
 const HEADER: &str = "hotspare.origin";
 
@@ -31,6 +31,9 @@ pub struct Origin {
     /// The commit at which an operator last restarted the input, or 0 if never.
     #[serde(default)]
     pub begun_anew_at: u64,
+    /// The operation that last restarted the input, so that a successor can report it as done.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restarted_by: Option<OperationId>,
     /// The serialized settings that the commit was computed with; empty if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub semantics: String,

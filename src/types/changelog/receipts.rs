@@ -1,4 +1,4 @@
-//! Receipts let a replica check that the output and dead-letter topics still hold the committed records.
+//! Receipts let a replica check that the output, dead-letter and alarm topics still hold the committed records.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +10,8 @@ use crate::Offset;
 pub struct Receipts {
     pub output: Option<Receipt>,
     pub dead_letters: Option<Receipt>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub alarms: Option<Receipt>,
 }
 
 /// Identifies the last transaction that wrote to a topic. Earlier transactions need no receipt, because the offsets that Kafka

@@ -115,11 +115,11 @@ catalogue! {
     FAILOVER_LAST_TIMESTAMP = "failover_last_timestamp_seconds", Gauge, History, ["kind": KINDS], "When that outage began.";
     OUTAGE_LAST = "outage_last_seconds", Gauge, History, ["kind": ["failover", "switchover", "standstill"], "cause": ANY], "Duration of the newest outage of each kind in the retained history.";
     UNAVAILABLE = "unavailable_seconds_total", Counter, History, ["kind": ["failover", "switchover", "standstill"]], "Partition-seconds without a working active. Time that a failover shares with a standstill counts as standstill.";
-    AVAILABILITY = "availability_ratio", Gauge, History, [], "Share of partition-time outside failovers, switchovers and standstills, over 30 days or the retained history.";
+    AVAILABILITY = "availability_ratio", Gauge, History, [], "Fraction of the time without an outage, averaged over all partitions. Covers 30 days, or the retained history if that is shorter.";
     FAILOVER_RECENT = "failover_recent_seconds", Gauge, History, ["reason": FAILOVER_REASONS, "statistic": ["p50_30d", "p99_30d", "max_30d", "max_15m", "drill_max_15m"]], "Exact durations of the outages that failovers ended, in the retained history; max_15m leaves out those of drills. Absent without such a failover.";
     FAILOVERS_LAST_HOUR = "failovers_last_hour", Gauge, History, ["kind": KINDS, "reason": REASONS], "Failovers and switchovers of the last hour that have ended, one for each partition.";
     FALSE_FAILOVERS = "false_failovers_total", Counter, History, ["reason": FAILOVER_REASONS], "Failovers whose old active turned out to be alive.";
-    FAILOVERS_WITHHELD = "failovers_withheld_total", Counter, History, ["reason": ["no_candidate", "paused", "antiflap", "same_offset", "observe_only", "kafka_unreachable"]], "Failovers that were needed but withheld; a reason counts once while it lasts.";
+    FAILOVERS_WITHHELD = "failovers_withheld_total", Counter, History, ["reason": ["no_candidate", "paused", "antiflap", "same_offset", "observe_only", "kafka_unreachable"]], "Failovers that were needed but not started. The counter rises once each time a reason begins to apply.";
     FAILOVERS_BLOCKED_NO_QUORUM = "failovers_blocked_no_quorum_total", Counter, Node, [], "Actives that died while there was no quorum to replace them.";
     SUSPICIONS = "suspicions_total", Counter, Node, ["outcome": ["confirmed", "refuted", "cleared"]], "Suspected failures of other nodes, by outcome.";
 
@@ -127,6 +127,7 @@ catalogue! {
     PARTITIONS = "partitions", GaugeSum, Leader, ["state": ["active", "promoting", "no_active"]], "Partitions by state.";
     UNAVAILABLE_PARTITIONS = "unavailable_partitions", Gauge, Leader, [], "Partitions that are not being processed: no active, no commits, or no Kafka.";
     PROMOTABLE_STANDBYS = "promotable_standbys", Gauge, Leader, ["partition": ANY], "Standbys that have caught up and could take over now.";
+    PARTITION_INPUT = "partition_input_info", Gauge, Leader, ["partition": ANY, "topic": ANY, "topic_partition": ANY], "What each partition reads, in a cluster with several input topics. Always 1.";
     UNDER_REPLICATED = "under_replicated_partitions", Gauge, Leader, [], "Partitions with fewer promotable standbys than configured.";
     FAILURE_TOLERANCE = "failure_tolerance", Gauge, Leader, [], "How many arbitrary nodes can fail without losing the quorum or a partition.";
 
@@ -178,6 +179,8 @@ catalogue! {
     METER_RESTARTS = "increase_restarts_total", Counter, Progress, ["partition": ANY], "Times that increase saw a counter start again from 0; counted at the latest when the window closes.";
     STEPS_DROPPED = "increase_steps_dropped_total", Counter, Progress, ["partition": ANY], "Counter steps that increase left out, as above max_step or max_rate or as a replaced meter.";
     DEAD_LETTERS = "dead_letters_total", Counter, Progress, ["partition": ANY], "Dead letters.";
+    ALARMS_OPEN = "alarms_open", GaugeSum, Node, ["partition": ANY, "alarm": ANY], "Open alarms of each rule at the last commit. Only the active exports it.";
+    ALARM_FAILURES = "alarm_failures_total", Counter, Node, ["partition": ANY, "alarm": ANY], "Readings and windows for which a condition of the rule was neither true nor false.";
     CONSUMED = "consumed_total", Counter, Progress, ["partition": ANY], "Potential readings and null records consumed; equals the sum of readings_total.";
     READINGS = "readings_total", Counter, Progress, ["partition": ANY, "outcome": OUTCOMES], "Consumed readings by outcome; each has exactly one.";
     READINGS_REJECTED = "readings_rejected_total", Counter, Progress, ["partition": ANY, "reason": ANY], "Rejections by the reasons of docs/reference/semantics.md.";

@@ -12,6 +12,10 @@ use serde::Serialize;
 pub struct Letter {
     /// When the letter was written.
     pub at: WallTime,
+    /// The input topic, if the cluster has several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
+    /// The record's partition in the input topic.
     pub partition: PartitionId,
     /// The record's offset in the input topic.
     pub offset: Offset,
@@ -38,9 +42,9 @@ pub struct Refusal {
 impl Letter {
     /// Returns `None` if hotspare did not write the record. Letters name no device, so the original record is decoded again.
     pub(super) fn parse(
-        partition: PartitionId,
+        names_topic: bool,
         record: &Record<'_>,
-        inspect: impl FnOnce(&InputRecord<'_>) -> Vec<InspectedValue>,
+        inspect: impl FnOnce(&str, &InputRecord<'_>) -> Vec<InspectedValue>,
     ) -> Option<Self> {
         let Record { offset, timestamp_ms, key, value, .. } = *record;
         let letter = InputRecord { offset, timestamp_ms, key, value, headers: record.headers() };
@@ -53,10 +57,11 @@ impl Letter {
         let listed: Vec<(Option<u32>, Option<String>, String)> =
             serde_json::from_str(header("hotspare.readings")?).ok()?;
         let offset = Offset(header("hotspare.offset")?.parse().ok()?);
+        let (topic, partition) = (header("hotspare.topic")?, PartitionId(header("hotspare.partition")?.parse().ok()?));
         let original =
             InputRecord { offset, timestamp_ms: header("hotspare.timestamp")?.parse().ok()?, ..letter.clone() };
         // A record that made a node panic would do the same here.
-        let values = if unlisted.contains_key("internal_error") { Vec::new() } else { inspect(&original) };
+        let values = if unlisted.contains_key("internal_error") { Vec::new() } else { inspect(topic, &original) };
         let mut readings = Vec::new();
         for (body, metric, reason) in listed {
             let left = unlisted.get_mut(reason.as_str())?;
@@ -73,6 +78,7 @@ impl Letter {
         }
         Some(Self {
             at: WallTime(timestamp_ms),
+            topic: names_topic.then(|| topic.to_owned()),
             partition,
             offset,
             key: key.map(text),

@@ -49,6 +49,10 @@ impl<'a> DemoCluster<'a> {
             input.value = [{ name = "temp", pointer = "/data/temp" }, { name = "humidity", pointer = "/data/humidity" }]
             window.size = window
             output.emit = "changes"
+            alarm = [
+                { name = "warm", metrics = ["temp"], raise = "value > 22.05", clear = "value < 21.95" },
+                { name = "unsteady", metrics = ["humidity"], raise = "window.max - window.min > 1" },
+            ]
         };
         let local = LocalCluster::prepare(&cluster, |_, config| merge(config, settings.clone()))?;
         Ok(Self { options, local, load: None, screen: Screen::new() })
@@ -109,7 +113,10 @@ mod tests {
                 let config = config.unwrap_or_else(|errors| panic!("{errors}"));
                 assert_eq!(config.node.slot, node.slot);
                 let topics = &config.topics;
-                assert_eq!(options.topics()[1..], [topics.changelog(), topics.output(), topics.dead_letters()]);
+                assert_eq!(
+                    options.topics()[1..],
+                    [topics.changelog(), topics.output(), topics.dead_letters(), &topics.alarms]
+                );
             }
         }
     }

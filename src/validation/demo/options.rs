@@ -41,8 +41,8 @@ impl Options {
         format!("{}-readings", self.name)
     }
 
-    pub(super) fn topics(&self) -> [String; 4] {
-        ["readings", "changelog", "windows", "dead-letters"].map(|topic| format!("{}-{topic}", self.name))
+    pub(super) fn topics(&self) -> [String; 5] {
+        ["readings", "changelog", "windows", "dead-letters", "alarms"].map(|topic| format!("{}-{topic}", self.name))
     }
 
     /// Returns a Kafka property for display, with secrets masked.

@@ -172,7 +172,7 @@ impl Report {
         }
         let idle = self.kills.iter().filter(|kill| kill.outage_ms.is_none()).count();
         if idle > 0 {
-            writeln!(out, "  {idle} killed without an active: nothing had to be taken over")?;
+            writeln!(out, "  {idle} killed while running no active: no failover was needed")?;
         }
         writeln!(out, "median of each phase in ms: {}", format_phases(&self.phase_medians()))?;
         for BrokerRestart { broker_back_ms: back, healthy_ms: healthy } in &self.broker_restarts {

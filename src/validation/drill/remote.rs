@@ -122,7 +122,7 @@ impl Drill<'_, RemoteCluster<'_>> {
         // previous fault have aged out.
         if scenario == Scenario::CutKafka {
             let seconds = (RECENT_PERIOD * 2).as_secs();
-            self.target.waiting(&format!("{seconds} s, until the cluster has forgotten earlier delays of Kafka"));
+            self.target.waiting(&format!("{seconds} s, until earlier Kafka delays no longer affect the cluster"));
             self.pause(RECENT_PERIOD * 2)?;
         }
         let count = u32::try_from(self.status.partitions.len()).unwrap_or(u32::MAX).max(1);

@@ -50,7 +50,8 @@ pub fn dry_run(config: &Config, args: &ClientArgs, options: &Options) -> Result<
 fn topic_objection(config: &Config, status: &StatusDoc) -> Result<Option<String>, DrillError> {
     let (log, names) = (KafkaLog::new(config.kafka_options())?, config.topic_names());
     let repair = format!("Repair: pass the configuration of a node of cluster \"{}\" with --config", status.cluster);
-    for topic in [Topic::Input, Topic::Changelog, Topic::Output, Topic::DeadLetters] {
+    let only_input = status.partitions.iter().all(|partition| partition.input.is_none()).then_some(&Topic::Input);
+    for topic in only_input.into_iter().chain(Topic::written(status.open_alarms.is_some())).copied() {
         if log.partitions(topic)?.is_none() {
             return Ok(Some(format!("the {topic} topic \"{}\" does not exist. {repair}", names.of(topic))));
         }
@@ -85,7 +86,7 @@ pub fn run(
     let status = dry_run(config, args, options)?;
     let settings = ClusterSettings::new(&status.settings, config);
     let log = KafkaLog::new(config.kafka_options())?;
-    let reader = OutageReader::of_commits(&log, u32::try_from(status.partitions.len()).unwrap_or(u32::MAX))?;
+    let reader = OutageReader::of_commits(&log, &status.partitions)?;
     let lease = Lease::acquire(args, options)?;
     if status.format_level < TargetDrill::SINCE {
         progress.print(

@@ -1,11 +1,13 @@
 //! Consumes topics with `read_committed` and records arrival times.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use hotspare_api::document::PartitionDoc;
 use hotspare_config::Config;
-use hotspare_kafka::{Event, KafkaLog, LogError, Record, Topic, Topics as _};
+use hotspare_kafka::{Event, KafkaLog, LogError, Reader, Record, Topic, Topics as _};
 use hotspare_replica::last_commit::last_commit;
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_system::task::block_on;
@@ -16,6 +18,8 @@ use super::OutageTracker;
 use crate::worker::Worker;
 
 const POLL: Duration = Duration::from_millis(5);
+
+type Track = fn(&Mutex<OutageTracker>, PartitionId, &Record<'_>);
 
 /// Feeds an [`OutageTracker`] from background threads until dropped. Starts at the current end of each topic.
 pub struct OutageReader {
@@ -29,7 +33,7 @@ impl OutageReader {
     pub fn of_outputs(config: &Config) -> Result<Self, LogError> {
         let log = KafkaLog::new(config.kafka_options())?;
         let mut reader = Self::new(log.partitions(Topic::Output)?.unwrap_or(0));
-        reader.follow(&log, Topic::Output, |tracker, partition, record| {
+        reader.follow_all(&log, Topic::Output, |tracker, partition, record| {
             tracker.lock().output(partition, Instant::now(), record.producer);
         })?;
         Ok(reader)
@@ -37,9 +41,9 @@ impl OutageReader {
 
     /// Watches the commits in the changelog, and the input that waits for them. A new active always commits at once, so this
     /// shows outages with any windows and without input.
-    pub(crate) fn of_commits(log: &KafkaLog, partitions: u32) -> Result<Self, LogError> {
-        let mut reader = Self::new(partitions);
-        for partition in (0..partitions).map(PartitionId) {
+    pub(crate) fn of_commits(log: &KafkaLog, partitions: &[PartitionDoc]) -> Result<Self, LogError> {
+        let mut reader = Self::new(partitions.len().try_into().unwrap_or(u32::MAX));
+        for partition in partitions.iter().map(|it| it.partition) {
             if let Some(last) = block_on(last_commit::<Counters>(log, partition))? {
                 reader.tracker().commit(
                     partition,
@@ -50,16 +54,26 @@ impl OutageReader {
             }
         }
         // Follow the changelog first, so that no input record is seen without its commit.
-        reader.follow(log, Topic::Changelog, |tracker, partition, record| {
+        reader.follow_all(log, Topic::Changelog, |tracker, partition, record| {
             if record.key == Some(Progress::key())
                 && let Some(Ok(progress)) = record.value.map(Progress::decode)
             {
                 tracker.lock().commit(partition, Instant::now(), progress.epoch, progress.next_input_offset);
             }
         })?;
-        reader.follow(log, Topic::Input, |tracker, partition, record| {
-            tracker.lock().input(partition, Instant::now(), record.offset);
-        })?;
+        // For each topic, the cluster's partitions by their numbers in it.
+        let mut topics = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for PartitionDoc { partition, input, .. } in partitions.iter().filter(|it| !it.retired) {
+            let number = input.as_ref().map_or(*partition, |input| PartitionId(input.partition));
+            topics.entry(input.as_ref().map(|input| &input.topic)).or_default().insert(number, *partition);
+        }
+        for (topic, numbers) in topics {
+            let input = topic
+                .map_or_else(|| log.reader(Topic::Input, "outages"), |it| log.input_topic_reader(it, "outages"))?;
+            reader.follow(input, numbers, |tracker, partition, record| {
+                tracker.lock().input(partition, Instant::now(), record.offset);
+            })?;
+        }
         Ok(reader)
     }
 
@@ -67,22 +81,27 @@ impl OutageReader {
         Self { tracker: Arc::new(Mutex::new(OutageTracker::default())), workers: Vec::new(), partitions }
     }
 
+    fn follow_all(&mut self, log: &KafkaLog, topic: Topic, track: Track) -> Result<(), LogError> {
+        let numbers = (0..self.partitions).map(PartitionId).map(|partition| (partition, partition));
+        self.follow(log.reader(topic, "outages")?, numbers.collect(), track)
+    }
+
     fn follow(
         &mut self,
-        log: &KafkaLog,
-        topic: Topic,
-        track: fn(&Mutex<OutageTracker>, PartitionId, &Record<'_>),
+        mut reader: Box<dyn Reader>,
+        numbers: BTreeMap<PartitionId, PartitionId>,
+        track: Track,
     ) -> Result<(), LogError> {
-        let mut reader = log.reader(topic, "outages")?;
-        for partition in (0..self.partitions).map(PartitionId) {
-            reader.assign(partition, log.bounds(topic, partition)?.1)?;
+        for &number in numbers.keys() {
+            let (_, end) = reader.bounds(number)?;
+            reader.assign(number, end)?;
         }
         let tracker = Arc::clone(&self.tracker);
         let worker = Worker::spawn("outages", move |stop| {
             while !stop.load(Ordering::Relaxed) {
                 reader.poll(POLL, &mut |event| {
                     if let Event::Record(partition, record) = event {
-                        track(&tracker, partition, &record);
+                        track(&tracker, numbers[&partition], &record);
                     }
                 });
             }

@@ -42,7 +42,7 @@ impl fmt::Display for Loss {
         match self {
             Self::Deleted { begin } => write!(f, "begins at offset {begin}"),
             Self::Compacted { until } => write!(f, "is compacted and has gaps before offset {until}"),
-            Self::Recreated => write!(f, "belongs to another topic than the one that the cluster has read"),
+            Self::Recreated => write!(f, "belongs to a different topic from the one that the cluster read"),
             Self::Count { read, held } => write!(f, "has {held} records where the cluster has read {read}"),
         }
     }

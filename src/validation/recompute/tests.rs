@@ -95,6 +95,15 @@ impl Topics for Plant {
         }))
     }
 
+    fn inputs(&self) -> &hotspare_kafka::InputMap {
+        static NONE: std::sync::LazyLock<hotspare_kafka::InputMap> = std::sync::LazyLock::new(Default::default);
+        &NONE
+    }
+
+    fn input_topic_reader(&self, _: &str, name: &str) -> Result<Box<dyn Reader>, LogError> {
+        self.reader(Topic::Input, name)
+    }
+
     async fn range(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
         self.reader(topic, "")?.bounds(partition)
     }
@@ -184,7 +193,7 @@ impl Plant {
         let config = hotspare_config::load(None, std::iter::empty(), &sets).unwrap();
         let config = config.with_semantics(settings(more));
         let options = Options { from: WallTime(at(hour * 60)), to: WallTime(at(hour * 60 + 60)), ..Options::default() };
-        let done = run_on(&config, (self, &self.topic), &options, &mut |_| {});
+        let done = run_on(&config, (self, &[(PartitionId(0), &config, &self.topic)]), &options, &mut |_| {});
         let ((results, report), mut lines) = (done.map_err(|error| error.to_string())?, Vec::new());
         assert_eq!(report.offsets_read, report.offsets_total);
         results.write_lines(&mut lines).unwrap();
@@ -262,7 +271,7 @@ fn a_copy_or_a_recreated_topic_must_hold_what_the_cluster_has_read() {
     assert_eq!(partial.recompute(2, ""), Ok(12));
     let mut recreated = plant.copied(14);
     recreated.topic.id = "two".to_owned();
-    recreated.assert_refuses(1, "another topic");
+    recreated.assert_refuses(1, "a different topic");
     assert_eq!(recreated.recompute(2, ""), Ok(12));
 }
 

@@ -31,6 +31,8 @@ pub enum TryError {
         "there is no sample. Name a sample file, or set \"bootstrap.servers\" in [kafka.properties] to read the topic"
     )]
     NoKafka,
+    #[error("{0}")]
+    Topic(String),
     #[error("cannot sample the topic \"{topic}\": {source}")]
     Kafka { topic: String, source: LogError },
     #[error(transparent)]

@@ -59,3 +59,26 @@ pub(super) fn describe(stores: &[&Store]) -> Vec<String> {
         .chain(others.map(|(outcome, count)| format!("  {count} {outcome}: {}", repair(outcome))))
         .collect()
 }
+
+/// A line with the totals, if there are rules.
+pub(super) fn alarms(stores: &[&Store], events: usize) -> Option<String> {
+    let open =
+        stores.iter().flat_map(|store| store.alarm_counts()).map(|count| count.open).reduce(u64::saturating_add)?;
+    Some(format!("Alarm events: {events}. Alarms still open: {open}."))
+}
+
+/// A warning for each rule whose conditions have failed.
+pub(super) fn alarm_failures(stores: &[&Store]) -> impl Iterator<Item = String> {
+    let mut failures = BTreeMap::new();
+    for (store, count) in stores.iter().flat_map(|store| store.alarm_counts().into_iter().map(move |it| (store, it))) {
+        if let Some(reason) = store.first_alarm_failure(&count.rule) {
+            failures.entry(count.rule).or_insert((0, reason.to_owned())).0 += count.failures;
+        }
+    }
+    failures.into_iter().map(|(rule, (count, reason))| {
+        format!(
+            "alarm {rule} could not be evaluated {count} times, first because {reason}. Such readings neither raise \
+             nor clear the alarm"
+        )
+    })
+}

@@ -18,6 +18,7 @@ struct Line {
     partition: u32,
     log_time: Option<i64>,
     arrival: Option<i64>,
+    outage: Option<(i64, i64)>,
     settings: Option<String>,
     offset: Option<i64>,
     #[serde(alias = "ts")]
@@ -63,7 +64,8 @@ impl Entry {
             serde_json::from_str(&String::from_utf8_lossy(text)).map_err(|error| format!("invalid record: {error}"))?;
         let partition = PartitionId(line.partition);
         let arrival = line.arrival.map(|time_ms| TimeFact::Arrival(Timestamps::Producer(time_ms)));
-        if let Some(fact) = line.log_time.map(TimeFact::LogTime).or(arrival) {
+        let outage = line.outage.map(|(from_ms, to_ms)| TimeFact::Outage(from_ms, to_ms));
+        if let Some(fact) = line.log_time.map(TimeFact::LogTime).or(arrival).or(outage) {
             return Ok(Some(Self::Fact(partition, fact)));
         }
         if let Some(toml) = line.settings {
@@ -126,7 +128,7 @@ pub(super) fn is_envelope(line: &[u8]) -> bool {
         serde_json::from_str(&String::from_utf8_lossy(line)).unwrap_or_default();
     let has = |name: &str| members.contains_key(name);
     line.trim_ascii().is_empty()
-        || has("partition") && ["offset", "log_time", "arrival", "settings"].into_iter().any(has)
+        || has("partition") && ["offset", "log_time", "arrival", "outage", "settings"].into_iter().any(has)
 }
 
 fn bytes_of(name: &str, text: Option<String>, base64: Option<String>) -> Result<Option<Vec<u8>>, String> {

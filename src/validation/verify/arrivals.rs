@@ -81,7 +81,7 @@ impl ArrivalCheck {
                 offset: Some(offset.0),
                 expected: Some(format!("a reading that had arrived by {} counts in {window}", WallTime(arrived_ms))),
                 found: Some(format!("it was late, because log time was already {}", WallTime(log_time_ms))),
-                note: "the window was closed over a reading that had arrived in time. Repair: recompute its range (docs/guide/correcting-the-past.md)",
+                note: "the window was closed without a reading that had arrived in time. Repair: recompute its range (docs/guide/correcting-the-past.md)",
             });
         }
     }

@@ -114,7 +114,8 @@ impl Changelog {
             return Err(VerifyError::Reseeding { partition });
         }
         if let Some(progress) = this.store.progress() {
-            if let Some(why) = this.origin.topic_mismatch(&options.input_topic_id, progress.next_input_offset) {
+            let id = options.input_topic_ids.as_ref().and_then(|ids| ids.get(this.store.semantics().topic()));
+            if let Some(why) = this.origin.topic_mismatch(id.map_or("", String::as_str), progress.next_input_offset) {
                 return Err(VerifyError::Replaced { partition, why });
             }
             // Report a settings mismatch before unreadable records, because entries written with other settings look corrupt.

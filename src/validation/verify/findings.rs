@@ -9,7 +9,7 @@ const EXAMPLES_MAX: usize = 5;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Example {
     pub partition: PartitionId,
-    /// The kind of result that differs: `final`, `change`, `dead_letter`, `entry`, `progress`, `counters`, `digest` or `reading`.
+    /// The kind of result that differs: `final`, `change`, `dead_letter`, `alarm`, `entry`, `progress`, `counters`, `digest` or `reading`.
     pub what: &'static str,
     /// The offset of the record in its topic, if the record exists.
     pub offset: Option<i64>,

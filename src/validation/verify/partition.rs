@@ -13,6 +13,7 @@ use hotspare_windows::store::{Batch, Store};
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::alarms::AlarmCheck;
 use super::arrivals::ArrivalCheck;
 use super::changelog::Changelog;
 use super::clean_run::CleanRun;
@@ -61,6 +62,8 @@ pub struct PartitionReport {
     /// Records read from the output topic.
     pub outputs: u64,
     pub dead_letters: u64,
+    /// Records read from the alarm topic.
+    pub alarm_events: u64,
     pub lost: u64,
     pub duplicated: u64,
     pub wrong: u64,
@@ -96,6 +99,8 @@ struct Check<'a> {
     partition: PartitionId,
     outputs: OutputCheck,
     letters: DeadLetterCheck,
+    /// `None` if the alarm topic is not compared.
+    alarms: Option<AlarmCheck>,
     findings: Findings,
 }
 
@@ -139,6 +144,8 @@ impl<'a> Check<'a> {
                 folder.clone(),
             ),
             letters: DeadLetterCheck::new(partition, folder.clone()),
+            alarms: (options.against.alarms && settings.lineage().any(|it| !it.alarms().is_empty()))
+                .then(|| AlarmCheck::new(partition, folder.clone())),
             findings: Findings::default(),
         }
     }
@@ -150,6 +157,7 @@ impl<'a> Check<'a> {
             Topic::Changelog => topics.changelog(),
             Topic::Output => topics.output(),
             Topic::DeadLetters => topics.dead_letters(),
+            Topic::Alarms => &topics.alarms,
         };
         RangeReader { log: self.log, topic, name, partition: self.partition, stop: &self.options.stop }
     }
@@ -160,6 +168,7 @@ impl<'a> Check<'a> {
         // Fetch the end offset of the output topic before reading the changelog, so that the newest progress record covers all
         // outputs below that offset.
         let covered_output_end = if against.output { self.reader(Topic::Output).bounds()?.1 } else { Offset(0) };
+        let covered_alarm_end = self.alarm_end()?;
         let mut replayed = self.changelog(input_begin)?;
         let mut arrivals = ArrivalCheck::new(self.partition, std::mem::take(&mut replayed.commits_ahead));
         let changelog = &replayed.store;
@@ -180,10 +189,16 @@ impl<'a> Check<'a> {
         let (outputs, last_output_ms) =
             self.read_outputs(published_ms, start_ms, restarted_ms.min(replayed.reseeded_ms))?;
         self.read_letters(published_ms, restarted_ms)?;
+        let (alarm_events, judged_from) =
+            self.read_alarms(published_ms, since_ms, restarted_ms.min(replayed.reseeded_ms))?;
         let is_replaying =
             end < initial_input_end && replayed.reseeded_ms.is_some_and(|reseeded_ms| last_output_ms <= reseeded_ms);
         let input_end = self.reader(Topic::Input).bounds()?.1;
-        let unread = if reaches_newest { self.unread(end, initial_input_end)? } else { 0 };
+        let unread = if reaches_newest && !self.config.semantics().is_retired() {
+            self.unread(end, initial_input_end)?
+        } else {
+            0
+        };
         let mut begin = InitialState::of(start.as_ref());
         let clean = self.clean_run(start, end, changelog, &mut arrivals, &mut begin.open_windows)?;
         let reaches_newest = reaches_newest && !is_mid_timers(changelog, &clean, end < input_end);
@@ -199,8 +214,8 @@ impl<'a> Check<'a> {
         if against.changelog && reaches_newest {
             state::compare(self.partition, changelog, &clean, &mut self.findings);
         }
-        let readers = [Topic::Output, Topic::DeadLetters].map(|topic| self.reader(topic));
-        let Self { config, options, partition, outputs: output_check, letters, mut findings, .. } = self;
+        let readers = [Topic::Output, Topic::DeadLetters, Topic::Alarms].map(|topic| self.reader(topic));
+        let Self { config, options, partition, outputs: output_check, letters, alarms, mut findings, .. } = self;
         let lost_entries = findings.lost;
         // If the recomputation stopped before the newest commit, or the active is still reprocessing input after a reseed,
         // unmatched outputs may be valid. An end offset of 0 ignores them.
@@ -212,8 +227,13 @@ impl<'a> Check<'a> {
             )
             .map_err(VerifyError::Scratch)?;
         letters.finish(begin.next_input.0..end.0, &mut findings).map_err(VerifyError::Scratch)?;
+        let against = ComparedTopics { alarms: alarms.is_some(), ..against };
+        if let Some(alarms) = alarms {
+            let judged_end = if reaches_newest && !is_replaying { covered_alarm_end.0 } else { 0 };
+            alarms.finish(judged_from.0..judged_end, &mut findings).map_err(VerifyError::Scratch)?;
+        }
         check_deleted(&readers, against, published_ms, findings.lost - lost_entries)?;
-        load_example_outputs(&readers[0], &mut findings)?;
+        load_examples(&readers, &mut findings)?;
         if let Some(folder) =
             options.states.as_ref().filter(|_| against.changelog && reaches_newest && findings.is_clean())
         {
@@ -239,6 +259,7 @@ impl<'a> Check<'a> {
             windows_open: clean.windows_open(),
             outputs,
             dead_letters: counters.dead_letters - before.dead_letters,
+            alarm_events,
             lost: findings.lost,
             duplicated: findings.duplicated,
             wrong: findings.wrong,
@@ -368,6 +389,38 @@ impl<'a> Check<'a> {
         })
     }
 
+    /// The end of the alarm topic. Stops comparing it if the last rule is gone, and the operator has deleted the topic.
+    fn alarm_end(&mut self) -> Result<Offset, VerifyError> {
+        let is_deleted =
+            || self.config.semantics().alarms().is_empty() && matches!(self.log.partitions(Topic::Alarms), Ok(None));
+        if self.alarms.is_none() || is_deleted() {
+            self.alarms = None;
+            return Ok(Offset(0));
+        }
+        Ok(self.reader(Topic::Alarms).bounds()?.1)
+    }
+
+    /// Reads the alarm topic. Returns the number of events, and the offset from which all are newer than the state at `start_ms`.
+    fn read_alarms(
+        &mut self,
+        since_ms: Option<i64>,
+        start_ms: Option<i64>,
+        replaced_ms: Option<i64>,
+    ) -> Result<(u64, Offset), VerifyError> {
+        let reader = self.reader(Topic::Alarms);
+        let Some(check) = &mut self.alarms else { return Ok((0, Offset(0))) };
+        let (mut judged_from, end, _) = reader.since(since_ms)?;
+        let mut count = 0;
+        reader.read(judged_from, end, |record| {
+            count += 1;
+            if start_ms.is_some_and(|start_ms| record.timestamp_ms <= start_ms.saturating_add(CLOCK_SKEW_MAX_MS)) {
+                judged_from = Offset(record.offset.0 + 1);
+            }
+            check.read(record.offset.0, record.value.unwrap_or_default(), Some(record.timestamp_ms) > replaced_ms);
+        })?;
+        Ok((count, judged_from))
+    }
+
     /// Recomputes the input from `start` to `end` (exclusive), with the log-time facts from the changelog. Adds the windows that
     /// were open at a settings change to `unchanged`.
     fn clean_run(
@@ -396,6 +449,9 @@ impl<'a> Check<'a> {
             for letter in batch.dead_letters.iter().filter(|_| against.dead_letters) {
                 self.letters.expect(letter, is_checked);
             }
+            if let Some(check) = &mut self.alarms {
+                batch.alarms().for_each(|event| check.expect(event.value, is_checked));
+            }
         };
         let mut change = |clean: &mut CleanRun, offset: Offset, expect: &mut dyn FnMut(&Batch)| {
             while clean.apply_due_change(offset, expect) {
@@ -423,6 +479,7 @@ impl<'a> Check<'a> {
         let expect = &mut |batch: &Batch| expect(batch, true);
         change(&mut clean, end, expect);
         clean.advance(end, i64::MIN, expect);
+        clean.store.copy_observations(changelog);
         expect(&clean.commit(end));
         Ok(clean.store)
     }
@@ -437,14 +494,14 @@ fn is_mid_timers(changelog: &Store, clean: &Store, has_more_input: bool) -> bool
         || (has_more_input && log_time_ms > clean.log_time_ms())
 }
 
-/// Fails if retention may have deleted the missing outputs or dead letters, because their absence then does not prove a loss.
+/// Fails if retention may have deleted the missing records, because their absence then does not prove a loss.
 fn check_deleted(
-    readers: &[RangeReader<'_>; 2],
+    readers: &[RangeReader<'_>; 3],
     against: ComparedTopics,
     since_ms: Option<i64>,
     missing: u64,
 ) -> Result<(), VerifyError> {
-    for (reader, is_read) in readers.iter().zip([against.output, against.dead_letters]) {
+    for (reader, is_read) in readers.iter().zip([against.output, against.dead_letters, against.alarms]) {
         if missing > 0
             && is_read
             && let (begin, _, true) = reader.since(since_ms)?
@@ -467,12 +524,16 @@ fn state_loss(changelog: &Changelog, is_recreated: bool) -> Option<String> {
     Some(format!("the first commit has epoch {epoch}, so the partition had an active before"))
 }
 
-/// Fetches the content of the outputs that the report shows as examples. The comparison kept only their hashes.
-fn load_example_outputs(output: &RangeReader<'_>, findings: &mut Findings) -> Result<(), VerifyError> {
+/// Fetches the content of the outputs and events that the report shows as examples. The comparison kept only their hashes.
+fn load_examples([output, _, alarms]: &[RangeReader<'_>; 3], findings: &mut Findings) -> Result<(), VerifyError> {
     for example in findings.examples.wrong.iter_mut().chain(&mut findings.examples.duplicated) {
-        let is_output = example.what == "final" || example.what == "change";
-        let (true, None, Some(offset)) = (is_output, &example.found, example.offset) else { continue };
-        output.read(Offset(offset), Offset(offset.saturating_add(1)), |record| {
+        let (what @ ("final" | "change" | "alarm"), None, Some(offset)) =
+            (example.what, &example.found, example.offset)
+        else {
+            continue;
+        };
+        let reader = if what == "alarm" { alarms } else { output };
+        reader.read(Offset(offset), Offset(offset.saturating_add(1)), |record| {
             example.found = record.value.map(lossy_text);
         })?;
     }

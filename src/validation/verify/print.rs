@@ -52,6 +52,10 @@ pub fn show(report: &Report, out: &mut dyn Write) -> io::Result<()> {
             writeln!(out, "partition {}: commit {commit} reseeded the changelog", part.partition)?;
         }
     }
+    let alarm_events: u64 = report.partitions.iter().map(|part| part.alarm_events).sum();
+    if alarm_events > 0 {
+        writeln!(out, "alarm events: {alarm_events}")?;
+    }
     let examples = &report.examples;
     for (name, examples) in [("lost", &examples.lost), ("twice", &examples.duplicated), ("wrong", &examples.wrong)] {
         for example in examples {

@@ -26,7 +26,8 @@ pub(crate) struct RangeReader<'a> {
 impl RangeReader<'_> {
     /// Names the topic and partition for error messages.
     pub(crate) fn describe(&self) -> String {
-        format!("topic \"{}\" partition {}", self.name, self.partition)
+        let input = self.log.inputs().get(self.partition).filter(|_| self.topic == Topic::Input);
+        format!("topic \"{}\" partition {}", self.name, input.map_or(self.partition.0, |input| input.partition))
     }
 
     fn error(&self, source: LogError) -> VerifyError {
@@ -71,7 +72,8 @@ impl RangeReader<'_> {
         if from >= to {
             return Ok(());
         }
-        let mut reader = self.log.reader(self.topic, "verify").map_err(|source| self.error(source))?;
+        let mut reader =
+            self.log.partition_reader(self.topic, self.partition, "verify").map_err(|source| self.error(source))?;
         reader.assign(self.partition, from).map_err(|source| self.error(source))?;
         let (mut at, mut moved_at) = (from, Instant::now());
         let mut result = Ok(());

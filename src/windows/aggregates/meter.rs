@@ -66,7 +66,7 @@ impl fmt::Display for StepEvent {
             Verdict::FallBack => "is a fall back to an older total, from which the counter continues",
             Verdict::OutOfRange => "is dropped: the reading is above wrap_at",
             Verdict::Dip => "is a small dip, which is ignored",
-            Verdict::Glitch => "is a glitch, which is ignored: the next reading returns",
+            Verdict::Glitch => "is a glitch, which is ignored: the next reading is back to normal",
             Verdict::Unconfirmed => "is a glitch unless a later reading confirms it, such as after a restart",
             Verdict::Return => "ends a glitch: what the glitch had added is taken back",
         };

@@ -3,8 +3,9 @@
 use hotspare_types::bytes::{Reader, write_bytes};
 
 use super::series::{self, SeriesKey};
-use super::{ChangelogError, EXTENDED_VERSION, Fact, VERSION, kind, strip_version};
+use super::{ChangelogError, EXTENDED_VERSION, Fact, VERSION, kind, strip_version, subject};
 use crate::aggregates::{EncodedBasic, PartSet, Parts};
+use crate::alarms::SubjectKey;
 use crate::window::{Accumulator, Shape};
 use hotspare_readings::Identity;
 use hotspare_readings::scan::short_text;
@@ -31,6 +32,7 @@ pub enum EntryKey<'a> {
     /// A schema from the registry, with its encoded id.
     Schema(&'a [u8]),
     UnfinishedRecord,
+    Subject(SubjectKey<'a>),
     /// A key whose first byte, the entry kind, is unknown to this release.
     Unknown,
 }
@@ -64,6 +66,7 @@ impl<'a> EntryKey<'a> {
             EntryKey::Identity(key, identity) => series::write_identity_key(out, *key, identity),
             EntryKey::UnfinishedRecord => out.push(kind::UNFINISHED_RECORD),
             EntryKey::Schema(id) => out.extend([kind::SCHEMA].iter().chain(*id)),
+            EntryKey::Subject(key) => subject::write_key(out, *key),
             EntryKey::Unknown => {}
         }
     }
@@ -78,7 +81,7 @@ impl<'a> EntryKey<'a> {
                 read_window_key(&mut Reader::new(rest)).map(|key| EntryKey::Auxiliary(*lane, key))
             }
             (&kind::SERIES, rest) => series::read_series_key(rest).map(EntryKey::Series),
-            (&kind @ (kind::LOG_TIME | kind::ARRIVAL | kind::CLOCK), rest) => {
+            (&kind @ (kind::LOG_TIME | kind::ARRIVAL | kind::CLOCK | kind::OUTAGE), rest) => {
                 Fact::read_key(kind, rest).map(EntryKey::Fact)
             }
             (&kind::IDENTITY, rest) => {
@@ -86,6 +89,7 @@ impl<'a> EntryKey<'a> {
             }
             (&kind::UNFINISHED_RECORD, rest) => rest.is_empty().then_some(EntryKey::UnfinishedRecord),
             (&kind::SCHEMA, id) => Some(EntryKey::Schema(id)),
+            (&kind::SUBJECT, rest) => subject::read_key(rest).map(EntryKey::Subject),
             _ => Some(EntryKey::Unknown),
         }
     }

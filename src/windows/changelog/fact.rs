@@ -20,26 +20,46 @@ pub enum Fact {
     SetBack,
     /// The time of the last [`Timestamps::Producer`] that was far ahead of log time. No deduplication key ages before it.
     IdentitiesSince,
+    /// The end of an outage that began at this time, and was noticed just before this input offset. SEMANTICS 11.
+    Outage(i64, Offset),
+    /// A recent time at which the input was readable. It only helps the active to notice outages, so a replay does not compute it.
+    ReadableAt,
+    /// Exists until all subjects of alarms have followed a change of the settings.
+    SubjectsChanging,
 }
 
 impl Fact {
     /// The facts without an offset. The index of each is part of its key.
-    const SINGLE: [Self; 5] =
-        [Self::ActiveSince, Self::ForgottenEnd, Self::ReplayFrom, Self::SetBack, Self::IdentitiesSince];
+    const SINGLE: [Self; 7] = [
+        Self::ActiveSince,
+        Self::ForgottenEnd,
+        Self::ReplayFrom,
+        Self::SetBack,
+        Self::IdentitiesSince,
+        Self::ReadableAt,
+        Self::SubjectsChanging,
+    ];
 
     pub(super) fn write_key(self, out: &mut Vec<u8>) {
         let (kind, number) = match self {
             Self::LogTime(offset) => (kind::LOG_TIME, offset.0),
             Self::Arrival(offset) => (kind::ARRIVAL, offset.0),
+            Self::Outage(_, offset) => (kind::OUTAGE, offset.0),
             single => (kind::CLOCK, Self::SINGLE.iter().take_while(|other| **other != single).count() as i64),
         };
         out.push(kind);
         out.extend_from_slice(&number.to_be_bytes());
+        if let Self::Outage(from_ms, _) = self {
+            out.extend_from_slice(&from_ms.to_be_bytes());
+        }
     }
 
     pub(super) fn read_key(kind: u8, rest: &[u8]) -> Option<Self> {
-        let number = Some(i64::from_be_bytes(rest.try_into().ok()?)).filter(|number| *number >= 0)?;
+        let (number, rest) = rest.split_first_chunk()?;
+        let number = Some(i64::from_be_bytes(*number)).filter(|number| *number >= 0)?;
         match kind {
+            kind::OUTAGE => Some(Self::Outage(i64::from_be_bytes(rest.try_into().ok()?), Offset(number))),
+            _ if !rest.is_empty() => None,
             kind::LOG_TIME => Some(Self::LogTime(Offset(number))),
             kind::ARRIVAL => Some(Self::Arrival(Offset(number))),
             _ => Self::SINGLE.get(usize::try_from(number).ok()?).copied(),
@@ -90,13 +110,17 @@ mod tests {
             (Fact::ForgottenEnd, 19, 1),
             (Fact::ReplayFrom, 19, 2),
             (Fact::SetBack, 19, 3),
-            (Fact::IdentitiesSince, 19, 4i64),
+            (Fact::IdentitiesSince, 19, 4),
+            (Fact::ReadableAt, 19, 5),
+            (Fact::SubjectsChanging, 19, 6i64),
         ] {
             let mut key = Vec::new();
             fact.write_key(&mut key);
             assert_eq!(key, [&[kind][..], &number.to_be_bytes()].concat());
             assert_eq!(EntryKey::decode(&key), Some(EntryKey::Fact(fact)));
         }
+        let outage = [&[21][..], &9i64.to_be_bytes(), &7i64.to_be_bytes()].concat();
+        assert_eq!(EntryKey::decode(&outage), Some(EntryKey::Fact(Fact::Outage(7, Offset(9)))));
         assert_eq!(Fact::read_key(kind::LOG_TIME, &(-1i64).to_be_bytes()), None);
         for (arrival, value) in [(Timestamps::Broker(0), -1), (Timestamps::Broker(7), -8), (Timestamps::Producer(7), 7)]
         {

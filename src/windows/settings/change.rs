@@ -48,13 +48,18 @@ pub enum ReconfigureError {
     /// These settings can only change with an empty state.
     #[error("a running cluster cannot change {}. Repair: start a second cluster (docs/guide/changing-settings.md)", describe_differences(.0))]
     Settings(Vec<Difference>),
+    /// The settings neither list this topic of the cluster nor retire it.
+    #[error(
+        "the cluster reads the topic {0:?}. Repair: keep it in input.topics, or add it to input.retired to publish its open windows and stop reading it"
+    )]
+    TopicDropped(String),
     /// This release cannot compile the settings with the computation version and time zone data that the partition has recorded.
     #[error("this program cannot compute these settings with the recorded rules. Repair: upgrade this node")]
     Rules,
     /// Older programs, which may still be in the cluster, cannot follow these settings.
     #[error(
-        "a newer rules version is needed for {}, and the cluster still computes with an older one. Repair: start all nodes with this \
-         program, run hotspare upgrade finalize, and try again",
+        "a newer rules version is needed for {}, and the cluster still computes with an older one. Repair: start all \
+         nodes with this version, run hotspare upgrade finalize, and try again",
         .0.join(", ")
     )]
     RulesVersion(Vec<String>),
@@ -101,13 +106,23 @@ impl Semantics {
     /// Returns the differences from `wanted` that an existing state cannot adopt.
     #[must_use]
     pub fn incompatible_changes(&self, wanted: &Self) -> Vec<Difference> {
-        let (old, new) = (self.tables(), wanted.tables());
+        let has_several_topics = self.has_several_topics || wanted.has_several_topics;
+        if let Some(conflict) = has_several_topics.then(|| self.topic_conflict(wanted)).flatten() {
+            return vec![conflict];
+        }
+        if self.is_retired {
+            return Vec::new();
+        }
+        let (old, new) = (self.own_tables(), wanted.tables_of(&self.topic));
         with_compatible_changes(&old, &new, self.configured_metrics().as_ref()).differences(&new)
     }
 
     /// Fails if an existing state cannot adopt `wanted`, or not before an upgrade of its rules.
     pub fn check_change(&self, wanted: &Self) -> Result<(), ReconfigureError> {
         let refused = self.incompatible_changes(wanted);
+        if refused.iter().any(|it| it.key == "input.topics") {
+            return Err(ReconfigureError::TopicDropped(self.topic.clone()));
+        }
         if !refused.is_empty() {
             return Err(ReconfigureError::Settings(refused));
         }

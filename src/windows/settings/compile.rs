@@ -3,21 +3,39 @@
 use super::eras::Eras;
 use super::output::OutputRules;
 use super::rules::Rules;
-use super::{Emit, OutputSection, Semantics, SemanticsError, WindowKind, WindowsSection, fingerprint, tables, window};
+use super::tables::{self, Tables};
+use super::{Emit, Semantics, SemanticsError, WindowKind, fingerprint, window};
+use crate::alarms;
+use hotspare_readings::Input;
 use hotspare_readings::checks::Errors;
-use hotspare_readings::{Input, InputSection};
 
-pub(super) fn compile(
-    input: &InputSection,
-    window: &WindowsSection,
-    output: &OutputSection,
-) -> Result<Semantics, Vec<SemanticsError>> {
+pub(super) fn compile(tables: &Tables) -> Result<Semantics, Vec<SemanticsError>> {
     let mut errors = Errors::default();
+    tables.input.check_topics(&mut errors);
+    let mut semantics =
+        if tables.input.has_several_topics() { tables.compile_topics(errors)? } else { compile_topic(tables, errors)? };
+    semantics.serialized = tables::write(tables);
+    semantics.record_rules(Rules::of_program(&semantics));
+    Ok(semantics)
+}
+
+/// Compiles the settings of one topic. The caller serializes them.
+pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Semantics, Vec<SemanticsError>> {
+    let Tables { input, window, output, alarm, source } = tables;
     let input_rules = Input::compile(input, &mut errors);
     let window_rules = window::compile(window, &mut errors);
     let is_tiled = |kind| matches!(kind, WindowKind::Tumbling | WindowKind::Calendar);
     let windows: Vec<_> = window.0.iter().map(|section| (section.name.as_deref(), is_tiled(section.kind))).collect();
     let output_rules = OutputRules::compile(output, &input.label, &windows, &mut errors);
+    let context = alarms::Context {
+        topic: &input.topic,
+        windows: windows.iter().map(|(name, _)| *name).collect(),
+        aggregates: &output_rules.aggregates,
+        metrics: input.fixed_metrics(),
+        retention_ms: window_rules.as_ref().and_then(|(_, retention_ms)| *retention_ms),
+    };
+    let mut alarms = alarms::compile(alarm, &context, &mut errors);
+    alarms.source.clone_from(source);
     let has_kind = |kind| window.0.iter().any(|section| section.kind == kind);
     if has_kind(WindowKind::Session) && output.emit != Emit::Final {
         errors.add("output.emit", "must be \"final\" with session windows, because their bounds can still change");
@@ -33,15 +51,19 @@ pub(super) fn compile(
         (Some(input_rules), Some((windows, retention_ms))) if errors.0.is_empty() => {
             let mut semantics = Semantics {
                 topic: input.topic.clone(),
+                source: source.clone(),
+                has_several_topics: false,
+                is_retired: false,
                 input: input_rules,
                 windows,
                 retention_ms,
                 emit: output.emit,
                 output: output_rules,
                 dead_letter: output.dead_letter.clone(),
+                alarms,
                 hash: 0,
                 settings_hash: 0,
-                serialized: tables::write(input, window, output),
+                serialized: String::new(),
                 predecessor: None,
                 changes: 0,
                 rules: Rules::default(),
@@ -51,7 +73,6 @@ pub(super) fn compile(
                 given_up: None,
             };
             semantics.settings_hash = fingerprint::hash(&semantics);
-            semantics.record_rules(Rules::of_program(&semantics));
             Ok(semantics)
         }
         _ => Err(errors.0),

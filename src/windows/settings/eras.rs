@@ -100,7 +100,7 @@ impl Semantics {
 
     /// Returns the replaced tables after a switch to `next`, when no counted reading is later than `newest_ms`.
     pub(super) fn eras_before(&self, next: &Self, newest_ms: i64) -> EraTables {
-        let (mut eras, old, new) = (self.eras.tables.clone(), self.tables(), next.tables());
+        let (mut eras, old, new) = (self.eras.tables.clone(), self.own_tables(), next.own_tables());
         if newest_ms == i64::MIN {
             return eras;
         }
@@ -132,7 +132,8 @@ impl Semantics {
 
     /// Compiles the replaced tables. Returns `None` if one of them is invalid beside the current settings.
     pub(super) fn set_eras(&mut self, tables: EraTables) -> Option<()> {
-        let (current, mut eras) = (self.tables(), Eras::default());
+        // The rules of alarms may name fields that earlier outputs lack.
+        let (current, mut eras) = (Tables { alarm: Vec::new(), ..self.own_tables() }, Eras::default());
         let successors = tables.mappings.iter().skip(1).map(|(_, mapping)| mapping).chain([&current.input]);
         for ((until_ms, mapping), successor) in tables.mappings.iter().zip(successors) {
             let earlier = Tables { input: with_mapping(&current.input, mapping), ..current.clone() };

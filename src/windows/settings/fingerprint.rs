@@ -32,6 +32,7 @@ pub(super) fn hash(semantics: &Semantics) -> u64 {
     }
     semantics.output.fingerprint(&mut canonical);
     add_dead_letter(&mut canonical, &semantics.dead_letter);
+    semantics.alarms.fingerprint(&mut canonical);
     xxh3_64(&canonical.0)
 }
 
@@ -123,6 +124,12 @@ mod tests {
     const DIFFERENT: &[&str] = &[
         "",
         "booleans = true\n",
+        "[[alarm]]\nname = 'a'\nsilent = '1h'\n",
+        "[[alarm]]\nname = 'a'\nsilent = '1h'\nmetrics = ['value']\n",
+        "[[alarm]]\nname = 'b'\nsilent = '1h'\n",
+        "[[alarm]]\nname = 'a'\nraise = 'value > 1'\n",
+        "[[alarm]]\nname = 'a'\nraise = 'value > 1'\nfor = '1h'\n",
+        "[[alarm]]\nname = 'a'\nraise = 'value > 1'\nclear = 'value < 0'\n",
         "numeric_strings = false\n",
         "missing = [1]\n",
         "missing = [2]\n",

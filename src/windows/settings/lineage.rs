@@ -1,6 +1,6 @@
 //! Serializes the settings and their history of changes (the lineage) for the progress record.
 //!
-//! The text is a JSON object with `input`, `window`, `output` and, where needed, `rules`, `changes` (oldest first) and `summary`.
+//! The text is a JSON object with `input`, `window`, `output` and, where needed, `alarm`, `source`, `rules`, `changes` (oldest first) and `summary`.
 //! The summary replaces old changes, which bounds the length of the lineage and the depth of its chain in memory.
 
 use std::collections::BTreeMap;
@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::eras::EraTables;
+use super::tables::TABLES;
 use super::window::{GraceEra, ZoneEra};
 use super::{Change, GivenUp, Predecessor, Semantics};
 
@@ -28,7 +29,7 @@ type JsonObject = Map<String, Value>;
 struct ChangeEntry {
     #[serde(flatten)]
     change: Change,
-    /// The old value of each top-level member (`input`, `window`, `output` or `rules`) that changed.
+    /// The old value of each top-level member that changed.
     was: JsonObject,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     reset: Option<DeviceReset>,
@@ -122,9 +123,14 @@ fn write(old: &Semantics, new: &Semantics, change: Change, reset: Option<DeviceR
         Some(Value::Array(changes)) => changes,
         _ => Vec::new(),
     };
-    let table = |text: &JsonObject, name: &str| text.get(name).cloned().unwrap_or_else(|| json!({}));
+    let empty = |name: &str| match name {
+        "alarm" => json!([]),
+        "source" => Value::Null,
+        _ => json!({}),
+    };
+    let table = |text: &JsonObject, name: &str| text.get(name).cloned().unwrap_or_else(|| empty(name));
     let differs = |name: &&str| table(&before, name) != table(&text, name);
-    let was = ["input", "window", "output", "rules"].into_iter().filter(differs);
+    let was = TABLES.into_iter().chain(["rules", "source"]).filter(differs);
     let was = was.map(|name| (name.to_owned(), table(&before, name))).collect();
     changes.push(json!(ChangeEntry { change, was, reset }));
     text.insert("changes".to_owned(), Value::Array(changes));
@@ -264,7 +270,9 @@ impl Semantics {
     #[must_use]
     pub fn rebased(&self, topic: &str) -> Option<Self> {
         let mut tables = self.tables();
-        topic.clone_into(&mut tables.input.topic);
+        if !self.has_several_topics {
+            topic.clone_into(&mut tables.input.topic);
+        }
         let settings = tables.compile().ok()?.with_rules(self.rules.clone())?;
         if self.changes == 0 { Some(settings) } else { Summary::of(self)?.apply(settings) }
     }

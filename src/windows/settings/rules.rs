@@ -134,7 +134,15 @@ impl Semantics {
             2 => {
                 let tables = self.tables();
                 let of_counters = tables.output.increase.iter().flat_map(|increase| increase.extensions());
-                tables.input.mapping_extensions().into_iter().chain(of_counters).map(str::to_owned).collect()
+                let alarms = (!tables.alarm.is_empty()).then_some("alarm");
+                tables
+                    .input
+                    .mapping_extensions()
+                    .into_iter()
+                    .chain(of_counters)
+                    .chain(alarms)
+                    .map(str::to_owned)
+                    .collect()
             }
             _ => Vec::new(),
         };
@@ -207,7 +215,9 @@ impl Semantics {
 
     /// Stores `rules`, and updates the hash and the serialized form to match. Only for settings without a change history.
     pub(super) fn record_rules(&mut self, rules: Rules) {
-        self.hash = self.settings_hash;
+        // Partitions must not take each other's settings for their own.
+        let own = |source| xxh3_64_with_seed(json!(source).to_string().as_bytes(), self.settings_hash);
+        self.hash = self.source.as_ref().map_or(self.settings_hash, own);
         self.input.rules.time.always_earlier = rules.version == 1;
         self.input.rules.limits_repetition = rules.version > 1;
         if rules == Rules::default() && self.rules == rules {
@@ -216,7 +226,7 @@ impl Semantics {
         let mut text: Value = self.settings_json();
         if rules != Rules::default() {
             let canonical = json!([rules.version, rules.tzdb, rules.zones]).to_string();
-            self.hash = xxh3_64_with_seed(canonical.as_bytes(), self.settings_hash);
+            self.hash = xxh3_64_with_seed(canonical.as_bytes(), self.hash);
             text["rules"] = json!(rules);
         }
         (self.serialized, self.rules) = (text.to_string(), rules);

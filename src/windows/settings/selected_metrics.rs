@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Semantics, ValueSection};
+use super::Semantics;
 
 /// The number of metric names that a warning lists.
 const LISTED_MAX: usize = 10;
@@ -11,15 +11,17 @@ impl Semantics {
     /// The names of all metrics, or `None` if names can come from the data.
     #[must_use]
     pub fn configured_metrics(&self) -> Option<BTreeSet<String>> {
-        let input = self.tables().input;
-        let values = input.values();
-        if values.is_empty() { None } else { values.iter().map(ValueSection::fixed_name).collect() }
+        self.tables().input.fixed_metrics()
     }
 
     /// One warning for each name in a `metrics` setting that is not among `metrics`.
     #[must_use]
     pub fn metric_warnings(&self, metrics: &BTreeSet<String>) -> Vec<String> {
         let (tables, mut warnings) = (self.settings_json(), Vec::new());
+        if self.has_several_topics {
+            // Another topic may have the metric.
+            return warnings;
+        }
         let listed: Vec<_> = metrics.iter().take(LISTED_MAX).collect();
         let more = if metrics.len() > LISTED_MAX { " and more" } else { "" };
         for (aggregate, table) in tables["output"].as_object().into_iter().flatten() {
@@ -28,6 +30,15 @@ impl Semantics {
                 format!(
                     "output.{aggregate}.metrics: {name:?} matches no metric, so it adds {aggregate} to no window. The metrics are \
                      {listed:?}{more}. Repair: correct the name"
+                )
+            }));
+        }
+        for alarm in self.tables().alarm {
+            let (rule, names) = (&alarm.name, alarm.metrics.iter().flatten());
+            warnings.extend(names.filter(|name| !metrics.contains(*name)).map(|name| {
+                format!(
+                    "alarm.{rule}.metrics: {name:?} matches no metric, so it raises no alarm. The metrics are {listed:?}{more}. \
+                     Repair: correct the name"
                 )
             }));
         }

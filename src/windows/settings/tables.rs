@@ -1,10 +1,14 @@
 //! Serializes settings without their defaults, for commits to record, and compares settings key by key.
 
+use hotspare_types::InputPartition;
 use hotspare_types::units::Timespan;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{InputSection, InputStart, OutputSection, Semantics, SemanticsError, WindowsSection};
+use super::{AlarmSection, InputSection, InputStart, OutputSection, Semantics, SemanticsError, WindowsSection};
+
+/// The names of the tables that determine results.
+pub(super) const TABLES: [&str; 4] = ["input", "window", "output", "alarm"];
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -12,6 +16,11 @@ pub(super) struct Tables {
     pub(super) input: InputSection,
     pub(super) window: WindowsSection,
     pub(super) output: OutputSection,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) alarm: Vec<AlarmSection>,
+    /// With several topics: what the partition with these settings reads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) source: Option<InputPartition>,
 }
 
 /// A setting that differs between two configurations.
@@ -25,10 +34,10 @@ pub struct Difference {
     pub other: Option<String>,
 }
 
-pub(super) fn write(input: &InputSection, window: &WindowsSection, output: &OutputSection) -> String {
-    // `input.start` matters only for a cluster's first start, so it is not recorded.
-    let input = InputSection { start: InputStart::Earliest, ..input.clone() };
-    let tables = Tables { input, window: window.clone(), output: output.clone() };
+pub(super) fn write(tables: &Tables) -> String {
+    // These keys do not affect the results of a partition that has started, so they are not recorded.
+    let input = InputSection { start: InputStart::Earliest, adopt_automatically: false, ..tables.input.clone() };
+    let tables = Tables { input, ..tables.clone() };
     let written = [&tables, &Tables::default()].map(|tables| serde_json::to_value(tables).unwrap_or_default());
     let [mut tables, defaults] = written;
     normalize_durations(&mut tables);
@@ -71,12 +80,12 @@ fn without_defaults(value: Value, default: &Value) -> Value {
 
 impl Tables {
     pub(super) fn compile(&self) -> Result<Semantics, Vec<SemanticsError>> {
-        Semantics::compile(&self.input, &self.window, &self.output)
+        super::compile::compile(self)
     }
 
     /// Lists the differing settings by key. The list is empty only if the tables are equal.
     pub(super) fn differences(&self, other: &Self) -> Vec<Difference> {
-        let (mut one, mut found) = (self.clone(), Vec::new());
+        let (mut one, mut found) = (Self { source: other.source.clone(), ..self.clone() }, Vec::new());
         // A single [window] may be unnamed, and gets a name when a second definition is added.
         if let ([only], [first, ..]) = (one.window.0.as_mut_slice(), other.window.0.as_slice())
             && only.name.is_none()
@@ -87,19 +96,20 @@ impl Tables {
             found.push(Difference { key: "window.name".to_owned(), one: None, other: named });
         }
         compare(String::new(), Some(&one.by_name()), Some(&other.by_name()), &mut found);
-        if found.is_empty() && self != other {
+        if found.is_empty() && one != *other {
             let order = |tables: &Self| serde_json::to_string(tables).ok();
             found.push(Difference { key: "order".to_owned(), one: order(self), other: order(other) });
         }
         found
     }
 
-    /// Converts the settings to JSON, with `[[window]]` and `[[input.value]]` tables keyed by name instead of position.
+    /// Converts the settings to JSON, with `[[window]]`, `[[input.value]]` and `[[alarm]]` tables keyed by name instead of position.
     fn by_name(&self) -> Value {
         let mut tables = serde_json::to_value(self).unwrap_or_default();
         if self.window.0.iter().all(|window| window.name.is_some()) {
             tables["window"] = keyed_by_name(&self.window.0, |window| window.name.as_deref().unwrap_or_default());
         }
+        tables["alarm"] = keyed_by_name(&self.alarm, |alarm| &alarm.name);
         let values = &self.input.value;
         if !values.is_empty() && values.iter().all(|value| !value.name.is_empty()) {
             tables["input"]["value"] = keyed_by_name(values, |value| &value.name);
@@ -127,17 +137,17 @@ impl Semantics {
         &self.serialized
     }
 
-    /// Returns only the `input`, `window` and `output` settings, in the form that [`Semantics::from_json`] accepts.
+    /// Returns only the settings, in the form that [`Semantics::from_json`] accepts.
     #[must_use]
     pub fn settings_json(&self) -> Value {
         let mut text: Map<String, Value> = serde_json::from_str(&self.serialized).unwrap_or_default();
-        text.retain(|name, _| ["input", "window", "output"].contains(&name.as_str()));
+        text.retain(|name, _| TABLES.contains(&name.as_str()) || name == "source");
         Value::Object(text)
     }
 
-    /// The `[input]`, `[window]` and `[output]` tables, in the form that [`Semantics::from_toml`] accepts.
+    /// The settings, in the form that [`Semantics::from_toml`] accepts.
     pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
-        toml::to_string(&self.tables())
+        toml::to_string(&Tables { source: None, ..self.tables() })
     }
 
     pub(super) fn tables(&self) -> Tables {
@@ -147,7 +157,7 @@ impl Semantics {
     /// Like [`Semantics::from_toml`], but also reads the schema files that the text of this file names.
     pub fn from_toml_file(text: &str, file: Option<&std::path::Path>) -> Result<Self, Vec<SemanticsError>> {
         let parsed = text.parse().and_then(|mut table: toml::Table| {
-            table.retain(|name, _| ["input", "window", "output"].contains(&name));
+            table.retain(|name, _| TABLES.contains(&name));
             table.try_into::<Tables>()
         });
         // `from_toml` reports the error with its position.
@@ -156,7 +166,7 @@ impl Semantics {
         tables.compile()
     }
 
-    /// Compiles a JSON object with the members `input`, `window` and `output`. Errors are as for
+    /// Compiles a JSON object with the members `input`, `window`, `output` and `alarm`. Errors are as for
     /// [`Semantics::from_toml`].
     pub fn from_json(tables: Value) -> Result<Self, Vec<SemanticsError>> {
         let error = |error: serde_json::Error| vec![SemanticsError { key: String::new(), message: error.to_string() }];

@@ -11,6 +11,7 @@ use super::part::Part;
 use super::series::Series;
 use super::value::Value;
 use crate::aggregates::Bounds;
+use crate::alarms::ClosedWindow;
 use crate::changelog::Counters;
 use crate::settings::Semantics;
 use crate::window::{Content, WindowView};
@@ -154,6 +155,9 @@ impl Series {
             WindowView { totals: totals.as_ref(), is_final: true, ..self.view(definition, partition, window, content) };
         open.emit(self.device(), |text| definition.semantics.output().format.write(text, &view));
         counters.windows_final += 1;
+        if !definition.semantics.alarms().is_empty() {
+            open.closed_windows.extend(ClosedWindow::judge(definition.semantics.alarms(), definition.index, &view));
+        }
         if self.has_entry {
             self.metadata.close(definition.index, window.end_ms, last);
         }

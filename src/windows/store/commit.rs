@@ -10,7 +10,7 @@ use super::Batch;
 use super::engine::Engine;
 use super::open_batch::StagedSeries;
 use super::value::entry_key;
-use crate::changelog::{EntryKey, Progress, VERSION, log_time_value};
+use crate::changelog::{EntryKey, Fact, Progress, VERSION, log_time_value, write_subject};
 use crate::settings::{Emit, Semantics};
 
 /// Writes changed entries and their undo records, and updates the digest and the entry count.
@@ -81,6 +81,17 @@ impl Engine {
                 );
             }
         }
+        let mut encoded = [Vec::new(), Vec::new()];
+        for (names, subjects) in self.alarms.subjects.changes() {
+            for (bytes, subject) in encoded.iter_mut().zip(subjects) {
+                bytes.clear();
+                subject.into_iter().for_each(|subject| write_subject(bytes, subject));
+            }
+            let [old, current] = encoded.each_ref().map(|bytes| Some(&bytes[..]).filter(|bytes| !bytes.is_empty()));
+            if old != current {
+                writer.change(&EntryKey::Subject(names), old, current);
+            }
+        }
         for (fact, old) in &self.open.facts {
             writer.change_time(&EntryKey::Fact(*fact), *old, self.facts.get(*fact));
         }
@@ -129,6 +140,7 @@ impl Engine {
         if semantics.emit() != Emit::Final {
             self.emit_changes(semantics, outputs);
         }
+        Arc::make_mut(&mut written.alarms).copy_from(&self.open.alarms);
         self.open.written = written.clone();
         Batch { buffers: written, dead_letters: self.open.dead_letters.clone(), progress }
     }
@@ -150,6 +162,7 @@ impl Engine {
 
     fn commit_staged(&mut self, staged: StagedSeries, digest: u128, entries: u64) {
         self.schemas.commit();
+        self.alarms.subjects.commit();
         for (id, identity, _) in self.open.identities.drain(..) {
             let since_ms = self.identities.since_ms(id, &identity);
             self.identities.finalize(id, identity, since_ms);
@@ -174,7 +187,10 @@ impl Engine {
         }
         for (fact, old) in std::mem::take(&mut self.open.facts) {
             self.facts.replace(fact, old);
+            self.alarms.has_late_timers |= matches!(fact, Fact::Outage(..));
         }
+        self.alarms.subjects.undo(|id| self.alarms.timers.schedule_now(id));
+        self.alarms.changing = None;
         self.set_back_slot = 0;
         if self.state.has_series_entries() {
             for series in self.state.touched() {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use hotspare_types::batch::BatchSize;
 use hotspare_types::{PartitionId, invariants};
 
+use super::alarm_state::AlarmState;
 use super::allocator::Backing;
 use super::dead_letter::DeadLetterBuilder;
 use super::fact_table::Facts;
@@ -37,6 +38,7 @@ pub(super) struct Engine {
     pub(super) schemas: SchemaTable,
     pub(super) identities: Identities,
     pub(super) timers: Timers,
+    pub(super) alarms: AlarmState,
     pub(super) totals: Totals,
     pub(super) committed: Totals,
     pub(super) digest: u128,
@@ -81,6 +83,7 @@ impl Engine {
             schemas: SchemaTable::default(),
             identities: Identities::default(),
             timers: Timers::default(),
+            alarms: AlarmState::new(),
             totals: Totals::default(),
             committed: Totals::default(),
             digest: 0,
@@ -103,6 +106,7 @@ impl Engine {
         self.state.unload_all();
         self.state.set_series_since(semantics.series_since_ms());
         self.reschedule_all(semantics);
+        self.alarms.has_late_timers = true;
     }
 
     /// Raises `newest_ms` to an event time found in the changelog.
@@ -111,8 +115,8 @@ impl Engine {
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        let facts = self.facts.bytes();
-        let bytes = self.state.bytes() + self.identities.bytes() + self.timers.bytes() + self.schemas.bytes() + facts;
+        let others = self.facts.bytes() + self.alarms.subjects.bytes() + self.alarms.timers.bytes();
+        let bytes = self.state.bytes() + self.identities.bytes() + self.timers.bytes() + self.schemas.bytes() + others;
         u64::try_from(bytes).unwrap_or(u64::MAX)
     }
 
@@ -160,7 +164,8 @@ impl Engine {
     ) {
         self.totals.counters.records += 1;
         let Some(dead_letter) = dead_letter else { return };
-        let letter = dead_letter.into_letter(semantics.topic(), self.partition, record);
+        let partition = semantics.source().map_or(self.partition, |source| PartitionId(source.partition));
+        let letter = dead_letter.into_letter(semantics.topic(), partition, record);
         self.totals.counters.dead_letters += 1;
         self.open.bytes += letter.bytes();
         self.open.dead_letters.push(Arc::new(letter));

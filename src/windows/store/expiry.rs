@@ -48,7 +48,8 @@ pub(super) fn deadlines(
         .retention_ms()
         .filter(|_| is_known)
         .map(|wait_ms| (active_ms.max(series.newest_end_ms(semantics)).saturating_add(wait_ms), ExpiryAction::Forget));
-    close.chain(announce).chain(forget)
+    let retire = (semantics.is_retired() && is_known).then_some((i64::MIN, ExpiryAction::Forget));
+    close.chain(announce).chain(forget).chain(retire)
 }
 
 impl Engine {

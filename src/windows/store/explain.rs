@@ -58,7 +58,7 @@ impl AppliedCandidate<'_> {
         if let Some(hint) = self.candidate.hint(self.semantics.input(), self.value) {
             text += &format!(" ({hint})");
         }
-        text
+        self.engine.alarms.diagnostics.notes.iter().flatten().fold(text, |text, note| format!("{text}; {note}"))
     }
 
     /// Describes a window that refused the reading because log time had closed it, although the reading had arrived by

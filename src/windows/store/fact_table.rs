@@ -11,6 +11,7 @@ use crate::changelog::{Fact, Timestamps};
 pub(super) struct Facts {
     log_times: BTreeMap<Offset, i64>,
     arrivals: BTreeMap<Offset, i64>,
+    outages: BTreeMap<(i64, Offset), i64>,
     single: BTreeMap<Fact, i64>,
 }
 
@@ -27,6 +28,7 @@ impl Facts {
         match fact {
             Fact::LogTime(offset) => self.log_times.get(&offset),
             Fact::Arrival(offset) => self.arrivals.get(&offset),
+            Fact::Outage(from_ms, offset) => self.outages.get(&(from_ms, offset)),
             single => self.single.get(&single),
         }
         .copied()
@@ -37,6 +39,7 @@ impl Facts {
         match fact {
             Fact::LogTime(offset) => replace(&mut self.log_times, offset, value),
             Fact::Arrival(offset) => replace(&mut self.arrivals, offset, value),
+            Fact::Outage(from_ms, offset) => replace(&mut self.outages, (from_ms, offset), value),
             single => replace(&mut self.single, single, value),
         }
     }
@@ -44,7 +47,13 @@ impl Facts {
     pub(super) fn iter(&self) -> impl Iterator<Item = (Fact, i64)> {
         let log_times = self.log_times.iter().map(|(offset, value)| (Fact::LogTime(*offset), *value));
         let arrivals = self.arrivals.iter().map(|(offset, value)| (Fact::Arrival(*offset), *value));
-        log_times.chain(arrivals).chain(self.single.iter().map(|(fact, value)| (*fact, *value)))
+        let outages = self.outages.iter().map(|((from_ms, offset), to_ms)| (Fact::Outage(*from_ms, *offset), *to_ms));
+        log_times.chain(arrivals).chain(outages).chain(self.single.iter().map(|(fact, value)| (*fact, *value)))
+    }
+
+    /// The start and the end of each outage, in order.
+    pub(super) fn outages(&self) -> impl Iterator<Item = (i64, i64)> + Clone {
+        self.outages.iter().map(|((from_ms, _), to_ms)| (*from_ms, *to_ms))
     }
 
     /// The approximate memory use.

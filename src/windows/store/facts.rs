@@ -11,7 +11,7 @@ use crate::changelog::{Fact, Timestamps};
 use crate::settings::{Emit, Semantics};
 
 /// How long facts with an offset stay in the state. `verify` and `recompute` need them to replay the input.
-const FACTS_KEPT_MS: i64 = 7 * 86_400_000;
+pub(super) const FACTS_KEPT_MS: i64 = 7 * 86_400_000;
 /// A producer's timestamp that is at most this far behind the time of reading serves as the arrival time.
 const ARRIVAL_TOLERANCE_MS: i64 = 1_000;
 /// Log time can lag by nearly this much without a backlog.
@@ -22,6 +22,7 @@ impl Engine {
     pub(super) fn change_fact(&mut self, fact: Fact, value: Option<i64>) {
         self.open.prepared = None;
         let old = self.facts.replace(fact, value);
+        self.alarms.has_late_timers |= matches!(fact, Fact::Outage(..)) && old.is_some();
         if let Entry::Vacant(first_change) = self.open.facts.entry(fact) {
             first_change.insert(old);
             self.open.count_entry(0);
@@ -146,7 +147,7 @@ impl Store {
         let is_coarse = facts.producer_arrival_ms().is_some() && semantics.emit() != Emit::OnTime;
         Clock {
             log_time_ms: self.log_time_ms(),
-            is_used: semantics.uses_log_time(),
+            is_used: semantics.uses_log_time() || !self.engine.alarms.subjects.is_unused(),
             is_real_time: facts.last_arrival().is_some(),
             step_ms: if is_coarse { semantics.time_step_ms() } else { Semantics::TIME_STEP_MIN_MS },
             tolerance_ms: facts.producer_arrival_ms().map_or(0, |_| ARRIVAL_TOLERANCE_MS),

@@ -20,7 +20,7 @@ impl Engine {
     }
 
     fn entry_count(&self) -> u64 {
-        self.state.entries.saturating_add_signed(self.open.growth) + self.identities.len()
+        self.state.entries.saturating_add_signed(self.open.growth) + self.identities.len() + self.alarms.subjects.len()
     }
 
     /// The number of entries from which known series can be rejected, if the state has reached it.

@@ -1,4 +1,4 @@
-//! Advances log time, and fires the timers of series and deduplication keys in order. SEMANTICS 7.
+//! Advances log time, and fires the timers of series, deduplication keys and alarms in order. SEMANTICS 7.
 
 use std::cmp::Reverse;
 
@@ -7,6 +7,8 @@ use hotspare_types::Offset;
 use super::engine::Engine;
 use super::expiry::{ExpiryAction, deadlines};
 use super::ids::SeriesId;
+use super::subjects::SubjectId;
+use crate::alarms::Deadline;
 use crate::changelog::Fact;
 use crate::settings::Semantics;
 
@@ -18,6 +20,7 @@ enum Expiry {
     /// The oldest deduplication key.
     Identity,
     Series(SeriesId, ExpiryAction, i64),
+    Subject(SubjectId, Deadline),
 }
 
 impl Engine {
@@ -58,18 +61,24 @@ impl Engine {
     /// next one and returns `false`. The limit `actions_max` does not affect the final results.
     #[inline(always)]
     pub(super) fn raise_log_time(&mut self, semantics: &Semantics, log_time_ms: i64, actions_max: usize) -> bool {
-        if !self.state.has_series_entries() {
+        if !self.state.has_series_entries() && self.alarms.subjects.is_unused() && semantics.alarms().is_empty() {
             if log_time_ms > self.totals.log_time_ms {
                 (self.totals.log_time_ms, self.open.prepared) = (log_time_ms, None);
             }
             return true;
         }
-        if !self.continue_set_back(semantics, actions_max) {
+        if !self.continue_change(semantics, actions_max) {
             return false;
         }
         // Finish the expiries of the last fact first, so that no record sees half of them.
         let log_time_ms = self.facts.last_log_time_ms().map_or(log_time_ms, |fact_ms| log_time_ms.max(fact_ms));
         log_time_ms <= self.totals.log_time_ms || self.expire_until(semantics, log_time_ms, actions_max).0
+    }
+
+    /// Continues what the last change of settings has begun. Returns false if more remains.
+    #[inline(always)]
+    fn continue_change(&mut self, semantics: &Semantics, actions_max: usize) -> bool {
+        self.continue_set_back(semantics, actions_max) && self.continue_subject_change(semantics, actions_max)
     }
 
     /// Returns whether log time has reached `log_time_ms`, and the time of the last expiry.
@@ -87,7 +96,9 @@ impl Engine {
                 Expiry::Series(id, action, due_ms) => {
                     self.touch_series(id, semantics);
                     self.expire(id, semantics, action, due_ms);
+                    self.alarm_windows(semantics, due_ms);
                 }
+                Expiry::Subject(id, deadline) => self.pass_deadline(semantics, id, deadline, due_ms),
             }
             actions += (self.totals.counters.windows_final - windows_before).max(1);
             last_ms = due_ms;
@@ -105,15 +116,17 @@ impl Engine {
         log_time_ms: i64,
         actions_max: usize,
     ) -> bool {
-        if !self.continue_set_back(semantics, actions_max) {
+        if !self.continue_change(semantics, actions_max) {
             return false;
         }
         if log_time_ms <= self.totals.log_time_ms {
             return true;
         }
+        let next_ms = self.totals.log_time_ms + 1;
         let (is_done, last_ms) = self.expire_until(semantics, log_time_ms, actions_max);
-        // If only some expiries of one millisecond have run, the fact is ahead of log time until the others have.
-        self.change_fact(Fact::LogTime(before), Some(self.totals.log_time_ms.max(last_ms)));
+        // If only some expiries of one millisecond have run, the fact is ahead of log time until the others have. Those that were
+        // overdue belong to the next millisecond.
+        self.change_fact(Fact::LogTime(before), Some(self.totals.log_time_ms.max(last_ms).max(next_ms)));
         is_done
     }
 
@@ -124,11 +137,13 @@ impl Engine {
         self.is_mid_change()
             || keep_ms.is_some_and(|keep_ms| step_ms > (keep_ms / STEPS_PER_KEEP).max(1))
             || self.next_of_series(semantics, log_time_ms).is_some()
+            || self.next_of_subjects(semantics, log_time_ms).is_some()
     }
 
     /// Whether the state holds only a part of the effects of the last log-time fact or set-back.
     pub(super) fn is_mid_change(&self) -> bool {
-        self.facts.last_log_time_ms() > Some(self.totals.log_time_ms) || self.facts.get(Fact::SetBack).is_some()
+        self.facts.last_log_time_ms() > Some(self.totals.log_time_ms)
+            || [Fact::SetBack, Fact::SubjectsChanging].into_iter().any(|fact| self.facts.get(fact).is_some())
     }
 
     /// Returns the first expiry that is due at `until_ms`, with its time.
@@ -136,10 +151,16 @@ impl Engine {
         let oldest = self.timers.identities.peek().zip(semantics.dedup_keep_ms());
         let floor_ms = self.facts.get(Fact::IdentitiesSince).unwrap_or(i64::MIN);
         let due_ms = oldest.and_then(|(Reverse((since_ms, ..)), keep_ms)| floor_ms.max(*since_ms).checked_add(keep_ms));
-        match due_ms.filter(|due_ms| *due_ms <= until_ms) {
+        let next = match due_ms.filter(|due_ms| *due_ms <= until_ms) {
             Some(due_ms) => self.next_of_series(semantics, due_ms - 1).or(Some((due_ms, Expiry::Identity))),
             None => self.next_of_series(semantics, until_ms),
+        };
+        if self.alarms.subjects.is_unused() {
+            return next;
         }
+        let until_ms = next.as_ref().map_or(until_ms, |(due_ms, _)| due_ms.saturating_sub(1));
+        let earlier = self.next_of_subjects(semantics, until_ms);
+        earlier.map(|(due_ms, id, deadline)| (due_ms, Expiry::Subject(id, deadline))).or(next)
     }
 
     /// Returns the first expiry of a series by time, device, metric and action. Postpones the timers that fire too early.

@@ -1,6 +1,6 @@
 //! Tracks the changes since the last commit.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use hotspare_types::batch::{BatchBuffers, Records};
 
 use super::DeadLetter;
 use super::ids::{EntryId, SeriesId};
+use crate::alarms::ClosedWindow;
 use crate::changelog::{Fact, Progress};
 use hotspare_readings::Identity;
 
@@ -36,6 +37,10 @@ pub(super) struct OpenBatch {
     /// The windows of each series and window definition that get a non-final output.
     pub(super) revised: BTreeMap<(SeriesId, u8), RevisedWindows>,
     pub(super) outputs: Records,
+    /// The events of alarms.
+    pub(super) alarms: Records,
+    /// The windows that have just closed, and that their alarms have yet to see.
+    pub(super) closed_windows: VecDeque<ClosedWindow>,
     pub(super) dead_letters: Vec<Arc<DeadLetter>>,
     pub(super) records: u64,
     pub(super) bytes: usize,
@@ -63,7 +68,14 @@ impl OpenBatch {
 
     /// The memory of the buffers that batches reuse.
     pub(super) fn buffer_bytes(&self) -> usize {
-        let records = [&self.outputs, &self.undo_log, &*self.written.entries, &*self.written.outputs];
+        let records = [
+            &self.outputs,
+            &self.undo_log,
+            &*self.written.entries,
+            &*self.written.outputs,
+            &self.alarms,
+            &*self.written.alarms,
+        ];
         let identities = self.identities.capacity() * size_of::<(SeriesId, Identity, Option<i64>)>();
         records.into_iter().map(Records::allocated_bytes).sum::<usize>() + self.spare.allocated_bytes() + identities
     }
@@ -83,6 +95,8 @@ impl OpenBatch {
         self.has_clock_changes = false;
         self.revised.clear();
         self.outputs.clear();
+        self.alarms.clear();
+        self.closed_windows.clear();
         self.dead_letters.clear();
         (self.entries, self.records, self.bytes, self.prepared) = (0, 0, 0, None);
     }

@@ -1,4 +1,4 @@
-//! Queries for the open windows at the last commit. The partition thread only copies bytes, and the caller decodes and
+//! Queries for the open windows and alarms at the last commit. The partition thread only copies bytes, and the caller decodes and
 //! renders them.
 
 use std::sync::Arc;
@@ -13,9 +13,18 @@ use crate::settings::Semantics;
 use crate::window::{Content, OutputFormat, WindowView};
 use hotspare_readings::text::as_string;
 
-/// Selects open windows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum QueryKind {
+    #[default]
+    Windows,
+    /// The alarms of this rule, or of all.
+    Alarms(Option<String>),
+}
+
+/// Selects open windows or alarms.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query {
+    pub kind: QueryKind,
     /// `None` matches all devices.
     pub device: Option<String>,
     /// `None` matches all metrics.
@@ -41,6 +50,8 @@ pub struct QueryPage {
     semantics: Arc<Semantics>,
     partition: PartitionId,
     series: Vec<Series>,
+    /// The `raised` events of open alarms.
+    pub alarms: Vec<String>,
     /// The cursor of the next page, if there may be one.
     pub next: Option<Cursor>,
 }
@@ -125,10 +136,31 @@ impl Store {
             return Err(StaleCursor);
         }
         let begin = query.from.map_or(0, |from| from.series);
-        let found = self.engine.state.find_open(query, begin, &self.semantics);
+        let found = match &query.kind {
+            QueryKind::Windows => self.engine.state.find_open(query, begin, &self.semantics),
+            QueryKind::Alarms(rule) => self.find_alarms(query, rule.as_deref(), begin),
+        };
         let next = found.next.map(|series| Cursor { state, series });
         let semantics = Arc::clone(&self.semantics);
-        Ok(QueryPage { semantics, partition: self.partition(), series: found.series, next })
+        Ok(QueryPage { semantics, partition: self.partition(), series: found.series, alarms: found.alarms, next })
+    }
+
+    fn find_alarms(&self, query: &Query, rule: Option<&str>, begin: u32) -> ScanResult {
+        let mut found = ScanResult::default();
+        let is_wanted = |wanted: Option<&str>, name: Option<&str>| wanted.is_none() || wanted == name;
+        for (id, key, subject) in self.engine.alarms.subjects.with_open_alarms(SeriesId(begin)) {
+            if found.alarms.len() >= query.windows_max {
+                found.next = Some(id.0);
+                break;
+            }
+            if is_wanted(query.device.as_deref(), Some(key.device)) && is_wanted(query.metric.as_deref(), key.metric) {
+                let events = subject.alarms.iter().filter_map(|alarm| subject.event(key, alarm));
+                let events = events.filter(|event| is_wanted(rule, Some(event.rule)));
+                let (partition, alarms) = (self.partition(), self.semantics.alarms());
+                found.alarms.extend(events.map(|event| as_string(|text| event.write(text, partition, alarms))));
+            }
+        }
+        found
     }
 }
 
@@ -140,6 +172,7 @@ pub struct StaleCursor;
 #[derive(Debug, Default)]
 struct ScanResult {
     series: Vec<Series>,
+    alarms: Vec<String>,
     next: Option<u32>,
 }
 

@@ -69,6 +69,7 @@ impl Store {
         between: impl FnMut(&mut Self) -> Result<(), E>,
     ) -> Result<(), E> {
         self.engine.explained_steps = Some(Vec::new());
+        self.engine.alarms.diagnostics.notes.get_or_insert_default();
         let result = self.watch_steps(record, |applied| each(applied.candidate.body, applied.explain()), between);
         self.engine.explained_steps = None;
         result
@@ -109,6 +110,7 @@ impl Store {
                 None => {
                     let outcome = engine.apply_candidate(semantics, &candidate);
                     watch(AppliedCandidate { semantics, engine, candidate: &candidate, value: record.value, outcome });
+                    engine.alarms.diagnostics.notes.iter_mut().for_each(Vec::clear);
                     outcome
                 }
             };
@@ -161,6 +163,9 @@ impl Engine {
                 *outcome
             }
         };
+        if !semantics.alarms().is_empty() {
+            self.alarm_candidate(semantics, candidate, outcome);
+        }
         self.part.count_entries(semantics.windows().len() as u64 + self.open.growth.abs_diff(growth));
         self.count(outcome);
         self.outcomes.push(outcome);
@@ -179,6 +184,7 @@ impl Engine {
             self.touch_series(id, semantics);
             self.part.revisions = unfinished.revisions;
             self.follow_watermark(id, semantics, (&unfinished.metric, unfinished.folds));
+            self.alarm_windows(semantics, self.arrival_ms());
         }
     }
 }

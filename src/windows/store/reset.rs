@@ -23,7 +23,10 @@ impl Store {
         if let Some(to_ms) = semantics.predecessor().and_then(|before| before.change.set_back_ms) {
             engine.begin_set_back(to_ms);
         }
-        let Some(reset) = semantics.predecessor().and_then(|before| before.reset.as_ref()) else { return };
+        let Some(reset) = semantics.predecessor().and_then(|before| before.reset.as_ref()) else {
+            return engine.begin_subject_change();
+        };
+        engine.reset_subjects(semantics, &reset.device, reset.to_ms);
         for id in engine.state.of_device(&reset.device, None) {
             if engine
                 .state

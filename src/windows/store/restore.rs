@@ -111,6 +111,7 @@ impl Engine {
         self.set_back_slot = 0;
         self.apply_and_schedule(semantics);
         self.prune_timers(semantics);
+        self.prune_subject_timers(semantics);
         self.flush();
     }
 }

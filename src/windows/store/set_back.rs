@@ -63,7 +63,9 @@ impl Engine {
     /// Sets log time back. The series follow in as many commits as the limits require, before log time or a record moves on.
     pub(super) fn begin_set_back(&mut self, to_ms: i64) {
         self.totals.log_time_ms = to_ms;
-        self.delete_facts(|fact, value| matches!(fact, Fact::LogTime(_)) && value > to_ms);
+        self.delete_facts(|fact, value| {
+            matches!(fact, Fact::LogTime(_) | Fact::Outage(..) | Fact::ReadableAt) && value > to_ms
+        });
         for fact in [Fact::ActiveSince, Fact::ForgottenEnd, Fact::IdentitiesSince] {
             if self.facts.get(fact) > Some(to_ms) {
                 self.change_fact(fact, Some(to_ms));

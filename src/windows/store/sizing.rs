@@ -72,7 +72,8 @@ impl<'a> Trial<'a> {
                 since_ms: i64::MIN,
             };
             engine.raise_log_time(semantics, reading.time_ms, usize::MAX);
-            engine.apply_reading(semantics, &reading);
+            let outcome = engine.apply_reading(semantics, &reading);
+            engine.alarm_reading(semantics, &reading, outcome);
         }
         let batch = self.store.batch(Epoch(1), Offset(0));
         self.store.committed();
@@ -82,7 +83,10 @@ impl<'a> Trial<'a> {
     fn size(&self) -> SeriesCost {
         let (engine, mut checkpoint_bytes) = (&self.store.engine, 0);
         self.store.for_each_entry(|key, value| checkpoint_bytes += key.len() + value.len() + 2);
-        let mut memory_bytes = SERIES_OVERHEAD + engine.identities.bytes() + engine.timers.bytes();
+        let mut memory_bytes = SERIES_OVERHEAD
+            + engine.identities.bytes()
+            + engine.timers.bytes()
+            + engine.alarms.subjects.content_bytes();
         engine.state.for_each_series(self.store.semantics.windows(), |series| {
             memory_bytes += series.stored.cell.len() + series.stored.page_bytes();
         });

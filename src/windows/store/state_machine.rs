@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use hotspare_types::state_machine::{
-    Arrival, Clock, DeviceReset, MachineSettings, SettingsChange, SettingsPlan, SettingsRequest, StateMachine, Summary,
+    AlarmCount, Arrival, Clock, DeviceReset, MachineSettings, SettingsChange, SettingsPlan, SettingsRequest,
+    StateMachine, Summary,
 };
-use hotspare_types::{Epoch, Offset, PartitionId, WallTime};
+use hotspare_types::{Epoch, InputPartition, Offset, PartitionId, WallTime};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{Backing, Batch, BatchSize, RestoreOutcome, Store};
@@ -83,6 +84,18 @@ impl StateMachine for Store {
         !is_quiet || self.semantics.emit() == crate::settings::Emit::Changes
     }
 
+    fn uses_alarms(&self) -> bool {
+        self.semantics.has_alarms() || !self.engine.alarms.subjects.is_unused()
+    }
+
+    fn has_alarm_events(&self) -> bool {
+        !self.engine.open.alarms.is_empty()
+    }
+
+    fn alarm_counts(&self) -> Vec<AlarmCount> {
+        self.alarm_counts()
+    }
+
     fn seal(&mut self, epoch: Epoch, next_input: Offset) -> Batch {
         let batch = self.build_batch(epoch, next_input, true);
         self.committed();
@@ -118,9 +131,12 @@ impl StateMachine for Store {
         now_ms: i64,
     ) -> SettingsPlan<Semantics> {
         let wanted = serde_json::from_str(&request.settings).ok().and_then(|tables| Semantics::from_json(tables).ok());
-        let wanted = wanted.ok_or("the active cannot read these settings: its version differs from the client's")?;
+        let wanted = wanted
+            .ok_or("the active cannot read these settings: its version differs from the client's")
+            .map(Arc::new)?;
         let current = self.semantics();
         let describe = |settings: &Semantics| match settings.predecessor() {
+            Some(before) if settings.is_retired() => format!("retired at input offset {}", before.change.offset),
             Some(before) => {
                 let is_new = |switch_ms: &i64| *switch_ms > before.change.newest_ms;
                 let switch_ms = settings.earlier_mappings().last().map(|(switch_ms, _)| *switch_ms).filter(is_new);
@@ -136,11 +152,13 @@ impl StateMachine for Store {
         if request.expected_hash.as_ref().is_some_and(|hash| *hash != format!("{:016x}", current.settings_hash())) {
             return Err("the settings were changed since they were compared: run hotspare config diff again".to_owned());
         }
+        let input = current.input_of(self.partition()).filter(|_| wanted.has_several_topics());
+        let wanted = input.map_or(Ok(Arc::clone(&wanted)), |input| wanted.for_input(&input))?;
         let next = current.changed(&wanted, self.change_for(&wanted, offset, now_ms)?);
         let next = Arc::new(next.map_err(|error| error.to_string())?);
         if next.needs_newer_program(current) && !allows_upgrade {
-            return Err("older programs cannot read this change, because it is the 101st or uses a new time zone. \
-                Repair: start all nodes with the same program, and run hotspare upgrade finalize"
+            return Err("older versions cannot read this change, because it is the 101st or uses a new time zone. \
+                Repair: start all nodes with the same version, and run hotspare upgrade finalize"
                 .to_owned());
         }
         Ok(SettingsChange { description: describe(&next), settings: Some(next) })
@@ -168,10 +186,17 @@ impl StateMachine for Store {
 
     #[inline]
     fn advance_time(&mut self, arrival: Arrival, timers_max: usize) -> bool {
-        self.note_arrival(arrival, timers_max) && self.follow_timestamp(arrival.timestamp_ms, timers_max)
+        if !self.note_arrival(arrival, timers_max) {
+            return false;
+        }
+        if arrival.is_append_time {
+            self.engine.note_readable(&self.semantics, arrival.offset, arrival.timestamp_ms);
+        }
+        self.follow_timestamp(arrival.timestamp_ms, timers_max)
     }
 
     fn tick(&mut self, next_input: Offset, log_time_ms: i64, timers_max: usize) -> bool {
+        self.engine.note_readable(&self.semantics, next_input, log_time_ms);
         !self.is_expiry_due(log_time_ms) || self.record_log_time(next_input, log_time_ms, timers_max)
     }
 
@@ -195,6 +220,10 @@ impl StateMachine for Store {
             }
             EntryKey::Series(series) => ("series".to_owned(), series.device, series.metric),
             EntryKey::Identity(series, _) => ("identity".to_owned(), series.device, series.metric),
+            EntryKey::Subject(key) => match key.metric {
+                Some(metric) => ("alarms".to_owned(), key.device, metric),
+                None => return Some(format!("alarms of device {:?}", key.device)),
+            },
             EntryKey::Fact(Fact::LogTime(before)) => {
                 return Some(format!("log-time fact before input offset {before}"));
             }
@@ -222,8 +251,35 @@ impl MachineSettings for Semantics {
     }
 
     fn decode(&self, encoded: &str, hash: u64) -> Option<Self> {
-        // Reject settings with a different input topic, because a node never switches topics.
-        Self::from_serialized(encoded).filter(|found| found.hash() == hash && found.topic() == self.topic())
+        // A cluster with one input topic never switches to another.
+        let has_topic =
+            |found: &Self| found.topic() == self.topic() || found.has_several_topics() || self.has_several_topics();
+        Self::from_serialized(encoded).filter(|found| found.hash() == hash && has_topic(found))
+    }
+
+    fn input_of(&self, partition: PartitionId) -> Option<InputPartition> {
+        if self.has_several_topics() {
+            self.source().cloned()
+        } else {
+            Some(InputPartition::new(self.topic(), partition.0))
+        }
+    }
+
+    fn for_input(self: &Arc<Self>, input: &InputPartition) -> Result<Arc<Self>, String> {
+        self.for_input(input)
+    }
+
+    fn has_several_topics(&self) -> bool {
+        self.has_several_topics()
+    }
+
+    fn is_retired_by(&self, request: &SettingsRequest) -> bool {
+        let tables: serde_json::Value = request.settings.parse().unwrap_or_default();
+        tables["input"]["retired"].as_array().is_some_and(|topics| topics.iter().any(|topic| topic == self.topic()))
+    }
+
+    fn is_retired(&self) -> bool {
+        self.is_retired()
     }
 
     fn version(self: &Arc<Self>, hash: u64) -> Option<Arc<Self>> {
@@ -240,6 +296,10 @@ impl MachineSettings for Semantics {
 
     fn differing_keys(&self, other: &Self) -> Vec<String> {
         self.differences(other).into_iter().map(|difference| difference.key).collect()
+    }
+
+    fn has_alarms(&self) -> bool {
+        !self.alarms().is_empty()
     }
 
     fn has_forgotten(&self, encoded: &str) -> bool {

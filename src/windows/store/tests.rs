@@ -1,4 +1,5 @@
 mod added;
+mod alarms;
 mod clocks;
 mod corrections;
 mod crashes;

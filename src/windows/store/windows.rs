@@ -182,10 +182,12 @@ impl Series {
         content: Content<'a>,
     ) -> WindowView<'a> {
         let SeriesKey { device, metric } = self.key();
+        let source = definition.semantics.source();
         WindowView {
             device,
             metric,
-            partition,
+            topic: source.map(|source| source.topic.as_str()),
+            partition: source.map_or(partition, |source| PartitionId(source.partition)),
             name: definition.rules.name.as_deref(),
             bounds,
             content,

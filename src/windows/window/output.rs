@@ -121,6 +121,7 @@ mod tests {
         let window = WindowView {
             device,
             metric,
+            topic: None,
             partition,
             name: None,
             bounds,

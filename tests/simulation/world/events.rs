@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_cluster::OperationKind;
+use hotspare_kafka::TopicNames;
 use hotspare_system::simulation::faults::Fault;
 use hotspare_system::simulation::{Crash, HostId};
 
@@ -67,7 +68,9 @@ impl World {
                 self.producers.send_strays(&mut self.kafka.lock(), offset_ms, records);
             }
             Fault::Topic(fault, is_on) => {
-                kafka::set_topic_fault(&mut self.kafka.lock(), &self.configs[0].topic_names(), fault, is_on);
+                let topics =
+                    TopicNames { input: self.producers.inputs.of(0).0.to_owned(), ..self.configs[0].topic_names() };
+                kafka::set_topic_fault(&mut self.kafka.lock(), &topics, fault, is_on);
             }
             // Transactional ids expire after an idle week, so never between a loss and its repair.
             Fault::IdsExpired if self.scenario.is_some() => {}
@@ -91,6 +94,11 @@ impl World {
                     None => Some(operators::other_settings(self.configs[host.0].semantics().settings_json(), number)),
                 };
                 if let Some(settings) = settings {
+                    let settings = self
+                        .producers
+                        .inputs
+                        .settings(settings.parse().expect("JSON"), self.simulation.now())
+                        .to_string();
                     self.ask(host, OperationKind::Configure { settings, before: None });
                 }
             }
@@ -117,6 +125,14 @@ impl World {
             let answer = cluster.submit(operators::request(kind), Some(operators::token_hash())).await;
             tracing::info!(?answer, "answered");
         });
+    }
+
+    /// Adopts new input partitions, or retires a topic.
+    pub(super) fn change_inputs(&self) {
+        let next = |host| Some((host, self.producers.inputs.next_operation(&self.seen(host)?, self.simulation.now())?));
+        if let Some((host, kind)) = self.shape.hosts().find_map(next) {
+            self.ask(host, kind);
+        }
     }
 
     /// Ends pauses and drains, and rejoins removed nodes.

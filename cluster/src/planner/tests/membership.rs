@@ -97,7 +97,7 @@ fn a_removal_that_would_break_the_quorum_or_takes_a_node_in_use_is_refused_with_
     kill(&mut world, 3);
     world.nodes.get_mut(&NodeId(2)).unwrap().liveness = Liveness::Suspect;
     let quorum = remove(&mut world, 3).unwrap_err();
-    assert!(quorum.contains("1 of 2 voters would live, a quorum is 2"), "{quorum}");
+    assert!(quorum.contains("1 of 2 voters would be live, and a quorum needs 2"), "{quorum}");
     let unsure = remove(&mut world, 2).unwrap_err();
     assert!(unsure.contains("not certain") && unsure.contains("5 ms ago"), "{unsure}");
     world.nodes.get_mut(&NodeId(2)).unwrap().liveness = Liveness::Live;

@@ -91,8 +91,8 @@ fn a_refusal_names_every_candidate_with_reason_and_numbers() {
         ("draining", "by alice: \"kernel\"", drain),
         ("stopping", "shutting down", |w, id| w.nodes.get_mut(&NodeId(id)).unwrap().report.stopping = true),
         ("nofailover", "node.nofailover", |w, id| w.nodes.get_mut(&NodeId(id)).unwrap().nofailover = true),
-        ("version_too_old", "version 0.1.0, the active has 0.3.0", |w, id| {
-            w.nodes.values_mut().for_each(|node| node.version = "0.3.0".into());
+        ("version_too_old", "version 0.1.0, the active has 0.4.0", |w, id| {
+            w.nodes.values_mut().for_each(|node| node.version = "0.4.0".into());
             w.nodes.get_mut(&NodeId(id)).unwrap().version = "0.1.0".into();
         }),
         ("cold", "5000 ms behind; warm is at most 1000 ms", |w, id| w.replica(id, 0).lag_ms = 5_000),
@@ -499,7 +499,7 @@ fn only_blocked_partitions_restart_their_input() {
 fn adopted_partitions_get_an_active_and_standbys_and_the_others_stay() {
     let mut world = World::settled(3, 2, 1);
     let before = [world.entry(0).clone(), world.entry(1).clone()];
-    let adopt = |count| request(OperationKind::AdoptPartitions { count });
+    let adopt = |count| request(OperationKind::AdoptPartitions { count, inputs: Vec::new() });
     assert!(refusal(world.submit(adopt(2))).detail.contains("2 partitions already"));
     world.submit(adopt(4)).unwrap();
     world.settle();
@@ -508,6 +508,23 @@ fn adopted_partitions_get_an_active_and_standbys_and_the_others_stay() {
         let entry = world.entry(partition);
         assert!(entry.active.is_some() && entry.standbys.len() == 1 && entry.assignment().adopted, "{entry:?}");
     }
+}
+
+#[test]
+fn the_inputs_of_partitions_are_recorded_and_never_change() {
+    let mut world = World::settled(3, 2, 1);
+    let adopt = |topics: &[&str]| {
+        let inputs: Vec<_> = topics.iter().map(|topic| hotspare_types::InputPartition::new(topic, 0)).collect();
+        request(OperationKind::AdoptPartitions { count: inputs.len().try_into().unwrap(), inputs })
+    };
+    world.submit(adopt(&["a", "b"])).unwrap();
+    let unnamed = request(OperationKind::AdoptPartitions { count: 3, inputs: Vec::new() });
+    for wrong in [adopt(&["b", "a", "c"]), adopt(&["a", "b", "a"]), unnamed] {
+        assert!(refusal(world.submit(wrong)).detail.contains("in their order"));
+    }
+    world.submit(adopt(&["a", "b", "c"])).unwrap();
+    world.settle();
+    assert_eq!(world.entry(2).assignment().input.map(|input| input.to_string()).as_deref(), Some("c-0"));
 }
 
 #[test]

@@ -283,6 +283,10 @@ and no Secret, and would make other certificates each time: it makes none. */}}
 {{- if and (kindIs "map" $config.window) (has $config.window.kind (list "session" "calendar")) }}
 {{- $_ := unset $config.window "size" }}
 {{- end }}
+{{- /* Likewise the default topic, beside several topics. */}}
+{{- if and (or $config.input.topics $config.input.topic_pattern) (eq (toString $config.input.topic) "readings") }}
+{{- $_ := unset $config.input "topic" }}
+{{- end }}
 {{- range $section, $tables := $config }}
 {{- $isList := kindIs "slice" $tables }}
 {{- range $isList | ternary $tables (list $tables) }}

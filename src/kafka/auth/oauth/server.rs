@@ -105,8 +105,7 @@ fn request_token(properties: &Properties) -> Result<Token, SettingError> {
     let form = [("grant_type", "client_credentials")].into_iter();
     let form = form.chain(text(properties, "sasl.oauthbearer.scope").map(|scope| ("scope", scope)));
     let unreachable = |error: ureq::Error| {
-        let repair =
-            "check the URL and that this machine reaches it; https.ca.location names the authority of its certificate";
+        let repair = "check the URL and that this machine reaches it; for a private CA, set https.ca.location";
         invalid(format!("the token request failed: {error}"), repair)
     };
     let mut response = agent(properties, url)?
@@ -123,7 +122,7 @@ fn request_token(properties: &Properties) -> Result<Token, SettingError> {
         let reason = reason.fold(String::new(), |all, part| format!("{all}: {part}"));
         let repair = "check the URL, client.id, client.secret and scope with the administrator of the token endpoint";
         return Err(invalid(
-            format!("the endpoint returned no token, but status {}{reason}", response.status().as_u16()),
+            format!("the endpoint returned status {} instead of a token{reason}", response.status().as_u16()),
             repair,
         ));
     };

@@ -90,7 +90,7 @@ fn a_server_that_refuses_or_is_silent_is_named_without_secrets() {
     let (url, _requests) = endpoint(vec![("401 Unauthorized", refusal)]);
     let text = token(&oidc(&url)).unwrap_err().to_string();
     assert!(
-        text.contains("the endpoint returned no token, but status 401: invalid_client: no such client. Repair: "),
+        text.contains("the endpoint returned status 401 instead of a token: invalid_client: no such client. Repair: "),
         "{text}"
     );
     assert!(text.contains("/token\"") && !text.contains("hunter2"), "{text}");

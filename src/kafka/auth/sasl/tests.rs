@@ -125,7 +125,7 @@ fn missing_sasl_properties_are_named() {
             "\"sasl.mechanisms\" \"GSSAPI\": hotspare does not support this mechanism. Repair: use PLAIN, SCRAM-SHA-256",
         ),
         (of(&[("sasl.mechanism", "PLAIN")]), "\"sasl.username\": it is not set, but PLAIN needs it. Repair: set it in"),
-        (of(&[("sasl.mechanism", "OAUTHBEARER")]), "OAUTHBEARER has no source of tokens. Repair: write oidc"),
+        (of(&[("sasl.mechanism", "OAUTHBEARER")]), "OAUTHBEARER has no source of tokens. Repair: set it to oidc"),
     ] {
         let text = Login::begin(&properties).unwrap_err().to_string();
         assert!(text.starts_with("kafka property ") && text.contains(why), "{text}");

@@ -49,8 +49,8 @@ pub(crate) fn authorities(
     if SYSTEM.is_empty() {
         return Err(SettingError::new(
             names.location,
-            "it is not set, and this system has no certificates of authorities",
-            "name a file with the authority's certificate, or install the package ca-certificates",
+            "it is not set, and this system has no CA certificates",
+            "set it to a file with the CA certificate, or install the package ca-certificates",
         ));
     }
     Ok(SYSTEM.clone())
@@ -84,8 +84,8 @@ pub(super) fn certificates(property: &'static str, pem: &[u8]) -> Result<Vec<Cer
 pub(super) fn no_certificate_error(property: &'static str) -> SettingError {
     SettingError::new(
         property,
-        "there is no certificate in PEM form in it",
-        "put certificates there that begin with -----BEGIN CERTIFICATE-----; \
-         keytool -exportcert -rfc and openssl x509 -inform der write them",
+        "it contains no certificate in PEM format",
+        "use certificates that begin with -----BEGIN CERTIFICATE-----; keytool -exportcert -rfc and openssl x509 \
+         -inform der write them",
     )
 }

@@ -14,10 +14,10 @@ pub(crate) fn explain(error: &Error, host: &str) -> Option<String> {
         Error::AlertReceived(alert) => explain_alert(*alert, host)?,
         Error::InvalidMessage(_) => (
             format!("broker {host:?} does not speak TLS at this port"),
-            "name the port of its TLS listener in bootstrap.servers, or set security.protocol to that of this port",
+            "use the port of its TLS listener in bootstrap.servers, or set security.protocol to match this port",
         ),
         Error::PeerIncompatible(_) => (
-            format!("broker {host:?} and hotspare have no version or cipher of TLS in common: {error}"),
+            format!("broker {host:?} and hotspare have no TLS version or cipher suite in common: {error}"),
             "allow TLS 1.2 with ECDHE and AES-GCM, or TLS 1.3, in the broker's ssl.enabled.protocols and ssl.cipher.suites",
         ),
         _ => return None,
@@ -28,10 +28,9 @@ pub(crate) fn explain(error: &Error, host: &str) -> Option<String> {
 fn certificate(error: &CertificateError, host: &str) -> Option<(String, &'static str)> {
     Some(match error {
         // A CA with the expected name but another key causes `BadSignature`.
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => (
-            "is signed by an authority that is not trusted here".to_owned(),
-            "put the certificate of that authority into the file of ssl.ca.location",
-        ),
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+            ("is signed by an untrusted CA".to_owned(), "add that CA's certificate to the ssl.ca.location file")
+        }
         CertificateError::ExpiredContext { not_after, .. } => (
             format!("has expired on {}", date(*not_after)),
             "renew the certificate; if that date is in the future, set this machine's clock",
@@ -45,19 +44,19 @@ fn certificate(error: &CertificateError, host: &str) -> Option<(String, &'static
             let names = if names.is_empty() { "no name".to_owned() } else { names.join(", ") };
             (
                 format!("is not for {host:?} but for {names}"),
-                "name brokers as their certificates do, in bootstrap.servers and advertised.listeners; \
-                 or make a certificate with this name as subjectAltName; \
-                 ssl.endpoint.identification.algorithm=none takes any name",
+                "use the certificate's host name in bootstrap.servers and advertised.listeners, or issue a \
+                 certificate with this name as subjectAltName; ssl.endpoint.identification.algorithm=none disables \
+                 the check",
             )
         }
         CertificateError::Revoked => ("is revoked".to_owned(), "give the broker a new one"),
         CertificateError::UnknownRevocationStatus => (
             "was issued by a CA whose revocation list is missing".to_owned(),
-            "put the list of that authority into the file of ssl.crl.location",
+            "add that CA's CRL to the ssl.crl.location file",
         ),
         CertificateError::ExpiredRevocationListContext { next_update, .. } => (
             format!("cannot be checked: the revocation list expired on {}", date(*next_update)),
-            "put a new list into the file of ssl.crl.location",
+            "put a current CRL in the ssl.crl.location file",
         ),
         _ => return None,
     })
@@ -67,7 +66,7 @@ fn explain_alert(alert: AlertDescription, host: &str) -> Option<(String, &'stati
     use AlertDescription as Alert;
     Some(match alert {
         Alert::CertificateRequired | Alert::NoCertificate => (
-            format!("broker {host:?} wants a certificate of its clients and got none"),
+            format!("broker {host:?} requires a client certificate, but none was sent"),
             "set ssl.certificate.location and ssl.key.location, or ssl.keystore.location",
         ),
         // Java also sends `BadCertificate` if the client presented no certificate.
@@ -79,12 +78,12 @@ fn explain_alert(alert: AlertDescription, host: &str) -> Option<(String, &'stati
         | Alert::UnknownCA
         | Alert::DecryptError
         | Alert::AccessDenied => (
-            format!("broker {host:?} refuses our certificate, or wants one and got none ({alert:?})"),
-            "set ssl.certificate.location and ssl.key.location, or ssl.keystore.location, to a certificate that has not \
-             expired, of an authority in the broker's truststore",
+            format!("broker {host:?} refuses our certificate, or requires one and received none ({alert:?})"),
+            "set ssl.certificate.location and ssl.key.location, or ssl.keystore.location, to an unexpired certificate \
+             issued by a CA in the broker's truststore",
         ),
         Alert::HandshakeFailure | Alert::ProtocolVersion | Alert::InsufficientSecurity => (
-            format!("broker {host:?} refuses every version and cipher of TLS that hotspare offers ({alert:?})"),
+            format!("broker {host:?} refuses every TLS version and cipher suite that hotspare offers ({alert:?})"),
             "allow TLS 1.2 with ECDHE and AES-GCM, or TLS 1.3, in the broker's ssl.enabled.protocols and ssl.cipher.suites",
         ),
         _ => return None,

@@ -90,8 +90,8 @@ impl<'a> Pem<'a> {
             (true, None) => self.error("the key is encrypted", "set ssl.key.password"),
             (true, Some(_)) => self.error("ssl.key.password does not open the key", "set the password of this key"),
             (false, _) => self.error(
-                "there is no private key in PEM form in it",
-                "put a key there that begins with -----BEGIN PRIVATE KEY----- or -----BEGIN ENCRYPTED PRIVATE KEY-----",
+                "it contains no private key in PEM format",
+                "use a key that begins with -----BEGIN PRIVATE KEY----- or -----BEGIN ENCRYPTED PRIVATE KEY-----",
             ),
         })
     }
@@ -115,7 +115,7 @@ fn keystore(path: &str, password: Option<&str>) -> Result<ClientIdentity, Settin
         invalid("ssl.keystore.password does not open it", "set the password of this keystore")
     })?;
     let (Some(key), Some(certificate)) = (parsed.pkey, parsed.cert) else {
-        return Err(invalid("there is no private key with its certificate in it", "export both into one keystore"));
+        return Err(invalid("it contains no private key with a certificate", "export both into one keystore"));
     };
     let others = parsed.ca.iter().flatten().map(|other| other.to_der());
     let chain: Result<Vec<_>, _> = std::iter::once(certificate.to_der()).chain(others).collect();

@@ -169,12 +169,7 @@ fn a_broker_is_taken_by_its_name_or_address_under_a_trusted_authority() {
         "a.example",
         "but for b.example",
     );
-    assert_rejected(
-        &Authority::new().properties(),
-        &broker,
-        "kafka.example",
-        "signed by an authority that is not trusted here",
-    );
+    assert_rejected(&Authority::new().properties(), &broker, "kafka.example", "signed by an untrusted CA");
 }
 
 #[test]
@@ -243,7 +238,7 @@ fn checks_can_be_turned_off() {
     let broker = ca.issue(&params("a", &["a.example"]));
     let no_name = [("ssl.endpoint.identification.algorithm", "none")];
     assert_accepted(&with(ca.properties(), &no_name), &broker, "b.example");
-    assert_rejected(&with(other.properties(), &no_name), &broker, "b.example", "not trusted here");
+    assert_rejected(&with(other.properties(), &no_name), &broker, "b.example", "an untrusted CA");
     assert_accepted(&of(&[("enable.ssl.certificate.verification", "false")]), &broker, "b.example");
 }
 
@@ -336,7 +331,7 @@ fn a_keystore_authenticates_and_a_missing_certificate_is_explained() {
     let error = handshake(&ca.properties(), server(&broker, Some(&ca), BOTH[1]), "a.example").unwrap_err();
     let text = explain(&error, "a.example").unwrap();
     assert!(
-        text.starts_with("broker \"a.example\" wants a certificate of its clients and got none. Repair: "),
+        text.starts_with("broker \"a.example\" requires a client certificate, but none was sent. Repair: "),
         "{text}"
     );
     let stranger = keystore(folder.path(), &Authority::new());
@@ -373,21 +368,21 @@ fn invalid_properties_are_named_with_a_repair_and_without_secrets() {
     let other = std::str::from_utf8(&other).unwrap();
     let cases: &[(&[(&str, &str)], &str)] = &[
         (&[("ssl.ca.location", "/none.pem")], "\"ssl.ca.location\" \"/none.pem\": it cannot be read: No such file"),
-        (&[("ssl.ca.location", text_file)], "there is no certificate in PEM form in it"),
-        (&[("ssl.crl.location", text_file)], "there is no list of revoked certificates"),
+        (&[("ssl.ca.location", text_file)], "it contains no certificate in PEM format"),
+        (&[("ssl.crl.location", text_file)], "it contains no certificate revocation list"),
         (&[("ssl.endpoint.identification.algorithm", "http")], "\"http\": there is no such algorithm"),
         (&[("enable.ssl.certificate.verification", "perhaps")], "\"perhaps\": it is neither true nor false"),
         (&[("ssl.key.location", text_file)], "there is no certificate for this key"),
         (
             &[("ssl.certificate.pem", &certificate), ("ssl.key.location", text_file)],
-            "there is no private key in PEM form",
+            "it contains no private key in PEM format",
         ),
         (&[("ssl.certificate.pem", &certificate), ("ssl.key.pem", locked)], "\"ssl.key.pem\": the key is encrypted"),
         (
             &[("ssl.certificate.pem", &certificate), ("ssl.key.pem", locked), ("ssl.key.password", "hunter2")],
             "ssl.key.password does not open the key",
         ),
-        (&[("ssl.certificate.pem", &certificate), ("ssl.key.pem", other)], "the key is not that of the certificate"),
+        (&[("ssl.certificate.pem", &certificate), ("ssl.key.pem", other)], "the key does not match the certificate"),
         (&[("ssl.keystore.location", text_file)], "the file is not a PKCS#12 keystore"),
         (
             &[("ssl.keystore.location", &store), ("ssl.keystore.password", "hunter2")],

@@ -108,6 +108,11 @@ pub(super) fn planner(page: &mut Page, facts: &ScrapeInput<'_>) {
             series.add(&[&partition.partition.to_string()], f64::from(partition.promotable));
         }
     });
+    page.fill(&all::PARTITION_INPUT, |series| {
+        for (partition, input) in view.partitions.iter().filter_map(|it| Some((it.partition, it.input.as_ref()?))) {
+            series.add(&[&partition.to_string(), &input.topic, &input.partition.to_string()], 1.0);
+        }
+    });
     let too_few = status.partitions.iter().filter(|partition| partition.promotable < status.settings.standbys).count();
     let unavailable = view.partitions.iter().filter(|partition| unavailable_for_ms(view, partition).is_some());
     page.one(&all::UNAVAILABLE_PARTITIONS, Some(count(unavailable.count())));

@@ -25,6 +25,7 @@ pub(super) fn export(page: &mut Page, facts: &ScrapeInput<'_>) {
     state(page, facts);
     progress(page, facts);
     outcomes(page, facts);
+    alarms(page, facts);
 }
 
 fn each(page: &mut Page, facts: &ScrapeInput<'_>, metric: &Metric, value: impl Fn(&ReplicaStatus) -> Option<f64>) {
@@ -156,5 +157,18 @@ fn outcomes(page: &mut Page, facts: &ScrapeInput<'_>) {
                 series.add(&[&partition, reason.name()], number(count));
             }
         }
+    });
+}
+
+fn alarms(page: &mut Page, facts: &ScrapeInput<'_>) {
+    let counts =
+        || facts.replicas.iter().flat_map(|(id, status)| status.alarms.iter().map(move |it| (id, status.role, it)));
+    page.fill(&all::ALARMS_OPEN, |series| {
+        for (partition, _, count) in counts().filter(|(_, role, _)| *role == Role::Active) {
+            series.add(&[&partition.to_string(), &count.rule], number(count.open));
+        }
+    });
+    page.fill(&all::ALARM_FAILURES, |series| {
+        counts().for_each(|(partition, _, it)| series.add(&[&partition.to_string(), &it.rule], number(it.failures)));
     });
 }

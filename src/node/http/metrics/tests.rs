@@ -133,7 +133,12 @@ fn parts(line: &str) -> (&str, Vec<(&str, &str)>) {
 
 #[test]
 fn every_metric_of_the_catalogue_is_exported_and_no_other_with_its_labels_and_values() {
-    let lines = lines(see_everything);
+    let lines = lines(|scene| {
+        see_everything(scene);
+        scene.view.partitions[0].input = Some(hotspare_types::InputPartition::new("pumps", 3));
+        let alarms = hotspare_types::state_machine::AlarmCount { rule: "high".into(), open: 2, failures: 1 };
+        scene.replicas.values_mut().for_each(|replica| replica.alarms = vec![alarms.clone()]);
+    });
     let mut seen = BTreeSet::new();
     for line in lines.iter().filter(|line| !line.starts_with('#')) {
         let (name, labels) = parts(line);

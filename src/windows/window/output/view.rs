@@ -22,6 +22,9 @@ pub(crate) enum Content<'a> {
 pub(crate) struct WindowView<'a> {
     pub(crate) device: &'a str,
     pub(crate) metric: &'a str,
+    /// The input topic, if the cluster has several.
+    pub(crate) topic: Option<&'a str>,
+    /// The partition of the input topic.
     pub(crate) partition: PartitionId,
     /// The name of the window definition.
     pub(crate) name: Option<&'a str>,
@@ -48,6 +51,9 @@ impl<'a> WindowView<'a> {
         if let Some(name) = self.name {
             sink.field(name!("window"), Value::Key(name));
         }
+        if let Some(topic) = self.topic {
+            sink.field(name!("topic"), Value::Key(topic));
+        }
         sink.field(name!("partition"), Value::Partition(self.partition.0));
         sink.field(name!("window_start_ms"), Value::Time(self.bounds.start_ms));
         sink.field(name!("window_end_ms"), Value::Time(self.bounds.end_ms));
@@ -66,6 +72,26 @@ impl<'a> WindowView<'a> {
             }
             Content::Empty { labels } => self.aggregates.write_empty(sink, self.metric, self.totals, labels),
         }
+    }
+
+    /// The encoded labels.
+    pub(crate) fn labels(&self) -> &'a [u8] {
+        match self.content {
+            Content::Readings(accumulator) => accumulator.labels(),
+            Content::Empty { labels } => labels,
+        }
+    }
+
+    /// The fields that hold a number, by name.
+    #[allow(clippy::cast_precision_loss, reason = "counts and times stay below 2^53")]
+    pub(crate) fn numbers(&self) -> Vec<(&'a str, f64)> {
+        let number = |(name, value): Field<'a>| match value {
+            Value::Integer(number) => Some((name.plain, number as f64)),
+            Value::Time(time_ms) | Value::OptionalTime(Some(time_ms)) => Some((name.plain, time_ms as f64)),
+            Value::Double(number) => Some((name.plain, number?)),
+            _ => None,
+        };
+        self.fields().into_iter().filter_map(number).collect()
     }
 
     /// Returns all fields. `overflow` is included even if it is false, because databases update rows field by field and

@@ -174,7 +174,7 @@ function series(metric, list, answer, nowMs) {
         h(
           "small",
           null,
-          ` partition ${list[0]?.partition}, from the ${shown(of.role)} on ${shown(of.slot)}, ${span(of.age_ms + performance.now() - seen.answeredAt)} old`,
+          ` partition ${list[0]?.topic ? `${shown(list[0].topic)}-` : ""}${list[0]?.partition}, from the ${shown(of.role)} on ${shown(of.slot)}, ${span(of.age_ms + performance.now() - seen.answeredAt)} old`,
         ),
     ),
     chart(metric, [...closedBefore(list), ...list]),

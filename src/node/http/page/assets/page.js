@@ -1,6 +1,7 @@
 // Draws what is known, again and again.
 
 import { act, isActing } from "./actions.js";
+import { alarms, fetchAlarms } from "./alarms.js";
 import { Refused, hasToken, setToken } from "./api.js";
 import { banner, origin, others, spoken, tiles, verdict } from "./banner.js";
 import { lastChange } from "./change.js";
@@ -61,6 +62,8 @@ function show() {
   draw(byId("pause"), pause(status));
   draw(byId("tiles"), tiles(state));
   draw(byId("readings"), readings(status));
+  byId("alarms-box").hidden = typeof status.open_alarms !== "number";
+  draw(byId("alarms"), alarms(status));
   draw(byId("others"), others(status));
   byId("others-box").hidden = !byId("others").hasChildNodes();
   const latest = Math.max(0, ...state.changes.keys());
@@ -163,4 +166,5 @@ setInterval(
   () => !silentFor(state) && look().catch((error) => error instanceof Refused || console.error(error)),
   DEVICE_MS,
 );
+setInterval(() => state.status?.open_alarms && !silentFor(state) && fetchAlarms().then(changed), DEVICE_MS);
 if (place("device")) look();

@@ -16,6 +16,10 @@ const HEADS = ["Partition", "Active", "Standbys", "Input waiting", "Last commit"
 const ROWS = 50;
 const all = { shown: false };
 
+/** What it reads, in a cluster with several input topics. */
+const input = (/** @type {Partition} */ { input, retired }) =>
+  input ? `${shown(input.topic)}-${input.partition}${retired ? ", retired" : ""}` : "";
+
 /** Whether something is wrong with it. */
 const isBad = (/** @type {Partition} */ partition, /** @type {number} */ standbys) =>
   partition.state !== "active" ||
@@ -24,7 +28,7 @@ const isBad = (/** @type {Partition} */ partition, /** @type {number} */ standby
   Boolean(partition.pause);
 
 /**
- * Whether a partition is meant by every word of the filter: its number, a node, a state or the reason of a standby.
+ * Whether a partition is meant by every word of the filter: its number, its topic, a node, a state or the reason of a standby.
  * @param {Partition} partition
  * @param {string} filter
  * @param {boolean} bad
@@ -32,7 +36,7 @@ const isBad = (/** @type {Partition} */ partition, /** @type {number} */ standby
 export function matches(partition, filter, bad) {
   const standbys = partition.standbys.map((standby) => `${standby.slot} ${standby.reason ?? ""}`);
   const text =
-    `${partition.state} ${partition.active?.slot ?? ""} ${standbys.join(" ")} ${bad ? "problem" : ""}`.toLowerCase();
+    `${partition.state} ${input(partition)} ${partition.active?.slot ?? ""} ${standbys.join(" ")} ${bad ? "problem" : ""}`.toLowerCase();
   const is = (/** @type {string} */ word) =>
     /^\d+$/.test(word) ? partition.partition === Number(word) : text.includes(word);
   return filter.toLowerCase().split(/\s+/).filter(Boolean).every(is);
@@ -56,7 +60,11 @@ export function partitions(state, filter, changed) {
   const rows = first.map((partition) => {
     const number = partition.partition;
     return row(number, HEADS, [
-      [h("span", { class: "narrow" }, "Partition "), whole(number)],
+      [
+        h("span", { class: "narrow" }, "Partition "),
+        whole(number),
+        partition.input && h("small", null, input(partition)),
+      ],
       [
         inCharge(partition, now(state)),
         partition.problem && h("small", null, sentence(partition.problem)),
@@ -101,7 +109,7 @@ function inCharge(partition, nowMs) {
   const text = {
     promoting: `${name} is taking over`,
     no_active: "no active",
-    unknown: `${name} was not heard of yet`,
+    unknown: `no heartbeat yet from ${name}`,
   }[partition.state];
   return h("span", null, sign(partition.state === "unknown" ? "lost" : "outage"), text);
 }

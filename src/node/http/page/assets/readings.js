@@ -18,7 +18,7 @@ export function readings({ readings }) {
   }).map(([name, value]) => h("div", null, h("dt", null, name), h("dd", null, rate(value))));
   const parts = [h("dl", { class: "rates" }, rates)];
   if (refusals) {
-    const share = `${whole(refusals.refused)} of the last ${whole(refusals.total)} readings did not count, most often as `;
+    const share = `${whole(refusals.refused)} of the last ${whole(refusals.total)} readings were not counted; the most common reason is `;
     parts.push(
       h("p", null, share, h("code", null, shown(refusals.reason)), `. Repair: ${shown(refusals.repair)}.`),
       h("p", { class: "quiet" }, h("code", null, "hotspare dead-letters"), " shows them."),

@@ -1,0 +1,160 @@
+//! Watches which topics and partitions the input has, in a cluster with several input topics.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use hotspare_cluster::{Cluster, OperationKind, OperationRequest, View};
+use hotspare_config::Config;
+use hotspare_kafka::{Log, LogError, Topic};
+use hotspare_system::sync::Mutex;
+use hotspare_system::thread;
+use hotspare_types::{InputPartition, PartitionId, Problem, ProblemReport};
+use hotspare_windows::settings::Semantics;
+
+use crate::maintenance::MaintenanceError;
+use crate::maintenance::adoption::{self, known_inputs, recorded_settings};
+use crate::replication::Statuses;
+
+const TICK: Duration = Duration::from_millis(250);
+const LIST_EVERY: Duration = Duration::from_secs(2);
+/// A pattern needs the metadata of all topics.
+const MATCH_EVERY: Duration = Duration::from_secs(10);
+
+/// What the node reports about its input topics.
+#[derive(Clone, Default)]
+pub(crate) struct InputFindings {
+    pub(crate) partitions: Option<u32>,
+    pub(crate) proposed: Vec<InputPartition>,
+    pub(crate) retired: Vec<String>,
+    pub(crate) warnings: Vec<ProblemReport>,
+}
+
+/// `None` while the cluster has one input topic.
+pub(crate) type SharedFindings = Arc<Mutex<Option<InputFindings>>>;
+
+/// Its thread runs until it is dropped.
+pub(crate) struct InputWatch {
+    pub(crate) config: Config,
+    pub(crate) log: Arc<dyn Log>,
+    pub(crate) cluster: Cluster,
+    pub(crate) statuses: Statuses,
+    pub(crate) findings: SharedFindings,
+    pub(crate) runtime: tokio::runtime::Handle,
+}
+
+impl InputWatch {
+    pub(crate) fn start(self) -> std::io::Result<Arc<Self>> {
+        let (settings, watch) = (Arc::clone(self.config.semantics()), Arc::new(self));
+        let this = Arc::downgrade(&watch);
+        thread::Builder::new().name("input-watch".to_owned()).spawn(move || run(&this, settings))?;
+        Ok(watch)
+    }
+
+    /// Reads the settings again if no replica has them. The cluster's settings count, not the node's file.
+    fn follow_settings(&self, settings: &mut Arc<Semantics>) -> Result<(), LogError> {
+        let (mut other, mut is_current) = (None, false);
+        self.statuses.for_each(|partition, status| {
+            is_current |= status.settings_hash == Some(settings.settings_hash());
+            other = other.or(status.settings_hash.and(Some(partition)));
+        });
+        if let Some(partition) = other.filter(|_| !is_current) {
+            *settings = recorded_settings(&*self.log, &self.config, partition)?;
+        }
+        Ok(())
+    }
+
+    fn look(&self, settings: &Arc<Semantics>, view: &View) -> Result<InputFindings, LogError> {
+        let (input, log) = (settings.input_section(), &*self.log);
+        let assigned: Vec<_> = view.partitions.iter().map(|partition| partition.input.clone()).collect();
+        let known = known_inputs(log, &self.config, &assigned)?;
+        let found = self.config.find_inputs(&input, |names| log.list_topics(names))?;
+        let wanted: BTreeSet<_> = known.iter().flatten().map(|it| &it.topic).chain(&input.topics).collect();
+        let missing = wanted.into_iter().filter(|topic| !found.contains_key(*topic) && !input.is_retired(topic));
+        let warn = |topic| {
+            Problem::TopicSettingWrong.report(format!(
+                "input topic \"{topic}\" does not exist, or this cluster may not describe it. Repair: create it or allow access; \
+                 if it is gone for good, add it to input.retired and run hotspare config apply"
+            ))
+        };
+        let warnings = missing.map(warn).collect();
+        let mut proposed = InputPartition::number(known, &found);
+        if assigned.is_empty() {
+            // Partitions that the changelog has no room for are adopted later.
+            proposed.truncate(log.partitions(Topic::Changelog)?.unwrap_or(0) as usize);
+        }
+        let partitions = u32::try_from(proposed.len()).ok().filter(|count| *count > 0);
+        if proposed.len() == assigned.len() && assigned.iter().all(Option::is_some) {
+            proposed.clear();
+        }
+        Ok(InputFindings { partitions, proposed, retired: input.retired.clone(), warnings })
+    }
+
+    fn adopt(&self, view: &View) -> Result<(), MaintenanceError> {
+        let assigned: Vec<_> = view.partitions.iter().map(|partition| partition.input.clone()).collect();
+        let plan = adoption::plan(&*self.log, &self.config, || Ok(assigned))?;
+        plan.repairs.iter().try_for_each(|repair| crate::topics::repair(&self.config, repair))?;
+        let kind = OperationKind::AdoptPartitions { count: plan.count, inputs: plan.inputs };
+        let (by, reason) = (view.slot.clone(), "input.adopt_automatically".to_owned());
+        let (cluster, request) =
+            (self.cluster.clone(), OperationRequest { kind, by, reason, request_id: None, dry_run: false });
+        // A refused request is repeated after the next look.
+        self.runtime.spawn(async move {
+            let result = cluster.submit(request, None).await;
+            tracing::info!(?result, "adopting partitions");
+        });
+        Ok(())
+    }
+
+    /// Returns the pause until the next look.
+    fn update(&self, settings: &Arc<Semantics>) -> Result<Duration, LogError> {
+        let view = self.cluster.view();
+        let mut findings = self.look(settings, &view)?;
+        if !view.partitions.is_empty() && !self.config.node.replicas {
+            // Without replicas, the node does not learn of new settings.
+            findings = InputFindings::default();
+        }
+        let may_adopt = self.config.input.adopt_automatically && view.is_leader && !view.partitions.is_empty();
+        if may_adopt
+            && !view.proposed_inputs().is_empty()
+            && let Err(error) = self.adopt(&view)
+        {
+            findings
+                .warnings
+                .push(Problem::PartitionsNotAdopted.report(format!("automatic adoption has failed: {error}")));
+        }
+        *self.findings.lock() = Some(findings);
+        Ok(match settings.input_section().topic_pattern {
+            _ if view.partitions.is_empty() => TICK,
+            Some(_) => MATCH_EVERY,
+            None => LIST_EVERY,
+        })
+    }
+}
+
+fn run(watch: &Weak<InputWatch>, mut settings: Arc<Semantics>) {
+    let (mut due_at, mut looked_with) = (Instant::now(), None);
+    while let Some(watch) = watch.upgrade() {
+        let result = watch.follow_settings(&mut settings).and_then(|()| {
+            let is_new = looked_with != Some(settings.settings_hash());
+            if settings.has_several_topics() && (is_new || Instant::now() >= due_at) {
+                due_at = Instant::now() + watch.update(&settings)?;
+                looked_with = Some(settings.settings_hash());
+            } else if !settings.has_several_topics() {
+                *watch.findings.lock() = None;
+            }
+            Ok(())
+        });
+        // `KafkaWatch` reports an unreachable Kafka.
+        let pause = result.map_or(LIST_EVERY, |()| TICK);
+        drop(watch);
+        thread::sleep(pause);
+    }
+}
+
+/// Gives the configuration the cluster's settings if these have several topics, because the file may not know of them.
+pub(crate) fn follow_cluster_inputs(log: &dyn Log, config: &mut Config) {
+    if let Some(settings) = recorded_settings(log, config, PartitionId(0)).ok().filter(|it| it.has_several_topics()) {
+        *config = config.with_semantics(settings);
+    }
+}

@@ -1,0 +1,102 @@
+//! Compares the alarm topic with the events recomputed from the input.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+
+use hotspare_types::PartitionId;
+use serde::Deserialize;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::findings::{Example, Findings, lossy_text};
+use super::sorter::Sorter;
+
+// The sources of a row.
+/// Published outside the compared range. It need not be recomputed, and need not be published again.
+const OUTSIDE: u64 = 0;
+const PUBLISHED: u64 = 1;
+const RECOMPUTED: u64 = 2;
+/// Recomputed from input that the user excluded from the check.
+const UNCHECKED: u64 = 3;
+/// This many recomputed events are kept for the examples of a report.
+const TEXTS_MAX: usize = 1_000;
+
+#[derive(Deserialize)]
+struct Event {
+    alarm: String,
+    device: String,
+    metric: Option<String>,
+    state: String,
+}
+
+/// Collects the published and the recomputed events. They are unique, so they are compared by their bytes.
+pub(super) struct AlarmCheck {
+    partition: PartitionId,
+    /// The columns are the hash of an event, its source, and its offset in the topic.
+    rows: Sorter<3>,
+    /// The columns are the hash of a rule with its subject, the offset of a published event, and whether it is `raised`.
+    order: Sorter<3>,
+    texts: BTreeMap<u64, String>,
+}
+
+impl AlarmCheck {
+    pub(super) fn new(partition: PartitionId, folder: PathBuf) -> Self {
+        Self { partition, rows: Sorter::new(folder.clone()), order: Sorter::new(folder), texts: BTreeMap::new() }
+    }
+
+    /// Records an event from the topic. Unless it `is_compared`, it only proves that a recomputed event is not lost.
+    pub(super) fn read(&mut self, offset: i64, value: &[u8], is_compared: bool) {
+        let offset = offset.cast_unsigned();
+        self.rows.push([xxh3_64(value), if is_compared { PUBLISHED } else { OUTSIDE }, offset]);
+        if is_compared && let Ok(Event { alarm, device, metric, state }) = serde_json::from_slice(value) {
+            let subject = xxh3_64(serde_json::json!([alarm, device, metric]).to_string().as_bytes());
+            self.order.push([subject, offset, u64::from(state == "raised")]);
+        }
+    }
+
+    /// Records a recomputed event. The topic must contain it if `is_checked`.
+    pub(super) fn expect(&mut self, value: &[u8], is_checked: bool) {
+        let hash = xxh3_64(value);
+        self.rows.push([hash, if is_checked { RECOMPUTED } else { UNCHECKED }, 0]);
+        if self.texts.len() < TEXTS_MAX {
+            self.texts.insert(hash, lossy_text(value));
+        }
+    }
+
+    /// Reports all differences. An event that was not recomputed is wrong only if its offset is in `judged`.
+    pub(super) fn finish(self, judged: std::ops::Range<i64>, findings: &mut Findings) -> io::Result<()> {
+        let Self { partition, rows, order, texts } = self;
+        let example = |offset: Option<u64>, expected: Option<&String>, note| {
+            let (offset, expected) = (offset.map(u64::cast_signed), expected.cloned());
+            Example { partition, what: "alarm", offset, expected, found: None, note }
+        };
+        let differences = findings.lost + findings.duplicated + findings.wrong;
+        rows.for_each(1, |rows| {
+            let (Some(&[_, first, _]), Some(&[hash, last, _])) = (rows.first(), rows.last()) else { return };
+            let mut published = rows.iter().filter(|row| row[1] == PUBLISHED).map(|row| row[2]);
+            match published.next() {
+                None if first == RECOMPUTED => {
+                    findings.lost(|| example(None, texts.get(&hash), "the event is not in the topic"))
+                }
+                Some(offset) if last == PUBLISHED && judged.contains(&offset.cast_signed()) => {
+                    findings.wrong(|| example(Some(offset), None, "the clean run has no such event"));
+                }
+                _ => {}
+            }
+            published.for_each(|offset| {
+                findings.duplicated(|| example(Some(offset), None, "the event is already in the topic"))
+            });
+        })?;
+        // A lost or repeated event also breaks the alternation, and is reported once.
+        if findings.lost + findings.duplicated + findings.wrong > differences {
+            return Ok(());
+        }
+        order.for_each(1, |rows| {
+            let starts_open = rows.first().is_some_and(|row| row[2] == 0) && judged.start == 0;
+            let repeated = rows.windows(2).filter(|pair| pair[0][2] == pair[1][2]).map(|pair| pair[1][1]);
+            for offset in starts_open.then(|| rows[0][1]).into_iter().chain(repeated) {
+                findings.wrong(|| example(Some(offset), None, "raised and cleared do not alternate"));
+            }
+        })
+    }
+}

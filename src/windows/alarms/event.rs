@@ -1,0 +1,79 @@
+//! The records of the alarm topic.
+
+use std::io::Write as _;
+
+use hotspare_readings::text::{write_double, write_string};
+use hotspare_types::PartitionId;
+use sha2::{Digest as _, Sha256};
+
+use super::condition::label_values;
+use super::rules::Alarms;
+
+/// The length of an id before it is written in hexadecimal.
+const ID_BYTES: usize = 16;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Event<'a> {
+    pub(crate) rule: &'a str,
+    pub(crate) is_raised: bool,
+    pub(crate) reason: &'static str,
+    pub(crate) device: &'a str,
+    pub(crate) metric: Option<&'a str>,
+    pub(super) time_ms: i64,
+    pub(super) since_ms: i64,
+    pub(super) raised_ms: i64,
+    /// The alarm's position among those that its subject has raised.
+    pub(super) number: u64,
+    pub(super) value: Option<f64>,
+    pub(super) labels: &'a [u8],
+}
+
+fn write_optional(text: &mut Vec<u8>, content: Option<&str>) {
+    match content {
+        Some(content) => write_string(text, content),
+        None => text.extend_from_slice(b"null"),
+    }
+}
+
+impl Event<'_> {
+    pub(crate) fn state(&self) -> &'static str {
+        if self.is_raised { "raised" } else { "cleared" }
+    }
+
+    fn id(&self, partition: PartitionId) -> u128 {
+        let mut text = b"[".to_vec();
+        for name in [Some(self.rule), Some(self.device), self.metric] {
+            write_optional(&mut text, name);
+            text.push(b',');
+        }
+        _ = write!(text, "{partition},{},{}]", self.raised_ms, self.number);
+        Sha256::digest(&text).iter().take(ID_BYTES).fold(0, |id, byte| id << 8 | u128::from(*byte))
+    }
+
+    /// Writing to memory does not fail.
+    pub(crate) fn write(&self, text: &mut Vec<u8>, partition: PartitionId, alarms: &Alarms) {
+        let (Self { rule, reason, .. }, id, state) = (self, self.id(partition), self.state());
+        _ = write!(text, r#"{{"id":"{id:032x}","alarm":"{rule}","state":"{state}","reason":"{reason}","device":"#);
+        write_string(text, self.device);
+        text.extend_from_slice(b",\"metric\":");
+        write_optional(text, self.metric);
+        match &alarms.source {
+            Some(source) => _ = write!(text, r#","topic":"{}","partition":{}"#, source.topic, source.partition),
+            None => _ = write!(text, r#","partition":{partition}"#),
+        }
+        let Self { time_ms, since_ms, raised_ms, .. } = self;
+        _ = write!(text, r#","time_ms":{time_ms},"since_ms":{since_ms},"raised_ms":{raised_ms},"value":"#);
+        match self.value {
+            Some(value) => write_double(text, value),
+            None => write_optional(text, None),
+        }
+        text.extend_from_slice(b",\"labels\":{");
+        for (index, (name, value)) in alarms.labels.iter().zip(label_values(self.labels)).enumerate() {
+            text.extend((index > 0).then_some(b','));
+            write_string(text, name);
+            text.push(b':');
+            write_optional(text, value);
+        }
+        text.extend_from_slice(b"}}");
+    }
+}

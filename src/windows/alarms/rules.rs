@@ -1,0 +1,151 @@
+//! The compiled `[[alarm]]` tables.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use hotspare_readings::canonical::{Canonical, signed};
+
+use hotspare_types::InputPartition;
+
+use super::condition::Conditions;
+
+/// Without `retention`, a subject is forgotten this long after its last alarm could have been raised.
+const KEPT_MS: i64 = 30 * 86_400_000;
+/// A failover and the steps of log time take less than this, so a shorter gap is never an outage.
+const OUTAGE_MIN_MS: i64 = 5_000;
+/// A rule heeds the outages that are longer than its wait divided by this.
+const OUTAGE_DIVISOR: i64 = 5;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Silence,
+    Readings,
+    /// Holds the index of the `[[window]]`.
+    Windows(u8),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Rule {
+    pub(crate) name: Arc<str>,
+    pub(crate) kind: Kind,
+    pub(super) metrics: Option<Vec<String>>,
+    /// `None` for a rule on silence.
+    pub(crate) conditions: Option<Conditions>,
+    /// The value of `silent` or `for`, or 0.
+    pub(super) wait_ms: i64,
+}
+
+impl Rule {
+    /// Whether the rule watches a series with this metric, or else a device.
+    #[inline]
+    pub(crate) fn watches(&self, metric: Option<&str>) -> bool {
+        match &self.metrics {
+            Some(names) => metric.is_some_and(|metric| names.iter().any(|name| name == metric)),
+            None => metric.is_none() == (self.kind == Kind::Silence),
+        }
+    }
+
+    fn has_deadline(&self) -> bool {
+        self.wait_ms > 0 && !matches!(self.kind, Kind::Windows(_))
+    }
+
+    pub(super) fn outage_min_ms(&self) -> i64 {
+        (self.wait_ms / OUTAGE_DIVISOR).max(OUTAGE_MIN_MS)
+    }
+}
+
+/// The compiled `[[alarm]]` tables.
+#[derive(Clone, Debug, Default)]
+pub struct Alarms {
+    rules: Vec<Rule>,
+    /// The names of the `[[input.label]]` tables.
+    pub(super) labels: Vec<String>,
+    /// What the partition reads, if the cluster has several topics.
+    pub(crate) source: Option<InputPartition>,
+    /// All metrics, if the mapping names them.
+    metrics: Option<BTreeSet<String>>,
+    /// How long a silent subject is kept.
+    pub(super) kept_ms: i64,
+    /// A longer gap in log time is an outage for some rule. `None` if no rule waits for log time.
+    pub(crate) outage_min_ms: Option<i64>,
+}
+
+impl Alarms {
+    pub(super) fn new(
+        rules: Vec<Rule>,
+        labels: Vec<String>,
+        metrics: Option<BTreeSet<String>>,
+        retention_ms: Option<i64>,
+    ) -> Self {
+        let outage_min_ms = rules.iter().filter(|rule| rule.has_deadline()).map(Rule::outage_min_ms).min();
+        let mut alarms = Self { rules, labels, source: None, metrics, kept_ms: 0, outage_min_ms };
+        alarms.kept_ms = retention_ms.unwrap_or(KEPT_MS + alarms.longest_wait_ms());
+        alarms
+    }
+
+    #[inline]
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.rules.is_empty()
+    }
+
+    /// Whether log time can raise an alarm.
+    #[must_use]
+    pub fn has_deadlines(&self) -> bool {
+        self.outage_min_ms.is_some()
+    }
+
+    pub(crate) fn rules(&self) -> &[Rule] {
+        &self.rules
+    }
+
+    /// The rules that watch a series with this metric, or else a device.
+    #[inline]
+    pub(crate) fn watching<'a>(&'a self, metric: Option<&'a str>) -> impl Iterator<Item = &'a Rule> {
+        self.rules.iter().filter(move |rule| rule.watches(metric))
+    }
+
+    /// Whether a subject with this metric has a rule, and the mapping can still produce it.
+    pub(crate) fn watches(&self, metric: Option<&str>) -> bool {
+        self.watching(metric).next().is_some()
+            && self.metrics.as_ref().zip(metric).is_none_or(|(all, it)| all.contains(it))
+    }
+
+    pub(crate) fn shortest_wait_ms(&self) -> Option<i64> {
+        self.rules.iter().map(|rule| rule.wait_ms).filter(|wait_ms| *wait_ms > 0).min()
+    }
+
+    pub(crate) fn longest_wait_ms(&self) -> i64 {
+        self.rules.iter().map(|rule| rule.wait_ms).max().unwrap_or(0)
+    }
+
+    pub(crate) fn fingerprint(&self, canonical: &mut Canonical) {
+        for Rule { name, kind, metrics, conditions, wait_ms } in &self.rules {
+            canonical.text("alarm.name", name);
+            canonical.number("alarm.kind", kind.code().into(), -1);
+            canonical.number("alarm.wait", *wait_ms, 0);
+            canonical.number("alarm.metrics", metrics.as_ref().map_or(0, |names| signed(names.len())), 0);
+            metrics.iter().flatten().for_each(|metric| canonical.text("alarm.metric", metric));
+            conditions.iter().flat_map(Conditions::texts).for_each(|text| canonical.text("alarm.condition", text));
+        }
+    }
+}
+
+impl Kind {
+    /// The number that stands for the kind in the changelog.
+    pub(crate) fn code(self) -> u8 {
+        match self {
+            Self::Silence => 0,
+            Self::Readings => 1,
+            Self::Windows(index) => 2 + index,
+        }
+    }
+
+    pub(crate) fn from_code(code: u8) -> Self {
+        match code {
+            0 => Self::Silence,
+            1 => Self::Readings,
+            _ => Self::Windows(code - 2),
+        }
+    }
+}

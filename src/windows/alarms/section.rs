@@ -1,0 +1,176 @@
+//! The `[[alarm]]` tables and their validation.
+
+use std::collections::BTreeSet;
+
+use hotspare_readings::checks::Errors;
+use hotspare_readings::expression::{Expression, Value};
+use serde::{Deserialize, Serialize};
+
+use super::condition::{Conditions, Inputs, Variable};
+use super::rules::{Alarms, Kind, Rule};
+use crate::aggregates::{Aggregates, Point};
+
+const RULES_MAX: usize = 64;
+const NAME_BYTES_MAX: usize = 64;
+/// A shorter silence could be an outage that is too short to be noticed.
+const SILENT_MIN_MS: i64 = 10_000;
+
+/// `[[alarm]]`: a rule that raises and clears an alarm for each series or device. Must be the same on all nodes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct AlarmSection {
+    /// Names the rule in events and metrics. Required and unique.
+    pub name: String,
+    /// The metrics to watch. Default: all. With `silent`, the default is to watch each device as a whole.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metrics: Option<Vec<String>>,
+    /// The condition that raises the alarm, such as `value > -15` or `window.mean > 20`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub raise: Option<String>,
+    /// The condition that clears the alarm. Default: `raise` is false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clear: Option<String>,
+    /// How long `raise` must hold.
+    #[serde(rename = "for", skip_serializing_if = "Option::is_none")]
+    pub duration: Option<String>,
+    /// The name of the `[[window]]` that the conditions read, if there are several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub window: Option<String>,
+    /// Instead of `raise`: raises the alarm after this long without a reading. At least 10s.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub silent: Option<String>,
+}
+
+/// The other settings to which rules refer.
+pub(crate) struct Context<'a> {
+    pub(crate) topic: &'a str,
+    /// The name of each `[[window]]`.
+    pub(crate) windows: Vec<Option<&'a str>>,
+    pub(crate) aggregates: &'a Aggregates,
+    /// All metrics, if the mapping names them.
+    pub(crate) metrics: Option<BTreeSet<String>>,
+    pub(crate) retention_ms: Option<i64>,
+}
+
+/// The result is valid only if no error was recorded.
+pub(crate) fn compile(sections: &[AlarmSection], context: &Context<'_>, errors: &mut Errors) -> Alarms {
+    if sections.len() > RULES_MAX {
+        errors.add("alarm", format!("has {} rules; the limit is {RULES_MAX}", sections.len()));
+    }
+    let mut rules = Vec::new();
+    for (index, section) in sections.iter().enumerate() {
+        let (key, name) = (|name: &str| format!("alarm[{index}].{name}"), &section.name);
+        let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
+        if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_legal) {
+            errors.add(&key("name"), format!("needs 1 to {NAME_BYTES_MAX} of a-z, A-Z, 0-9, '_', '-' and '.'"));
+        } else if sections[..index].iter().any(|other| other.name == *name) {
+            errors.add(&key("name"), format!("{name:?} is used twice; names must be unique"));
+        }
+        if section.metrics.as_ref().is_some_and(Vec::is_empty) {
+            errors.add(&key("metrics"), "is empty, so the rule would watch nothing; list metrics or remove the key");
+        }
+        rules.extend(section.compile(&key, context, errors));
+    }
+    let labels = context.aggregates.labels.iter().map(|label| label.plain.clone()).collect();
+    Alarms::new(rules, labels, context.metrics.clone(), context.retention_ms)
+}
+
+impl AlarmSection {
+    fn compile(&self, key: &dyn Fn(&str) -> String, context: &Context<'_>, errors: &mut Errors) -> Option<Rule> {
+        let (name, metrics) = (self.name.as_str().into(), self.metrics.clone());
+        if let Some(silent) = &self.silent {
+            let others = [("raise", &self.raise), ("clear", &self.clear), ("for", &self.duration)];
+            for (name, value) in others.into_iter().chain([("window", &self.window)]) {
+                errors.out_of_place(&key(name), value.is_some(), "a rule without silent");
+            }
+            let wait_ms = errors.length_ms(&key("silent"), silent)?;
+            if wait_ms < SILENT_MIN_MS {
+                errors.add(&key("silent"), "must be at least 10s, so that a short outage of Kafka raises no alarm");
+            } else if context.retention_ms.is_some_and(|retention_ms| retention_ms <= wait_ms) {
+                errors.add(&key("silent"), "must be below window.retention, after which a silent device is forgotten");
+            }
+            return Some(Rule { name, kind: Kind::Silence, metrics, conditions: None, wait_ms });
+        }
+        if self.raise.is_none() {
+            errors.add(&key("raise"), "is required without silent: write a condition such as \"value > 30\"");
+        }
+        let wait_ms = self.duration.as_ref().and_then(|text| errors.length_ms(&key("for"), text)).unwrap_or(0);
+        let [raise, clear] = [("raise", &self.raise), ("clear", &self.clear)].map(|(name, text)| {
+            context.condition(text.as_ref()?).map_err(|message| errors.add(&key(name), message)).ok()
+        });
+        let conditions = Conditions { raise: raise?, clear };
+        let kind = self.kind(&conditions, context).map_err(|(name, message)| errors.add(&key(name), message)).ok()?;
+        Some(Rule { name, kind, metrics, conditions: Some(conditions), wait_ms })
+    }
+
+    /// The error holds the key at fault.
+    fn kind(&self, conditions: &Conditions, context: &Context<'_>) -> Result<Kind, (&'static str, String)> {
+        let variables = || [&conditions.raise].into_iter().chain(&conditions.clear).flat_map(Expression::variables);
+        if !variables().any(|variable| variable.window_field().is_some()) {
+            let unused = "has no effect, because no condition reads a window; use a field such as window.mean";
+            return if self.window.is_some() { Err(("window", unused.to_owned())) } else { Ok(Kind::Readings) };
+        }
+        if variables().any(Variable::is_of_reading) {
+            return Err((
+                "raise",
+                "a rule on windows cannot use value, time_ms or previous; use window.last".to_owned(),
+            ));
+        }
+        let names: Vec<_> = context.windows.iter().flatten().collect();
+        let is_named = |name: &Option<&str>| self.window.as_deref().map_or(names.len() <= 1, |it| *name == Some(it));
+        let found = (0..).zip(&context.windows).find(|(_, name)| is_named(name));
+        found.map(|(index, _)| Kind::Windows(index)).ok_or_else(|| match names.as_slice() {
+            [] => ("window", "the only [window] has no name; remove this key".to_owned()),
+            _ => ("window", format!("must name one of the windows: {names:?}")),
+        })
+    }
+}
+
+impl Context<'_> {
+    fn condition(&self, text: &str) -> Result<Expression<Variable>, String> {
+        let condition = Expression::compile(text, &|name, path| self.variable(name, path))?;
+        // A trial finds the most common mistake, a formula without a comparison.
+        let point = Some(Point { time_ms: 0, value: 1.0 });
+        let window: Vec<_> = condition.variables().iter().filter_map(|it| Some((it.window_field()?, 1.0))).collect();
+        let inputs = Inputs { reading: point, previous: point, window: &window, ..Inputs::default() };
+        if condition.evaluate(&inputs).is_ok_and(|result| !matches!(result, Value::Bool(_) | Value::Null)) {
+            return Err("must give true or false; compare it with a limit, as in \"value > 30\"".to_owned());
+        }
+        Ok(condition)
+    }
+
+    fn variable(&self, name: &str, path: &[String]) -> Result<Variable, String> {
+        let path: Vec<_> = path.iter().map(String::as_str).collect();
+        Ok(match (name, path.as_slice()) {
+            ("device", []) => Variable::Device,
+            ("metric", []) => Variable::Metric,
+            ("topic", []) => Variable::Topic(self.topic.to_owned()),
+            ("value", []) => Variable::Value,
+            ("time_ms", []) => Variable::Time,
+            ("previous", ["value"]) => Variable::PreviousValue,
+            ("previous", ["time_ms"]) => Variable::PreviousTime,
+            ("labels", [label]) => {
+                let index = self.aggregates.labels.iter().position(|known| known.plain == *label);
+                Variable::Label(index.ok_or_else(|| format!("no [[input.label]] has the name {label:?}"))?)
+            }
+            ("window", [field])
+                if matches!(*field, "window_start_ms" | "window_end_ms") || self.aggregates.has(field) =>
+            {
+                Variable::Window((*field).to_owned())
+            }
+            ("window", [field]) => {
+                return Err(format!(
+                    "the outputs have no numeric field {field:?}; use a field such as mean, or add it in [output]"
+                ));
+            }
+            _ => {
+                return Err(
+                    "unknown variable; use value, time_ms, previous.value, previous.time_ms, device, metric, topic, \
+                    labels.NAME or window.FIELD"
+                        .to_owned(),
+                );
+            }
+        })
+    }
+}

@@ -1,0 +1,137 @@
+//! The entries of the series and devices that alarms watch.
+
+use hotspare_readings::scan::short_text;
+use hotspare_types::bytes::{Reader, write_bytes, write_f64, write_signed, write_varint};
+use hotspare_types::changelog::COUNTER_MAX;
+
+use super::{ChangelogError, VERSION, kind, strip_version};
+use crate::alarms::{Alarm, Followed, Kind, Raised, Subject, SubjectKey};
+
+/// Event times are far closer to 1970, so sums with durations cannot overflow.
+const TIME_MAX_MS: u64 = 1 << 60;
+
+/// Writes the kind, the device and, for a series, the metric.
+pub(super) fn write_key(out: &mut Vec<u8>, SubjectKey { device, metric }: SubjectKey<'_>) {
+    out.push(kind::SUBJECT);
+    [device].into_iter().chain(metric).for_each(|name| write_bytes(out, name.as_bytes()));
+}
+
+pub(super) fn read_key(rest: &[u8]) -> Option<SubjectKey<'_>> {
+    let mut reader = Reader::new(rest);
+    let device = short_text(reader.bytes()?)?;
+    let metric = if reader.is_at_end() { None } else { Some(short_text(reader.bytes()?)?) };
+    reader.is_at_end().then_some(SubjectKey { device, metric })
+}
+
+fn write_option<T>(out: &mut Vec<u8>, content: Option<T>, write: impl FnOnce(&mut Vec<u8>, T)) {
+    out.push(content.is_some().into());
+    if let Some(content) = content {
+        write(out, content);
+    }
+}
+
+fn read_option<'a, T>(reader: &mut Reader<'a>, read: impl FnOnce(&mut Reader<'a>) -> Option<T>) -> Option<Option<T>> {
+    match reader.byte()? {
+        0 => Some(None),
+        1 => read(reader).map(Some),
+        _ => None,
+    }
+}
+
+pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
+    out.push(VERSION);
+    write_signed(out, subject.active_ms);
+    write_option(out, subject.followed, |out, Followed { time_ms, value, arrival_ms }| {
+        write_signed(out, time_ms.wrapping_sub(subject.active_ms));
+        write_f64(out, value);
+        write_signed(out, arrival_ms.wrapping_sub(subject.active_ms));
+    });
+    write_bytes(out, &subject.labels);
+    write_varint(out, subject.raises);
+    for Alarm { rule, kind, since_ms, raised } in &subject.alarms {
+        write_bytes(out, rule.as_bytes());
+        out.push(kind.code());
+        write_signed(out, *since_ms);
+        write_option(out, *raised, |out, Raised { time_ms, number, value }| {
+            write_signed(out, time_ms);
+            write_varint(out, number);
+            write_option(out, value, write_f64);
+        });
+    }
+}
+
+fn read_subject(reader: &mut Reader<'_>) -> Option<Subject> {
+    let active_ms = reader.signed()?;
+    let followed = read_option(reader, |reader| {
+        let (time_ms, value) = (active_ms.wrapping_add(reader.signed()?), reader.double()?);
+        Some(Followed { time_ms, value, arrival_ms: active_ms.wrapping_add(reader.signed()?) })
+    })?;
+    let (labels, raises) = (reader.bytes()?.into(), reader.varint().filter(|raises| *raises <= COUNTER_MAX)?);
+    let mut alarms = Vec::new();
+    while !reader.is_at_end() {
+        let (rule, kind) = (short_text(reader.bytes()?)?.into(), Kind::from_code(reader.byte()?));
+        let since_ms = reader.signed().filter(|ms| kind == Kind::Silence || ms.unsigned_abs() <= TIME_MAX_MS)?;
+        let raised = read_option(reader, |reader| {
+            Some(Raised {
+                time_ms: reader.signed()?,
+                number: reader.varint()?,
+                value: read_option(reader, Reader::double)?,
+            })
+        })?;
+        alarms.push(Alarm { rule, kind, since_ms, raised });
+    }
+    alarms.is_sorted_by(|a, b| a.rule < b.rule).then_some(Subject { active_ms, followed, labels, raises, alarms })
+}
+
+pub(crate) fn decode_subject(key: &[u8], value: &[u8]) -> Result<Subject, ChangelogError> {
+    let subject = read_subject(&mut Reader::new(strip_version(key, value)?));
+    subject.ok_or_else(|| ChangelogError::corrupt(key, Some(value), "invalid value for the subject of an alarm"))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn encoded(subject: &Subject) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        write_subject(&mut bytes, subject);
+        bytes
+    }
+
+    fn sample() -> Subject {
+        let raised = Some(Raised { time_ms: 3, number: 1, value: None });
+        Subject {
+            active_ms: 10,
+            followed: Some(Followed { time_ms: 9, value: 2.0, arrival_ms: 10 }),
+            labels: b"n".as_slice().into(),
+            raises: 1,
+            alarms: vec![Alarm { rule: "a".into(), kind: Kind::Windows(1), since_ms: 2, raised }],
+        }
+    }
+
+    #[test]
+    fn the_bytes_of_a_subject_stay() {
+        let bytes = [1, 20, 1, 1, 0x40, 0, 0, 0, 0, 0, 0, 0, 0, 1, b'n', 1, 1, b'a', 3, 4, 1, 6, 1, 0];
+        assert_eq!(encoded(&sample()), bytes);
+        assert_eq!(decode_subject(&[kind::SUBJECT], &bytes), Ok(sample()));
+        for (metric, bytes) in [(None, &[20, 1, b'd'][..]), (Some(""), &[20, 1, b'd', 0])] {
+            let (key, mut written) = (SubjectKey { device: "d", metric }, Vec::new());
+            write_key(&mut written, key);
+            assert_eq!((&written[..], read_key(&bytes[1..])), (bytes, Some(key)));
+        }
+    }
+
+    proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
+        #[test]
+        fn a_changed_byte_round_trips_or_is_refused(at in any::<prop::sample::Index>(), byte in any::<u8>()) {
+            let mut bytes = encoded(&sample());
+            *at.get_mut(&mut bytes) = byte;
+            if let Ok(subject) = decode_subject(&[kind::SUBJECT], &bytes) {
+                prop_assert_eq!(encoded(&subject), bytes);
+            }
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Alarms under commit limits, rollbacks, outages and operations. `tests/semantics` compares their events with the reference.
+
+use std::sync::Arc;
+
+use hotspare_types::state_machine::{Arrival, DeviceReset, StateMachine};
+use hotspare_types::{Epoch, Offset, OperationId};
+use proptest::prelude::*;
+use serde_json::Value;
+
+use super::pair::Pair;
+use super::{BASE_MS, MINUTE_MS, Record, reading, semantics, store};
+use crate::changelog::Progress;
+use crate::settings::Semantics;
+use crate::store::{Batch, Query, QueryKind, Store};
+
+const HIGH: &str = "[[alarm]]\nname = 'high'\nmetrics = ['a']\nraise = 'value > 5'\n";
+const OFFLINE: &str = "[[alarm]]\nname = 'offline'\nsilent = '30m'\n";
+
+/// The rule, device, state and reason of each event.
+fn events(batch: &Batch) -> Vec<String> {
+    let describe = |event: Value| {
+        ["alarm", "device", "state", "reason"].map(|it| event[it].as_str().unwrap().to_owned()).join(" ")
+    };
+    batch.alarms().map(|event| describe(serde_json::from_slice(event.value).unwrap())).collect()
+}
+
+fn open(store: &Store) -> usize {
+    let query = Query { kind: QueryKind::Alarms(None), windows_max: usize::MAX, ..Query::default() };
+    let listed = store.find_open(&query).unwrap().alarms.len();
+    assert_eq!(listed as u64, store.alarm_counts().iter().map(|count| count.open).sum::<u64>());
+    listed
+}
+
+fn change(pair: &mut Pair, next: Arc<Semantics>) {
+    pair.active.apply_change(Arc::clone(&next));
+    pair.standby.reconfigure(next);
+}
+
+/// Ticks as an active does, with a commit after at most 50 timers. Returns the events of each commit.
+fn tick(pair: &mut Pair, to_ms: i64) -> Vec<Vec<String>> {
+    let (mut commits, next) = (Vec::new(), Offset(pair.cost.records.try_into().unwrap()));
+    loop {
+        let is_done = pair.active.tick(next, to_ms, 50);
+        commits.push(events(&pair.commit()));
+        if is_done {
+            return commits;
+        }
+    }
+}
+
+fn tick_minutes(pair: &mut Pair, minutes: std::ops::RangeInclusive<i64>) -> Vec<Vec<String>> {
+    minutes.flat_map(|minute| tick(pair, BASE_MS + minute * MINUTE_MS)).collect()
+}
+
+#[test]
+fn ten_thousand_devices_fall_silent_and_lose_their_rule_within_the_commit_limits() {
+    let mut pair = Pair::new(&semantics(OFFLINE));
+    (0..10_000).for_each(|device| pair.apply(&reading(&format!("d{device:05}"), 0, "1")));
+    pair.commit();
+    let wanted = |state| (0..10_000).map(|device| format!("offline d{device:05} {state}")).collect::<Vec<_>>();
+    let commits = tick_minutes(&mut pair, 1..=30);
+    assert!(commits.iter().all(|events| events.len() <= 50) && commits.concat() == wanted("raised silence"));
+    assert_eq!([open(&pair.active), open(&pair.standby)], [10_000; 2]);
+
+    let next = pair.active.plan_reconfiguration(&semantics(""), Offset(10_000)).unwrap();
+    change(&mut pair, next);
+    assert!(!pair.active.tick(Offset(10_000), BASE_MS, 50));
+    let first = events(&pair.commit());
+    // The standby takes over in the middle, and no further reading comes.
+    std::mem::swap(&mut pair.active, &mut pair.standby);
+    assert!(pair.active.clock().is_used && pair.active.uses_alarms());
+    let commits = [vec![first], tick_minutes(&mut pair, 31..=31)].concat();
+    assert!(commits.iter().all(|events| events.len() <= 50) && commits.concat() == wanted("cleared rule_removed"));
+    assert!(!pair.active.uses_alarms() && !pair.standby.uses_alarms());
+}
+
+#[test]
+fn an_outage_is_no_silence_whether_a_tick_or_a_record_ends_it() {
+    for is_record_first in [false, true] {
+        let mut pair = Pair::new(&semantics(OFFLINE));
+        ["alive", "dead"].into_iter().for_each(|device| pair.apply(&reading(device, 0, "1")));
+        assert_eq!(tick_minutes(&mut pair, 1..=20).concat(), [""; 0]);
+        let timestamp_ms = BASE_MS + 80 * MINUTE_MS;
+        if is_record_first {
+            let arrival = Arrival { offset: Offset(2), timestamp_ms, is_append_time: true, now_ms: timestamp_ms };
+            assert!(pair.active.advance_time(arrival, 50));
+        }
+        assert_eq!(tick_minutes(&mut pair, 80..=82).concat(), [""; 0]);
+        pair.apply(&reading("alive", 82, "1"));
+        assert_eq!(tick_minutes(&mut pair, 83..=109).concat(), [""; 0]);
+        assert_eq!(tick_minutes(&mut pair, 110..=110).concat(), ["offline dead raised silence"]);
+    }
+}
+
+#[test]
+fn a_reset_clears_what_a_wrong_clock_has_raised_and_later_readings_count_again() {
+    let mut pair = Pair::new(&semantics(HIGH));
+    pair.apply(&reading("d", 600, "9"));
+    pair.apply(&Record { timestamp_ms: BASE_MS + 600 * MINUTE_MS, ..reading("d", 1, "1") });
+    assert_eq!(events(&pair.commit()), ["high d raised condition"]);
+    let reset = DeviceReset { operation: OperationId(7), device: "d".to_owned(), to_ms: BASE_MS };
+    let next = pair.active.plan_reset(&reset, Offset(2)).unwrap().settings.unwrap();
+    change(&mut pair, next);
+    pair.apply(&reading("d", 2, "8"));
+    assert_eq!(events(&pair.commit()), ["high d cleared device_reset", "high d raised condition"]);
+}
+
+#[test]
+fn after_a_set_back_of_log_time_silence_counts_from_the_real_time() {
+    let mut pair = Pair::new(&semantics(OFFLINE));
+    pair.apply(&reading("d", 100_000, "1"));
+    pair.commit();
+    let next = pair.active.plan_set_back(Offset(1), BASE_MS).unwrap().settings.unwrap();
+    change(&mut pair, next);
+    assert_eq!(tick_minutes(&mut pair, 1..=29).concat(), [""; 0]);
+    assert_eq!(tick_minutes(&mut pair, 30..=30).concat(), ["offline d raised silence"]);
+}
+
+#[test]
+fn a_late_reading_raises_an_alarm_and_queries_show_it_only_after_the_commit() {
+    let mut pair = Pair::new(&semantics(&format!("[window]\nidle_close = '1m'\nidle_close_early = true\n{HIGH}")));
+    pair.apply(&reading("d", 0, "1"));
+    pair.commit();
+    pair.apply(&reading("d", 5, "9"));
+    assert_eq!((pair.active.counters().late, open(&pair.active), pair.active.has_alarm_events()), (1, 0, true));
+    pair.commit();
+    pair.apply(&reading("d", 6, "1"));
+    assert_eq!([open(&pair.active), open(&pair.standby)], [1, 1]);
+}
+
+proptest! {
+    #![proptest_config(hotspare_types::testing::cases(96))]
+
+    /// Each step is a reading, and then what happens to its batch.
+    #[test]
+    fn rollbacks_and_takeovers_change_no_event(steps in prop::collection::vec((0..3u8, -3..25i64, 0..10u8, 0..6u8), 1..80)) {
+        let rules = semantics(&format!(
+            "[window]\nsize = '10m'\nidle_close = '15m'\nretention = '45m'\n{HIGH}for = '7m'\n{OFFLINE}\
+             [[alarm]]\nname = 'mean'\nraise = 'window.mean > 6'\nclear = 'window.mean < 3'\n"
+        ));
+        let (mut whole, mut pair, mut minute, mut found) = (store(&rules), Pair::new(&rules), 0, Vec::new());
+        for (offset, (device, later, value, fate)) in steps.into_iter().enumerate() {
+            minute += later;
+            let record = reading(&format!("d{device}"), minute, &value.to_string());
+            let record = record.borrowed(offset);
+            whole.apply(&record);
+            if fate <= 1 {
+                found.extend(events(&pair.commit()));
+                pair.active.apply(&record);
+                if fate == 0 {
+                    pair.active.undo();
+                } else {
+                    pair.active.seal(Epoch(1), Offset(0));
+                    pair.active.unseal();
+                }
+            } else if fate == 2 {
+                found.extend(events(&pair.commit()));
+                std::mem::swap(&mut pair.active, &mut pair.standby);
+            }
+            pair.active.apply(&record);
+        }
+        found.extend(events(&pair.commit()));
+        let batch = whole.batch(Epoch(1), Offset(0));
+        prop_assert_eq!(found, events(&batch));
+        let Progress { digest, .. } = batch.progress;
+        prop_assert_eq!([pair.standby.digest(), pair.standby.recompute_digest()], [digest; 2]);
+        prop_assert_eq!(open(&pair.standby), open(&pair.active));
+    }
+}

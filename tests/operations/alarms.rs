@@ -1,0 +1,249 @@
+//! Alarms on real nodes: under kills, through an outage of Kafka, as operators change rules, and into Alertmanager.
+
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Child, Stdio};
+use std::sync::Mutex;
+
+use hotspare_devices::ledger::fleet::Fleet;
+use hotspare_devices::ledger::{Ledger, Sent, Stage, alarms};
+use hotspare_harness::ports::Port;
+use hotspare_harness::{budget, skip, wait_until};
+use hotspare_system::wall_clock_ms;
+
+use super::*;
+
+const GUIDE: &str = include_str!("../../docs/guide/alarms.md");
+const HIGH: &str = "[[alarm]]\nname = 'high'\nraise = 'value > 5'\n";
+
+fn events(cluster: &TestCluster<'_>) -> Vec<Value> {
+    let records = cluster.broker.read_committed(&cluster.alarm_topic());
+    records.iter().map(|record| record.text().parse().expect("JSON")).collect()
+}
+
+fn send(cluster: &TestCluster<'_>, partition: i32, device: &str, value: i64) {
+    let body = format!(r#"{{"device":"{device}","ts":{},"value":{value}}}"#, wall_clock_ms());
+    cluster.broker.produce(&cluster.topic, &[Rec::new(partition, device, body)]);
+}
+
+fn wait_for_events(cluster: &mut TestCluster<'_>, count: usize) -> Vec<Value> {
+    cluster.wait_until(&format!("{count} events"), WITHIN, |it| Some(events(it)).filter(|all| all.len() >= count))
+}
+
+/// Sends what the fleet measures while `then` runs, and returns the readings with their offsets.
+fn with_fleet(cluster: &mut TestCluster<'static>, then: impl FnOnce(&mut TestCluster<'static>)) -> Vec<Sent> {
+    let (broker, topic, partitions) = (cluster.broker, cluster.topic.clone(), cluster.partitions.unsigned_abs());
+    let (sent, running) = (Mutex::new(Vec::new()), std::sync::Arc::new(()));
+    let is_running = std::sync::Arc::downgrade(&running);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let (mut fleet, mut offsets) = (Fleet::new(53, partitions, wall_clock_ms()), vec![0; partitions as usize]);
+            while is_running.strong_count() > 0 {
+                let begin_ms = wall_clock_ms();
+                let readings = fleet.due(begin_ms);
+                let records =
+                    readings.iter().map(|it| Rec::new(it.partition.cast_signed(), it.device.clone(), it.json()));
+                broker.produce(&topic, &records.collect::<Vec<_>>());
+                for reading in readings {
+                    let offset = &mut offsets[reading.partition as usize];
+                    let arrival_ms = begin_ms..=wall_clock_ms();
+                    sent.lock().expect("no panic").push(Sent { reading, arrival_ms, offset: *offset });
+                    *offset += 1;
+                }
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        });
+        // A panic drops it too.
+        let _running = running;
+        then(cluster);
+    });
+    sent.into_inner().expect("no panic")
+}
+
+#[test]
+fn no_event_is_lost_repeated_or_out_of_order_whatever_dies() {
+    let plan = TestCluster::of(Broker::shared(), 3, 3).config(MESSY).config(alarms::RULES);
+    let mut cluster =
+        plan.config("[drill]\nenabled = true\n[replication]\nstandbys = 2\n[planner]\nrebalance_after = '1s'").start();
+    let sent = with_fleet(&mut cluster, |cluster| {
+        // Each of these points lies between a reading and the commit of its event, or just after it.
+        let points = ["after_decode", "mid_produce", "before_commit", "after_commit"];
+        for (kill, point) in (0..budget(4, 200)).zip(points.into_iter().cycle()) {
+            let node = kill % 3;
+            cluster.nodes[node].kill9();
+            cluster.nodes[node].start_with_env(&[("HOTSPARE_FAILPOINTS", &format!("{point}=kill@{}", 3 + kill % 7))]);
+            cluster.wait_until(&format!("node {node} dies at {point}"), WITHIN, |it| {
+                (!it.nodes[node].is_running()).then_some(())
+            });
+            cluster.nodes[node].start();
+            cluster.wait_ready();
+        }
+    });
+    let devices: std::collections::BTreeSet<_> = sent.iter().map(|sent| sent.reading.device.clone()).collect();
+    let is_silent = |it: &mut TestCluster<'_>| {
+        let mut offline = events(it);
+        offline.retain(|event| event["alarm"] == "offline");
+        let is_raised = |device: &String| {
+            offline.iter().rfind(|event| event["device"] == *device).is_some_and(|it| it["state"] == "raised")
+        };
+        devices.iter().all(is_raised).then_some(())
+    };
+    cluster.wait_until("all devices are offline", WITHIN, is_silent);
+    let mut ledger = Ledger::for_alarms();
+    sent.into_iter().for_each(|sent| ledger.record(sent));
+    for record in cluster.broker.read_committed(&cluster.alarm_topic()) {
+        ledger.publish_alarm(&record.value.unwrap_or_default()).unwrap();
+    }
+    (0..3).for_each(|partition| ledger.check(partition, Stage::Silent).unwrap());
+    let verified: u64 = cluster.wait_clean().partitions.iter().map(|part| part.alarm_events).sum();
+    assert!(
+        verified > 20 && Some(verified as usize) == ledger.alarms.map(|events| events.count()),
+        "{verified} events"
+    );
+}
+
+#[test]
+fn a_kafka_outage_raises_no_offline_alarm_for_a_device_that_was_sending() {
+    let broker = Broker::start(&[]);
+    let plan = TestCluster::of(&broker, 1, 1).topic_setting("message.timestamp.type", "LogAppendTime");
+    let mut cluster = plan.config("[[alarm]]\nname = 'offline'\nsilent = '15s'").start();
+    ["dead", "first", "second"].into_iter().for_each(|device| send(&cluster, 0, device, 1));
+    cluster.wait_consumed();
+    broker.pause();
+    std::thread::sleep(Duration::from_secs(17));
+    broker.resume();
+    // The first record after the outage makes log time leap while the second device is still retrying.
+    let dead = cluster.wait_until("the dead device is offline", WITHIN, |cluster| {
+        ["first", "second"].into_iter().for_each(|device| send(cluster, 0, device, 1));
+        Some(events(cluster)).filter(|events| !events.is_empty())
+    });
+    assert!(matches!(&dead[..], [event] if event["device"] == "dead" && event["reason"] == "silence"), "{dead:?}");
+    // A broker that stops within a commit may lose its marker, and the repair skips a commit number.
+    let report = cluster.wait_consumed();
+    assert!(report.is_clean(), "{report:?}");
+}
+
+#[test]
+fn rules_are_added_to_a_running_cluster_shown_exported_and_removed() {
+    let tokens = Tokens::new();
+    let mut cluster = tokens.plan(Broker::shared(), 3, 2).start();
+    cluster.wait_until("the first commit", WITHIN, |it| it.progress(0).pop());
+    assert!(!cluster.broker.topics().contains_key(&cluster.alarm_topic()));
+    assert!(tokens.run(&cluster, "", &["alarms"]).2.contains("no alarm rule"));
+    let (plain, with_rule) = (cluster.nodes[0].config.clone(), cluster.dir().join("alarms.toml"));
+    std::fs::write(&with_rule, std::fs::read_to_string(&plain).unwrap() + HIGH).unwrap();
+    let apply = |cluster: &TestCluster<'_>, file: &Path| {
+        let (code, out, err) =
+            tokens.run(cluster, "root", &["config", "apply", "--config", file.to_str().unwrap(), "--wait", "90s"]);
+        assert_eq!(code, 0, "{out}{err}");
+    };
+    apply(&cluster, &with_rule);
+    send(&cluster, 0, "a", 9);
+    send(&cluster, 1, "b", 7);
+    let raised = wait_for_events(&mut cluster, 2);
+
+    // The successor's file has no rule, and it takes over the open alarm all the same.
+    let active = cluster.wait_active(0, WITHIN);
+    cluster.nodes[active].kill9();
+    cluster.nodes[active].start();
+    cluster.wait_ready();
+    let listed = tokens.ok(&cluster, 0, &["alarms", "-o", "json"]);
+    assert_eq!(listed.lines().map(|line| line.parse().unwrap()).collect::<Vec<Value>>(), raised);
+    let table = tokens.ok(&cluster, 0, &["alarms", "--device", "b"]);
+    assert!(table.lines().count() == 2 && table.contains("raised  high   b       value   7"), "{table}");
+    cluster.wait_until("the status and the gauge show both alarms", WITHIN, |cluster| {
+        let gauges = cluster.nodes.iter().filter_map(|node| node.metric("hotspare_alarms_open", "alarm=\"high\""));
+        (gauges.sum::<f64>() == 2.0 && cluster.nodes[0].status()?["open_alarms"] == 2).then_some(())
+    });
+
+    let mut copy = tokens.plan(Broker::shared(), 1, 2).config(HIGH).config("[replication]\nstandbys = 0").prepare();
+    let backup = cluster.dir().join("backup");
+    let state = |verb: &str, config: &Path, more: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
+        let output =
+            command.args(["state", verb]).arg(&backup).arg("--config").arg(config).args(more).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    };
+    state("export", &with_rule, &[]);
+    copy.broker.produce(&copy.topic, &cluster.broker.read_committed(&cluster.topic));
+    state("import", &copy.nodes[0].config, &["--yes"]);
+    copy.nodes[0].start();
+    send(&copy, 0, "a", 1);
+    let cleared = wait_for_events(&mut copy, 1);
+    assert!(
+        matches!(&cleared[..], [event] if event["state"] == "cleared" && event["id"] == raised[0]["id"]),
+        "{cleared:?}"
+    );
+
+    apply(&cluster, &plain);
+    let removed = wait_for_events(&mut cluster, 4);
+    assert_eq!(removed.iter().filter(|event| event["reason"] == "rule_removed").count(), 2, "{removed:?}");
+    cluster.wait_clean();
+    (0..2).for_each(|partition| send(&cluster, partition, "c", 9));
+    cluster.wait_clean();
+    cluster.broker.delete_topic(&cluster.alarm_topic());
+    let active = cluster.wait_active(0, WITHIN);
+    cluster.nodes[active].kill9();
+    (0..2).for_each(|partition| send(&cluster, partition, "c", 9));
+    cluster.wait_clean();
+}
+
+/// A process group that ends with the test.
+struct Group(Child);
+
+impl Group {
+    fn start(command: &mut Command) -> std::io::Result<Self> {
+        command.process_group(0).stdout(Stdio::null()).spawn().map(Self)
+    }
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        Command::new("sh").args(["-c", &format!("kill -s KILL -- -{}", self.0.id())]).status().ok();
+        self.0.wait().ok();
+    }
+}
+
+#[test]
+fn the_recipe_of_the_guide_keeps_alertmanager_in_step() {
+    let mut cluster =
+        TestCluster::start(1, 1, &format!("{HIGH}[[alarm]]\nname = 'broken'\nraise = 'double(device) > 1'"));
+    let (port, folder) = (Port::reserve(), cluster.dir().to_owned());
+    let address = port.address();
+    std::fs::write(folder.join("am.yml"), "route: {receiver: none}\nreceivers: [{name: none}]").unwrap();
+    let mut command = Command::new("prometheus-alertmanager");
+    command.args(["--config.file=am.yml", "--storage.path=am", "--cluster.listen-address=", "--log.level=warn"]);
+    let Ok(_alertmanager) = Group::start(command.arg(format!("--web.listen-address={address}")).current_dir(&folder))
+    else {
+        return skip("the recipe for Alertmanager", "prometheus-alertmanager is not installed");
+    };
+    let firing = || {
+        let output = Command::new("curl")
+            .args(["-sf", "--noproxy", "*", &format!("http://{address}/api/v2/alerts")])
+            .output()
+            .ok()?;
+        let alerts: Vec<Value> = serde_json::from_slice(&output.stdout).ok()?;
+        let mut devices: Vec<_> = alerts.iter().filter_map(|alert| alert["labels"]["device"].as_str()).collect();
+        devices.sort_unstable();
+        Some(devices.join(" "))
+    };
+    send(&cluster, 0, "earlier", 9);
+    wait_for_events(&mut cluster, 1);
+
+    let recipe = GUIDE.split("```").find(|block| block.contains("api/v2/alerts")).unwrap().trim_start_matches("sh");
+    let programs = Path::new(env!("CARGO_BIN_EXE_hotspare")).parent().unwrap();
+    let mut command = Command::new("sh");
+    command
+        .args(["-c", &recipe.replace("alertmanager:9093", &address)])
+        .current_dir(cluster.nodes[0].config.parent().unwrap());
+    command.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap())).env("NO_PROXY", "*");
+    let _recipe = Group::start(command.env("HOTSPARE_SERVER", format!("http://{}", cluster.nodes[0].http))).unwrap();
+    for (reading, wanted) in [(None, "earlier"), (Some(("later", 9)), "earlier later"), (Some(("earlier", 1)), "later")]
+    {
+        reading.into_iter().for_each(|(device, value)| send(&cluster, 0, device, value));
+        wait_until(&format!("Alertmanager has {wanted:?}"), WITHIN, || firing().filter(|found| found == wanted));
+    }
+    cluster.wait_until("each reading has failed the broken rule", WITHIN, |it| {
+        (it.nodes[0].metric("hotspare_alarm_failures_total", "alarm=\"broken\"") == Some(3.0)).then_some(())
+    });
+}
