@@ -68,10 +68,10 @@ def crc32c(data: bytes) -> int:
     return crc ^ 0xFFFFFFFF
 
 
-def batch(value: bytes, producer: int = -1, epoch: int = -1) -> bytes:
-    """One record. With a producer it is the first of a transaction."""
+def batch(value: bytes, producer: int = -1, epoch: int = -1, sequence: int = 0) -> bytes:
+    """One record. With a producer it is part of a transaction."""
     record = b"\0\0\0\x01" + varint(len(value)) + value + b"\0"
-    attributes, sequence = (0, -1) if producer < 0 else (TRANSACTIONAL, 0)
+    attributes, sequence = (0, -1) if producer < 0 else (TRANSACTIONAL, sequence)
     checked = pack("hiqqqhii", attributes, 0, now_ms(), now_ms(), producer, epoch, sequence, 1) + varint(len(record)) + record
     return pack("qiibI", 0, len(checked) + 9, -1, 2, crc32c(checked)) + checked
 

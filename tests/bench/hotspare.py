@@ -41,7 +41,7 @@ def peak_rss_mib(pid):
 
 def overrides(workload, emit, compression=None, client_properties=None):
     """Without `compression` the default applies. `client_properties` is a file of librdkafka's properties."""
-    text = f'{workload.input_section()}[window]\ngrace = "1m"\n[output]\nemit = "{emit}"\n[node]\nshutdown_timeout = "2s"\n'
+    text = f'{workload.input_section()}{workload.tables}\n[output]\nemit = "{emit}"\n[node]\nshutdown_timeout = "2s"\n'
     if compression:
         text += f'[kafka.producer]\n"compression.type" = "{compression}"\n'
     if client_properties:

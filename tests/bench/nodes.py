@@ -44,11 +44,13 @@ def toml_value(value: object) -> str:
 
 
 def merge_config(base: str, overrides: str) -> str:
-    """Merges two TOML texts. A key of a section in `overrides` replaces the same key in `base`."""
+    """Merges two TOML texts. A key of a section in `overrides` replaces the same key in `base`. A list replaces a section."""
     sections = tomllib.loads(base)
     for name, section in tomllib.loads(overrides).items():
-        sections.setdefault(name, {}).update(section)
-    return "".join(f"{name}.{key} = {toml_value(value)}\n" for name, section in sections.items() for key, value in section.items())
+        sections[name] = section if isinstance(section, list) else sections.get(name, {}) | section
+    lists = "".join(f"{name} = {toml_value(section)}\n" for name, section in sections.items() if isinstance(section, list))
+    tables = {name: section for name, section in sections.items() if isinstance(section, dict)}
+    return lists + "".join(f"{name}.{key} = {toml_value(value)}\n" for name, section in tables.items() for key, value in section.items())
 
 
 class Node:

@@ -2,7 +2,7 @@
 
     workloads.py WORKLOAD --bootstrap HOST:PORT --folder FOLDER --readings N
 
-All workloads have the same fleet. Its devices report in random order, five times a minute on average.
+Devices report in random order, five times a window on average. Meters report in turn, every quarter of an hour.
 """
 
 import argparse
@@ -14,7 +14,7 @@ import struct
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition  # type: ignore[import-not-found]
@@ -24,10 +24,12 @@ PARTITIONS = 4
 DEVICES = 10_000
 RECORDS_PER_WINDOW = 5
 WINDOW_MS = 60_000
+METERS = 100_000
+HOUR_MS, DAY_MS = 3_600_000, 86_400_000
 CLIMATE = ("temperature", "humidity", "pressure", "battery")
 
-# The count, sum, min and max of each window, by device, metric and start.
-Windows = dict[tuple[str, str, int], tuple[int, float, float, float]]
+# The count, sum, min and max of each window, by device, metric, start and end.
+Windows = dict[tuple[str, str, int, int], tuple[int, float, float, float]]
 
 
 def small_record(device: str, time_ms: int, values: Sequence[float], _: random.Random) -> bytes:
@@ -81,6 +83,40 @@ def mixed_envelope(device: str, time_ms: int, values: Sequence[float], chance: r
     return uplink(device, time_ms, values, chance, options, [chance.random() < 0.5 for _ in range(chance.choice([1, 1, 1, 2, 2, 3, 4]))])
 
 
+def meter_record(device: str, time_ms: int, values: Sequence[float], _: random.Random) -> bytes:
+    """`values` are the energy and the power, which is a multiple of the voltage."""
+    return (
+        f'{{"device_id":"{device}","ts":{time_ms},"energy":{values[0]},"power":{values[1]},"volts":230,"amps":{values[1] / 230}}}'.encode()
+    )
+
+
+# A record's device, time and values, and whether it is the device's last. The last one closes all earlier windows.
+Schedule = Iterator[tuple[int, int, list[float], bool]]
+
+
+def sensors(records: int, metrics: int, chance: random.Random) -> Schedule:
+    regular = records - DEVICES
+    span_ms = regular * WINDOW_MS // (DEVICES * RECORDS_PER_WINDOW)
+    end_ms = int(time.time()) // 3600 * HOUR_MS - HOUR_MS
+    for number in range(records):
+        is_last = number >= regular
+        device, time_ms = (
+            (number - regular, end_ms + 3 * WINDOW_MS)
+            if is_last
+            else (chance.randrange(DEVICES), end_ms - span_ms + number * span_ms // regular)
+        )
+        yield device, time_ms, [(1500 + chance.getrandbits(11)) / 100 for _ in range(metrics)], is_last
+
+
+def meters(records: int, _: int, chance: random.Random) -> Schedule:
+    midnight_ms, order, totals = int(time.time()) // 86_400 * DAY_MS - DAY_MS, chance.sample(range(METERS), METERS), [0.0] * METERS
+    step_ms = HOUR_MS // 4 // METERS
+    for number in range(records):
+        device, is_last, power = order[number % METERS], number >= records - METERS, 230 * chance.randrange(64) / 4
+        totals[device] += power / 4
+        yield device, midnight_ms + (HOUR_MS if is_last else (number - records + METERS) * step_ms), [totals[device], power], is_last
+
+
 @dataclass(frozen=True)
 class Workload:
     name: str
@@ -91,16 +127,23 @@ class Workload:
     time_pointer: str = "/time"
     values_pointer: str = "/object"
     settings: str = ""
+    tables: str = '[window]\ngrace = "1m"'
+    windows_ms: tuple[int, ...] = (WINDOW_MS,)
+    schedule: Callable[[int, int, random.Random], Schedule] = sensors
+    expressions: tuple[tuple[str, str], ...] = ()
 
     @property
     def topic(self) -> str:
-        return f"readings-{self.name}"
+        """`NAME+MORE` reads the records of `NAME`."""
+        return f"readings-{self.name.partition('+')[0]}"
 
     def records(self, readings: int) -> int:
         return readings // len(self.metrics)
 
     def input_section(self) -> str:
-        values = ", ".join(f'{{ name = "{metric}", pointer = "{self.values_pointer}/{metric}" }}' for metric in self.metrics)
+        sources = {metric: f'pointer = "{self.values_pointer}/{metric}"' for metric in self.metrics}
+        sources |= {metric: f'expression = "{text}"' for metric, text in self.expressions}
+        values = ", ".join(f'{{ name = "{metric}", {source} }}' for metric, source in sources.items())
         pointers = f'device.pointer = "{self.device_pointer}"\ntime.pointer = "{self.time_pointer}"'
         return f"[input]\n{pointers}\nvalue = [{values}]\n{self.settings}\n"
 
@@ -108,26 +151,62 @@ class Workload:
 AVRO_FIELDS = {"device_id": "string", "ts": "long", **dict.fromkeys(CLIMATE, "double")}
 AVRO_SCHEMA = json.dumps({"type": "record", "name": "Climate", "fields": [{"name": name, "type": it} for name, it in AVRO_FIELDS.items()]})
 AVRO_SETTINGS = f"format = 'avro'\nschema.ids.1 = 'climate'\nschema.contents.climate = '{AVRO_SCHEMA}'"
+ALARMS = """
+[[alarm]]
+name = "too-warm"
+metrics = ["temperature"]
+raise = "value > 35.45"
+clear = "value < 30"
+[[alarm]]
+name = "offline"
+silent = "30m"
+[[alarm]]
+name = "damp"
+metrics = ["humidity"]
+raise = "window.mean > 35"
+"""
+HOURS_AND_DAYS = '[[window]]\nname = "hour"\nsize = "1h"\ngrace = "1m"\n{0}[[window]]\nname = "day"\nsize = "1d"\ngrace = "1m"\n{0}'
+METER_TABLES = """
+[output.increase]
+metrics = ["energy"]
+[output.time_weighted_mean]
+metrics = ["power"]
+hold = "30m"
+[[alarm]]
+name = "overload"
+metrics = ["power"]
+raise = "value > 4000"
+"""
+PLAIN_METERS = Workload(
+    "meters",
+    meter_record,
+    ("energy", "power"),
+    "meter-{:06}",
+    "/device_id",
+    "/ts",
+    "",
+    "",
+    HOURS_AND_DAYS.format(""),
+    (HOUR_MS, DAY_MS),
+    meters,
+)
 WORKLOADS = {
     workload.name: workload
     for workload in (
         Workload("small", small_record, ("value",), "dev-{:06}", "/device_id", "/ts", ""),
         Workload("envelope", envelope, CLIMATE),
+        Workload("envelope+alarms", envelope, CLIMATE, tables=f'[window]\ngrace = "1m"{ALARMS}'),
+        PLAIN_METERS,
+        replace(
+            PLAIN_METERS,
+            name="meters+all",
+            tables=HOURS_AND_DAYS.format('idle_close = "2h"\n') + METER_TABLES,
+            expressions=(("power", "body.volts * body.amps"),),
+        ),
         Workload("mixed", mixed_envelope, CLIMATE),
         Workload("avro", avro_record, CLIMATE, device_pointer="/device_id", time_pointer="/ts", values_pointer="", settings=AVRO_SETTINGS),
     )
 }
-
-
-def schedule(records: int, chance: random.Random) -> Iterator[tuple[int, int, bool]]:
-    """The device and the time of each record, and whether it is the device's last. The last one closes all earlier windows."""
-    regular = records - DEVICES
-    span_ms = regular * WINDOW_MS // (DEVICES * RECORDS_PER_WINDOW)
-    end_ms = int(time.time()) // 3600 * 3_600_000 - 3_600_000
-    for number in range(regular):
-        yield chance.randrange(DEVICES), end_ms - span_ms + number * span_ms // regular, False
-    for device in range(DEVICES):
-        yield device, end_ms + 3 * WINDOW_MS, True
 
 
 def create_topic(bootstrap: str, topic: str, partitions: int = PARTITIONS) -> None:
@@ -148,22 +227,22 @@ def fill(workload: Workload, bootstrap: str, folder: Path, readings: int) -> Non
     errors: list[KafkaError] = []
     reports = {"delivery.report.only.error": True, "on_delivery": lambda error, _: errors.append(error)}
     producer = Producer({"bootstrap.servers": bootstrap, "linger.ms": 50, "batch.size": 131_072, "enable.idempotence": True, **reports})
-    chance, names, size = random.Random(1), [workload.device_format.format(device) for device in range(DEVICES)], 0
-    rows: dict[tuple[str, int], list[list[float]]] = defaultdict(list)
-    for device, time_ms, is_last in schedule(workload.records(readings), chance):
-        values = [(1500 + chance.getrandbits(11)) / 100 for _ in workload.metrics]
+    chance, names, size = random.Random(1), [workload.device_format.format(device) for device in range(METERS)], 0
+    rows: dict[tuple[str, int, int], list[list[float]]] = defaultdict(list)
+    for device, time_ms, values, is_last in workload.schedule(workload.records(readings), len(workload.metrics), chance):
         record = workload.encode(names[device], time_ms, values, chance)
         while len(producer) > 50_000:
             producer.poll(0.01)
         producer.produce(workload.topic, record, names[device], device % PARTITIONS)
         size += len(record)
-        if not is_last:
-            rows[names[device], time_ms - time_ms % WINDOW_MS].append(values)
+        for size_ms in () if is_last else workload.windows_ms:
+            start_ms = time_ms - time_ms % size_ms
+            rows[names[device], start_ms, start_ms + size_ms].append(values)
     if producer.flush(120) or errors:
         raise RuntimeError(f"{workload.topic} was not filled: {errors[:1]}")
     windows: Windows = {
-        (name, metric, start_ms): (len(column), math.fsum(column), min(column), max(column))
-        for (name, start_ms), table in rows.items()
+        (name, metric, start_ms, end_ms): (len(column), math.fsum(column), min(column), max(column))
+        for (name, start_ms, end_ms), table in rows.items()
         for metric, column in zip(workload.metrics, zip(*table, strict=True), strict=True)
     }
     (folder / workload.topic).write_bytes(pickle.dumps(windows))
@@ -195,7 +274,9 @@ def check(workload: Workload, bootstrap: str, folder: Path, topic: str, sum_tole
     wrong = 0
     for output in map(json.loads, committed_values(bootstrap, topic)):
         if output.get("final", True):
-            count, total, *extremes = missing.pop((output["device"], output["metric"], output["window_start_ms"]), (0, 0.0))
+            start_ms = output["window_start_ms"]
+            window = (output["device"], output["metric"], start_ms, output.get("window_end_ms", start_ms + WINDOW_MS))
+            count, total, *extremes = missing.pop(window, (0, 0.0))
             is_right = [output["count"], output["min"], output["max"]] == [count, *extremes]
             wrong += not (is_right and math.isclose(output["sum"], total, rel_tol=sum_tolerance))
     return {"wrong": wrong, "missing": len(missing)}
