@@ -160,6 +160,7 @@ impl Store {
     #[inline]
     pub fn prefetch(&mut self, key: &[u8]) {
         self.engine.state.prefetch_device(key);
+        self.engine.alarms.subjects.prefetch_device(key);
     }
 
     /// Advances log time to a record's timestamp before the record is applied. Unlike [`Store::apply`], this limits the number of

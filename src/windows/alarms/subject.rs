@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use compact_str::CompactString;
 use hotspare_readings::Reading;
 use hotspare_readings::expression::Failure;
 
@@ -75,8 +76,8 @@ pub(crate) trait Observer {
 /// What the rules say about a final output.
 #[derive(Debug)]
 pub(crate) struct ClosedWindow {
-    device: String,
-    metric: String,
+    device: CompactString,
+    metric: CompactString,
     bounds: Bounds,
     pub(crate) labels: Box<[u8]>,
     /// The index of each rule, its verdict and the value for its event.
@@ -98,7 +99,7 @@ impl ClosedWindow {
             Some((index, conditions.judge(&inputs, true), field.and_then(|field| inputs.window_value(field))))
         });
         let verdicts = verdicts.collect();
-        Some(Self { device: device.to_owned(), metric: metric.to_owned(), bounds, labels: labels.into(), verdicts })
+        Some(Self { device: device.into(), metric: metric.into(), bounds, labels: labels.into(), verdicts })
     }
 
     pub(crate) fn key(&self) -> SubjectKey<'_> {

@@ -1,5 +1,7 @@
 //! Identifiers of series and windows within a store.
 
+use hotspare_types::table::Entry;
+
 /// Identifies a series within a store. The id may be reused after the series is removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SeriesId(pub(super) u32);
@@ -7,6 +9,28 @@ pub struct SeriesId(pub(super) u32);
 impl SeriesId {
     pub(super) fn index(self) -> usize {
         self.0 as usize
+    }
+}
+
+/// An index entry. It stores the hash, so that the index can grow without reading names.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct IndexEntry {
+    pub(super) hash: u32,
+    pub(super) slot: u32,
+}
+
+impl Entry for IndexEntry {
+    /// Marks an empty hash bucket. No series has the id `u32::MAX`.
+    const NONE: Self = Self { hash: 0, slot: u32::MAX };
+
+    #[inline]
+    fn is_none(&self) -> bool {
+        self.slot == u32::MAX
+    }
+
+    #[inline]
+    fn hash(&self) -> u32 {
+        self.hash
     }
 }
 

@@ -4,12 +4,12 @@ use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 
 use hotspare_types::prefetch::prefetch;
-use hotspare_types::table::{Entry, Table};
+use hotspare_types::table::Table;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::allocator::Backing;
 use super::encoded::{EncodedSeries, write_entry, write_names};
-use super::ids::{EntryId, SeriesId};
+use super::ids::{EntryId, IndexEntry, SeriesId};
 use super::open_batch::StagedSeries;
 use super::pages::{Entries, PAGE_BYTES};
 use super::series::Series;
@@ -24,28 +24,6 @@ pub(super) struct HashedKey<'a> {
     pub(super) device: &'a [u8],
     pub(super) metric: u32,
     pub(super) hash: u32,
-}
-
-/// An index entry. It stores the hash, so that the index can grow without reading names.
-#[derive(Clone, Copy, Debug)]
-struct IndexEntry {
-    hash: u32,
-    slot: u32,
-}
-
-impl Entry for IndexEntry {
-    /// Marks an empty hash bucket. No series has the id `u32::MAX`.
-    const NONE: Self = Self { hash: 0, slot: u32::MAX };
-
-    #[inline]
-    fn is_none(&self) -> bool {
-        self.slot == u32::MAX
-    }
-
-    #[inline]
-    fn hash(&self) -> u32 {
-        self.hash
-    }
 }
 
 /// Fewer series than this (about 300 KB) stay in the CPU cache without prefetching.

@@ -5,16 +5,21 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use compact_str::CompactString;
-use hashbrown::HashTable;
 use hotspare_readings::scan::is_equal;
+use hotspare_types::prefetch::prefetch;
+use hotspare_types::table::Table;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::ids::SeriesId;
+use super::ids::{IndexEntry, SeriesId};
 use super::open_batch::OpenBatch;
+use super::series::SERIES_AHEAD;
 use crate::alarms::{Subject, SubjectKey};
 
 /// Subjects have ids of their own. They share the type with series, so that they can use the same kind of timers.
 pub(super) type SubjectId = SeriesId;
+
+/// The subjects of a device usually have consecutive ids. This many are prefetched together.
+const PREFETCHED_SLOTS: usize = 3;
 
 #[derive(Debug, Default)]
 struct Slot {
@@ -44,15 +49,19 @@ impl Slot {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Subjects {
     slots: Vec<Slot>,
     free: Vec<SubjectId>,
-    index: HashTable<SubjectId>,
+    index: Table<IndexEntry>,
     /// A random seed that protects against hash flooding through device ids.
     seed: u64,
     /// The device that was looked up last. All readings of a record usually have the same.
     last_device: SubjectId,
+    /// The subject that was looked up last, not counting repeated lookups of its device.
+    last: SubjectId,
+    /// The hash whose bucket is being prefetched.
+    upcoming_hash: u32,
     /// The subjects that the open batch has changed, each with its committed value.
     changed: Vec<(SubjectId, Option<Subject>)>,
     /// The number of subjects, including the open batch.
@@ -64,16 +73,15 @@ pub(super) struct Subjects {
     heap_bytes: usize,
 }
 
+#[allow(clippy::cast_possible_truncation, reason = "half of the bits are enough")]
 #[inline]
-fn hash(seed: u64, SubjectKey { device, metric }: SubjectKey<'_>) -> u64 {
-    xxh3_64_with_seed(device.as_bytes(), metric.map_or(seed, |metric| xxh3_64_with_seed(metric.as_bytes(), seed)))
+fn hash(seed: u64, device: &[u8], metric: Option<&str>) -> u32 {
+    xxh3_64_with_seed(device, metric.map_or(seed, |metric| xxh3_64_with_seed(metric.as_bytes(), seed))) as u32
 }
 
 impl Subjects {
     pub(super) fn new() -> Self {
-        let (slots, free, index, last_device, changed, with_open_alarms, open_by_rule) = Default::default();
-        let seed = RandomState::new().hash_one(0);
-        Self { slots, free, index, seed, last_device, changed, len: 0, with_open_alarms, open_by_rule, heap_bytes: 0 }
+        Self { seed: RandomState::new().hash_one(0), ..Self::default() }
     }
 
     pub(super) fn len(&self) -> u64 {
@@ -88,12 +96,12 @@ impl Subjects {
 
     pub(super) fn bytes(&self) -> usize {
         let changed = self.changed.capacity() * size_of::<(SubjectId, Option<Subject>)>();
-        self.slots.capacity() * size_of::<Slot>() + self.index.allocation_size() + changed + self.heap_bytes
+        self.slots.capacity() * size_of::<Slot>() + self.index.bytes() + changed + self.heap_bytes
     }
 
     /// The memory without spare capacity.
     pub(super) fn content_bytes(&self) -> usize {
-        self.index.len() * (size_of::<Slot>() + size_of::<SubjectId>()) + self.heap_bytes
+        self.index.len() * (size_of::<Slot>() + size_of::<IndexEntry>()) + self.heap_bytes
     }
 
     pub(super) fn key(&self, id: SubjectId) -> Option<SubjectKey<'_>> {
@@ -115,15 +123,31 @@ impl Subjects {
     /// Finds the slot of a subject. The open batch may have removed the subject.
     #[inline]
     pub(super) fn find(&mut self, key: SubjectKey<'_>) -> Option<SubjectId> {
-        let is_last = |slot: &Slot| slot.subject.is_some() && slot.has_key(key);
-        if key.metric.is_none() && self.slots.get(self.last_device.index()).is_some_and(is_last) {
+        let is_at =
+            |id: &SubjectId| self.slots.get(id.index()).is_some_and(|it| it.subject.is_some() && it.has_key(key));
+        if key.metric.is_none() && is_at(&self.last_device) {
             return Some(self.last_device);
         }
-        let id = *self.index.find(hash(self.seed, key), |id| self.slots[id.index()].has_key(key))?;
+        self.last = [self.last, SeriesId(self.last.0 + 1)].into_iter().find(is_at).or_else(|| {
+            let hash = hash(self.seed, key.device.as_bytes(), key.metric);
+            self.index.find(hash, |it| self.slots[it.slot as usize].has_key(key)).map(|it| SeriesId(it.slot))
+        })?;
         if key.metric.is_none() {
-            self.last_device = id;
+            self.last_device = self.last;
         }
-        Some(id)
+        Some(self.last)
+    }
+
+    /// Prefetches the bucket of an upcoming device, and the subjects of the device before it. Assumes that the first subject of
+    /// every device has the same metric.
+    #[inline]
+    pub(super) fn prefetch_device(&mut self, device: &[u8]) {
+        let Some(first) = self.slots.first() else { return };
+        if let Some(found) = self.index.find(self.upcoming_hash, |_| true) {
+            self.slots[found.slot as usize..].iter().take(PREFETCHED_SLOTS).for_each(prefetch);
+        }
+        self.upcoming_hash = hash(self.seed, device, first.metric.as_deref());
+        self.index.prefetch(self.upcoming_hash);
     }
 
     /// Adds an empty slot, which the caller must change or restore.
@@ -134,7 +158,7 @@ impl Subjects {
         });
         self.slots[id.index()] =
             Slot { device: key.device.into(), metric: key.metric.map(Into::into), ..Slot::default() };
-        self.index.insert_unique(hash(self.seed, key), id, |id| hash(self.seed, self.slots[id.index()].key()));
+        self.index.insert(IndexEntry { hash: hash(self.seed, key.device.as_bytes(), key.metric), slot: id.0 });
         id
     }
 
@@ -158,7 +182,10 @@ impl Subjects {
 
     /// The key, the committed value and the current value of each changed subject.
     pub(super) fn changes(&self) -> impl Iterator<Item = (SubjectKey<'_>, [Option<&Subject>; 2])> {
-        self.changed.iter().map(|(id, old)| {
+        self.changed.iter().enumerate().map(|(number, (id, old))| {
+            if let Some((upcoming, _)) = self.changed.get(number + SERIES_AHEAD) {
+                prefetch(&self.slots[upcoming.index()]);
+            }
             let slot = &self.slots[id.index()];
             (slot.key(), [old.as_ref(), slot.subject.as_ref()])
         })
@@ -210,9 +237,7 @@ impl Subjects {
             }
         }
         if new.is_none() {
-            if let Ok(entry) = self.index.find_entry(hash(self.seed, slot.key()), |other| *other == id) {
-                entry.remove();
-            }
+            self.index.remove(hash(self.seed, slot.device.as_bytes(), slot.metric.as_deref()), |it| it.slot == id.0);
             *slot = Slot::default();
             self.free.push(id);
         }

@@ -6,6 +6,9 @@ use crate::aggregates::fields::{FieldSink, Name, Value, name};
 use crate::aggregates::{Aggregates, Bounds, Parts, Totals};
 use crate::window::accumulator::Accumulator;
 
+/// The fields of a window with the basic aggregates and one more.
+const USUAL_FIELDS: usize = 18;
+
 pub(super) type Field<'a> = (Name<'a>, Value<'a>);
 
 #[derive(Clone, Copy, Debug)]
@@ -97,7 +100,7 @@ impl<'a> WindowView<'a> {
     /// Returns all fields. `overflow` is included even if it is false, because databases update rows field by field and
     /// would keep an earlier `true`.
     pub(super) fn fields(&self) -> Vec<Field<'a>> {
-        let mut fields: Vec<Field<'a>> = Vec::new();
+        let mut fields: Vec<Field<'a>> = Vec::with_capacity(USUAL_FIELDS);
         self.write_fields(&mut fields);
         for (name, value) in fields.iter_mut().filter(|_| self.has_optional_times) {
             if let ("first_ms" | "last_ms", Value::Time(time_ms)) = (name.plain, *value) {
