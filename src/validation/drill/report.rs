@@ -27,7 +27,7 @@ pub struct Sample {
     pub observed_ms: Option<f64>,
     /// The outage according to the cluster's history.
     pub outage_ms: Option<f64>,
-    /// The time that is compared with the objective. See [`Sample::judge`].
+    /// The time that is compared with the objective. See `Sample::judge`.
     pub time_ms: Option<f64>,
     /// Time until the cluster regained its redundancy, or `None` if it did not.
     pub whole_ms: Option<f64>,
