@@ -9,14 +9,13 @@ use hotspare_api::client::{Client, ClientArgs, ClientError, Format};
 use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::{AlarmDoc, AlarmsDoc};
 use hotspare_config::Config;
-use hotspare_kafka::{Event, KafkaLog, Reader, Topic, Topics as _};
+use hotspare_kafka::{Event, Topic};
 use hotspare_types::{PartitionId, WallTime};
 
 use crate::failure::{CommandResult, Failure};
 use crate::table::{Align, list, table};
+use crate::tail::{RETRY_DELAY, Start, Tail};
 
-const POLL_TIMEOUT: Duration = Duration::from_millis(100);
-const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How far the list of open alarms may be behind the topic.
 const AGE_MAX: Duration = Duration::from_secs(1);
 const COLUMNS: [&str; 7] = ["TIME", "STATE", "ALARM", "DEVICE", "METRIC", "VALUE", "REASON"];
@@ -112,23 +111,16 @@ fn row(alarm: &AlarmDoc) -> Vec<String> {
 }
 
 /// Opens all partitions of the alarm topic at their end.
-fn open_topic(config: &Config) -> Result<Box<dyn Reader>, Failure> {
-    let log = KafkaLog::new(config.kafka_options())?;
+fn open_topic(config: &Config) -> Result<Tail, Failure> {
     let missing =
         || format!("topic \"{}\" does not exist. Repair: use the cluster's configuration", config.topics.alarms);
-    let partitions = log.partitions(Topic::Alarms)?.ok_or_else(|| Failure::other(missing()))?;
-    let mut reader = log.reader(Topic::Alarms, "alarms")?;
-    for partition in (0..partitions).map(PartitionId) {
-        let (_, end) = reader.bounds(partition)?;
-        reader.assign(partition, end)?;
-    }
-    Ok(reader)
+    Tail::open(config, Topic::Alarms, Start::Latest)?.ok_or_else(|| Failure::other(missing()))
 }
 
 /// Prints the events that change the set of open alarms. The first few may already be part of the list.
 fn follow(
     args: &AlarmsArgs,
-    mut reader: Box<dyn Reader>,
+    mut reader: Tail,
     mut open: BTreeSet<String>,
     out: &mut dyn Write,
     err: &mut dyn Write,
@@ -136,11 +128,11 @@ fn follow(
     let is_wanted = |wanted: &Option<String>, name: &String| wanted.as_ref().is_none_or(|wanted| wanted == name);
     loop {
         out.flush()?;
-        let (mut events, mut failure) = (Vec::new(), None);
-        reader.poll(POLL_TIMEOUT, &mut |event| match event {
-            Event::Record(_, record) => events.extend(record.value.and_then(parse)),
-            Event::Error(_, error) => failure = Some(error),
-            Event::End(..) | Event::Undecided(..) => {}
+        let mut events = Vec::new();
+        let polled = reader.poll(|event| {
+            if let Event::Record(_, record) = event {
+                events.extend(record.value.and_then(parse));
+            }
         });
         events.retain(|(event, _)| is_wanted(&args.alarm, &event.alarm) && is_wanted(&args.device, &event.device));
         for (event, text) in events {
@@ -149,7 +141,7 @@ fn follow(
                 writeln!(out, "{}", if args.client.format == Format::Json { text } else { row(&event).join("  ") })?;
             }
         }
-        if let Some(error) = failure {
+        if let Err(error) = polled {
             writeln!(err, "{error}")?;
             std::thread::sleep(RETRY_DELAY);
         }

@@ -28,6 +28,7 @@ mod sizing;
 mod state;
 mod status;
 mod table;
+mod tail;
 mod topics;
 mod try_sample;
 mod upgrade;

@@ -2,17 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::io::Write;
-use std::time::Duration;
 
 use hotspare_api::Exit;
 use hotspare_config::Config;
-use hotspare_kafka::{Event, KafkaLog, LogError, Reader, Topic, Topics as _};
-use hotspare_types::PartitionId;
+use hotspare_kafka::{Event, Topic};
 
 use crate::failure::CommandResult;
-
-const POLL_TIMEOUT: Duration = Duration::from_millis(100);
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+use crate::tail::{RETRY_DELAY, Start, Tail};
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct OutputsArgs {
@@ -27,13 +23,10 @@ pub(crate) struct OutputsArgs {
     pub count: Option<u64>,
 }
 
-/// A reader and the partitions that it has not yet read to the end.
-type OutputReader = (Box<dyn Reader>, BTreeSet<PartitionId>);
-
 pub(crate) fn run(args: &OutputsArgs, config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
     let mut warned = false;
-    let (mut reader, mut unread) = loop {
-        if let Some(opened) = open(config)? {
+    let mut tail = loop {
+        if let Some(opened) = Tail::open(config, Topic::Output, Start::Earliest)? {
             break opened;
         }
         if !std::mem::replace(&mut warned, true) {
@@ -44,12 +37,13 @@ pub(crate) fn run(args: &OutputsArgs, config: &Config, out: &mut dyn Write, err:
         }
         std::thread::sleep(RETRY_DELAY);
     };
+    let mut unread: BTreeSet<_> = tail.partitions().collect();
     let is_wanted =
         |key: Option<&[u8]>| args.device.is_empty() || args.device.iter().any(|it| key == Some(it.as_bytes()));
     let (mut printed, printed_max) = (0, args.count.unwrap_or(u64::MAX));
     while printed < printed_max && (args.follow || !unread.is_empty()) {
-        let (mut written, mut failed) = (Ok(()), None);
-        reader.poll(POLL_TIMEOUT, &mut |event| match event {
+        let mut written = Ok(());
+        let polled = tail.poll(|event| match event {
             Event::Record(_, record) => {
                 if written.is_ok() && printed < printed_max && is_wanted(record.key) {
                     written = out.write_all(&[record.value.unwrap_or_default(), b"\n"].concat());
@@ -57,11 +51,10 @@ pub(crate) fn run(args: &OutputsArgs, config: &Config, out: &mut dyn Write, err:
                 }
             }
             Event::End(partition, _) => drop(unread.remove(&partition)),
-            Event::Undecided(..) => {}
-            Event::Error(_, error) => failed = Some(error),
+            Event::Undecided(..) | Event::Error(..) => {}
         });
         written.and_then(|()| out.flush())?;
-        if let Some(error) = failed {
+        if let Err(error) = polled {
             writeln!(err, "{error}")?;
             if !args.follow {
                 return Ok(Exit::Unreachable);
@@ -74,17 +67,4 @@ pub(crate) fn run(args: &OutputsArgs, config: &Config, out: &mut dyn Write, err:
         writeln!(err, "no window{of} has been published yet. `hotspare windows DEVICE` shows open windows")?;
     }
     Ok(Exit::Done)
-}
-
-/// Opens all partitions of the output topic at their first offset. Returns `None` if the topic does not exist.
-fn open(config: &Config) -> Result<Option<OutputReader>, LogError> {
-    let log = KafkaLog::new(config.kafka_options())?;
-    let Some(partitions) = log.partitions(Topic::Output)? else { return Ok(None) };
-    let partitions: BTreeSet<_> = (0..partitions).map(PartitionId).collect();
-    let mut reader = log.reader(Topic::Output, "outputs")?;
-    for partition in &partitions {
-        let (begin, _) = reader.bounds(*partition)?;
-        reader.assign(*partition, begin)?;
-    }
-    Ok(Some((reader, partitions)))
 }

@@ -246,4 +246,11 @@ fn the_recipe_of_the_guide_keeps_alertmanager_in_step() {
     cluster.wait_until("each reading has failed the broken rule", WITHIN, |it| {
         (it.nodes[0].metric("hotspare_alarm_failures_total", "alarm=\"broken\"") == Some(3.0)).then_some(())
     });
+
+    // The alarm topic grows whenever the cluster adopts partitions.
+    let mut event = events(&cluster).swap_remove(0);
+    event["device"] = "adopted".into();
+    cluster.broker.add_partitions(&cluster.alarm_topic(), 2);
+    cluster.broker.produce(&cluster.alarm_topic(), &[Rec::new(1, "adopted", event.to_string())]);
+    wait_until("the new partition is followed", WITHIN, || firing().filter(|found| found == "adopted later"));
 }
