@@ -114,7 +114,7 @@ fn one_survivor_of_a_lost_majority_goes_on_after_a_typed_word_and_refuses_while_
     cluster.nodes[2].kill9();
     lose(&cluster, 2);
     refused(recover(&cluster, 0, &["--lost", &c, "--confirm", &c]), "2 of 3 voters are not lost");
-    refused(recover(&cluster, 0, &["--lost", &both, "--confirm", &both]), "hotspare-1 answers");
+    refused(recover(&cluster, 0, &["--lost", &both, "--confirm", &both]), "hotspare-1 responds");
     refused(recover(&cluster, 0, &["--lost", "hotspare-1=99", "--confirm", "x"]), "is not a member of this cluster");
     // A frozen node must not be declared lost.
     cluster.nodes[1].sigstop();

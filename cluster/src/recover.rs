@@ -135,7 +135,7 @@ impl Survivor {
                 // An empty replacement disk is waiting to join in this slot, so the old disk really is lost.
                 ProbeResult::Node(id, store) if id == NodeId(0) && store != known.store_uuid => {}
                 ProbeResult::Node(id, _) => {
-                    found.push(format!("{} answers at {} with node id {id}", node.slot, known.address))
+                    found.push(format!("{} responds at {} with node id {id}", node.slot, known.address))
                 }
                 ProbeResult::Refused(why) => found.push(format!("{} answers at {}: {why}", node.slot, known.address)),
             }

@@ -162,7 +162,7 @@ async fn a_disk_declared_lost_is_replaced_without_waiting() {
     std::fs::remove_dir_all(spec.data_dir("c")).unwrap();
     let empty = Node::start(patient("c"), spec.partitions).await.unwrap();
     while let Err(why) = submit(&nodes[0], OperationKind::Replace { slot: Slot("c".into()) }).await {
-        assert!(why.contains("certain") || why.contains("answers") || why.contains("level"), "{why}");
+        assert!(why.contains("certain") || why.contains("responds") || why.contains("level"), "{why}");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
     wait("the empty disk votes under a new id", || {

@@ -236,7 +236,7 @@ impl Client {
     ) -> Result<Reply, Failure> {
         let base = if server.contains("://") { server.to_owned() } else { format!("http://{server}") };
         if base.starts_with("https:") && self.ca.is_none() {
-            return Err(Failure::NoResponse("https needs a certificate authority; pass --ca FILE".to_owned()));
+            return Err(Failure::NoResponse("https needs a CA certificate; pass --ca FILE".to_owned()));
         }
         let silent = |error: ureq::Error| Failure::NoResponse(error.to_string());
         let url = format!("{base}{path}");

@@ -204,7 +204,7 @@ async fn drill(args: &RunArgs, config: Config, out: &mut dyn Write, err: &mut dy
             if args.client.token_file.is_none() {
                 writeln!(err, "not checked without --token-file: the token, drill.enabled, and other running drills")?;
             }
-            writeln!(out, "allowed: the cluster is fit for this drill").map(|()| Exit::Done)
+            writeln!(out, "allowed: the cluster is ready for this drill").map(|()| Exit::Done)
         }
         Ok(Some(report)) => write_report(args, &report, baseline.as_ref(), out, err),
         Err(error) => {

@@ -71,7 +71,8 @@ fn once(args: &StatusArgs, client: &Client, out: &mut dyn Write) -> CommandResul
     let mut status: StatusDoc = reply.document()?;
     if let Some(partition) = args.partition.map(PartitionId) {
         if !status.partitions.iter().any(|known| known.partition == partition) {
-            let message = format!("there is no partition {partition}; {} are known", status.partitions.len());
+            let message =
+                format!("there is no partition {partition}; the partition count is {}", status.partitions.len());
             return Err(Failure::new(Exit::Usage, message));
         }
         status.partitions.retain(|known| known.partition == partition);

@@ -36,7 +36,7 @@ pub(crate) fn run(args: &WindowsArgs, out: &mut dyn Write, err: &mut dyn Write) 
         out.write_all(render(&found).map_err(Failure::other)?.as_bytes())?;
     }
     if !found.complete {
-        writeln!(err, "partition {} did not answer; `hotspare status` says why", list(&found.missing))?;
+        writeln!(err, "partition {} did not respond; `hotspare status` says why", list(&found.missing))?;
         return Ok(Exit::Error);
     }
     if found.partitions.iter().all(|partition| partition.windows.is_empty()) {

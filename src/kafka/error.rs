@@ -29,7 +29,7 @@ pub enum LogError {
     /// The topic id has changed, so the reader's offsets are invalid.
     #[error("topic \"{topic}\" was deleted and recreated")]
     TopicRecreated { topic: String },
-    #[error("fenced: another writer of this partition has begun")]
+    #[error("fenced: another producer has taken over this partition")]
     Fenced,
 }
 

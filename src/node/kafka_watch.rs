@@ -159,7 +159,7 @@ fn poll(watch: &Weak<KafkaWatch>, health: &Health, meters: &Meters) {
                 meters.count(&KAFKA_ERRORS, &["queries", error.class()]);
                 watch.set_problem(Some(Problem::KafkaError.report(error.to_string())));
                 if !std::mem::replace(&mut is_unreachable, true) {
-                    tracing::warn!(%error, "kafka does not answer, retrying");
+                    tracing::warn!(%error, "kafka does not respond, retrying");
                 }
             }
         }

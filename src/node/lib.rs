@@ -362,7 +362,7 @@ async fn shut_down(
         match tokio::time::timeout(rest, supervisor).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::error!(%error, "supervisor failed"),
-            Err(_) => tracing::warn!("kafka does not answer, exiting without the outcome of the last transactions"),
+            Err(_) => tracing::warn!("kafka does not respond, exiting without the outcome of the last transactions"),
         }
     }
     tokio::time::sleep(config.node.shutdown_linger.get()).await;

@@ -24,7 +24,7 @@ pub fn run_process(config: Config) -> Result<(), NodeError> {
     if !ignored.is_empty() {
         tracing::warn!(
             settings = ignored.join(", "),
-            "these settings have no effect; take them out of the configuration"
+            "these settings have no effect; remove them from the configuration"
         );
     }
     for risk in config.risks() {

@@ -107,7 +107,7 @@ impl InputSection {
         if !self.topic.is_empty() {
             errors.add(
                 "input.topic",
-                format!("cannot stand beside topics or topic_pattern; move {:?} into input.topics", self.topic),
+                format!("cannot be combined with topics or topic_pattern; move {:?} into input.topics", self.topic),
             );
         }
         for (key, names) in [("input.topics", &self.topics), ("input.retired", &self.retired)] {

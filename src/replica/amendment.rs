@@ -72,7 +72,7 @@ impl InputRestart {
             0 => format!("the input ends before offset {from}"),
             lost => format!("{lost} input records from offset {from} on were deleted unread"),
         };
-        format!("{what}; read on at {to}. Windows between {since} and {until} may lack readings")
+        format!("{what}; reading resumed at {to}. Windows between {since} and {until} may lack readings")
     }
 }
 
@@ -104,7 +104,7 @@ mod tests {
         let lost = InputRestart { from, to, is_same_topic: true, is_needed: true, since_ms: 1_700_000_000_000 };
         assert_eq!(
             lost.describe(Some(1_700_000_060_000)),
-            "250 input records from offset 100 on were deleted unread; read on at 350. Windows between 2023-11-14T22:13:20.000Z \
+            "250 input records from offset 100 on were deleted unread; reading resumed at 350. Windows between 2023-11-14T22:13:20.000Z \
              and 2023-11-14T22:14:20.000Z may lack readings"
         );
         assert!(

@@ -18,7 +18,7 @@ pub fn io() -> &'static Handle {
         let mut builder = Builder::new_multi_thread();
         builder.enable_all().thread_name("io").worker_threads((cores() / 4).clamp(1, 2));
         builder.max_blocking_threads(BLOCKING_THREADS_MAX).thread_keep_alive(Duration::from_secs(1));
-        builder.build().expect("the system has no thread left")
+        builder.build().expect("cannot spawn a thread")
     });
     RUNTIME.handle()
 }

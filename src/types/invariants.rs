@@ -227,7 +227,7 @@ pub fn one_active_per_epoch(claims: impl Iterator<Item = (PartitionId, Epoch, No
 
 pub fn ordered_epoch_rises(before: Epoch, in_changelog: Epoch, ordered: Epoch) -> Result<(), Violation> {
     ensure(ordered > before.max(in_changelog), Invariant::OrderedEpochRises, || {
-        format!("epoch {ordered} ordered after {before}, {in_changelog} stands in the changelog")
+        format!("epoch {ordered} ordered after {before}, {in_changelog} is in the changelog")
     })
 }
 

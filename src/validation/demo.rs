@@ -38,7 +38,7 @@ pub enum DemoError {
     #[error("interrupted; there is no verdict")]
     Interrupted,
     #[error(
-        "no Kafka broker answers at {servers} ({reason}).\nStart one with: deploy/kafka/kafka start\nor run everything with: \
+        "no Kafka broker responds at {servers} ({reason}).\nStart one with: deploy/kafka/kafka start\nor run everything with: \
          deploy/demo"
     )]
     Unreachable { servers: String, reason: String },

@@ -94,12 +94,12 @@ fn a_broker_that_cannot_be_reached_is_waited_for() {
     cluster.nodes[0].start();
     let said = cluster.wait_until("it says so", WITHIN, |cluster| {
         let ready = cluster.nodes[0].http_get("/readyz?verbose").ok()?;
-        (ready.status == 503 && ready.body.contains("no broker has answered")).then_some(ready.body)
+        (ready.status == 503 && ready.body.contains("no broker has responded")).then_some(ready.body)
     });
     assert!(said.contains("kafka_client"), "{said}");
     assert_eq!(cluster.nodes[0].http_get("/livez").expect("it answers").status, 200);
     cluster.wait_until("the log says so", WITHIN, |cluster| {
-        cluster.nodes[0].log_text().contains("kafka does not answer").then_some(())
+        cluster.nodes[0].log_text().contains("kafka does not respond").then_some(())
     });
     assert!(cluster.nodes[0].is_running());
     cluster.nodes[0].sigterm();

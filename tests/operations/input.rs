@@ -34,7 +34,7 @@ fn reading_goes_on_behind_input_that_was_deleted_unread_and_the_history_says_wha
     assert_eq!(report.partitions[0].input_lost, 250);
     let event = cluster.history().into_iter().find(|event| event["note"].is_string()).expect("a note");
     let note = event["note"].as_str().expect("text");
-    assert!(note.contains("read on at 350. Windows between ") && event["operation"].is_string(), "{event}");
+    assert!(note.contains("reading resumed at 350. Windows between ") && event["operation"].is_string(), "{event}");
     cluster.nodes[leader].start();
     cluster.wait_ready();
     let (code, said, _) = tokens.run(&cluster, "alice", &["restart-input", "0", "--from", "end"]);

@@ -69,7 +69,7 @@ pub(super) fn expire_drill(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
     let kind = OperationKind::FinishDrill {
         drill: drill.id,
         verdicts: scenarios.iter().map(|scenario| (scenario.clone(), Verdict::Unknown)).collect(),
-        detail: "unknown: whoever ran the drill is gone".to_owned(),
+        detail: "unknown: the drill's client stopped renewing its lease".to_owned(),
     };
     let request =
         OperationRequest { kind, by: drill.by.clone(), reason: String::new(), request_id: None, dry_run: false };

@@ -129,7 +129,7 @@ fn decode(bytes: &[u8], path: &Path) -> io::Result<(Vec<Record>, usize)> {
                     Some((&FORMAT, json)) => json,
                     Some((newer, _)) => {
                         return Err(damaged(format!(
-                            "format {newer}, this program reads {FORMAT}; run a newer version"
+                            "format {newer}, but this version reads {FORMAT}; run a newer version"
                         )));
                     }
                     None => return Err(damaged(format!("the record at byte {at} is empty"))),

@@ -143,7 +143,7 @@ pub(crate) fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, String> {
 pub(crate) fn decode<T: for<'de> Deserialize<'de>>(body: &[u8]) -> Result<T, String> {
     match body.split_first() {
         Some((&FORMAT, json)) => serde_json::from_slice(json).map_err(|e| e.to_string()),
-        Some((other, _)) => Err(format!("raft message of format {other}, this program reads {FORMAT}")),
+        Some((other, _)) => Err(format!("raft message of format {other}, but this version reads {FORMAT}")),
         None => Err("empty raft message".into()),
     }
 }

@@ -168,7 +168,7 @@ fn decode(payload: &[u8]) -> io::Result<SnapshotFile> {
         Some((&FORMAT, json)) => {
             serde_json::from_slice(json).map(SnapshotFile::upgraded).map_err(|e| bad(e.to_string()))
         }
-        Some((newer, _)) => Err(bad(format!("format {newer}, this program reads {FORMAT}; run a newer version"))),
+        Some((newer, _)) => Err(bad(format!("format {newer}, but this version reads {FORMAT}; run a newer version"))),
         None => Err(bad("it is empty".into())),
     }
 }

@@ -63,7 +63,7 @@ impl Frame {
         let bad = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
         match self.body.split_first() {
             Some((&FORMAT, json)) => serde_json::from_slice(json).map_err(|e| bad(e.to_string())),
-            Some((other, _)) => Err(bad(format!("message of format {other}, this program reads {FORMAT}"))),
+            Some((other, _)) => Err(bad(format!("message of format {other}, but this version reads {FORMAT}"))),
             None => Err(bad("empty message".into())),
         }
     }

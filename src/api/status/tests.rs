@@ -74,7 +74,7 @@ fn other_problems_degrade_the_cluster() {
         (|s| role(s, 1, 0, Role::Divergent), standby),
         (|s| s.view.nodes[1].draining = true, standby),
         (|s| s.view.leader = None, "no quorum is known here"),
-        (|s| s.view.is_leader = true, "no quorum answered the Raft leader yet"),
+        (|s| s.view.is_leader = true, "no quorum has responded to the Raft leader yet"),
         (|s| s.view.problems.push(Problem::RaftStopped.report("raft has stopped")), "raft has stopped"),
         (|s| s.topics = Some("topic x has y".into()), "topic x has y"),
         (|s| reported(s, 0, 0).problem = Some("odd".into()), "partition 0: odd"),

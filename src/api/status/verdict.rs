@@ -262,15 +262,15 @@ fn control_plane(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<F
         findings.push(Finding::new(Problem::RaftStopped, text));
     } else if !has_quorum(&snapshot.view) && !is_listed {
         let text = match (snapshot.view.is_leader, document.quorum_age_ms) {
-            (true, Some(age)) => format!("no quorum answered the Raft leader for {age} ms"),
-            (true, None) => "no quorum answered the Raft leader yet".to_owned(),
+            (true, Some(age)) => format!("no quorum has responded to the Raft leader for {age} ms"),
+            (true, None) => "no quorum has responded to the Raft leader yet".to_owned(),
             (false, _) => "no quorum is known here; actives keep working, but no failover is possible".to_owned(),
         };
         findings.push(Finding::new(Problem::NoQuorum, text));
     }
     for (what, pause) in pauses(document) {
         let text = format!(
-            "{what} paused by {} until {}: \"{}\"; hotspare resume ends that",
+            "{what} paused by {} until {}: \"{}\"; to end the pause, run hotspare resume",
             pause.by, pause.until, pause.reason
         );
         findings.push(Finding::new(Problem::FailoverPaused, text));

@@ -28,7 +28,7 @@ hotspare-2    57  live        1        1        2   0.12     -
 P  EPOCH  ACTIVE      SINCE  STANDBYS (lag)                PROMOTABLE  COMMIT AGE
 0     42  hotspare-0  3d04h  hotspare-2 (2)                    1 of 1        33ms
 1      9  hotspare-2  11m    hotspare-1 (912k, restoring)      0 of 1        12ms
-* Raft leader, term 12.  Values are as old as SEEN says.
+* Raft leader, term 12.  SEEN is the age of each row.
 ";
     assert_eq!(render(&document(|_| {})), expected);
 }
@@ -115,7 +115,7 @@ fn one_partition_can_be_asked_for() {
     let (code, out, _) = command(&document(|_| {}), |args| args.partition = Some(1));
     assert!(code == Exit::Done && !out.contains("3d04h") && out.contains("912k, restoring"), "{out}");
     let (code, _, err) = command(&document(|_| {}), |args| args.partition = Some(9));
-    assert_eq!((code, err.as_str()), (Exit::Usage, "there is no partition 9; 2 are known\n"));
+    assert_eq!((code, err.as_str()), (Exit::Usage, "there is no partition 9; the partition count is 2\n"));
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn a_broker_that_does_not_answer_gives_exit_code_5_and_its_address() {
     let sets = ["cluster.name=plant", "input.topic=iot", "kafka.operation_timeout=300ms"];
     let (code, out, err) = run_command(TopicsCommand::Check, &config("127.0.0.1:1", &sets), false);
     assert_eq!((code, out.as_str()), (Exit::Unreachable, ""));
-    assert!(err.starts_with("Kafka at 127.0.0.1:1 does not answer within 300 ms: "), "{err}");
+    assert!(err.starts_with("Kafka at 127.0.0.1:1 does not respond within 300 ms: "), "{err}");
     assert!(err.ends_with(". Check kafka.properties \"bootstrap.servers\", the network and the brokers\n"), "{err}");
 }
 

@@ -81,7 +81,7 @@ pub fn plan_import(log: &dyn Log, config: &Config, folder: &Path, resume: &Resum
     }
     if plan.steps.iter().any(|step| step.origin.receipts.output.is_none()) {
         plan.lines.push(format!(
-            "note: if cluster \"{}\" ran on after the export, the windows that it has published since are published again, to \"{}\"",
+            "note: if cluster \"{}\" kept running after the export, the windows that it has published since are published again, to \"{}\"",
             manifest.cluster,
             config.topics.output()
         ));

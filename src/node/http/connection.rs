@@ -143,7 +143,7 @@ impl Connection {
         // buffer has space.
         let _ = Pin::new(&mut self.stream).poll_write(cx, &response);
         let _ = Pin::new(&mut self.stream).poll_flush(cx);
-        Err(io::Error::new(io::ErrorKind::InvalidData, "the head of the request is too large"))
+        Err(io::Error::new(io::ErrorKind::InvalidData, "the request headers are too large"))
     }
 }
 

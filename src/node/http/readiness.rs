@@ -129,7 +129,7 @@ impl Readiness {
             );
         } else if let Some(lag) = behind.filter(|_| !self.ready) {
             let (records, seconds) = (limits.lag_records, limits.lag.as_secs_f64());
-            self.detail = format!("{lag}; ready at or under {records} records and {seconds:.1} s");
+            self.detail = format!("{lag}; readiness allows at most {records} records and {seconds:.1} s");
         } else {
             self.ready = true;
             self.detail.clear();

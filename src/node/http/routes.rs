@@ -104,7 +104,10 @@ async fn partition(
     let requested = name.parse().ok().map(PartitionId);
     match partitions.iter().position(|partition| Some(partition.partition) == requested) {
         Some(index) => Ok(Json(partitions.swap_remove(index))),
-        None => Err(HttpError::not_found(format!("there is no partition \"{name}\"; {} are known", partitions.len()))),
+        None => Err(HttpError::not_found(format!(
+            "there is no partition \"{name}\"; the partition count is {}",
+            partitions.len()
+        ))),
     }
 }
 

@@ -131,7 +131,9 @@ async fn find(shared: &Shared, parameters: &Parameters, kind: QueryKind) -> Resu
     let requested: Vec<PartitionId> = match request.partition {
         Some(partition) if view.partitions.iter().all(|known| known.partition != partition) => {
             let known = view.partitions.len();
-            return Err(HttpError::not_found(format!("there is no partition {partition}; {known} are known")));
+            return Err(HttpError::not_found(format!(
+                "there is no partition {partition}; the partition count is {known}"
+            )));
         }
         Some(partition) => vec![partition],
         None => view.partitions.iter().map(|known| known.partition).filter(|known| *known >= request.first).collect(),

@@ -137,7 +137,7 @@ pub fn read_settings(config: &Config) -> Result<ClusterSettings, LogError> {
 fn rules(settings: &Arc<Semantics>) -> Option<String> {
     let rules = settings.describe_rules();
     if settings.has_rules_upgrade() {
-        return Some(format!("{rules}; this program has newer rules, see hotspare upgrade status"));
+        return Some(format!("{rules}; this version has newer rules, see hotspare upgrade status"));
     }
     let mut changes = settings.lineage().filter_map(|settings| settings.predecessor());
     let before = changes.find(|before| before.settings.describe_rules() != rules)?;

@@ -8,7 +8,7 @@ pub enum TopicsError {
     #[error(transparent)]
     Secret(#[from] SecretError),
     #[error(
-        "Kafka at {servers} does not answer within {timeout_ms} ms: {reason}. Check kafka.properties \"bootstrap.servers\", the network and the brokers"
+        "Kafka at {servers} does not respond within {timeout_ms} ms: {reason}. Check kafka.properties \"bootstrap.servers\", the network and the brokers"
     )]
     Unreachable { servers: String, timeout_ms: u64, reason: String },
     /// The broker refused the login or the request. The message says how to fix it.

@@ -42,10 +42,10 @@ pub enum DecodeError {
 impl DecodeError {
     pub fn message(self) -> &'static str {
         match self {
-            Self::Truncated => "it ends in the middle of a field, or a length is wrong",
+            Self::Truncated => "the data ends in the middle of a field, or a length prefix is wrong",
             Self::TrailingBytes => "bytes remain after the last field",
             Self::TooDeep => "it is nested more than 127 levels deep",
-            Self::TooManyValues => "it expands to too many fields for its size",
+            Self::TooManyValues => "the record decodes to more fields than the limit for its size",
             Self::NotUtf8 => "a string is not UTF-8",
             Self::LongDecimal => "a decimal has more than 64 bytes",
             Self::BadMarker => "a type marker is invalid",

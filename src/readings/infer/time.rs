@@ -204,7 +204,7 @@ fn of_candidate(view: &View<'_>, best: &Candidate<'_>) -> Time {
     let texts: usize = field.texts.values().sum();
     let parts = if *from == Part::Body { "bodies" } else { "documents" };
     let comment =
-        format!("{} of {texts} read as times, {kind}; in {} of {} {parts}", stats.times, field.present, fields.bodies);
+        format!("{} of {texts} parse as times, {kind}; in {} of {} {parts}", stats.times, field.present, fields.bodies);
     let zone = if stats.local > 0 { zone::find(&with_record_times(view, *from, pointer)) } else { None };
     Time { from: from.name().to_owned(), pointer: Some((*pointer).to_owned()), unit, local: stats.local, zone, comment }
 }

@@ -85,7 +85,7 @@ impl<M: StateMachine> Tenure<M> {
                 None => {}
             }
         }
-        tracing::warn!(partition = %self.partition, epoch = %self.epoch(), "the old active does not answer, fencing it");
+        tracing::warn!(partition = %self.partition, epoch = %self.epoch(), "the old active does not respond, fencing it");
         Ok(None)
     }
 }

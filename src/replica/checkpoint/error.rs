@@ -9,7 +9,7 @@ use super::refusal::RefusalReason;
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
     /// The disk is full or failed, or the folder cannot be used.
-    #[error("cannot {action} \"{}\": {source}. The checkpoints before it are untouched; free space or check the disk", path.display())]
+    #[error("cannot {action} \"{}\": {source}. Earlier checkpoints are intact; free space or check the disk", path.display())]
     Io {
         /// Either "write" or "open".
         action: &'static str,

@@ -159,7 +159,7 @@ impl<R: Read> Source<R> {
                     break self.trailer(at_byte, count, (blocks, found))?;
                 }
                 KIND_BLOCK | KIND_TRAILER => return Err(malformed(at_byte + 4, format!("a length of {bytes} bytes"))),
-                _ => return Err(malformed(at_byte, format!("a part of the unknown kind {kind:08x}"))),
+                _ => return Err(malformed(at_byte, format!("a section of unknown kind {kind:08x}"))),
             };
             let visit = |_| take_entry(&mut payload).map(|(both, key_bytes)| entry(both, key_bytes));
             if (0..count).try_for_each(visit).is_none() || !payload.is_empty() {

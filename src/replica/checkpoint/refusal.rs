@@ -123,7 +123,7 @@ pub enum RefusalReason {
     #[error("it belongs to partition {found}, not to partition {wanted}: the file was moved between folders")]
     Partition { found: PartitionId, wanted: PartitionId },
     #[error(
-        "it was made with semantics {found:016x}, this node has {wanted:016x}: input, window or output were changed since"
+        "its settings hash is {found:016x}, but this node has {wanted:016x}: [input], [window] or [output] has changed"
     )]
     Semantics { found: u64, wanted: u64 },
     #[error("it is {} old, the changelog keeps tombstones for {} (delete.retention.ms): the checkpoint may have missed deletions", age(*age_ms), age(*age_max_ms))]

@@ -40,7 +40,7 @@ impl Builder {
 }
 
 pub fn spawn<T: Send + 'static>(body: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    Builder::new().spawn(body).expect("the system has no thread left")
+    Builder::new().spawn(body).expect("cannot spawn a thread")
 }
 
 pub fn sleep(time: Duration) {

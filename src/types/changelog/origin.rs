@@ -92,7 +92,7 @@ impl Origin {
         differ(&self.input_topic_id, input_topic_id).then(|| {
             format!(
                 "the input topic was deleted and recreated: offset {next_input} belongs to the one with id {}, now it has id \
-                 {input_topic_id}. Nothing of it is read. Repair: if the topic holds only new records, hotspare restart-input \
+                 {input_topic_id}. The new topic is not read. Repair: if the topic holds only new records, hotspare restart-input \
                  --from start --all keeps the open windows. If it is a copy of the old topic (a mirror, another Kafka), that would \
                  count readings twice: use hotspare state export backup, then hotspare state import backup \
                  (docs/operate/backup-and-migration.md)",

@@ -103,7 +103,7 @@ const LONG_BOUNDS_S: &[f64] = &[0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 30.0, 60.0
 const HTTP_BOUNDS_S: &[f64] = &[0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0];
 
 catalogue! {
-    BUILD_INFO = "build_info", Gauge, Node, ["version": ANY, "commit": ANY], "Constant 1; version and commit of the program.";
+    BUILD_INFO = "build_info", Gauge, Node, ["version": ANY, "commit": ANY], "Constant 1; version and commit of the binary.";
     NODE_INFO = "node_info", Gauge, Node, ["node_id": ANY, "store_uuid": ANY, "zone": ANY], "Constant 1; the node's identity.";
     CONFIG_INFO = "config_info", Gauge, Node, ["hash": ANY, "semantics_hash": ANY], "Constant 1; hashes of the cluster-wide settings and of the aggregation settings.";
     CONFIG_MISMATCH = "config_mismatch", Gauge, Node, [], "1 if a live node differs in a setting that must be equal on all nodes.";
@@ -111,10 +111,10 @@ catalogue! {
     FAILOVERS = "failovers_total", Counter, History, ["kind": KINDS, "reason": REASONS, "result": RESULTS], "Failovers and switchovers that have ended.";
     FAILOVER_DURATION = "failover_duration_seconds", Histogram(TOTAL_BOUNDS_S), History, ["kind": KINDS, "reason": REASONS], "Downtime of each partition in successful failovers and switchovers.";
     FAILOVER_PHASE = "failover_phase_seconds", Histogram(PHASE_BOUNDS_S), History, ["kind": KINDS, "phase": PHASES], "Duration of each phase of successful failovers and switchovers.";
-    FAILOVER_LAST_DURATION = "failover_last_duration_seconds", Gauge, History, ["kind": KINDS], "Duration of the last outage that failovers or switchovers ended: that of its slowest partition.";
+    FAILOVER_LAST_DURATION = "failover_last_duration_seconds", Gauge, History, ["kind": KINDS], "Downtime of the slowest partition in the last failover or switchover.";
     FAILOVER_LAST_TIMESTAMP = "failover_last_timestamp_seconds", Gauge, History, ["kind": KINDS], "When that outage began.";
     OUTAGE_LAST = "outage_last_seconds", Gauge, History, ["kind": ["failover", "switchover", "standstill"], "cause": ANY], "Duration of the newest outage of each kind in the retained history.";
-    UNAVAILABLE = "unavailable_seconds_total", Counter, History, ["kind": ["failover", "switchover", "standstill"]], "Partition-seconds without a working active. Time that a failover shares with a standstill counts as standstill.";
+    UNAVAILABLE = "unavailable_seconds_total", Counter, History, ["kind": ["failover", "switchover", "standstill"]], "Partition-seconds without a working active. Where a failover and a standstill overlap, the time counts as standstill.";
     AVAILABILITY = "availability_ratio", Gauge, History, [], "Fraction of the time without an outage, averaged over all partitions. Covers 30 days, or the retained history if that is shorter.";
     FAILOVER_RECENT = "failover_recent_seconds", Gauge, History, ["reason": FAILOVER_REASONS, "statistic": ["p50_30d", "p99_30d", "max_30d", "max_15m", "drill_max_15m"]], "Exact durations of the outages that failovers ended, in the retained history; max_15m leaves out those of drills. Absent without such a failover.";
     FAILOVERS_LAST_HOUR = "failovers_last_hour", Gauge, History, ["kind": KINDS, "reason": REASONS], "Failovers and switchovers of the last hour that have ended, one for each partition.";
@@ -132,7 +132,7 @@ catalogue! {
     FAILURE_TOLERANCE = "failure_tolerance", Gauge, Leader, [], "How many arbitrary nodes can fail without losing the quorum or a partition.";
 
     FAILOVER_PREDICTED = "failover_predicted_seconds", Gauge, Leader, ["scenario": ["killed", "silent", "switchover"]], "Predicted time to replace the active of the slowest partition; +Inf if a partition has no standby that could take over.";
-    FAILOVER_PREDICTION_SAMPLES = "failover_prediction_samples", Gauge, Leader, [], "Failovers of this cluster that the prediction rests on; 0 while it uses built-in times.";
+    FAILOVER_PREDICTION_SAMPLES = "failover_prediction_samples", Gauge, Leader, [], "Failovers of this cluster that the prediction is based on; 0 while it uses built-in times.";
     FAILOVER_OBJECTIVE = "failover_objective_seconds", Gauge, Leader, ["failure": ["killed", "silent", "stalled"]], "How long a failover may take: failover.objective, failover.objective_silent, and the latter plus failover.stalled_after.";
     NODE_STOP_SAFE = "node_stop_safe", Gauge, Leader, ["target": ANY], "1 if hotspare can-stop allows stopping the node now.";
     PAUSED = "paused", Gauge, History, [], "1 while automatic failovers are paused for the cluster or any partition.";
@@ -161,7 +161,7 @@ catalogue! {
     STATE_ENTRIES = "state_entries", GaugeSum, Node, ["partition": ANY], "Entries of the state at the last commit.";
     STATE_SERIES = "state_series", GaugeSum, Node, ["partition": ANY], "Series of the state.";
     STATE_BYTES = "state_bytes", GaugeSum, Node, ["partition": ANY], "Memory held for the state, including working copies, commit buffers and the copy for a running checkpoint.";
-    STATE_LIMIT_RATIO = "state_limit_ratio", Gauge, Node, ["partition": ANY], "The larger used share of input.limits.max_series and max_entries. From 1 on, new series are rejected; 0: no limit.";
+    STATE_LIMIT_RATIO = "state_limit_ratio", Gauge, Node, ["partition": ANY], "Usage of input.limits.max_series or max_entries, whichever is higher. At 1, new series are rejected; 0: no limit.";
     MEMORY_LIMIT_RATIO = "memory_limit_ratio", Gauge, Node, [], "The memory that the node needs during a checkpoint, as a share of what its cgroup, ulimit -d or machine allows.";
     STATE_BYTES_LIMIT = "state_bytes_limit", Gauge, Node, [], "node.state_bytes_max: above it this node is not ready; 0: no limit.";
     DEVICES_ON_TWO_PARTITIONS = "devices_on_two_partitions", Gauge, Node, [], "Devices on more than one partition of this node's replicas: their windows are split.";
@@ -176,8 +176,8 @@ catalogue! {
     INPUT_RECORDS = "input_records_total", Counter, Progress, ["partition": ANY], "Records of the input topic.";
     INPUT_LOST = "input_lost_records_total", Counter, Progress, ["partition": ANY], "Input records that were deleted before they were read.";
     WINDOWS_FINAL = "windows_final_total", Counter, Progress, ["partition": ANY], "Final windows.";
-    METER_RESTARTS = "increase_restarts_total", Counter, Progress, ["partition": ANY], "Times that increase saw a counter start again from 0; counted at the latest when the window closes.";
-    STEPS_DROPPED = "increase_steps_dropped_total", Counter, Progress, ["partition": ANY], "Counter steps that increase left out, as above max_step or max_rate or as a replaced meter.";
+    METER_RESTARTS = "increase_restarts_total", Counter, Progress, ["partition": ANY], "Counter resets that the increase aggregate detected; counted at the latest when the window closes.";
+    STEPS_DROPPED = "increase_steps_dropped_total", Counter, Progress, ["partition": ANY], "Counter steps that the increase aggregate dropped: above max_step or max_rate, or from a replaced meter.";
     DEAD_LETTERS = "dead_letters_total", Counter, Progress, ["partition": ANY], "Dead letters.";
     ALARMS_OPEN = "alarms_open", GaugeSum, Node, ["partition": ANY, "alarm": ANY], "Open alarms of each rule at the last commit. Only the active exports it.";
     ALARM_FAILURES = "alarm_failures_total", Counter, Node, ["partition": ANY, "alarm": ANY], "Readings and windows for which a condition of the rule was neither true nor false.";
@@ -207,7 +207,7 @@ catalogue! {
     RAFT_COMMITTED_INDEX = "raft_committed_index", Gauge, Node, [], "Newest log entry known to be committed.";
     RAFT_APPLIED_INDEX = "raft_applied_index", Gauge, Node, [], "Newest log entry applied here.";
     RAFT_VOTERS = "raft_voters", Gauge, Node, [], "Number of Raft voters.";
-    RAFT_QUORUM_ACK = "raft_quorum_ack_timestamp_seconds", Gauge, Node, [], "When a quorum last answered this Raft leader.";
+    RAFT_QUORUM_ACK = "raft_quorum_ack_timestamp_seconds", Gauge, Node, [], "When a quorum last responded to this Raft leader.";
     RAFT_ELECTIONS = "raft_elections_total", Counter, Node, ["cause": ["timeout", "proof", "transfer"], "result": ["won", "lost"]], "Elections in which this node was a candidate.";
     RAFT_LEADER_CHANGES = "raft_leader_changes_total", Counter, Node, [], "How often another node became the Raft leader.";
     RAFT_FSYNC = "raft_fsync_seconds", Histogram(SHORT_BOUNDS_S), Node, [], "Time to sync the Raft log to disk.";

@@ -133,7 +133,7 @@ impl ScenarioReport {
             }
             (None, _) => (Verdict::Unknown, "nothing was measured".to_owned()),
             (Some(Summary { median, max, .. }), None) => {
-                (Verdict::Pass, format!("median {median:.0} ms, longest {max:.0} ms; no time is promised"))
+                (Verdict::Pass, format!("median {median:.0} ms, longest {max:.0} ms; this scenario has no objective"))
             }
             (Some(Summary { count, median, p99, max, .. }), Some(objective_ms)) => {
                 let over = times.iter().filter(|time| **time > objective_ms).count();

@@ -78,7 +78,7 @@ pub enum FeedError {
     /// librdkafka rejected a property.
     #[error("kafka client: {0}")]
     Client(String),
-    #[error("no Kafka broker answers at {servers}, or authentication failed: {reason}")]
+    #[error("no Kafka broker responds at {servers}, or authentication failed: {reason}")]
     Unreachable { servers: String, reason: String },
     #[error("topic \"{topic}\" does not exist and cannot be created: {reason}")]
     NoTopic { topic: String, reason: String },

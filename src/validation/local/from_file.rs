@@ -29,7 +29,7 @@ pub fn run(config: &Config, options: &Options, stop: &AtomicBool, print: &mut dy
     let port = config.http.listen.parse::<SocketAddr>().map_err(io::Error::other)?.port();
     let first = Port::at("127.0.0.1", port);
     TcpListener::bind(first.address()).map_err(|error| {
-        let repair = "stop the program that uses the port, or set another one in http.listen";
+        let repair = "stop the process that uses the port, or set another one in http.listen";
         io::Error::other(format!("cannot listen on {}: {error}. Repair: {repair}", first.address()))
     })?;
     let dir = &options.dir;

@@ -518,7 +518,7 @@ fn state_loss(changelog: &Changelog, is_recreated: bool) -> Option<String> {
         return None;
     }
     if is_recreated {
-        return Some("the saved state is of an earlier changelog topic".to_owned());
+        return Some("the saved state is from an earlier changelog topic".to_owned());
     }
     let epoch = changelog.first_epoch.filter(|epoch| *epoch > Epoch(1) && changelog.origin.begun_anew_at == 1)?;
     Some(format!("the first commit has epoch {epoch}, so the partition had an active before"))

@@ -65,7 +65,7 @@ pub fn show(report: &Report, out: &mut dyn Write) -> io::Result<()> {
     for part in report.partitions.iter().filter(|part| part.unread > 0) {
         writeln!(
             out,
-            "partition {}: {} records from offset {} on were not read yet; hotspare status tells why",
+            "partition {}: {} records from offset {} on were not read yet; hotspare status shows why",
             part.partition, part.unread, part.next_input_offset
         )?;
     }

@@ -79,7 +79,7 @@ pub(super) fn check_succession(
             offset: Some(offset),
             expected: None,
             found: Some(violation.to_string()),
-            note: "the progress record does not follow from the one before it",
+            note: "the progress record is inconsistent with the previous one",
         });
     }
 }

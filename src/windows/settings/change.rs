@@ -54,7 +54,7 @@ pub enum ReconfigureError {
     )]
     TopicDropped(String),
     /// This release cannot compile the settings with the computation version and time zone data that the partition has recorded.
-    #[error("this program cannot compute these settings with the recorded rules. Repair: upgrade this node")]
+    #[error("this version cannot compute these settings with the recorded rules. Repair: upgrade this node")]
     Rules,
     /// Older programs, which may still be in the cluster, cannot follow these settings.
     #[error(

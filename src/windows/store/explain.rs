@@ -147,7 +147,7 @@ fn describe_late_reason(reason: LateReason) -> String {
             )
         }
         LateReason::FinalOutputs { closed_end_ms } => {
-            format!("windows up to {closed_end_ms} have given their final outputs")
+            format!("windows up to {closed_end_ms} have published their final outputs")
         }
         LateReason::Retention { oldest_end_ms } => {
             format!("retention has given up the windows that end by {oldest_end_ms}")

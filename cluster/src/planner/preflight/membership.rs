@@ -106,7 +106,7 @@ pub(super) fn replace(facts: &Facts<'_>, state: &State, node: NodeId) -> Result<
             allowed(format!("an empty disk in {slot} takes over from node id {node} at once"))
         }
         Liveness::Live => {
-            refused(format!("node id {node} of {slot} answers: {}. Its disk is not lost", last_heard(seen)))
+            refused(format!("node id {node} of {slot} responds: {}. Its disk is not lost", last_heard(seen)))
         }
         Liveness::Suspect | Liveness::Unknown => {
             refused(format!("it is not certain that node id {node} of {slot} is dead: {}; try again", last_heard(seen)))

@@ -164,7 +164,7 @@ fn learners_become_voters_until_there_are_as_many_as_wanted_and_their_number_sta
 fn a_disk_declared_lost_is_replaced_at_once_and_one_that_answers_is_not() {
     let mut world = World::settled(3, 2, 1);
     let answers = begin(&mut world, OperationKind::Replace { slot: slot(3) }).unwrap_err();
-    assert!(answers.contains("node id 3 of n3 answers"), "{answers}");
+    assert!(answers.contains("node id 3 of n3 responds"), "{answers}");
     kill(&mut world, 3);
     begin(&mut world, OperationKind::Replace { slot: slot(3) }).unwrap();
     assert!(world.state.nodes[&NodeId(3)].lost);

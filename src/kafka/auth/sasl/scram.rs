@@ -119,9 +119,8 @@ impl Scram {
                     {
                         Ok(None)
                     }
-                    _ => {
-                        Err(refused(challenge).unwrap_or(LoginError::InvalidResponse("it does not know the password")))
-                    }
+                    _ => Err(refused(challenge)
+                        .unwrap_or(LoginError::InvalidResponse("the server signature does not match the password"))),
                 }
             }
         }

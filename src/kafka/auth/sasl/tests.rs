@@ -53,7 +53,7 @@ fn a_server_that_does_not_know_the_password_is_no_broker() {
         scram.step(Some(SALT.as_bytes())).unwrap();
         assert_eq!(
             scram.step(Some(last.as_bytes())),
-            Err(LoginError::InvalidResponse("it does not know the password")),
+            Err(LoginError::InvalidResponse("the server signature does not match the password")),
             "{last}"
         );
     }

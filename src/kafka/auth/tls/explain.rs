@@ -49,7 +49,7 @@ fn certificate(error: &CertificateError, host: &str) -> Option<(String, &'static
                  the check",
             )
         }
-        CertificateError::Revoked => ("is revoked".to_owned(), "give the broker a new one"),
+        CertificateError::Revoked => ("is revoked".to_owned(), "issue a new certificate for the broker"),
         CertificateError::UnknownRevocationStatus => (
             "was issued by a CA whose revocation list is missing".to_owned(),
             "add that CA's CRL to the ssl.crl.location file",

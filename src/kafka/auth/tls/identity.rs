@@ -88,7 +88,7 @@ impl<'a> Pem<'a> {
         });
         key.map_err(|_| match (requested, password) {
             (true, None) => self.error("the key is encrypted", "set ssl.key.password"),
-            (true, Some(_)) => self.error("ssl.key.password does not open the key", "set the password of this key"),
+            (true, Some(_)) => self.error("ssl.key.password does not decrypt the key", "set the password of this key"),
             (false, _) => self.error(
                 "it contains no private key in PEM format",
                 "use a key that begins with -----BEGIN PRIVATE KEY----- or -----BEGIN ENCRYPTED PRIVATE KEY-----",
@@ -129,6 +129,6 @@ fn keystore(path: &str, password: Option<&str>) -> Result<ClientIdentity, Settin
 
 fn pkcs8(property: &'static str, key: &PKey<Private>) -> Result<PrivateKeyDer<'static>, SettingError> {
     key.private_key_to_pkcs8().map(|der| PrivatePkcs8KeyDer::from(der).into()).map_err(|error| {
-        SettingError::new(property, format!("the key cannot be used: {error}"), "use a key of RSA or ECDSA")
+        SettingError::new(property, format!("the key cannot be used: {error}"), "use an RSA or ECDSA key")
     })
 }

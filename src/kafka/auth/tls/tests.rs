@@ -380,7 +380,7 @@ fn invalid_properties_are_named_with_a_repair_and_without_secrets() {
         (&[("ssl.certificate.pem", &certificate), ("ssl.key.pem", locked)], "\"ssl.key.pem\": the key is encrypted"),
         (
             &[("ssl.certificate.pem", &certificate), ("ssl.key.pem", locked), ("ssl.key.password", "hunter2")],
-            "ssl.key.password does not open the key",
+            "ssl.key.password does not decrypt the key",
         ),
         (&[("ssl.certificate.pem", &certificate), ("ssl.key.pem", other)], "the key does not match the certificate"),
         (&[("ssl.keystore.location", text_file)], "the file is not a PKCS#12 keystore"),

@@ -51,7 +51,7 @@ fn a_failed_query_names_the_cause_and_another_node() {
     for (query, status, kind, word) in [
         ("partition=1&max_age=5ms", 503, "stale", "12 ms old, and max_age is 5 ms"),
         ("partition=0", 503, "not_here", "ask http://hotspare-0:7401"),
-        ("partition=9", 404, "not_found", "2 are known"),
+        ("partition=9", 404, "not_found", "the partition count is 2"),
         ("role=passive", 400, "bad_request", "any or active"),
         ("cursor=x", 400, "bad_request", "\"next\" of the previous page"),
         ("partition=1&cursor=1-ab-0", 410, "cursor_lost", "restart without"),

@@ -52,7 +52,7 @@ fn foreign_headers() -> Vec<(Header, &'static str, &'static str)> {
         (
             Header { semantics_hash: 0xab, ..h.clone() },
             "semantics",
-            "it was made with semantics 00000000000000ab, this node has feedbeefdeadcafe: input, window or output were changed since",
+            "its settings hash is 00000000000000ab, but this node has feedbeefdeadcafe: [input], [window] or [output] has changed",
         ),
         (
             Header { created_at_ms: now - 90_060_001, ..h.clone() },

@@ -95,7 +95,7 @@ fn check_keys(section: &WindowSection, errors: &mut Errors) {
             "window.offset",
             section.offset.is_some(),
             has_size,
-            "tumbling and hopping windows (calendars have starts_at)",
+            "tumbling and hopping windows (calendar windows use starts_at)",
         ),
         ("window.starts_at", section.starts_at.is_some(), has_dates, "calendar days, weeks and months"),
         ("window.fill", section.fill.is_some(), kind != WindowKind::Session, "tumbling, hopping and calendar windows"),
