@@ -1,7 +1,7 @@
 //! Decides from a status document whether a drill may start, and whether the cluster has recovered.
 
 use hotspare_api::document::{HealthState, StatusDoc};
-use hotspare_cluster::Liveness;
+use hotspare_cluster::{Liveness, Operation};
 use hotspare_types::{PartitionId, Problem};
 
 use super::Scenario;
@@ -9,23 +9,11 @@ use super::Scenario;
 /// Problems of past or incoming data. They do not make a failover less safe, and no failover fixes them.
 const DATA_PROBLEMS: &[Problem] = &[Problem::OutputsLost, Problem::DevicesSplit, Problem::InputRefused];
 
-/// Problems that a starting node or cluster has for a moment.
-const PASSING_PROBLEMS: &[Problem] = &[
-    Problem::ActiveUnknown,
-    Problem::Isolated,
-    Problem::NoActive,
-    Problem::NoLeader,
-    Problem::NoPartitions,
-    Problem::NoPromotableStandby,
-    Problem::NoQuorum,
-    Problem::NodeDown,
-    Problem::Promoting,
-];
-
-/// Describes what keeps a drill from starting, if waiting may help.
-pub(super) fn passing_problem(status: &StatusDoc) -> Option<String> {
-    let may_pass = |code| PASSING_PROBLEMS.contains(&code) || DATA_PROBLEMS.contains(&code);
-    health_problem(status).filter(|_| status.findings.iter().all(|finding| finding.code.is_some_and(may_pass)))
+/// Describes what keeps a drill from starting, if waiting may help. A starting node can have almost any problem for a moment.
+pub(super) fn passing_problem(status: &StatusDoc, scenarios: &[Scenario]) -> Option<String> {
+    let is_drilled = status.has_quorum && status.operations.iter().any(Operation::is_running_drill);
+    let is_blocked = is_drilled || status.pause.is_some() || status.nodes.iter().any(|node| node.draining);
+    health_problem(status).or_else(|| objections(status, scenarios, None).into_iter().next()).filter(|_| !is_blocked)
 }
 
 /// Describes the worst problem that matters for a failover.
@@ -169,6 +157,17 @@ mod tests {
         assert_eq!(Redundancy::of(&status).missing(&status), None);
         status.findings.push(finding(Problem::NodeDown));
         assert_eq!(objections(&status, &[Scenario::Kill], None), ["the cluster is not healthy: NodeDown"]);
+    }
+
+    #[test]
+    fn a_drill_waits_for_any_problem_that_no_operator_has_caused() {
+        let (mut status, health) = (healthy(), HealthState::Outage);
+        let finding = |code| Finding { code: Some(code), health, text: format!("{code:?}"), runbook_url: None };
+        assert_eq!(passing_problem(&status, &[Scenario::Kill]), None);
+        status.findings = vec![finding(Problem::Promoting), finding(Problem::KafkaUnreachable)];
+        assert_eq!(passing_problem(&status, &[Scenario::Kill]).as_deref(), Some("Promoting"));
+        status.nodes[0].node.draining = true;
+        assert_eq!(passing_problem(&status, &[Scenario::Kill]), None);
     }
 
     #[test]

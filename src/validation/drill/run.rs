@@ -35,7 +35,15 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs only the preflight checks, and returns the status that passed them.
 pub fn dry_run(config: &Config, args: &ClientArgs, options: &Options) -> Result<StatusDoc, DrillError> {
-    let status = ClusterClient::new(args).status()?;
+    preflight(ClusterClient::new(args).status()?, config, args, options)
+}
+
+fn preflight(
+    status: StatusDoc,
+    config: &Config,
+    args: &ClientArgs,
+    options: &Options,
+) -> Result<StatusDoc, DrillError> {
     if status.has_quorum && args.token_file.is_some() {
         Lease::check(args, options)?;
     }
@@ -66,7 +74,9 @@ fn wait_for_start(args: &ClientArgs, options: &Options, progress: &mut Progress<
     let (mut client, start) = (ClusterClient::new(args), Instant::now());
     loop {
         let status = client.status()?;
-        match passing_problem(&status).filter(|_| start.elapsed() < START_TIMEOUT.min(options.back_within)) {
+        match passing_problem(&status, &options.scenarios)
+            .filter(|_| start.elapsed() < START_TIMEOUT.min(options.back_within))
+        {
             Some(problem) => progress.waiting(&problem),
             None => return Ok(status),
         }
@@ -82,8 +92,9 @@ pub fn run(
     progress: &mut dyn FnMut(String),
 ) -> Result<Report, DrillError> {
     let mut progress = Progress::new(progress);
-    let args = &with_all_nodes(args, &wait_for_start(args, options, &mut progress)?);
-    let status = dry_run(config, args, options)?;
+    let status = wait_for_start(args, options, &mut progress)?;
+    let args = &with_all_nodes(args, &status);
+    let status = preflight(status, config, args, options)?;
     let settings = ClusterSettings::new(&status.settings, config);
     let log = KafkaLog::new(config.kafka_options())?;
     let reader = OutageReader::of_commits(&log, &status.partitions)?;
