@@ -131,7 +131,7 @@ pub fn checks(probe: Probe, facts: &ProbeFacts) -> Vec<Check> {
 
 fn kafka(facts: &ProbeFacts) -> Check {
     let problem = match facts.kafka_age {
-        None => Some("no broker has answered yet".to_owned()),
+        None => Some("no broker has responded yet".to_owned()),
         Some(age) if age >= KAFKA_AGE_MAX => Some(format!("no broker has responded for {} s", age.as_secs())),
         Some(_) => None,
     };

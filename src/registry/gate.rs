@@ -1,4 +1,4 @@
-//! Holds an active's input at a record with a new schema id until the registry has answered.
+//! Holds an active's input at a record with a new schema id until the registry has responded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

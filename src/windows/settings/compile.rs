@@ -9,14 +9,16 @@ use crate::alarms;
 use hotspare_readings::Input;
 use hotspare_readings::checks::Errors;
 
-pub(super) fn compile(tables: &Tables) -> Result<Semantics, Vec<SemanticsError>> {
-    let mut errors = Errors::default();
-    tables.input.check_topics(&mut errors);
-    let mut semantics =
-        if tables.input.has_several_topics() { tables.compile_topics(errors)? } else { compile_topic(tables, errors)? };
-    semantics.serialized = tables::write(tables);
-    semantics.record_rules(Rules::of_program(&semantics));
-    Ok(semantics)
+impl Tables {
+    pub(super) fn compile(&self) -> Result<Semantics, Vec<SemanticsError>> {
+        let mut errors = Errors::default();
+        self.input.check_topics(&mut errors);
+        let mut semantics =
+            if self.input.has_several_topics() { self.compile_topics(errors)? } else { compile_topic(self, errors)? };
+        semantics.serialized = tables::write(self);
+        semantics.record_rules(Rules::of_program(&semantics));
+        Ok(semantics)
+    }
 }
 
 /// Compiles the settings of one topic. The caller serializes them.

@@ -79,10 +79,6 @@ fn without_defaults(value: Value, default: &Value) -> Value {
 }
 
 impl Tables {
-    pub(super) fn compile(&self) -> Result<Semantics, Vec<SemanticsError>> {
-        super::compile::compile(self)
-    }
-
     /// Lists the differing settings by key. The list is empty only if the tables are equal.
     pub(super) fn differences(&self, other: &Self) -> Vec<Difference> {
         let (mut one, mut found) = (Self { source: other.source.clone(), ..self.clone() }, Vec::new());
