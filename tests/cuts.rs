@@ -62,11 +62,13 @@ fn an_active_that_is_cut_off_from_kafka_or_from_its_peers_is_replaced_and_nobody
 
     // The isolated active keeps committing until its successor fences it.
     let victim = cluster.wait_active(0, WITHIN);
+    let before = cluster.history().len();
     let others = || (0..3).filter(|node| *node != victim);
     others().for_each(|other| cut(&nodes[victim], &nodes[other]));
     let event = cluster.wait_until("the others tell that another took over", WITHIN, |cluster| {
         cluster.broker.produce(&cluster.topic, &workload.chunk(5));
-        cluster.history().into_iter().find(|event| event["reason"] == "silent" && event["result"] == "success")
+        let history = others().find_map(|other| cluster.nodes[other].history())?;
+        history.into_iter().skip(before).find(|event| event["reason"] == "silent" && event["result"] == "success")
     });
     // The cause depends on whether a standby saw a commit between the cut and the failover.
     let causes = [Value::from("cut_off_from_peers"), "unreachable".into()];

@@ -34,6 +34,13 @@ fn all_active(cluster: &TestCluster<'_>) -> Option<()> {
     (0..cluster.partitions.unsigned_abs()).all(|partition| cluster.active_of(partition).is_some()).then_some(())
 }
 
+fn take_over(cluster: &TestCluster<'_>, id: &str) -> (Option<i32>, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
+    command.arg("topics").arg("--config").arg(&cluster.nodes[0].config);
+    let output = command.args(["take-over", "--yes", "--cluster-id", id]).output().expect("the command runs");
+    (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
 #[test]
 fn a_control_plane_that_is_lost_whole_comes_back_above_the_epochs_of_the_changelogs() {
     let mut cluster = plan(Broker::shared(), 2, "").start();
@@ -45,15 +52,21 @@ fn a_control_plane_that_is_lost_whole_comes_back_above_the_epochs_of_the_changel
         cluster.nodes[active].start();
         cluster.wait_ready();
     }
-    let before = epochs(&cluster);
-    assert!(before[0] >= 3, "{before:?}");
+    let commits = cluster.progress(0).len();
+    cluster.feed_until(&mut workload, "a new commit", |cluster| (cluster.progress(0).len() > commits).then_some(()));
+    let (code, said) = take_over(&cluster, "00000000-0000-4000-8000-000000000001");
+    assert!(code == Some(3) && said.contains("is still running"), "{code:?} {said}");
     let data = cluster.dir().join("hotspare-0/data");
     let open = Command::new("find").arg(&data).args(["-perm", "/077"]).output().expect("find runs");
     assert!(data.join("identity").exists() && open.stdout.is_empty(), "other users get at {open:?}");
+    // Otherwise the survivors of the first kill could begin a failover.
+    cluster.nodes.iter_mut().for_each(hotspare_harness::node::Node::sigstop);
     for node in 0..3 {
         cluster.nodes[node].kill9();
         lose(&cluster, node);
     }
+    let before = epochs(&cluster);
+    assert!(before[0] >= 3, "{before:?}");
     cluster.nodes.iter_mut().for_each(hotspare_harness::node::Node::start);
     let named = cluster.feed_until(&mut workload, "each node says whose the changelog is", |cluster| {
         let said = |node: &hotspare_harness::node::Node| Some(node.status()?["problems"].to_string());
@@ -63,18 +76,9 @@ fn a_control_plane_that_is_lost_whole_comes_back_above_the_epochs_of_the_changel
     let (_, id) = named.rsplit_once("--cluster-id ").expect("the way out is named");
     let id: String = id.chars().take_while(|letter| *letter == '-' || letter.is_ascii_hexdigit()).collect();
     assert_eq!(epochs(&cluster), before, "nobody was fenced, and nothing written");
-    let take_over = |cluster: &TestCluster<'_>| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
-        command.arg("topics").arg("--config").arg(&cluster.nodes[0].config);
-        let output = command.args(["take-over", "--yes", "--cluster-id", &id]).output().expect("the command runs");
-        (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
-    };
-    // The takeover is refused while the old cluster has written recently.
-    let (code, said) = take_over(&cluster);
-    assert!(code == Some(3) && said.contains("is still running"), "{code:?} {said}");
     cluster.wait_until("the lost cluster was silent for a while", WITHIN, |cluster| {
         std::thread::sleep(Duration::from_secs(1));
-        (take_over(cluster).0 == Some(0)).then_some(())
+        (take_over(cluster, &id).0 == Some(0)).then_some(())
     });
     cluster.feed_until(&mut workload, "a new control plane has actives above the old epochs", |cluster| {
         all_active(cluster)?;

@@ -13,18 +13,21 @@ from typing import NamedTuple
 from xml.etree import ElementTree
 
 SLOWEST = 10
+MESSAGE_LENGTH = 600
 
 
 class Result(NamedTuple):
     name: str
     seconds: float
     has_passed: bool
+    message: str = ""
 
 
 def read_lane(report: Path) -> list[Result]:
     def result(case: ElementTree.Element) -> Result:
-        has_passed = case.find("failure") is None and case.find("error") is None
-        return Result(f"{case.get('name')} ({report.stem})", float(case.get("time", 0)), has_passed)
+        problems = [*case.iter("failure"), *case.iter("error")]
+        message = " ".join(word for problem in problems for word in (problem.text or "").split())[:MESSAGE_LENGTH]
+        return Result(f"{case.get('name')} ({report.stem})", float(case.get("time", 0)), not problems, message)
 
     return [result(case) for case in ElementTree.parse(report).iter("testcase")]
 
@@ -52,6 +55,8 @@ def main(folder: Path, skipped: Path) -> int:
     for title, results in [("stages, partly at the same time", stages), ("slowest tests", slowest), ("failed", failed)]:
         if results:
             print(f"{title}:", *(f"{result.seconds:7.0f} s  {result.name}" for result in results), sep="\n")
+    for message in filter(None, (test.message for test in failed)):
+        print(message)
     print(*skips, f"{sum(test.has_passed for test in tests)} passed, {len(failed)} failed, {len(skips)} skipped", sep="\n")
     return 1 if failed or not tests else 0
 

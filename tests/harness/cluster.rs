@@ -33,6 +33,21 @@ kind = "tumbling"
 size = "10s"
 "#;
 
+/// Timeouts for tests that count failovers or elections, so that a busy machine adds none.
+pub const PATIENT: &str = r#"
+[failover]
+# The detector shortens `suspect_after` to as little as four heartbeats.
+heartbeat_interval = "500ms"
+suspect_after = "3s"
+stuck_after = "30s"
+stalled_after = "30s"
+promote_timeout = "60s"
+[raft]
+election_timeout_min = "1s"
+election_timeout_max = "1500ms"
+quorum_loss_probe_interval = "3s"
+"#;
+
 #[derive(Debug)]
 pub struct ClusterBuilder<'b> {
     broker: &'b Broker,

@@ -7,6 +7,7 @@
 //! `HOTSPARE_TEST_KEEP=1` keeps the configurations and logs of clusters. `HOTSPARE_TEST_NODE` selects another node executable.
 #![allow(clippy::print_stderr, reason = "failed tests print diagnostics")]
 
+mod admission;
 pub mod broker;
 pub mod brokers;
 pub mod clock;

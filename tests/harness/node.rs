@@ -153,6 +153,12 @@ impl Node {
         self.http_get(&format!("/active?partition={partition}")).is_ok_and(|response| response.status == 200)
     }
 
+    /// The history events that this node knows, oldest first.
+    pub fn history(&self) -> Option<Vec<serde_json::Value>> {
+        let response = self.http_get("/v1/history?limit=1000").ok().filter(|response| response.status == 200)?;
+        Some(response.json()["events"].as_array()?.iter().rev().cloned().collect())
+    }
+
     pub fn status(&self) -> Option<serde_json::Value> {
         self.http_get("/v1/status").ok().filter(|response| response.status == 200).map(|response| response.json())
     }

@@ -152,10 +152,9 @@ impl Broker {
         for record in records {
             send(producer, topic, record);
         }
-        // Poll for the acknowledgements instead of calling `flush`, which sleeps for 100 ms.
-        let begin = Instant::now();
+        // Poll for the acknowledgements instead of calling `flush`, which sleeps for 100 ms. The producer fails a record after
+        // five minutes, which outlasts several restarts of the broker.
         while producer.in_flight_count() > 0 {
-            assert!(begin.elapsed() < TIMEOUT, "records for {topic} are not all written after {TIMEOUT:?}");
             producer.poll(Duration::from_millis(1));
         }
         let failures = producer.context().of(topic);

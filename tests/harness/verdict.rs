@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use super::WITHIN;
 use super::cluster::TestCluster;
+use super::node::Node;
 
 /// The last commit never reaches the end of an input that ends with control records. Only `verify` can judge that.
 const STANDSTILL_MAX: Duration = Duration::from_secs(2);
@@ -79,13 +80,7 @@ impl TestCluster<'_> {
 
     /// The history events from the first node that responds, oldest first.
     pub fn history(&self) -> Vec<Value> {
-        let response = self.nodes.iter().find_map(|node| {
-            let response = node.http_get("/v1/history?limit=1000").ok()?;
-            (response.status == 200).then(|| response.json())
-        });
-        let mut events = response.and_then(|response| response["events"].as_array().cloned()).unwrap_or_default();
-        events.reverse();
-        events
+        self.nodes.iter().find_map(Node::history).unwrap_or_default()
     }
 
     /// The index of the Raft leader, according to the first node that knows a leader.

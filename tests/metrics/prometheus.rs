@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use hotspare_harness::broker::Broker;
-use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::cluster::{PATIENT, TestCluster};
 use hotspare_harness::node::Node;
 use hotspare_harness::ports::Port;
 use hotspare_harness::workload::{MESSY, Workload};
@@ -131,6 +131,7 @@ fn kills_fire_the_alerts_that_they_should_and_every_expression_gives_data() {
     }
     let mut cluster = TestCluster::of(Broker::shared(), 3, 2)
         .config(MESSY)
+        .config(PATIENT)
         .config("[replication]\nstandbys = 2\n[checkpoint]\ninterval = \"1s\"\n[node]\nstate_bytes_max = \"1GiB\"")
         .config("[input.limits]\nmax_series = 1000\n[[alarm]]\nname = 'high'\nraise = 'value > 1e9'")
         .start();
@@ -223,7 +224,7 @@ fn every_expression_gives_data(prometheus: &Prometheus, cluster: &TestCluster<'_
     expressions.retain(|(_, expression)| !expression.contains("hotspare_drills_total"));
     // Kafka loses nothing here, and these series exist only after an incident.
     expressions.retain(|(_, text)| !text.contains("hotspare_incident_last") && !text.contains("hotspare_outputs_lost"));
-    let deadline = Instant::now() + Duration::from_secs(45);
+    let deadline = Instant::now() + WITHIN;
     while !expressions.is_empty() {
         assert!(Instant::now() < deadline, "no data for {expressions:#?}");
         cluster.broker.produce(&cluster.topic, &workload.chunk(20));

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
-use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::cluster::{PATIENT, TestCluster};
 use hotspare_harness::node::Node;
 use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
@@ -96,6 +96,7 @@ fn metrics_of_a_cluster_at_work_say_what_has_happened() {
     std::fs::write(operator.0.path().join("token"), TOKEN).expect("a file");
     let mut cluster = TestCluster::of(Broker::shared(), 3, 2)
         .config(MESSY)
+        .config(PATIENT)
         .config("[replication]\nstandbys = 2\n[checkpoint]\ninterval = \"500ms\"\n[node]\nstate_bytes_max = \"1GiB\"")
         .config(&format!("[auth]\ntokens_file = {tokens:?}\n[kafka]\nstatistics_interval = \"200ms\""))
         .start();
@@ -299,7 +300,11 @@ fn of_the_history(page: &Page, cluster: &TestCluster<'_>) {
     page.is("hotspare_failover_duration_seconds_count", "kind=\"failover\"", good);
     page.is("hotspare_failover_phase_seconds_count", "kind=\"failover\",phase=\"fence\"", good);
     let succeeded = events.iter().filter(|event| event["result"] == "success");
-    let seconds: f64 = succeeded.filter_map(|event| event["total_ms"].as_f64()).sum::<f64>() / 1000.0;
+    // The part of a slow failover that a standstill covers counts for the standstill.
+    let history = cluster.nodes[0].http_get("/v1/history").expect("it responds").json();
+    let overlaps = history["standstills"].as_array().into_iter().flatten().filter_map(|it| it["overlap_ms"].as_f64());
+    let seconds =
+        (succeeded.filter_map(|event| event["total_ms"].as_f64()).sum::<f64>() - overlaps.sum::<f64>()) / 1000.0;
     let unavailable = page.sum("hotspare_unavailable_seconds_total", "kind=\"failover\"");
     page.check((unavailable - seconds).abs() < 0.01, || format!("{unavailable} s unavailable, not {seconds}"));
     page.above("hotspare_failover_last_duration_seconds", "kind=\"failover\"", 0.0);

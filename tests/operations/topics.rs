@@ -259,8 +259,8 @@ fn a_cluster_of_a_release_takes_another_topic_after_its_upgrade() {
     fleet.create(&second, 1);
     let file = with_input(&cluster, &format!("topics = ['{first}', '{second}']"));
     let apply = ["config", "apply", "--config", file.to_str().expect("text")];
-    let (code, _, refusal) = tokens.run(&cluster, "root", &apply);
-    assert!(code == 3 && refusal.contains("upgrade finalize"), "{refusal}");
+    let (code, refusal, errors) = tokens.run(&cluster, "root", &apply);
+    assert!(code == 3 && refusal.contains("upgrade finalize"), "{code} {refusal} {errors}");
     for node in 0..3 {
         super::rules::replace_node(&mut cluster, node, env!("CARGO_BIN_EXE_hotspare"));
         (0..5).for_each(|_| fleet.send());

@@ -138,7 +138,12 @@ const scenarios = [
     async () => {
       const page = await open();
       await page.goto(address(1));
-      await page.getByRole("button", { name: "Switch over… partition 1" }).press("Enter");
+      // The button is disabled during an election, and a key press does not wait for that to end.
+      const button = page.getByRole("button", { name: "Switch over… partition 1", disabled: false });
+      for (let presses = 0; !(await page.getByRole("dialog").isVisible()); presses++) {
+        assert.ok(presses < 3, "Enter does not open the dialog");
+        await button.press("Enter");
+      }
       await page.getByText("Allowed:").waitFor();
       for (const [label, text] of [
         ["Reason", "keys alone"],
