@@ -311,7 +311,9 @@ pub(super) async fn check_topics(
 fn update_topic_gauges(report: &TopicsReport, partitions: u32, meters: &Meters) {
     for wanted in &report.wanted {
         let settings = wanted.settings.iter().map(|setting| setting.name);
-        for setting in settings.chain(["exists", "partitions", "replication.factor", "message.timestamp.type"]) {
+        for setting in
+            settings.chain(["access", "exists", "partitions", "replication.factor", "message.timestamp.type"])
+        {
             meters.set(&TOPIC_SETTING_WRONG, &[&wanted.name, setting], 0.0);
         }
     }

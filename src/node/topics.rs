@@ -116,7 +116,7 @@ pub struct TopicSpec {
 pub struct TopicProblem {
     pub role: Role,
     pub topic: String,
-    /// Kafka's name of the setting, or `exists`, `owner`, `partitions`, `replication.factor`.
+    /// Kafka's name of the setting, or `access`, `exists`, `owner`, `partitions`, `replication.factor`.
     pub setting: &'static str,
     /// The value that the setting has in Kafka.
     pub value: String,
@@ -131,6 +131,7 @@ impl fmt::Display for TopicProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let TopicProblem { role, topic, setting, value, wanted, rule, repair, .. } = self;
         match *setting {
+            "access" => write!(f, "{role} \"{topic}\" cannot be checked: {repair}"),
             "exists" => write!(f, "{role} \"{topic}\" does not exist. Repair: {repair}"),
             "owner" => write!(f, "{role} \"{topic}\" belongs to {value}. Repair: {repair}"),
             "partitions" => {

@@ -220,8 +220,19 @@ pub fn ensure(config: &Config, create_missing: bool) -> Result<TopicsReport, Top
     let is_described =
         |it: &TopicSpec| it.role != Role::Input || listed.as_ref().is_none_or(|all| all.contains_key(&it.name));
     let names: Vec<String> = specify(None).into_iter().filter(is_described).map(|wanted| wanted.name).collect();
-    let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let mut found = admin.find(&names).map_err(failed)?;
+    let mut names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let (mut found, mut forbidden) = (admin.find(&names), BTreeMap::new());
+    if let (Err(LogError::Configuration(_)), Some(listed)) = (&found, &listed) {
+        // Being allowed to list a topic does not include reading its settings.
+        for name in listed.keys() {
+            if let Err(LogError::Configuration(refusal)) = admin.find(&[name]) {
+                forbidden.insert(name.clone(), refusal);
+            }
+        }
+        names.retain(|name| !forbidden.contains_key(*name));
+        found = admin.find(&names);
+    }
+    let mut found = found.map_err(failed)?;
     let count = |found: &ClusterDescription, name: &str| found.topics.get(name).map(|topic| topic.partitions);
     let needed = |found: &ClusterDescription| match &listed {
         None => count(found, settings.topic()),
@@ -240,6 +251,11 @@ pub fn ensure(config: &Config, create_missing: bool) -> Result<TopicsReport, Top
     let (partitions, wanted) = (needed(&found), specify(needed(&found)));
     let inputs =
         listed.unwrap_or_else(|| partitions.iter().map(|count| (settings.topic().to_owned(), *count)).collect());
-    let problems = problems(config, &wanted, &found);
+    let mut problems = problems(config, &wanted, &found);
+    for problem in &mut problems {
+        if let Some(refusal) = forbidden.remove(&problem.topic) {
+            (problem.setting, problem.repair) = ("access", refusal);
+        }
+    }
     Ok(TopicsReport { wanted, found, inputs, partitions, created, has_new_topics, problems })
 }
