@@ -243,6 +243,15 @@ pub fn input_stall(view: &View, partition: &PartitionView) -> Option<InputStall>
     Some(InputStall::OpenTransaction { offset: open.offset, for_ms: now(open.for_ms) })
 }
 
+/// Whether input has been waiting since the partition's stalled active was replaced. Each tenure measures its own wait, so
+/// failovers that do not help would hide a stall from [`input_stall`].
+#[must_use]
+pub fn is_still_stalled(view: &View, partition: &PartitionView) -> bool {
+    let active = view.nodes.iter().find(|node| Some(node.node_id) == partition.active);
+    let waiting_ms = active.and_then(|node| replica_on(node, partition.partition)).map_or(0, |it| it.waiting_ms);
+    waiting_ms > 0 && partition.since_stall_ms.is_some_and(|ms| ms <= waiting_ms.saturating_add(RELAPSE_MS))
+}
+
 /// If the partition is not being processed, returns for at least how long. The result is 0 if the reports do not show that.
 #[must_use]
 pub fn unavailable_for_ms(view: &View, partition: &PartitionView) -> Option<u64> {

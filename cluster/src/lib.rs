@@ -36,8 +36,8 @@ pub use assignment::{Assignment, Assignments, Order};
 pub use can_stop::can_stop;
 pub use drill::{DRILL_MS_MAX, DrillTotals, Fault, Verdict};
 pub use health::{
-    InputStall, PartitionState, counts_for_quorum, input_stall, partition_problem, partition_state, reseeding_node,
-    takeover_obstacle, unavailable_for_ms,
+    InputStall, PartitionState, counts_for_quorum, input_stall, is_still_stalled, partition_problem, partition_state,
+    reseeding_node, takeover_obstacle, unavailable_for_ms,
 };
 pub use history::{
     CandidateReason, EventKind, EventResult, Evidence, HistoryEvent, INCIDENT_SHOWN_HOURS, Incident, LastChange,

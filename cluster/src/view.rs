@@ -211,6 +211,8 @@ pub struct PartitionView {
     pub handover_from: Option<NodeId>,
     /// The partition's own pause of automatic changes, if any.
     pub pause: Option<Pause>,
+    /// The age of the tenure, if its active has replaced a stalled one.
+    pub since_stall_ms: Option<u64>,
     /// Automatic failovers in the anti-flap window.
     pub failovers_recent: u32,
     /// How long anti-flap would delay an automatic failover that became necessary now.

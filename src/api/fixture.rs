@@ -108,6 +108,7 @@ fn partition(number: u32, epoch: u64, active: u64, standby: u64, age_ms: i64) ->
         confirmed: true,
         handover_from: None,
         pause: None,
+        since_stall_ms: None,
         failovers_recent: 0,
         next_failover_held_ms: 0,
     }

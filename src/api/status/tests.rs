@@ -87,6 +87,19 @@ fn other_problems_degrade_the_cluster() {
 }
 
 #[test]
+fn a_failover_that_does_not_help_does_not_hide_the_stall() {
+    let health = |since_stall_ms, waiting_ms| {
+        let change = |s: &mut Snapshot| {
+            s.view.partitions[0].since_stall_ms = Some(since_stall_ms);
+            reported(s, 0, 0).waiting_ms = waiting_ms;
+        };
+        status_after(change).health
+    };
+    assert_eq!(health(2_100, 2_000), HealthState::Degraded);
+    assert_eq!([health(100, 0), health(60_000, 2_000)], [HealthState::Ok; 2]);
+}
+
+#[test]
 fn every_node_reports_a_stalled_partition_as_an_outage_with_its_cause() {
     let refused = |s: &mut Snapshot| {
         let replica = reported(s, 0, 0);

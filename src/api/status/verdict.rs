@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use hotspare_cluster::{
-    Incident, InputStall, Liveness, PartitionView, Pause, View, counts_for_quorum, input_stall, partition_problem,
-    partition_state, reseeding_node,
+    Incident, InputStall, Liveness, PartitionView, Pause, View, counts_for_quorum, input_stall, is_still_stalled,
+    partition_problem, partition_state, reseeding_node,
 };
 use hotspare_types::{IncidentKind, PartitionId, Problem, ProblemReport};
 
@@ -230,6 +230,11 @@ fn partitions(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Find
     }
     let standstills = view.partitions.iter().filter_map(|partition| standstill(view, partition));
     findings.extend(standstills.map(|problem| Finding::new(problem.code, problem.text)));
+    for partition in view.partitions.iter().filter(|it| is_still_stalled(view, it) && standstill(view, it).is_none()) {
+        let name = named(partition.partition, partition.input.as_ref());
+        let text = format!("partition {name} still has waiting input after its stalled active was replaced");
+        findings.push(Finding { health: HealthState::Degraded, ..Finding::new(Problem::PartitionStalled, text) });
+    }
     let known = partitions.len();
     if let Some(new) = view.proposed_inputs().get(known..).filter(|new| known > 0 && !new.is_empty()) {
         let mut topics: Vec<_> = new.iter().map(|input| input.topic.as_str()).collect();
