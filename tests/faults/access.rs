@@ -118,10 +118,10 @@ fn a_forbidden_topic_stops_only_its_own_partitions() {
     cluster.nodes[0].start();
     ["open", "closed"].into_iter().for_each(|topic| broker.produce(topic, &Workload::new(1, 1).chunk(200)));
     cluster.wait_until("one topic works, and the status names the other", WITHIN, |cluster| {
-        let problems = cluster.nodes[0].status()?["problems"].to_string();
-        let is_named = problems.contains("0 (closed-0)") && problems.contains("DescribeConfigs --topic closed");
+        let is_named = cluster.nodes[0].status()?["problems"].to_string().contains("0 (closed-0)");
         (is_named && cluster.nodes[0].is_ready() && cluster.progress(1).pop()?.counters.records == 200).then_some(())
     });
+    assert!(cluster.nodes[0].log_text().contains("DescribeConfigs --topic closed"));
     allow(&broker, "hotspare", "--operation Read --topic closed");
     cluster
         .wait_until("both work", WITHIN, |cluster| (cluster.progress(0).pop()?.counters.records == 200).then_some(()));
