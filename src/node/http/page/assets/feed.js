@@ -12,7 +12,7 @@ import { placeWith } from "./place.js";
  * @property {Map<number, import("hotspare-api").HistoryEntry>} changes The history by sequence number.
  * @property {import("hotspare-api").Incident[]} incidents Newest first.
  * @property {import("hotspare-api").Outage[] | null} outages Newest first; null until they have loaded.
- * @property {import("hotspare-api").Operation[]} drills Newest first.
+ * @property {import("hotspare-api").Operation[] | null} drills Newest first; null until they have loaded.
  * @property {boolean} hasHistory Whether the changes have loaded.
  * @property {Map<number, Record<string, number>>} phases The completed phases of pending changes.
  * @property {Map<number, number>} begun When the page first saw each pending change.
@@ -41,7 +41,7 @@ export function nothingKnown() {
     changes,
     incidents: [],
     outages: null,
-    drills: [],
+    drills: null,
     hasHistory: false,
     phases,
     begun,

@@ -81,8 +81,9 @@ export function outageTable(outages) {
   return table("Outages", HEADS, rows);
 }
 
-/** @param {import("hotspare-api").Operation[]} operations newest first */
+/** @param {import("hotspare-api").Operation[] | null} operations newest first */
 export function drills(operations) {
+  if (!operations) return [h("p", { class: "quiet" }, "Loading the drills…")];
   if (operations.length === 0)
     return [h("p", { class: "quiet" }, "No drill has run. ", h("code", null, "hotspare drill run kill"), " runs one.")];
   const rows = operations.slice(0, DRILLS_SHOWN).map((drill) => {
