@@ -19,6 +19,8 @@ pub(crate) const STANDSTILL_MS: u64 = 10_000;
 const STUCK_MS: u64 = 3_000;
 /// Replaces these limits after a failover or a Kafka outage, when the partition has yet to show that it works.
 const RELAPSE_MS: u64 = 1_000;
+/// A new active that cannot fetch learns of waiting input from an offset lookup, within this time.
+const WAIT_NOTICED_MS: u64 = 2_000;
 /// A voter that lags by more log entries does not count towards a quorum.
 const RAFT_LAG_ENTRIES_MAX: u64 = 1_000;
 
@@ -248,8 +250,9 @@ pub fn input_stall(view: &View, partition: &PartitionView) -> Option<InputStall>
 #[must_use]
 pub fn is_still_stalled(view: &View, partition: &PartitionView) -> bool {
     let active = view.nodes.iter().find(|node| Some(node.node_id) == partition.active);
-    let waiting_ms = active.and_then(|node| replica_on(node, partition.partition)).map_or(0, |it| it.waiting_ms);
-    waiting_ms > 0 && partition.since_stall_ms.is_some_and(|ms| ms <= waiting_ms.saturating_add(RELAPSE_MS))
+    let behind =
+        active.and_then(|node| replica_on(node, partition.partition)).filter(|it| it.input_lag_records != Some(0));
+    behind.zip(partition.since_stall_ms).is_some_and(|(it, ms)| ms <= it.waiting_ms.saturating_add(WAIT_NOTICED_MS))
 }
 
 /// If the partition is not being processed, returns for at least how long. The result is 0 if the reports do not show that.

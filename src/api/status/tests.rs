@@ -88,15 +88,16 @@ fn other_problems_degrade_the_cluster() {
 
 #[test]
 fn a_failover_that_does_not_help_does_not_hide_the_stall() {
-    let health = |since_stall_ms, waiting_ms| {
+    let health = |since_stall_ms, waiting_ms, lag| {
         let change = |s: &mut Snapshot| {
             s.view.partitions[0].since_stall_ms = Some(since_stall_ms);
             reported(s, 0, 0).waiting_ms = waiting_ms;
+            reported(s, 0, 0).input_lag_records = lag;
         };
         status_after(change).health
     };
-    assert_eq!(health(2_100, 2_000), HealthState::Degraded);
-    assert_eq!([health(100, 0), health(60_000, 2_000)], [HealthState::Ok; 2]);
+    assert_eq!([health(100, 0, None), health(3_200, 2_000, Some(9))], [HealthState::Degraded; 2]);
+    assert_eq!([health(100, 0, Some(0)), health(60_000, 2_000, Some(9))], [HealthState::Ok; 2]);
 }
 
 #[test]

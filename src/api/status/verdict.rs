@@ -232,7 +232,7 @@ fn partitions(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Find
     findings.extend(standstills.map(|problem| Finding::new(problem.code, problem.text)));
     for partition in view.partitions.iter().filter(|it| is_still_stalled(view, it) && standstill(view, it).is_none()) {
         let name = named(partition.partition, partition.input.as_ref());
-        let text = format!("partition {name} still has waiting input after its stalled active was replaced");
+        let text = format!("partition {name} has not caught up since its stalled active was replaced");
         findings.push(Finding { health: HealthState::Degraded, ..Finding::new(Problem::PartitionStalled, text) });
     }
     let known = partitions.len();
