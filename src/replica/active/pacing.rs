@@ -51,6 +51,11 @@ impl<M: StateMachine> ActiveLoop<M> {
         }
     }
 
+    /// The kind of a batch that consumers wait for.
+    fn awaited_batch_kind(&self) -> BatchKind {
+        if self.position == ReadPosition::Unread { BatchKind::Backlog } else { BatchKind::Usual }
+    }
+
     /// The time until the open batch must be committed, or `None` if it is empty. Also sets the pace of the input reader.
     pub(super) fn commit_due_in(&mut self) -> Option<Duration> {
         let state = self.owned.replica.state();
@@ -60,10 +65,8 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.input.set_linger(self.linger(is_quiet));
         let interval = self.interval(if is_quiet && pending.records < REPLAY_RECORDS_MAX {
             BatchKind::Quiet
-        } else if self.position != ReadPosition::Unread || is_urgent {
-            BatchKind::Usual
         } else {
-            BatchKind::Backlog
+            self.awaited_batch_kind()
         });
         let due_in = interval.saturating_sub(self.committed_at.elapsed());
         Some(if is_urgent { due_in.min(self.early_commits.wait(interval, Instant::now())) } else { due_in })
@@ -73,7 +76,7 @@ impl<M: StateMachine> ActiveLoop<M> {
     pub(super) fn record_commit(&mut self) {
         self.committed_at = Instant::now();
         if self.owned.replica.state().has_alarm_events() {
-            self.early_commits.record(self.interval(BatchKind::Usual), self.committed_at);
+            self.early_commits.record(self.interval(self.awaited_batch_kind()), self.committed_at);
         }
     }
 }
