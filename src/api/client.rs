@@ -267,17 +267,19 @@ impl Client {
 
 /// Queries one node for windows, then the nodes that hold the partitions missing from its response.
 pub fn get_windows(args: &ClientArgs, path: &str) -> Result<WindowsDoc, ClientError> {
-    let mut found: WindowsDoc = Client::new(args).get(path)?.document()?;
+    let ask = |servers| Client::new(&ClientArgs { servers, ..args.clone() }).get(path)?.document::<WindowsDoc>();
+    // A node that can serve no partition at all responds with an error.
+    let mut found = ask(args.servers.clone()).or_else(|error| match &error {
+        ClientError::Refused { body, .. } => ask(error_doc(body).elsewhere).or(Err(error)),
+        _ => Err(error),
+    })?;
     let (mut waiting, mut queried) = (found.elsewhere.clone(), BTreeSet::new());
     while let Some(server) = waiting.pop().filter(|_| !found.missing.is_empty()) {
         if !queried.insert(server.clone()) {
             continue;
         }
-        let client = ClientArgs { servers: vec![server], ..args.clone() };
         // Ignore a failed query, because another node may hold the same partitions.
-        let Ok(more) = Client::new(&client).get(path).and_then(|reply| reply.document::<WindowsDoc>()) else {
-            continue;
-        };
+        let Ok(more) = ask(vec![server]) else { continue };
         for partition in more.partitions {
             if let Some(index) = found.missing.iter().position(|missing| *missing == partition.partition) {
                 found.missing.swap_remove(index);
@@ -312,20 +314,27 @@ mod tests {
     use std::net::TcpListener;
     use std::thread;
 
+    use serde_json::json;
+
     use super::*;
 
     fn client(servers: &[&str], timeout_ms: u64) -> Client {
-        Client::new(&ClientArgs {
+        Client::new(&arguments(servers, timeout_ms))
+    }
+
+    fn arguments(servers: &[&str], timeout_ms: u64) -> ClientArgs {
+        ClientArgs {
             servers: servers.iter().map(|server| (*server).to_owned()).collect(),
             timeout: Timespan::from_ms(timeout_ms),
             token_file: None,
             ca: None,
             format: Format::Table,
-        })
+        }
     }
 
     /// Starts a server that sends the same response on every connection.
-    fn answering(reply: &'static str) -> String {
+    fn answering(reply: &str) -> String {
+        let reply = reply.to_owned();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         thread::spawn(move || {
@@ -357,6 +366,18 @@ mod tests {
             let reply = client(&[&first, &second], 500).get("/v1/status").unwrap();
             assert_eq!(reply.body, "{}", "after {first}");
         }
+    }
+
+    #[test]
+    fn a_query_for_windows_follows_a_node_without_replicas_to_their_holders() {
+        let node = |status, body| answering(&format!("HTTP/1.1 {status} -\r\nConnection: close\r\n\r\n{body}"));
+        let query = |holder: String| {
+            let empty = node(503, json!({"type": "not_here", "detail": "no replica", "elsewhere": [holder]}));
+            get_windows(&arguments(&[&empty], 60_000), "/v1/windows")
+        };
+        let holder = node(200, json!({"complete": true, "missing": [], "elsewhere": [], "partitions": []}));
+        assert!(query(holder).unwrap().complete);
+        assert!(query(answering(BUSY)).unwrap_err().to_string().contains("no replica"));
     }
 
     #[test]

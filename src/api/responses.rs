@@ -27,6 +27,9 @@ pub struct ErrorDoc {
     /// For a refused operation, the nodes that were considered as the successor for each partition.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub partitions: Vec<PartitionPreflight>,
+    /// For a query that this node cannot serve, the HTTP addresses of nodes that hold its partitions.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub elsewhere: Vec<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]

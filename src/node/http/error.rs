@@ -6,11 +6,12 @@ use hotspare_api::responses::ErrorDoc;
 use hotspare_cluster::OperationError;
 
 #[derive(Debug)]
-pub(super) struct HttpError(pub(super) ErrorDoc);
+pub(super) struct HttpError(pub(super) Box<ErrorDoc>);
 
 impl HttpError {
     pub(super) fn new(kind: &'static str, status: StatusCode, detail: impl Into<String>) -> Self {
-        Self(ErrorDoc { kind: kind.to_owned(), status: status.as_u16(), detail: detail.into(), ..ErrorDoc::default() })
+        let (kind, status, detail) = (kind.to_owned(), status.as_u16(), detail.into());
+        Self(Box::new(ErrorDoc { kind, status, detail, ..ErrorDoc::default() }))
     }
 
     pub(super) fn refused(detail: impl Into<String>) -> Self {
@@ -43,6 +44,11 @@ impl HttpError {
         self
     }
 
+    pub(super) fn with_elsewhere(mut self, addresses: Vec<String>) -> Self {
+        self.0.elsewhere = addresses;
+        self
+    }
+
     fn code(&self) -> StatusCode {
         StatusCode::from_u16(self.0.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
@@ -68,7 +74,7 @@ impl From<OperationError> for HttpError {
             OperationError::Unknown(_) => Self::unavailable("unknown", detail),
             OperationError::NotFound(_) => Self::not_found(detail),
             OperationError::Refused(preflight) => {
-                Self(ErrorDoc { partitions: preflight.partitions, ..Self::refused(detail).0 })
+                Self(Box::new(ErrorDoc { partitions: preflight.partitions, ..*Self::refused(detail).0 }))
             }
         }
     }

@@ -184,7 +184,8 @@ async fn find(shared: &Shared, parameters: &Parameters, kind: QueryKind) -> Resu
     match missing.first() {
         Some((partition, why)) if document.partitions.is_empty() => {
             let is_cut_off = shared.source.health().kafka_contact_age() > KAFKA_SILENCE;
-            Err(query_error(*partition, *why, &document.elsewhere, request.max_age, is_cut_off))
+            let error = query_error(*partition, *why, &document.elsewhere, request.max_age, is_cut_off);
+            Err(error.with_elsewhere(document.elsewhere))
         }
         _ => Ok(document),
     }

@@ -62,4 +62,5 @@ fn a_failed_query_names_the_cause_and_another_node() {
         assert_eq!((response.status, problem["type"].as_str()), (status, Some(kind)), "{query}: {problem}");
         assert!(problem["detail"].as_str().unwrap().contains(word), "{query}: {problem}");
     }
+    assert_eq!(server.get("/v1/windows?partition=0").json()["elsewhere"], json!(["http://hotspare-0:7401"]));
 }
