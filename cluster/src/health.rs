@@ -252,7 +252,12 @@ pub fn is_still_stalled(view: &View, partition: &PartitionView) -> bool {
     let active = view.nodes.iter().find(|node| Some(node.node_id) == partition.active);
     let behind =
         active.and_then(|node| replica_on(node, partition.partition)).filter(|it| it.input_lag_records != Some(0));
-    behind.zip(partition.since_stall_ms).is_some_and(|(it, ms)| ms <= it.waiting_ms.saturating_add(WAIT_NOTICED_MS))
+    behind.zip(partition.since_stall_ms).is_some_and(|(it, ms)| has_waited_throughout(it, ms))
+}
+
+/// Whether the active's input has been waiting for its whole tenure.
+pub(crate) fn has_waited_throughout(active: &ReplicaReport, tenure_ms: u64) -> bool {
+    tenure_ms <= active.waiting_ms.saturating_add(WAIT_NOTICED_MS)
 }
 
 /// If the partition is not being processed, returns for at least how long. The result is 0 if the reports do not show that.

@@ -151,6 +151,11 @@ impl Stage {
 }
 
 impl Partition {
+    /// The age of the tenure, if it has replaced a stalled active.
+    pub(crate) fn since_stall_ms(&self, now: WallTime) -> Option<u64> {
+        self.order.as_ref().filter(|order| order.reason == Reason::Stalled).map(|_| now.ms_since(self.since))
+    }
+
     pub(crate) fn assignment(&self) -> Assignment {
         Assignment {
             epoch: self.epoch,

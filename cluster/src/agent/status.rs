@@ -7,7 +7,7 @@ use hotspare_types::{NodeId, Problem};
 use super::node::Node;
 use crate::compat;
 use crate::detector::{Moment, ms};
-use crate::history::{EventKind, Reason};
+use crate::history::EventKind;
 use crate::options::Settings;
 use crate::planner::failover_backoff;
 use crate::raft::RaftStatus;
@@ -175,7 +175,6 @@ fn partitions(state: &State, settings: &Settings) -> Vec<PartitionView> {
     let view = |(partition, entry): (&hotspare_types::PartitionId, &crate::state::Partition)| {
         let flap = failover_backoff(state, *partition, entry, wall, settings, true);
         let switchover = entry.order.as_ref().filter(|o| o.kind == EventKind::Switchover);
-        let follows_stall = entry.order.as_ref().is_some_and(|order| order.reason == Reason::Stalled);
         PartitionView {
             partition: *partition,
             input: entry.input.clone(),
@@ -186,7 +185,7 @@ fn partitions(state: &State, settings: &Settings) -> Vec<PartitionView> {
             confirmed: entry.stage == Stage::Confirmed,
             handover_from: switchover.filter(|_| entry.stage == Stage::Ordered).and_then(|o| o.from),
             pause: entry.pause.clone().filter(|pause| pause.until > wall),
-            since_stall_ms: follows_stall.then(|| wall.ms_since(entry.since)),
+            since_stall_ms: entry.since_stall_ms(wall),
             failovers_recent: u32::try_from(flap.recent).unwrap_or(u32::MAX),
             next_failover_held_ms: flap.remaining.map_or(0, ms),
         }

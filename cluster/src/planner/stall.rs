@@ -8,6 +8,7 @@ use hotspare_types::{NodeId, PartitionId, Problem, Role};
 
 use super::{Facts, Trigger};
 use crate::detector::{Moment, ms_between};
+use crate::health::has_waited_throughout;
 use crate::history::{EventKind, Evidence, Reason, Symptom};
 use crate::options::Settings;
 use crate::report::NodeReport;
@@ -20,6 +21,8 @@ const ALONE_FACTOR: u32 = 5;
 /// leader change blocks a partition for over a second, because followers retry only after `replica.fetch.backoff.ms`. A successor
 /// would be blocked too.
 const REACHABLE_FACTOR: u32 = 3;
+/// If a failover has not ended a stall, the cause is probably in Kafka. The next attempt waits for this multiple of `stalled_after`.
+const INHERITED_FACTOR: u32 = 60;
 /// An active must be this many times slower than the others to be replaced. If all are slow, Kafka is the cause.
 const SLOWER_FACTOR: u32 = 3;
 /// The approximate number of sequential Kafka requests in a commit.
@@ -72,7 +75,8 @@ pub(super) fn find_trigger(
     if waits_for_registry || is_throttled || waiting < facts.stalled_after * REACHABLE_FACTOR {
         return None;
     }
-    if is_overloaded(report, partition, waiting) {
+    let is_inherited = entry.since_stall_ms(facts.wall).is_some_and(|ms| has_waited_throughout(replica, ms));
+    if is_overloaded(report, partition, waiting) || (is_inherited && waiting < facts.stalled_after * INHERITED_FACTOR) {
         return None;
     }
     let own = by(active, format!("input_waits {} ms", replica.waiting_ms));

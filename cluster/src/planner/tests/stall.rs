@@ -56,6 +56,23 @@ fn waiting_input_is_a_stall_only_if_other_actives_commit() {
 }
 
 #[test]
+fn a_failover_that_has_not_ended_a_stall_is_repeated_only_after_a_minute() {
+    let is_successor_replaced = |tenure_ms, waiting_ms| {
+        let (mut world, active) = healthy(2);
+        world.replica(active, 0).waiting_ms = 3_500;
+        world.commit(world.plan());
+        world.replica(active, 0).waiting_ms = 0;
+        world.confirm_all();
+        world.pass(Duration::from_millis(tenure_ms));
+        world.replica(world.active(0), 0).waiting_ms = waiting_ms;
+        failover_of(&world, 0).is_some_and(|order| order.reason == Reason::Stalled)
+    };
+    assert!(!is_successor_replaced(60_000, 59_000));
+    assert!(is_successor_replaced(61_000, 60_000));
+    assert!(is_successor_replaced(30_000, 6_000), "it has committed input, so this is a new stall");
+}
+
+#[test]
 fn an_active_that_waits_for_the_schema_registry_is_not_replaced() {
     let (mut world, active) = healthy(2);
     world.replica(active, 0).waiting_ms = 60_000;
