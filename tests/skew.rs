@@ -136,10 +136,12 @@ fn the_format_level_is_raised_when_every_node_knows_it_and_from_then_on_older_pr
     cluster.nodes[0].wait_exit_code(1, WITHIN);
     let log = cluster.nodes[0].log_tail(5);
     assert!(
-        log.contains(&format!("knows formats up to level {FORMAT_LEVEL}, but the cluster was raised to level {next}")),
+        log.contains(&format!(
+            "supports formats up to level {FORMAT_LEVEL}, but the cluster was raised to level {next}"
+        )),
         "{log}"
     );
-    assert!(log.contains(&format!("Repair: run a program here that knows level {next}")), "{log}");
+    assert!(log.contains(&format!("Repair: run a version that supports level {next}")), "{log}");
     let kept_out = |cluster: &mut TestCluster<'_>, why: &str| {
         let counted =
             |cluster: &TestCluster<'_>| cluster.nodes[1].metric("hotspare_peer_rejected_total", "reason=\"version\"");

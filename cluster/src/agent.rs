@@ -63,8 +63,8 @@ pub enum StartError {
     Raft { folder: String, why: String },
     /// The cluster uses a format level that this program does not support.
     #[error(
-        "this program (version {version}) knows formats up to level {known}, but the cluster was raised to level {cluster} by \
-         hotspare upgrade finalize, and there is no way back. Repair: run a program here that knows level {cluster}"
+        "version {version} supports formats up to level {known}, but the cluster was raised to level {cluster} by \
+         hotspare upgrade finalize, which cannot be undone. Repair: run a version that supports level {cluster}"
     )]
     TooOld {
         version: String,

@@ -27,7 +27,7 @@ pub fn can_stop(view: &View, slots: &[Slot]) -> Result<Vec<String>, String> {
         objections.push(format!("{voters} of {all} voters would be left, and a quorum needs {quorum}{lacking}"));
     }
     if view.leader.is_none() {
-        objections.push("no raft leader is known here, so nothing could be handed over".to_owned());
+        objections.push("no raft leader is known here, so no partition could be handed over".to_owned());
     }
     for partition in &view.partitions {
         let holders = partition.active.into_iter().chain(partition.standbys.iter().copied());

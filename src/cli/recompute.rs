@@ -75,7 +75,7 @@ pub(crate) fn run(args: RecomputeArgs, config: &Config, err: &mut dyn Write) -> 
     writeln!(err, "done: {windows} windows written to {target}")?;
     writeln!(
         err,
-        "readings in all input that was read: {counted} counted, {late} late, {missing} missing, {rejected} rejected"
+        "readings in the scanned input: {counted} counted, {late} late, {missing} missing, {rejected} rejected"
     )?;
     for (count, note) in [
         (late, "late readings were not counted; to include them, use a longer grace, such as --set window.grace=1d"),

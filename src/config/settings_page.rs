@@ -172,7 +172,7 @@ fn page() -> String {
     }
     let why = "These timers and limits depend on each other. Change one only if a runbook says so.";
     write("Better left alone", why, &ADVANCED.map(&find));
-    let why = "Configurations that have these settings are accepted. A node names them in a warning when it starts.";
+    let why = "Configurations that have these settings are accepted. A node warns about them at startup.";
     writeln!(text, "\n## Without effect\n\n{why}\n").unwrap();
     writeln!(text, "{}.", WITHOUT_EFFECT.map(|key| format!("`{key}`")).join(", ")).unwrap();
     text

@@ -114,7 +114,7 @@ impl KafkaLog {
                 let changelog_end = Offset(ends[0].stable);
                 return Ok((FenceResult { writer: Box::new(writer), changelog_end, method: "direct" }, attempt == 0));
             }
-            tracing::warn!(%partition, ?open, "a transaction is still open, aborting it if it is the old active's");
+            tracing::warn!(%partition, ?open, "a transaction is still open; it is aborted if it belongs to the old active");
             ends = writer.abort_leftovers(&open).await.map_err(|error| LogError::Unavailable(error.to_string()))?;
         }
         let id = self.clients.options.transactional_id(partition);

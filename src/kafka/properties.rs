@@ -130,7 +130,7 @@ pub(crate) fn read_file(property: &'static str, path: &Path) -> Result<Vec<u8>, 
 }
 
 pub(crate) fn unreadable(property: &'static str, path: &Path, error: &io::Error) -> SettingError {
-    SettingError::new(property, format!("it cannot be read: {error}"), "name an existing file that this user may read")
+    SettingError::new(property, format!("it cannot be read: {error}"), "use an existing file that this user can read")
         .with_value(&path.to_string_lossy())
 }
 

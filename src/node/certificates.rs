@@ -84,7 +84,7 @@ pub(super) async fn reload_until(
             };
             // Log each error once instead of at every poll.
             if let Some(error) = error.as_ref().filter(|error| is_sighup || last_error.as_ref() != Some(*error)) {
-                tracing::error!(of = purpose, %error, "certificates cannot be read again: keeping the previous ones");
+                tracing::error!(of = purpose, %error, "cannot reload the certificates; keeping the previous ones");
             }
             *last_error = error;
         }

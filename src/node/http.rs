@@ -171,7 +171,7 @@ impl Source for App {
             match tokio::task::spawn_blocking(read).await {
                 Ok(Ok(found)) => found,
                 Ok(Err(error)) => {
-                    tracing::warn!(%error, "the output topic cannot be read for closed windows");
+                    tracing::warn!(%error, "cannot read closed windows from the output topic");
                     Vec::new()
                 }
                 Err(_) => Vec::new(),
@@ -203,7 +203,7 @@ impl Shared {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("{key} \"{address}\": {error}. Repair: end the process that uses it, or set another address")]
+#[error("{key} \"{address}\": {error}. Repair: stop the process that uses it, or set another address")]
 pub struct BindError {
     /// The configuration key of the listen address that could not be bound.
     pub key: &'static str,

@@ -145,7 +145,7 @@ fn time_part(sources: &dyn Sources, time_ms: i64) -> String {
     let shift = if shift_ms == 0 { String::new() } else { format!(", shifted by {shift_ms} ms") };
     match sources.raw_time() {
         Ok(raw_ms) if raw_ms + shift_ms != time_ms => format!(
-            "time {time_ms}, the record's timestamp{shift}, for the implausible {raw_ms} from {what} at {location}"
+            "time {time_ms}, the record's timestamp{shift}, instead of the implausible {raw_ms} from {what} at {location}"
         ),
         _ => format!("time {time_ms} from {what} at {location}{shift}"),
     }
@@ -243,7 +243,7 @@ fn why_no_device(sources: &dyn Sources, reason: Reason) -> String {
     match reason {
         Reason::NoDevice if segment.is_empty() => format!("{what} at {location}"),
         Reason::NoDevice => format!("{segment}{what} at {location} is absent or empty"),
-        Reason::BadDevice => format!("{what} at {location}: a device must be a string or a number"),
+        Reason::BadDevice => format!("{what} at {location}: a device id must be a string or a number"),
         _ => format!(
             "{segment}{what} at {location} has more bytes than input.limits.max_device_id = {}",
             rules.name_bytes_max

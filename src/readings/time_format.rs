@@ -33,7 +33,7 @@ impl TimeFormat {
             let unknown = String::from_iter(rest.chars().take(1));
             format!("%{unknown} is not supported; use %{}", CONVERSIONS.join(" %"))
         } else if read_back.is_none_or(|time| ![0, 15 * 3_600_000].contains(&(time.local_ms % DAY_MS))) {
-            format!("{text:?} does not identify a time: it needs year, month and day, and %p beside %I")
+            format!("{text:?} does not identify a time: it needs year, month and day, and %I needs %p")
         } else {
             return Some(format);
         };

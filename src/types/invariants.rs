@@ -241,7 +241,7 @@ pub fn active_is_no_standby(active: Option<NodeId>, standbys: &[NodeId]) -> Resu
 /// Fails if `acted` is set, which means that an automatic change was ordered during a pause.
 pub fn nothing_automatic_while_paused(acted: bool, seq: u64, partition: PartitionId) -> Result<(), Violation> {
     ensure(!acted, Invariant::NothingAutomaticWhilePaused, || {
-        format!("event {seq} gave partition {partition} another active by itself")
+        format!("event {seq} changed the active of partition {partition} automatically")
     })
 }
 

@@ -94,7 +94,7 @@ pub enum RecomputeError {
     )]
     Incomplete { partition: PartitionId, loss: Loss, complete_after: WallTime, needed: WallTime },
     #[error(
-        "the input no longer holds the whole range: partition {partition} lacks records, and the rest does not give {windows} of \
+        "the input no longer holds the whole range: partition {partition} lacks records, and the remaining ones do not reproduce {windows} of \
          the cluster's windows. The last of these ends at {last_end}. {REPAIR}"
     )]
     Differs { partition: PartitionId, windows: u64, last_end: WallTime },

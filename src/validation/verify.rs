@@ -155,7 +155,7 @@ pub enum VerifyError {
     /// The changelog begins with an empty state in the middle of the input, and nothing records why.
     #[error(
         "partition {partition} started with an empty state in the middle of its input, and no operation records why: {evidence}. \
-         Windows that were open then may lack readings. Check the time after that start with --since"
+         Windows that were open then may lack readings. Use --since to verify only the time after that start"
     )]
     StartedEmpty { partition: PartitionId, evidence: String },
     /// A reseed of the changelog has started but not finished.

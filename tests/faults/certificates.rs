@@ -181,7 +181,7 @@ fn a_node_without_tls_is_kept_out_and_both_sides_say_why() {
     says(
         &mut cluster,
         2,
-        "it names hotspare-1, and this node is hotspare-2. Repair: issue a certificate with the DNS name hotspare-2",
+        "it names hotspare-1, but this node is hotspare-2. Repair: issue a certificate with the DNS name hotspare-2",
     );
     certificates.issue(2, "hotspare-2");
     cluster.nodes[2].start();

@@ -191,7 +191,7 @@ fn a_standby_finishes_the_reseed_of_a_deleted_changelog_when_the_active_dies_in_
     cluster.broker.request_topic_deletion(&cluster.changelog_topic());
     cluster.nodes[active].wait_exit(WITHIN);
     cluster.nodes[active].start();
-    plant.wait_incident(0, "was written again in 4 records");
+    plant.wait_incident(0, "was rewritten in 4 records");
     plant.feed(1);
     plant.check(1);
 }

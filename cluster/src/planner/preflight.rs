@@ -64,7 +64,9 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, kind: &OperationKind) 
             let time = time.map_or_else(|| "now".to_owned(), |time| time.to_string());
             exclusive_tasks(state, &format!("the windows of {device:?} that start after {time} are discarded"))
         }
-        OperationKind::ResetLogTime => exclusive_tasks(state, "log time is set back to now where it is ahead"),
+        OperationKind::ResetLogTime => {
+            exclusive_tasks(state, "partitions whose log time is ahead reset it to the current time")
+        }
         OperationKind::RestartInput { which, .. } => restart_input(facts, state, which),
         OperationKind::AdoptPartitions { count, inputs } => {
             check_exclusive(state)?;

@@ -139,7 +139,7 @@ fn check_own_certificate(
 ) -> Result<(), TlsError> {
     let names = own.cert.first().map(dns_names).unwrap_or_default();
     if !names_slot(&names, slot) {
-        let why = format!("it names {}, and this node is {slot}", listed(&names));
+        let why = format!("it names {}, but this node is {slot}", listed(&names));
         let repair = format!("issue a certificate with the DNS name {slot} or {slot}.…, or correct node.slot");
         return Err(files.cert.error(why, repair));
     }
@@ -252,7 +252,7 @@ fn listed(names: &[String]) -> String {
 pub(crate) fn wrong_slot(names: &[String], slot: &Slot) -> Option<String> {
     (!names_slot(names, slot)).then(|| {
         format!(
-            "a peer says it is {slot}, and its certificate names {}; give it one with the DNS name {slot} or {slot}.… \
+            "a peer says it is {slot}, but its certificate names {}; give it one with the DNS name {slot} or {slot}.… \
                  (tls.peer_cert), or correct its node.slot",
             listed(names)
         )

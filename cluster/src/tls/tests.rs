@@ -72,7 +72,7 @@ fn a_certificate_names_its_slot_alone_or_before_a_dot() {
         write(folder.path(), &cert, &key, &ca.pem());
         assert_eq!(load(folder.path()).is_ok(), taken, "{name}");
     }
-    refused(folder.path(), "tls.peer_cert", "it names *.hotspare-peers.default.svc, and this node is hotspare-0");
+    refused(folder.path(), "tls.peer_cert", "it names *.hotspare-peers.default.svc, but this node is hotspare-0");
     let (cert, key) = ca.issue(&["other", "hotspare-0"], |_| {});
     write(folder.path(), &cert, &key, &ca.pem());
     assert!(load(folder.path()).is_ok(), "one of several names is enough");

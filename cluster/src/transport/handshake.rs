@@ -170,7 +170,7 @@ fn wrong_version(new: &Hello, old: &Hello) -> Option<String> {
     let known = compat::level_at_handshake(old.format_level);
     if known < new.cluster_level {
         return Some(format!(
-            "{} (version {}) knows formats up to level {known}, the cluster of {} was raised to level {} by hotspare upgrade \
+            "{} (version {}) supports formats up to level {known}, but the cluster of {} was raised to level {} by hotspare upgrade \
              finalize; run a newer version there",
             old.slot, old.version, new.slot, new.cluster_level
         ));

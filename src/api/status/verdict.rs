@@ -314,7 +314,7 @@ fn nodes(document: &StatusDoc, findings: &mut Vec<Finding>) {
     }
     for partition in document.partitions.iter().filter(|p| p.next_failover_held_ms > 0) {
         let text = format!(
-            "partition {} failed over {} times recently: anti-flap would hold the next one back for {} ms",
+            "partition {} failed over {} times recently: anti-flap would delay the next failover by {} ms",
             partition.partition, partition.failovers_recent, partition.next_failover_held_ms
         );
         findings.push(Finding::new(Problem::FailoverFlapping, text));

@@ -196,7 +196,7 @@ fn footer(status: &StatusDoc) -> String {
     let term = status.term;
     match &status.leader {
         Some(leader) if status.nodes.iter().any(|node| node.node_id == leader.node_id) => {
-            format!("* Raft leader, term {term}.  SEEN is the age of each row.\n")
+            format!("* Raft leader, term {term}.  SEEN is the time since the node's last report.\n")
         }
         Some(leader) => format!("Raft leader: {} (id {}), term {term}.\n", leader.slot, leader.node_id),
         None => format!("Raft leader: {UNKNOWN}, term {term}.\n"),

@@ -28,7 +28,7 @@ hotspare-2    57  live        1        1        2   0.12     -
 P  EPOCH  ACTIVE      SINCE  STANDBYS (lag)                PROMOTABLE  COMMIT AGE
 0     42  hotspare-0  3d04h  hotspare-2 (2)                    1 of 1        33ms
 1      9  hotspare-2  11m    hotspare-1 (912k, restoring)      0 of 1        12ms
-* Raft leader, term 12.  SEEN is the age of each row.
+* Raft leader, term 12.  SEEN is the time since the node's last report.
 ";
     assert_eq!(render(&document(|_| {})), expected);
 }

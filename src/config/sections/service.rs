@@ -167,7 +167,7 @@ impl DrillSection {
     #[must_use]
     pub fn refusal(&self) -> Option<&'static str> {
         match (self.protected, self.enabled) {
-            (true, _) => Some("drill.protected is true there: no drill may touch that node"),
+            (true, _) => Some("drill.protected is true there, which excludes that node from drills"),
             (false, false) => Some("drill.enabled is false there. Set it to true on all nodes to allow drills"),
             (false, true) => None,
         }

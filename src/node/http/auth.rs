@@ -114,7 +114,8 @@ impl Auth {
             }
         }
         if found.role < wanted {
-            let detail = format!("token \"{}\" has the role {}, this needs {}", found.name, found.role, wanted);
+            let detail =
+                format!("token \"{}\" has the role {}, but this request needs {}", found.name, found.role, wanted);
             return Err(HttpError::new("forbidden", StatusCode::FORBIDDEN, detail));
         }
         Ok(found.name.clone())

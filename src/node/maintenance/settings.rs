@@ -196,7 +196,7 @@ fn effect(difference: &Difference, is_refused: bool) -> &'static str {
         _ if AGGREGATES.contains(&table) => "for windows that have not begun",
         Some("idle_close" | "idle_close_early" | "fill" | "retention") => "at once, for open windows too",
         _ if is_new && matches!(table, "" | "value") && difference.key != "window.name" => {
-            "counts from its first whole window on"
+            "is counted starting with its first whole window"
         }
         Some("grace") => "for windows that have not begun",
         _ => "from then on",

@@ -249,7 +249,7 @@ fn write_values(writer: &mut TomlWriter, view: &View<'_>, values: &Values<'_>) {
     if let Some(object) = &values.members_of {
         writer.table("[[input.value]]");
         writer.set("pointer", &quoted(object), "the object with the measurements");
-        writer.set("members", "true", "every number in it, because not all bodies have the same ones");
+        writer.set("members", "true", "all numeric fields, because they vary between readings");
         let names: Vec<_> = values.values.iter().take(MEMBERS_LISTED_MAX).map(|value| value.metric.as_str()).collect();
         writer.note(&format!("The sample has {}, such as {}", values.values.len(), names.join(", ")));
     } else {
@@ -332,7 +332,7 @@ fn write_quality(writer: &mut TomlWriter, view: &View<'_>) {
         writer.set("equals", &good, "other readings are left out");
     } else {
         writer.note("");
-        writer.note("All readings of the sample are good. To leave out others:");
+        writer.note("All readings in the sample have good quality. To skip bad readings:");
         writer.note("[[input.keep]]");
         writer.note(&format!("pointer = {}", quoted(&quality.pointer)));
         writer.note(&format!("equals = {good}"));

@@ -200,7 +200,7 @@ fn mistakes_name_the_key_and_the_repair() {
             "input.device.pointer: is only for use without an expression",
         ),
         ("json", "time.format = '%H:%M'", "needs year, month and day"),
-        ("json", "time.format = '%F %I:%M'", "%p beside %I"),
+        ("json", "time.format = '%F %I:%M'", "%I needs %p"),
         ("json", "time.format = '%F %Z'", "%Z is not supported"),
         ("json", "time.local = true", "use with input.time.zone"),
         ("senml", "value = [{name = 'v', expression = '1'}]", "is not supported with format = \"senml\""),

@@ -194,7 +194,7 @@ impl<M: StateMachine> Tenure<M> {
         if owned.replica.settings().is_retired() {
             (*input, fenced.has_input) = (Box::new(NoInput::default()), false);
         } else if !fenced.has_input && !self.is_to_retire(owned.replica.settings()) {
-            return Err(TenureEnd::Failed("the input topic is not retired after all".to_owned()));
+            return Err(TenureEnd::Failed("the retirement of the input topic was cancelled".to_owned()));
         }
         self.check_origin(&owned.replica, &**input)?;
         self.recover(owned, &mut *result.writer, fenced.early_read.take()).await?;

@@ -193,7 +193,7 @@ impl<M: StateMachine> Tenure<M> {
                 _ => "lacked entries".to_owned(),
             };
             let detail = format!(
-                "the changelog {damage}; the state of commit {commit} was written again in {} records",
+                "the changelog {damage}; the state of commit {commit} was rewritten in {} records",
                 done.records
             );
             self.status.report_incident(IncidentKind::ChangelogReseeded, detail);

@@ -95,7 +95,7 @@ pub enum RefusalReason {
     /// The file does not have the structure of a checkpoint.
     #[error("invalid checkpoint structure at byte {at_byte}: {what}")]
     Malformed { at_byte: u64, what: String },
-    #[error("it holds {found} entries, its header says {wanted}: the file is damaged or was written wrongly")]
+    #[error("it holds {found} entries, its header says {wanted}: the file is corrupt")]
     Entries { found: u64, wanted: u64 },
     #[error(
         "its entries have the digest {found:032x}, its header says {wanted:032x}: the state was damaged before it was written; check the memory of the host that wrote it"

@@ -26,7 +26,7 @@ pub struct Divergence {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the changelog was written with other [input], [window] or [output] settings (semantics hash {found:016x}, here \
-     {here:016x}), and does not say which: use those settings on this node, or a new cluster name for new ones"
+     {here:016x}), and does not say which: configure the original settings on this node, or start a cluster with a new name"
 )]
 pub struct SettingsMismatch {
     /// Hash in the changelog.

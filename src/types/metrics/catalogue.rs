@@ -116,10 +116,10 @@ catalogue! {
     OUTAGE_LAST = "outage_last_seconds", Gauge, History, ["kind": ["failover", "switchover", "standstill"], "cause": ANY], "Duration of the newest outage of each kind in the retained history.";
     UNAVAILABLE = "unavailable_seconds_total", Counter, History, ["kind": ["failover", "switchover", "standstill"]], "Partition-seconds without a working active. Where a failover and a standstill overlap, the time counts as standstill.";
     AVAILABILITY = "availability_ratio", Gauge, History, [], "Fraction of the time without an outage, averaged over all partitions. Covers 30 days, or the retained history if that is shorter.";
-    FAILOVER_RECENT = "failover_recent_seconds", Gauge, History, ["reason": FAILOVER_REASONS, "statistic": ["p50_30d", "p99_30d", "max_30d", "max_15m", "drill_max_15m"]], "Exact durations of the outages that failovers ended, in the retained history; max_15m leaves out those of drills. Absent without such a failover.";
-    FAILOVERS_LAST_HOUR = "failovers_last_hour", Gauge, History, ["kind": KINDS, "reason": REASONS], "Failovers and switchovers of the last hour that have ended, one for each partition.";
+    FAILOVER_RECENT = "failover_recent_seconds", Gauge, History, ["reason": FAILOVER_REASONS, "statistic": ["p50_30d", "p99_30d", "max_30d", "max_15m", "drill_max_15m"]], "Exact outage durations of the failovers in the retained history; max_15m excludes drills. Absent if there was no failover.";
+    FAILOVERS_LAST_HOUR = "failovers_last_hour", Gauge, History, ["kind": KINDS, "reason": REASONS], "Finished failovers and switchovers of the last hour, counted per partition.";
     FALSE_FAILOVERS = "false_failovers_total", Counter, History, ["reason": FAILOVER_REASONS], "Failovers whose old active turned out to be alive.";
-    FAILOVERS_WITHHELD = "failovers_withheld_total", Counter, History, ["reason": ["no_candidate", "paused", "antiflap", "same_offset", "observe_only", "kafka_unreachable"]], "Failovers that were needed but not started. The counter rises once each time a reason begins to apply.";
+    FAILOVERS_WITHHELD = "failovers_withheld_total", Counter, History, ["reason": ["no_candidate", "paused", "antiflap", "same_offset", "observe_only", "kafka_unreachable"]], "Failovers that were needed but not started. Each occurrence of a reason counts once.";
     FAILOVERS_BLOCKED_NO_QUORUM = "failovers_blocked_no_quorum_total", Counter, Node, [], "Actives that died while there was no quorum to replace them.";
     SUSPICIONS = "suspicions_total", Counter, Node, ["outcome": ["confirmed", "refuted", "cleared"]], "Suspected failures of other nodes, by outcome.";
 
@@ -161,11 +161,11 @@ catalogue! {
     STATE_ENTRIES = "state_entries", GaugeSum, Node, ["partition": ANY], "Entries of the state at the last commit.";
     STATE_SERIES = "state_series", GaugeSum, Node, ["partition": ANY], "Series of the state.";
     STATE_BYTES = "state_bytes", GaugeSum, Node, ["partition": ANY], "Memory held for the state, including working copies, commit buffers and the copy for a running checkpoint.";
-    STATE_LIMIT_RATIO = "state_limit_ratio", Gauge, Node, ["partition": ANY], "Usage of input.limits.max_series or max_entries, whichever is higher. At 1, new series are rejected; 0: no limit.";
+    STATE_LIMIT_RATIO = "state_limit_ratio", Gauge, Node, ["partition": ANY], "Usage of input.limits.max_series or max_entries, whichever is higher. At 1, new series are rejected. Without limits, the value is 0.";
     MEMORY_LIMIT_RATIO = "memory_limit_ratio", Gauge, Node, [], "The memory that the node needs during a checkpoint, as a share of what its cgroup, ulimit -d or machine allows.";
-    STATE_BYTES_LIMIT = "state_bytes_limit", Gauge, Node, [], "node.state_bytes_max: above it this node is not ready; 0: no limit.";
+    STATE_BYTES_LIMIT = "state_bytes_limit", Gauge, Node, [], "The value of node.state_bytes_max, or 0 for no limit. A node with a larger state is not ready.";
     DEVICES_ON_TWO_PARTITIONS = "devices_on_two_partitions", Gauge, Node, [], "Devices on more than one partition of this node's replicas: their windows are split.";
-    RESTORE_REMAINING = "restore_remaining_records", GaugeSum, Node, ["partition": ANY], "Changelog records that a restoring replica has still to apply.";
+    RESTORE_REMAINING = "restore_remaining_records", GaugeSum, Node, ["partition": ANY], "Changelog records that a restoring replica has yet to apply.";
     CHECKPOINT_LAST = "checkpoint_last_timestamp_seconds", Gauge, Node, ["partition": ANY], "When this process last wrote a checkpoint.";
     CHECKPOINT_BYTES = "checkpoint_bytes", GaugeSum, Node, ["partition": ANY], "Size of the last checkpoint.";
     RESTORE_SECONDS = "restore_seconds", Histogram(LONG_BOUNDS_S), Node, ["source": ["checkpoint", "peer", "changelog"]], "Time from the start of a restore until the replica has caught up.";
@@ -181,20 +181,20 @@ catalogue! {
     DEAD_LETTERS = "dead_letters_total", Counter, Progress, ["partition": ANY], "Dead letters.";
     ALARMS_OPEN = "alarms_open", GaugeSum, Node, ["partition": ANY, "alarm": ANY], "Open alarms of each rule at the last commit. Only the active exports it.";
     ALARM_FAILURES = "alarm_failures_total", Counter, Node, ["partition": ANY, "alarm": ANY], "Readings and windows for which a condition of the rule was neither true nor false.";
-    CONSUMED = "consumed_total", Counter, Progress, ["partition": ANY], "Potential readings and null records consumed; equals the sum of readings_total.";
+    CONSUMED = "consumed_total", Counter, Progress, ["partition": ANY], "Readings (valid or not) and null records consumed; equals the sum of readings_total.";
     READINGS = "readings_total", Counter, Progress, ["partition": ANY, "outcome": OUTCOMES], "Consumed readings by outcome; each has exactly one.";
     READINGS_REJECTED = "readings_rejected_total", Counter, Progress, ["partition": ANY, "reason": ANY], "Rejections by the reasons of docs/reference/semantics.md.";
     READINGS_UNACCOUNTED = "readings_unaccounted", GaugeSum, Progress, ["partition": ANY], "Difference between consumed_total and the sum of readings_total; must be 0.";
     INPUT_LAG_RECORDS = "input_lag_records", GaugeSum, Node, ["partition": ANY], "Input records that the active has not read.";
-    INPUT_LAG_SECONDS = "input_lag_seconds", Gauge, Node, ["partition": ANY], "Age of the newest committed input record while others wait; 0 when none waits.";
+    INPUT_LAG_SECONDS = "input_lag_seconds", Gauge, Node, ["partition": ANY], "Age of the newest committed input record, or 0 if no input is waiting.";
     COMMITS = "commits_total", Counter, Node, ["result": ["committed", "aborted", "fenced"]], "Transactions of this node's actives.";
     COMMIT_SECONDS = "commit_seconds", Histogram(COMMIT_BOUNDS_S), Node, [], "Time to write and commit a transaction.";
     COMMIT_ENTRIES = "commit_entries", Histogram(ENTRY_BOUNDS), Node, [], "Changed entries of a committed transaction.";
-    END_TO_END = "end_to_end_seconds", Histogram(DELAY_BOUNDS_S), Node, [], "From the timestamp of the oldest record of a commit to the commit.";
+    END_TO_END = "end_to_end_seconds", Histogram(DELAY_BOUNDS_S), Node, [], "Age of the oldest input record of a transaction when it commits.";
 
     KAFKA_ERRORS = "kafka_errors_total", Counter, Node, ["client": ["standby", "input", "writer", "queries"], "class": ["retriable", "abort", "fatal"]], "Errors of Kafka clients.";
     KAFKA_LAST_CONTACT = "kafka_last_contact_timestamp_seconds", Gauge, Node, [], "When a broker last responded; initially the start of the process.";
-    KAFKA_RTT = "kafka_rtt_seconds", Gauge, Node, ["broker": ANY], "Round trip of a request to the broker of this id, measured every kafka.statistics_interval.";
+    KAFKA_RTT = "kafka_rtt_seconds", Gauge, Node, ["broker": ANY], "Round-trip time of a request to each broker, measured every kafka.statistics_interval.";
     TOPIC_SETTING_WRONG = "topic_setting_wrong", Gauge, Node, ["topic": ANY, "setting": ANY], "1 if the topic setting differs from what hotspare requires.";
     INCIDENTS = "incidents_total", Counter, Node, ["kind": INCIDENT_KINDS], "Incidents that the replicas of this node reported: Kafka lost or changed data, or an operator reset a device. hotspare history describes each one.";
     INCIDENT_LAST = "incident_last_timestamp_seconds", Gauge, Node, ["kind": INCIDENT_KINDS], "When any node last reported an incident of this kind; absent after 24 hours.";

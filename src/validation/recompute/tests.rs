@@ -238,7 +238,7 @@ fn a_deleted_reading_is_missed_whatever_its_timestamp_was() {
         // The window of c stays open, and that of d is published.
         for first in [&[("c", 250, timestamp_ms)][..], &[("d", 250, timestamp_ms), ("d", 310, -1)]] {
             let plant = Plant::new(first).with_cluster(PLAIN).deleted(5);
-            plant.assert_refuses(4, "does not give 1 of the cluster's windows");
+            plant.assert_refuses(4, "do not reproduce 1 of the cluster's windows");
             assert_eq!(plant.recompute(3, ""), Ok(12));
         }
     }
@@ -250,7 +250,7 @@ fn the_first_step_of_a_silent_meter_is_missed() {
     let value = format!(r#"{{"device_id":"c","ts":{},"value":7}}"#, at(250));
     plant.input.push(b"c", Some(value.as_bytes()), at(360), Vec::new());
     let plant = plant.with_cluster(&[(0, "[output.increase]")]).deleted(5);
-    plant.assert_refuses(4, "does not give 1 of the cluster's windows");
+    plant.assert_refuses(4, "do not reproduce 1 of the cluster's windows");
     assert_eq!(plant.recompute(3, "[output.increase]"), Ok(12));
 }
 
@@ -294,7 +294,8 @@ fn gaps_are_losses_unless_they_are_transaction_markers() {
     assert_eq!(alone.recompute(3, ""), Ok(12));
     assert_eq!(alone.with_cluster(PLAIN).recompute(2, ""), Ok(11));
     // The topic was truncated, or is no longer compacted.
-    with_gap(Plant::new(&[]).with_cluster(PLAIN), false).assert_refuses(2, "does not give 1 of the cluster's windows");
+    with_gap(Plant::new(&[]).with_cluster(PLAIN), false)
+        .assert_refuses(2, "do not reproduce 1 of the cluster's windows");
 }
 
 #[test]

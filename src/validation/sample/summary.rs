@@ -77,7 +77,7 @@ pub(super) fn alarm_failures(stores: &[&Store]) -> impl Iterator<Item = String> 
     }
     failures.into_iter().map(|(rule, (count, reason))| {
         format!(
-            "alarm {rule} could not be evaluated {count} times, first because {reason}. Such readings neither raise \
+            "alarm {rule} could not be evaluated {count} times; the first error was: {reason}. Such readings neither raise \
              nor clear the alarm"
         )
     })

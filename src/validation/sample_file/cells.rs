@@ -55,7 +55,7 @@ impl<'a> DateCell<'a> {
         let (year, month, day) = match is_day_first {
             _ if self.numbers[0].len() == 4 => (first, second, third),
             Some(true) => (year, second, first),
-            None if first != second => return Err("is ambiguous: either the day or the month is first"),
+            None if first != second => return Err("is ambiguous: it could begin with the day or the month"),
             _ => (year, first, second),
         };
         let date = Date::new(year, month as i8, day as i8).map_err(|_| "is not a valid date")?;

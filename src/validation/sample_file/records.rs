@@ -73,7 +73,7 @@ impl Entry {
         }
         if line.value.as_ref().is_some_and(|value| value.starts_with('\0') && value.contains('\u{fffd}')) {
             return Err(
-                "the value is binary, and JSON text has damaged it. Write it as value_base64, or leave out the \
+                "the value is binary and was corrupted when it was saved as JSON text. Write it as value_base64, or leave out the \
                 file so that hotspare samples the topic"
                     .to_owned(),
             );

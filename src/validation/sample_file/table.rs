@@ -4,7 +4,7 @@ use std::io::Read;
 
 use super::cells::{self, DateCell, is_epoch, is_number, is_time};
 
-pub(super) const NO_TIMES: &str = "no column holds times. Write them as 2024-03-05 10:00:00, or as Unix times with all \
+pub(super) const NO_TIMES: &str = "no column holds times. Write times as 2024-03-05 10:00:00, or as Unix times with all \
     their digits, and separate the columns with commas, semicolons or tabs";
 
 /// A line number and what is wrong there.
@@ -89,7 +89,7 @@ impl Table {
             if row.cells.iter().skip(width).any(|cell| !cell.is_empty()) {
                 let (cells, delimiter) = (row.cells.len(), char::from(delimiter));
                 let message = format!(
-                    "the row has {cells} cells, but the header {width}. Quote cells that contain {delimiter:?}"
+                    "the row has {cells} cells, but the header has {width}. Quote cells that contain {delimiter:?}"
                 );
                 return Err((row.line, message));
             }

@@ -63,12 +63,12 @@ impl fmt::Display for StepEvent {
             Verdict::Restart => "is a restart: the counter counts from 0 again",
             Verdict::Wrap => "is a wrap of the counter",
             Verdict::Dropped => "is dropped: it is above max_step or max_rate, or looks like a replaced meter",
-            Verdict::FallBack => "is a fall back to an older total, from which the counter continues",
+            Verdict::FallBack => "is a return to an older total, from which the counter continues",
             Verdict::OutOfRange => "is dropped: the reading is above wrap_at",
             Verdict::Dip => "is a small dip, which is ignored",
             Verdict::Glitch => "is a glitch, which is ignored: the next reading is back to normal",
             Verdict::Unconfirmed => "is a glitch unless a later reading confirms it, such as after a restart",
-            Verdict::Return => "ends a glitch: what the glitch had added is taken back",
+            Verdict::Return => "ends a glitch: the increase that the glitch had added is reversed",
         };
         write!(f, "the step from {} to {} {meaning}", self.from, self.to)
     }

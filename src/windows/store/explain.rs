@@ -109,7 +109,7 @@ impl AppliedCandidate<'_> {
         let keep_ms = self.semantics.dedup_keep_ms().unwrap_or(0);
         let identity: String = reading.identity.iter().flat_map(|it| it.0).map(|byte| format!("{byte:02x}")).collect();
         format!(
-            "a reading with the identity {identity} was counted at log time {since_ms} and is kept for {keep_ms} ms, log time is {}",
+            "a reading with the identity {identity} was counted at log time {since_ms} and is remembered for {keep_ms} ms (log time is now {})",
             self.engine.totals.log_time_ms
         )
     }
@@ -150,7 +150,7 @@ fn describe_late_reason(reason: LateReason) -> String {
             format!("windows up to {closed_end_ms} have published their final outputs")
         }
         LateReason::Retention { oldest_end_ms } => {
-            format!("retention has given up the windows that end by {oldest_end_ms}")
+            format!("retention has expired the windows that end by {oldest_end_ms}")
         }
     }
 }

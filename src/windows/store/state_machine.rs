@@ -140,7 +140,8 @@ impl StateMachine for Store {
             Some(before) => {
                 let is_new = |switch_ms: &i64| *switch_ms > before.change.newest_ms;
                 let switch_ms = settings.earlier_mappings().last().map(|(switch_ms, _)| *switch_ms).filter(is_new);
-                let mapping = switch_ms.map(|ms| format!("; the new mapping reads the times from {} on", WallTime(ms)));
+                let mapping =
+                    switch_ms.map(|ms| format!("; the new mapping applies to readings from {} on", WallTime(ms)));
                 format!("from input offset {} on{}", before.change.offset, mapping.unwrap_or_default())
             }
             None => "from the beginning".to_owned(),
@@ -157,7 +158,7 @@ impl StateMachine for Store {
         let next = current.changed(&wanted, self.change_for(&wanted, offset, now_ms)?);
         let next = Arc::new(next.map_err(|error| error.to_string())?);
         if next.needs_newer_program(current) && !allows_upgrade {
-            return Err("older versions cannot read this change, because it is the 101st or uses a new time zone. \
+            return Err("older versions cannot read this change, because it exceeds their limit of 100 changes or uses a new time zone. \
                 Repair: start all nodes with the same version, and run hotspare upgrade finalize"
                 .to_owned());
         }

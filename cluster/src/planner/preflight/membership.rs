@@ -85,7 +85,7 @@ fn check_quorum_without(
     let (alive, quorum) = (voters.iter().filter(|id| live(id)).count(), voters.len() / 2 + 1);
     if alive < quorum {
         return refused(format!(
-            "without {slot} {alive} of {} voters would be live, and a quorum needs {quorum}: bring one back, or add a \
+            "without {slot}, {alive} of {} voters would be live, and a quorum needs {quorum}: bring one back, or add a \
              node first",
             voters.len()
         ));

@@ -25,7 +25,7 @@ pub(super) fn unsupported(state: &State, kind: &OperationKind, without: Option<N
     (!state.has_format_level(needed)).then(|| {
         let now = level(state.format_level);
         format!(
-            "{name} needs format level {needed}, the cluster has {now}: hotspare upgrade finalize raises the level permanently"
+            "{name} needs format level {needed}, but the cluster has {now}: hotspare upgrade finalize raises the level permanently"
         )
     })
 }

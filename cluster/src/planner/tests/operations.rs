@@ -436,7 +436,7 @@ fn new_operations_are_refused_until_the_upgrade_is_finalized() {
     world.state.format_level = 3;
     for kind in [configure(), drill()] {
         let refused = refusal(world.submit(kind));
-        assert!(refused.detail.contains("needs format level 4, the cluster has 3"), "{}", refused.detail);
+        assert!(refused.detail.contains("needs format level 4, but the cluster has 3"), "{}", refused.detail);
     }
     world.state.format_level = FORMAT_LEVEL;
     world.state.nodes.values_mut().next().unwrap().format_level = 3;

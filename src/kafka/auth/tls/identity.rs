@@ -36,7 +36,7 @@ impl ClientIdentity {
         let (certificate, key) = match (certificate, key) {
             (Some(certificate), Some(key)) => (certificate, key),
             (None, Some(key)) => {
-                let repair = "name the certificate of this key in ssl.certificate.location";
+                let repair = "set ssl.certificate.location to the certificate of this key";
                 return Err(key.error("there is no certificate for this key", repair));
             }
             // Without a key, send no certificate, as OpenSSL does.

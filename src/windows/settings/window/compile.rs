@@ -38,7 +38,7 @@ fn check_names(sections: &[WindowSection], errors: &mut Errors) {
     for (index, section) in sections.iter().enumerate() {
         let name = section.name.as_deref();
         if name == Some("") || (name.is_none() && sections.len() > 1) {
-            errors.add("window.name", format!("is required for each [[window]], and number {} has none", index + 1));
+            errors.add("window.name", format!("is required for each [[window]], but window {} has none", index + 1));
         } else if let Some(name) = name.filter(|_| sections[..index].iter().any(|other| other.name == section.name)) {
             errors.add("window.name", format!("{name:?} is used twice; names must be unique"));
         }
