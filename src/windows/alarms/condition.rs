@@ -1,6 +1,7 @@
 //! The `raise` and `clear` expressions of a rule, and their variables.
 
 use hotspare_readings::expression::{Budget, Evaluated, Expression, Failure, Scope, Value};
+use hotspare_readings::scan::is_equal;
 
 use crate::aggregates::Point;
 
@@ -50,7 +51,7 @@ pub(super) fn label_values(labels: &[u8]) -> impl Iterator<Item = Option<&str>> 
 
 impl<'a> Inputs<'a> {
     pub(super) fn window_value(&self, field: &str) -> Option<f64> {
-        self.window.iter().find(|(name, _)| *name == field).map(|(_, value)| *value)
+        self.window.iter().find(|(name, _)| is_equal(name.as_bytes(), field.as_bytes())).map(|(_, value)| *value)
     }
 
     #[inline]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hotspare_readings::canonical::{Canonical, signed};
-
+use hotspare_readings::scan::is_equal;
 use hotspare_types::InputPartition;
 
 use super::condition::Conditions;
@@ -35,12 +35,17 @@ pub(crate) struct Rule {
     pub(super) wait_ms: i64,
 }
 
+#[inline(always)]
+fn contains(names: &[String], name: &str) -> bool {
+    names.iter().any(|listed| is_equal(listed.as_bytes(), name.as_bytes()))
+}
+
 impl Rule {
     /// Whether the rule watches a series with this metric, or else a device.
     #[inline]
     pub(crate) fn watches(&self, metric: Option<&str>) -> bool {
         match &self.metrics {
-            Some(names) => metric.is_some_and(|metric| names.iter().any(|name| name == metric)),
+            Some(names) => metric.is_some_and(|metric| contains(names, metric)),
             None => metric.is_none() == (self.kind == Kind::Silence),
         }
     }
@@ -58,6 +63,10 @@ impl Rule {
 #[derive(Clone, Debug, Default)]
 pub struct Alarms {
     rules: Vec<Rule>,
+    /// Whether some rule watches whole devices.
+    has_device_rule: bool,
+    /// The metrics that rules watch, or `None` for all.
+    watched_metrics: Option<Vec<String>>,
     /// The names of the `[[input.label]]` tables.
     pub(super) labels: Vec<String>,
     /// What the partition reads, if the cluster has several topics.
@@ -78,7 +87,12 @@ impl Alarms {
         retention_ms: Option<i64>,
     ) -> Self {
         let outage_min_ms = rules.iter().filter(|rule| rule.has_deadline()).map(Rule::outage_min_ms).min();
-        let mut alarms = Self { rules, labels, source: None, metrics, kept_ms: 0, outage_min_ms };
+        let has_device_rule = rules.iter().any(|rule| rule.watches(None));
+        let on_series = rules.iter().filter(|rule| !rule.watches(None));
+        let watched_metrics =
+            on_series.map(|rule| rule.metrics.clone()).collect::<Option<Vec<_>>>().map(|all| all.concat());
+        let mut alarms =
+            Self { rules, has_device_rule, watched_metrics, labels, source: None, metrics, kept_ms: 0, outage_min_ms };
         alarms.kept_ms = retention_ms.unwrap_or(KEPT_MS + alarms.longest_wait_ms());
         alarms
     }
@@ -105,10 +119,19 @@ impl Alarms {
         self.rules.iter().filter(move |rule| rule.watches(metric))
     }
 
+    /// Whether [`Alarms::watching`] finds a rule.
+    #[inline(always)]
+    pub(crate) fn has_rule_for(&self, metric: Option<&str>) -> bool {
+        match (metric, &self.watched_metrics) {
+            (None, _) => self.has_device_rule,
+            (Some(metric), Some(names)) => contains(names, metric),
+            (Some(_), None) => !self.is_empty(),
+        }
+    }
+
     /// Whether a subject with this metric has a rule, and the mapping can still produce it.
     pub(crate) fn watches(&self, metric: Option<&str>) -> bool {
-        self.watching(metric).next().is_some()
-            && self.metrics.as_ref().zip(metric).is_none_or(|(all, it)| all.contains(it))
+        self.has_rule_for(metric) && self.metrics.as_ref().zip(metric).is_none_or(|(all, it)| all.contains(it))
     }
 
     pub(crate) fn shortest_wait_ms(&self) -> Option<i64> {

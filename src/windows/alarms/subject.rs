@@ -5,6 +5,7 @@ use std::sync::Arc;
 use compact_str::CompactString;
 use hotspare_readings::Reading;
 use hotspare_readings::expression::Failure;
+use hotspare_readings::scan::is_equal;
 
 use super::condition::{Inputs, Verdict};
 use super::event::Event;
@@ -138,6 +139,15 @@ impl Subject {
         self.alarm(rule).filter(|alarm| alarm.raised.is_none()).map(|alarm| alarm.since_ms)
     }
 
+    /// The shortcut for a device's further readings of one moment, which change only the followed value. For other readings, this changes
+    /// nothing and returns `false`.
+    #[inline]
+    pub(crate) fn hear_again(&mut self, reading: &Reading<'_>, arrival_ms: i64) -> bool {
+        let is_same = self.alarms.is_empty() && self.active_ms == arrival_ms && is_equal(&self.labels, reading.labels);
+        let followed = self.followed.as_mut().filter(|it| is_same && it.time_ms == reading.time_ms);
+        followed.map(|it| (it.value, it.arrival_ms) = (reading.value, arrival_ms)).is_some()
+    }
+
     pub(crate) fn open_alarms(&self) -> impl Iterator<Item = &Alarm> {
         self.alarms.iter().filter(|alarm| alarm.raised.is_some())
     }
@@ -232,7 +242,7 @@ impl<O: Observer> Watch<'_, O> {
         self.subject.active_ms = arrival_ms;
         if is_followed {
             self.subject.followed = Some(Followed { time_ms, value, arrival_ms });
-            if *self.subject.labels != *labels {
+            if !is_equal(&self.subject.labels, labels) {
                 self.subject.labels = labels.into();
             }
         }

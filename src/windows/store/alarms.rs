@@ -31,21 +31,23 @@ impl Engine {
             Ok(reading) => self.alarm_reading(semantics, reading, outcome),
             Err(_) => candidate.missing_value().iter().for_each(|it| self.hear(semantics, (it, None), false, true)),
         }
-        self.alarm_windows(semantics, self.arrival_ms());
+        if !self.open.closed_windows.is_empty() {
+            self.alarm_windows(semantics, self.arrival_ms());
+        }
         self.part.count_windows((self.open.alarms.len() - events) as u64);
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn alarm_reading(&mut self, semantics: &Semantics, reading: &Reading<'_>, outcome: Outcome) {
         if !matches!(outcome, Outcome::Rejected(_)) {
             let creates = !matches!(outcome, Outcome::Late | Outcome::Duplicate);
-            for metric in [None, Some(reading.metric)] {
-                self.hear(semantics, (reading, metric), creates, outcome == Outcome::Duplicate);
-            }
+            self.hear(semantics, (reading, None), creates, outcome == Outcome::Duplicate);
+            self.hear(semantics, (reading, Some(reading.metric)), creates, outcome == Outcome::Duplicate);
         }
     }
 
-    #[inline]
+    /// Most calls end here, because no rule watches the subject or the reading only repeats a sign of life.
+    #[inline(always)]
     fn hear(
         &mut self,
         semantics: &Semantics,
@@ -53,9 +55,25 @@ impl Engine {
         creates: bool,
         is_repeated: bool,
     ) {
-        if semantics.alarms().watching(metric).next().is_none() {
+        if !semantics.alarms().has_rule_for(metric) {
             return;
         }
+        let (arrival_ms, subjects) = (self.arrival_ms(), &mut self.alarms.subjects);
+        let is_heard = metric.is_none()
+            && !is_repeated
+            && subjects.last_changed_device(reading.device).is_some_and(|it| it.hear_again(reading, arrival_ms));
+        if !is_heard {
+            self.hear_in_general(semantics, (reading, metric), creates, is_repeated);
+        }
+    }
+
+    fn hear_in_general(
+        &mut self,
+        semantics: &Semantics,
+        (reading, metric): (&Reading<'_>, Option<&str>),
+        creates: bool,
+        is_repeated: bool,
+    ) {
         let (key, subjects) = (SubjectKey { device: reading.device, metric }, &mut self.alarms.subjects);
         let found = subjects.find(key);
         let before = found.and_then(|id| subjects.get(id)).map(|(_, it)| (it.active_ms, it.alarms.is_empty()));

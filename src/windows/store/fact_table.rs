@@ -23,7 +23,7 @@ fn replace<K: Ord>(map: &mut BTreeMap<K, i64>, key: K, value: Option<i64>) -> Op
 }
 
 impl Facts {
-    #[inline]
+    #[inline(always)]
     pub(super) fn get(&self, fact: Fact) -> Option<i64> {
         match fact {
             Fact::LogTime(offset) => self.log_times.get(&offset),

@@ -37,9 +37,13 @@ impl Slot {
         SubjectKey { device: &self.device, metric: self.metric.as_deref() }
     }
 
-    #[inline]
+    #[inline(always)]
     fn has_key(&self, SubjectKey { device, metric }: SubjectKey<'_>) -> bool {
-        self.metric.as_deref() == metric && is_equal(self.device.as_bytes(), device.as_bytes())
+        let has_metric = match (&self.metric, metric) {
+            (Some(own), Some(metric)) => is_equal(own.as_bytes(), metric.as_bytes()),
+            (own, metric) => own.is_none() && metric.is_none(),
+        };
+        has_metric && is_equal(self.device.as_bytes(), device.as_bytes())
     }
 
     fn heap_bytes(&self, subject: Option<&Subject>) -> usize {
@@ -121,21 +125,31 @@ impl Subjects {
     }
 
     /// Finds the slot of a subject. The open batch may have removed the subject.
-    #[inline]
+    #[inline(always)]
     pub(super) fn find(&mut self, key: SubjectKey<'_>) -> Option<SubjectId> {
         let is_at =
             |id: &SubjectId| self.slots.get(id.index()).is_some_and(|it| it.subject.is_some() && it.has_key(key));
         if key.metric.is_none() && is_at(&self.last_device) {
             return Some(self.last_device);
         }
-        self.last = [self.last, SeriesId(self.last.0 + 1)].into_iter().find(is_at).or_else(|| {
-            let hash = hash(self.seed, key.device.as_bytes(), key.metric);
-            self.index.find(hash, |it| self.slots[it.slot as usize].has_key(key)).map(|it| SeriesId(it.slot))
-        })?;
+        // For another device, a look at the next slot would only cost a cache miss.
+        let is_near = self.key(self.last).is_some_and(|last| is_equal(last.device.as_bytes(), key.device.as_bytes()));
+        self.last =
+            [self.last, SeriesId(self.last.0 + 1)].into_iter().find(|id| is_near && is_at(id)).or_else(|| {
+                let hash = hash(self.seed, key.device.as_bytes(), key.metric);
+                self.index.find(hash, |it| self.slots[it.slot as usize].has_key(key)).map(|it| SeriesId(it.slot))
+            })?;
         if key.metric.is_none() {
             self.last_device = self.last;
         }
         Some(self.last)
+    }
+
+    /// The subject of this device, if it was looked up last and the open batch has already changed it.
+    #[inline]
+    pub(super) fn last_changed_device(&mut self, device: &str) -> Option<&mut Subject> {
+        let slot = self.slots.get_mut(self.last_device.index());
+        slot.filter(|it| it.change.is_some() && it.has_key(SubjectKey { device, metric: None }))?.subject.as_mut()
     }
 
     /// Prefetches the bucket of an upcoming device, and the subjects of the device before it. Assumes that the first subject of
@@ -144,7 +158,7 @@ impl Subjects {
     pub(super) fn prefetch_device(&mut self, device: &[u8]) {
         let Some(first) = self.slots.first() else { return };
         if let Some(found) = self.index.find(self.upcoming_hash, |_| true) {
-            self.slots[found.slot as usize..].iter().take(PREFETCHED_SLOTS).for_each(prefetch);
+            self.slots[found.slot as usize..].chunks(PREFETCHED_SLOTS).take(1).for_each(prefetch);
         }
         self.upcoming_hash = hash(self.seed, device, first.metric.as_deref());
         self.index.prefetch(self.upcoming_hash);
@@ -163,7 +177,7 @@ impl Subjects {
     }
 
     /// Returns a subject to change, and creates it if the slot is empty. The next commit writes it.
-    #[inline]
+    #[inline(always)]
     pub(super) fn change(&mut self, id: SubjectId, open: &mut OpenBatch) -> (SubjectKey<'_>, &mut Subject) {
         let Slot { device, metric, subject, change } = &mut self.slots[id.index()];
         if change.is_none() {

@@ -86,15 +86,10 @@ impl<'a> WindowView<'a> {
     }
 
     /// The fields that hold a number, by name.
-    #[allow(clippy::cast_precision_loss, reason = "counts and times stay below 2^53")]
     pub(crate) fn numbers(&self) -> Vec<(&'a str, f64)> {
-        let number = |(name, value): Field<'a>| match value {
-            Value::Integer(number) => Some((name.plain, number as f64)),
-            Value::Time(time_ms) | Value::OptionalTime(Some(time_ms)) => Some((name.plain, time_ms as f64)),
-            Value::Double(number) => Some((name.plain, number?)),
-            _ => None,
-        };
-        self.fields().into_iter().filter_map(number).collect()
+        let mut numbers = Vec::with_capacity(USUAL_FIELDS);
+        self.write_fields(&mut numbers);
+        numbers
     }
 
     /// Returns all fields. `overflow` is included even if it is false, because databases update rows field by field and
@@ -116,5 +111,20 @@ impl<'a> WindowView<'a> {
 impl<'a> FieldSink<'a> for Vec<Field<'a>> {
     fn field(&mut self, name: Name<'a>, value: Value<'a>) {
         self.push((name, value));
+    }
+}
+
+/// Keeps only the numbers.
+impl<'a> FieldSink<'a> for Vec<(&'a str, f64)> {
+    #[allow(clippy::cast_precision_loss, reason = "counts and times stay below 2^53")]
+    #[inline]
+    fn field(&mut self, name: Name<'a>, value: Value<'a>) {
+        let number = match value {
+            Value::Integer(number) => number as f64,
+            Value::Time(time_ms) | Value::OptionalTime(Some(time_ms)) => time_ms as f64,
+            Value::Double(Some(number)) => number,
+            _ => return,
+        };
+        self.push((name.plain, number));
     }
 }
