@@ -327,7 +327,8 @@ mod tests {
         let hash = |token| token_hash(&headers(token)).unwrap();
         let auth = Auth::new(file.path(), 10);
         assert_eq!(auth.check_forwarded(hash(ALICE), "drain").unwrap(), "alice");
-        for (token, operation, why) in [(ALICE, "remove", "this needs admin"), ("other", "drain", "is not known here")]
+        for (token, operation, why) in
+            [(ALICE, "remove", "request needs admin"), ("other", "drain", "is not known here")]
         {
             let error = auth.check_forwarded(hash(token), operation).unwrap_err();
             assert!(
