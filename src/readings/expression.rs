@@ -17,6 +17,7 @@ pub use compile::Resolve;
 pub use evaluate::Scope;
 use formula::Formula;
 use node::Node;
+use operators::Comparison;
 pub use value::{Budget, Evaluated, Failure, Value};
 
 /// A compiled expression whose variables have the type `V`.
@@ -28,6 +29,7 @@ struct Compiled<V> {
     text: String,
     root: Node<V>,
     formula: Option<Formula<V>>,
+    comparison: Option<(Comparison, [Formula<V>; 2])>,
     variables: Vec<V>,
     has_presence_test: bool,
 }
@@ -55,6 +57,7 @@ impl<V: Clone> Expression<V> {
         Ok(Self(Arc::new(Compiled {
             text: text.to_owned(),
             formula: Formula::of(&root),
+            comparison: Formula::of_comparison(&root),
             root,
             variables,
             has_presence_test,
@@ -80,6 +83,15 @@ impl<V> Expression<V> {
     #[inline(always)]
     pub(crate) fn compute(&self, get: impl Fn(&V) -> Option<f64>) -> Option<f64> {
         self.0.formula.as_ref()?.compute(&get)
+    }
+
+    /// The result of [`Self::evaluate`], if the expression compares two such results and they differ. Equal doubles may stand for
+    /// different integers.
+    #[inline(always)]
+    pub fn compare(&self, get: impl Fn(&V) -> Option<f64>) -> Option<bool> {
+        let (operator, [left, right]) = self.0.comparison.as_ref()?;
+        let order = left.compute(&get)?.partial_cmp(&right.compute(&get)?)?;
+        order.is_ne().then(|| operator.holds(order))
     }
 
     pub fn evaluate<'a>(&'a self, scope: &'a dyn Scope<'a, V>) -> Evaluated<'a> {

@@ -2,7 +2,7 @@
 
 use super::functions::Function;
 use super::node::Node;
-use super::operators::Arithmetic;
+use super::operators::{Arithmetic, Comparison};
 use super::value::Value;
 
 #[derive(Debug)]
@@ -16,20 +16,29 @@ impl<V: Clone> Formula<V> {
     /// `None` unless the result is a double whenever the variables are.
     pub(super) fn of(node: &Node<V>) -> Option<Self> {
         let is_int = |node: &Node<V>| matches!(node, Node::Literal(Value::Int(_)));
-        let operand = |node: &Node<V>| match node {
-            Node::Literal(number) => number.to_double().map(Self::Number),
-            _ => Self::of(node),
-        };
         match node {
             Node::Variable(variable, _) => Some(Self::Variable(variable.clone())),
             Node::Arithmetic(operator, operands) if !operands.iter().all(is_int) => {
-                Some(Self::Apply(*operator, Box::new([operand(&operands[0])?, operand(&operands[1])?])))
+                Some(Self::Apply(*operator, Box::new(Self::of_operands(operands)?)))
             }
             Node::Call(Function::Negate, operands) => {
                 Some(Self::Apply(Arithmetic::Multiply, Box::new([Self::of(&operands[0])?, Self::Number(-1.0)])))
             }
             _ => None,
         }
+    }
+
+    fn of_operands([left, right]: &[Node<V>; 2]) -> Option<[Self; 2]> {
+        let operand = |node: &Node<V>| match node {
+            Node::Literal(number) => number.to_double().map(Self::Number),
+            _ => Self::of(node),
+        };
+        Some([operand(left)?, operand(right)?])
+    }
+
+    pub(super) fn of_comparison(node: &Node<V>) -> Option<(Comparison, [Self; 2])> {
+        let Node::Comparison(operator, operands) = node else { return None };
+        Some((*operator, Self::of_operands(operands)?))
     }
 }
 

@@ -77,14 +77,23 @@ pub(super) enum Comparison {
 }
 
 impl Comparison {
+    #[inline]
+    pub(super) fn holds(self, order: Ordering) -> bool {
+        match self {
+            Self::Equal => order.is_eq(),
+            Self::NotEqual => order.is_ne(),
+            Self::Less => order.is_lt(),
+            Self::LessOrEqual => order.is_le(),
+            Self::Greater => order.is_gt(),
+            Self::GreaterOrEqual => order.is_ge(),
+        }
+    }
+
     pub(super) fn apply(self, operands: &[Value<'_>; 2], budget: &mut Budget) -> Result<bool, Failure> {
         let holds = match self {
             Self::Equal => return is_equal(&operands[0], &operands[1], budget),
             Self::NotEqual => return Ok(!is_equal(&operands[0], &operands[1], budget)?),
-            Self::Less => Ordering::is_lt,
-            Self::LessOrEqual => Ordering::is_le,
-            Self::Greater => Ordering::is_gt,
-            Self::GreaterOrEqual => Ordering::is_ge,
+            _ => |order| self.holds(order),
         };
         match operands {
             [Value::Text(a), Value::Text(b)] => Ok(holds(a.cmp(b))),

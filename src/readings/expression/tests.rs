@@ -166,6 +166,15 @@ fn tokens() -> impl Strategy<Value = String> {
         .prop_map(|tokens| tokens.join(" "))
 }
 
+#[test]
+fn only_the_evaluator_compares_equal_doubles() {
+    let expression = compile("x < 9007199254740993").unwrap();
+    assert_eq!(
+        [1.0, 9_007_199_254_740_992.0, f64::NAN].map(|x| expression.compare(|_| Some(x))),
+        [Some(true), None, None]
+    );
+}
+
 proptest! {
     #[test]
     fn results_equal_those_of_the_crate(text in proptest::strategy::Union::new(typed(3))) {
@@ -178,6 +187,14 @@ proptest! {
     fn the_fast_path_equals_the_evaluator(text in arithmetic()) {
         if let Some(number) = compile(&text).unwrap().compute(|_| Some(21.5)) {
             prop_assert_eq!(result(&text), format!("{number:?}"));
+        }
+    }
+
+    #[test]
+    fn fast_comparisons_equal_the_evaluator(left in arithmetic(), operator in "[<>]=?|[=!]=", right in arithmetic()) {
+        let text = format!("{left} {operator} {right}");
+        if let Some(holds) = compile(&text).unwrap().compare(|_| Some(21.5)) {
+            prop_assert_eq!(result(&text), holds.to_string());
         }
     }
 

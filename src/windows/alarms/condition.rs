@@ -55,17 +55,24 @@ impl<'a> Inputs<'a> {
     }
 
     #[inline]
+    fn double(&self, variable: &Variable) -> Option<f64> {
+        match variable {
+            Variable::Value => Some(self.reading?.value),
+            Variable::PreviousValue => Some(self.previous?.value),
+            Variable::Window(field) => self.window_value(field),
+            _ => None,
+        }
+    }
+
     fn value(&self, variable: &Variable) -> Option<Value<'a>> {
         Some(match variable {
             Variable::Device => Value::text(self.device),
             Variable::Metric => Value::text(self.metric),
             Variable::Topic(name) => Value::text(name.clone()),
             Variable::Label(index) => Value::text(label_values(self.labels).nth(*index)??),
-            Variable::Value => Value::Double(self.reading?.value),
             Variable::Time => Value::Int(self.reading?.time_ms),
-            Variable::PreviousValue => Value::Double(self.previous?.value),
             Variable::PreviousTime => Value::Int(self.previous?.time_ms),
-            Variable::Window(field) => Value::Double(self.window_value(field)?),
+            Variable::Value | Variable::PreviousValue | Variable::Window(_) => Value::Double(self.double(variable)?),
         })
     }
 }
@@ -112,10 +119,13 @@ impl Conditions {
     /// Evaluates `clear` only if the alarm may be open.
     #[inline]
     pub(super) fn judge(&self, inputs: &Inputs<'_>, may_be_open: bool) -> Verdict {
-        let raise = holds(&self.raise, inputs);
+        let holds = |condition: &Expression<Variable>| {
+            condition.compare(|variable| inputs.double(variable)).map_or_else(|| holds(condition, inputs), Ok)
+        };
+        let raise = holds(&self.raise);
         let raises = raise.as_ref().ok().copied();
         let clear = match &self.clear {
-            Some(clear) if may_be_open && raises != Some(true) => holds(clear, inputs),
+            Some(clear) if may_be_open && raises != Some(true) => holds(clear),
             Some(_) => Ok(false),
             None => Ok(raises == Some(false)),
         };

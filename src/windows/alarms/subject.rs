@@ -103,6 +103,11 @@ impl ClosedWindow {
         Some(Self { device: device.into(), metric: metric.into(), bounds, labels: labels.into(), verdicts })
     }
 
+    /// Whether the window has no effect on a subject without alarms.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.verdicts.iter().all(|(_, verdict, _)| verdict.raises == Some(false) && verdict.failure.is_none())
+    }
+
     pub(crate) fn key(&self) -> SubjectKey<'_> {
         SubjectKey { device: &self.device, metric: Some(&self.metric) }
     }
@@ -139,8 +144,8 @@ impl Subject {
         self.alarm(rule).filter(|alarm| alarm.raised.is_none()).map(|alarm| alarm.since_ms)
     }
 
-    /// The shortcut for a device's further readings of one moment, which change only the followed value. For other readings, this changes
-    /// nothing and returns `false`.
+    /// A fast path of [`Watch::hear`] for a device without alarms. After the first reading of a record, the others change only the followed
+    /// value. Returns `false` and changes nothing if the fast path does not apply.
     #[inline]
     pub(crate) fn hear_again(&mut self, reading: &Reading<'_>, arrival_ms: i64) -> bool {
         let is_same = self.alarms.is_empty() && self.active_ms == arrival_ms && is_equal(&self.labels, reading.labels);

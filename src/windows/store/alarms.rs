@@ -98,6 +98,9 @@ impl Engine {
         while let Some(window) = self.open.closed_windows.pop_front() {
             let subjects = &mut self.alarms.subjects;
             let id = subjects.find(window.key()).unwrap_or_else(|| subjects.insert(window.key()));
+            if window.is_quiet() && subjects.get(id).is_some_and(|(_, subject)| subject.alarms.is_empty()) {
+                continue;
+            }
             let is_new = subjects.get(id).is_none();
             self.watch(semantics, id, |watch| watch.close_window(&window));
             if is_new {

@@ -207,6 +207,9 @@ impl Subjects {
 
     pub(super) fn commit(&mut self) {
         while let Some((id, old)) = self.changed.pop() {
+            if let Some((upcoming, _)) = self.changed.iter().nth_back(SERIES_AHEAD) {
+                prefetch(&self.slots[upcoming.index()]);
+            }
             self.settle(id, old.as_ref());
         }
     }
