@@ -23,7 +23,7 @@ use circular_mean::AngleUnit;
 use fields::{FieldSink, OwnedName, Value, name};
 use hotspare_types::bytes::Reader;
 pub(crate) use meter::{Meter, StepEvent};
-pub(crate) use ordered::{LOOKAHEAD, OrderedSettings, OrderedTotals, Totals};
+pub(crate) use ordered::{OrderedSettings, OrderedTotals, Totals};
 use part::Part;
 pub(crate) use part::Sample;
 use per_metric::PerMetric;

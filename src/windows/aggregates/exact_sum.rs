@@ -90,7 +90,15 @@ impl ExactSum {
         *self = Self::from_limbs(&limbs);
     }
 
+    /// Most series have only one time-ordered aggregate, so the sum of the other stays zero.
+    fn is_small_zero(&self) -> bool {
+        matches!(self.0, Form::Small { limbs, .. } if limbs == [0; SMALL_LIMBS])
+    }
+
     pub(crate) fn merge(&mut self, other: &ExactSum) {
+        if other.is_small_zero() {
+            return;
+        }
         let (mut limbs, mut carry) = (self.all_limbs(), false);
         for (limb, other) in limbs.iter_mut().zip(other.all_limbs()) {
             (*limb, carry) = limb.carrying_add(other, carry);
@@ -99,6 +107,9 @@ impl ExactSum {
     }
 
     pub(super) fn negated(&self) -> Self {
+        if self.is_small_zero() {
+            return Self::ZERO;
+        }
         let mut limbs = self.all_limbs();
         negate(&mut limbs);
         Self::from_limbs(&limbs)
@@ -122,6 +133,7 @@ impl ExactSum {
     /// two's complement bytes without redundant sign bytes. Zero has no bytes.
     pub(crate) fn with_canonical<R>(&self, take: impl FnOnce(usize, &[u8]) -> R) -> R {
         match &self.0 {
+            _ if self.is_small_zero() => take(0, &[]),
             Form::Small { base, limbs } => {
                 let mut bytes = [0; SMALL_LIMBS * 8];
                 to_bytes(limbs, &mut bytes);

@@ -75,12 +75,12 @@ impl fmt::Display for StepEvent {
 }
 
 impl Meter {
-    /// Judges the next reading in order of time, and books its step. `ahead` holds the following reading, if it is known.
+    /// Judges one reading, in order of time, and books its step. `next` is the following reading, if it is known.
     /// `last_restart` gives the latest scheduled restart at or before a time.
     pub(crate) fn step(
         &mut self,
         point: Point,
-        ahead: &[Point],
+        next: Option<Point>,
         last_restart: Option<impl Fn(i64) -> i64>,
         totals: &mut Totals,
         settings: OrderedSettings,
@@ -91,7 +91,6 @@ impl Meter {
             return None;
         };
         let from = state.level.point.value;
-        let next = ahead.first().copied();
         if let Some(last_restart) = last_restart
             && let Some(verdict) = state.restart_on_schedule(point, next, last_restart, totals, settings)
         {

@@ -7,9 +7,6 @@ use super::increase::{self, Increase};
 use super::time_weighted_mean::{self, Integral};
 use super::timeline::{Bounds, Fold, Point};
 
-/// How many of the following points the verdict on a counter reading depends on.
-pub(crate) const LOOKAHEAD: usize = 1;
-
 /// The time-ordered aggregates that are enabled for one metric.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct OrderedSettings {

@@ -4,13 +4,12 @@
 //! window, it stores a baseline. The result of a window is the totals at its end minus the totals at its start.
 
 use std::cmp::Reverse;
-use std::collections::VecDeque;
 
 use super::definition::{Definition, lane};
 use super::open_batch::OpenBatch;
 use super::series::Series;
 use super::value::Value;
-use crate::aggregates::{Bounds, LOOKAHEAD, Meter, OrderedSettings, Point, StepEvent, Totals};
+use crate::aggregates::{Bounds, Meter, OrderedSettings, Point, StepEvent, Totals};
 use crate::changelog::{Counters, FoldState, PendingPoint, Subtotal};
 
 /// The fold of one metric for one definition.
@@ -20,8 +19,8 @@ pub(super) struct Fold<'a> {
     pub(super) settings: OrderedSettings,
 }
 
-/// A point and those that follow it.
-pub(super) type Step = (PendingPoint, [Option<PendingPoint>; LOOKAHEAD]);
+/// A point and the next one, on which the verdict on a counter reading depends.
+pub(super) type Step = (PendingPoint, Option<PendingPoint>);
 
 impl<'a> Fold<'a> {
     /// `None` if the metric has no time-ordered aggregate, and under rules version 1.
@@ -42,11 +41,8 @@ impl<'a> Fold<'a> {
     }
 
     pub(super) fn steps(self, series: &Series, from_ms: i64) -> impl Iterator<Item = Step> {
-        let (mut points, mut queue) = (series.points(self.definition, from_ms).fuse(), VecDeque::new());
-        std::iter::from_fn(move || {
-            queue.extend(points.by_ref().take(LOOKAHEAD + 1 - queue.len()));
-            Some((queue.pop_front()?, std::array::from_fn(|index| queue.get(index).copied())))
-        })
+        let mut points = series.points(self.definition, from_ms).peekable();
+        std::iter::from_fn(move || Some((points.next()?, points.peek().copied())))
     }
 
     /// The time in `(from_ms, to_ms]` at which a corrected mapping took effect. No hold or step crosses it.
@@ -78,14 +74,13 @@ impl<'a> Fold<'a> {
         point.value.or(state.subtotal.held)?;
         self.hold(series, &mut state.subtotal, time_ms);
         (state.subtotal.time_ms, state.subtotal.held) = (time_ms, point.value);
-        let ahead = ahead.iter().flatten().filter(|next| self.break_ms(series, time_ms, next.time_ms).is_none());
-        let ahead: Vec<_> =
-            ahead.filter_map(|next| Some(Point { time_ms: next.time_ms, value: next.value? })).collect();
+        let ahead = ahead.filter(|next| self.break_ms(series, time_ms, next.time_ms).is_none());
+        let ahead = ahead.and_then(|next| Some(Point { time_ms: next.time_ms, value: next.value? }));
         let schedule =
             self.settings.restart_schedule().and_then(|index| Definition::at(self.definition.semantics, index));
         let last_restart = schedule.map(|definition| move |time_ms| definition.starts_around(time_ms).1);
         let point = Point { time_ms, value: point.value? };
-        state.meter.step(point, &ahead, last_restart, &mut state.subtotal.totals, self.settings)
+        state.meter.step(point, ahead, last_restart, &mut state.subtotal.totals, self.settings)
     }
 
     /// The last window start at or before a time.
@@ -131,7 +126,7 @@ impl<'a> Fold<'a> {
         let (mut state, mut latest) = (other.state(series), None);
         for step in other.steps(series, state.folded_ms) {
             match step {
-                (point, [None, ..]) => latest = Some(PendingPoint { definitions: self.definition.bit(), ..point }),
+                (point, None) => latest = Some(PendingPoint { definitions: self.definition.bit(), ..point }),
                 _ => _ = self.apply(series, &mut state, step),
             }
         }
@@ -182,7 +177,7 @@ impl<'a> Fold<'a> {
     pub(super) fn settle(self, series: &mut Series, batch: (&mut OpenBatch, &mut Counters)) {
         let watermark_ms = series.metadata.watermark_ms;
         let settled_ms = watermark_ms.saturating_sub(self.definition.rules.longest_grace_ms(watermark_ms));
-        let is_settled = |(_, ahead): &Step| ahead.iter().all(|it| it.is_some_and(|it| it.time_ms < settled_ms));
+        let is_settled = |(_, ahead): &Step| ahead.is_some_and(|it| it.time_ms < settled_ms);
         self.advance(series, is_settled, None, batch);
     }
 

@@ -44,7 +44,13 @@ impl Series {
     pub(super) fn points(&self, definition: Definition<'_>, from_ms: i64) -> impl Iterator<Item = PendingPoint> {
         let (key_ms, bit) = (self.last_until(POINTS, from_ms).unwrap_or(from_ms), definition.bit());
         self.range(POINTS, key_ms..=i64::MAX)
-            .flat_map(|(_, value)| if let Value::Points(chunk) = value.into_owned() { chunk } else { Vec::new() })
+            .flat_map(|(_, value)| {
+                (0..).map_while(
+                    move |index: usize| {
+                        if let Value::Points(chunk) = &*value { chunk.get(index).copied() } else { None }
+                    },
+                )
+            })
             .filter(move |point| point.definitions & bit != 0 && point.time_ms >= from_ms)
     }
 

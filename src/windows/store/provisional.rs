@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use super::fold::Fold;
 use super::series::Series;
 use super::trail::Trail;
-use crate::aggregates::{Bounds, LOOKAHEAD, StepEvent, Totals};
+use crate::aggregates::{Bounds, StepEvent, Totals};
 use crate::changelog::{FoldState, Revision};
 
 /// A provisional result starts this many points before its window if the fold is further behind. So a new point is not followed
@@ -73,7 +73,7 @@ impl<'a> Fold<'a> {
             }) {
                 self.apply(series, &mut state, step);
                 unsaved += 1;
-                if let (_, [.., Some(ahead)]) = step
+                if let (_, Some(ahead)) = step
                     && unsaved >= TRAIL_POINTS
                     && trail.states.last().is_none_or(|(last, _)| last.folded_ms < state.folded_ms)
                 {
@@ -136,8 +136,8 @@ impl<'a> Fold<'a> {
     pub(super) fn events_at(self, series: &Series, time_ms: i64) -> Vec<StepEvent> {
         let (mut state, mut events) = (self.resume_before(series, time_ms).0, Vec::new());
         for (point, ahead) in self.steps(series, state.folded_ms).take_while(|(point, _)| point.time_ms <= time_ms) {
-            let is_previous = ahead[0].is_some_and(|next| next.time_ms == time_ms);
-            let reported = is_previous.then(|| self.apply(series, &mut state.clone(), (point, [None; LOOKAHEAD])));
+            let is_previous = ahead.is_some_and(|next| next.time_ms == time_ms);
+            let reported = is_previous.then(|| self.apply(series, &mut state.clone(), (point, None)));
             let event = self.apply(series, &mut state, (point, ahead));
             if point.time_ms == time_ms || reported.is_some_and(|reported| reported != event) {
                 events.extend(event);

@@ -124,7 +124,7 @@ impl<T> SmallMap<T> {
     #[inline]
     pub(super) fn clear(&mut self) {
         match self {
-            Self::Few(few) if few.capacity() <= 4 => few.clear(),
+            Self::Few(few) if few.capacity() <= FEW_MAX => few.clear(),
             _ => *self = Self::default(),
         }
     }
