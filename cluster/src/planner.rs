@@ -118,6 +118,11 @@ pub(crate) struct NodeFacts<'a> {
 }
 
 impl NodeFacts<'_> {
+    /// Whether the node has reported that it holds no replicas. A node can be live before its first heartbeat arrives.
+    fn is_witness(&self) -> bool {
+        self.liveness == Liveness::Live && self.report.is_some() && !self.replicas_here
+    }
+
     /// Time since Kafka last responded to the node, if known.
     fn kafka_age(&self) -> Option<Duration> {
         self.report.map(|report| Duration::from_millis(report.kafka_age_ms))

@@ -151,7 +151,7 @@ pub(super) fn standbys(facts: &Facts<'_>, state: &State, settings: &Settings, lo
         let enough = warm_ones >= wanted.min(hosts.len().saturating_sub(1)).max(1);
         new.retain(|s| !(leaves(s) && enough));
         new.retain(|s| !(gone_for_long(facts, *s, settings) && has_enough_standbys(entry, facts, *s, wanted)));
-        new.retain(|s| facts.nodes.get(s).is_none_or(|n| n.liveness != Liveness::Live || n.replicas_here));
+        new.retain(|s| !facts.nodes.get(s).is_some_and(NodeFacts::is_witness));
         if new != entry.standbys {
             plan.commands.push(Command::SetStandbys { partition: *partition, revision: entry.revision, standbys: new });
         }

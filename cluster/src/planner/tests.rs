@@ -38,6 +38,7 @@ struct Sim {
     preferred: bool,
     version: String,
     witness: bool,
+    lacks_heartbeat: bool,
     zone: String,
     verdict: Option<Verdict>,
     format_level: Option<u32>,
@@ -91,6 +92,9 @@ impl World {
 
     fn with_facts<T>(&self, then: impl FnOnce(&Facts<'_>) -> T) -> T {
         let nodes = self.nodes.iter().map(|(id, sim)| {
+            if sim.lacks_heartbeat {
+                return (*id, NodeFacts { liveness: sim.liveness, ..NodeFacts::default() });
+            }
             let facts = NodeFacts {
                 liveness: sim.liveness,
                 incarnation: Some(sim.incarnation),

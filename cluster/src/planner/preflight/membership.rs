@@ -59,7 +59,7 @@ pub(super) fn remove(facts: &Facts<'_>, state: &State, node: NodeId) -> Result<A
 }
 
 fn evacuated(known: &crate::state::Node, seen: Option<&NodeFacts<'_>>) -> bool {
-    known.drain.as_ref().is_some_and(|drain| drain.evacuate) || seen.is_some_and(|seen| !seen.replicas_here)
+    known.drain.as_ref().is_some_and(|drain| drain.evacuate) || seen.is_some_and(NodeFacts::is_witness)
 }
 
 /// Checks that a quorum of live voters remains without the node. A live learner replaces it if there is one.

@@ -133,6 +133,17 @@ fn actives_move_one_at_a_time_and_only_to_a_warm_standby_when_all_is_calm() {
 }
 
 #[test]
+fn a_live_node_keeps_its_standbys_until_its_heartbeat_says_that_it_is_a_witness() {
+    let mut world = World::settled(3, 6, 1);
+    let node = world.nodes.get_mut(&NodeId(2)).unwrap();
+    (node.witness, node.lacks_heartbeat) = (true, true);
+    assert!(world.plan().commands.is_empty(), "{:?}", world.plan());
+    world.nodes.get_mut(&NodeId(2)).unwrap().lacks_heartbeat = false;
+    world.settle();
+    assert!(world.state.partitions.values().all(|p| !p.standbys.contains(&NodeId(2))));
+}
+
+#[test]
 fn a_witness_holds_no_replica() {
     let mut world = World::new(3, 6, 2);
     world.nodes.get_mut(&NodeId(2)).unwrap().witness = true;
