@@ -103,11 +103,6 @@ impl ClosedWindow {
         Some(Self { device: device.into(), metric: metric.into(), bounds, labels: labels.into(), verdicts })
     }
 
-    /// Whether the window has no effect on a subject without alarms.
-    pub(crate) fn is_quiet(&self) -> bool {
-        self.verdicts.iter().all(|(_, verdict, _)| verdict.raises == Some(false) && verdict.failure.is_none())
-    }
-
     pub(crate) fn key(&self) -> SubjectKey<'_> {
         SubjectKey { device: &self.device, metric: Some(&self.metric) }
     }

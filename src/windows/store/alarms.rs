@@ -83,11 +83,15 @@ impl Engine {
         let (id, arrival_ms) = (found.unwrap_or_else(|| subjects.insert(key)), self.arrival_ms());
         // Most readings only put the deadlines off, so the timer can stay.
         let mut keeps_timer = before.is_some_and(|(active_ms, was_quiet)| was_quiet && active_ms <= arrival_ms);
+        let entries = self.open.entries;
         self.watch(semantics, id, |watch| {
             watch.hear(reading, is_repeated, arrival_ms);
             keeps_timer &= watch.subject.alarms.is_empty();
         });
-        if !keeps_timer {
+        if keeps_timer {
+            // A sign of life is small and needs no working copy, so only its bytes count towards the commit limits.
+            self.open.entries = entries;
+        } else {
             self.schedule_subject(semantics, id);
         }
     }
@@ -98,9 +102,6 @@ impl Engine {
         while let Some(window) = self.open.closed_windows.pop_front() {
             let subjects = &mut self.alarms.subjects;
             let id = subjects.find(window.key()).unwrap_or_else(|| subjects.insert(window.key()));
-            if window.is_quiet() && subjects.get(id).is_some_and(|(_, subject)| subject.alarms.is_empty()) {
-                continue;
-            }
             let is_new = subjects.get(id).is_none();
             self.watch(semantics, id, |watch| watch.close_window(&window));
             if is_new {

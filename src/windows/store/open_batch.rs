@@ -22,7 +22,7 @@ const KEPT_BYTES_MAX: usize = 4 << 20;
 /// The changes since the last commit, except changes to windows and series metadata, which each `Series` tracks itself.
 #[derive(Debug, Default)]
 pub(super) struct OpenBatch {
-    /// How many entries were changed.
+    /// How many entries were changed, without the subjects that only got a sign of life.
     pub(super) entries: usize,
     /// The entries that series have gained minus those that they have lost, without metadata and deduplication keys.
     pub(super) growth: i64,

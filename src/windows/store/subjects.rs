@@ -134,11 +134,13 @@ impl Subjects {
         }
         // For another device, a look at the next slot would only cost a cache miss.
         let is_near = self.key(self.last).is_some_and(|last| is_equal(last.device.as_bytes(), key.device.as_bytes()));
-        self.last =
-            [self.last, SeriesId(self.last.0 + 1)].into_iter().find(|id| is_near && is_at(id)).or_else(|| {
-                let hash = hash(self.seed, key.device.as_bytes(), key.metric);
-                self.index.find(hash, |it| self.slots[it.slot as usize].has_key(key)).map(|it| SeriesId(it.slot))
-            })?;
+        let next = SeriesId(self.last.0 + 1);
+        self.last = if is_near && is_at(&next) {
+            next
+        } else {
+            let hash = hash(self.seed, key.device.as_bytes(), key.metric);
+            SeriesId(self.index.find(hash, |it| self.slots[it.slot as usize].has_key(key))?.slot)
+        };
         if key.metric.is_none() {
             self.last_device = self.last;
         }

@@ -53,6 +53,22 @@ fn tick_minutes(pair: &mut Pair, minutes: std::ops::RangeInclusive<i64>) -> Vec<
 }
 
 #[test]
+fn a_sign_of_life_counts_only_towards_the_limit_of_bytes() {
+    let [plain, quiet, raising] = [("", "1"), (HIGH, "1"), (HIGH, "9")].map(|(rules, value)| {
+        let mut pair = Pair::new(&semantics(rules));
+        pair.apply(&reading("d", 0, "1"));
+        pair.commit();
+        pair.apply(&reading("d", 1, value));
+        let pending = pair.active.pending();
+        pair.commit();
+        assert_eq!(pair.standby.recompute_digest(), pair.active.digest());
+        pending
+    });
+    assert_eq!([quiet.entries, raising.entries], [plain.entries, plain.entries + 1]);
+    assert!(quiet.bytes > plain.bytes);
+}
+
+#[test]
 fn ten_thousand_devices_fall_silent_and_lose_their_rule_within_the_commit_limits() {
     let mut pair = Pair::new(&semantics(OFFLINE));
     (0..10_000).for_each(|device| pair.apply(&reading(&format!("d{device:05}"), 0, "1")));
