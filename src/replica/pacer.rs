@@ -127,8 +127,7 @@ impl Pacer {
             BatchKind::Backlog => base * BACKLOG_FACTOR,
             BatchKind::Quiet | BatchKind::Usual => base,
         };
-        let limit = SLOWDOWN_PER_ACTIVE * u32::try_from(self.actives()).unwrap_or(u32::MAX);
-        let interval = usual.max(self.slowdown().min(limit));
+        let interval = usual.max(self.slowdown().min(self.slowdown_max()));
         let is_recent = self.promoted_at.is_some_and(|at| now.saturating_duration_since(at) < GIVE_WAY_MAX);
         if is_recent && !self.promoting.is_empty() { interval + GIVE_WAY_MAX } else { interval }
     }
@@ -136,6 +135,16 @@ impl Pacer {
     /// The commit interval that the broker's load calls for. It is at most 3 s.
     pub(crate) fn slowdown(&self) -> Duration {
         self.queueing * SLOWDOWN_FACTOR
+    }
+
+    fn slowdown_max(&self) -> Duration {
+        SLOWDOWN_PER_ACTIVE * u32::try_from(self.actives()).unwrap_or(u32::MAX)
+    }
+
+    /// Slows down at once when an active has waited for the markers of its last commit. Its next commit will be fast, and so hide
+    /// that the broker is busy.
+    pub(crate) fn record_late_markers(&mut self, waited: Duration) {
+        self.queueing = self.queueing.max((waited.min(self.slowdown_max()) / SLOWDOWN_FACTOR).min(QUEUEING_MAX));
     }
 
     fn budget(&self, now: Instant) -> usize {
@@ -204,6 +213,17 @@ mod tests {
             commit(&mut pacer, 200, 9_000, now)
         };
         assert_eq!([1, 4, 16, 100, 500].map(slowest), [100, 100, 400, 2_500, 2_999]);
+    }
+
+    #[test]
+    fn late_markers_slow_many_actives_down_although_their_commits_are_fast() {
+        let interval_ms = |actives| {
+            let (mut pacer, now) = (with_actives(actives), Instant::now());
+            commit(&mut pacer, 100, 3, now);
+            pacer.record_late_markers(Duration::from_secs(2));
+            commit(&mut pacer, 1, 3, now)
+        };
+        assert_eq!([4, 100].map(interval_ms), [100, 1_750]);
     }
 
     #[test]

@@ -65,6 +65,8 @@ pub(crate) struct Brokers {
     pub(super) offset_lookups: Merger<(String, OffsetSpec), TopicPartition, FoundOffsets>,
     pub(crate) read_backs: Merger<String, FetchPosition, FetchedChunks>,
     round_trips: Mutex<BTreeMap<String, Duration>>,
+    /// Each request that waits to be sent to a transaction coordinator again holds a clone.
+    pub(crate) retrying: Arc<()>,
 }
 
 #[derive(Default)]
@@ -87,9 +89,9 @@ pub(crate) fn topic_name(topic: &str) -> TopicName {
 
 impl Brokers {
     pub(crate) fn new(access: Arc<Access>, timeout: Duration) -> Arc<Self> {
-        let (pool, (cache, lookups, offset_lookups, read_backs, round_trips)) =
+        let (pool, (cache, lookups, offset_lookups, read_backs, round_trips, retrying)) =
             (Pool::new(Arc::clone(&access), timeout), Default::default());
-        Arc::new(Self { access, pool, timeout, cache, lookups, offset_lookups, read_backs, round_trips })
+        Arc::new(Self { access, pool, timeout, cache, lookups, offset_lookups, read_backs, round_trips, retrying })
     }
 
     /// All known addresses: the brokers in random order, then the bootstrap servers, then those that fail.

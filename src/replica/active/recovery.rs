@@ -19,6 +19,7 @@ use crate::audit::{Auditor, Expectation};
 use crate::checkpointer::OwnedReplica;
 use crate::last_commit::highest_epoch;
 use crate::machine::Replica;
+use crate::offset_watch::CHECK_INTERVAL;
 use crate::publisher::{Finding, IdentifyOutput};
 use crate::reseed::{Limits, RewriteError, reseed};
 use crate::status::PromotionBar;
@@ -43,16 +44,24 @@ struct Inspection {
 }
 
 /// Ends the tenure unless Kafka has kept the last commit. `slowdown` is how much the broker's load currently stretches commits.
-pub(super) async fn check(auditor: Auditor<'_>, expected: &Expectation, slowdown: Duration) -> Result<(), TenureEnd> {
+/// Returns how long it has waited for markers.
+pub(super) async fn check(
+    auditor: Auditor<'_>,
+    expected: &Expectation,
+    slowdown: Duration,
+) -> Result<Duration, TenureEnd> {
     // Check more than once, because the coordinator writes the markers after it responds. A busy one takes seconds.
-    let (mut pause, mut patience) = (PROBE_EVERY, PROBE_EVERY + MARKER_DELAY_FACTOR * slowdown);
+    let mut waited = Duration::ZERO;
     loop {
         let Some(damage) = auditor.find_damage(expected).await.unwrap_or_else(|error| Some(error.to_string())) else {
-            return Ok(());
+            return Ok(waited);
         };
-        patience = patience.checked_sub(pause).ok_or(TenureEnd::Interrupted(damage))?;
+        let pause = (PROBE_EVERY + waited).min(CHECK_INTERVAL);
+        waited += pause;
+        if waited > PROBE_EVERY + MARKER_DELAY_FACTOR * slowdown {
+            return Err(TenureEnd::Interrupted(damage));
+        }
         task::sleep(pause).await;
-        pause *= 2;
     }
 }
 
@@ -266,7 +275,12 @@ impl<M: StateMachine> ActiveLoop<M> {
         let slowdown = scheduler.pacer().slowdown();
         let result = check(auditor, &expected, slowdown).await;
         status.update(|status| status.set_in_kafka_call(false));
-        result
+        let waited = result?;
+        if !waited.is_zero() {
+            // The lookup only expects the markers of commits before its previous round.
+            scheduler.pacer().record_late_markers(CHECK_INTERVAL + waited);
+        }
+        Ok(())
     }
 
     /// Resumes the input at the offset from which it has lost records. The readings that were already consumed stay in the state.
