@@ -25,7 +25,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     directory.list().map_or_else(|_| Vec::new(), |all| all.into_iter().map(|listed| listed.path).collect())
 }
 
-/// Feeds until there are two checkpoints, then kills the node.
+/// Feeds until there are two checkpoints, then kills the node. A third remains if the node dies before it deletes the oldest.
 fn feed_and_kill(cluster: &mut TestCluster<'_>, workload: &mut Workload) -> Vec<PathBuf> {
     let folder = folder(cluster, 0);
     let before = files(&folder);
@@ -57,7 +57,8 @@ fn a_damaged_checkpoint_is_refused_and_the_next_source_is_used() {
     assert!(log.contains("restored from a checkpoint"), "the older one is used:\n{log}");
     cluster.wait_clean();
 
-    for (number, path) in feed_and_kill(&mut cluster, &mut workload).iter().enumerate() {
+    let kept = feed_and_kill(&mut cluster, &mut workload);
+    for (number, path) in kept.iter().enumerate() {
         let mut bytes = std::fs::read(path).expect("a file");
         let at = bytes.len() / (number + 2);
         bytes[at] ^= 0x10;
@@ -69,7 +70,7 @@ fn a_damaged_checkpoint_is_refused_and_the_next_source_is_used() {
     assert!(log.matches("checkpoint refused").count() >= 2 && log.contains("fails its checksum"), "{log}");
     assert!(log.contains("restoring from the changelog") && !log.contains("restored from a checkpoint"), "{log}");
     let discarded = cluster.nodes[0].metric("hotspare_checkpoints_discarded_total", "reason=\"checksum\"");
-    assert_eq!(discarded, Some(2.0));
+    assert_eq!(discarded, u32::try_from(kept.len()).ok().map(f64::from));
     assert_eq!(cluster.nodes[0].metric("hotspare_restore_seconds_count", "source=\"changelog\""), Some(1.0));
     cluster.wait_clean();
 
