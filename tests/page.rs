@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
-use hotspare_harness::cluster::TestCluster;
+use hotspare_harness::cluster::{PATIENT, TestCluster};
 use hotspare_harness::node::Node;
 use hotspare_harness::records::Rec;
 
@@ -68,6 +68,7 @@ fn the_page_shows_and_does_what_operators_need() {
     let mut cluster = TestCluster::of(Broker::shared(), 3, 3)
         .config(&format!("[auth]\ntokens_file = {tokens:?}\n[replication]\nstandbys = 2\n[planner]\nrebalance = false"))
         .config("[cluster]\nname = \"plant\"\n[window]\nsize = \"1h\"")
+        .config(PATIENT)
         .start();
     let now_s = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs();
     let reading = |second: u64| {
@@ -87,15 +88,17 @@ fn the_page_shows_and_does_what_operators_need() {
     }
     let mut browser = Browser(node.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("node runs"));
     let mut answers = browser.0.stdin.take().expect("a pipe");
+    let mut failure = String::new();
     for line in BufReader::new(browser.0.stdout.take().expect("a pipe")).lines() {
         let line = line.expect("text");
         match line.strip_prefix("! ") {
             Some(order) => writeln!(answers, "{}", obey(&mut cluster, order)).expect("the browser listens"),
+            None if line.starts_with("FAILED") => failure = line,
             None => println!("{line}"),
         }
     }
     let status = browser.0.wait().expect("it can be waited for");
-    assert!(status.success(), "the browser's part ended with {status}; see above");
+    assert!(status.success(), "the browser's part ended with {status}: {failure}");
 }
 
 /// Executes a request of the browser script, and returns the slot of the affected node.

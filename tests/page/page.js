@@ -67,7 +67,8 @@ const scenarios = [
       await headline(page).getByText("Healthy").waitFor();
       console.log(`  shown after ${Math.round(performance.now() - began)} ms`);
       await accessible(page, "healthy");
-      assert.equal(await page.getByRole("table", { name: "Nodes" }).getByText("Yes").count(), 3, "each may be stopped");
+      // Each of the three may be stopped.
+      await page.getByRole("table", { name: "Nodes" }).getByText("Yes").nth(2).waitFor();
       // A browser window at 200 %, and a phone.
       for (const width of [640, 360]) {
         await page.setViewportSize({ width, height: 740 });
@@ -329,8 +330,11 @@ const scenarios = [
       const page = await open();
       await page.goto(address(0, "#partitions=hotspare-1"));
       await headline(page).getByText("Healthy").waitFor();
+      // The page stays until another node's icon loads. Otherwise a slow browser could miss the headline.
+      await page.route("**/icon.svg", (route) => route.abort());
       await harness("kill 0");
       await headline(page).getByText("No answer from hotspare-0").waitFor();
+      await page.unroute("**/icon.svg");
       await page.waitForURL((url) => pages.indexOf(url.origin) > 0);
       await page.getByText("because hotspare-0 did not answer").waitFor();
       assert.equal(await page.locator("#partitions-filter").inputValue(), "hotspare-1");
@@ -359,8 +363,9 @@ for (const [name, run] of scenarios) {
   try {
     await run();
   } catch (error) {
+    console.log(`FAILED ${name}: ${String(error).replaceAll("\n", " ")}`);
     const shown = browser.contexts().flatMap((context) => context.pages().map((page) => page.innerText("body")));
-    console.log(`FAILED ${name}\n${(await Promise.all(shown)).join("\n---\n")}`);
+    console.log((await Promise.all(shown)).join("\n---\n"));
     throw error;
   }
   console.log(`ok ${name} (${((performance.now() - began) / 1000).toFixed(1)} s)`);
