@@ -85,8 +85,8 @@ impl<V> Expression<V> {
         self.0.formula.as_ref()?.compute(&get)
     }
 
-    /// The result of [`Self::evaluate`], if the expression compares two such results and they differ. Equal doubles may stand for
-    /// different integers.
+    /// A fast path of [`Self::evaluate`] for a comparison of two numbers. Returns `None` if they are equal as doubles, because
+    /// different large integers can round to the same double.
     #[inline(always)]
     pub fn compare(&self, get: impl Fn(&V) -> Option<f64>) -> Option<bool> {
         let (operator, [left, right]) = self.0.comparison.as_ref()?;

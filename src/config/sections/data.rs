@@ -64,7 +64,7 @@ section! {
         /// If it is not set, a batch without outputs waits up to 3s, and commits slow down while the broker is busy or the
         /// input has a backlog. A value that you set is the maximum in all cases. Lower it for fresher outputs. Raise it to reduce broker load.
         pub commit_interval: Timespan = Timespan::from_ms(100),
-        /// An active commits early after this many changed entries.
+        /// An active commits early after this many changed entries. Updates of when alarms last heard from a device do not count.
         pub commit_entries_max: u64 = 25_000,
         /// An active commits early after this many bytes.
         pub commit_bytes_max: ByteSize = ByteSize::from_mib(8),

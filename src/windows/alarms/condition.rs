@@ -104,7 +104,12 @@ pub(super) struct Verdict {
     pub(super) failure: Option<Failure>,
 }
 
+#[inline]
 pub(super) fn holds(condition: &Expression<Variable>, inputs: &Inputs<'_>) -> Result<bool, Failure> {
+    condition.compare(|variable| inputs.double(variable)).map_or_else(|| evaluate(condition, inputs), Ok)
+}
+
+fn evaluate(condition: &Expression<Variable>, inputs: &Inputs<'_>) -> Result<bool, Failure> {
     match condition.evaluate(inputs)? {
         Value::Bool(holds) => Ok(holds),
         other => Err(Failure::invalid(format_args!("the result is {other}, not true or false"))),
@@ -119,13 +124,10 @@ impl Conditions {
     /// Evaluates `clear` only if the alarm may be open.
     #[inline]
     pub(super) fn judge(&self, inputs: &Inputs<'_>, may_be_open: bool) -> Verdict {
-        let holds = |condition: &Expression<Variable>| {
-            condition.compare(|variable| inputs.double(variable)).map_or_else(|| holds(condition, inputs), Ok)
-        };
-        let raise = holds(&self.raise);
+        let raise = holds(&self.raise, inputs);
         let raises = raise.as_ref().ok().copied();
         let clear = match &self.clear {
-            Some(clear) if may_be_open && raises != Some(true) => holds(clear),
+            Some(clear) if may_be_open && raises != Some(true) => holds(clear, inputs),
             Some(_) => Ok(false),
             None => Ok(raises == Some(false)),
         };
