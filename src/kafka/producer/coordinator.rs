@@ -20,8 +20,6 @@ use crate::wire::versions::SupportedRequest;
 
 /// From this time on, each retry looks up the coordinator again.
 const LOOK_UP_AFTER: Duration = Duration::from_millis(500);
-/// Long waits for a coordinator cause about one retry of the whole process in this time.
-const RETRY_SPACING: Duration = Duration::from_millis(20);
 /// The producer epoch after which the coordinator assigns a new producer id. It keeps the highest epoch for fencing.
 pub(crate) const LAST_EPOCH: i16 = i16::MAX - 1;
 
@@ -188,16 +186,9 @@ impl Coordinator {
                 let (of, waited_ms) = (id.clone(), waited.as_millis());
                 return Err(RequestError::RetriesExhausted { what: R::NAME, of, waited_ms, error });
             }
-            let retrying = Arc::clone(&self.brokers.retrying);
-            task::sleep(retry_backoff(begin).max(shared_backoff(waited, Arc::strong_count(&retrying) - 1))).await;
+            task::sleep(retry_backoff(begin)).await;
         }
     }
-}
-
-/// The retries of hundreds of writers would keep a busy broker from writing the markers that they wait for. The pause prolongs a
-/// wait by a third at most.
-fn shared_backoff(waited: Duration, retrying: usize) -> Duration {
-    (RETRY_SPACING * u32::try_from(retrying).unwrap_or(u32::MAX)).min(waited / 3)
 }
 
 /// A transaction without records. Dropping it aborts it.
@@ -212,16 +203,5 @@ impl EarlyTransaction {
         // The send fails if the task has stopped waiting.
         let _ = self.claim.send(());
         self.task.await.unwrap_or(false)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn retries_are_spread_only_if_many_writers_have_waited_for_long() {
-        let pause_ms = |(waited_ms, writers)| shared_backoff(Duration::from_millis(waited_ms), writers).as_millis();
-        assert_eq!([(9_000, 1), (30, 100), (9_000, 100)].map(pause_ms), [20, 10, 2_000]);
     }
 }

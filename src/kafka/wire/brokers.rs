@@ -65,8 +65,6 @@ pub(crate) struct Brokers {
     pub(super) offset_lookups: Merger<(String, OffsetSpec), TopicPartition, FoundOffsets>,
     pub(crate) read_backs: Merger<String, FetchPosition, FetchedChunks>,
     round_trips: Mutex<BTreeMap<String, Duration>>,
-    /// Each request that waits to be sent to a transaction coordinator again holds a clone.
-    pub(crate) retrying: Arc<()>,
 }
 
 #[derive(Default)]
@@ -89,9 +87,9 @@ pub(crate) fn topic_name(topic: &str) -> TopicName {
 
 impl Brokers {
     pub(crate) fn new(access: Arc<Access>, timeout: Duration) -> Arc<Self> {
-        let (pool, (cache, lookups, offset_lookups, read_backs, round_trips, retrying)) =
+        let (pool, (cache, lookups, offset_lookups, read_backs, round_trips)) =
             (Pool::new(Arc::clone(&access), timeout), Default::default());
-        Arc::new(Self { access, pool, timeout, cache, lookups, offset_lookups, read_backs, round_trips, retrying })
+        Arc::new(Self { access, pool, timeout, cache, lookups, offset_lookups, read_backs, round_trips })
     }
 
     /// All known addresses: the brokers in random order, then the bootstrap servers, then those that fail.

@@ -63,7 +63,8 @@ impl<T> Pending<T> {
         self.wait_while(timeout, || async { true }).await
     }
 
-    /// Like [`Self::wait`], but gives up when `keep_waiting` returns false.
+    /// Like [`Self::wait`], but gives up when `keep_waiting` returns false. It is not called while the broker answers earlier
+    /// requests, because its lookups would add to the load of a busy broker.
     pub(crate) async fn wait_while<F: Future<Output = bool>>(
         mut self,
         timeout: Duration,
@@ -72,7 +73,9 @@ impl<T> Pending<T> {
         loop {
             match task::timeout(CHECK_INTERVAL.min(timeout), &mut self.response).await {
                 Some(Ok(result)) => return result,
-                None if keep_waiting().await => self.connection.close_if_silent(timeout),
+                None if self.connection.silent_for() < CHECK_INTERVAL / 2 || keep_waiting().await => {
+                    self.connection.close_if_silent(timeout)
+                }
                 _ => return Err(self.connection.0.timed_out()),
             }
         }

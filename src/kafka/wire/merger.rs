@@ -8,8 +8,10 @@ use hotspare_system::sync::Mutex;
 use hotspare_system::task;
 use tokio::sync::oneshot;
 
-/// How long a request collects items while the one before it is in flight.
-const HOLD_MAX: Duration = Duration::from_millis(10);
+/// How long a request collects items while the one before it is in flight. The time doubles whenever it runs out, so that
+/// requests do not pile up at a slow broker.
+const HOLD_MIN: Duration = Duration::from_millis(10);
+const HOLD_MAX: Duration = Duration::from_millis(160);
 
 /// Items with the same key share a request, and all callers get its response.
 pub(crate) struct Merger<K, I, R>(Arc<Mutex<BTreeMap<K, Queue<I, R>>>>);
@@ -19,6 +21,7 @@ struct Queue<I, R> {
     callers: Vec<oneshot::Sender<R>>,
     /// Closed when the newest request has ended.
     newest: Option<oneshot::Receiver<()>>,
+    hold: Duration,
 }
 
 impl<K, I, R> Default for Merger<K, I, R> {
@@ -37,18 +40,25 @@ impl<K: Ord + Clone + Send + 'static, I: Send + 'static, R: Clone + Send + 'stat
         send: impl FnOnce(Vec<I>) -> F + Send + 'static,
     ) -> oneshot::Receiver<R> {
         let (mut queues, (caller, response)) = (self.0.lock(), oneshot::channel());
-        let queue =
-            queues.entry(key.clone()).or_insert_with(|| Queue { items: Vec::new(), callers: Vec::new(), newest: None });
+        let queue = queues.entry(key.clone()).or_insert_with(|| Queue {
+            items: Vec::new(),
+            callers: Vec::new(),
+            newest: None,
+            hold: HOLD_MIN,
+        });
         queue.items.extend(items);
         queue.callers.push(caller);
         if queue.callers.len() > 1 {
             return response;
         }
         let (queues, (running, ended)) = (Arc::clone(&self.0), oneshot::channel::<()>());
-        let before = queue.newest.replace(ended);
+        let (before, hold) = (queue.newest.replace(ended), queue.hold);
         task::io().spawn(async move {
-            if let Some(before) = before {
-                task::timeout(HOLD_MAX, before).await;
+            if let Some(before) = before
+                && task::timeout(hold, before).await.is_none()
+                && let Some(queue) = queues.lock().get_mut(&key)
+            {
+                queue.hold = (2 * hold).min(HOLD_MAX);
             }
             let take = |queue: &mut Queue<I, R>| (std::mem::take(&mut queue.items), std::mem::take(&mut queue.callers));
             let (items, callers) = queues.lock().get_mut(&key).map(take).unwrap_or_default();
@@ -89,5 +99,20 @@ mod tests {
         requests.dedup();
         assert!(requests.len() < 100, "{} requests", requests.len());
         assert_eq!(requests.concat(), Vec::from_iter(2..1_000));
+    }
+
+    #[test]
+    fn unanswered_requests_delay_the_next_ones_more_and_more() {
+        let merger = Merger::<&str, u32, ()>::default();
+        let holds_ms = [0; 7].map(|item| {
+            let (is_sent, was_sent) = oneshot::channel();
+            drop(merger.add("broker", [item], async |_| {
+                is_sent.send(()).unwrap();
+                std::future::pending().await
+            }));
+            task::block_on(was_sent).unwrap();
+            merger.0.lock()["broker"].hold.as_millis()
+        });
+        assert_eq!(holds_ms, [10, 20, 40, 80, 160, 160, 160]);
     }
 }
