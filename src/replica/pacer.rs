@@ -9,6 +9,10 @@ use hotspare_types::PartitionId;
 /// How long a batch without outputs stays open. A successor reads its input again, so [`REPLAY_RECORDS_MAX`] limits it too.
 pub const QUIET_INTERVAL: Duration = Duration::from_secs(3);
 pub const REPLAY_RECORDS_MAX: u64 = 10_000;
+/// Such a batch waits one more interval for each commit or promotion of the node in flight beyond this number. These batches thus
+/// never form a long queue at the broker, and the oldest go first.
+const IN_FLIGHT_USUAL: usize = 3;
+const QUIET_INTERVAL_MAX: Duration = Duration::from_secs(30);
 /// Multiplies the interval while the input lags. Outputs are already late then, and fewer commits write fewer changelog records.
 const BACKLOG_FACTOR: u32 = 5;
 /// The interval grows to this multiple of the time that commits spend in the queues of a busy broker.
@@ -61,9 +65,10 @@ pub(crate) struct Pacer {
     /// The partitions with a tenure that has begun to fence, and those of them that have not committed yet.
     actives: BTreeSet<PartitionId>,
     promoting: BTreeSet<PartitionId>,
+    pub(crate) committing: BTreeSet<PartitionId>,
     /// When a promotion last began or succeeded.
     promoted_at: Option<Instant>,
-    succeeded_at: Option<Instant>,
+    progressed_at: Option<Instant>,
     /// The fastest commit of the current and of the previous period, and when the current one began.
     fastest: Option<([Duration; 2], Instant)>,
     /// The moving average of the time that commits take beyond twice the fastest.
@@ -103,16 +108,21 @@ impl Pacer {
     pub(crate) fn end_promotion(&mut self, partition: PartitionId, now: Instant) {
         self.promoting.remove(&partition);
         self.promoted_at = Some(now);
-        self.succeeded_at = Some(now);
+        self.record_progress(now);
     }
 
-    /// When a promotion last succeeded, or `since` if none has after that. While they succeed, the others are only queued.
-    pub(crate) fn last_success(&self, since: Instant) -> Instant {
-        self.succeeded_at.map_or(since, |at| at.max(since))
+    pub(crate) fn record_progress(&mut self, now: Instant) {
+        self.progressed_at = Some(now);
+    }
+
+    /// When a promotion last fenced or committed, or `since` if none has after that. While they do, the others are only queued.
+    pub(crate) fn last_progress(&self, since: Instant) -> Instant {
+        self.progressed_at.map_or(since, |at| at.max(since))
     }
 
     pub(crate) fn end_tenure(&mut self, partition: PartitionId) {
         self.promoting.remove(&partition);
+        self.committing.remove(&partition);
         self.actives.remove(&partition);
     }
 
@@ -123,7 +133,10 @@ impl Pacer {
     /// The time between two commits of an active.
     pub(crate) fn interval(&self, base: Duration, batch: BatchKind, now: Instant) -> Duration {
         let usual = match batch {
-            BatchKind::Quiet if !self.is_drill_running => QUIET_INTERVAL,
+            BatchKind::Quiet if !self.is_drill_running => {
+                let excess = (self.committing.len() + self.promoting.len()).saturating_sub(IN_FLIGHT_USUAL);
+                (QUIET_INTERVAL * u32::try_from(1 + excess).unwrap_or(u32::MAX)).min(QUIET_INTERVAL_MAX)
+            }
             BatchKind::Backlog => base * BACKLOG_FACTOR,
             BatchKind::Quiet | BatchKind::Usual => base,
         };
@@ -250,9 +263,13 @@ mod tests {
     }
 
     #[test]
-    fn a_quiet_batch_waits_except_during_a_drill() {
+    fn a_quiet_batch_waits_longer_under_load_and_not_at_all_during_a_drill() {
         let (mut pacer, now) = (Pacer::default(), Instant::now());
-        assert_eq!(pacer.interval(BASE, BatchKind::Quiet, now), QUIET_INTERVAL);
+        let seconds = [0, 3, 5, 100].map(|in_flight| {
+            pacer.committing = (0..in_flight).map(PartitionId).collect();
+            pacer.interval(BASE, BatchKind::Quiet, now).as_secs()
+        });
+        assert_eq!(seconds, [3, 3, 9, 30]);
         pacer.is_drill_running = true;
         assert_eq!(pacer.interval(BASE, BatchKind::Quiet, now), BASE);
     }

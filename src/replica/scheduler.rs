@@ -22,8 +22,8 @@ const CHECKPOINTS_MAX: usize = 4;
 /// How many promotions of a node may be between their fence and their first commit. With more, the transactions on a slow broker
 /// would expire while they wait for one another.
 const PROMOTIONS_MAX: usize = 32;
-/// If no promotion has succeeded for this long, those that have their turn may be waiting for a broker that others do not need.
-const PROMOTIONS_STUCK_AFTER: Duration = Duration::from_secs(1);
+/// If no promotion has fenced or committed for this long, those that have their turn may be waiting for a broker that others do not need.
+const PROMOTIONS_STUCK_AFTER: Duration = Duration::from_secs(2);
 
 pub(crate) type Turn = OwnedSemaphorePermit;
 
@@ -73,7 +73,7 @@ impl Scheduler {
     pub(crate) async fn promotion_turn(&self) -> Option<Turn> {
         let (begin, mut turn) = (Instant::now(), std::pin::pin!(Arc::clone(&self.promotions).acquire_owned()));
         loop {
-            let stuck_for = self.pacer().last_success(begin).elapsed();
+            let stuck_for = self.pacer().last_progress(begin).elapsed();
             if let Some(turn) = task::timeout(PROMOTIONS_STUCK_AFTER.checked_sub(stuck_for)?, &mut turn).await {
                 return turn.ok();
             }

@@ -110,11 +110,16 @@ impl<M: StateMachine> Standby<M> {
         self.status.update(|status| status.observe(self.newest()));
     }
 
-    /// While a promotion waits for this standby, it fetches without pauses and takes no checkpoints.
+    /// While a promotion waits for this standby, it takes no checkpoints.
     pub(crate) fn set_promoting(&mut self, is_promoting: bool) {
         self.is_promoting = is_promoting;
-        self.reader.set_linger(if is_promoting { Duration::ZERO } else { LINGER });
+        self.reader.set_linger(LINGER);
         self.status.update(|status| status.role = self.published_role());
+    }
+
+    /// Fetches without pauses until the promotion ends. This is expensive, because the node's other standbys share those fetches.
+    pub(crate) fn stop_lingering(&mut self) {
+        self.reader.set_linger(Duration::ZERO);
     }
 
     fn published_role(&self) -> Role {

@@ -55,6 +55,7 @@ impl<M: StateMachine> CommitJob<M> {
     async fn run(mut self) -> CommitOutcome {
         self.status.update(|status| status.set_in_kafka_call(true));
         let result = self.commit_with_retries().await;
+        self.scheduler.pacer().committing.remove(&self.partition);
         self.status.update(|status| status.set_in_kafka_call(false));
         CommitOutcome { writer: self.writer, transaction: self.transaction, result }
     }

@@ -13,7 +13,7 @@ const POLL_WHILE_COMMITTING: Duration = Duration::from_millis(2);
 /// Idle actives wake less often when a node has more than this many, up to the maximum.
 const ACTIVES_PER_POLL: u32 = 16;
 const POLL_MAX: Duration = Duration::from_millis(250);
-const LINGER_MAX: Duration = Duration::from_millis(5);
+pub(super) const LINGER_MAX: Duration = Duration::from_millis(5);
 /// While consumers wait for outputs, the input reader pauses for the commit interval divided by this.
 const LINGER_DIVISOR: u32 = 20;
 
@@ -75,6 +75,7 @@ impl<M: StateMachine> ActiveLoop<M> {
     /// Call it before each commit.
     pub(super) fn record_commit(&mut self) {
         self.committed_at = Instant::now();
+        self.tenure.scheduler.pacer().committing.insert(self.tenure.partition);
         if self.owned.replica.state().has_alarm_events() {
             self.early_commits.record(self.interval(self.awaited_batch_kind()), self.committed_at);
         }

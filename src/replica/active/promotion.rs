@@ -13,6 +13,7 @@ use hotspare_types::{Offset, OperationId, Problem, PromotionPoint, Role, invaria
 
 use super::clock::InputClock;
 use super::handover::Handover;
+use super::pacing::LINGER_MAX;
 use super::recovery::EarlyRead;
 use super::{ActiveLoop, Interruption, RETRY_AFTER, ReadPosition, Tenure, TenureEnd};
 use crate::amendment::InputRestart;
@@ -105,6 +106,13 @@ impl<M: StateMachine> Tenure<M> {
         }
         let (begin, applied_before) = (Instant::now(), standby.newest().next());
         standby.set_promoting(true);
+        if handover.predecessor.is_some() {
+            // Its last commit is on the way.
+            standby.stop_lingering();
+        } else {
+            // Otherwise the node would fetch all its input without pauses while promotions wait for their turn.
+            input.set_linger(LINGER_MAX);
+        }
         self.read_ahead(standby.newest(), &mut *input)?;
         let (offsets, has_alarms) =
             (last_commit_offsets(standby.newest()).filter(|_| has_input), standby.newest().needs_alarm_topic());
@@ -115,11 +123,17 @@ impl<M: StateMachine> Tenure<M> {
             return Err(TenureEnd::Stopped.into());
         }
         let (result, reads) = self.fence(begin, offsets.as_deref(), has_alarms).await?;
+        self.scheduler.pacer().record_progress(Instant::now());
+        if self.turn.is_none() {
+            // If the broker was only slow, all promotions have gone ahead. They must not commit all at once.
+            self.turn = self.scheduler.promotion_turn().await;
+        }
         fail_point!("after_fence");
         drill_hook::trigger(PromotionPoint::Fenced, partition, epoch);
         let (fenced_at, lso) = (Instant::now(), result.changelog_end);
         fail_point!("between_fence_and_catch_up");
         while !standby.has_applied(lso) {
+            standby.stop_lingering();
             self.follow_in_time(standby, begin, &format!("applied to its end ({lso})")).await?;
         }
         standby.judge_for_promotion().await.map_err(Interruption::Dropped)?;
@@ -395,9 +409,9 @@ impl<M: StateMachine> Tenure<M> {
         self.follow(standby, CHECK_INTERVAL).await
     }
 
-    /// The timeout starts again whenever another promotion of the node succeeds, as it does in the planner.
+    /// The timeout starts again whenever a promotion of the node fences or commits.
     fn has_timed_out(&self, begin: Instant) -> bool {
-        self.scheduler.pacer().last_success(begin).elapsed() > self.options.promote_timeout
+        self.scheduler.pacer().last_progress(begin).elapsed() > self.options.promote_timeout
     }
 
     /// The end of a promotion whose replica has a problem.

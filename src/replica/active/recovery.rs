@@ -56,7 +56,7 @@ pub(super) async fn check(
         let Some(damage) = auditor.find_damage(expected).await.unwrap_or_else(|error| Some(error.to_string())) else {
             return Ok(waited);
         };
-        let pause = (PROBE_EVERY + waited).min(CHECK_INTERVAL);
+        let pause = (PROBE_EVERY + waited).max(slowdown / 2).min(CHECK_INTERVAL);
         waited += pause;
         if waited > PROBE_EVERY + MARKER_DELAY_FACTOR * slowdown {
             return Err(TenureEnd::Interrupted(damage));
