@@ -23,6 +23,7 @@ mod membership;
 mod operations;
 mod placement;
 mod preflight;
+mod promotions;
 mod stall;
 #[cfg(test)]
 mod tests;
@@ -70,15 +71,6 @@ impl Facts<'_> {
     fn is_reseeding(&self, partition: PartitionId, entry: &Partition) -> bool {
         let replica = entry.active.and_then(|active| self.nodes.get(&active)?.report?.replica(partition));
         replica.is_some_and(|replica| replica.reseeding)
-    }
-
-    /// Whether a new partition has no usable replica yet, so that no other node could do better. Creating the topics of many
-    /// partitions can take longer than a promotion may.
-    fn is_starting(&self, partition: PartitionId, entry: &Partition) -> bool {
-        let role = |node: &NodeId| Some(self.nodes.get(node)?.report?.replica(partition)?.role);
-        entry.stage == Stage::Ordered
-            && entry.order.as_ref().is_some_and(|order| order.kind == EventKind::Initial)
-            && entry.active.iter().chain(&entry.standbys).filter_map(role).all(|role| role == Role::Restoring)
     }
 
     fn kafka_outage(&self) -> Option<KafkaOutage> {
@@ -246,8 +238,12 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
     place_new_partitions(facts, state, settings, &mut plan);
     let mut moves = switchovers_in_progress(state);
     let (mut loads, is_kafka_down) = (Loads::of(state), facts.is_kafka_down());
+    let busy_nodes = promotions::busy_nodes(facts);
     for (partition, entry) in state.partitions.iter().filter(|(_, entry)| !entry.is_new()) {
-        if is_kafka_down || facts.is_reseeding(*partition, entry) || facts.is_starting(*partition, entry) {
+        if is_kafka_down
+            || facts.is_reseeding(*partition, entry)
+            || promotions::is_starting(facts, *partition, entry, &busy_nodes)
+        {
             plan.timeouts_suspended.push(*partition);
         }
         let Some(trigger) = find_trigger(facts, state, *partition, entry, settings) else {
@@ -272,12 +268,13 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
     }
     operations::finish_drains(facts, state, &mut plan);
     operations::expire_drill(facts, state, &mut plan);
-    let busy = plan.commands.iter().any(|c| matches!(c, Command::Order(_)));
+    let busy = plan.commands.iter().any(|c| matches!(c, Command::Order(_)))
+        || promotions::is_failing_over(facts, state, &plan);
     let paused = settings.observe_only || state.blocking_pause(None, facts.wall).is_some();
     if !busy && !paused {
         placement::standbys(facts, state, settings, &mut loads, &mut plan);
     }
-    if plan.commands.is_empty() && plan.withheld.is_empty() && !paused && facts.kafka_outage().is_none() {
+    if plan.commands.is_empty() && plan.withheld.is_empty() && !busy && !paused && facts.kafka_outage().is_none() {
         placement::rebalance(facts, state, settings, &loads, &mut plan);
     }
     plan.commands.truncate(COMMANDS_MAX);

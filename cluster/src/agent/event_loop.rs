@@ -31,8 +31,7 @@ const BOOTSTRAP_INTERVAL: Duration = Duration::from_millis(100);
 /// A wall clock jump of this size between two heartbeats is logged as a clock step.
 const CLOCK_STEP_MS: i64 = 1_000;
 
-/// A report grows with the replicas. While no role changes, a node leaves it out of one heartbeat for each this many replicas, up to
-/// the maximum.
+/// A report grows with the replicas, so a node leaves it out of one heartbeat per this many replicas, up to the maximum.
 const REPLICAS_PER_HEARTBEAT: usize = 32;
 const REPORTS_SKIPPED_MAX: usize = 4;
 
@@ -292,7 +291,7 @@ pub(crate) async fn send_heartbeats(node: Arc<Node>) {
     let mut ticks = interval(node.options.settings.heartbeat_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let clocks = |node: &Node| Node::wall().0.saturating_sub(i64::try_from(node.now().as_millis()).unwrap_or(i64::MAX));
-    let (mut offset_ms, mut skipped, mut reported) = (clocks(&node), 0, None);
+    let (mut offset_ms, mut to_skip, mut reported) = (clocks(&node), 0, None);
     loop {
         ticks.tick().await;
         let new_offset_ms = clocks(&node);
@@ -301,20 +300,18 @@ pub(crate) async fn send_heartbeats(node: Arc<Node>) {
             tracing::warn!(by_ms, "clock_stepped");
         }
         super::incidents::collect(&node);
-        let heartbeat = node.heartbeat();
-        if heartbeat.node_id != NodeId(0) {
-            let now = node.now();
-            node.last_heard().insert(heartbeat.node_id, now);
+        let (me, now, raft) = (node.me(), node.now(), node.raft_status());
+        if me != NodeId(0) {
+            node.last_heard().insert(me, now);
         }
-        let replicas = &heartbeat.report.replicas;
-        let roles: Vec<_> = replicas.iter().map(|replica| (replica.partition, replica.role, replica.epoch)).collect();
-        let state = Some((roles, heartbeat.report.stopping, heartbeat.leader, heartbeat.term));
-        let skipped_max = (replicas.len() / REPLICAS_PER_HEARTBEAT).min(REPORTS_SKIPPED_MAX);
-        if skipped < skipped_max && state == reported && node.format_level() >= ALIVE_SINCE {
-            skipped += 1;
+        let state = Some((node.is_stopping(), raft.leader, raft.term));
+        if to_skip > 0 && state == reported && node.format_level() >= ALIVE_SINCE {
+            to_skip -= 1;
             node.links.notify_all(&Notice::Alive);
         } else {
-            (skipped, reported) = (0, state);
+            let heartbeat = node.heartbeat();
+            to_skip = (heartbeat.report.replicas.len() / REPLICAS_PER_HEARTBEAT).min(REPORTS_SKIPPED_MAX);
+            reported = state;
             node.links.notify_all(&Notice::Heartbeat(Box::new(heartbeat)));
         }
     }

@@ -163,8 +163,7 @@ impl Leader {
     }
 
     /// Records when this leader first saw each promotion order, which starts the promotion timeout. The timeout starts again
-    /// whenever the same node completes another promotion, because that node is working through its orders. For a new
-    /// partition any node's promotion counts, because the broker may still be creating its topics.
+    /// whenever the same node completes another promotion, because that node is working through its orders.
     fn track_order_times(&mut self, now: Moment) {
         let state = self.node.replicated.read();
         let is_confirmed = |(partition, entry): &(&PartitionId, &Partition)| {
@@ -174,9 +173,7 @@ impl Leader {
         self.unconfirmed.clear();
         for (partition, entry) in &state.partitions {
             let noted = self.ordered_at.entry(*partition).or_insert((entry.epoch, now));
-            let is_initial = entry.order.as_ref().is_some_and(|order| order.kind == EventKind::Initial);
-            if noted.0 != entry.epoch || progressing.contains(&entry.active) || (is_initial && !progressing.is_empty())
-            {
+            if noted.0 != entry.epoch || progressing.contains(&entry.active) {
                 *noted = (entry.epoch, now);
             }
             self.unconfirmed.extend((entry.stage == Stage::Ordered).then_some(*partition));

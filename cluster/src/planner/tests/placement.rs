@@ -12,6 +12,35 @@ fn the_first_promotion_does_not_time_out_before_a_replica_exists() {
 }
 
 #[test]
+fn first_promotions_do_not_time_out_while_kafka_is_slow_for_all_nodes() {
+    let mut world = World::new(3, 3, 2);
+    world.commit(world.plan());
+    (0..3).for_each(|partition| world.replica(world.active(partition), partition).role = Role::Promoting);
+    assert_eq!(world.plan().timeouts_suspended.len(), 3);
+    world.replica(world.active(0), 0).role = Role::Active;
+    world.outcome(PartitionId(0), Epoch(1), PromotionResult::Ok);
+    assert_eq!(world.plan().timeouts_suspended, []);
+}
+
+#[test]
+fn new_standbys_wait_until_the_failover_ends_or_hangs() {
+    for hangs in [false, true] {
+        let mut world = World::settled(3, 6, 1);
+        let places_standbys =
+            |world: &World| world.plan().commands.iter().any(|it| matches!(it, Command::SetStandbys { .. }));
+        world.die(2, Cause::ProcessDead);
+        world.commit(world.plan());
+        assert!(!places_standbys(&world));
+        if hangs {
+            world.pass(Duration::from_secs(2))
+        } else {
+            world.confirm_all()
+        }
+        assert!(places_standbys(&world));
+    }
+}
+
+#[test]
 fn the_first_placement_spreads_actives_and_standbys() {
     for (nodes, partitions, standbys) in [(1, 4, 1), (3, 6, 1), (3, 12, 2), (5, 100, 2), (7, 3, 1)] {
         let world = World::settled(nodes, partitions, standbys);

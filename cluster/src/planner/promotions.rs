@@ -1,0 +1,49 @@
+//! What the planner holds back while nodes work through their promotions.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use hotspare_types::{NodeId, PartitionId, Role};
+
+use super::{Facts, Plan};
+use crate::history::EventKind;
+use crate::state::{Partition, Stage, State};
+use crate::view::Liveness;
+
+/// New standbys stop waiting for the promotions of a node that has completed none for this long.
+const STANDBY_DELAY_MAX: Duration = Duration::from_secs(2);
+
+fn is_ordered(entry: &Partition, kind: EventKind) -> bool {
+    entry.stage == Stage::Ordered && entry.order.as_ref().is_some_and(|order| order.kind == kind)
+}
+
+/// The live nodes that have a promotion waiting for Kafka.
+pub(super) fn busy_nodes(facts: &Facts<'_>) -> BTreeSet<NodeId> {
+    let live = facts.nodes.iter().filter(|(_, node)| node.liveness == Liveness::Live);
+    live.filter_map(|(id, node)| node.report?.replicas.iter().any(|it| it.role == Role::Promoting).then_some(*id))
+        .collect()
+}
+
+/// Whether no other node could start a new partition sooner, because no replica is ready or all standbys are on busy nodes. Creating
+/// the topics of many partitions can take a broker longer than the promotion timeout.
+pub(super) fn is_starting(
+    facts: &Facts<'_>,
+    partition: PartitionId,
+    entry: &Partition,
+    busy: &BTreeSet<NodeId>,
+) -> bool {
+    let role = |node: &NodeId| Some(facts.nodes.get(node)?.report?.replica(partition)?.role);
+    is_ordered(entry, EventKind::Initial)
+        && (entry.active.iter().chain(&entry.standbys).filter_map(role).all(|role| role == Role::Restoring)
+            || (!entry.standbys.is_empty() && entry.standbys.iter().all(|node| busy.contains(node))))
+}
+
+/// Whether a failover is making progress. The restores of new standbys would slow it down.
+pub(super) fn is_failing_over(facts: &Facts<'_>, state: &State, plan: &Plan) -> bool {
+    let is_recent = |partition| {
+        facts.ordered_at.get(partition).is_some_and(|(_, at)| facts.now.saturating_sub(*at) < STANDBY_DELAY_MAX)
+    };
+    state.partitions.iter().any(|(partition, entry)| {
+        is_ordered(entry, EventKind::Failover) && is_recent(partition) && !plan.timeouts_suspended.contains(partition)
+    })
+}
