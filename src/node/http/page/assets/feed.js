@@ -20,8 +20,11 @@ import { placeWith } from "./place.js";
 
 /** A node sends its status every second; one that is silent for so long has died or is frozen. */
 const SILENCE_MS = 4000;
-/** After so long without an answer the page looks for another node. A node that was only restarted is back before. */
-const ELSEWHERE_MS = 4000;
+/**
+ * The page looks for another node after this many checks in a row have found its node silent. A restarted node is back earlier.
+ * It counts checks instead of time, because a busy or suspended browser must first get a chance to reconnect.
+ */
+const SILENT_CHECKS = 4;
 /** How often a node is asked that sends no events. */
 const POLL_MS = 1000;
 /** So many questions until events are tried again. */
@@ -191,9 +194,11 @@ const answers = (page) =>
  * @param {() => boolean} mayLeave
  */
 export async function moveOn(state, mayLeave) {
+  let checks = 0;
   for (;;) {
     await sleep(500);
-    if (silentFor(state) < ELSEWHERE_MS || !state.status) continue;
+    checks = silentFor(state) ? checks + 1 : 0;
+    if (checks < SILENT_CHECKS || !state.status) continue;
     const pages = state.status.nodes
       .map((node) => pageAt(node.http_address))
       .filter((page) => page !== null && new URL(page).origin !== location.origin);
