@@ -9,7 +9,7 @@
 import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
 import { took } from "../../src/node/http/page/assets/text.js";
-import { accessible, browser, close, open } from "./browser.js";
+import { accessible, browser, click, close, open } from "./browser.js";
 import { NASTY, serve, withNastyNames, withPartitions } from "./documents.js";
 
 /** @typedef {import("playwright-core").Page} Page */
@@ -100,9 +100,9 @@ const scenarios = [
       await chart.waitFor();
       await accessible(page, "a device");
       await page.getByRole("combobox", { name: "Device" }).fill(NASTY);
-      await page.getByRole("button", { name: "Look up" }).click();
+      await click(page.getByRole("button", { name: "Look up" }));
       await page.getByText("no open window").waitFor();
-      await page.getByRole("button", { name: DEVICE }).click();
+      await click(page.getByRole("button", { name: DEVICE }));
       await chart.waitFor();
       assert.equal(await page.locator("#device-names option").getAttribute("value"), DEVICE);
       await close(page);
@@ -113,23 +113,23 @@ const scenarios = [
     async () => {
       const page = await open();
       await page.goto(address(0));
-      await page.getByRole("button", { name: "Switch over… partition 0" }).click();
+      await click(page.getByRole("button", { name: "Switch over… partition 0" }));
       const dialog = page.getByRole("dialog");
       await dialog.getByText("Allowed:").waitFor();
       await dialog.getByLabel("Reason").fill("a test");
       await dialog.getByLabel("Your token").fill(TOKEN);
       await dialog.getByLabel("To confirm").fill("0");
-      await dialog.getByText("The same as a command").click();
+      await click(dialog.getByText("The same as a command"));
       await dialog.getByText("hotspare switchover 0 --reason 'a test'").waitFor();
       await picture(dialog, "switchover");
       await accessible(page, "a dialog");
       await dialog.getByLabel("To confirm").fill("1");
-      await dialog.getByRole("button", { name: "Switch over" }).click();
+      await click(dialog.getByRole("button", { name: "Switch over" }));
       await dialog.getByText("Type 0 to confirm.").waitFor();
       await dialog.getByLabel("To confirm").fill("0");
-      await dialog.getByRole("button", { name: "Switch over" }).click();
+      await click(dialog.getByRole("button", { name: "Switch over" }));
       await dialog.getByText(/op-\d+: done/).waitFor();
-      await dialog.getByRole("button", { name: "Close" }).click();
+      await click(dialog.getByRole("button", { name: "Close" }));
       await page.locator("#change").getByText("Switchover of partition 0").waitFor();
       await close(page);
     },
@@ -168,12 +168,12 @@ const scenarios = [
     async () => {
       const page = await open();
       await page.goto(address(2));
-      await page.getByRole("button", { name: "Drain… hotspare-1" }).click();
+      await click(page.getByRole("button", { name: "Drain… hotspare-1" }));
       const dialog = page.getByRole("dialog");
       await dialog.getByLabel("Reason").fill("a test");
       await dialog.getByLabel("To confirm").fill("hotspare-1");
       await dialog.getByLabel("Your token").fill(`${TOKEN}?`);
-      await dialog.getByRole("button", { name: "Drain" }).click();
+      await click(dialog.getByRole("button", { name: "Drain" }));
       await dialog.getByText("the token is not known here").waitFor();
       await dialog.getByLabel("Your token").waitFor();
       await close(page);
@@ -188,14 +188,14 @@ const scenarios = [
         ["Pause", "rack 4"],
         ["Resume", "Healthy"],
       ]) {
-        await page.getByRole("button", { name: `${name} failovers…` }).click();
+        await click(page.getByRole("button", { name: `${name} failovers…` }));
         const dialog = page.getByRole("dialog");
         await dialog.getByLabel("Reason").fill("rack 4");
         await dialog.getByLabel("To confirm").fill("plant");
         if (name === "Pause") await dialog.getByLabel("Your token").fill(TOKEN);
-        await dialog.getByRole("button", { name }).click();
+        await click(dialog.getByRole("button", { name }));
         await dialog.getByText(": done").waitFor();
-        await dialog.getByRole("button", { name: "Close" }).click();
+        await click(dialog.getByRole("button", { name: "Close" }));
         await headline(page)
           .getByText(seen ?? "")
           .waitFor();
@@ -213,7 +213,7 @@ const scenarios = [
       await headline(page).getByText("No active for 999").waitFor();
       const rows = page.getByRole("table", { name: "Partitions" }).getByRole("row");
       await rows.nth(1).getByText("no active").waitFor();
-      await page.getByRole("button", { name: "Show 950 more" }).click();
+      await click(page.getByRole("button", { name: "Show 950 more" }));
       await rows.nth(1000).waitFor();
       await page.locator("#partitions-filter").fill("512");
       await page.getByText("1 partition of 1 000 matches").waitFor();
@@ -321,7 +321,8 @@ const scenarios = [
         await part.getByText(took(outage.duration_ms)).first().waitFor();
       await harness("start");
       await headline(page).getByText("Healthy").waitFor();
-      await close(page);
+      // On a busy machine the page can lose its node for seconds. It then probes the others, including the dead one.
+      await close(page, /ERR_CONNECTION_REFUSED at .*\/icon\.svg/);
     },
   ],
   [
