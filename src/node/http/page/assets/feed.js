@@ -8,6 +8,7 @@ import { placeWith } from "./place.js";
  * @property {import("hotspare-api").StatusDoc | null} status
  * @property {number} statusAt When the status arrived, by `performance.now()`.
  * @property {number} heardAt When the node last responded.
+ * @property {number} silentTicks The timer ticks since then. Unlike the time, they stand still while the browser is busy or suspended.
  * @property {string | null} refused Why the node demands a token.
  * @property {Map<number, import("hotspare-api").HistoryEntry>} changes The history by sequence number.
  * @property {import("hotspare-api").Incident[]} incidents Newest first.
@@ -20,11 +21,10 @@ import { placeWith } from "./place.js";
 
 /** A node sends its status every second; one that is silent for so long has died or is frozen. */
 const SILENCE_MS = 4000;
-/**
- * The page looks for another node after this many checks in a row have found its node silent. A restarted node is back earlier.
- * It counts checks instead of time, because a busy or suspended browser must first get a chance to reconnect.
- */
-const SILENT_CHECKS = 4;
+/** After so long without an answer the page looks for another node. A node that was only restarted is back before. */
+const ELSEWHERE_MS = 4000;
+const STALE_MS = 2500;
+const TICK_MS = 250;
 /** How often a node is asked that sends no events. */
 const POLL_MS = 1000;
 /** So many questions until events are tried again. */
@@ -40,6 +40,7 @@ export function nothingKnown() {
     status: null,
     statusAt: 0,
     heardAt: performance.now(),
+    silentTicks: 0,
     refused: null,
     changes,
     incidents: [],
@@ -57,6 +58,7 @@ export function nothingKnown() {
  * @param {() => void} changed
  */
 export async function follow(state, changed) {
+  setInterval(() => state.silentTicks++, TICK_MS);
   /** What the status said of each list when the list was last requested. */
   const loadedAt = new Map();
   /** @type {(path: string, version: unknown, use: (document: any) => void) => Promise<void>} */
@@ -83,7 +85,7 @@ export async function follow(state, changed) {
     reload("/v1/operations", drills, (it) => (state.drills = it.operations.filter(isDrill)));
   };
   const take = (/** @type {string} */ kind, /** @type {any} */ data) => {
-    state.heardAt = performance.now();
+    [state.heardAt, state.silentTicks] = [performance.now(), 0];
     if (kind === "status") reloadLists(data);
     if (kind === "status") [state.status, state.statusAt] = [data, state.heardAt];
     if (kind === "history") keep(state, data);
@@ -159,8 +161,7 @@ function resumeAt(state) {
  * @param {State} state
  */
 export function silentFor(state) {
-  const ms = performance.now() - state.heardAt;
-  return ms > 2500 && !state.refused ? ms : 0;
+  return state.silentTicks * TICK_MS > STALE_MS && !state.refused ? performance.now() - state.heardAt : 0;
 }
 
 /**
@@ -194,11 +195,9 @@ const answers = (page) =>
  * @param {() => boolean} mayLeave
  */
 export async function moveOn(state, mayLeave) {
-  let checks = 0;
   for (;;) {
     await sleep(500);
-    checks = silentFor(state) ? checks + 1 : 0;
-    if (checks < SILENT_CHECKS || !state.status) continue;
+    if (state.silentTicks * TICK_MS < ELSEWHERE_MS || state.refused || !state.status) continue;
     const pages = state.status.nodes
       .map((node) => pageAt(node.http_address))
       .filter((page) => page !== null && new URL(page).origin !== location.origin);
