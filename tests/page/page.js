@@ -321,8 +321,7 @@ const scenarios = [
         await part.getByText(took(outage.duration_ms)).first().waitFor();
       await harness("start");
       await headline(page).getByText("Healthy").waitFor();
-      // On a busy machine the page can lose its node for seconds. It then probes the others, including the dead one.
-      await close(page, /ERR_CONNECTION_REFUSED at .*\/icon\.svg/);
+      await close(page);
     },
   ],
   [
