@@ -181,7 +181,7 @@ impl<M: StateMachine> Tenure<M> {
             return Err(TenureEnd::Stopped.into());
         }
         standby.follow(timeout, &mut self.directives).await.map_err(Interruption::Dropped)?;
-        self.scheduler.workers.yield_now().await;
+        self.scheduler.yield_now().await;
         Ok(())
     }
 
@@ -241,7 +241,7 @@ impl<M: StateMachine> ActiveLoop<M> {
             if let Err(end) = self.step(self.poll_timeout(), false).await {
                 return end;
             }
-            self.tenure.scheduler.workers.yield_now().await;
+            self.tenure.scheduler.yield_now().await;
         }
     }
 

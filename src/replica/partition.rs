@@ -107,7 +107,7 @@ impl<M: StateMachine> Partition<M> {
                 None if self.standby.is_some() => lifecycle.on(Event::Following, Instant::now()),
                 None => {}
             }
-            self.context.restorer.scheduler.workers.yield_now().await;
+            self.context.restorer.scheduler.yield_now().await;
         }
         self.standby = None;
         self.status.withdraw();

@@ -12,6 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::offset_watch::{OffsetWatch, Watched};
 use crate::pacer::Pacer;
+use crate::status::QueueDelay;
 
 /// The range of the number of workers, which follows the processors. A few partitions that hang leave enough for the others.
 const WORKERS: (usize, usize) = (4, 16);
@@ -22,13 +23,15 @@ const CHECKPOINTS_MAX: usize = 4;
 /// How many promotions of a node may be between their fence and their first commit. With more, the transactions on a slow broker
 /// would expire while they wait for one another.
 const PROMOTIONS_MAX: usize = 32;
-/// If no promotion has fenced or committed for this long, those that have their turn may be waiting for a broker that others do not need.
+/// Queued promotions ignore that limit if none has fenced or committed for this long. One hung broker must not block the partitions
+/// of the other brokers.
 const PROMOTIONS_STUCK_AFTER: Duration = Duration::from_secs(2);
 
 pub(crate) type Turn = OwnedSemaphorePermit;
 
 pub struct Scheduler {
     pub(crate) workers: Workers,
+    pub(crate) queue_delay: Arc<Mutex<QueueDelay>>,
     blocking: Semaphore,
     checkpoints: Arc<Semaphore>,
     promotions: Arc<Semaphore>,
@@ -40,6 +43,7 @@ impl Default for Scheduler {
     fn default() -> Self {
         Self {
             workers: Workers::new("replica", task::cores().clamp(WORKERS.0, WORKERS.1)),
+            queue_delay: Arc::default(),
             blocking: Semaphore::new(BLOCKING_MAX),
             checkpoints: Arc::new(Semaphore::new(CHECKPOINTS_MAX)),
             promotions: Arc::new(Semaphore::new(PROMOTIONS_MAX)),
@@ -56,6 +60,21 @@ impl Scheduler {
 
     pub(crate) fn pacer(&self) -> MutexGuard<'_, Pacer> {
         self.pacer.lock()
+    }
+
+    /// Lets other partitions run.
+    pub(crate) async fn yield_now(&self) {
+        struct Waiting<'a>(&'a Mutex<QueueDelay>);
+
+        impl Drop for Waiting<'_> {
+            fn drop(&mut self) {
+                self.0.lock().on_resume(Instant::now());
+            }
+        }
+
+        self.queue_delay.lock().on_yield(Instant::now());
+        let _waiting = Waiting(&self.queue_delay);
+        self.workers.yield_now().await;
     }
 
     /// Runs code that waits for the disk or for a peer, without holding up other partitions.

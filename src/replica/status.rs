@@ -1,6 +1,7 @@
 //! The status of a node's replicas. The task of each replica publishes its own; heartbeats, health checks and metrics read it.
 
 mod input;
+mod queue_delay;
 mod replica;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use hotspare_types::metrics::catalogue::INCIDENTS;
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId, Role};
 pub use input::InputStatus;
+pub(crate) use queue_delay::QueueDelay;
 pub use replica::{Activity, PromotionBar, RECENT_PERIOD, ReplicaStatus};
 use tokio::time::timeout;
 

@@ -241,6 +241,7 @@ impl<M: StateMachine> Tenure<M> {
             status.epoch = self.epoch();
             status.waiting_since = status.waiting_since.filter(|_| self.is_renewed);
             status.activity = Activity::default();
+            status.activity.queue_delay = Arc::clone(&self.scheduler.queue_delay);
             status.observe(replica);
         });
         let log_time_ms = replica.state().summary().log_time_ms;

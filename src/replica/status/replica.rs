@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hotspare_system::sync::Mutex;
 use hotspare_types::changelog::{Origin, Progress, ProgressCounters};
 use hotspare_types::state_machine::{AlarmCount, LimitUsage, StateMachine};
 use hotspare_types::{
     Epoch, Offset, OpenTransaction, PartitionId, Problem, ProblemReport, RecentMax, ReplicaReport, Role,
 };
 
-use super::InputStatus;
+use super::{InputStatus, QueueDelay};
 use crate::machine::{DigestChecks, Replica};
 use crate::rate::Rate;
 
@@ -96,6 +97,7 @@ pub struct Activity {
     /// When the task last completed a loop iteration or a Kafka call.
     pub(crate) looped_at: Instant,
     in_kafka_call: bool,
+    pub(crate) queue_delay: Arc<Mutex<QueueDelay>>,
     /// The longest time that input has recently waited for a commit.
     waited: RecentMax<Instant>,
 }
@@ -103,7 +105,12 @@ pub struct Activity {
 impl Default for Activity {
     fn default() -> Self {
         let now = Instant::now();
-        Self { looped_at: now, in_kafka_call: false, waited: RecentMax::new(RECENT_PERIOD, now) }
+        Self {
+            looped_at: now,
+            in_kafka_call: false,
+            queue_delay: Arc::default(),
+            waited: RecentMax::new(RECENT_PERIOD, now),
+        }
     }
 }
 
@@ -176,10 +183,11 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
         barred.or_else(|| self.problem.clone()).or_else(failure).or_else(|| self.input.problem())
     }
 
-    /// The time since the task's last loop iteration, or zero during a Kafka call.
+    /// The time since the task's last loop iteration, without waits for a thread. It is zero during a Kafka call.
     #[must_use]
     pub fn loop_age(&self) -> Duration {
-        if self.activity.in_kafka_call { Duration::ZERO } else { self.activity.looped_at.elapsed() }
+        let Activity { looped_at, in_kafka_call, queue_delay, .. } = &self.activity;
+        if *in_kafka_call { Duration::ZERO } else { queue_delay.lock().loop_age(*looped_at, Instant::now()) }
     }
 
     /// For how long input has waited without a commit.
