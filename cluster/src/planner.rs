@@ -282,9 +282,7 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
 }
 
 fn switchovers_in_progress(state: &State) -> usize {
-    let of = |p: &&Partition| p.order.as_ref().is_some_and(|o| o.kind == EventKind::Switchover);
-    let under_way = state.partitions.values().filter(|p| p.stage == Stage::Ordered);
-    under_way.filter(of).count()
+    state.partitions.values().filter(|entry| promotions::is_ordered(entry, EventKind::Switchover)).count()
 }
 
 /// Records changed incarnations, addresses, zones and format levels in the replicated state.

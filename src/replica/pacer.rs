@@ -9,8 +9,8 @@ use hotspare_types::PartitionId;
 /// How long a batch without outputs stays open. A successor reads its input again, so [`REPLAY_RECORDS_MAX`] limits it too.
 pub const QUIET_INTERVAL: Duration = Duration::from_secs(3);
 pub const REPLAY_RECORDS_MAX: u64 = 10_000;
-/// Such a batch waits one more interval for each commit or promotion of the node in flight beyond this number. These batches thus
-/// never form a long queue at the broker, and the oldest go first.
+/// If a node has more commits and promotions in flight than this, each further one delays such batches by another interval. This
+/// keeps the broker's queue short, and lets the oldest batches commit first.
 const IN_FLIGHT_USUAL: usize = 3;
 const QUIET_INTERVAL_MAX: Duration = Duration::from_secs(30);
 /// Multiplies the interval while the input lags. Outputs are already late then, and fewer commits write fewer changelog records.
@@ -134,7 +134,8 @@ impl Pacer {
     pub(crate) fn interval(&self, base: Duration, batch: BatchKind, now: Instant) -> Duration {
         let usual = match batch {
             BatchKind::Quiet if !self.is_drill_running => {
-                let excess = (self.committing.len() + self.promoting.len()).saturating_sub(IN_FLIGHT_USUAL);
+                let excess = (self.committing.difference(&self.promoting).count() + self.promoting.len())
+                    .saturating_sub(IN_FLIGHT_USUAL);
                 (QUIET_INTERVAL * u32::try_from(1 + excess).unwrap_or(u32::MAX)).min(QUIET_INTERVAL_MAX)
             }
             BatchKind::Backlog => base * BACKLOG_FACTOR,
@@ -270,6 +271,9 @@ mod tests {
             pacer.interval(BASE, BatchKind::Quiet, now).as_secs()
         });
         assert_eq!(seconds, [3, 3, 9, 30]);
+        // A promotion in its first commit counts once.
+        [pacer.committing, pacer.promoting] = [0..3, 2..4].map(|partitions| partitions.map(PartitionId).collect());
+        assert_eq!(pacer.interval(BASE, BatchKind::Quiet, now).as_secs(), 6);
         pacer.is_drill_running = true;
         assert_eq!(pacer.interval(BASE, BatchKind::Quiet, now), BASE);
     }

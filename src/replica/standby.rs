@@ -110,7 +110,7 @@ impl<M: StateMachine> Standby<M> {
         self.status.update(|status| status.observe(self.newest()));
     }
 
-    /// While a promotion waits for this standby, it takes no checkpoints.
+    /// While a promotion waits for this standby, it takes no checkpoints. Also undoes [`Self::stop_lingering`].
     pub(crate) fn set_promoting(&mut self, is_promoting: bool) {
         self.is_promoting = is_promoting;
         self.reader.set_linger(LINGER);

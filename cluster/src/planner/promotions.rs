@@ -13,7 +13,7 @@ use crate::view::Liveness;
 /// New standbys stop waiting for the promotions of a node that has completed none for this long.
 const STANDBY_DELAY_MAX: Duration = Duration::from_secs(2);
 
-fn is_ordered(entry: &Partition, kind: EventKind) -> bool {
+pub(super) fn is_ordered(entry: &Partition, kind: EventKind) -> bool {
     entry.stage == Stage::Ordered && entry.order.as_ref().is_some_and(|order| order.kind == kind)
 }
 
