@@ -61,10 +61,10 @@ section! {
     pub struct ActiveSection {
         /// The time between commits. Outputs become visible at a commit.
         ///
-        /// If it is not set, a batch without outputs waits up to 3s, and commits slow down while the broker is busy or the
+        /// If it is not set, a batch without outputs waits 3s (up to 30s under overload), and commits slow down while the broker is busy or the
         /// input has a backlog. A value that you set is the maximum in all cases. Lower it for fresher outputs. Raise it to reduce broker load.
         pub commit_interval: Timespan = Timespan::from_ms(100),
-        /// An active commits early after this many changed entries. Updates of when alarms last heard from a device do not count.
+        /// An active commits early after this many changed entries. The alarms' last-seen times do not count.
         pub commit_entries_max: u64 = 25_000,
         /// An active commits early after this many bytes.
         pub commit_bytes_max: ByteSize = ByteSize::from_mib(8),
