@@ -16,11 +16,14 @@ use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId, Role};
 pub use input::InputStatus;
 pub(crate) use queue_delay::QueueDelay;
-pub use replica::{Activity, PromotionBar, RECENT_PERIOD, ReplicaStatus};
+pub use replica::{Activity, PromotionBar, ReplicaStatus};
 use tokio::time::timeout;
 
 use crate::machine::DigestChecks;
 use crate::queries::{DatedResponse, Queries, QueryError, TAIL_TIMEOUT};
+
+/// The bucket length of `RecentMax` values. A sample expires after one to two of these periods.
+pub const RECENT_PERIOD: Duration = Duration::from_secs(10);
 
 /// The max number of incidents queued for the next heartbeat. Further incidents are only logged and counted.
 const QUEUED_INCIDENTS_MAX: usize = 1_024;

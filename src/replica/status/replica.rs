@@ -10,12 +10,9 @@ use hotspare_types::{
     Epoch, Offset, OpenTransaction, PartitionId, Problem, ProblemReport, RecentMax, ReplicaReport, Role,
 };
 
-use super::{InputStatus, QueueDelay};
+use super::{InputStatus, QueueDelay, RECENT_PERIOD};
 use crate::machine::{DigestChecks, Replica};
 use crate::rate::Rate;
-
-/// The bucket length of `RecentMax` values. A sample expires after one to two of these periods.
-pub const RECENT_PERIOD: Duration = Duration::from_secs(10);
 
 /// The max number of characters of a problem text in a heartbeat.
 const PROBLEM_CHARS_MAX: usize = 1_000;
