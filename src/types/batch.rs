@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::changelog::Progress;
 use crate::record::DeadLetter;
 
-/// Buffers that grow beyond this size are freed instead of being reused.
+/// Buffers that grow beyond this size are reused only while batches fill a quarter of them, as they do in a backlog.
 const KEPT_BYTES_MAX: usize = 4 << 20;
 
 /// The size of the open batch.
@@ -114,7 +114,7 @@ impl Records {
 
     #[inline]
     pub fn clear(&mut self) {
-        if self.bytes.capacity() > KEPT_BYTES_MAX {
+        if self.bytes.capacity() > KEPT_BYTES_MAX.max(4 * self.bytes.len()) {
             *self = Self::default();
         }
         self.bytes.clear();
@@ -145,5 +145,21 @@ impl Records {
     #[inline]
     fn iter(&self) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> + ExactSizeIterator {
         self.ends.iter().map(|(start, middle, end)| (&self.bytes[*start..*middle], &self.bytes[*middle..*end]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_buffer_is_reused_until_a_batch_is_small() {
+        let mut records = Records::default();
+        let is_kept = [2 * KEPT_BYTES_MAX, KEPT_BYTES_MAX, 100].map(|bytes| {
+            records.put(b"key", |value| value.resize(bytes, 0));
+            records.clear();
+            records.allocated_bytes() > 0
+        });
+        assert_eq!(is_kept, [true, true, false]);
     }
 }
