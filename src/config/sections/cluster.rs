@@ -112,8 +112,8 @@ section! {
         /// Raise it if `hotspare history` shows false positives, for example on hosts that pause briefly. Failovers of
         /// frozen or unreachable nodes then take that much longer.
         pub suspect_after: Timespan = Timespan::from_ms(300),
-        /// An active is replaced if its processing loop is blocked for this long. Time spent waiting for Kafka does not
-        /// count.
+        /// An active is replaced if its processing loop is blocked for this long. Time spent waiting for Kafka or for a
+        /// worker thread does not count.
         pub stuck_after: Timespan = Timespan::from_secs(1),
         /// An active is replaced if it gets no response from Kafka for this long while a standby does.
         pub stalled_after: Timespan = Timespan::from_secs(1),
