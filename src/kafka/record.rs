@@ -53,8 +53,10 @@ impl<'a> Record<'a> {
 
     /// Decodes the headers on each call, so avoid it in hot paths.
     #[must_use]
+    #[inline]
     pub fn headers(&self) -> Vec<(Cow<'a, str>, Option<&'a [u8]>)> {
         match &self.headers {
+            Headers::Encoded { count: 0, .. } => Vec::new(),
             Headers::Encoded { bytes, count } => {
                 let mut reader = Reader::new(bytes);
                 let mut header =

@@ -161,6 +161,7 @@ fn instant_of(rules: &InputRules, record: &InputRecord<'_>, mut written: Written
     Ok(if is_later { later_ms } else { earlier_ms })
 }
 
+#[inline]
 fn number_time(rules: &InputRules, text: &str) -> Result<i64, Reason> {
     timestamp::from_number(text, rules.time.unit).map_err(reason_of)
 }

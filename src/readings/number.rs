@@ -88,6 +88,7 @@ pub(crate) fn is_non_finite_text(text: &str) -> bool {
 }
 
 /// Parses a decimal number to the nearest double, ties to even. Overflow gives infinity, and -0.0 becomes 0.0.
+#[inline]
 pub(crate) fn to_double(text: &str) -> Option<f64> {
     Some(short_to_double(text).or_else(|| any_to_double(text))? + 0.0)
 }

@@ -26,10 +26,15 @@ pub(crate) fn in_range(time_ms: i64) -> Result<i64, TimeError> {
 }
 
 /// Converts a decimal number in the given unit exactly, and rounds down to milliseconds.
+#[inline]
 pub(crate) fn from_number(text: &str, unit: TimeUnit) -> Result<i64, TimeError> {
-    if let Some(number) = parse_short_integer(text) {
-        return in_range(integer_to_ms(number, unit));
+    match parse_short_integer(text) {
+        Some(number) => in_range(integer_to_ms(number, unit)),
+        None => from_decimal(text, unit),
     }
+}
+
+fn from_decimal(text: &str, unit: TimeUnit) -> Result<i64, TimeError> {
     let unit = match unit {
         TimeUnit::Auto => {
             let size = number::floor_shifted(number::unsigned(text), 0).ok_or(TimeError::BadTime)?;
@@ -48,6 +53,7 @@ pub(crate) fn from_number(text: &str, unit: TimeUnit) -> Result<i64, TimeError> 
 }
 
 /// Fast path for timestamps that are plain integers.
+#[inline]
 fn parse_short_integer(text: &str) -> Option<i64> {
     if text.is_empty() || text.len() > 18 {
         return None;
@@ -59,6 +65,7 @@ fn parse_short_integer(text: &str) -> Option<i64> {
     rest.iter().try_fold(start, |number, byte| byte.is_ascii_digit().then(|| number * 10 + i64::from(byte - b'0')))
 }
 
+#[inline]
 pub(crate) fn integer_to_ms(number: i64, unit: TimeUnit) -> i64 {
     match unit {
         TimeUnit::S => number.saturating_mul(1000),
@@ -69,6 +76,7 @@ pub(crate) fn integer_to_ms(number: i64, unit: TimeUnit) -> i64 {
     }
 }
 
+#[inline]
 fn unit_by_size(size: i128) -> TimeUnit {
     let limits =
         [(100_000_000_000, TimeUnit::S), (100_000_000_000_000, TimeUnit::Ms), (100_000_000_000_000_000, TimeUnit::Us)];

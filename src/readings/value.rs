@@ -95,6 +95,7 @@ impl ValueError {
 }
 
 /// Converts the content to a number, adds the SenML `base`, and applies `scale` and `offset`.
+#[inline(always)]
 pub(crate) fn value(content: &Content<'_>, rules: &NumberRules, base: f64) -> Result<f64, ValueError> {
     let value = unscaled(content, rules, base)?;
     match rules.linear {

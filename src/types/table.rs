@@ -125,7 +125,7 @@ impl<T: Entry> Table<T> {
     }
 
     /// The index of the matching entry, or else of the empty slot where it belongs.
-    #[inline]
+    #[inline(always)]
     fn position(&self, hash: u32, is_match: impl Fn(&T) -> bool) -> Result<usize, usize> {
         let mut at = self.home(hash);
         loop {

@@ -140,6 +140,7 @@ impl Semantics {
 
     /// Whether log time alone can cause outputs: with `idle_close`, `retention` or `emit = "on_time"`, or after retirement.
     #[must_use]
+    #[inline]
     pub fn has_expiry(&self) -> bool {
         self.emit == Emit::OnTime
             || self.is_retired
@@ -149,6 +150,7 @@ impl Semantics {
 
     /// Whether any result depends on log time.
     #[must_use]
+    #[inline]
     pub fn uses_log_time(&self) -> bool {
         self.has_expiry() || self.dedup_keep_ms().is_some() || !self.alarms.is_empty()
     }

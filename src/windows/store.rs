@@ -166,6 +166,7 @@ impl Store {
     /// Advances log time to a record's timestamp before the record is applied. Unlike [`Store::apply`], this limits the number of
     /// windows, series and deduplication keys that expire. If it returns `false`, commit with this record's offset as the next
     /// offset and call it again. Active only.
+    #[inline]
     pub fn follow_timestamp(&mut self, timestamp_ms: i64, actions_max: usize) -> bool {
         self.engine.follow_timestamp(&self.semantics, timestamp_ms, actions_max)
     }

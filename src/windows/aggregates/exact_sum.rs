@@ -45,6 +45,7 @@ impl ExactSum {
     }
 
     /// Adds a finite double.
+    #[inline]
     pub(crate) fn add(&mut self, value: f64) {
         let (mantissa, shift) = magnitude(value);
         self.accumulate(&Addend::new(value.is_sign_negative(), mantissa, shift));
@@ -254,6 +255,7 @@ impl Addend {
     }
 
     /// Adds this number at limb `at`. Returns `false` on overflow, which leaves the limbs invalid.
+    #[inline(always)]
     fn add_to(&self, limbs: &mut [u64], at: usize) -> bool {
         let was_negative = is_negative(limbs);
         let mut carry = false;

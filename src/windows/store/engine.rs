@@ -135,6 +135,7 @@ impl Engine {
     }
 
     /// Advances log time, before a record is decoded.
+    #[inline(always)]
     pub(super) fn begin_record(&mut self, semantics: &Semantics, record: &InputRecord<'_>) {
         self.open.prepared = None;
         self.open.records += 1;
@@ -156,6 +157,7 @@ impl Engine {
     }
 
     /// Counts the record, and adds its dead letter, if any, to the open batch.
+    #[inline(always)]
     pub(super) fn end_record(
         &mut self,
         semantics: &Semantics,

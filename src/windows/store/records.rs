@@ -153,7 +153,7 @@ fn hash_of(record: &InputRecord<'_>) -> u64 {
 
 impl Engine {
     /// Aggregates a reading if it is valid, and counts its outcome.
-    #[inline]
+    #[inline(always)]
     fn apply_candidate(&mut self, semantics: &Semantics, candidate: &Candidate<'_>) -> Outcome {
         let growth = self.open.growth;
         let outcome = match &candidate.reading {

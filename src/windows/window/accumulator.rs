@@ -20,6 +20,7 @@ impl Accumulator {
     }
 
     /// Adds a reading. Readings must be added in input order.
+    #[inline(always)]
     pub(crate) fn add(&mut self, Point { time_ms, value }: Point, labels: &[u8]) {
         self.basic.add(time_ms, value);
         if let Some(parts) = &mut self.parts {
