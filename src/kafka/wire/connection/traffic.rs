@@ -26,7 +26,7 @@ const LENGTH_BYTES: usize = size_of::<u32>();
 /// The space to reserve for the length prefix and the request header.
 const HEADER_BYTES: usize = 64;
 /// A request buffer up to this size is kept for the next requests.
-const KEPT_BYTES_MAX: usize = 4 << 20;
+const KEPT_BYTES_MAX: usize = 8 << 20;
 
 pub(super) type Writer = WriteHalf<Stream>;
 type Callback = Box<dyn FnOnce(Result<Bytes, RequestError>, &Shared) + Send>;
