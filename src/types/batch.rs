@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::changelog::Progress;
+use crate::prefetch::prefetch_spare;
 use crate::record::DeadLetter;
 
 /// Buffers that grow beyond this size are reused only while batches fill a quarter of them, as they do in a backlog.
@@ -93,7 +94,10 @@ impl Records {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(key);
         write_value(&mut self.bytes);
-        self.ends.push((start, start + key.len(), self.bytes.len()));
+        let end = self.bytes.len();
+        self.ends.push((start, start + key.len(), end));
+        prefetch_spare(&mut self.bytes, end - start);
+        prefetch_spare(&mut self.ends, 1);
         &self.bytes[start..]
     }
 

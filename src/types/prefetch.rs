@@ -3,6 +3,8 @@
 
 #[cfg(target_arch = "x86_64")]
 const CACHE_LINE_BYTES: usize = 64;
+/// The prefetch distance for a buffer that is read or written in order.
+pub const BYTES_AHEAD: usize = 512;
 
 /// Starts loading a value into the cache, without following its pointers. Does nothing except on x86-64.
 #[inline]
@@ -15,6 +17,13 @@ pub fn prefetch<T: ?Sized>(value: &T) {
     });
     #[cfg(not(target_arch = "x86_64"))]
     let _ = value;
+}
+
+/// Prefetches the memory that later appends will fill. Call it after appending this many elements to a vector that exceeds the cache.
+#[inline]
+pub fn prefetch_spare<T>(vector: &mut Vec<T>, appended: usize) {
+    let ahead = BYTES_AHEAD / size_of::<T>();
+    vector.spare_capacity_mut().get(ahead..ahead + appended.min(ahead)).into_iter().for_each(prefetch);
 }
 
 /// Visits an offset in each cache line of a value. The value may start anywhere in a line, so its last byte is visited too.

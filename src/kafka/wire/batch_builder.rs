@@ -4,6 +4,7 @@ use std::io::Write as _;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use hotspare_types::bytes::{write_signed, zigzag};
+use hotspare_types::prefetch::prefetch_spare;
 use kafka_protocol::compression::{Compressor, Gzip, Snappy};
 use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 
@@ -126,6 +127,7 @@ impl BatchBuilder {
             put_field(bytes, Some(name));
             put_field(bytes, value);
         }
+        prefetch_spare(bytes, length);
         self.count += 1;
     }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::{Buf, Bytes};
 use hotspare_types::Offset;
 use hotspare_types::bytes::Reader;
-use hotspare_types::prefetch::prefetch;
+use hotspare_types::prefetch::{BYTES_AHEAD, prefetch};
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
 
 use super::batch_builder::{
@@ -19,8 +19,6 @@ use crate::record::{Headers, OwnedRecord, PREFETCH_DISTANCE, Producer, Record, r
 /// The key of a control record ends with the marker type.
 const COMMIT: [u8; 2] = [0, 1];
 const ABORT: [u8; 2] = [0, 0];
-/// How far ahead of the reader the fetched bytes are loaded into the CPU cache.
-const PREFETCH_BYTES_AHEAD: usize = 512;
 
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -205,7 +203,7 @@ impl Batches {
             let mut later = Reader::new(&opened.records);
             (0..PREFETCH_DISTANCE).for_each(|_| _ = read_key(&mut later));
             while opened.left > 0 && given < max && !pause.load(Ordering::Relaxed) {
-                later.rest().get(PREFETCH_BYTES_AHEAD).into_iter().for_each(prefetch);
+                later.rest().get(BYTES_AHEAD).into_iter().for_each(prefetch);
                 let later_key = read_key(&mut later);
                 let Some(record) = read_record(&mut reader, opened, later_key) else {
                     return Err(BatchError(format!("a record after offset {} cannot be read", self.next)));
