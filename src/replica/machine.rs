@@ -210,9 +210,16 @@ impl<M: StateMachine> Replica<M> {
         self.origin.as_ref()
     }
 
-    /// Sets the origin from the headers of a progress record. Call this before applying that record.
-    pub fn set_origin(&mut self, origin: Option<Origin>) {
+    /// Sets the origin from the headers of a progress record. Call this before applying that record. Returns whether the changelog
+    /// was reseeded since the previous one.
+    pub fn set_origin(&mut self, origin: Option<Origin>) -> bool {
+        let reseed = |origin: &Origin| (origin.reseeded_at, origin.changelog_start);
+        let is_reseeded =
+            self.origin.as_deref().zip(origin.as_ref()).is_some_and(|(old, new)| reseed(old) != reseed(new));
+        // A reseed may start from an older state. If the changelog had no commit left, even the commit number may fall.
+        self.progress_offset.take_if(|_| is_reseeded);
         self.origin = origin.map(Arc::new);
+        is_reseeded
     }
 
     /// Whether the state is complete, at a commit boundary and verified, so that a checkpoint may be taken.

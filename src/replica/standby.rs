@@ -323,8 +323,9 @@ fn apply<M: StateMachine>(
     if replica.is_unconfirmed() {
         return if replica.confirm(record.offset, record.value) { Ok(()) } else { Err(FollowError::lost_commit()) };
     }
+    let mut is_reseeded = false;
     if record.key == Some(PROGRESS_KEY) {
-        replica.set_origin(Origin::from_headers(&record.headers()));
+        is_reseeded = replica.set_origin(Origin::from_headers(&record.headers()));
         replica.followed_commit_ms = record.is_append_time.then_some(record.timestamp_ms);
     } else if record.key == Some(RESEED_KEY)
         && record.value.is_some()
@@ -337,6 +338,10 @@ fn apply<M: StateMachine>(
             replica.origin().is_some_and(|it| replica.settings().decode(&it.semantics, other.found).is_some());
         if has_settings { FollowError::OutdatedSettings } else { FollowError::UnknownSettings(other) }
     })?;
+    if is_reseeded && replica.is_following() && replica.digest_equal() == Some(false) {
+        // A reseed cannot delete entries that only this replica still has.
+        return Err(FollowError::Discontinuity("the changelog was reseeded from another state".to_owned()));
+    }
     if is_commit && retained.is_none() && replica.is_settled() {
         if takes_checkpoints {
             checkpoints.take_if_due(replica);

@@ -281,6 +281,37 @@ fn a_changelog_that_is_trimmed_to_its_last_progress_record_is_reseeded() {
 }
 
 #[test]
+fn a_standby_follows_a_reseed_from_an_older_state() {
+    // With two offsets left, the changelog keeps its last commit number. With none, the number falls.
+    in_parallel([0, 2], |offsets_left| {
+        let kafka = broker();
+        let [active, behind, ahead] = [0, 1, 2].map(|seed| start_node(&kafka, seed, 0));
+        let running = active.promote(1);
+        for batch in 1..=4 {
+            behind.world.is_cut_off.store(batch > 1, Ordering::Relaxed);
+            feed(&kafka, (batch - 1) * BATCH..batch * BATCH);
+            active.wait_consumed(1, batch * BATCH, &running);
+            kafka.lock().write_markers();
+            wait_for_state(&ahead, batch * BATCH);
+            wait_for_state(&behind, BATCH);
+        }
+        assert!(matches!(finish(running), TenureEnd::Stopped));
+        active.release();
+        let end = kafka.lock().bounds("changelog", 0).expect("the topic exists").end;
+        kafka.lock().delete_before("changelog", 0, end - offsets_left).expect("an offset of the log");
+        behind.world.is_cut_off.store(false, Ordering::Relaxed);
+
+        let running = behind.promote(2);
+        feed(&kafka, 4 * BATCH..TOTAL);
+        behind.wait_consumed(2, TOTAL, &running);
+        assert_eq!(wait_for_state(&ahead, TOTAL), wait_for_state(&behind, TOTAL));
+        assert!(matches!(finish(running), TenureEnd::Stopped));
+        assert_eq!((committed(&kafka, "windows"), committed(&kafka, "dead-letters")), *EXPECTED);
+        assert_eq!(ahead.statuses.all()[&P0].checks.different, 0, "the reseed was reported as a divergence");
+    });
+}
+
+#[test]
 fn a_node_without_state_does_not_start_empty_on_a_deleted_changelog() {
     let (kafka, _) = stopped_after(BATCH);
     kafka.lock().recreate_topic("changelog").expect("the topic exists");

@@ -88,10 +88,10 @@ impl<M: StateMachine> Replica<M> {
             // Another tenure has begun, so drop the copies of recent outputs that this replica kept as the active.
             self.publisher = Publisher::default();
         }
-        // Skip the commit-order invariants right after a checkpoint, whose commit the changelog may have lost. The digest is
-        // still compared.
-        let is_from_checkpoint = self.progress_offset.replace(offset).is_none();
-        if let Some(before) = before.filter(|_| !is_superseded && !is_from_checkpoint) {
+        // Skip the commit-order invariants right after a checkpoint or a reseed, because the changelog may have lost the previous
+        // commit. The digest is still compared.
+        let is_continuous = self.progress_offset.replace(offset).is_some();
+        if let Some(before) = before.filter(|_| !is_superseded && is_continuous) {
             let checked = check_succession(before, &progress.as_commit(), self.origin.as_deref(), CommitGap::Compacted);
             invariants::uphold(checked, partition);
         }
