@@ -204,6 +204,11 @@ impl Group {
         }
     }
 
+    /// Sets whether this node starts an election when its election timeout expires.
+    pub(crate) fn allow_elections(&self, is_allowed: bool) {
+        self.raft.runtime_config().elect(is_allowed);
+    }
+
     /// Starts an election immediately, ignoring the leader's lease. Call it only when the leader's death is proven and
     /// confirmed.
     pub(crate) async fn campaign_now(&self) -> Result<(), String> {

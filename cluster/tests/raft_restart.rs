@@ -1,4 +1,7 @@
-//! Raft resumes inside the process after a storage error.
+//! Raft resumes after a storage error, and after a data folder was restored from an old copy.
+
+use std::process::Command;
+use std::time::Duration;
 
 use crate::common::{ALICE, ClusterSpec, Node, settled, wait};
 use hotspare_cluster::{OperationKind, OperationRequest};
@@ -63,4 +66,44 @@ async fn a_leader_that_cannot_write_a_snapshot_resumes_with_the_state_of_its_pee
     .await;
     victim.stop().await;
     peer.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_an_old_data_folder_does_not_elect_a_node_that_lacks_committed_entries() {
+    let folder = tempfile::tempdir().unwrap();
+    let spec = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
+    // Only `b` will have all entries, and it is the last to start an election.
+    let mut slow = spec.options("b");
+    slow.settings.raft_election_timeout_min = Duration::from_secs(1);
+    slow.settings.raft_election_timeout_max = Duration::from_millis(1_500);
+    slow.settings.quorum_loss_probe_interval = Duration::from_secs(3);
+    slow.settings.proof_election = false;
+    let (a, b, c) =
+        (spec.start("a").await.unwrap(), Node::start(slow, 1).await.unwrap(), spec.start("c").await.unwrap());
+    wait("all vote", || {
+        [&a, &b, &c]
+            .iter()
+            .all(|it| settled(&it.view(), 1, 1) && it.view().nodes.iter().filter(|node| node.voter).count() == 3)
+            .then_some(())
+    })
+    .await;
+    c.stop().await;
+    a.stop().await;
+    let (current, copy) = (spec.data_dir("c"), folder.path().join("copy"));
+    assert!(Command::new("cp").arg("-a").args([&current, &copy]).status().unwrap().success());
+
+    let c = spec.start("c").await.unwrap();
+    wait("there is a leader", || c.view().led_index).await;
+    assert!(pause(&c).await);
+    let operations = wait("b has the operation", || Some(b.cluster.operations()).filter(|all| !all.is_empty())).await;
+    c.stop().await;
+    std::fs::remove_dir_all(&current).unwrap();
+    std::fs::rename(&copy, &current).unwrap();
+
+    let nodes = [spec.start("a").await.unwrap(), b, spec.start("c").await.unwrap()];
+    let has_operation = |node: &Node| node.cluster.operations().iter().any(|it| it.id == operations[0].id);
+    wait("all nodes have the operation", || nodes.iter().all(has_operation).then_some(())).await;
+    for node in nodes {
+        node.stop().await;
+    }
 }

@@ -1,4 +1,5 @@
-//! Starts an election without waiting for the timeout when two voters have proof that the Raft leader is dead.
+//! Decides when this node starts an election: at once if two voters have proof that the Raft leader is dead, and never while it is
+//! known to lack committed entries.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,8 +8,24 @@ use std::time::Duration;
 use hotspare_types::{NodeId, Slot};
 
 use super::node::Node;
-use crate::transport::{Request, Response};
+use crate::transport::{Heartbeat, Request, Response};
 use crate::view::Liveness;
+
+/// False while a live voter has committed entries that this node lacks.
+///
+/// Raft refuses such a candidate by itself, unless a voter has lost entries, as after a restore from an old backup. That voter
+/// would elect it, and the committed entries would be overwritten.
+pub(super) fn may_campaign(node: &Node) -> bool {
+    let status = node.raft_status();
+    let is_ahead = |heartbeat: &Heartbeat| {
+        heartbeat.committed_index > status.last_log_index
+            && status.voters.contains(&heartbeat.node_id)
+            && !heartbeat.report.raft_stopped()
+    };
+    let ahead: Vec<Slot> =
+        node.peers().iter().filter(|(_, it)| is_ahead(&it.heartbeat)).map(|it| it.0.clone()).collect();
+    ahead.iter().all(|slot| node.detector().liveness(slot) != Liveness::Live)
+}
 
 /// Starts an immediate election if the settings allow it and this node is the best candidate.
 pub(crate) fn start_proof_election(node: &Arc<Node>, dead: Slot, incarnation: u64) {
@@ -19,7 +36,7 @@ pub(crate) fn start_proof_election(node: &Arc<Node>, dead: Slot, incarnation: u6
     if !settings.proof_election || (last_us != 0 && now_us.saturating_sub(last_us) < gap_us) {
         return;
     }
-    if !node.raft_status().voters.contains(&node.me()) {
+    if !node.raft_status().voters.contains(&node.me()) || !may_campaign(node) {
         return;
     }
     node.voted_at_us.store(now_us.max(1), Ordering::Release);

@@ -163,6 +163,9 @@ impl EventLoop {
             detector.tick(now)
         };
         self.handle_findings(findings);
+        if let Some(group) = self.node.group() {
+            group.allow_elections(election::may_campaign(&self.node));
+        }
         if !self.forming && now.saturating_sub(self.formed_at) >= BOOTSTRAP_INTERVAL && !self.node.initialized() {
             (self.forming, self.formed_at) = (true, now);
             let node = self.node.clone();

@@ -438,6 +438,7 @@ impl Node {
             leader: raft.leader,
             term: raft.term,
             last_log_index: raft.last_log_index,
+            committed_index: raft.committed_index,
             led_index: raft.led_index,
             format_level: self.options.format_level,
             report,

@@ -47,6 +47,9 @@ pub(crate) struct Heartbeat {
     pub(crate) leader: Option<NodeId>,
     pub(crate) term: u64,
     pub(crate) last_log_index: Option<u64>,
+    /// Absent before format level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) committed_index: Option<u64>,
     /// The sender's commit index, if it is the Raft leader and has committed in its own term.
     #[serde(default)]
     pub(crate) led_index: Option<u64>,
