@@ -125,5 +125,5 @@ fn not_pem(file: &NamedFile, what: &str, error: &PemError) -> TlsError {
         PemError::NoItemsFound => format!("the file contains no {what} in PEM format"),
         error => format!("it is not in PEM form: {error}"),
     };
-    file.error(why, format!("put a {what} there that begins with -----BEGIN"))
+    file.error(why, format!("save the {what} as PEM, which begins with -----BEGIN"))
 }

@@ -19,7 +19,7 @@ pub fn prefetch<T: ?Sized>(value: &T) {
     let _ = value;
 }
 
-/// Prefetches the memory that later appends will fill. Call it after appending this many elements to a vector that exceeds the cache.
+/// Prefetches the memory that later appends will fill. Call it after pushing `appended` elements to a vector that exceeds the cache.
 #[inline]
 pub fn prefetch_spare<T>(vector: &mut Vec<T>, appended: usize) {
     let ahead = BYTES_AHEAD / size_of::<T>();

@@ -163,7 +163,7 @@ impl<R: Read> Source<R> {
             };
             let visit = |_| take_entry(&mut payload).map(|(both, key_bytes)| entry(both, key_bytes));
             if (0..count).try_for_each(visit).is_none() || !payload.is_empty() {
-                return Err(malformed(at_byte, format!("the lengths of this block's {count} entries do not fit")));
+                return Err(malformed(at_byte, format!("{count} entries do not add up to the block's length")));
             }
             found += u64::from(count);
             blocks = blocks.saturating_add(1);
