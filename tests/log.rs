@@ -173,7 +173,6 @@ fn a_broker_that_came_back_fences_like_one_that_stayed() {
     broker.kill9();
     broker.start_again();
     let fenced = block_on(log.fence(P0)).unwrap_or_else(|error| panic!("fencing: {error}"));
-    assert_eq!(fenced.method, "direct");
     // The commit marker may appear twice if the broker died before it recorded the transaction as complete.
     let (_, end) = log.bounds(Topic::Changelog, P0).expect("an end");
     assert_eq!(fenced.changelog_end, end);

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use hotspare_kafka::model::{Access, Code, Kafka, NewRecord, TopicConfig};
-use hotspare_replica::active::TenureEnd;
 use hotspare_replica::amendment::amend;
+use hotspare_replica::control::TenureEnd;
 use hotspare_replica::testing::{BEGIN_MS, P0, Running, WITHIN, broker, committed, finish, wait_known};
 use hotspare_system::sync::Mutex;
 use hotspare_system::task::block_on;
@@ -126,8 +126,7 @@ fn a_recreated_input_is_read_only_once_an_operator_says_from_where() {
     let (kafka, node) = stopped_after(50);
     let before = committed(&kafka, "windows");
     recreate_input(&kafka, 80);
-    let (_, thread) = node.promote(2);
-    let end = thread.join().expect("no panic");
+    let end = node.promote(2).join();
     let TenureEnd::Barred(bar) = end else { panic!("{end:?}") };
     assert!(bar.why.contains("recreated: offset 50 belongs to the one with id"), "{}", bar.why);
     assert_eq!(committed(&kafka, "windows"), before, "nothing is read");
@@ -155,7 +154,7 @@ fn an_active_whose_input_is_recreated_stops() {
     let running = node.promote(1);
     node.wait_consumed(1, 50, &running);
     recreate_input(&kafka, 90);
-    let end = running.1.join().expect("no panic");
+    let end = running.join();
     assert!(matches!(&end, TenureEnd::Failed(why) if why.contains("recreated")), "{end:?}");
     let read = node.statuses.get(P0).and_then(|status| status.progress).expect("a commit").next_input_offset;
     assert_eq!(read, Offset(50), "nothing of the other topic is counted");
@@ -170,7 +169,7 @@ fn a_second_cluster_of_the_same_name_fences_nobody_and_names_the_owner() {
     node.wait_consumed(1, 50, &running);
     let mut other = start_node(&kafka, 1, 0);
     other.cluster_id = "theirs";
-    let end = other.promote(7).1.join().expect("no panic");
+    let end = other.promote(7).join();
     let TenureEnd::Barred(bar) = end else { panic!("{end:?}") };
     for part in ["id ours (last written by a at a:1)", "this one has id theirs", "take-over --cluster-id theirs"] {
         assert!(bar.why.contains(part), "{part}: {}", bar.why);
@@ -186,10 +185,7 @@ fn a_second_cluster_of_the_same_name_fences_nobody_and_names_the_owner() {
     let running = other.promote(8);
     other.wait_consumed(8, 120, &running);
     assert!(matches!(finish(running), TenureEnd::Stopped));
-    assert!(
-        matches!(node.promote(9).1.join().expect("no panic"), TenureEnd::Barred(_)),
-        "now it is the other way round"
-    );
+    assert!(matches!(node.promote(9).join(), TenureEnd::Barred(_)), "now it is the other way round");
 }
 
 #[test]
@@ -240,7 +236,7 @@ fn a_forged_offset_beyond_the_input_is_refused_with_both_numbers() {
     wait_known(&node, "the forged record", |status| {
         status.progress.as_ref().is_some_and(|it| it.commit == forged.commit)
     });
-    let end = node.promote(2).1.join().expect("no panic");
+    let end = node.promote(2).join();
     assert!(
         matches!(&end, TenureEnd::Failed(why) if why.contains("up to offset 5000, but the input ends at 50")),
         "{end:?}"

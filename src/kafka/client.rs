@@ -112,7 +112,7 @@ impl KafkaLog {
             let open: Vec<_> = open.map(|(topic, _)| topic).collect();
             if is_fence_complete(&open, attempt) {
                 let changelog_end = Offset(ends[0].stable);
-                return Ok((FenceResult { writer: Box::new(writer), changelog_end, method: "direct" }, attempt == 0));
+                return Ok((FenceResult { writer: Box::new(writer), changelog_end }, attempt == 0));
             }
             tracing::warn!(%partition, ?open, "a transaction is still open; it is aborted if it belongs to the old active");
             ends = writer.abort_leftovers(&open).await.map_err(|error| LogError::Unavailable(error.to_string()))?;

@@ -148,8 +148,6 @@ pub struct FenceResult {
     pub writer: Box<dyn Writer>,
     /// The last stable offset of the changelog partition. Only this writer can advance it.
     pub changelog_end: Offset,
-    /// The name of the fencing method, for log messages.
-    pub method: &'static str,
 }
 
 /// What a promotion reads right after its fence.

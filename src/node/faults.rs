@@ -7,7 +7,8 @@ use std::{fs, io};
 
 use hotspare_cluster::Fault;
 use hotspare_config::sections::DrillSection;
-use hotspare_replica::drill_hook;
+use hotspare_system::sync::Mutex;
+use hotspare_types::{Epoch, PartitionId, PromotionPoint};
 use rustix::process::Signal;
 
 /// The delay before a fault starts, so that the caller receives the response first and knows the fault's time.
@@ -16,6 +17,9 @@ const START_DELAY: Duration = Duration::from_millis(100);
 const DURATION_MAX: Duration = Duration::from_secs(300);
 /// The exit code that a shell gives for SIGKILL.
 const KILLED: i32 = 137;
+
+/// Where in which promotion the process is to exit.
+static ARMED: Mutex<Option<(PromotionPoint, PartitionId, Epoch)>> = Mutex::new(None);
 
 /// Schedules the fault and returns the milliseconds until it starts. Fails if drills are disabled or the fault would
 /// last too long.
@@ -51,16 +55,22 @@ fn trigger(fault: &Fault, duration: Duration) -> io::Result<()> {
         Fault::Freeze { .. } => freeze(duration)?,
         Fault::CutKafka { .. } => hotspare_kafka::cut(duration),
         Fault::ExitInPromotion { at, partition, epoch, .. } => {
-            drill_hook::arm(Some((*at, *partition, *epoch, exit)));
+            *ARMED.lock() = Some((*at, *partition, *epoch));
             std::thread::sleep(duration);
-            drill_hook::arm(None);
+            *ARMED.lock() = None;
         }
         Fault::Heal => {
             hotspare_kafka::cut(Duration::ZERO);
-            drill_hook::arm(None);
+            *ARMED.lock() = None;
         }
     }
     Ok(())
+}
+
+pub(super) fn exit_if_armed(point: PromotionPoint, partition: PartitionId, epoch: Epoch) {
+    if *ARMED.lock() == Some((point, partition, epoch)) {
+        exit();
+    }
 }
 
 /// Exits immediately, without cleanup. This imitates SIGKILL, which PID 1 of a container cannot send to itself.

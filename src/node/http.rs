@@ -59,7 +59,7 @@ use tokio::sync::watch;
 
 use crate::closed_windows::closed_windows;
 use crate::devices::{Devices, SplitDevice};
-use crate::replication::{DatedResponse, ReplicaStatus, Statuses};
+use crate::replication::{QueryResponse, ReplicaStatus, Statuses};
 
 /// The Git commit of this build, for the metric `build_info`. The binary sets it at startup.
 pub static COMMIT: std::sync::OnceLock<&str> = std::sync::OnceLock::new();
@@ -71,7 +71,7 @@ const DRAIN_TIME: Duration = Duration::from_secs(2);
 
 pub type SubmitFuture<'a> = BoxFuture<'a, Result<OperationResponse, OperationError>>;
 pub type InjectFuture<'a> = BoxFuture<'a, Result<u64, String>>;
-pub type QueryFuture<'a> = BoxFuture<'a, Result<DatedResponse, QueryError>>;
+pub type QueryFuture<'a> = BoxFuture<'a, Result<QueryResponse, QueryError>>;
 pub type ClosedFuture<'a> = BoxFuture<'a, Vec<Box<RawValue>>>;
 pub type RejoinFuture<'a> = BoxFuture<'a, Result<PathBuf, JoinError>>;
 

@@ -32,7 +32,6 @@ use hotspare_cluster::{Cluster, Fault, NodeReport, RecentReadings, Replicas, Sta
 use hotspare_config::Config;
 use hotspare_config::sections::DrillSection;
 use hotspare_kafka::{KafkaLog, Log, LogError};
-use hotspare_registry::Registry;
 use hotspare_replica::checkpoint::CheckpointServer;
 use hotspare_system::failpoints;
 use hotspare_system::failpoints::VersionOverride;
@@ -184,15 +183,15 @@ async fn run(config: Config) -> Result<(), NodeError> {
     let log: Arc<dyn Log> = Arc::new(KafkaLog::new(config.kafka_options())?);
     let health = Arc::new(Health::default());
     let (mut parts, _input_watch) = start_control_plane(&config, log, &health, &version_override, tls.clone()).await?;
-    parts.restore.peers = Some(Arc::new(peers::ClusterPeers::new(parts.cluster.clone())));
+    parts.context.peers = Some(Arc::new(peers::ClusterPeers::new(parts.cluster.clone())));
     let cluster = parts.cluster.clone();
     let app = App {
         cluster: cluster.clone(),
-        statuses: parts.statuses.clone(),
+        statuses: parts.context.statuses.clone(),
         devices: parts.devices.clone(),
         config: Arc::clone(&config),
         health: Arc::clone(&health),
-        log: Arc::clone(&parts.log),
+        log: Arc::clone(&parts.context.log),
     };
     let (end_http, http_ended) = watch::channel(false);
     let traces = match config.traces.endpoint.as_str() {
@@ -258,16 +257,13 @@ async fn start_control_plane(
         findings,
         runtime: tokio::runtime::Handle::current(),
     };
+    let (sender, events) = tokio::sync::mpsc::unbounded_channel();
     let parts = SupervisorOptions {
         cluster,
-        registry: Arc::new(Registry::new(&config.schema_registry)),
-        restore: options::restore(config, &log, &statuses, &devices),
+        context: options::replicas(config, log, statuses, &devices, sender),
+        events,
         devices,
-        active: options::active(config),
         input_start: options::input_start(config),
-        name: format!("{} at {}", config.node.slot, config.peers.advertise),
-        log,
-        statuses,
         handover_timeout: config.node.shutdown_timeout.get() / 2,
     };
     Ok((parts, input_watch.start()?))
@@ -284,7 +280,7 @@ pub async fn run_simulated(
 ) -> Result<(), NodeError> {
     let health = Arc::new(Health::default());
     let (parts, _input_watch) = start_control_plane(config, log, &health, &VersionOverride::default(), None).await?;
-    started(&parts.cluster, &parts.statuses);
+    started(&parts.cluster, &parts.context.statuses);
     let cluster = parts.cluster.clone();
     let (end_work, work_ended) = watch::channel(false);
     let supervisor = tokio::spawn(Supervisor::new(parts).run(until(work_ended)));
@@ -308,18 +304,18 @@ async fn run_replicas(
     if config.node.replicas {
         health.set_topic_problem(Some("the topics have not been checked yet".to_owned()));
         let topics = tokio::select! {
-            usable = kafka_watch::wait_for_topics(config, &parts.log, health, parts.statuses.meters(), partition_count(&cluster)) => usable?,
+            usable = kafka_watch::wait_for_topics(config, &parts.context.log, health, parts.context.statuses.meters(), partition_count(&cluster)) => usable?,
             () = &mut stop_requested => return Ok(()),
         };
         // The topic may have been created by others, or without the settings that the configuration asks for.
         if let Some(retention_ms) = topics.found.delete_retention_ms(config.topics.changelog()) {
-            parts.restore.checkpoints.age_max = Duration::from_millis(retention_ms);
+            parts.context.checkpoints.age_max = Duration::from_millis(retention_ms);
         }
-        let meters = parts.statuses.meters().clone();
+        let meters = parts.context.statuses.meters().clone();
         let (config, health) = (Arc::clone(config), Arc::clone(health));
         tokio::spawn(kafka_watch::check_topics(
             config,
-            Arc::clone(&parts.log),
+            Arc::clone(&parts.context.log),
             health,
             meters,
             partition_count(&cluster),

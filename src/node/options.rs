@@ -5,18 +5,21 @@ use std::sync::Arc;
 use hotspare_cluster::tls::PeerTls;
 use hotspare_cluster::{Options, Settings};
 use hotspare_config::Config;
-use hotspare_kafka::Log;
-use hotspare_replica::active::ActiveOptions;
+use hotspare_kafka::{Log, OffsetSpec, Topic};
+use hotspare_registry::{Registry, SchemaGate};
 use hotspare_replica::checkpoint;
-use hotspare_replica::checkpointer::CheckpointOptions;
-use hotspare_replica::control::StartPosition;
+use hotspare_replica::context::{ActiveOptions, CheckpointOptions, Context, GateFactory};
+use hotspare_replica::control::{PartitionEvent, StartPosition};
+use hotspare_replica::scheduler::Scheduler;
 use hotspare_system::failpoints::VersionOverride;
-use hotspare_types::{FORMAT_LEVEL, Slot};
+use hotspare_system::task::block_on;
+use hotspare_types::{FORMAT_LEVEL, PartitionId, Slot};
 use hotspare_windows::settings::InputStart;
-use hotspare_windows::store::Backing;
+use hotspare_windows::store::{Backing, Store};
+use tokio::sync::mpsc::UnboundedSender;
 
 use crate::devices::Devices;
-use crate::replication::{Restorer, Statuses};
+use crate::replication::Statuses;
 
 /// The typical size of a changelog record, used to convert `checkpoint.changelog_bytes` into a record count.
 const CHANGELOG_RECORD_BYTES: u64 = 128;
@@ -82,7 +85,7 @@ pub(super) fn input_start(config: &Config) -> StartPosition {
     }
 }
 
-pub(super) fn active(config: &Config) -> ActiveOptions {
+fn active(config: &Config) -> ActiveOptions {
     ActiveOptions {
         commit_interval: config.active.commit_interval.get(),
         is_interval_flexible: config.is_commit_interval_flexible(),
@@ -94,7 +97,22 @@ pub(super) fn active(config: &Config) -> ActiveOptions {
     }
 }
 
-pub(super) fn restore(config: &Config, log: &Arc<dyn Log>, statuses: &Statuses, devices: &Devices) -> Restorer {
+fn schema_gate(config: &Config, log: Arc<dyn Log>) -> GateFactory<Store> {
+    let registry = Arc::new(Registry::new(&config.schema_registry));
+    Box::new(move |partition| {
+        let log = Arc::clone(&log);
+        let input_end = move || block_on(log.offsets(&[(Topic::Input, partition)], OffsetSpec::End)).pop()?.ok();
+        Box::new(SchemaGate::new(Arc::clone(&registry), input_end))
+    })
+}
+
+pub(super) fn replicas(
+    config: &Config,
+    log: Arc<dyn Log>,
+    statuses: Statuses,
+    devices: &Devices,
+    events: UnboundedSender<(PartitionId, PartitionEvent)>,
+) -> Context<Store> {
     let checkpoints = CheckpointOptions {
         folder: config.node.data_dir.join("checkpoints"),
         cluster: config.cluster.name.clone(),
@@ -104,15 +122,17 @@ pub(super) fn restore(config: &Config, log: &Arc<dyn Log>, statuses: &Statuses, 
         files: checkpoint::DirectoryOptions {
             keep: config.checkpoint.keep as usize,
             bytes_per_s_max: config.checkpoint.bytes_per_s_max.get(),
-            read_back: true,
         },
         age_max: config.topics.changelog_delete_retention.get(),
     };
-    Restorer {
-        log: Arc::clone(log),
+    Context {
+        gate: Some(schema_gate(config, Arc::clone(&log))),
+        log,
+        options: active(config),
+        node_name: format!("{} at {}", config.node.slot, config.peers.advertise),
         semantics: Arc::clone(config.semantics()),
         checkpoints,
-        statuses: statuses.clone(),
+        statuses,
         observer: Some(Arc::new(devices.clone())),
         storage: if config.state.on_disk {
             Backing::Files(config.node.data_dir.join("state"))
@@ -120,7 +140,9 @@ pub(super) fn restore(config: &Config, log: &Arc<dyn Log>, statuses: &Statuses, 
             Backing::Memory
         },
         peers: None,
-        scheduler: Arc::default(),
+        report: Box::new(move |partition, event| drop(events.send((partition, event)))),
+        on_promotion: crate::faults::exit_if_armed,
+        scheduler: Scheduler::default(),
     }
 }
 

@@ -1,11 +1,10 @@
 //! Type aliases that instantiate the generic types of `hotspare_replica` with the window store.
 
-use hotspare_replica::{last_commit, queries, restore, status};
+use hotspare_replica::{last_commit, queries, status};
 use hotspare_windows::changelog::Counters;
 use hotspare_windows::store::{QueryPage, Store};
 
-pub type DatedResponse = queries::DatedResponse<QueryPage>;
+pub type QueryResponse = queries::QueryResponse<QueryPage>;
 pub type LastCommit = last_commit::LastCommit<Counters>;
 pub type ReplicaStatus = status::ReplicaStatus<Counters>;
 pub type Statuses = status::Statuses<Store>;
-pub(crate) type Restorer = restore::Restorer<Store>;

@@ -10,20 +10,16 @@ use std::time::{Duration, Instant};
 
 use handover::OutgoingHandover;
 use hotspare_cluster::{Assignment, Assignments, Cluster, EventKind, Liveness, OperationKind, View};
-use hotspare_kafka::{Log, OffsetSpec, Topic};
-use hotspare_registry::{Registry, SchemaGate};
-use hotspare_replica::active::ActiveOptions;
-use hotspare_replica::control::{Duty, Order, StartPosition, Task, TaskKind};
-use hotspare_replica::partition::{Context, GateFactory, PartitionEvent, PartitionHandle};
-use hotspare_system::task::block_on;
+use hotspare_replica::context::Context;
+use hotspare_replica::control::{Duty, Order, PartitionEvent, StartPosition, Task, TaskKind};
+use hotspare_replica::partition::PartitionHandle;
 use hotspare_types::state_machine::{DeviceReset, SettingsRequest};
 use hotspare_types::{Epoch, NodeId, PartitionId};
 use hotspare_windows::settings::{RULES_FORMAT_LEVEL, program_rules};
 use hotspare_windows::store::Store;
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::devices::Devices;
-use crate::replication::{Restorer, Statuses};
 
 /// How often to retry opening the Kafka connections that standbys keep ready for a fast promotion.
 const WARM_EVERY: Duration = Duration::from_secs(5);
@@ -34,15 +30,11 @@ const TICK_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct SupervisorOptions {
     pub(super) cluster: Cluster,
-    pub(super) log: Arc<dyn Log>,
-    pub(super) registry: Arc<Registry>,
-    pub(super) restore: Restorer,
-    pub(super) active: ActiveOptions,
+    pub(super) context: Context<Store>,
+    /// What the partitions report through the context.
+    pub(super) events: UnboundedReceiver<(PartitionId, PartitionEvent)>,
     pub(super) input_start: StartPosition,
-    pub(super) statuses: Statuses,
     pub(super) devices: Devices,
-    /// This node's slot and address, for display.
-    pub(super) name: String,
     /// How long a shutdown waits for the successors of this node's actives.
     pub(super) handover_timeout: Duration,
 }
@@ -78,24 +70,11 @@ pub(super) struct Supervisor {
 
 impl Supervisor {
     pub(super) fn new(options: SupervisorOptions) -> Self {
-        let SupervisorOptions { cluster, log, registry, input_start, handover_timeout, .. } = options;
-        let gate: GateFactory<Store> = Box::new(move |partition| {
-            let log = Arc::clone(&log);
-            let input_end = move || block_on(log.offsets(&[(Topic::Input, partition)], OffsetSpec::End)).pop()?.ok();
-            Box::new(SchemaGate::new(Arc::clone(&registry), input_end))
-        });
-        let (sender, events) = unbounded_channel();
-        let context = Context {
-            restorer: options.restore,
-            options: options.active,
-            node_name: options.name,
-            gate: Some(gate),
-            report: Box::new(move |partition, event| drop(sender.send((partition, event)))),
-        };
+        let SupervisorOptions { cluster, context, events, input_start, handover_timeout, .. } = options;
         Self {
             me: cluster.identity().node_id,
             cluster,
-            context: Arc::new(context),
+            context: context.start(),
             input_start,
             handover_timeout,
             outlook: Outlook::default(),
@@ -147,7 +126,7 @@ impl Supervisor {
     fn look_out(&mut self) {
         let view = self.cluster.view();
         let is_drill_running = view.operations.iter().any(|it| matches!(it.kind, OperationKind::Drill { .. }));
-        self.context.restorer.scheduler.set_drill_running(is_drill_running);
+        self.context.scheduler.set_drill_running(is_drill_running);
         let dead = view.nodes.iter().filter(|node| node.state != Liveness::Live).map(|node| node.node_id).collect();
         self.outlook = Outlook { dead, allows_new_rules: all_nodes_know_rules(&view) };
     }
@@ -172,14 +151,14 @@ impl Supervisor {
         let mut mine: Vec<_> = assignments.by_partition.iter().filter(|(_, it)| is_mine(it)).collect();
         self.sort_by_urgency(&mut mine);
         // An empty partition chooses its rules by the format level, which may be as new as the assignment.
-        self.context.restorer.statuses.set_format_level(self.cluster.format_level());
+        self.context.statuses.set_format_level(self.cluster.format_level());
         let cluster_id = Arc::from(self.cluster.identity().cluster_id);
         for (partition, assignment) in mine {
             let duty = self.duty(assignment, &cluster_id);
             let is_active = matches!(duty, Duty::Lead(_));
             let start = || {
                 if let Some(input) = &assignment.input {
-                    self.context.restorer.log.inputs().set(*partition, input.clone());
+                    self.context.log.inputs().set(*partition, input.clone());
                 }
                 Supervised { handle: PartitionHandle::start(&self.context, *partition), tenure: None, leaving: None }
             };
@@ -201,10 +180,7 @@ impl Supervisor {
     /// Tasks run in the order in which they are woken. Actives go first, and among the promotions those that have had input last.
     fn sort_by_urgency(&self, partitions: &mut [(&PartitionId, &Assignment)]) {
         let mut consumed_at = BTreeMap::new();
-        self.context
-            .restorer
-            .statuses
-            .for_each(|partition, status| _ = consumed_at.insert(partition, status.consumed_at));
+        self.context.statuses.for_each(|partition, status| _ = consumed_at.insert(partition, status.consumed_at));
         partitions
             .sort_by_cached_key(|(partition, it)| Reverse((it.active == Some(self.me), consumed_at.get(partition))));
     }
@@ -230,8 +206,8 @@ impl Supervisor {
         let has_new = wanted.iter().any(|partition| self.warm.binary_search(partition).is_err());
         if has_new || self.warmed_at.elapsed() > WARM_EVERY {
             let mut has_alarms = false;
-            self.context.restorer.statuses.for_each(|_, status| has_alarms |= !status.alarms.is_empty());
-            self.context.restorer.log.keep_warm(&wanted, has_alarms);
+            self.context.statuses.for_each(|_, status| has_alarms |= !status.alarms.is_empty());
+            self.context.log.keep_warm(&wanted, has_alarms);
             self.warm = wanted;
             self.warmed_at = Instant::now();
         }

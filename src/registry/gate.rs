@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use hotspare_readings::{SchemaBundle, SchemaId};
-use hotspare_replica::active::{GateState, InputGate};
+use hotspare_replica::context::{GateState, InputGate};
 use hotspare_system::task;
 use hotspare_system::workers::Task;
 use hotspare_types::record::InputRecord;

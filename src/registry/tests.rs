@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use hotspare_config::sections::SchemaRegistrySection;
 use hotspare_readings::SchemaId::{Guid, Number};
-use hotspare_replica::active::{GateState, InputGate as _};
+use hotspare_replica::context::{GateState, InputGate as _};
 use hotspare_system::sync::Mutex;
 use hotspare_system::task::block_on;
 use hotspare_system::tls::provider;

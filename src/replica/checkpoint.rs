@@ -13,12 +13,10 @@
 //!           | crc32 of the trailer so far u32 | end magic 8
 //! ```
 //!
-//! The digest in the header is the 128-bit wrapping sum of `xxh3_128(key ++ value)` over all entries. The writer and
-//! the reader both recompute it, so a checkpoint cannot differ from the state on which the active and the standbys
-//! agreed.
+//! The digest in the header is the 128-bit wrapping sum of `xxh3_128(key ++ value)` over all entries. Each file is read
+//! back before it gets its name, so a checkpoint cannot differ from the state on which the active and the standbys agreed.
 
 mod directory;
-mod error;
 mod format;
 mod read;
 mod refusal;
@@ -30,9 +28,9 @@ mod tests;
 
 pub(crate) use directory::parse_name;
 pub use directory::{Directory, DirectoryOptions, ListedFile, WrittenFile};
-pub use error::CheckpointError;
 pub use format::{FORMAT, Header};
 pub use read::CheckpointFile;
 pub use refusal::{FUTURE_TOLERANCE_MS, RefusalReason, RefusedCheckpoint, Requirements};
 pub use serve::CheckpointServer;
-pub use write::{EntrySink, Snapshot};
+pub(crate) use write::Snapshot;
+pub use write::{CheckpointError, EntrySink};

@@ -1,8 +1,7 @@
 //! Schedules checkpoints. The state is copied at a commit boundary and written in the background.
 
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures_util::FutureExt as _;
 use hotspare_kafka::LogIdentity;
@@ -12,27 +11,13 @@ use hotspare_types::Offset;
 use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINT_SECONDS};
 use hotspare_types::state_machine::StateMachine;
 
-use crate::checkpoint::{CheckpointError, Directory, DirectoryOptions, Header, ListedFile, Snapshot, WrittenFile};
+use crate::checkpoint::{CheckpointError, Directory, Header, ListedFile, Snapshot, WrittenFile};
+use crate::context::Context;
 use crate::machine::Replica;
-use crate::scheduler::Scheduler;
 use crate::status::Published;
 
 /// From this format level on, all nodes can read checkpoints that carry an origin.
 const ORIGIN_FORMAT_LEVEL: u32 = 5;
-
-#[derive(Debug, Clone)]
-pub struct CheckpointOptions {
-    /// The root folder, with one subfolder per partition.
-    pub folder: PathBuf,
-    pub cluster: String,
-    /// The max time between two checkpoints.
-    pub interval: Duration,
-    /// A checkpoint is due early after this many changelog records.
-    pub changelog_records: i64,
-    pub files: DirectoryOptions,
-    /// `delete.retention.ms` of the changelog: an older checkpoint may have missed tombstones.
-    pub age_max: Duration,
-}
 
 /// A replica and its checkpointer, which stay together in every role.
 pub(crate) struct OwnedReplica<M: StateMachine> {
@@ -42,8 +27,9 @@ pub(crate) struct OwnedReplica<M: StateMachine> {
 
 /// Takes the checkpoints of one partition.
 pub(crate) struct Checkpointer<M: StateMachine> {
-    options: Box<CheckpointOptions>,
-    directory: Arc<Directory>,
+    context: Arc<Context<M>>,
+    status: Arc<Published<M>>,
+    pub(crate) directory: Arc<Directory>,
     identity: LogIdentity,
     writing: Option<Task<Result<WrittenFile, CheckpointError>>>,
     /// The last write failed, so the next one is due after the interval even without new records.
@@ -52,36 +38,26 @@ pub(crate) struct Checkpointer<M: StateMachine> {
     last_at: Option<Instant>,
     /// The changelog offset of the last checkpoint that was taken or restored.
     pub(crate) last_offset: Offset,
-    status: Arc<Published<M>>,
-    scheduler: Arc<Scheduler>,
 }
 
 impl<M: StateMachine> Checkpointer<M> {
     /// Opens the partition's folder, creating it if necessary.
     pub(crate) fn open(
-        options: &CheckpointOptions,
-        identity: LogIdentity,
+        context: &Arc<Context<M>>,
         status: &Arc<Published<M>>,
-        scheduler: &Arc<Scheduler>,
+        identity: LogIdentity,
     ) -> Result<Self, CheckpointError> {
-        let partition = status.partition;
-        let directory = Directory::open::<M::Counters>(options.folder.join(partition.to_string()), options.files)?;
         Ok(Self {
-            directory: Arc::new(directory),
-            options: Box::new(options.clone()),
+            context: Arc::clone(context),
+            status: Arc::clone(status),
+            directory: Arc::new(context.checkpoint_directory(status.partition)?),
             identity,
             writing: None,
             has_failed: false,
             // Stagger the partitions, so that a node does not write all checkpoints at once.
-            last_at: Some(Instant::now() - options.interval / 8 * (partition.0 % 8)),
+            last_at: Some(Instant::now() - context.checkpoints.interval / 8 * (status.partition.0 % 8)),
             last_offset: Offset(0),
-            status: Arc::clone(status),
-            scheduler: Arc::clone(scheduler),
         })
-    }
-
-    pub(crate) fn directory(&self) -> &Directory {
-        &self.directory
     }
 
     /// The changelog was reseeded or replaced: sets the existing files aside and makes the next checkpoint due at once. An empty
@@ -102,22 +78,23 @@ impl<M: StateMachine> Checkpointer<M> {
     pub(crate) fn save_aside(&self, replica: &Replica<M>) {
         let Some(header) = self.header(replica) else { return };
         let (partition, state) = (self.status.partition, replica.state());
-        match self.directory.write_aside(&header, |sink| state.for_each_entry(|key, value| sink.entry(key, value))) {
-            Ok(path) => tracing::info!(%partition, path = %path.display(), "state saved"),
+        match self.directory.write_aside(&header, |sink| state.for_each_entry(sink)) {
+            Ok(written) => tracing::info!(%partition, path = %written.path.display(), "state saved"),
             Err(error) => self.report(&error),
         }
     }
 
     fn report(&self, error: &CheckpointError) {
         tracing::error!(partition = %self.status.partition, %error, "checkpoint not written");
-        self.status.node.meters().count(&CHECKPOINT_FAILURES, &[error.stage()]);
+        let stage = if matches!(error, CheckpointError::Io { .. }) { "write" } else { "verify" };
+        self.status.node.meters().count(&CHECKPOINT_FAILURES, &[stage]);
     }
 
     /// Whether this node has a checkpoint of this cluster name and partition, set aside or not. Reads the disk.
     pub(crate) fn had_state(&self) -> bool {
         let files = self.directory.list_with_set_aside();
-        let mut headers = files.iter().filter_map(ListedFile::header);
-        headers.any(|header| header.cluster == self.options.cluster && header.partition == self.status.partition)
+        let own = (&self.context.checkpoints.cluster, self.status.partition);
+        files.iter().filter_map(ListedFile::header).any(|header| (&header.cluster, header.partition) == own)
     }
 
     /// Takes a checkpoint if the state has changed and the interval or the record limit is reached. Call this only at a
@@ -131,8 +108,8 @@ impl<M: StateMachine> Checkpointer<M> {
     pub(super) fn is_due(&self, replica: &Replica<M>) -> bool {
         let new_records = replica.next().0.saturating_sub(self.last_offset.0);
         (new_records > 0 || self.has_failed)
-            && (self.last_at.is_none_or(|at| at.elapsed() >= self.options.interval)
-                || new_records >= self.options.changelog_records)
+            && (self.last_at.is_none_or(|at| at.elapsed() >= self.context.checkpoints.interval)
+                || new_records >= self.context.checkpoints.changelog_records)
     }
 
     /// A deliberate bug that the simulation must detect: with the failpoint armed, checkpoints uncommitted state.
@@ -141,19 +118,19 @@ impl<M: StateMachine> Checkpointer<M> {
     }
 
     fn take(&mut self, replica: &Replica<M>) -> Option<Task<Result<WrittenFile, CheckpointError>>> {
-        let (turn, mut header) = (self.scheduler.checkpoint_turn()?, self.header(replica)?);
+        let (turn, mut header) = (self.context.scheduler.checkpoint_turn()?, self.header(replica)?);
         header.origin.take_if(|_| self.status.node.format_level() < ORIGIN_FORMAT_LEVEL);
         self.last_at = Some(Instant::now());
         self.last_offset = replica.next();
-        let (workers, mut snapshot) = (&self.scheduler.workers, Snapshot::default());
+        let (workers, mut snapshot) = (&self.context.scheduler.workers, Snapshot::default());
         workers.block_in_place(|| replica.state().for_each_entry(|key, value| snapshot.entry(key, value)));
         self.status.update(|status| status.snapshot_bytes = snapshot.bytes());
-        let (directory, scheduler) = (Arc::clone(&self.directory), Arc::clone(&self.scheduler));
-        let meters = self.status.node.meters().clone();
+        let (directory, context) = (Arc::clone(&self.directory), Arc::clone(&self.context));
         Some(workers.spawn(async move {
             let (_turn, begin) = (turn, Instant::now());
-            let result = scheduler.workers.block_in_place(|| directory.write(&header, |sink| snapshot.drain(sink)));
-            result.inspect(|_| meters.time(&CHECKPOINT_SECONDS, &[], begin.elapsed()))
+            let result =
+                context.scheduler.workers.block_in_place(|| directory.write(&header, |sink| snapshot.drain(sink)));
+            result.inspect(|_| context.statuses.meters().time(&CHECKPOINT_SECONDS, &[], begin.elapsed()))
         }))
     }
 
@@ -176,7 +153,7 @@ impl<M: StateMachine> Checkpointer<M> {
         // Tombstones that were written since the replica was last caught up may expire unread.
         let caught_up_at = self.status.update(|status| status.caught_up_at);
         let stale_ms = caught_up_at.map_or(0, |at| at.elapsed().as_millis().try_into().unwrap_or(i64::MAX));
-        let (cluster, partition) = (&self.options.cluster, self.status.partition);
+        let (cluster, partition) = (&self.context.checkpoints.cluster, self.status.partition);
         Some(Header {
             created_at_ms: wall_clock_ms() - stale_ms,
             origin: replica.origin().map(|origin| (**origin).clone()),

@@ -1,4 +1,4 @@
-//! What a node tells the task of a partition, and what a tenure tells the node.
+//! What a node tells the task of a partition, and what that task tells the node.
 //!
 //! A [`Directive`] says what is wanted now, not what has changed. A task that is busy therefore misses nothing.
 
@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use hotspare_types::state_machine::{DeviceReset, SettingsRequest};
 use hotspare_types::{Epoch, InputPosition, Offset, OperationId, PromotionPhases};
 use tokio::sync::watch;
+
+use crate::status::PromotionBar;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Directive {
@@ -146,7 +148,7 @@ impl Directives {
 }
 
 /// Statistics of a promotion, up to the first commit.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct PromotionStats {
     pub phases: PromotionPhases,
     /// Changelog records applied during the promotion.
@@ -170,4 +172,40 @@ pub enum TenureEvent {
     Finished(HandoverResult),
     /// A task has ended, with a description of the result or the reason for refusal.
     TaskEnded(OperationId, Result<String, String>),
+}
+
+/// How a tenure ended.
+#[derive(Debug, Clone)]
+pub enum TenureEnd {
+    /// The node requested the stop.
+    Stopped,
+    /// The broker refused the writer. This does not prove that a successor exists.
+    Fenced {
+        reason: String,
+        /// Whether the transaction had been open for longer than the broker allows.
+        timed_out: bool,
+    },
+    /// The writer broke, or Kafka may have lost a commit. The node promotes the replica again in the same epoch, which repairs the loss.
+    Interrupted(String),
+    /// The changelog already contains this epoch, which is at or above the assigned epoch.
+    Overtaken(Epoch),
+    /// The tenure must not start until an operator intervenes.
+    Barred(PromotionBar),
+    /// The tenure could not start or continue.
+    Failed(String),
+}
+
+#[derive(Debug)]
+pub enum PartitionEvent {
+    Tenure(Epoch, TenureEvent),
+    /// `had_lasted` is false if the tenure ended right after it began.
+    TenureEnded {
+        epoch: Epoch,
+        end: TenureEnd,
+        had_lasted: bool,
+    },
+    /// The replica was dropped, and is restored again after this time.
+    Rebuilding(Duration),
+    /// The task has ended and its status is gone. Until then the node must not start another one for the partition.
+    Ended,
 }

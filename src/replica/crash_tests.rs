@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 use hotspare_kafka::model::{Kafka, NewRecord};
 use hotspare_system::sync::Mutex;
 
-use crate::active::TenureEnd;
+use crate::control::TenureEnd;
 use crate::counter::{Counter, NoSettings, PANICS_IN_SEAL};
 use crate::testing::{BEGIN_MS, Node, P0, Running, broker, committed, finish, wait_known};
 
@@ -86,7 +86,7 @@ fn failover_and_failback_around_a_commit_change_no_result() {
         reconnect_and_stop(&second, successor);
         assert_eq!(committed(&kafka, "windows"), CLEAN_RUN.0, "seed {seed}");
         // A rebuild would hide a faulty rollback. Only compaction, which is one of the faults, justifies a rebuild.
-        assert!(faults > 0 || first.context.restorer.storage.load(Ordering::Relaxed) == 1, "seed {seed}: rebuilt");
+        assert!(faults > 0 || first.context.storage.load(Ordering::Relaxed) == 1, "seed {seed}: rebuilt");
     }
 }
 
@@ -111,9 +111,9 @@ fn a_restore_from_an_old_checkpoint_changes_no_result() {
 fn a_panic_outside_of_a_record_fails_the_tenure_and_the_replica_is_rebuilt() {
     let kafka = broker();
     let ([first, second], failing) = run_first_round(&kafka, 0, 0);
-    first.context.restorer.storage.fetch_or(PANICS_IN_SEAL, Ordering::Relaxed);
+    first.context.storage.fetch_or(PANICS_IN_SEAL, Ordering::Relaxed);
     feed(&kafka, 1);
-    let end = failing.1.join().unwrap();
+    let end = failing.join();
     assert!(matches!(&end, TenureEnd::Failed(why) if why.contains("internal error: in seal")), "{end:?}");
     assert_eq!(run_last_round(&kafka, &second, 2), *CLEAN_RUN);
     wait_known(&first, "the rebuild", |status| status.progress.as_ref().is_some_and(|it| it.digest == CLEAN_RUN.1));

@@ -27,24 +27,6 @@ pub trait Peers: Send + Sync {
     fn chunk(&self, from: &str, request: ChunkRequest) -> Result<Option<CheckpointChunk>, String>;
 }
 
-#[derive(Debug, thiserror::Error)]
-enum FetchError {
-    #[error("the restore was cancelled")]
-    Cancelled,
-    #[error("{from} has sent no data for {} s: {why}", STALL_TIMEOUT.as_secs())]
-    Stalled { from: String, why: String },
-    #[error("{from} sent a chunk that does not match the request")]
-    UnexpectedChunk { from: String },
-    #[error("cannot write {path}: {error}")]
-    Io { path: String, error: io::Error },
-}
-
-/// The newest checkpoint of one peer.
-struct Offer {
-    from: String,
-    newest: CheckpointChunk,
-}
-
 /// Downloads the peers' checkpoints into `folder`, newest first, until the callback accepts one. Returns whether one
 /// was accepted.
 pub(super) fn fetch(
@@ -55,71 +37,60 @@ pub(super) fn fetch(
     mut accept: impl FnMut() -> bool,
 ) -> bool {
     let request = ChunkRequest { partition, file: None, at: 0, bytes_max: 0 };
-    let newest = |from: String| match peers.chunk(&from, request.clone()) {
-        Ok(newest) => newest.map(|newest| Offer { from, newest }),
-        Err(why) => {
-            tracing::info!(%partition, from, why, "no response to the checkpoint request");
-            None
-        }
+    let ask = |from: String| {
+        let response = peers.chunk(&from, request.clone());
+        let newest =
+            response.inspect_err(|why| tracing::info!(%partition, from, why, "no response to the checkpoint request"));
+        Some((from, newest.ok()??))
     };
-    let mut offers: Vec<Offer> = peers.holders(partition).into_iter().filter_map(newest).collect();
-    offers.retain(|Offer { newest, .. }| parse_name(&newest.file).is_some_and(|(at, _)| at == newest.changelog_offset));
-    offers.sort_by_key(|offer| std::cmp::Reverse(offer.newest.changelog_offset));
-    for offer in offers {
-        let (begin, Offer { from, newest: CheckpointChunk { file, total: bytes, .. } }) = (Instant::now(), &offer);
+    let mut offers: Vec<_> = peers.holders(partition).into_iter().filter_map(ask).collect();
+    offers.retain(|(_, newest)| parse_name(&newest.file).is_some_and(|(at, _)| at == newest.changelog_offset));
+    offers.sort_by_key(|(_, newest)| std::cmp::Reverse(newest.changelog_offset));
+    offers.iter().take_while(|_| wanted()).any(|(from, newest @ CheckpointChunk { file, total: bytes, .. })| {
         tracing::info!(%partition, from, file, bytes, "fetching a checkpoint");
-        match download(peers, partition, &offer, folder, wanted) {
-            Ok(()) => {
-                tracing::info!(%partition, from, bytes, took_ms = begin.elapsed().as_millis(), "checkpoint fetched");
-                if accept() {
-                    return true;
-                }
-            }
-            Err(FetchError::Cancelled) => return false,
-            Err(error) => tracing::warn!(%partition, from, file, %error, "checkpoint not fetched"),
+        let (begin, path) = (Instant::now(), folder.join(file));
+        let read = |at| {
+            peers.chunk(from, ChunkRequest { partition, file: Some(file.clone()), at, bytes_max: CHUNK_BYTES_MAX })
+        };
+        if let Err(error) = download(read, newest, &path, wanted) {
+            tracing::warn!(%partition, from, path = %path.display(), %error, "checkpoint not fetched");
+            return false;
         }
-    }
-    false
+        tracing::info!(%partition, from, bytes, took_ms = begin.elapsed().as_millis(), "checkpoint fetched");
+        accept()
+    })
 }
 
+/// Writes the file that `offer` describes to `path`. `read` requests the chunk at a position.
 fn download(
-    peers: &dyn Peers,
-    partition: PartitionId,
-    offer: &Offer,
-    folder: &Path,
+    read: impl Fn(u64) -> Result<Option<CheckpointChunk>, String>,
+    offer: &CheckpointChunk,
+    path: &Path,
     wanted: &dyn Fn() -> bool,
-) -> Result<(), FetchError> {
-    let path = folder.join(&offer.newest.file);
-    let io = |error| FetchError::Io { path: path.display().to_string(), error };
-    let mut file = AtomicFile::create(&path).map_err(io)?;
-    let (mut at, total) = (0, offer.newest.total);
-    let mut received_at = Instant::now();
-    while at < total {
+) -> io::Result<()> {
+    let (mut file, mut at, mut received_at) = (AtomicFile::create(path)?, 0, Instant::now());
+    while at < offer.total {
         if !wanted() {
-            return Err(FetchError::Cancelled);
+            return Err(io::Error::other("the restore was cancelled"));
         }
-        let request = ChunkRequest { partition, file: Some(offer.newest.file.clone()), at, bytes_max: CHUNK_BYTES_MAX };
-        let why = match peers.chunk(&offer.from, request) {
-            Ok(Some(chunk)) => {
-                let length = chunk.bytes.len() as u64;
-                let fits = chunk.total == total && chunk.at == at && chunk.file == offer.newest.file;
-                if !fits || length == 0 || length > total - at || length > u64::from(CHUNK_BYTES_MAX) {
-                    return Err(FetchError::UnexpectedChunk { from: offer.from.clone() });
+        match read(at).and_then(|chunk| chunk.ok_or_else(|| "the peer lacks the file or is overloaded".to_owned())) {
+            Ok(chunk) => {
+                let fits = chunk.total == offer.total && chunk.at == at && chunk.file == offer.file;
+                if !fits || !(1..=(offer.total - at).min(CHUNK_BYTES_MAX.into())).contains(&(chunk.bytes.len() as u64))
+                {
+                    return Err(io::Error::other("the peer sent a chunk that does not match the request"));
                 }
-                file.write_all(&chunk.bytes).map_err(io)?;
-                at += length;
+                file.write_all(&chunk.bytes)?;
+                at += chunk.bytes.len() as u64;
                 received_at = Instant::now();
-                continue;
             }
-            Ok(None) => "the peer lacks the file or is overloaded".to_owned(),
-            Err(why) => why,
-        };
-        if received_at.elapsed() >= STALL_TIMEOUT {
-            return Err(FetchError::Stalled { from: offer.from.clone(), why });
+            Err(_) if received_at.elapsed() < STALL_TIMEOUT => thread::sleep(RETRY_AFTER),
+            Err(why) => {
+                return Err(io::Error::other(format!("the peer has sent no data for {STALL_TIMEOUT:?}: {why}")));
+            }
         }
-        thread::sleep(RETRY_AFTER);
     }
-    file.persist().map_err(io)
+    file.persist()
 }
 
 #[cfg(test)]

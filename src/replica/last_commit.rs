@@ -1,10 +1,9 @@
 //! Finds the last commit of a changelog partition by reading only its tail.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
 
-use hotspare_kafka::{LogError, Topic, Topics};
+use hotspare_kafka::{LogError, Record, Topic, Topics};
 use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress, ProgressCounters};
 use hotspare_types::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{Epoch, Offset, PartitionId};
@@ -86,35 +85,22 @@ pub async fn last_commit<C: ProgressCounters>(
     partition: PartitionId,
 ) -> Result<Option<LastCommit<C>>, LogError> {
     let (start, end) = log.range(Topic::Changelog, partition).await?;
-    let mut look_back = LOOK_BACK;
-    loop {
-        let from = Offset(start.0.max(end.0.saturating_sub(look_back)));
-        let found = if from < end { newest_between(log, partition, from..end).await? } else { None };
-        if found.is_some() || from <= start {
-            return Ok(found);
-        }
+    let (mut look_back, mut from, mut newest) = (LOOK_BACK, end, None);
+    while newest.is_none() && from > start {
+        from = Offset(start.0.max(end.0.saturating_sub(look_back)));
         look_back = look_back.saturating_mul(8);
+        let visit = |record: &Record<'_>| {
+            if record.key != Some(PROGRESS_KEY) {
+                return;
+            }
+            if let Some(Ok(progress)) = record.value.map(Progress::decode) {
+                let (origin, at_ms) = (Origin::from_headers(&record.headers()), record.timestamp_ms);
+                newest = Some(LastCommit { progress, origin, at_ms, is_last: true });
+            } else if let Some(newest) = &mut newest {
+                newest.is_last = false;
+            }
+        };
+        read_through(&mut *log.reader(Topic::Changelog, "newest")?, partition, from..end, STALL_TIMEOUT, visit).await?;
     }
-}
-
-async fn newest_between<C: ProgressCounters>(
-    log: &dyn Topics,
-    partition: PartitionId,
-    range: Range<Offset>,
-) -> Result<Option<LastCommit<C>>, LogError> {
-    let mut reader = log.reader(Topic::Changelog, "newest")?;
-    let mut newest = None;
-    read_through(&mut *reader, partition, range, STALL_TIMEOUT, |record| {
-        if record.key != Some(PROGRESS_KEY) {
-            return;
-        }
-        if let Some(Ok(progress)) = record.value.map(Progress::decode) {
-            let (origin, at_ms) = (Origin::from_headers(&record.headers()), record.timestamp_ms);
-            newest = Some(LastCommit { progress, origin, at_ms, is_last: true });
-        } else if let Some(newest) = &mut newest {
-            newest.is_last = false;
-        }
-    })
-    .await?;
     Ok(newest)
 }

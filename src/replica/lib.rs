@@ -4,21 +4,20 @@
 //! owner of the state. A node tells it what to do ([`control`]) and reads what it publishes ([`status`]). A few threads run the tasks
 //! of all partitions ([`scheduler`]).
 
-pub mod active;
+mod active;
 pub mod amendment;
 mod audit;
 pub mod checkpoint;
-pub mod checkpointer;
+mod checkpointer;
+pub mod context;
 pub mod control;
 #[cfg(test)]
 mod counter;
 #[cfg(test)]
 mod crash_tests;
-pub mod drill_hook;
 pub mod fetch;
 pub mod last_commit;
 pub mod machine;
-mod offset_watch;
 pub mod pacer;
 pub mod partition;
 mod publisher;

@@ -12,8 +12,7 @@ use hotspare_types::invariants::{Commit, CommitGap};
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset, PartitionId, invariants};
 
-pub use self::following::{Divergence, SettingsMismatch, SyncState};
-pub use self::writing::ApplyPanic;
+pub use self::following::{FollowError, SyncState};
 use crate::publisher::Publisher;
 
 /// One node's copy of a partition's state, with its position in the changelog.
@@ -24,8 +23,11 @@ pub struct Replica<M: StateMachine> {
     epoch_seen: Epoch,
     phase: Phase,
     position: Position,
-    attachment: Attachment<M>,
-    mismatch: Option<DigestMismatch>,
+    /// Whether the changelog lacks this state, so that the replica must reseed before it commits.
+    pub(crate) is_detached: bool,
+    /// Whether the state had the active's digest at the last commit. A mismatch proves a divergence only at the end of the log,
+    /// because compaction may have removed entries that later records replace.
+    is_digest_equal: bool,
     unreadable: UnreadableRecords,
     /// Whether the state machine has skipped records of unknown kinds since the last progress record.
     has_skipped: bool,
@@ -35,13 +37,13 @@ pub struct Replica<M: StateMachine> {
     /// The broker's timestamp of the last progress record that the replica has followed.
     pub(super) followed_commit_ms: Option<i64>,
     /// The origin to record in this tenure's commits.
-    tenure_origin: Option<Arc<Origin>>,
+    pub(crate) tenure_origin: Origin,
     observer: Option<Arc<dyn StateObserver<M>>>,
     /// Input records on which the state machine panicked. They are rejected instead of applied.
     poisoned: BTreeSet<Offset>,
     pub(super) publisher: Publisher,
-    storage: M::Storage,
-    progress_offset: Option<Offset>,
+    /// The changelog offset of the last progress record; unknown for a state from a checkpoint.
+    pub(crate) progress_offset: Option<Offset>,
     /// Whether a reseed is unfinished: the replica has read a `RESEED_KEY` record, but not its tombstone.
     is_reseeding: bool,
     /// Whether the replica started empty at an offset above 0 and has not matched the active's digest since.
@@ -68,15 +70,6 @@ enum Position {
     AtCommit,
     /// At a commit whose progress record the replica has yet to read again.
     Unconfirmed,
-}
-
-enum Attachment<M: StateMachine> {
-    Attached,
-    /// The changelog lacks this state, so the replica must reseed before it commits. If the changelog holds an older state, a
-    /// promotion can replay the input from that fallback to compute lost outputs again.
-    Detached {
-        fallback: Option<Box<Replica<M>>>,
-    },
 }
 
 impl Position {
@@ -111,14 +104,6 @@ impl DigestChecks {
     }
 }
 
-/// A commit at which the digests differ. This proves a divergence only at the end of the log, because compaction may
-/// have removed entries that later records replace.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct DigestMismatch {
-    commit: u64,
-    active: u128,
-}
-
 impl<M: StateMachine> Replica<M> {
     /// Wraps a restored or empty state. `next` is the first changelog offset that the state does not include.
     #[must_use]
@@ -131,18 +116,17 @@ impl<M: StateMachine> Replica<M> {
             next,
             phase: Phase::CatchingUp,
             position: Position::Unknown,
-            attachment: Attachment::Attached,
-            mismatch: None,
+            is_detached: false,
+            is_digest_equal: true,
             unreadable: UnreadableRecords::new(M::describe_key),
             has_skipped: false,
             checks: DigestChecks::default(),
             origin: None,
             followed_commit_ms: None,
-            tenure_origin: None,
+            tenure_origin: Origin::default(),
             observer: None,
             poisoned: BTreeSet::new(),
             publisher: Publisher::default(),
-            storage: M::Storage::default(),
             progress_offset: None,
             is_reseeding: false,
             reseeded_at: 0,
@@ -160,12 +144,6 @@ impl<M: StateMachine> Replica<M> {
         if let Some(observer) = &self.observer {
             observer.committed(&mut self.state);
         }
-    }
-
-    #[must_use]
-    #[inline]
-    pub fn partition(&self) -> PartitionId {
-        self.partition
     }
 
     /// The next changelog offset to apply.
@@ -210,26 +188,12 @@ impl<M: StateMachine> Replica<M> {
         self.origin.as_ref()
     }
 
-    /// Sets the origin from the headers of a progress record. Call this before applying that record. Returns whether the changelog
-    /// was reseeded since the previous one.
-    pub fn set_origin(&mut self, origin: Option<Origin>) -> bool {
-        let reseed = |origin: &Origin| (origin.reseeded_at, origin.changelog_start);
-        let is_reseeded =
-            self.origin.as_deref().zip(origin.as_ref()).is_some_and(|(old, new)| reseed(old) != reseed(new));
-        // A reseed may start from an older state. If the changelog had no commit left, even the commit number may fall.
-        self.progress_offset.take_if(|_| is_reseeded);
-        self.origin = origin.map(Arc::new);
-        is_reseeded
-    }
-
     /// Whether the state is complete, at a commit boundary and verified, so that a checkpoint may be taken.
-    #[must_use]
     pub(crate) fn is_settled(&self) -> bool {
         self.is_following() && self.position.is_at_commit() && self.digest_equal() == Some(true)
     }
 
     /// Whether the state without the open batch is known to be committed, so that queries may read it.
-    #[must_use]
     pub(crate) fn is_queryable(&self) -> bool {
         self.phase == Phase::InSync && (self.is_settled() || self.progress().is_none())
     }
@@ -242,7 +206,7 @@ impl<M: StateMachine> Replica<M> {
     /// Whether the digest matched the active's at the last commit, or `None` before the first commit.
     #[must_use]
     pub fn digest_equal(&self) -> Option<bool> {
-        self.progress().map(|_| self.mismatch.is_none())
+        self.progress().map(|_| self.is_digest_equal)
     }
 
     /// Whether a tenure with this epoch may start. If `renewed`, this process already held the epoch, so the changelog
@@ -280,7 +244,7 @@ fn check_succession(
 impl<M: StateMachine> Drop for Replica<M> {
     fn drop(&mut self) {
         if let Some(observer) = &self.observer {
-            observer.detach(self.partition());
+            observer.detach(self.partition);
         }
     }
 }

@@ -23,6 +23,15 @@ pub(super) type Finding = (IncidentKind, String);
 /// Returns the deduplication key and the version of an output, as the state machine's settings define them.
 pub(super) type IdentifyOutput = Arc<dyn Fn(&[u8]) -> Option<(u128, u64)> + Send + Sync>;
 
+/// What the recovery of all topics has in common.
+pub(super) struct Recovery<'a> {
+    pub(super) auditor: Auditor<'a>,
+    /// Whether the changelog lacks the last commit.
+    pub(super) is_detached: bool,
+    pub(super) identify: IdentifyOutput,
+    pub(super) findings: Vec<Finding>,
+}
+
 /// Tracks what an active has written to the topics beside the changelog.
 pub(super) struct Publisher {
     /// The alarm topic comes last, while it is in use.
@@ -85,19 +94,16 @@ impl Publisher {
     }
 
     /// Compares the receipts with the topics after a fence, and plans the repair. `chunks` has one fetch result per receipt,
-    /// starting at its offset. `is_detached` means that the changelog lacks the last commit.
+    /// starting at its offset.
     pub(super) async fn recover(
         &mut self,
-        auditor: Auditor<'_>,
+        mut with: Recovery<'_>,
         chunks: Vec<Chunk>,
-        is_detached: bool,
-        identify: &IdentifyOutput,
     ) -> Result<Vec<Finding>, LogError> {
-        let mut findings = Vec::new();
         for (own, chunk) in self.topics.iter_mut().zip(chunks) {
-            own.recover(auditor, chunk, is_detached, identify, &mut findings).await?;
+            own.recover(&mut with, chunk).await?;
         }
-        Ok(findings)
+        Ok(with.findings)
     }
 
     /// Adds the missing records to a transaction, and removes those that are already published.
@@ -111,7 +117,7 @@ impl Publisher {
             if let Some(ahead) = &own.ahead {
                 transaction.suppress(own.topic, |message| ahead.covers(message));
             }
-            if transaction.next_input() > self.replay_end {
+            if transaction.commit.next_input > self.replay_end {
                 (own.ahead, own.receipt.ahead_from) = (None, None);
             }
             transaction.rewritten.extend(own.missing.drain(..).map(|record| (own.topic, record)));
@@ -137,15 +143,8 @@ impl TopicPublisher {
         Self { topic, receipt, journal, missing: Vec::new(), ahead: None, is_denied: false }
     }
 
-    async fn recover(
-        &mut self,
-        auditor: Auditor<'_>,
-        chunk: Chunk,
-        is_detached: bool,
-        identify: &IdentifyOutput,
-        findings: &mut Vec<Finding>,
-    ) -> Result<(), LogError> {
-        let topic = self.topic;
+    async fn recover(&mut self, with: &mut Recovery<'_>, chunk: Chunk) -> Result<(), LogError> {
+        let (topic, auditor) = (self.topic, with.auditor);
         let fresh = Receipt { topic_id: chunk.topic_id.clone(), from: auditor.writer.end(topic), ..Receipt::default() };
         if chunk.is_denied && chunk.stable < chunk.end {
             return Err(LogError::Unavailable(format!(
@@ -159,23 +158,23 @@ impl TopicPublisher {
                     "the active lacks permission to read the {topic} topic, so it cannot detect or repair lost \
                      records there. Repair: grant the nodes' principal Read on that topic (docs/operate/kafka.md)"
                 );
-                findings.push((IncidentKind::ReadBackDenied, detail));
+                with.findings.push((IncidentKind::ReadBackDenied, detail));
             }
             // Without read access, assume a loss if the topic ends too early or the changelog has lost the last commit.
             let is_short = usize::try_from(chunk.end.0 - self.receipt.from.0).unwrap_or(0) < self.receipt.records;
-            if !is_replaced(&self.receipt, &chunk) && (is_short || (is_detached && self.receipt.records > 0)) {
-                findings.push((IncidentKind::OutputsLost, describe_loss(topic, None)));
+            if !is_replaced(&self.receipt, &chunk) && (is_short || (with.is_detached && self.receipt.records > 0)) {
+                with.findings.push((IncidentKind::OutputsLost, describe_loss(topic, None)));
             }
             *self = Self { is_denied: chunk.is_denied, ..Self::new(topic, fresh) };
             return Ok(());
         }
-        let mut published = PublishedSet::new(identify);
+        let mut published = PublishedSet::new(&with.identify);
         let outcome = auditor.outcome(topic, &self.receipt, chunk, &mut |message| published.insert(message)).await?;
         let (is_ahead, is_kept) = (!published.versions.is_empty(), outcome == Outcome::Kept);
         self.missing = match outcome {
             Outcome::Kept => Vec::new(),
             Outcome::Aborted(records) => published.missing(topic, &records),
-            Outcome::Lost => self.recover_tail(auditor, identify, findings).await?,
+            Outcome::Lost => self.recover_tail(with).await?,
             Outcome::Open => {
                 return Err(LogError::Unavailable(format!("a transaction in the {topic} topic stays open")));
             }
@@ -184,7 +183,7 @@ impl TopicPublisher {
             let count = self.missing.len();
             let detail =
                 format!("Kafka did not keep {count} committed records of the {topic} topic; they are written again");
-            findings.push((IncidentKind::OutputsRewritten, detail));
+            with.findings.push((IncidentKind::OutputsRewritten, detail));
         }
         if is_ahead {
             let from = self.receipt.from;
@@ -192,7 +191,7 @@ impl TopicPublisher {
                 "the {topic} topic has commits after offset {from} that the state lacks; the input is replayed, and their records \
                  are not published again"
             );
-            findings.push((IncidentKind::OutputsAhead, detail));
+            with.findings.push((IncidentKind::OutputsAhead, detail));
         }
         if let Some(from) = self.receipt.ahead_from {
             auditor
@@ -210,16 +209,11 @@ impl TopicPublisher {
     }
 
     /// Returns the lost records of which the active still has copies. Reports an incident if older records are lost too.
-    async fn recover_tail(
-        &self,
-        auditor: Auditor<'_>,
-        identify: &IdentifyOutput,
-        findings: &mut Vec<Finding>,
-    ) -> Result<Vec<OwnedRecord>, LogError> {
-        let (topic, before) = (self.topic, &self.journal.before);
+    async fn recover_tail(&self, with: &mut Recovery<'_>) -> Result<Vec<OwnedRecord>, LogError> {
+        let (topic, before, auditor) = (self.topic, &self.journal.before, with.auditor);
         let chunk = auditor.chunk(topic, before.from).await?;
         let (start, end) = (chunk.start, chunk.end);
-        let mut kept = PublishedSet::new(identify);
+        let mut kept = PublishedSet::new(&with.identify);
         let aborted = match auditor.outcome(topic, before, chunk, &mut |message| kept.insert(message)).await? {
             Outcome::Aborted(records) => records,
             Outcome::Kept | Outcome::Open => Vec::new(),
@@ -228,7 +222,7 @@ impl TopicPublisher {
                 auditor
                     .for_each_commit(topic, from, &mut |transaction| since_ms = Some(transaction.timestamp_ms))
                     .await?;
-                findings.push((IncidentKind::OutputsLost, describe_loss(topic, since_ms)));
+                with.findings.push((IncidentKind::OutputsLost, describe_loss(topic, since_ms)));
                 Vec::new()
             }
         };

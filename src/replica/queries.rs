@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Event, Log, LogError, Topic};
 use hotspare_system::sync::Mutex;
+use hotspare_types::invariants::Commit;
 use hotspare_types::state_machine::StateMachine;
-use hotspare_types::{Epoch, Offset, PartitionId, Role};
+use hotspare_types::{Offset, PartitionId, Role};
 use tokio::sync::{Notify, oneshot};
 
 use crate::machine::Replica;
@@ -37,21 +38,12 @@ struct PendingQuery<M> {
     respond: Box<dyn FnOnce(&M) + Send>,
 }
 
+/// The result of a query, with its staleness.
 #[derive(Clone, Debug)]
 pub struct QueryResponse<T> {
     pub found: T,
-    /// The epoch of the last included commit, or 0 before the first commit.
-    pub epoch: Epoch,
-    /// The number of the last included commit, or 0 before the first commit.
-    pub commit: u64,
-    /// The first input offset that the result does not include.
-    pub next_input: Offset,
-}
-
-/// A query response with its staleness.
-#[derive(Clone, Debug)]
-pub struct DatedResponse<T> {
-    pub answer: QueryResponse<T>,
+    /// The last commit that the response includes. All its numbers are 0 before the first commit.
+    pub commit: Commit,
     /// The role of the replica that responded.
     pub role: Role,
     /// The known number of committed changelog records that the response does not include.
@@ -86,14 +78,10 @@ impl<M: StateMachine> Queries<M> {
     pub(super) async fn submit<T: Send + 'static>(
         &self,
         read: impl FnOnce(&M) -> Result<T, QueryError> + Send + 'static,
-    ) -> Result<QueryResponse<T>, QueryError> {
+    ) -> Result<T, QueryError> {
         let (sender, response) = oneshot::channel();
-        let respond = Box::new(move |state: &M| {
-            let position = state.progress().map(|it| (it.epoch, it.commit, it.next_input_offset));
-            let (epoch, commit, next_input) = position.unwrap_or((Epoch(0), 0, Offset(0)));
-            // Ignore a failed send, because the client may have disconnected.
-            drop(sender.send(read(state).map(|found| QueryResponse { found, epoch, commit, next_input })));
-        });
+        // Ignore a failed send, because the client may have disconnected.
+        let respond = Box::new(move |state: &M| drop(sender.send(read(state))));
         let client = Arc::new(());
         self.pending.lock().push(PendingQuery { client: Arc::downgrade(&client), respond });
         self.arrived.notify_one();

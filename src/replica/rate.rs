@@ -9,7 +9,8 @@ const PERIOD: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Rate {
     begin: Option<(Instant, u64)>,
-    per_s: u64,
+    /// The rate during the last complete period, or 0 during the first period.
+    pub per_s: u64,
 }
 
 impl Rate {
@@ -24,12 +25,6 @@ impl Rate {
         self.per_s = u64::try_from(per_s).unwrap_or(u64::MAX);
         self.begin = Some((now, count));
     }
-
-    /// The rate during the last complete period, or 0 during the first period.
-    #[must_use]
-    pub fn per_s(&self) -> u64 {
-        self.per_s
-    }
 }
 
 #[cfg(test)]
@@ -42,7 +37,7 @@ mod tests {
         let mut rate = Rate::default();
         let mut note = |s: u64, count: u64| {
             rate.record(begin + Duration::from_secs(s), count);
-            rate.per_s()
+            rate.per_s
         };
         assert_eq!((note(0, 5_000), note(59, 10_000)), (0, 0));
         assert_eq!((note(60, 11_000), note(70, 90_000)), (100, 100));

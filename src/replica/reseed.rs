@@ -7,13 +7,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fail::fail_point;
-use hotspare_kafka::{CommitError, CommitResult, FenceResult, Log, LogError, OwnedRecord, Topic, Writer};
+use hotspare_kafka::{CommitError, CommitResult, FenceResult, Log, LogError, OwnedRecord, Record, Topic, Writer};
 use hotspare_system::task::block_on;
-use hotspare_types::changelog::{
-    Origin, PROGRESS_KEY, Progress, ProgressCounters, RESEED_KEY, Receipt, Receipts, VERSION,
-};
+use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress, RESEED_KEY, Receipt, Receipts, VERSION};
 use hotspare_types::state_machine::{StateMachine, recompute_digest};
-use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_types::{Epoch, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::scan::read_through;
@@ -79,7 +77,15 @@ pub(super) fn reseed<M: StateMachine>(
     limits: Limits,
 ) -> Result<ReseedCommit<M::Counters>, RewriteError> {
     let own = state.progress().filter(|own| own.digest == recompute_digest(state)).ok_or(RewriteError::Unproven)?;
-    let Index { start, mut hashes, newest } = Index::<M::Counters>::read(log, state.summary().partition)?;
+    // The hash of the value of each live key, and the last progress record.
+    let (partition, mut hashes, mut newest) = (state.summary().partition, BTreeMap::new(), None);
+    let (start, end) = log.bounds(Topic::Changelog, partition)?;
+    let index = |record: &Record<'_>| match (record.key.unwrap_or_default(), record.value) {
+        (PROGRESS_KEY, Some(value)) => newest = Progress::<M::Counters>::decode(value).ok().or(newest.take()),
+        (key, Some(value)) => _ = hashes.insert(key.to_vec(), xxh3_128(value)),
+        (key, None) => _ = hashes.remove(key),
+    };
+    block_on(read_through(&mut *log.reader(Topic::Changelog, "reseed")?, partition, start..end, STALL, index))?;
     let (found_epoch, found_commit) = newest.map_or((Epoch(0), 0), |newest| (newest.epoch, newest.commit));
     let commit = own.commit.max(found_commit) + 1;
     let progress = Progress { epoch: epoch.max(own.epoch).max(found_epoch), commit, ..own.clone() };
@@ -122,34 +128,6 @@ pub fn receipts_since(
 
 fn record(key: &[u8], value: Option<&[u8]>) -> OwnedRecord {
     OwnedRecord { key: Some(key.to_vec()), value: value.map(Vec::from), headers: Vec::new() }
-}
-
-/// What a changelog partition holds.
-struct Index<C> {
-    start: Offset,
-    /// The hash of the value of each live key.
-    hashes: BTreeMap<Vec<u8>, u128>,
-    newest: Option<Progress<C>>,
-}
-
-impl<C: ProgressCounters> Index<C> {
-    fn read(log: &dyn Log, partition: PartitionId) -> Result<Self, LogError> {
-        let (start, end) = log.bounds(Topic::Changelog, partition)?;
-        let mut index = Self { start, hashes: BTreeMap::new(), newest: None };
-        let mut reader = log.reader(Topic::Changelog, "reseed")?;
-        block_on(read_through(&mut *reader, partition, start..end, STALL, |record| {
-            index.apply(record.key.unwrap_or_default(), record.value)
-        }))?;
-        Ok(index)
-    }
-
-    fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
-        match value {
-            Some(value) if key == PROGRESS_KEY => self.newest = Progress::decode(value).ok().or(self.newest.take()),
-            Some(value) => drop(self.hashes.insert(key.to_vec(), xxh3_128(value))),
-            None => drop(self.hashes.remove(key)),
-        }
-    }
 }
 
 /// Writes changelog records in bounded transactions.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_kafka::{Log, LogEntry, LogError, LogIdentity, Topic};
+use hotspare_kafka::{LogEntry, LogError, Topic};
 use hotspare_system::task::{self, block_on};
 use hotspare_system::wall_clock_ms;
 use hotspare_types::changelog::{PROGRESS_KEY, Progress, ProgressCounters};
@@ -12,13 +12,15 @@ use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINTS_DISCAR
 use hotspare_types::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{Offset, PartitionId, Problem};
 
-use crate::checkpoint::{CheckpointFile, Directory, Header, RefusalReason, RefusedCheckpoint, Requirements};
-use crate::checkpointer::{CheckpointOptions, Checkpointer, OwnedReplica};
-use crate::fetch::{FETCH_RECORDS_MIN, Peers, fetch};
+use crate::checkpoint::{
+    CheckpointError, CheckpointFile, Directory, Header, RefusalReason, RefusedCheckpoint, Requirements,
+};
+use crate::checkpointer::{Checkpointer, OwnedReplica};
+use crate::context::Context;
+use crate::fetch::{FETCH_RECORDS_MIN, fetch};
 use crate::last_commit::{LastCommit, effective_settings};
-use crate::machine::{Replica, StateObserver};
-use crate::scheduler::Scheduler;
-use crate::status::{Published, Statuses};
+use crate::machine::Replica;
+use crate::status::Published;
 
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
@@ -27,48 +29,25 @@ enum RestoreError {
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(transparent)]
-    Folder(#[from] crate::checkpoint::CheckpointError),
+    Folder(#[from] CheckpointError),
     #[error("{0}")]
     Settings(String),
 }
 
-/// Restores the replicas of one node.
-pub struct Restorer<M: StateMachine> {
-    pub log: Arc<dyn Log>,
-    /// The settings in this node's configuration.
-    pub semantics: Arc<M::Settings>,
-    pub checkpoints: CheckpointOptions,
-    pub statuses: Statuses<M>,
-    pub storage: M::Storage,
-    pub observer: Option<Arc<dyn StateObserver<M>>>,
-    /// The peers to download checkpoints from, or `None` to disable downloads.
-    pub peers: Option<Arc<dyn Peers>>,
-    pub scheduler: Arc<Scheduler>,
-}
-
 /// What the changelog of a partition showed at one moment.
 struct Changelog<M: StateMachine> {
-    identity: LogIdentity,
     /// What a checkpoint must meet.
     requirements: Requirements,
-    start: Offset,
-    end: Offset,
     newest: Option<LastCommit<M::Counters>>,
     settings: Arc<M::Settings>,
 }
 
-impl<M: StateMachine> Changelog<M> {
-    fn reseeded_at(&self) -> u64 {
-        self.newest.as_ref().and_then(|newest| newest.origin.as_ref()).map_or(0, |origin| origin.reseeded_at)
-    }
-}
-
-impl<M: StateMachine> Restorer<M> {
+impl<M: StateMachine> Context<M> {
     /// Restores a replica, retrying until it succeeds or `wanted` returns false.
     ///
     /// If the last replica was wrong, `is_distrusted` skips the peers, because only the changelog shows whose copy is wrong.
-    pub(crate) async fn run(
-        &self,
+    pub(crate) async fn restore(
+        self: &Arc<Self>,
         status: &Arc<Published<M>>,
         is_distrusted: bool,
         wanted: impl Fn() -> bool + Sync,
@@ -77,7 +56,7 @@ impl<M: StateMachine> Restorer<M> {
         while wanted() {
             let attempt = async {
                 let changelog = self.read_changelog(partition).await?;
-                self.scheduler.block(|| self.restore(status, changelog, is_distrusted, &wanted)).await
+                self.scheduler.block(|| self.load(status, changelog, is_distrusted, &wanted)).await
             };
             let error = match attempt.await {
                 Ok((mut restored, source)) => {
@@ -102,13 +81,9 @@ impl<M: StateMachine> Restorer<M> {
         None
     }
 
-    /// Sets a partition's checkpoints aside, because a replica restored from them was wrong or too old. Blocks.
-    pub(crate) fn set_checkpoints_aside(&self, partition: PartitionId) {
-        let folder = self.checkpoints.folder.join(partition.to_string());
-        match Directory::open::<M::Counters>(folder, self.checkpoints.files) {
-            Ok(directory) => directory.set_all_aside(),
-            Err(error) => tracing::error!(%partition, %error, "checkpoints cannot be set aside"),
-        }
+    /// Opens a partition's folder for writing. Blocks.
+    pub(crate) fn checkpoint_directory(&self, partition: PartitionId) -> Result<Directory, CheckpointError> {
+        Directory::open::<M::Counters>(self.checkpoints.folder.join(partition.to_string()), self.checkpoints.files)
     }
 
     async fn read_changelog(&self, partition: PartitionId) -> Result<Changelog<M>, RestoreError> {
@@ -122,16 +97,14 @@ impl<M: StateMachine> Restorer<M> {
         self.locate_input(partition, &settings).map_err(RestoreError::Settings)?;
         let requirements = Requirements {
             cluster: self.checkpoints.cluster.clone(),
-            kafka_cluster_id: identity.kafka_cluster_id.clone(),
-            changelog_topic_id: identity.changelog_topic_id.clone(),
             partition,
+            identity,
             semantics_hashes: settings.compatible_hashes().collect(),
             age_max_ms: Some(self.checkpoints.age_max.as_millis().try_into().unwrap_or(u64::MAX)),
             now_ms: wall_clock_ms(),
-            log_start: Some(start),
-            log_end: Some(end),
+            bounds: Some((start, end)),
         };
-        Ok(Changelog { identity, requirements, start, end, newest, settings })
+        Ok(Changelog { requirements, newest, settings })
     }
 
     fn for_empty(&self, partition: PartitionId, settings: &Arc<M::Settings>) -> Result<Arc<M::Settings>, String> {
@@ -166,22 +139,21 @@ impl<M: StateMachine> Restorer<M> {
     }
 
     /// Returns the replica and the name of its source. Blocks.
-    fn restore(
-        &self,
+    fn load(
+        self: &Arc<Self>,
         status: &Arc<Published<M>>,
         changelog: Changelog<M>,
         is_distrusted: bool,
         wanted: &dyn Fn() -> bool,
     ) -> Result<(OwnedReplica<M>, &'static str), RestoreError> {
-        let (partition, Changelog { start, end, .. }) = (status.partition, &changelog);
+        let (partition, (start, end)) = (status.partition, changelog.requirements.bounds.unwrap_or_default());
         let differences = changelog.settings.differing_keys(&self.semantics);
         if !differences.is_empty() {
             tracing::warn!(%partition, settings = differences.join(", "), "this node's configuration differs from the \
                 settings in the changelog, which take precedence; hotspare config diff shows the values");
         }
-        let mut checkpoints =
-            Checkpointer::open(&self.checkpoints, changelog.identity.clone(), status, &self.scheduler)?;
-        let directory = checkpoints.directory();
+        let mut checkpoints = Checkpointer::open(self, status, changelog.requirements.identity.clone())?;
+        let directory = &*checkpoints.directory;
         let (mut loaded, mut source) = (Ok(self.newest_checkpoint(directory, &changelog)), "checkpoint");
         let is_worth_fetching = matches!(loaded, Ok(None)) && end.0.saturating_sub(start.0) >= FETCH_RECORDS_MIN;
         if let Some(peers) = self.peers.as_deref().filter(|_| is_worth_fetching && !is_distrusted) {
@@ -201,7 +173,7 @@ impl<M: StateMachine> Restorer<M> {
         }
         tracing::info!(%partition, from = %start, to = %end, "restoring from the changelog");
         let state = M::empty(Arc::clone(&changelog.settings), partition, &self.storage);
-        let replica = Box::new(Replica::new(state, *start).restored(&self.storage, changelog.reseeded_at()));
+        let replica = Box::new(Replica::new(state, start).restored(reseeded_at(changelog.newest.as_ref()), None));
         Ok((OwnedReplica { replica, checkpoints }, "changelog"))
     }
 
@@ -210,20 +182,15 @@ impl<M: StateMachine> Restorer<M> {
         let (expect, semantics, newest) = (&changelog.requirements, &changelog.settings, changelog.newest.as_ref());
         let partition = expect.partition;
         let load = |mut loaded: CheckpointFile| {
-            check_commit(&loaded.header, newest).map_err(|reason| loaded.refused(reason))?;
-            if self.is_aborted(&loaded.header) {
-                let commit = loaded.progress::<M::Counters>().map_or(0, |progress| progress.commit);
-                let newest = newest.map_or(0, |newest| newest.progress.commit);
-                return Err(loaded.refused(RefusalReason::CommitNotInChangelog { commit, newest }));
-            }
+            let is_aborted = || self.is_aborted(&loaded.header);
+            check_commit(&loaded.progress()?, newest, is_aborted).map_err(|reason| loaded.refused(reason))?;
             let mut state = M::empty(Arc::clone(semantics), partition, &self.storage);
             self.observer.iter().for_each(|observer| observer.attach(&mut state));
             load_checkpoint(&mut state, &mut loaded)?;
             let Header { changelog_offset: offset, entries, origin, .. } = loaded.header;
             tracing::info!(%partition, %offset, entries, "restored from a checkpoint");
-            let mut replica = Replica::new(state, offset).restored(&self.storage, changelog.reseeded_at());
-            replica.set_origin(origin.or_else(|| newest?.origin.clone()));
-            Ok(Box::new(replica))
+            let origin = origin.or_else(|| newest?.origin.clone());
+            Ok(Box::new(Replica::new(state, offset).restored(reseeded_at(newest), origin)))
         };
         let (replica, refused) = directory.newest_valid(expect, load).unwrap_or_else(|error| {
             tracing::error!(%partition, %error, "cannot read the checkpoint folder");
@@ -231,9 +198,9 @@ impl<M: StateMachine> Restorer<M> {
             (None, Vec::new())
         });
         for refusal in refused {
-            self.statuses.meters().count(&CHECKPOINTS_DISCARDED, &[refusal.reason.label()]);
+            self.statuses.meters().count(&CHECKPOINTS_DISCARDED, &[refusal.reason.label]);
             tracing::warn!(%partition, path = %refusal.path.display(), reason = %refusal.reason, "checkpoint refused");
-            directory.set_aside(&refusal.path);
+            directory.set_aside(&refusal);
         }
         replica
     }
@@ -253,17 +220,26 @@ impl<M: StateMachine> Restorer<M> {
 
 /// Checks by commit number that the changelog still has the checkpoint's commit and was not reseeded since. Offsets cannot show
 /// this, because a truncated changelog grows again.
-fn check_commit<C: ProgressCounters>(header: &Header, newest: Option<&LastCommit<C>>) -> Result<(), RefusalReason> {
-    let progress = Progress::<C>::decode(&header.progress)?;
-    let commit = progress.commit;
-    let Some(newest) = newest.filter(|newest| commit < newest.progress.commit || progress == newest.progress) else {
-        return Err(RefusalReason::CommitNotInChangelog {
-            commit,
-            newest: newest.map_or(0, |newest| newest.progress.commit),
-        });
+fn check_commit<C: ProgressCounters>(
+    progress: &Progress<C>,
+    newest: Option<&LastCommit<C>>,
+    is_aborted: impl FnOnce() -> bool,
+) -> Result<(), RefusalReason> {
+    let (commit, reseeded_at, newest) = (progress.commit, reseeded_at(newest), newest.map(|it| &it.progress));
+    let problem = if commit < reseeded_at {
+        format!("and the changelog was reseeded at commit {reseeded_at}")
+    } else if newest.is_none_or(|newest| commit >= newest.commit && progress != newest) || is_aborted() {
+        let newest = newest.map_or(0, |newest| newest.commit);
+        format!("which the changelog does not have (its newest commit is {newest}): the changelog lost records")
+    } else {
+        return Ok(());
     };
-    let reseeded_at = newest.origin.as_ref().map_or(0, |origin| origin.reseeded_at);
-    if commit < reseeded_at { Err(RefusalReason::BeforeReseed { commit, reseeded_at }) } else { Ok(()) }
+    Err(RefusalReason { label: "offset", text: format!("it holds commit {commit}, {problem}") })
+}
+
+/// The commit that completed the changelog's last reseed, or 0.
+fn reseeded_at<C>(newest: Option<&LastCommit<C>>) -> u64 {
+    newest.and_then(|newest| newest.origin.as_ref()).map_or(0, |origin| origin.reseeded_at)
 }
 
 /// Loads a checkpoint into an empty state. After an error, the state must be discarded.
@@ -290,10 +266,11 @@ mod tests {
     use hotspare_types::{CheckpointChunk, ChunkRequest};
 
     use super::*;
-    use crate::active::TenureEnd;
     use crate::checkpoint::{CheckpointServer, ListedFile};
-    use crate::counter::{Counter, NoSettings, RecordCount, empty_progress};
-    use crate::testing::{Node, P0, RealTimeWorld, broker, finish, restorer, wait_known};
+    use crate::control::TenureEnd;
+    use crate::counter::{Counter, NoSettings, empty_progress};
+    use crate::fetch::Peers;
+    use crate::testing::{Node, P0, RealTimeWorld, broker, context, finish, wait_known};
 
     /// Peers that count how often they are consulted. One has a checkpoint if `holder` makes it.
     #[derive(Default)]
@@ -321,32 +298,30 @@ mod tests {
     /// The source of a restore on a node with an empty disk.
     fn source(kafka: &Arc<Mutex<Kafka>>, peers: &Arc<TestPeers>, is_distrusted: bool) -> &'static str {
         let (folder, world) = (tempfile::tempdir().unwrap(), RealTimeWorld::new(0, 0));
-        let restorer =
-            Restorer::<Counter> { peers: Some(peers.clone()), ..restorer(kafka, &world, NoSettings, &folder) };
-        let status = restorer.statuses.publish(P0);
-        block_on(restorer.run(&status, is_distrusted, || true)).expect("it is wanted");
+        let context =
+            Context::<Counter> { peers: Some(peers.clone()), ..context(kafka, &world, NoSettings, &folder) }.start();
+        let status = context.statuses.publish(P0);
+        block_on(context.restore(&status, is_distrusted, || true)).expect("it is wanted");
         status.update(|status| status.restoring.unwrap().1)
     }
 
     #[test]
     fn a_checkpoint_is_refused_unless_the_changelog_continues_its_commit() {
         let progress = |commit, digest| Progress { commit, digest, ..empty_progress(0) };
-        let identity = hotspare_kafka::LogIdentity::default();
-        let header = Header::new("plant", &identity, PartitionId(0), Offset(70), &progress(7, 1));
-        let check = |commit, digest, reseeded_at| {
-            let origin = Some(hotspare_types::changelog::Origin { reseeded_at, ..Default::default() });
-            check_commit(
-                &header,
-                Some(&LastCommit { progress: progress(commit, digest), origin, at_ms: 0, is_last: true }),
-            )
+        let problem = |newest: Option<(u64, u128, u64)>, is_aborted| {
+            let newest = newest.map(|(commit, digest, reseeded_at)| {
+                let origin = Some(hotspare_types::changelog::Origin { reseeded_at, ..Default::default() });
+                LastCommit { progress: progress(commit, digest), origin, at_ms: 0, is_last: true }
+            });
+            check_commit(&progress(7, 1), newest.as_ref(), || is_aborted).err().map(|reason| reason.text)
         };
-        let missing = |newest| Err(RefusalReason::CommitNotInChangelog { commit: 7, newest });
-        assert_eq!([check(7, 1, 7), check(9, 2, 0)], [Ok(()), Ok(())]);
-        assert_eq!(
-            [check(6, 1, 0), check(7, 2, 0), check_commit::<RecordCount>(&header, None)],
-            [6, 7, 0].map(missing)
-        );
-        assert_eq!(check(9, 2, 8), Err(RefusalReason::BeforeReseed { commit: 7, reseeded_at: 8 }));
+        assert_eq!([(7, 1, 7), (9, 2, 0)].map(|newest| problem(Some(newest), false)), [None, None]);
+        for newest in [Some((6, 1, 0)), Some((7, 2, 0)), None] {
+            let expected = format!("does not have (its newest commit is {})", newest.unwrap_or_default().0);
+            assert!(problem(newest, false).unwrap().contains(&expected), "{newest:?}");
+        }
+        assert!(problem(Some((9, 2, 0)), true).unwrap().contains("does not have"));
+        assert!(problem(Some((9, 2, 8)), false).unwrap().ends_with("was reseeded at commit 8"));
     }
 
     #[test]

@@ -22,17 +22,9 @@ pub fn scan(
     range: Range<Offset>,
     mut each: impl FnMut(&Record<'_>) + Send,
 ) -> Result<(), LogError> {
-    block_on(read_through(
-        &mut *log.partition_reader(topic, partition, "state")?,
-        partition,
-        range.clone(),
-        STALL_TIMEOUT,
-        |record| {
-            if range.contains(&record.offset) {
-                each(record)
-            }
-        },
-    ))
+    let mut reader = log.partition_reader(topic, partition, "state")?;
+    let within = |record: &Record<'_>| _ = range.contains(&record.offset).then(|| each(record));
+    block_on(read_through(&mut *reader, partition, range.clone(), STALL_TIMEOUT, within))
 }
 
 /// Like [`scan`], but also visits any later records that arrive with the last fetch.

@@ -1,18 +1,16 @@
-//! What the partitions of a node share in order to take turns: threads, the pace of commits, and offset lookups.
+//! What the partitions of a node share in order to take turns: threads, and the pace of commits.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_kafka::Log;
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_system::task;
 use hotspare_system::workers::Workers;
-use hotspare_types::PartitionId;
+use hotspare_types::RecentMax;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::offset_watch::{OffsetWatch, Watched};
 use crate::pacer::Pacer;
-use crate::status::QueueDelay;
+use crate::status::RECENT_PERIOD;
 
 /// The range of the number of workers, which follows the processors. A few partitions that hang leave enough for the others.
 const WORKERS: (usize, usize) = (4, 16);
@@ -31,24 +29,23 @@ pub(crate) type Turn = OwnedSemaphorePermit;
 
 pub struct Scheduler {
     pub(crate) workers: Workers,
-    pub(crate) queue_delay: Arc<Mutex<QueueDelay>>,
+    /// The longest recent wait for a thread. It grows only when a task yields, so it does not hide that all threads hang.
+    pub(crate) queue_delay: Arc<Mutex<RecentMax<Instant>>>,
     blocking: Semaphore,
     checkpoints: Arc<Semaphore>,
     promotions: Arc<Semaphore>,
     pacer: Mutex<Pacer>,
-    offset_watch: Arc<OffsetWatch>,
 }
 
 impl Default for Scheduler {
     fn default() -> Self {
         Self {
             workers: Workers::new("replica", task::cores().clamp(WORKERS.0, WORKERS.1)),
-            queue_delay: Arc::default(),
+            queue_delay: Arc::new(Mutex::new(RecentMax::new(RECENT_PERIOD, Instant::now()))),
             blocking: Semaphore::new(BLOCKING_MAX),
             checkpoints: Arc::new(Semaphore::new(CHECKPOINTS_MAX)),
             promotions: Arc::new(Semaphore::new(PROMOTIONS_MAX)),
             pacer: Mutex::default(),
-            offset_watch: Arc::default(),
         }
     }
 }
@@ -64,16 +61,7 @@ impl Scheduler {
 
     /// Lets other partitions run.
     pub(crate) async fn yield_now(&self) {
-        struct Waiting<'a>(&'a Mutex<QueueDelay>);
-
-        impl Drop for Waiting<'_> {
-            fn drop(&mut self) {
-                self.0.lock().on_resume(Instant::now());
-            }
-        }
-
-        self.queue_delay.lock().on_yield(Instant::now());
-        let _waiting = Waiting(&self.queue_delay);
+        self.queue_delay.lock().record(Instant::now(), self.workers.queue_delay());
         self.workers.yield_now().await;
     }
 
@@ -97,10 +85,5 @@ impl Scheduler {
                 return turn.ok();
             }
         }
-    }
-
-    /// Includes a partition in the periodic offset lookups until the result is dropped.
-    pub(crate) fn watch_offsets(&self, log: &Arc<dyn Log>, partition: PartitionId) -> Arc<Mutex<Watched>> {
-        self.offset_watch.add(partition, log, &self.workers)
     }
 }

@@ -7,19 +7,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use fail::fail_point;
-use hotspare_kafka::{Event, Log, LogError, Reader, Record, Topic};
-use hotspare_system::sync::Mutex;
-use hotspare_types::changelog::{Origin, PROGRESS_KEY, RESEED_KEY};
+use hotspare_kafka::{Event, LogError, Reader, Record, Topic};
+use hotspare_types::changelog::{Origin, RESEED_KEY};
 use hotspare_types::metrics::catalogue::{KAFKA_ERRORS, RESTORE_SECONDS};
-use hotspare_types::state_machine::{MachineSettings, StateMachine};
+use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Offset, Problem, Role, invariants};
 
 use crate::checkpointer::OwnedReplica;
+use crate::context::Context;
 use crate::control::Directives;
-use crate::machine::{Divergence, Replica, SettingsMismatch};
-use crate::offset_watch::{CHECK_INTERVAL, Wanted, Watched};
-use crate::scheduler::Scheduler;
+use crate::machine::{FollowError, Replica};
 use crate::status::Published;
+use crate::status::offset_watch::{CHECK_INTERVAL, Wanted, Watched};
 
 /// The pause between fetches, which lets one response carry the commits of many partitions.
 const LINGER: Duration = Duration::from_millis(5);
@@ -28,12 +27,11 @@ pub(crate) struct Standby<M: StateMachine> {
     owned: OwnedReplica<M>,
     /// A replica with a verified digest whose commits the changelog may have lost. `owned` is rebuilt meanwhile.
     retained: Option<Box<Replica<M>>>,
-    log: Arc<dyn Log>,
+    context: Arc<Context<M>>,
     reader: Box<dyn Reader>,
     status: Arc<Published<M>>,
-    watched: Arc<Mutex<Watched>>,
     /// `Restoring` until the replica is judged at the end of the changelog.
-    role: Role,
+    pub(crate) role: Role,
     /// That end, and when it was reached.
     end: Option<(Offset, Instant)>,
     is_promoting: bool,
@@ -52,48 +50,30 @@ pub(crate) enum Dropped {
     Unusable,
 }
 
-enum FollowError {
-    Diverged(Divergence),
-    UnknownSettings(SettingsMismatch),
-    /// The replica has the wrong settings, but can be rebuilt with the settings that the changelog names.
-    OutdatedSettings,
-    Unreadable(String),
-    /// The changelog does not continue from the replica's position.
-    Discontinuity(String),
-}
-
-impl FollowError {
-    fn lost_commit() -> Self {
-        Self::Discontinuity("the changelog lacks this replica's last commit".to_owned())
-    }
-}
-
 impl<M: StateMachine> Standby<M> {
     /// Follows the changelog from the replica's position.
     pub(crate) async fn start(
         owned: OwnedReplica<M>,
-        log: &Arc<dyn Log>,
+        context: &Arc<Context<M>>,
         status: &Arc<Published<M>>,
-        scheduler: &Scheduler,
     ) -> Result<Self, Dropped> {
-        let reader = log.reader(Topic::Changelog, "standby").map_err(|error| {
-            status.reset();
-            status.update(|status| status.problem = Some(Problem::KafkaError.report(error.to_string())));
+        *status.watched.lock() = Watched::default();
+        let reader = context.log.reader(Topic::Changelog, "standby").map_err(|error| {
+            status.fail(Role::Restoring, Problem::KafkaError.report(error.to_string()));
             Dropped::Rebuild { distrust: false, was_in_sync: false }
         })?;
         let mut standby = Self {
             owned,
             retained: None,
-            log: Arc::clone(log),
+            context: Arc::clone(context),
             reader,
             status: Arc::clone(status),
-            watched: scheduler.watch_offsets(log, status.partition),
             role: Role::Restoring,
             end: None,
             is_promoting: false,
         };
         standby.rewind();
-        if standby.owned.replica.is_detached() {
+        if standby.owned.replica.is_detached {
             standby.handle_error(FollowError::lost_commit()).await?;
         }
         Ok(standby)
@@ -131,10 +111,6 @@ impl<M: StateMachine> Standby<M> {
         self.retained.as_ref().unwrap_or(&self.owned.replica)
     }
 
-    pub(crate) fn role(&self) -> Role {
-        self.role
-    }
-
     /// Whether the changelog is being read again from its start, which takes as long as it takes.
     pub(crate) fn is_rebuilding(&self) -> bool {
         self.retained.is_some() && self.end.is_none()
@@ -159,7 +135,7 @@ impl<M: StateMachine> Standby<M> {
             stop = match event {
                 _ if stop.is_some() => return,
                 Event::Record(_, record) => {
-                    match apply(owned, retained.as_deref_mut(), &record, status, !*is_promoting) {
+                    match apply(owned, retained.as_deref_mut().map(|it| &*it), &record, status, !*is_promoting) {
                         Ok(()) => return,
                         Err(error) => Some(Err(error)),
                     }
@@ -230,7 +206,7 @@ impl<M: StateMachine> Standby<M> {
         let fetch = self.reader.fetch_status(self.status.partition);
         let is_level =
             self.owned.replica.is_following() && fetch.is_some_and(|it| it.next_due_at.elapsed() < CHECK_INTERVAL);
-        let mut watched = self.watched.lock();
+        let mut watched = self.status.watched.lock();
         watched.wanted = if is_level { Wanted::Nothing } else { Wanted::ChangelogEnd };
         if let Some(end) = watched.found.changelog_end.take() {
             self.status.update(|status| status.lso = status.lso.max(end));
@@ -241,48 +217,38 @@ impl<M: StateMachine> Standby<M> {
     async fn handle_error(&mut self, error: FollowError) -> Result<(), Dropped> {
         let (partition, was_in_sync) = (self.status.partition, self.owned.replica.is_following());
         let rebuild = |distrust| Dropped::Rebuild { distrust, was_in_sync };
+        let reason = error.to_string();
         let (role, problem, dropped) = match error {
-            FollowError::Diverged(found) => {
-                if let Err(violation) = invariants::digest_equal(found.commit, found.active, found.here) {
+            FollowError::Diverged { commit, active, here, .. } => {
+                if let Err(violation) = invariants::digest_equal(commit, active, here) {
                     // Report without panicking: a disk fault can cause a divergence, and the rebuild repairs it.
                     invariants::report(&violation, Some(partition));
                 }
-                let which = if found.sound { "" } else { "; its entries do not match its own digest" };
-                let reason = format!(
-                    "digest differs from the active's at commit {}: here {:032x}, active {:032x}{which}; rebuilding",
-                    found.commit, found.here, found.active
-                );
                 tracing::error!(%partition, reason, "state divergence, rebuilding from the changelog");
-                (Role::Divergent, Problem::StateDivergence.report(reason), rebuild(true))
+                (Role::Divergent, Problem::StateDivergence, rebuild(true))
             }
-            FollowError::Discontinuity(reason) => {
+            FollowError::Discontinuity(_) => {
                 tracing::warn!(%partition, reason, "changelog does not continue this replica, rebuilding");
                 if self.retain_and_rebuild().await {
                     return Ok(());
                 }
-                (Role::Restoring, Problem::ChangelogDamaged.report(reason), rebuild(true))
+                (Role::Restoring, Problem::ChangelogDamaged, rebuild(true))
             }
-            FollowError::Unreadable(reason) => {
+            FollowError::Unreadable(_) => {
                 tracing::error!(%partition, reason, "changelog cannot be followed");
-                (Role::Divergent, Problem::ChangelogDamaged.report(reason), rebuild(false))
+                (Role::Divergent, Problem::ChangelogDamaged, rebuild(false))
             }
             FollowError::OutdatedSettings => {
-                let reason = "rebuilding with the settings of the changelog";
                 tracing::warn!(%partition, reason, "replica's settings differ from the changelog's");
-                let dropped = Dropped::Rebuild { distrust: false, was_in_sync: true };
-                (Role::Restoring, Problem::ConfigMismatch.report(reason), dropped)
+                (Role::Restoring, Problem::ConfigMismatch, Dropped::Rebuild { distrust: false, was_in_sync: true })
             }
-            FollowError::UnknownSettings(error) => {
+            FollowError::UnknownSettings { .. } => {
                 tracing::error!(%partition, %error, "changelog cannot be followed");
-                (Role::Divergent, Problem::ConfigMismatch.report(error.to_string()), Dropped::Unusable)
+                (Role::Divergent, Problem::ConfigMismatch, Dropped::Unusable)
             }
         };
         self.status.update(|status| status.observe(self.newest()));
-        self.status.reset();
-        self.status.update(|status| {
-            status.role = role;
-            status.problem = Some(problem);
-        });
+        self.status.fail(role, problem.report(reason));
         Err(dropped)
     }
 
@@ -299,15 +265,13 @@ impl<M: StateMachine> Standby<M> {
         }
     }
 
-    /// The newest replica. If it is a retained one, the rebuilt one becomes its fallback.
-    pub(crate) fn into_replica(self) -> OwnedReplica<M> {
+    /// The newest replica. If it is a retained one, the rebuilt one may serve as its fallback.
+    pub(crate) fn into_replica(self) -> (OwnedReplica<M>, Option<Box<Replica<M>>>) {
         let Self { mut owned, retained, status, .. } = self;
-        if let Some(retained) = retained {
-            let rebuilt = std::mem::replace(&mut owned.replica, retained);
-            owned.replica.set_fallback(rebuilt);
-        }
+        let rebuilt = retained.map(|retained| std::mem::replace(&mut owned.replica, retained));
+        let fallback = rebuilt.and_then(|rebuilt| owned.replica.fallback_from(rebuilt));
         status.update(|status| status.end_reseeding());
-        owned
+        (owned, fallback)
     }
 }
 
@@ -315,34 +279,19 @@ impl<M: StateMachine> Standby<M> {
 #[inline]
 fn apply<M: StateMachine>(
     OwnedReplica { replica, checkpoints }: &mut OwnedReplica<M>,
-    retained: Option<&mut Replica<M>>,
+    retained: Option<&Replica<M>>,
     record: &Record<'_>,
     status: &Published<M>,
     takes_checkpoints: bool,
 ) -> Result<(), FollowError> {
-    if replica.is_unconfirmed() {
-        return if replica.confirm(record.offset, record.value) { Ok(()) } else { Err(FollowError::lost_commit()) };
-    }
-    let mut is_reseeded = false;
-    if record.key == Some(PROGRESS_KEY) {
-        is_reseeded = replica.set_origin(Origin::from_headers(&record.headers()));
-        replica.followed_commit_ms = record.is_append_time.then_some(record.timestamp_ms);
-    } else if record.key == Some(RESEED_KEY)
-        && record.value.is_some()
-        && retention::is_best_copy(replica, retained.as_deref())
-    {
+    if record.key == Some(RESEED_KEY) && record.value.is_some() && retention::is_best_copy(replica, retained) {
         return Err(FollowError::Discontinuity("the changelog is being reseeded".to_owned()));
     }
-    let is_commit = replica.follow(record.offset, record.key, record.value).map_err(|other| {
-        let has_settings =
-            replica.origin().is_some_and(|it| replica.settings().decode(&it.semantics, other.found).is_some());
-        if has_settings { FollowError::OutdatedSettings } else { FollowError::UnknownSettings(other) }
-    })?;
-    if is_reseeded && replica.is_following() && replica.digest_equal() == Some(false) {
-        // A reseed cannot delete entries that only this replica still has.
-        return Err(FollowError::Discontinuity("the changelog was reseeded from another state".to_owned()));
+    if !replica.follow(record.offset, record.key, record.value, || Origin::from_headers(&record.headers()))? {
+        return Ok(());
     }
-    if is_commit && retained.is_none() && replica.is_settled() {
+    replica.followed_commit_ms = record.is_append_time.then_some(record.timestamp_ms);
+    if retained.is_none() && replica.is_settled() {
         if takes_checkpoints {
             checkpoints.take_if_due(replica);
         }

@@ -1,7 +1,7 @@
 //! The status of a node's replicas. The task of each replica publishes its own; heartbeats, health checks and metrics read it.
 
 mod input;
-mod queue_delay;
+pub(crate) mod offset_watch;
 mod replica;
 
 use std::collections::BTreeMap;
@@ -10,17 +10,18 @@ use std::time::{Duration, Instant};
 
 use hotspare_kafka::Log;
 use hotspare_system::sync::Mutex;
+use hotspare_types::changelog::Progress;
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::INCIDENTS;
 use hotspare_types::state_machine::StateMachine;
-use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId, Role};
+use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId, ProblemReport, Role};
 pub use input::InputStatus;
-pub(crate) use queue_delay::QueueDelay;
+use offset_watch::Watched;
 pub use replica::{Activity, PromotionBar, ReplicaStatus};
 use tokio::time::timeout;
 
 use crate::machine::DigestChecks;
-use crate::queries::{DatedResponse, Queries, QueryError, TAIL_TIMEOUT};
+use crate::queries::{Queries, QueryError, QueryResponse, TAIL_TIMEOUT};
 
 /// The bucket length of `RecentMax` values. A sample expires after one to two of these periods.
 pub const RECENT_PERIOD: Duration = Duration::from_secs(10);
@@ -58,6 +59,7 @@ pub(crate) struct Published<M: StateMachine> {
     pub(crate) partition: PartitionId,
     pub(crate) node: Statuses<M>,
     pub(crate) queries: Queries<M>,
+    pub(crate) watched: Mutex<Watched>,
     status: Mutex<ReplicaStatus<M::Counters>>,
 }
 
@@ -67,15 +69,20 @@ impl<M: StateMachine> Published<M> {
     }
 
     /// Clears the status of a replica that has lost its state.
-    pub(crate) fn reset(&self) {
-        let gone = std::mem::take(&mut *self.status.lock());
-        self.node.0.checks_before.lock().entry(self.partition).or_default().add(gone.checks);
+    pub(crate) fn fail(&self, role: Role, problem: ProblemReport) {
+        self.replace(ReplicaStatus { role, problem: Some(problem), ..ReplicaStatus::default() });
     }
 
     /// Takes the status out of the node's list. What a job still writes is seen by nobody.
     pub(crate) fn withdraw(&self) {
         self.node.0.replicas.lock().remove(&self.partition);
-        self.reset();
+        self.replace(ReplicaStatus::default());
+    }
+
+    fn replace(&self, status: ReplicaStatus<M::Counters>) {
+        *self.watched.lock() = Watched::default();
+        let gone = std::mem::replace(&mut *self.status.lock(), status);
+        self.node.0.checks_before.lock().entry(self.partition).or_default().add(gone.checks);
     }
 
     pub(crate) fn report_incident(&self, kind: IncidentKind, detail: String) {
@@ -97,7 +104,7 @@ impl<M: StateMachine> Statuses<M> {
         partition: PartitionId,
         read: impl FnOnce(&M) -> Result<T, QueryError> + Send + 'static,
         max_age: Duration,
-    ) -> Result<DatedResponse<T>, QueryError> {
+    ) -> Result<QueryResponse<T>, QueryError> {
         let replica = self.0.replicas.lock().get(&partition).cloned().ok_or(QueryError::NotHere)?;
         let (role, applied, mut caught_up_at) = replica.update(|it| (it.role, it.applied, it.caught_up_at));
         if !matches!(role, Role::Active | Role::Standby) {
@@ -115,9 +122,10 @@ impl<M: StateMachine> Statuses<M> {
         }
         let stale = || QueryError::Stale(caught_up_at.map(|at| at.elapsed()));
         let caught_up_at = caught_up_at.filter(|at| at.elapsed() <= max_age).ok_or_else(stale)?;
-        let answer = replica.queries.submit(read).await?;
-        let lag_records = replica.status.lock().lag_records();
-        Ok(DatedResponse { answer, role, lag_records, age: caught_up_at.elapsed() })
+        let (found, position) =
+            replica.queries.submit(|state| Ok((read(state)?, state.progress().map(Progress::as_commit)))).await?;
+        let (commit, lag_records) = (position.unwrap_or_default(), replica.status.lock().lag_records());
+        Ok(QueryResponse { found, commit, role, lag_records, age: caught_up_at.elapsed() })
     }
 
     /// The format level of the cluster. Outside a node, the newest level that this program knows.
@@ -154,8 +162,8 @@ impl<M: StateMachine> Statuses<M> {
 
     /// Adds the status of a replica that is about to be restored, until [`Published::withdraw`].
     pub(crate) fn publish(&self, partition: PartitionId) -> Arc<Published<M>> {
-        let (queries, status) = Default::default();
-        let published = Arc::new(Published { partition, node: self.clone(), queries, status });
+        let (queries, watched, status) = Default::default();
+        let published = Arc::new(Published { partition, node: self.clone(), queries, watched, status });
         self.0.replicas.lock().insert(partition, Arc::clone(&published));
         published
     }
@@ -183,10 +191,11 @@ impl<M: StateMachine> Statuses<M> {
 
 #[cfg(test)]
 mod tests {
-    use hotspare_types::Offset;
+    use hotspare_types::{Offset, Problem};
 
     use super::*;
-    use crate::counter::Counter;
+    use crate::counter::{Counter, RecordCount};
+    use crate::scheduler::Scheduler;
 
     #[test]
     fn digest_checks_survive_a_rebuild() {
@@ -197,9 +206,19 @@ mod tests {
             statuses.all()[&partition].checks
         };
         assert_eq!(note(5, 1), DigestChecks { equal: 5, different: 1 });
-        published.reset();
+        published.fail(Role::Divergent, Problem::StateDivergence.report("rebuilding"));
         assert_eq!(note(0, 0), DigestChecks { equal: 5, different: 1 });
         assert_eq!(note(2, 0), DigestChecks { equal: 7, different: 1 });
+    }
+
+    #[test]
+    fn waiting_behind_other_partitions_does_not_age_a_loop() {
+        let (mut status, longest) = (ReplicaStatus::<RecordCount>::default(), Scheduler::default().queue_delay);
+        status.activity.looped_at -= Duration::from_secs(2);
+        status.activity.queue_delay = Some(Arc::clone(&longest));
+        assert!(!status.loop_age().is_zero());
+        longest.lock().record(Instant::now(), Duration::from_hours(1));
+        assert!(status.loop_age().is_zero());
     }
 
     #[test]

@@ -1,9 +1,7 @@
 //! Runs real partition tasks on the in-memory Kafka, for tests with any state machine.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::Log;
@@ -14,12 +12,11 @@ use hotspare_system::sync::Mutex;
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset, PartitionId};
 
-use crate::active::{ActiveOptions, TenureEnd};
 use crate::checkpoint::DirectoryOptions;
-use crate::checkpointer::CheckpointOptions;
-use crate::control::{Duty, Order, StartPosition};
-use crate::partition::{Context, PartitionEvent, PartitionHandle};
-use crate::restore::Restorer;
+use crate::context::{ActiveOptions, CheckpointOptions, Context};
+use crate::control::{Duty, Order, PartitionEvent, StartPosition, TenureEnd};
+use crate::partition::PartitionHandle;
+use crate::scheduler::Scheduler;
 use crate::status::{ReplicaStatus, Statuses};
 
 pub const P0: PartitionId = PartitionId(0);
@@ -35,12 +32,14 @@ pub struct RealTimeWorld {
     pub is_cut_off: AtomicBool,
     /// A condition that is checked before and after each request. Once it holds, the node is cut off from Kafka.
     pub dies_when: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
+    pub delays_markers_while: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
 impl RealTimeWorld {
     pub(crate) fn new(seed: u64, trouble_permille: u32) -> Arc<Self> {
         let chance = SeededWorld::new(seed, trouble_permille, BEGIN_MS);
-        Arc::new(Self { chance, begin: Instant::now(), is_cut_off: AtomicBool::new(false), dies_when: OnceLock::new() })
+        let (is_cut_off, dies_when, delays_markers_while) = Default::default();
+        Arc::new(Self { chance, begin: Instant::now(), is_cut_off, dies_when, delays_markers_while })
     }
 }
 
@@ -61,26 +60,31 @@ impl World for RealTimeWorld {
     }
 
     fn choose(&self, choice: Choice, options: usize) -> usize {
-        let is_cut_off = self.is_cut_off.load(Ordering::Relaxed);
-        if is_cut_off && choice == Choice::Request { 1 } else { self.chance.choose(choice, options) }
+        let is_lost = choice == Choice::Request && self.is_cut_off.load(Ordering::Relaxed);
+        let is_late = choice == Choice::Marker && self.delays_markers_while.get().is_some_and(|condition| condition());
+        if is_lost || is_late { 1 } else { self.chance.choose(choice, options) }
     }
 }
 
-/// Ends one tenure.
-pub struct TenureControl(Arc<PartitionHandle>, Epoch);
+/// A tenure, which runs until it ends for another reason than an interruption.
+#[derive(Clone)]
+pub struct Running {
+    partition: Arc<PartitionHandle>,
+    epoch: Epoch,
+    pub end: Arc<OnceLock<TenureEnd>>,
+}
 
-impl TenureControl {
-    /// Without a last commit.
+impl Running {
+    /// Ends the tenure without a last commit.
     pub fn stop(&self) {
-        self.0.direct(|directive| {
-            if matches!(&directive.duty, Duty::Lead(order) if order.epoch == self.1) {
-                directive.duty = Duty::Follow;
-            }
-        });
+        let is_own = |duty: &Duty| matches!(duty, Duty::Lead(order) if order.epoch == self.epoch);
+        self.partition.direct(|it| it.duty = if is_own(&it.duty) { Duty::Follow } else { it.duty.clone() });
+    }
+
+    pub fn join(&self) -> TenureEnd {
+        self.end.wait().clone()
     }
 }
-
-pub type Running = (TenureControl, JoinHandle<TenureEnd>);
 
 pub struct Node<M: StateMachine> {
     pub world: Arc<RealTimeWorld>,
@@ -92,18 +96,17 @@ pub struct Node<M: StateMachine> {
     pub context: Arc<Context<M>>,
     pub folder: tempfile::TempDir,
     partition: Arc<PartitionHandle>,
-    /// Where the end of the running tenure goes.
-    ends: Arc<Mutex<Option<Sender<TenureEnd>>>>,
+    running: Arc<Mutex<Option<Running>>>,
 }
 
-pub(crate) fn restorer<M: StateMachine>(
+pub(crate) fn context<M: StateMachine>(
     kafka: &Arc<Mutex<Kafka>>,
     world: &Arc<RealTimeWorld>,
     semantics: M::Settings,
     folder: &tempfile::TempDir,
-) -> Restorer<M> {
+) -> Context<M> {
     let options = ModelOptions::sample(Duration::from_secs(2), Duration::from_millis(500));
-    Restorer {
+    Context {
         log: Arc::new(ModelLog::new(Arc::clone(kafka), world.clone(), options)),
         semantics: Arc::new(semantics),
         checkpoints: CheckpointOptions {
@@ -111,14 +114,19 @@ pub(crate) fn restorer<M: StateMachine>(
             cluster: "plant".to_owned(),
             interval: Duration::from_millis(50),
             changelog_records: 100,
-            files: DirectoryOptions { keep: 2, bytes_per_s_max: 1 << 30, read_back: true },
+            files: DirectoryOptions { keep: 2, bytes_per_s_max: 1 << 30 },
             age_max: Duration::from_secs(3600),
         },
         statuses: Statuses::default(),
         observer: None,
         storage: M::Storage::default(),
         peers: None,
-        scheduler: Arc::default(),
+        scheduler: Scheduler::default(),
+        options: OPTIONS,
+        node_name: "a at a:1".to_owned(),
+        gate: None,
+        on_promotion: |_, _, _| {},
+        report: Box::new(|_, _| {}),
     }
 }
 
@@ -149,20 +157,21 @@ impl<M: StateMachine> Node<M> {
         options: ActiveOptions,
     ) -> Self {
         let (world, folder) = (RealTimeWorld::new(faults.0, faults.1), tempfile::tempdir().expect("a folder"));
-        let restorer = restorer(kafka, &world, semantics, &folder);
-        let (log, statuses) = (Arc::clone(&restorer.log), restorer.statuses.clone());
-        let (troubles, ends) = (Arc::<Mutex<Vec<String>>>::default(), Arc::<Mutex<Option<Sender<_>>>>::default());
-        let shared = (Arc::clone(&troubles), Arc::clone(&ends));
+        let (troubles, running) = (Arc::<Mutex<Vec<String>>>::default(), Arc::<Mutex<Option<Running>>>::default());
+        let shared = (Arc::clone(&troubles), Arc::clone(&running));
         let report = Box::new(move |_, event| match event {
             PartitionEvent::Rebuilding(_) => shared.0.lock().push(format!("{event:?}")),
             // The partition renews its tenure.
             PartitionEvent::TenureEnded { end: TenureEnd::Interrupted(_), .. } => {}
-            PartitionEvent::TenureEnded { end, .. } => drop(shared.1.lock().take().map(|ends| ends.send(end))),
+            PartitionEvent::TenureEnded { end, .. } => {
+                _ = shared.1.lock().take().inspect(Running::stop).map(|it| it.end.set(end))
+            }
             PartitionEvent::Tenure(..) | PartitionEvent::Ended => {}
         });
-        let context = Arc::new(Context { restorer, options, node_name: "a at a:1".to_owned(), gate: None, report });
+        let context = Context { options, report, ..context(kafka, &world, semantics, &folder) }.start();
+        let (log, statuses) = (Arc::clone(&context.log), context.statuses.clone());
         let partition = Arc::new(PartitionHandle::start(&context, P0));
-        let node = Self { world, log, statuses, cluster_id: "ours", troubles, context, folder, partition, ends };
+        let node = Self { world, log, statuses, cluster_id: "ours", troubles, context, folder, partition, running };
         wait_known(&node, "the restore", |status| status.settings_hash.is_some() || status.problem.is_some());
         node
     }
@@ -180,21 +189,18 @@ impl<M: StateMachine> Node<M> {
         self.partition = Arc::new(PartitionHandle::start(&self.context, P0));
     }
 
-    /// Runs a tenure until it ends for another reason than an interruption.
     pub fn promote(&self, epoch: u64) -> Running {
-        let (sender, end) = channel();
-        *self.ends.lock() = Some(sender);
+        let running = Running { partition: Arc::clone(&self.partition), epoch: Epoch(epoch), end: Arc::default() };
+        *self.running.lock() = Some(running.clone());
         self.partition.direct(|directive| directive.duty = Duty::Lead(order(epoch, self.cluster_id)));
-        let control = || TenureControl(Arc::clone(&self.partition), Epoch(epoch));
-        let own = control();
-        (control(), std::thread::spawn(move || end.recv().inspect(|_| own.stop()).expect("the tenure ends")))
+        running
     }
 
-    pub fn wait_consumed(&self, epoch: u64, offset: i64, (_, thread): &Running) {
+    pub fn wait_consumed(&self, epoch: u64, offset: i64, running: &Running) {
         wait_known(self, &format!("epoch {epoch} does not get to {offset}"), |status| {
             let progress = status.progress.as_ref().filter(|it| it.epoch == Epoch(epoch));
             let has_consumed = progress.is_some_and(|it| it.next_input_offset >= Offset(offset));
-            assert!(has_consumed || !thread.is_finished(), "the tenure of epoch {epoch} is over");
+            assert!(has_consumed || running.end.get().is_none(), "the tenure of epoch {epoch} is over");
             has_consumed
         });
     }
@@ -237,7 +243,7 @@ pub fn committed(kafka: &Mutex<Kafka>, topic: &str) -> Vec<String> {
     found.iter().filter_map(|entry| entry.data()).map(text).collect()
 }
 
-pub fn finish((control, thread): Running) -> TenureEnd {
-    control.0.direct(|directive| directive.successor = Some(Epoch(control.1.0 + 1)));
-    thread.join().expect("no panic")
+pub fn finish(running: Running) -> TenureEnd {
+    running.partition.direct(|directive| directive.successor = Some(Epoch(running.epoch.0 + 1)));
+    running.join()
 }

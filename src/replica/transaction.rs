@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hotspare_kafka::{Message, OwnedRecord, Topic, Writer};
-use hotspare_types::Offset;
 use hotspare_types::batch::{Batch, BatchBuffers};
 use hotspare_types::changelog::{Headers, Origin, PROGRESS_KEY, ProgressCounters};
 use hotspare_types::invariants::Commit;
@@ -101,12 +100,6 @@ impl Transaction {
                 !shorter_forms(letter).iter().chain([&**letter]).any(|form| is_published(&letter_message(form)))
             });
         }
-    }
-
-    /// The first input offset that the transaction does not include.
-    #[must_use]
-    pub fn next_input(&self) -> Offset {
-        self.commit.next_input
     }
 
     /// The index of the batch's first dead letter among the messages.

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::{Duration, Instant};
 
 use async_task::Runnable;
 pub use async_task::Task;
@@ -25,7 +26,8 @@ struct Pool {
 
 #[derive(Default)]
 struct Queue {
-    ready: VecDeque<Runnable>,
+    /// The tasks that wait for a thread, and since when.
+    ready: VecDeque<(Runnable, Instant)>,
     /// The parked threads, with their numbers.
     idle: Vec<(usize, Thread)>,
     threads: usize,
@@ -44,7 +46,7 @@ impl Workers {
     /// Dropping the handle cancels the task, unless it is detached. A panic of the task continues where the handle is awaited.
     pub fn spawn<T: Send + 'static>(&self, future: impl Future<Output = T> + Send + 'static) -> Task<T> {
         let pool = Arc::clone(&self.0);
-        let schedule = move |runnable| pool.change(|queue| queue.ready.push_back(runnable));
+        let schedule = move |runnable| pool.change(|queue| queue.ready.push_back((runnable, Instant::now())));
         let (runnable, task) = async_task::Builder::new().propagate_panic(true).spawn(|()| future, schedule);
         runnable.schedule();
         task
@@ -63,6 +65,12 @@ impl Workers {
         self.0.change(|queue| queue.blocked += 1);
         let _blocked = Blocked(&self.0);
         work()
+    }
+
+    /// How long the first task in the queue has waited for a thread.
+    #[must_use]
+    pub fn queue_delay(&self) -> Duration {
+        self.0.queue.lock().ready.front().map_or(Duration::ZERO, |(_, since)| since.elapsed())
     }
 
     /// Lets the tasks that wait for a thread go first. A task that always has work calls this between its steps.
@@ -124,7 +132,7 @@ impl Pool {
             });
             was_called = runnable.is_none();
             match runnable {
-                Some(runnable) => drop(runnable.run()),
+                Some((runnable, _)) => drop(runnable.run()),
                 None if is_closed => return,
                 None => {
                     while self.queue.lock().idle.iter().any(|(idle, _)| *idle == number) {
@@ -141,7 +149,6 @@ mod tests {
     use std::collections::BTreeSet;
     use std::panic::{AssertUnwindSafe, catch_unwind};
     use std::sync::mpsc::channel;
-    use std::time::Duration;
 
     use super::*;
     use crate::task::{block_on, sleep};
@@ -159,6 +166,16 @@ mod tests {
         assert!(names.iter().all(|name| ["test-0", "test-1", "test-2"].contains(&name.as_str())), "{names:?}");
         release.send(()).unwrap();
         block_on(hung).unwrap();
+    }
+
+    #[test]
+    fn the_queue_delay_lasts_while_a_task_waits_for_a_thread() {
+        let (workers, (release, released)) = (Workers::new("test", 1), channel::<()>());
+        let tasks = [workers.spawn(async move { _ = released.recv() }), workers.spawn(async {})];
+        while workers.queue_delay().is_zero() {}
+        drop(release);
+        tasks.into_iter().for_each(block_on);
+        assert_eq!(workers.queue_delay(), Duration::ZERO);
     }
 
     #[test]

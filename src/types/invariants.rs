@@ -124,7 +124,7 @@ pub fn conservation(consumed: u64, outcomes: u64, records: u64) -> Result<(), Vi
 }
 
 /// The fields of a progress record that the invariants check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Commit {
     /// The epoch of the writer.
     pub epoch: Epoch,

@@ -6,7 +6,7 @@ use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::records::Rec;
 use hotspare_harness::workload::{MESSY, Workload};
-use hotspare_replica::checkpoint::{CheckpointFile, Directory, DirectoryOptions, Snapshot};
+use hotspare_replica::checkpoint::{CheckpointFile, Directory, DirectoryOptions};
 use hotspare_types::PartitionId;
 use hotspare_windows::changelog::Counters;
 use hotspare_windows::store::Store;
@@ -97,7 +97,7 @@ fn forget_an_entry(folder: &Path, cluster: &TestCluster<'_>, device: &[u8]) {
     let newest = files(folder).remove(0);
     let mut loaded = CheckpointFile::open(&newest).unwrap_or_else(|refused| panic!("{}", refused.reason));
     let mut store = Store::new(std::sync::Arc::clone(cluster.loaded_config().semantics()), PartitionId(0));
-    let mut snapshot = Snapshot::default();
+    let mut kept = Vec::new();
     let mut forgotten = 0;
     loaded
         .for_each_entry(|key, value| {
@@ -105,7 +105,7 @@ fn forget_an_entry(folder: &Path, cluster: &TestCluster<'_>, device: &[u8]) {
                 forgotten += 1;
             } else {
                 store.apply_changelog(key, Some(value)).expect("an entry");
-                snapshot.entry(key, value);
+                kept.push((key.to_vec(), value.to_vec()));
             }
         })
         .expect("read");
@@ -117,7 +117,7 @@ fn forget_an_entry(folder: &Path, cluster: &TestCluster<'_>, device: &[u8]) {
         std::fs::remove_file(file).expect("removed");
     }
     let directory = Directory::open::<Counters>(folder.to_owned(), DirectoryOptions::default()).expect("a folder");
-    directory.write(&header, |sink| snapshot.drain(sink)).expect("written");
+    directory.write(&header, |sink| kept.iter().for_each(|(key, value)| sink(key, value))).expect("written");
 }
 
 #[test]

@@ -226,10 +226,10 @@ fn written(folder: &Path, header: &Header, entries: &Entries) -> (Header, std::p
         digest.wrapping_add(xxhash_rust::xxh3::xxh3_128(&[key.as_slice(), value].concat()))
     };
     let header = Header { digest: entries.iter().fold(0, sum), ..header.clone() };
-    let settings = DirectoryOptions { bytes_per_s_max: 0, read_back: false, ..DirectoryOptions::default() };
+    let settings = DirectoryOptions { bytes_per_s_max: 0, ..DirectoryOptions::default() };
     let name = format!("{}", header.partition);
     let directory = Directory::open::<Counters>(folder.join(name), settings).expect("a folder");
-    let written = directory.write(&header, |sink| entries.iter().for_each(|(key, value)| sink.entry(key, value)));
+    let written = directory.write(&header, |sink| entries.iter().for_each(|(key, value)| sink(key, value)));
     (header, written.expect("written").path)
 }
 

@@ -240,7 +240,7 @@ impl<'a> Trace<'a> {
     /// Fences partition 0 as a node does.
     pub fn fence(&mut self, log: &dyn Log) -> Box<dyn Writer> {
         let fenced = block_on(log.fence(P0)).unwrap_or_else(|error| panic!("fencing: {error}"));
-        self.line(format!("fence: changelog ends at {}, {}", fenced.changelog_end.0, fenced.method));
+        self.line(format!("fence: changelog ends at {}", fenced.changelog_end.0));
         fenced.writer
     }
 

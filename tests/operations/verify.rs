@@ -337,10 +337,8 @@ fn replicas_and_verify_follow_more_than_a_hundred_changes() {
         for entry in partition.kafka().entries("changelog", 0).unwrap() {
             let Some(record) = entry.data() else { continue };
             let headers: Vec<_> = record.headers.iter().map(|(name, value)| (name.into(), value.as_deref())).collect();
-            if record.key.as_deref() == Some(Progress::key()) {
-                replica.set_origin(Origin::from_headers(&headers));
-            }
-            replica.follow(Offset(entry.offset), record.key.as_deref(), record.value.as_deref()).unwrap();
+            let origin = || Origin::from_headers(&headers);
+            replica.follow(Offset(entry.offset), record.key.as_deref(), record.value.as_deref(), origin).unwrap();
         }
         assert_eq!(replica.settings().hash(), partition.store.semantics().hash());
         assert_eq!(replica.state().digest(), partition.store.digest());

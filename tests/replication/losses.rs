@@ -6,8 +6,8 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::model::Kafka;
-use hotspare_replica::active::ActiveOptions;
-use hotspare_replica::active::TenureEnd;
+use hotspare_replica::context::ActiveOptions;
+use hotspare_replica::control::TenureEnd;
 use hotspare_replica::testing::OPTIONS;
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_types::changelog::RESEED_KEY;
@@ -112,15 +112,15 @@ impl Pair {
         }
         if matches!(fate, Fate::Dies | Fate::AllDie) {
             active.world.is_cut_off.store(true, Ordering::Relaxed);
-            running.0.stop();
+            running.stop();
             running = standby.promote(2);
         }
         if fed < TOTAL {
             feed(&kafka, fed..TOTAL);
         }
         let published = || (committed(&kafka, "windows"), committed(&kafka, "dead-letters"));
-        wait_until(|| published() == *EXPECTED || running.1.is_finished());
-        assert!(!running.1.is_finished(), "{:?}", running.1.join());
+        wait_until(|| published() == *EXPECTED || running.end.get().is_some());
+        assert!(running.end.get().is_none(), "{:?}", running.end);
         assert_eq!(published(), *EXPECTED);
         // A node without state shows that the changelog alone is complete.
         let digests = [&standby, &start_node(&kafka, 3, 0)].map(|node| wait_for_state(node, TOTAL));
@@ -243,7 +243,7 @@ fn a_successor_reports_the_lost_records_that_only_the_dead_active_had() {
         let mut pair = Pair::start(Fate::Dies);
         let ends: Vec<_> = topics.iter().map(|topic| (topic, pair.end_of(topic))).collect();
         pair.replicate_batch();
-        pair.running.0.stop();
+        pair.running.stop();
         ends.into_iter().for_each(|(topic, end)| assert_eq!(pair.kafka().truncate(topic, 0, end), Ok(end)));
         let running = pair.standby.promote(2);
         pair.standby.wait_consumed(2, pair.fed, &running);
@@ -316,7 +316,7 @@ fn a_node_without_state_does_not_start_empty_on_a_deleted_changelog() {
     let (kafka, _) = stopped_after(BATCH);
     kafka.lock().recreate_topic("changelog").expect("the topic exists");
     let node = start_node(&kafka, 1, 0);
-    let end = node.promote(2).1.join().expect("no panic");
+    let end = node.promote(2).join();
     assert!(matches!(&end, TenureEnd::Barred(bar) if bar.why.contains("hotspare state reseed")), "{end:?}");
 }
 

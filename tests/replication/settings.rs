@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hotspare_kafka::{CommitResult, Message, Topic};
-use hotspare_replica::machine::{Replica, SettingsMismatch};
+use hotspare_replica::machine::{FollowError, Replica};
 use hotspare_replica::transaction::Transaction;
 use hotspare_types::changelog::Origin;
 use hotspare_types::record::InputRecord;
@@ -31,20 +31,17 @@ fn read(active: &mut Replica<Store>, offset: i64, second: i64) {
         value: Some(value.as_bytes()),
         headers: Vec::new(),
     };
-    active.apply(&record, Offset(offset)).unwrap();
+    active.apply(&record).unwrap();
 }
 
 /// Applies the changelog records of a transaction to a standby, skipping the first `from` records.
-fn follow(standby: &mut Replica<Store>, transaction: &Transaction, from: usize) -> Result<bool, SettingsMismatch> {
+fn follow(standby: &mut Replica<Store>, transaction: &Transaction, from: usize) -> Result<bool, FollowError> {
     let mut is_commit = Ok(false);
     for Message { key, value, headers, .. } in
         transaction.messages().into_iter().filter(|message| message.topic == Topic::Changelog).skip(from)
     {
-        if !headers.is_empty() {
-            let headers: Vec<_> = headers.iter().map(|(name, value)| (name.into(), value.as_deref())).collect();
-            standby.set_origin(Origin::from_headers(&headers));
-        }
-        is_commit = standby.follow(standby.next(), key, value);
+        let headers: Vec<_> = headers.iter().map(|(name, value)| (name.into(), value.as_deref())).collect();
+        is_commit = standby.follow(standby.next(), key, value, || Origin::from_headers(&headers));
     }
     is_commit
 }
@@ -64,7 +61,6 @@ fn change(active: &mut Replica<Store>, more: &str, offset: i64) {
 #[test]
 fn standbys_adopt_new_settings_and_an_uncommitted_change_is_rolled_back() {
     let (mut active, mut standby) = (replica(), replica());
-    active.set_tenure_origin(Origin::default());
     read(&mut active, 0, 1);
     assert_eq!(follow(&mut standby, &commit(&mut active, 1), 0), Ok(true));
     change(&mut active, "idle_close = \"5s\"\n", 1);
@@ -83,9 +79,8 @@ fn standbys_adopt_new_settings_and_an_uncommitted_change_is_rolled_back() {
 #[test]
 fn records_that_precede_their_settings_force_a_rebuild_if_any_was_skipped() {
     // The standby's settings keep a series entry, but skip a deduplication key.
-    for (has_identity, expected) in [(false, Some(Some(true))), (true, None)] {
+    for (has_identity, expected) in [(false, Ok(Some(true))), (true, Err(FollowError::OutdatedSettings))] {
         let (mut active, mut standby) = (replica(), replica());
-        active.set_tenure_origin(Origin::default());
         read(&mut active, 0, 1);
         assert_eq!(follow(&mut standby, &commit(&mut active, 1), 0), Ok(true));
         change(&mut active, "idle_close = \"5s\"\n", 1);
@@ -96,10 +91,10 @@ fn records_that_precede_their_settings_force_a_rebuild_if_any_was_skipped() {
         if has_identity {
             let key = [&[4, 1, b'a', 1, b'm'][..], &[0; 16]].concat();
             assert!(matches!(EntryKey::decode(&key), Some(EntryKey::Identity(..))));
-            assert_eq!(standby.follow(standby.next(), Some(&key), None), Ok(false));
+            assert_eq!(standby.follow(standby.next(), Some(&key), None, || None), Ok(false));
         }
         let is_equal = follow(&mut standby, &next, 0).map(|_| standby.digest_equal());
-        assert_eq!(is_equal.ok(), expected);
+        assert_eq!(is_equal, expected);
     }
 }
 
@@ -113,7 +108,7 @@ fn a_replica_that_has_read_half_of_a_later_commit_is_not_handed_over() {
     read(&mut active, 1, 2);
     let next = commit(&mut active, 2);
     let entry = next.messages().into_iter().find(|message| message.topic == Topic::Changelog).unwrap();
-    assert_eq!(standby.follow(until, entry.key, entry.value), Ok(false));
+    assert_eq!(standby.follow(until, entry.key, entry.value, || None), Ok(false));
     assert!(!standby.has_applied(until), "its digest is that of no commit");
     assert_eq!(follow(&mut standby, &next, 1), Ok(true));
     assert!(standby.has_applied(until));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hotspare_kafka::{CommitResult, Topic};
 use hotspare_readings::InputRecord;
-use hotspare_replica::machine::{Replica, SyncState};
+use hotspare_replica::machine::{FollowError, Replica, SyncState};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::Progress;
 use hotspare_windows::settings::Semantics;
@@ -45,7 +45,7 @@ impl Pair {
                 value: Some(value.as_bytes()),
                 headers: Vec::new(),
             };
-            self.active.apply(&record, Offset(0)).expect("no panic");
+            self.active.apply(&record).expect("no panic");
             self.inputs += 1;
         }
         let transaction = self.active.transaction(Epoch(1), Offset(self.inputs));
@@ -74,7 +74,9 @@ impl Pair {
         let mut replica = replica();
         for offset in compacted {
             let (key, value) = &self.log[offset];
-            replica.follow(Offset(i64::try_from(offset).unwrap()), Some(key), value.as_deref()).expect("same rules");
+            replica
+                .follow(Offset(i64::try_from(offset).unwrap()), Some(key), value.as_deref(), || None)
+                .expect("same rules");
         }
         let sync_state = replica.reached_end(Offset(i64::try_from(self.log.len()).unwrap()));
         (replica, sync_state)
@@ -84,7 +86,9 @@ impl Pair {
 fn follow(replica: &mut Replica<Store>, log: &[Record]) -> SyncState {
     let from = usize::try_from(replica.next().0).unwrap();
     for (offset, (key, value)) in log.iter().enumerate().skip(from) {
-        replica.follow(Offset(i64::try_from(offset).unwrap()), Some(key), value.as_deref()).expect("same rules");
+        replica
+            .follow(Offset(i64::try_from(offset).unwrap()), Some(key), value.as_deref(), || None)
+            .expect("same rules");
     }
     replica.reached_end(Offset(i64::try_from(log.len()).unwrap()))
 }
@@ -158,5 +162,8 @@ fn a_record_that_no_active_wrote_is_seen_even_after_the_last_commit() {
     let records = pair.commit(&["d1", "d2"]);
     assert_eq!(pair.follow(), SyncState::InSync);
     pair.write(&records[0].0, None);
-    assert!(matches!(pair.follow(), SyncState::Diverged(found) if found.sound), "an entry is gone");
+    assert!(
+        matches!(pair.follow(), SyncState::Failed(FollowError::Diverged { is_sound: true, .. })),
+        "an entry is gone"
+    );
 }

@@ -127,7 +127,7 @@ impl Log for Mistaken {
         let fenced = self.log.fence_topics(partition, has_alarms).await?;
         let changelog_end = if self.mistake == Mistake::NotCaughtUp { Offset(0) } else { fenced.changelog_end };
         let writer = Box::new(Sloppy { writer: fenced.writer, mistake: self.mistake, written: BTreeMap::new() });
-        Ok(FenceResult { writer, changelog_end, ..fenced })
+        Ok(FenceResult { writer, changelog_end })
     }
 
     fn list_topics(&self, names: Option<&[&str]>) -> Result<std::collections::BTreeMap<String, u32>, LogError> {

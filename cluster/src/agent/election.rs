@@ -8,6 +8,7 @@ use std::time::Duration;
 use hotspare_types::{NodeId, Slot};
 
 use super::node::Node;
+use crate::raft::RaftStatus;
 use crate::transport::{Heartbeat, Request, Response};
 use crate::view::Liveness;
 
@@ -15,8 +16,7 @@ use crate::view::Liveness;
 ///
 /// Raft refuses such a candidate by itself, unless a voter has lost entries, as after a restore from an old backup. That voter
 /// would elect it, and the committed entries would be overwritten.
-pub(super) fn may_campaign(node: &Node) -> bool {
-    let status = node.raft_status();
+pub(super) fn may_campaign(node: &Node, status: &RaftStatus) -> bool {
     let is_ahead = |heartbeat: &Heartbeat| {
         heartbeat.committed_index > status.last_log_index
             && status.voters.contains(&heartbeat.node_id)
@@ -36,7 +36,8 @@ pub(crate) fn start_proof_election(node: &Arc<Node>, dead: Slot, incarnation: u6
     if !settings.proof_election || (last_us != 0 && now_us.saturating_sub(last_us) < gap_us) {
         return;
     }
-    if !node.raft_status().voters.contains(&node.me()) || !may_campaign(node) {
+    let status = node.raft_status();
+    if !status.voters.contains(&node.me()) || !may_campaign(node, &status) {
         return;
     }
     node.voted_at_us.store(now_us.max(1), Ordering::Release);

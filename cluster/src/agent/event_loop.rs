@@ -85,6 +85,7 @@ impl EventLoop {
             }
             if let Some(group) = self.node.group() {
                 let status = group.status();
+                group.allow_elections(election::may_campaign(&self.node, &status));
                 self.count_elections(&group, &status);
                 self.leader.step(&group, &status);
             }
@@ -163,9 +164,6 @@ impl EventLoop {
             detector.tick(now)
         };
         self.handle_findings(findings);
-        if let Some(group) = self.node.group() {
-            group.allow_elections(election::may_campaign(&self.node));
-        }
         if !self.forming && now.saturating_sub(self.formed_at) >= BOOTSTRAP_INTERVAL && !self.node.initialized() {
             (self.forming, self.formed_at) = (true, now);
             let node = self.node.clone();

@@ -104,7 +104,7 @@ impl Log for ModelLog {
         let writer =
             ModelWriter::fence(self.link.clone(), Arc::clone(&self.options), partition, has_alarms, self.keeps_epoch)
                 .await?;
-        Ok(FenceResult { changelog_end: writer.end(Topic::Changelog), writer: Box::new(writer), method: "direct" })
+        Ok(FenceResult { changelog_end: writer.end(Topic::Changelog), writer: Box::new(writer) })
     }
 
     async fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {

@@ -67,7 +67,7 @@ fn export_partition(
     };
     let settings = DirectoryOptions { bytes_per_s_max: 0, ..DirectoryOptions::default() };
     let directory = Directory::open::<Counters>(folder.join(partition.to_string()), settings)?;
-    let path = directory.write(&header, |sink| store.for_each_entry(|key, value| sink.entry(key, value)))?.path;
+    let path = directory.write(&header, |sink| store.for_each_entry(sink))?.path;
     let file = path.strip_prefix(folder).unwrap_or(&path).to_owned();
     Ok(PartitionFile { file, commit_hash: commit_hash(&header), fingerprint })
 }

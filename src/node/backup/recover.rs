@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use hotspare_config::Config;
 use hotspare_kafka::{Log, LogError, Topic};
-use hotspare_replica::checkpoint::{CheckpointFile, Directory, RefusalReason};
+use hotspare_replica::checkpoint::{CheckpointFile, Directory, RefusalReason, Requirements};
 use hotspare_replica::last_commit::{effective_settings, read_inputs};
 use hotspare_replica::reseed::receipts_since;
 use hotspare_system::task::block_on;
@@ -197,28 +197,24 @@ fn best_checkpoint(
 fn reseed_step(log: &dyn Log, config: &Config, path: &Path, partition: PartitionId) -> Result<Step, BackupError> {
     let checkpoint = CheckpointFile::open_header(path)?;
     let (header, progress) = (&checkpoint.header, checkpoint.progress::<Counters>()?);
-    let refused = |reason| Err(checkpoint.refused(reason).into());
-    if header.cluster != config.cluster.name {
-        return refused(RefusalReason::Cluster { found: header.cluster.clone(), wanted: config.cluster.name.clone() });
-    }
-    if header.partition != partition {
-        return refused(RefusalReason::Partition { found: header.partition, wanted: partition });
-    }
+    let mut requirements = Requirements { cluster: config.cluster.name.clone(), partition, ..Requirements::default() };
+    requirements.check(header).map_err(|reason| checkpoint.refused(reason))?;
     let newest = newest_commit(log, partition)?;
     let newest_origin = newest.as_ref().and_then(|newest| newest.origin.as_ref());
     let settings = settings_of(config, header.semantics_hash, header.origin.as_ref().or(newest_origin));
     let Some(settings) = settings
         .filter(|it| it.topic() == config.input.topic || it.has_several_topics() || config.input.has_several_topics())
     else {
-        return refused(RefusalReason::Semantics { found: header.semantics_hash, wanted: config.semantics().hash() });
+        let reason = RefusalReason::other_settings(header.semantics_hash, config.semantics().hash());
+        return Err(checkpoint.refused(reason).into());
     };
     settings.input_of(partition).into_iter().for_each(|input| log.inputs().set(partition, input));
     let mut origin = header.origin.clone().unwrap_or_default();
     // Reject a checkpoint from another Kafka cluster if it lacks the input topic's id: nodes could not detect that its offsets do
     // not apply.
-    let wanted = block_on(log.identity())?.kafka_cluster_id;
-    if origin.input_topic_id.is_empty() && !header.kafka_cluster_id.is_empty() && header.kafka_cluster_id != wanted {
-        return refused(RefusalReason::KafkaClusterId { found: header.kafka_cluster_id.clone(), wanted });
+    if origin.input_topic_id.is_empty() && !header.kafka_cluster_id.is_empty() {
+        requirements.identity.kafka_cluster_id = block_on(log.identity())?.kafka_cluster_id;
+        requirements.check(header).map_err(|reason| checkpoint.refused(reason))?;
     }
     if origin.receipts == Receipts::default() {
         origin.receipts =

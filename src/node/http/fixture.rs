@@ -11,8 +11,9 @@ use hotspare_cluster::{
 };
 use hotspare_readings::InputRecord;
 use hotspare_replica::machine::DigestChecks;
-use hotspare_replica::queries::{QueryError, QueryResponse};
+use hotspare_replica::queries::QueryError;
 use hotspare_system::sync::Mutex;
+use hotspare_types::invariants::Commit;
 use hotspare_types::metrics::Meters;
 use hotspare_types::{Epoch, Offset, OperationId, PartitionId, Role, Slot};
 use hotspare_windows::changelog::{Counters, Progress};
@@ -25,7 +26,7 @@ use super::{
     ClosedFuture, Health, InjectFuture, QueryFuture, ReadyLimits, RejoinFuture, ServerOptions, Source, SubmitFuture,
 };
 use crate::devices::SplitDevice;
-use crate::replication::{DatedResponse, ReplicaStatus};
+use crate::replication::{QueryResponse, ReplicaStatus};
 
 fn counters() -> Counters {
     use hotspare_readings::{Outcome, Reason};
@@ -235,8 +236,8 @@ impl Source for Fake {
         let answer = match partition.0 {
             1 if max_age < age => Err(QueryError::Stale(Some(age))),
             1 => self.store.lock().find_open(&query).map_err(|StaleCursor| QueryError::OtherState).map(|found| {
-                let answer = QueryResponse { found, epoch: Epoch(43), commit: 1, next_input: Offset(3) };
-                DatedResponse { answer, role: Role::Active, lag_records: 0, age }
+                let commit = Commit { epoch: Epoch(43), number: 1, next_input: Offset(3), ..Commit::default() };
+                QueryResponse { found, commit, role: Role::Active, lag_records: 0, age }
             }),
             _ => Err(QueryError::NotHere),
         };

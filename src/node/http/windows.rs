@@ -21,7 +21,7 @@ use serde_json::value::RawValue;
 use super::Shared;
 use super::error::HttpError;
 use super::query::Parameters;
-use crate::replication::DatedResponse;
+use crate::replication::QueryResponse;
 
 const MAX_AGE_DEFAULT: Duration = Duration::from_secs(1);
 /// The maximum number of closed windows returned per series.
@@ -152,16 +152,16 @@ async fn find(shared: &Shared, parameters: &Parameters, kind: QueryKind) -> Resu
     let mut document = WindowsDoc::default();
     let (mut missing, mut windows) = (Vec::new(), 0);
     while let Some((partition, answer)) = results.next().await {
-        let dated = match answer {
-            Ok(dated) => dated,
+        let response = match answer {
+            Ok(response) => response,
             Err(QueryError::OtherState) => return Err(lost_cursor(partition)),
             Err(why) => {
                 missing.push((partition, why));
                 continue;
             }
         };
-        document.next = dated.answer.found.next.map(|next| write_cursor(partition, Some(next)));
-        let mut found = partition_windows(shared, &request, partition, dated);
+        document.next = response.found.next.map(|next| write_cursor(partition, Some(next)));
+        let mut found = partition_windows(shared, &request, partition, response);
         if let (Some(device), 1.., false) = (&request.query.device, request.closed, found.windows.is_empty()) {
             let metric = request.query.metric.clone();
             found.closed = shared.source.closed(partition, device.clone(), metric, request.closed).await;
@@ -195,12 +195,12 @@ fn partition_windows(
     shared: &Shared,
     request: &WindowsRequest,
     partition: PartitionId,
-    dated: DatedResponse,
+    response: QueryResponse,
 ) -> PartitionWindows {
-    let DatedResponse { answer, role, lag_records, age } = dated;
-    let windows = answer.found.windows();
+    let QueryResponse { found, commit, role, lag_records, age } = response;
+    let windows = found.windows();
     let windows = windows.filter(|window| request.is_in_range(window.start_ms, window.end_ms));
-    let texts = windows.map(|window| window.text).chain(answer.found.alarms.iter().cloned());
+    let texts = windows.map(|window| window.text).chain(found.alarms.iter().cloned());
     PartitionWindows {
         partition,
         // Parsing drops no window, because the store always renders valid JSON.
@@ -209,9 +209,9 @@ fn partition_windows(
         as_of: AsOf {
             slot: Slot(shared.options.slot.clone()),
             role,
-            epoch: answer.epoch,
-            commit: answer.commit,
-            offset: answer.next_input,
+            epoch: commit.epoch,
+            commit: commit.number,
+            offset: commit.next_input,
             lag_records: lag_records.try_into().unwrap_or(0),
             age_ms: age.as_millis().try_into().unwrap_or(u64::MAX),
         },

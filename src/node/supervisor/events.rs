@@ -1,9 +1,7 @@
 //! Reports to the cluster what the tasks of the partitions have done.
 
 use hotspare_cluster::{KafkaOutage, PromotionOutcome, PromotionResult};
-use hotspare_replica::active::TenureEnd;
-use hotspare_replica::control::TenureEvent;
-use hotspare_replica::partition::PartitionEvent;
+use hotspare_replica::control::{PartitionEvent, TenureEnd, TenureEvent};
 use hotspare_types::metrics::catalogue::FENCED;
 use hotspare_types::{Epoch, EventId, PartitionId};
 
@@ -52,7 +50,7 @@ impl Supervisor {
             TenureEnd::Stopped | TenureEnd::Interrupted(_) => {}
             TenureEnd::Fenced { reason, timed_out } => {
                 let cause = self.fence_cause(partition, epoch, timed_out);
-                self.context.restorer.statuses.meters().count(&FENCED, &[&partition.to_string(), cause]);
+                self.context.statuses.meters().count(&FENCED, &[&partition.to_string(), cause]);
                 tracing::warn!(%event_id, %partition, %epoch, reason, "fenced");
                 // A transaction that expired during a Kafka outage needs no failover: this node retries in the same epoch.
                 cluster.report_fenced(partition, epoch, had_lasted && KafkaOutage::of(&cluster.view()).is_none());

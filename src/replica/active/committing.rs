@@ -4,75 +4,68 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_kafka::{CommitError, CommitResult, Log, Topic, Writer};
-use hotspare_system::workers::Task;
+use hotspare_kafka::{CommitError, CommitResult, Topic, Writer};
 use hotspare_system::{task, wall_clock_ms};
 use hotspare_types::batch::BatchSize;
 use hotspare_types::metrics::catalogue::{COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END, KAFKA_ERRORS};
 use hotspare_types::state_machine::StateMachine;
-use hotspare_types::{Epoch, PartitionId, Problem};
+use hotspare_types::{Epoch, Problem};
 
 use super::recovery::check;
 use super::{ActiveLoop, RETRY_AFTER, ReadPosition, TenureEnd};
 use crate::audit::{Auditor, Expectation};
 use crate::checkpointer::OwnedReplica;
+use crate::context::Context;
 use crate::control::Directives;
-use crate::offset_watch::Wanted;
 use crate::pacer::CommitSample;
-use crate::scheduler::Scheduler;
 use crate::status::Published;
+use crate::status::offset_watch::Wanted;
 use crate::transaction::Transaction;
 
 /// A quota's pause endangers transactions if it is longer than the transaction timeout divided by this.
 const THROTTLE_DIVISOR: u32 = 20;
 
-pub(super) struct CommitOutcome {
-    writer: Box<dyn Writer>,
-    transaction: Transaction,
-    result: Result<CommitResult, TenureEnd>,
-}
+pub(super) type CommitOutcome<M> = (CommitJob<M>, Result<CommitResult, TenureEnd>);
 
 /// A self-contained commit that can run as a task of its own.
-struct CommitJob<M: StateMachine> {
-    partition: PartitionId,
+pub(super) struct CommitJob<M: StateMachine> {
     writer: Box<dyn Writer>,
     transaction: Transaction,
-    log: Arc<dyn Log>,
     /// What the topics must contain if Kafka has kept the previous commit.
     expected: Expectation,
     size: BatchSize,
     /// The timestamp of the oldest input record in the batch.
     oldest_ms: Option<i64>,
     begin: Instant,
-    transaction_timeout: Duration,
     epoch: Epoch,
     directives: Directives,
     status: Arc<Published<M>>,
-    scheduler: Arc<Scheduler>,
+    context: Arc<Context<M>>,
 }
 
 impl<M: StateMachine> CommitJob<M> {
-    async fn run(mut self) -> CommitOutcome {
+    async fn run(mut self) -> CommitOutcome<M> {
         self.status.update(|status| status.set_in_kafka_call(true));
         let result = self.commit_with_retries().await;
-        self.scheduler.pacer().committing.remove(&self.partition);
+        self.context.scheduler.pacer().committing.remove(&self.status.partition);
         self.status.update(|status| status.set_in_kafka_call(false));
-        CommitOutcome { writer: self.writer, transaction: self.transaction, result }
+        (self, result)
     }
 
     async fn commit_with_retries(&mut self) -> Result<CommitResult, TenureEnd> {
-        let meters = self.status.node.meters().clone();
+        let (meters, partition) = (self.context.statuses.meters(), self.status.partition);
+        let transaction_timeout = self.context.options.transaction_timeout;
         let committed = loop {
             self.transaction.seal(&*self.writer);
             let result = self.writer.transact(&self.transaction.messages()).await;
             match result {
                 Ok(committed) => break committed,
                 Err(CommitError::TooLarge { index, bytes }) if self.transaction.shorten(index) => {
-                    tracing::warn!(partition = %self.partition, bytes, "dead letter is too large, its value is left out");
+                    tracing::warn!(%partition, bytes, "dead letter is too large, its value is left out");
                 }
                 Err(error @ (CommitError::TooLarge { .. } | CommitError::Aborted(_))) => {
                     let error = self.describe(&error);
-                    tracing::warn!(partition = %self.partition, error, "transaction not committed, trying again");
+                    tracing::warn!(%partition, error, "transaction not committed, trying again");
                     meters.count(&COMMITS, &["aborted"]);
                     meters.count(&KAFKA_ERRORS, &["writer", "abort"]);
                     self.status.update(|status| status.problem = Some(Problem::CommitFailed.report(error)));
@@ -89,18 +82,18 @@ impl<M: StateMachine> CommitJob<M> {
                 Err(error @ CommitError::Fenced(_)) => {
                     meters.count(&COMMITS, &["fenced"]);
                     meters.count(&KAFKA_ERRORS, &["writer", "fatal"]);
-                    let timed_out = self.begin.elapsed() >= self.transaction_timeout;
+                    let timed_out = self.begin.elapsed() >= transaction_timeout;
                     return Err(TenureEnd::Fenced { reason: error.to_string(), timed_out });
                 }
             }
-            let auditor = Auditor { log: &*self.log, partition: self.partition, writer: &*self.writer };
+            let auditor = Auditor { log: &*self.context.log, partition, writer: &*self.writer };
             // The abort has waited for all markers.
             check(auditor, &self.expected, Duration::ZERO).await?;
         };
         let throttle = Some(self.writer.throttle()).filter(|pause| !pause.is_zero());
-        let is_throttled_hard = throttle.map(|pause| pause > self.transaction_timeout / THROTTLE_DIVISOR);
+        let is_throttled_hard = throttle.map(|pause| pause > transaction_timeout / THROTTLE_DIVISOR);
         let sample = CommitSample { duration: self.begin.elapsed(), bytes: self.size.bytes, is_throttled_hard };
-        self.scheduler.pacer().record(sample, Instant::now());
+        self.context.scheduler.pacer().record(sample, Instant::now());
         meters.count(&COMMITS, &["committed"]);
         meters.time(&COMMIT_SECONDS, &[], self.begin.elapsed());
         meters.observe(&COMMIT_ENTRIES, &[], f64::from(u32::try_from(self.size.entries).unwrap_or(u32::MAX)));
@@ -134,19 +127,16 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.record_commit();
         self.first_record_ms = self.first_record_ms.or(self.oldest_ms);
         let mut commit = CommitJob {
-            partition,
             writer,
-            log: Arc::clone(&self.tenure.log),
             expected: self.replica().expectation(),
             size: self.replica().pending(),
             transaction: self.replica().transaction(epoch, next_input),
             oldest_ms: self.oldest_ms.take(),
             begin: self.committed_at,
-            transaction_timeout: self.tenure.options.transaction_timeout,
             epoch,
             directives: self.tenure.directives.clone(),
             status: Arc::clone(&self.tenure.status),
-            scheduler: Arc::clone(&self.tenure.scheduler),
+            context: Arc::clone(&self.tenure.context),
         };
         commit.transaction.origin.input_leader_epoch = self.input.leader_epoch(partition, next_input);
         commit.transaction.origin.format_level = self.tenure.status.node.format_level();
@@ -154,7 +144,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         if at_once || takes_checkpoint || self.position != ReadPosition::Unread {
             return self.complete_commit(commit.run().await);
         }
-        self.in_flight = Some(self.tenure.scheduler.workers.spawn(commit.run()));
+        self.in_flight = Some(self.tenure.context.scheduler.workers.spawn(commit.run()));
         Ok(())
     }
 
@@ -164,27 +154,21 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.complete_commit(commit.await)
     }
 
-    /// Handles the result of the in-flight commit if it has finished.
-    pub(super) async fn poll_commit(&mut self) -> Result<(), TenureEnd> {
-        if self.in_flight.as_ref().is_some_and(Task::is_finished) { self.await_commit().await } else { Ok(()) }
-    }
-
     /// Leaves no commit in flight. With `commits`, also commits the open batch.
     pub(super) async fn settle(&mut self, commits: bool) -> Result<(), TenureEnd> {
         if commits { self.commit(true).await } else { self.await_commit().await }
     }
 
-    fn complete_commit(
-        &mut self,
-        CommitOutcome { writer, transaction, result }: CommitOutcome,
-    ) -> Result<(), TenureEnd> {
+    fn complete_commit(&mut self, (job, result): CommitOutcome<M>) -> Result<(), TenureEnd> {
+        let CommitJob { writer, transaction, .. } = job;
         let topics = self.owned.replica.publisher.readable_topics().chain([Topic::Changelog]);
         let ends = topics.map(|topic| (topic, writer.end(topic))).collect();
-        self.watched.lock().wanted = Wanted::Commit { ends, changelog_start: transaction.origin.changelog_start };
+        self.tenure.status.watched.lock().wanted =
+            Wanted::Commit { ends, changelog_start: transaction.origin.changelog_start };
         self.clock.broker = writer.broker_time();
         self.writer = Some(writer);
         self.owned.replica.committed(&transaction, result?);
-        self.committed_input = transaction.next_input();
+        self.committed_input = transaction.commit.next_input;
         // Under load, this is the only moment without an in-flight commit, so serve queries now.
         self.tenure.status.queries.serve(&self.owned.replica);
         let replica = &self.owned.replica;
@@ -193,7 +177,7 @@ impl<M: StateMachine> ActiveLoop<M> {
             status.observe(replica);
             status.lso = status.applied;
             status.caught_up_at = Some(Instant::now());
-            status.end_wait();
+            status.activity.waited.record(Instant::now(), status.waiting());
             // Input that was read during this commit now waits for the next one.
             status.waiting_since = is_waiting.then_some(self.committed_at);
             status.problem = None;

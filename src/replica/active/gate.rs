@@ -2,32 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use async_trait::async_trait;
-use hotspare_types::ProblemReport;
-use hotspare_types::record::InputRecord;
 use hotspare_types::state_machine::StateMachine;
 
-use super::{ActiveLoop, TenureEnd};
-
-/// Fetches the data that input records refer to, and stores it in the state, where it is replicated like any other entry.
-#[async_trait]
-pub trait InputGate<M>: Send + Sync {
-    /// Whether records have to pass the gate under the current settings.
-    fn is_needed(&self, state: &M) -> bool;
-
-    /// Prepares the state for the record, without blocking. If this returns false, the active calls [`Self::wait`] until the
-    /// gate is open, and then reads the record again.
-    fn admit(&mut self, state: &mut M, record: &InputRecord<'_>) -> bool;
-
-    async fn wait(&mut self, timeout: Duration) -> GateState;
-}
-
-#[derive(Debug, PartialEq, Eq)]
-pub enum GateState {
-    Open,
-    /// The data has not arrived. There is a problem if a request has failed or is overdue.
-    Closed(Option<ProblemReport>),
-}
+use super::{ActiveLoop, GateState, TenureEnd};
 
 impl<M: StateMachine> ActiveLoop<M> {
     /// Commits the records before the held record, and returns their number.
@@ -40,7 +17,7 @@ impl<M: StateMachine> ActiveLoop<M> {
     }
 
     pub(super) async fn wait_at_gate(&mut self, timeout: Duration) {
-        let state = match &mut self.tenure.gate {
+        let state = match &mut self.gate {
             Some(gate) => gate.wait(timeout).await,
             None => GateState::Open,
         };

@@ -23,18 +23,18 @@ impl<M: StateMachine> ActiveLoop<M> {
         if self.in_flight.is_some() {
             return POLL_WHILE_COMMITTING;
         }
-        let actives = u32::try_from(self.tenure.scheduler.pacer().actives()).unwrap_or(u32::MAX);
+        let actives = u32::try_from(self.tenure.context.scheduler.pacer().actives()).unwrap_or(u32::MAX);
         (POLL * actives.div_ceil(ACTIVES_PER_POLL)).min(POLL_MAX)
     }
 
     pub(super) fn limit_batch(&mut self) {
-        let bytes_max = self.tenure.scheduler.pacer().bytes_max(Instant::now());
-        self.tenure.options.commit_bytes_max = self.commit_bytes_max.min(bytes_max);
+        let bytes_max = self.tenure.context.scheduler.pacer().bytes_max(Instant::now());
+        self.options.commit_bytes_max = self.tenure.context.options.commit_bytes_max.min(bytes_max);
     }
 
     /// How long the input reader may pause to fetch more with one request. Any reading may raise an alarm, which cannot wait.
     pub(super) fn linger(&self, is_quiet: bool) -> Duration {
-        let interval = self.tenure.options.commit_interval;
+        let interval = self.options.commit_interval;
         match (self.owned.replica.state().uses_alarms(), is_quiet) {
             (true, _) => Duration::ZERO,
             (false, true) => interval,
@@ -43,9 +43,9 @@ impl<M: StateMachine> ActiveLoop<M> {
     }
 
     fn interval(&self, batch: BatchKind) -> Duration {
-        let ActiveOptions { commit_interval, is_interval_flexible, .. } = self.tenure.options;
+        let ActiveOptions { commit_interval, is_interval_flexible, .. } = self.options;
         if is_interval_flexible {
-            self.tenure.scheduler.pacer().interval(commit_interval, batch, Instant::now())
+            self.tenure.context.scheduler.pacer().interval(commit_interval, batch, Instant::now())
         } else {
             commit_interval
         }
@@ -61,7 +61,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         let state = self.owned.replica.state();
         let (pending, is_urgent) =
             (Some(state.pending()).filter(|pending| !pending.is_empty())?, state.has_alarm_events());
-        let is_quiet = self.tenure.options.is_interval_flexible && !state.has_outputs() && !is_urgent;
+        let is_quiet = self.options.is_interval_flexible && !state.has_outputs() && !is_urgent;
         self.input.set_linger(self.linger(is_quiet));
         let interval = self.interval(if is_quiet && pending.records < REPLAY_RECORDS_MAX {
             BatchKind::Quiet
@@ -75,7 +75,7 @@ impl<M: StateMachine> ActiveLoop<M> {
     /// Call it before each commit.
     pub(super) fn record_commit(&mut self) {
         self.committed_at = Instant::now();
-        self.tenure.scheduler.pacer().committing.insert(self.tenure.partition);
+        self.tenure.context.scheduler.pacer().committing.insert(self.tenure.partition);
         if self.owned.replica.state().has_alarm_events() {
             self.early_commits.record(self.interval(self.awaited_batch_kind()), self.committed_at);
         }

@@ -4,25 +4,25 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fail::fail_point;
-use hotspare_kafka::{FenceResult, FirstReads, LogError, NoInput, OffsetSpec, Reader, Topic, Writer};
+use hotspare_kafka::{FenceResult, FirstReads, LogError, NoInput, OffsetSpec, Reader, Topic};
 use hotspare_system::task;
 use hotspare_types::changelog::Origin;
 use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
 use hotspare_types::state_machine::{MachineSettings as _, StateMachine};
-use hotspare_types::{Offset, OperationId, Problem, PromotionPoint, Role, invariants};
+use hotspare_types::{EventId, Offset, OperationId, Problem, PromotionPoint, Role, invariants};
 
 use super::clock::InputClock;
-use super::handover::Handover;
 use super::pacing::LINGER_MAX;
 use super::recovery::EarlyRead;
 use super::{ActiveLoop, Interruption, RETRY_AFTER, ReadPosition, Tenure, TenureEnd};
 use crate::amendment::InputRestart;
 use crate::checkpointer::OwnedReplica;
-use crate::control::{Directive, StartPosition, TenureEvent};
-use crate::drill_hook;
+use crate::control::{Directive, HandoverResult, PromotionStats, StartPosition, TenureEvent};
 use crate::machine::Replica;
 use crate::pacer::EarlyCommits;
+use crate::scheduler::Turn;
 use crate::standby::{Dropped, Standby};
+use crate::status::offset_watch::Watched;
 use crate::status::{Activity, PromotionBar};
 
 /// How often a promotion that waits for the changelog checks its deadline.
@@ -32,14 +32,16 @@ const RETRY_AFTER_MAX: Duration = Duration::from_millis(250);
 /// The log start offset and the last stable offset.
 type Bounds = (Offset, Offset);
 
-/// The timings and results of a promotion.
-pub(super) struct PromotionResult {
-    pub(super) fence: Duration,
-    pub(super) catch_up: Duration,
+/// What a promotion passes on to the first commit of its tenure.
+pub(super) struct Promotion {
+    pub(super) stats: PromotionStats,
+    /// Held from the fence until the first commit.
+    pub(super) turn: Option<Turn>,
+    /// When the promotion began to wait for its turn.
+    begin: Instant,
     pub(super) caught_up_at: Instant,
-    pub(super) handover: Handover,
-    pub(super) records: u64,
-    pub(super) method: &'static str,
+    /// What the old active has reported in a switchover.
+    pub(super) predecessor: Option<HandoverResult>,
     pub(super) restarted: Option<(OperationId, InputRestart)>,
 }
 
@@ -54,15 +56,20 @@ struct Fenced {
     input_bounds: Option<Bounds>,
     /// The origin that was known when the input began to be fetched.
     prefetched_for: Option<Arc<Origin>>,
-    begin: Instant,
-    promoted: PromotionResult,
+    promotion: Promotion,
+}
+
+pub(super) fn millis(time: Duration) -> f64 {
+    time.as_secs_f64() * 1000.0
 }
 
 impl<M: StateMachine> Tenure<M> {
     /// Returns how the tenure has ended, and the standby that follows it.
     pub(crate) async fn run(mut self, mut standby: Standby<M>) -> (TenureEnd, Result<Standby<M>, Dropped>) {
-        (self.report)(TenureEvent::Began);
-        let fenced = match self.fence_and_catch_up(&mut standby).await {
+        let (partition, epoch) = (self.partition, self.epoch());
+        tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, renewed = self.is_renewed, "promoting");
+        self.report(TenureEvent::Began);
+        let mut fenced = match self.fence_and_catch_up(&mut standby).await {
             Ok(fenced) => fenced,
             Err(Interruption::End(end)) => {
                 standby.set_promoting(false);
@@ -70,43 +77,39 @@ impl<M: StateMachine> Tenure<M> {
             }
             Err(Interruption::Dropped(dropped)) => return (self.unusable(), Err(dropped)),
         };
-        let (log, status, scheduler) = (Arc::clone(&self.log), Arc::clone(&self.status), Arc::clone(&self.scheduler));
-        let (end, owned) = self.lead(standby.into_replica(), fenced).await;
-        (end, Standby::start(owned, &log, &status, &scheduler).await)
-    }
-
-    async fn lead(self, mut owned: OwnedReplica<M>, mut fenced: Fenced) -> (TenureEnd, OwnedReplica<M>) {
-        match self.prepare(&mut owned, &mut fenced).await {
-            Ok(next_input) => {
-                let Fenced { result, input, promoted, .. } = fenced;
-                self.activate(owned, result.writer, input, next_input, &promoted).run(&promoted).await
-            }
-            Err(end) => (end, owned),
-        }
+        let (context, status) = (Arc::clone(&self.context), Arc::clone(&self.status));
+        let (mut owned, fallback) = standby.into_replica();
+        let (end, owned) = match (self.prepare(&mut owned, fallback, &mut fenced).await, fenced) {
+            (Ok(next_input), fenced) => self.lead(owned, fenced, next_input).await,
+            (Err(end), _) => (end, owned),
+        };
+        (end, Standby::start(owned, &context, &status).await)
     }
 
     /// Fences every earlier writer, and applies the changelog to its end.
     async fn fence_and_catch_up(&mut self, standby: &mut Standby<M>) -> Result<Fenced, Interruption> {
         let (partition, epoch, ordered_at) = (self.partition, self.epoch(), Instant::now());
-        drill_hook::trigger(PromotionPoint::Ordered, partition, epoch);
+        (self.context.on_promotion)(PromotionPoint::Ordered, partition, epoch);
         let input = self.open_input(standby, ordered_at).await?;
         let (has_input, mut input) = (input.is_some(), input.unwrap_or_else(|| Box::new(NoInput::default())));
         // Check the changelog's owner before fencing, so that another cluster's active is never fenced.
         while self.status.update(|status| status.caught_up_at.is_none()) {
             self.follow_in_time(standby, ordered_at, "read to its end").await?;
         }
-        if standby.role() == Role::Divergent {
+        if standby.role == Role::Divergent {
             return Err(self.unusable().into());
         }
         let prefetched_for = standby.newest().origin().cloned();
         self.check_origin(standby.newest(), &*input)?;
-        let mut handover = Handover::default();
+        let (mut stats, mut predecessor) = (PromotionStats::default(), None);
         if self.order.has_predecessor && !self.is_renewed {
-            handover = self.take_over(standby, &mut *input, ordered_at).await?;
+            predecessor = self.take_over(standby, &mut *input, ordered_at).await?;
+            stats.phases.prepare = millis(predecessor.map_or_else(Instant::now, |it| it.stopped_at) - ordered_at);
         }
         let (begin, applied_before) = (Instant::now(), standby.newest().next());
         standby.set_promoting(true);
-        if handover.predecessor.is_some() {
+        if let Some(predecessor) = predecessor {
+            stats.phases.last_commit = millis(predecessor.last_commit);
             // Its last commit is on the way.
             standby.stop_lingering();
         } else {
@@ -116,20 +119,27 @@ impl<M: StateMachine> Tenure<M> {
         self.read_ahead(standby.newest(), &mut *input)?;
         let (offsets, has_alarms) =
             (last_commit_offsets(standby.newest()).filter(|_| has_input), standby.newest().needs_alarm_topic());
-        self.scheduler.pacer().begin_promotion(partition, begin);
-        self.turn = self.scheduler.promotion_turn().await;
+        self.context.scheduler.pacer().begin_promotion(partition, begin);
+        let mut turn = self.context.scheduler.promotion_turn().await;
         if self.ending().is_some() {
             // A successor may have fenced meanwhile.
             return Err(TenureEnd::Stopped.into());
         }
-        let (result, reads) = self.fence(begin, offsets.as_deref(), has_alarms).await?;
-        self.scheduler.pacer().record_progress(Instant::now());
-        if self.turn.is_none() {
+        // The replica has usually applied the last commit already, so that commit is read back in the same round trips.
+        let fence = || async {
+            match &offsets {
+                Some(offsets) => self.context.log.fence_and_read(partition, offsets).await,
+                None => Ok((self.context.log.fence_topics(partition, has_alarms).await?, None)),
+            }
+        };
+        let (result, reads) = self.retry_until_deadline(begin, fence).await?;
+        self.context.scheduler.pacer().record_progress(Instant::now());
+        if turn.is_none() {
             // If the broker was only slow, all promotions have gone ahead. They must not commit all at once.
-            self.turn = self.scheduler.promotion_turn().await;
+            turn = self.context.scheduler.promotion_turn().await;
         }
         fail_point!("after_fence");
-        drill_hook::trigger(PromotionPoint::Fenced, partition, epoch);
+        (self.context.on_promotion)(PromotionPoint::Fenced, partition, epoch);
         let (fenced_at, lso) = (Instant::now(), result.changelog_end);
         fail_point!("between_fence_and_catch_up");
         while !standby.has_applied(lso) {
@@ -137,31 +147,18 @@ impl<M: StateMachine> Tenure<M> {
             self.follow_in_time(standby, begin, &format!("applied to its end ({lso})")).await?;
         }
         standby.judge_for_promotion().await.map_err(Interruption::Dropped)?;
-        if standby.role() != Role::Standby {
+        if standby.role != Role::Standby {
             return Err(self.unusable().into());
         }
         let caught_up_at = Instant::now();
-        drill_hook::trigger(PromotionPoint::CaughtUp, partition, epoch);
-        let promoted = PromotionResult {
-            fence: fenced_at - begin,
-            catch_up: caught_up_at - fenced_at,
-            caught_up_at,
-            handover,
-            records: u64::try_from(standby.newest().next().0 - applied_before.0).unwrap_or(0),
-            method: result.method,
-            restarted: None,
-        };
+        (self.context.on_promotion)(PromotionPoint::CaughtUp, partition, epoch);
+        stats.phases.fence = millis(fenced_at - begin);
+        stats.phases.catch_up = millis(caught_up_at - fenced_at);
+        stats.records_caught_up = u64::try_from(standby.newest().next().0 - applied_before.0).unwrap_or(0);
+        let promotion = Promotion { stats, turn, begin, caught_up_at, predecessor, restarted: None };
         let (chunks, input_bounds) = reads.map(|FirstReads { chunks, input_bounds }| (chunks, input_bounds)).unzip();
-        Ok(Fenced {
-            result,
-            input,
-            has_input,
-            early_read: offsets.zip(chunks),
-            input_bounds,
-            prefetched_for,
-            begin,
-            promoted,
-        })
+        let early_read = offsets.zip(chunks);
+        Ok(Fenced { result, input, has_input, early_read, input_bounds, prefetched_for, promotion })
     }
 
     /// Returns `None` for a retired topic, and for one that is to be retired and cannot be read although Kafka responds.
@@ -171,34 +168,23 @@ impl<M: StateMachine> Tenure<M> {
         }
         let settings = Arc::clone(standby.newest().settings());
         let attempt = || async {
-            match self.log.input_reader(self.partition).await {
-                Err(_) if self.is_to_retire(&settings) && self.log.identity().await.is_ok() => Ok(None),
+            match self.context.log.input_reader(self.partition).await {
+                Err(_) if self.is_to_retire(&settings) && self.context.log.identity().await.is_ok() => Ok(None),
                 result => result.map(Some),
             }
         };
         self.retry_until_deadline(begin, attempt).await
     }
 
-    /// Fences. The replica has usually applied the last commit already, so that commit is read back in the same round trips.
-    async fn fence(
-        &self,
-        begin: Instant,
-        offsets: Option<&[(Topic, Offset)]>,
-        has_alarms: bool,
-    ) -> Result<(FenceResult, Option<FirstReads>), TenureEnd> {
-        let attempt = || async {
-            match offsets {
-                Some(offsets) => self.log.fence_and_read(self.partition, offsets).await,
-                None => Ok((self.log.fence_topics(self.partition, has_alarms).await?, None)),
-            }
-        };
-        self.retry_until_deadline(begin, attempt).await
-    }
-
     /// Checks that the replica may lead, repairs what Kafka has lost, and returns the next input offset.
-    async fn prepare(&self, owned: &mut OwnedReplica<M>, fenced: &mut Fenced) -> Result<Offset, TenureEnd> {
-        let Fenced { result, input, promoted, .. } = fenced;
-        if !owned.replica.is_detached() {
+    async fn prepare(
+        &self,
+        owned: &mut OwnedReplica<M>,
+        fallback: Option<Box<Replica<M>>>,
+        fenced: &mut Fenced,
+    ) -> Result<Offset, TenureEnd> {
+        let Fenced { result, input, .. } = fenced;
+        if !owned.replica.is_detached {
             let is_at_end = invariants::promoted_at_log_end(owned.replica.next(), result.changelog_end);
             invariants::uphold(is_at_end, Some(self.partition));
         }
@@ -211,57 +197,63 @@ impl<M: StateMachine> Tenure<M> {
             return Err(TenureEnd::Failed("the retirement of the input topic was cancelled".to_owned()));
         }
         self.check_origin(&owned.replica, &**input)?;
-        self.recover(owned, &mut *result.writer, fenced.early_read.take()).await?;
+        self.recover(owned, fallback, &mut *result.writer, fenced.early_read.take()).await?;
         let restarts = |origin: Option<&Arc<Origin>>| origin.map(|origin| (origin.begun_anew_at, origin.reseeded_at));
         if restarts(fenced.prefetched_for.as_ref()) != restarts(owned.replica.origin()) {
             // Discard the prefetched input, because an input restart or a reseed may have moved the input offset.
-            input.unassign(self.partition).map_err(|error| TenureEnd::Failed(error.to_string()))?;
+            input.unassign(self.partition)?;
         }
         if !fenced.has_input {
             fenced.input_bounds = Some([owned.replica.next_input().unwrap_or_default(); 2].into());
         }
-        let (next, restarted) =
-            self.begin_input(&mut owned.replica, &mut **input, fenced.input_bounds, fenced.begin).await?;
-        promoted.handover.compare(self.partition, next);
-        promoted.restarted = restarted;
+        let next = self.begin_input(&mut owned.replica, fenced).await?;
+        if let Some(reported) = fenced.promotion.predecessor.and_then(|it| it.next_input).filter(|it| *it != next) {
+            tracing::error!(partition = %self.partition, %reported, found = %next,
+                "the old active reported an input offset that differs from the changelog's");
+        }
         Ok(next)
     }
 
-    fn activate(
+    async fn lead(
         self,
         mut owned: OwnedReplica<M>,
-        writer: Box<dyn Writer>,
-        input: Box<dyn Reader>,
+        fenced: Fenced,
         next_input: Offset,
-        promoted: &PromotionResult,
-    ) -> ActiveLoop<M> {
+    ) -> (TenureEnd, OwnedReplica<M>) {
+        let Fenced { result, input, promotion, .. } = fenced;
+        *self.status.watched.lock() = Watched::default();
         let (replica, now) = (&mut owned.replica, Instant::now());
         self.status.update(|status| {
             status.role = Role::Active;
             status.epoch = self.epoch();
             status.waiting_since = status.waiting_since.filter(|_| self.is_renewed);
             status.activity = Activity::default();
-            status.activity.queue_delay = Arc::clone(&self.scheduler.queue_delay);
+            status.activity.queue_delay = Some(Arc::clone(&self.context.scheduler.queue_delay));
             status.observe(replica);
         });
         let log_time_ms = replica.state().summary().log_time_ms;
-        let mut origin = self.origin(replica.origin(), input.topic_id());
+        let before = replica.origin().map(|origin| Origin::clone(origin)).unwrap_or_default();
+        // Keep the previous topic id if the broker reports none.
+        let input_topic_id = Some(input.topic_id()).filter(|id| !id.is_empty()).unwrap_or(before.input_topic_id);
+        let (cluster_id, node) = (self.order.cluster_id.to_string(), self.context.node_name.clone());
+        let mut origin = Origin { input_topic_id, cluster_id, node, ..before };
         if replica.progress().is_none() && next_input > Offset(0) {
             // Record that the state does not cover the input from offset 0, so that verification starts at this commit.
             origin.begun_anew_at = 1;
         }
-        if let Some((operation, restart)) = &promoted.restarted {
+        if let Some((operation, restart)) = &promotion.restarted {
             origin.restarted_by = Some(*operation);
-            let commit = replica.progress().map_or(0, |progress| progress.commit) + 1;
-            replica.state_mut().count_lost(restart.record(&mut origin, commit));
+            let lost = restart.record(&mut origin, replica.next_commit());
+            replica.state_mut().count_lost(lost);
         }
-        replica.set_tenure_origin(origin);
-        ActiveLoop {
+        replica.tenure_origin = origin;
+        let active = ActiveLoop {
             owned,
-            writer: Some(writer),
+            writer: Some(result.writer),
             in_flight: None,
-            commit_bytes_max: self.options.commit_bytes_max,
+            options: self.context.options,
             input,
+            gate: self.context.gate.as_ref().map(|gate| gate(self.partition)),
             next_input,
             batch_begin: next_input,
             committed_input: next_input,
@@ -270,7 +262,6 @@ impl<M: StateMachine> Tenure<M> {
             reported_at: now,
             clock: InputClock::new(log_time_ms, now),
             position: ReadPosition::Unread,
-            watched: self.scheduler.watch_offsets(&self.log, self.partition),
             done: None,
             retiring: None,
             has_checked_rules: false,
@@ -278,7 +269,8 @@ impl<M: StateMachine> Tenure<M> {
             oldest_ms: None,
             first_record_ms: None,
             tenure: self,
-        }
+        };
+        active.run(promotion).await
     }
 
     /// Bars the promotion if the changelog belongs to another cluster or to a replaced input topic.
@@ -296,17 +288,11 @@ impl<M: StateMachine> Tenure<M> {
 
     /// Positions the input reader at the committed offset, the configured start, or the position of a requested
     /// restart.
-    async fn begin_input(
-        &self,
-        replica: &mut Replica<M>,
-        input: &mut dyn Reader,
-        bounds: Option<Bounds>,
-        begin: Instant,
-    ) -> Result<(Offset, Option<(OperationId, InputRestart)>), TenureEnd> {
-        let failed = |error: LogError| TenureEnd::Failed(error.to_string());
-        let (first, end) = match bounds {
+    async fn begin_input(&self, replica: &mut Replica<M>, fenced: &mut Fenced) -> Result<Offset, TenureEnd> {
+        let (input, begin) = (&mut fenced.input, fenced.promotion.begin);
+        let (first, end) = match fenced.input_bounds {
             Some(bounds) => bounds,
-            None => self.retry_until_deadline(begin, || self.log.range(Topic::Input, self.partition)).await?,
+            None => self.retry_until_deadline(begin, || self.context.log.range(Topic::Input, self.partition)).await?,
         };
         replica.publisher.replay_end = end;
         let Some(next) = replica.next_input() else {
@@ -315,22 +301,23 @@ impl<M: StateMachine> Tenure<M> {
                 StartPosition::Latest => end,
                 StartPosition::AtMs(time_ms) => {
                     let (partitions, spec) = ([(Topic::Input, self.partition)], OffsetSpec::Since(time_ms));
-                    let look_up = || async { self.log.offsets(&partitions, spec).await.remove(0) };
+                    let look_up = || async { self.context.log.offsets(&partitions, spec).await.remove(0) };
                     // `end` is older than this lookup, so a record that has arrived since is not skipped.
                     let since = self.retry_until_deadline(begin, look_up).await?;
                     if since.0 < 0 { end } else { since.min(end) }
                 }
             };
-            input.assign(self.partition, start).map_err(failed)?;
-            return Ok((start, None));
+            input.assign(self.partition, start)?;
+            return Ok(start);
         };
         if let Some((operation, position)) = self.directives.read(Directive::requested_restart)
             && let (Some(progress), origin) = (replica.progress(), replica.origin().map(Arc::as_ref))
             && let restart = InputRestart::new(progress, origin, &input.topic_id(), (first, end), position)
             && restart.is_needed
         {
-            input.assign(self.partition, restart.to).map_err(failed)?;
-            return Ok((restart.to, Some((operation, restart))));
+            input.assign(self.partition, restart.to)?;
+            fenced.promotion.restarted = Some((operation, restart));
+            return Ok(restart.to);
         }
         if next < first {
             let why = format!(
@@ -338,12 +325,8 @@ impl<M: StateMachine> Tenure<M> {
                  read. Repair: raise retention.ms of the input topic; hotspare restart-input --from start --all continues \
                  without them"
             );
-            return Err(TenureEnd::Barred(PromotionBar {
-                why,
-                code: Problem::InputExpired,
-                origin: replica.origin().cloned(),
-                next_input: Some(next),
-            }));
+            let (code, origin) = (Problem::InputExpired, replica.origin().cloned());
+            return Err(TenureEnd::Barred(PromotionBar { why, code, origin, next_input: Some(next) }));
         }
         let leader_epoch = replica.origin().and_then(|origin| origin.input_leader_epoch);
         if next > end && leader_epoch.is_none() {
@@ -356,18 +339,10 @@ impl<M: StateMachine> Tenure<M> {
         if next > end {
             // The input was truncated. Force a new fetch at the committed offset, so that the broker reports the truncation
             // point.
-            input.unassign(self.partition).map_err(failed)?;
+            input.unassign(self.partition)?;
         }
-        input.resume(self.partition, next, leader_epoch).map_err(failed)?;
-        Ok((next, None))
-    }
-
-    /// The origin to record in this tenure's commits.
-    fn origin(&self, before: Option<&Arc<Origin>>, input_topic_id: String) -> Origin {
-        let before = before.map(|before| (**before).clone()).unwrap_or_default();
-        // Keep the previous topic id if the broker reports none.
-        let input_topic_id = if input_topic_id.is_empty() { before.input_topic_id } else { input_topic_id };
-        Origin { input_topic_id, cluster_id: self.order.cluster_id.to_string(), node: self.node_name.clone(), ..before }
+        input.resume(self.partition, next, leader_epoch)?;
+        Ok(next)
     }
 
     /// Retries while Kafka is unavailable, until the promotion times out or is cancelled.
@@ -390,7 +365,7 @@ impl<M: StateMachine> Tenure<M> {
                     }
                     task::sleep((begin.elapsed() / 4).clamp(RETRY_AFTER, RETRY_AFTER_MAX)).await;
                 }
-                Err(error) => return Err(TenureEnd::Failed(error.to_string())),
+                Err(error) => return Err(error.into()),
             }
         }
     }
@@ -402,7 +377,7 @@ impl<M: StateMachine> Tenure<M> {
         begin: Instant,
         what: &str,
     ) -> Result<(), Interruption> {
-        let within = self.options.promote_timeout;
+        let within = self.context.options.promote_timeout;
         if self.has_timed_out(begin) && !standby.is_rebuilding() && self.ending().is_none() {
             let error = format!("the changelog was not {what} within {} ms", within.as_millis());
             return Err(TenureEnd::Failed(error).into());
@@ -412,7 +387,7 @@ impl<M: StateMachine> Tenure<M> {
 
     /// The timeout starts again whenever a promotion of the node fences or commits.
     fn has_timed_out(&self, begin: Instant) -> bool {
-        self.scheduler.pacer().last_progress(begin).elapsed() > self.options.promote_timeout
+        self.context.scheduler.pacer().last_progress(begin).elapsed() > self.context.options.promote_timeout
     }
 
     /// The end of a promotion whose replica has a problem.
@@ -431,6 +406,6 @@ fn last_commit_offsets<M: StateMachine>(replica: &Replica<M>) -> Option<Vec<(Top
     if replica.needs_alarm_topic() {
         offsets.push((Topic::Alarms, receipts.alarms.as_ref()?.from));
     }
-    offsets.push((Topic::Changelog, replica.progress_offset()?));
+    offsets.push((Topic::Changelog, replica.progress_offset?));
     Some(offsets)
 }

@@ -11,7 +11,7 @@ use hotspare_types::{Offset, WallTime};
 
 use super::clock::Now;
 use super::{ActiveLoop, ActiveOptions, InputGate};
-use crate::machine::{ApplyPanic, Replica};
+use crate::machine::Replica;
 
 /// Where the active is in its input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,8 @@ pub(super) enum ReadOutcome {
     Full,
     /// The gate holds the next record.
     Held,
-    Again(ApplyPanic),
+    /// The state machine has panicked on the record at this offset, so the batch must be read again.
+    Again(Offset),
     /// The input has lost its records from this offset on.
     Truncated(Offset),
     Lost(String),
@@ -40,7 +41,6 @@ struct Applier<'a, M: StateMachine> {
     replica: &'a mut Replica<M>,
     gate: Option<&'a mut Box<dyn InputGate<M>>>,
     options: ActiveOptions,
-    batch_begin: Offset,
     oldest_ms: &'a mut Option<i64>,
     is_full: &'a AtomicBool,
 }
@@ -64,10 +64,10 @@ impl<M: StateMachine> Applier<'_, M> {
         }
         *self.oldest_ms = Some(self.oldest_ms.map_or(timestamp_ms, |oldest_ms| oldest_ms.min(timestamp_ms)));
         loop {
-            let applied = self.replica.apply(&record, self.batch_begin);
+            let applied = self.replica.apply(&record);
             let is_full = self.options.is_full(self.replica.pending());
             self.is_full.store(is_full, Ordering::Relaxed);
-            applied.map_err(ReadOutcome::Again)?;
+            applied.map_err(|_| ReadOutcome::Again(offset))?;
             if !self.replica.state().is_mid_record() {
                 return Ok(());
             }
@@ -84,10 +84,9 @@ impl<M: StateMachine> ActiveLoop<M> {
         let Self { tenure, owned, input, next_input, position, clock, .. } = self;
         let (status, is_committing, is_full) = (&tenure.status, self.in_flight.is_some(), AtomicBool::new(false));
         let mut applier = Applier {
-            gate: tenure.gate.as_mut().filter(|gate| gate.is_needed(owned.replica.state())),
+            gate: self.gate.as_mut().filter(|gate| gate.is_needed(owned.replica.state())),
             replica: &mut owned.replica,
-            options: tenure.options,
-            batch_begin: self.batch_begin,
+            options: self.options,
             oldest_ms: &mut self.oldest_ms,
             is_full: &is_full,
         };
@@ -158,7 +157,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         let (state, next, now) = (self.owned.replica.state_mut(), self.next_input, Now::read());
         let before = state.clock();
         if let Some(proven_ms) = self.clock.tick(before, next, now).filter(|_| !state.is_mid_record())
-            && self.tenure.options.fire_timers(state, |state, max| state.tick(next, proven_ms, max))
+            && self.options.fire_timers(state, |state, max| state.tick(next, proven_ms, max))
             && state.clock().log_time_ms > before.log_time_ms
         {
             self.clock.advanced(now.instant);

@@ -19,10 +19,10 @@ use crate::audit::{Auditor, Expectation};
 use crate::checkpointer::OwnedReplica;
 use crate::last_commit::highest_epoch;
 use crate::machine::Replica;
-use crate::offset_watch::CHECK_INTERVAL;
-use crate::publisher::{Finding, IdentifyOutput};
+use crate::publisher::{Finding, IdentifyOutput, Recovery};
 use crate::reseed::{Limits, RewriteError, reseed};
 use crate::status::PromotionBar;
+use crate::status::offset_watch::CHECK_INTERVAL;
 
 mod plan;
 
@@ -71,18 +71,19 @@ impl<M: StateMachine> Tenure<M> {
     pub(super) async fn recover(
         &self,
         owned: &mut OwnedReplica<M>,
+        mut fallback: Option<Box<Replica<M>>>,
         writer: &mut dyn Writer,
         mut early: Option<EarlyRead>,
     ) -> Result<(), TenureEnd> {
         loop {
-            let inspected = self.inspect(owned, writer, early.take()).await;
+            let replay_from = fallback.as_ref().map(|older| older.next_input().unwrap_or_default());
+            let inspected = self.inspect(owned, replay_from, writer, early.take()).await;
             let Inspection { facts, findings, topic_id } =
                 inspected.map_err(|error| TenureEnd::Interrupted(error.to_string()))?;
-            let older = owned.replica.take_fallback();
-            match (plan(facts, self.epoch()), older) {
+            match (plan(facts, self.epoch()), fallback.take()) {
                 (Some(Repair::Bar), _) => return Err(TenureEnd::Barred(changelog_lost())),
                 (Some(Repair::Reread), _) => {
-                    owned.replica.detach();
+                    owned.replica.is_detached = true;
                     return Err(TenureEnd::Interrupted(
                         "the changelog does not end with this replica's commit".to_owned(),
                     ));
@@ -90,12 +91,12 @@ impl<M: StateMachine> Tenure<M> {
                 (Some(Repair::NewEpoch), _) => return Err(TenureEnd::Overtaken(facts.epoch_seen)),
                 (Some(Repair::FallBack), Some(older)) => {
                     let owned = &mut *owned;
-                    self.scheduler.block(move || self.fall_back(owned, older, &topic_id)).await;
+                    self.context.scheduler.block(move || self.fall_back(owned, older, &topic_id)).await;
                     continue;
                 }
                 (Some(Repair::Reseed | Repair::FallBack), _) => {
                     self.status.update(|status| status.reseeding = true);
-                    let result = self.scheduler.block(move || self.reseed(owned, writer, &topic_id)).await;
+                    let result = self.context.scheduler.block(move || self.reseed(owned, writer, &topic_id)).await;
                     self.status.update(|status| status.end_reseeding());
                     result.map_err(|error| TenureEnd::Failed(format!("the changelog was not reseeded: {error}")))?;
                 }
@@ -110,6 +111,7 @@ impl<M: StateMachine> Tenure<M> {
     async fn inspect(
         &self,
         OwnedReplica { replica, checkpoints }: &mut OwnedReplica<M>,
+        replay_from: Option<Offset>,
         writer: &mut dyn Writer,
         early: Option<EarlyRead>,
     ) -> Result<Inspection, LogError> {
@@ -126,11 +128,11 @@ impl<M: StateMachine> Tenure<M> {
             writer.add_alarm_topic().await?;
         }
         replica.publisher.start(receipts, writer, has_alarms);
-        let (expected, is_detached) = (replica.expectation(), replica.is_detached());
-        let auditor = Auditor { log: &*self.log, partition: self.partition, writer };
+        let (expected, is_detached) = (replica.expectation(), replica.is_detached);
+        let auditor = Auditor { log: &*self.context.log, partition: self.partition, writer };
         let mut chunks = match early {
             Some((offsets, chunks)) if offsets == expected.offsets() => chunks,
-            _ => self.log.read_back(self.partition, &expected.offsets()).await?,
+            _ => self.context.log.read_back(self.partition, &expected.offsets()).await?,
         };
         let changelog = chunks.pop().unwrap_or_default();
         found.topic_id.clone_from(&changelog.topic_id);
@@ -141,28 +143,29 @@ impl<M: StateMachine> Tenure<M> {
         }
         let settings = Arc::clone(replica.settings());
         let identify: IdentifyOutput = Arc::new(move |value| settings.identify_output(value));
-        found.findings = replica.publisher.recover(auditor, chunks, is_detached, &identify).await?;
+        let recovery = Recovery { auditor, is_detached, identify, findings: Vec::new() };
+        found.findings = replica.publisher.recover(recovery, chunks).await?;
         let has_lost_outputs = found.findings.iter().any(|(kind, _)| *kind == IncidentKind::OutputsLost);
-        facts.can_replay_outputs = has_lost_outputs && self.can_replay(replica).await?;
+        facts.can_replay_outputs = has_lost_outputs && self.can_replay(replica, replay_from).await?;
         facts.epoch_seen = replica.epoch_seen();
         Ok(found)
     }
 
-    /// Whether the input still holds all records between the replica's fallback and the replica, and the published
+    /// Whether the input still holds all records between the fallback's offset and the replica, and the published
     /// topics are readable for deduplication.
-    async fn can_replay(&self, newer: &mut Replica<M>) -> Result<bool, LogError> {
-        let Some(from) = newer.fallback().map(|older| older.next_input().unwrap_or_default()) else { return Ok(false) };
+    async fn can_replay(&self, newer: &mut Replica<M>, from: Option<Offset>) -> Result<bool, LogError> {
+        let Some(from) = from else { return Ok(false) };
         let (to, (start, end)) =
-            (newer.next_input().unwrap_or_default(), self.log.range(Topic::Input, self.partition).await?);
+            (newer.next_input().unwrap_or_default(), self.context.log.range(Topic::Input, self.partition).await?);
         if from < start || to > end || newer.publisher.readable_topics().count() < newer.publisher.receipts().count() {
             return Ok(false);
         }
         // Check the leader epoch too, because the input may have been truncated and have grown again.
-        let mut input = self.log.partition_reader(Topic::Input, self.partition, "replay")?;
+        let mut input = self.context.log.partition_reader(Topic::Input, self.partition, "replay")?;
         input.resume(self.partition, to, newer.origin().and_then(|origin| origin.input_leader_epoch))?;
         let mut is_intact = None;
         let mut sink = |event: Event<'_>| _ = is_intact.get_or_insert(!matches!(event, Event::Error(..)));
-        input.recv(self.options.promote_timeout, &AtomicBool::new(false), &mut sink).await;
+        input.recv(self.context.options.promote_timeout, &AtomicBool::new(false), &mut sink).await;
         is_intact.ok_or_else(|| LogError::Unavailable(format!("the input returns nothing at offset {to}")))
     }
 
@@ -190,10 +193,13 @@ impl<M: StateMachine> Tenure<M> {
         topic_id: &str,
     ) -> Result<(), RewriteError> {
         checkpoints.save_aside(replica);
-        let origin =
-            Origin { node: self.node_name.clone(), ..replica.origin().map(Arc::as_ref).cloned().unwrap_or_default() };
-        let limits = Limits { entries: self.options.reseed_entries_max, bytes: self.options.commit_bytes_max };
-        let done = reseed(&*self.log, writer, replica.state(), self.epoch(), origin, limits)?;
+        let origin = Origin {
+            node: self.context.node_name.clone(),
+            ..replica.origin().map(Arc::as_ref).cloned().unwrap_or_default()
+        };
+        let limits =
+            Limits { entries: self.context.options.reseed_entries_max, bytes: self.context.options.commit_bytes_max };
+        let done = reseed(&*self.context.log, writer, replica.state(), self.epoch(), origin, limits)?;
         let commit = replica.progress().map_or(0, |progress| progress.commit);
         if done.records > 0 || done.found_commit != commit {
             let damage = match done.found_commit {
@@ -228,9 +234,9 @@ impl<M: StateMachine> Tenure<M> {
             }
             let highest = async {
                 for topic in Topic::written(has_alarms).iter().filter(|topic| **topic != Topic::Changelog) {
-                    self.log.range(*topic, partition).await?;
+                    self.context.log.range(*topic, partition).await?;
                 }
-                highest_epoch::<M::Counters>(&*self.log, partition).await
+                highest_epoch::<M::Counters>(&*self.context.log, partition).await
             };
             match highest.await {
                 Ok(epoch) if epoch > self.epoch() => break TenureEnd::Fenced { reason, timed_out: false },
@@ -254,7 +260,7 @@ fn changelog_lost() -> PromotionBar {
 impl<M: StateMachine> ActiveLoop<M> {
     /// Publishes the input lag that the last lookup has found. Reads the last commit back if that lookup found an unexpected offset.
     pub(super) async fn check_offsets(&mut self) -> Result<(), TenureEnd> {
-        let (found, next) = (std::mem::take(&mut self.watched.lock().found), self.next_input);
+        let (found, next) = (std::mem::take(&mut self.tenure.status.watched.lock().found), self.next_input);
         if let Some((stable, end)) = found.input_ends.filter(|_| !self.owned.replica.settings().is_retired()) {
             self.tenure.status.update(|status| {
                 status.input_lag_records = Some((end.0 - next.0).max(0));
@@ -266,19 +272,18 @@ impl<M: StateMachine> ActiveLoop<M> {
             return Ok(());
         }
         self.await_commit().await?;
-        let (Tenure { log, partition, status, scheduler, .. }, Some(writer)) = (&self.tenure, &self.writer) else {
+        let (Tenure { context, status, .. }, Some(writer)) = (&self.tenure, self.writer.as_deref()) else {
             return Ok(());
         };
-        let (auditor, expected) =
-            (Auditor { log: &**log, partition: *partition, writer: &**writer }, self.owned.replica.expectation());
+        let auditor = Auditor { log: &*context.log, partition: status.partition, writer };
         status.update(|status| status.set_in_kafka_call(true));
-        let slowdown = scheduler.pacer().slowdown();
+        let (slowdown, expected) = (context.scheduler.pacer().slowdown(), self.owned.replica.expectation());
         let result = check(auditor, &expected, slowdown).await;
         status.update(|status| status.set_in_kafka_call(false));
         let waited = result?;
         if !waited.is_zero() {
             // The lookup only expects the markers of commits before its previous round.
-            scheduler.pacer().record_late_markers(CHECK_INTERVAL + waited);
+            context.scheduler.pacer().record_late_markers(CHECK_INTERVAL + waited);
         }
         Ok(())
     }
@@ -288,7 +293,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.commit(true).await?;
         let consumed = self.next_input;
         self.seek(offset.min(consumed))?;
-        self.replica().restart_input();
+        self.replica().tenure_origin.begun_anew_at = self.replica().next_commit();
         self.commit(true).await?;
         let detail = format!(
             "the input lost its records from offset {offset} on, and had been read up to {consumed}. Those readings stay counted; \

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use hotspare_kafka::{LogError, NoInput};
+use hotspare_types::IncidentKind;
 use hotspare_types::state_machine::{DeviceReset, MachineSettings, SettingsChange, SettingsRequest, StateMachine};
-use hotspare_types::{IncidentKind, OperationId};
 
 use super::clock::Now;
 use super::{ActiveLoop, GateState, ReadPosition, Tenure, TenureEnd};
-use crate::control::{TaskKind, TenureEvent};
+use crate::control::{Task, TaskKind, TenureEvent};
 
 impl<M: StateMachine> Tenure<M> {
     /// Whether the task of the directive retires the partition's topic.
@@ -39,8 +39,8 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.done = Some(task.operation);
         let result = match &task.kind {
             TaskKind::Configure(request) => self.configure(request, allows_new_rules).await?,
-            TaskKind::ResetDevice(reset) => self.reset_device(reset, &task.by).await?,
-            TaskKind::ResetLogTime => self.reset_log_time(task.operation, &task.by).await?,
+            TaskKind::ResetDevice(reset) => self.reset(Some(reset), &task).await?,
+            TaskKind::ResetLogTime => self.reset(None, &task).await?,
             TaskKind::RestartInput(_)
                 if self.replica().origin().is_some_and(|it| it.restarted_by == Some(task.operation)) =>
             {
@@ -49,7 +49,7 @@ impl<M: StateMachine> ActiveLoop<M> {
             TaskKind::RestartInput(_) => Err("the active can read its input, so no restart is needed".to_owned()),
         };
         tracing::info!(partition = %self.tenure.partition, operation = %task.operation, by = task.by, ?result, "task done");
-        (self.tenure.report)(TenureEvent::TaskEnded(task.operation, result));
+        self.tenure.report(TenureEvent::TaskEnded(task.operation, result));
         Ok(())
     }
 
@@ -73,8 +73,7 @@ impl<M: StateMachine> ActiveLoop<M> {
             if next.is_retired() {
                 let leader_epoch = self.input.leader_epoch(self.tenure.partition, self.next_input);
                 self.input = Box::new(NoInput::default());
-                let resumed = self.input.resume(self.tenure.partition, self.next_input, leader_epoch);
-                resumed.map_err(|error| TenureEnd::Failed(error.to_string()))?;
+                self.input.resume(self.tenure.partition, self.next_input, leader_epoch)?;
             }
             // The new settings may use other rules.
             self.has_checked_rules = false;
@@ -86,11 +85,6 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.position == ReadPosition::Unread && self.tenure.status.update(|status| status.main_problem().is_none())
     }
 
-    /// Publishes the windows that a predecessor had left when it died during a retirement.
-    pub(super) async fn finish_retirement(&mut self) -> Result<(), TenureEnd> {
-        if self.owned.replica.settings().is_retired() { self.commit_changes().await } else { Ok(()) }
-    }
-
     /// No commit may be in flight.
     async fn add_alarm_topic(&mut self) -> Result<(), LogError> {
         let writer = self.writer.as_mut().expect("the last commit has returned the writer");
@@ -99,27 +93,19 @@ impl<M: StateMachine> ActiveLoop<M> {
         Ok(())
     }
 
-    /// Resets a device at the next input offset, in a commit of its own.
-    async fn reset_device(&mut self, reset: &DeviceReset, by: &str) -> Result<Result<String, String>, TenureEnd> {
+    /// Resets a device, or else log time, at the next input offset and in a commit of its own.
+    async fn reset(&mut self, device: Option<&DeviceReset>, task: &Task) -> Result<Result<String, String>, TenureEnd> {
         self.commit_changes().await?;
-        let plan = self.owned.replica.state().plan_reset(reset, self.next_input);
+        let (state, next) = (self.owned.replica.state(), self.next_input);
+        let (kind, plan) = match device {
+            Some(reset) => (IncidentKind::DeviceReset, state.plan_reset(reset, next)),
+            None => (IncidentKind::LogTimeReset, state.plan_set_back(next, self.clock.real_time_ms(Now::read()))),
+        };
         if let Ok(SettingsChange { settings: Some(next), description }) = &plan {
             if next.hash() != self.replica().settings().hash() {
                 self.commit_settings(Arc::clone(next)).await?;
             }
-            let detail = format!("{} by {by}: {description}", reset.operation);
-            self.tenure.status.report_incident(IncidentKind::DeviceReset, detail);
-        }
-        Ok(plan.map(|change| change.description))
-    }
-
-    async fn reset_log_time(&mut self, operation: OperationId, by: &str) -> Result<Result<String, String>, TenureEnd> {
-        self.commit_changes().await?;
-        let plan = self.owned.replica.state().plan_set_back(self.next_input, self.clock.real_time_ms(Now::read()));
-        if let Ok(SettingsChange { settings: Some(next), description }) = &plan {
-            self.commit_settings(Arc::clone(next)).await?;
-            let detail = format!("{operation} by {by}: {description}");
-            self.tenure.status.report_incident(IncidentKind::LogTimeReset, detail);
+            self.tenure.status.report_incident(kind, format!("{} by {}: {description}", task.operation, task.by));
             self.commit_changes().await?;
         }
         Ok(plan.map(|change| change.description))
@@ -141,9 +127,9 @@ impl<M: StateMachine> ActiveLoop<M> {
     }
 
     /// Commits a state that `verify` can reproduce from its input offset and log time.
-    async fn commit_changes(&mut self) -> Result<(), TenureEnd> {
+    pub(super) async fn commit_changes(&mut self) -> Result<(), TenureEnd> {
         // A full batch, also one of the previous active, may have fired only some timers of the next millisecond.
-        let (next, options) = (self.next_input, self.tenure.options);
+        let (next, options) = (self.next_input, self.options);
         let until_ms = self.replica().state().summary().log_time_ms.saturating_add(1);
         while !options.fire_timers(self.replica().state_mut(), |state, max| state.tick(next, until_ms, max)) {
             self.commit(true).await?;

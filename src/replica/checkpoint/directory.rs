@@ -2,20 +2,18 @@
 
 mod set_aside;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use hotspare_system::atomic_file;
+use hotspare_system::atomic_file::{self, AtomicFile};
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_types::Offset;
 use hotspare_types::changelog::{Progress, ProgressCounters};
 
-use super::error::CheckpointError;
 use super::format::Header;
 use super::read::CheckpointFile;
 use super::refusal::{RefusedCheckpoint, Requirements};
-use super::write::EntrySink;
+use super::write::{CheckpointError, EntrySink, write};
 
 const SUFFIX: &str = ".ckpt";
 
@@ -26,13 +24,11 @@ pub struct DirectoryOptions {
     pub keep: usize,
     /// The limit on the average write rate, or 0 for no limit.
     pub bytes_per_s_max: u64,
-    /// Whether to read each file back from disk and verify it before the final rename.
-    pub read_back: bool,
 }
 
 impl Default for DirectoryOptions {
     fn default() -> DirectoryOptions {
-        DirectoryOptions { keep: 2, bytes_per_s_max: 50 * 1024 * 1024, read_back: true }
+        DirectoryOptions { keep: 2, bytes_per_s_max: 50 * 1024 * 1024 }
     }
 }
 
@@ -69,13 +65,11 @@ pub struct WrittenFile {
 pub struct Directory {
     path: PathBuf,
     settings: DirectoryOptions,
-    /// Files known to be damaged. They do not count towards `keep`, so they never displace a valid file. Writers hold this lock.
-    damaged: Mutex<Damaged>,
+    /// Held while files are written, moved or deleted. Concurrent writers would share a temporary file.
+    changing: Mutex<()>,
     /// Decodes the commit number and the input record count of a progress record, to rank set-aside files.
     rank: fn(&[u8]) -> Option<(u64, u64)>,
 }
-
-type Damaged = BTreeSet<PathBuf>;
 
 impl Directory {
     /// Opens the folder for writing. Creates the folder if necessary and removes temporary files left by a crash.
@@ -99,7 +93,7 @@ impl Directory {
     /// Opens the folder read-only, which is safe while a node is using it.
     #[must_use]
     pub fn open_to_read(path: impl Into<PathBuf>) -> Directory {
-        Self { path: path.into(), settings: DirectoryOptions::default(), damaged: Mutex::default(), rank: |_| None }
+        Self { path: path.into(), settings: DirectoryOptions::default(), changing: Mutex::default(), rank: |_| None }
     }
 
     #[must_use]
@@ -128,7 +122,7 @@ impl Directory {
     }
 
     /// Loads the newest checkpoint that matches `expect` and that `load` accepts. Also returns the newer files that
-    /// were refused. Fails only if the folder cannot be read.
+    /// were refused; until they are set aside, they count towards `keep`. Fails only if the folder cannot be read.
     pub fn newest_valid<T>(
         &self,
         expect: &Requirements,
@@ -142,12 +136,7 @@ impl Directory {
         for listed in self.list()? {
             match CheckpointFile::open_header(&listed.path).and_then(&mut accept) {
                 Ok(loaded) => return Ok((Some(loaded), refused)),
-                Err(this) => {
-                    if this.reason.is_damage() {
-                        self.lock().insert(this.path.clone());
-                    }
-                    refused.push(this);
-                }
+                Err(this) => refused.push(this),
             }
         }
         Ok((None, refused))
@@ -155,83 +144,33 @@ impl Directory {
 
     /// Writes a checkpoint and prunes old ones. A failed write leaves the folder unchanged.
     ///
-    /// The call blocks for as long as the rate limit requires. Use a [`super::Snapshot`] if the state must keep changing
-    /// meanwhile.
-    pub fn write(&self, header: &Header, fill: impl FnOnce(&mut EntrySink)) -> Result<WrittenFile, CheckpointError> {
-        // Hold the lock, because concurrent writers would share a temporary file.
-        let mut damaged = self.lock();
-        let written = self.write_file(header, fill)?;
-        damaged.remove(&written.path);
-        self.prune(&mut damaged, &written.path, header);
-        Ok(written)
+    /// The call blocks for as long as the rate limit requires.
+    pub fn write(&self, header: &Header, fill: impl FnOnce(EntrySink<'_>)) -> Result<WrittenFile, CheckpointError> {
+        let _guard = self.lock();
+        self.write_file(header, fill).inspect(|written| self.prune(&written.path, header))
     }
 
-    fn write_file(&self, header: &Header, fill: impl FnOnce(&mut EntrySink)) -> Result<WrittenFile, CheckpointError> {
+    fn write_file(&self, header: &Header, fill: impl FnOnce(EntrySink<'_>)) -> Result<WrittenFile, CheckpointError> {
         let path = self.path.join(name_of(header));
-        let failed = CheckpointError::writing(&path);
-        let mut sink = EntrySink::create(&path, header, self.settings.bytes_per_s_max).map_err(&failed)?;
-        fill(&mut sink);
-        let (mut file, bytes) = sink.finish(header)?;
-        let temporary = file.sync().map_err(&failed)?;
-        if self.settings.read_back {
-            read_back(temporary).map_err(|it| CheckpointError::ReadBack { path: path.clone(), reason: it.reason })?;
-        }
+        let failed = |source| CheckpointError::Io { action: "write", path: path.clone(), source };
+        let mut file = AtomicFile::create(&path).map_err(failed)?;
+        let bytes = write(&mut file, header, self.settings.bytes_per_s_max, fill).map_err(failed)?;
+        let temporary = file.sync().map_err(failed)?;
+        read_back(temporary).map_err(|it| CheckpointError::ReadBack { path: path.clone(), reason: it.reason })?;
         fail::fail_point!("checkpoint_before_rename");
         file.persist().map_err(failed)?;
         fail::fail_point!("checkpoint_after_rename");
         Ok(WrittenFile { path, bytes })
     }
 
-    /// Writes a checkpoint to the set-aside folder, without a rate limit.
-    pub(crate) fn write_aside(
-        &self,
-        header: &Header,
-        fill: impl FnOnce(&mut EntrySink),
-    ) -> Result<PathBuf, CheckpointError> {
-        let _one_at_a_time = self.lock();
-        let aside = self.aside().prepare()?;
-        let written = aside.write_file(header, fill)?;
-        aside.prune_set_aside();
-        Ok(written.path)
-    }
-
-    /// Sets a checkpoint aside: restores and peers no longer use it, but `hotspare state reseed` can. A failure is logged.
-    pub fn set_aside(&self, path: &Path) {
-        self.set_aside_locked(&mut self.lock(), path);
-    }
-
-    /// Sets all checkpoints aside. A failure is logged.
-    pub(crate) fn set_all_aside(&self) {
-        let mut damaged = self.lock();
-        for listed in self.list_or_log() {
-            self.set_aside_locked(&mut damaged, &listed.path);
-        }
-    }
-
-    fn set_aside_locked(&self, damaged: &mut Damaged, path: &Path) {
-        match self.move_aside(path, damaged.contains(path)) {
-            Ok(target) => {
-                damaged.remove(path);
-                tracing::info!(path = %target.display(), "checkpoint set aside");
-            }
-            Err(error) => tracing::error!(path = %path.display(), %error, "checkpoint not set aside"),
-        }
-    }
-
-    /// Deletes the oldest checkpoints beyond `keep`, and sets aside files that are damaged or do not match the current changelog.
-    fn prune(&self, damaged: &mut Damaged, written: &Path, newest: &Header) {
+    /// Deletes the oldest checkpoints beyond `keep`, and sets aside files that do not match the current changelog.
+    fn prune(&self, written: &Path, newest: &Header) {
         let precedes =
             |header: Header| header.same_history(newest) && header.changelog_offset <= newest.changelog_offset;
-        let mut kept = 1;
-        for listed in self.list_or_log().into_iter().filter(|listed| listed.path != written) {
-            if damaged.contains(&listed.path) || !listed.header().is_some_and(precedes) {
-                self.set_aside_locked(damaged, &listed.path);
-            } else if kept < self.settings.keep {
-                kept += 1;
-            } else {
-                listed.delete();
-            }
-        }
+        let others = self.list_or_log().into_iter().filter(|listed| listed.path != written);
+        let (earlier, unrelated): (Vec<_>, Vec<_>) = others.partition(|listed| listed.header().is_some_and(precedes));
+        unrelated.iter().for_each(|listed| self.move_aside(&listed.path, false));
+        earlier.iter().skip(self.settings.keep.saturating_sub(1)).for_each(ListedFile::delete);
     }
 
     fn list_or_log(&self) -> Vec<ListedFile> {
@@ -242,10 +181,10 @@ impl Directory {
     }
 
     /// Takes the lock by polling, because it is held across disk writes and a simulated thread must yield while it waits.
-    fn lock(&self) -> MutexGuard<'_, Damaged> {
+    fn lock(&self) -> MutexGuard<'_, ()> {
         loop {
-            match self.damaged.try_lock() {
-                Some(damaged) => return damaged,
+            match self.changing.try_lock() {
+                Some(guard) => return guard,
                 None => hotspare_system::thread::sleep(std::time::Duration::from_millis(1)),
             }
         }

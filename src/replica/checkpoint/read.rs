@@ -61,7 +61,12 @@ impl CheckpointFile {
     /// Compares the digest of the restored state with the digest in the header.
     pub(crate) fn check_digest(&self, found: u128) -> Result<(), RefusedCheckpoint> {
         let wanted = self.header.digest;
-        if found == wanted { Ok(()) } else { Err(self.refused(RefusalReason::Digest { found, wanted })) }
+        (found == wanted).then_some(()).ok_or_else(|| {
+            self.refused(RefusalReason::damage(format!(
+                "its entries have the digest {found:032x}, its header says {wanted:032x}: the state was damaged before it was \
+                 written; check the memory of the host that wrote it"
+            )))
+        })
     }
 
     /// Decodes the progress record in the header.
@@ -105,14 +110,13 @@ impl<R: Read> Source<R> {
 
     /// Checks the length of the file before it allocates.
     fn extend(&mut self, bytes: usize, part: &str) -> Result<(), RefusalReason> {
-        let (truncated, from) =
-            (|length| RefusalReason::Truncated { length, part: part.to_owned() }, self.section.len());
+        let from = self.section.len();
         if self.length.saturating_sub(self.position) < bytes as u64 {
-            return Err(truncated(self.length));
+            return Err(truncated(self.length, part));
         }
         self.section.resize(from + bytes, 0);
         match self.inner.read_exact(&mut self.section[from..]) {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(truncated(self.position)),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(truncated(self.position, part)),
             result => result?,
         }
         self.position += bytes as u64;
@@ -137,7 +141,9 @@ impl<R: Read> Source<R> {
         }
         // Check the version first, because another format may store the checksum elsewhere.
         if !(FORMAT_OLDEST..=FORMAT).contains(&format) {
-            return Err(RefusalReason::Format { found: format, supported: FORMAT });
+            let problem = format!("it has format {format}, this version reads {FORMAT_OLDEST} to {FORMAT}");
+            let text = format!("{problem}: it was written by another version of hotspare");
+            return Err(RefusalReason { label: "format", text });
         }
         if bytes > HEADER_BYTES_MAX {
             return Err(malformed(12, format!("a header of {bytes} bytes")));
@@ -168,7 +174,8 @@ impl<R: Read> Source<R> {
             found += u64::from(count);
             blocks = blocks.saturating_add(1);
         }
-        if found == wanted { Ok(()) } else { Err(RefusalReason::Entries { found, wanted }) }
+        let problem = || format!("it holds {found} entries, its header says {wanted}: the file is corrupt");
+        if found == wanted { Ok(()) } else { Err(RefusalReason::damage(problem())) }
     }
 
     /// Verifies the trailer and the checksum of the file, and that no bytes follow. `seen` counts the blocks and the entries.
@@ -195,9 +202,14 @@ impl<R: Read> Source<R> {
 }
 
 fn checksum(at_byte: u64, part: &str) -> RefusalReason {
-    RefusalReason::Checksum { at_byte, part: part.to_owned() }
+    let problem = format!("{part} beginning at byte {at_byte} fails its checksum");
+    RefusalReason::damage(format!("{problem}: the file is damaged; check the disk"))
 }
 
-fn malformed(at_byte: u64, what: impl Into<String>) -> RefusalReason {
-    RefusalReason::Malformed { at_byte, what: what.into() }
+fn truncated(length: u64, part: &str) -> RefusalReason {
+    RefusalReason::damage(format!("the file ends at byte {length}, in the middle of {part}: it was cut off"))
+}
+
+fn malformed(at_byte: u64, what: impl std::fmt::Display) -> RefusalReason {
+    RefusalReason::damage(format!("invalid checkpoint structure at byte {at_byte}: {what}"))
 }

@@ -23,14 +23,9 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 pub struct CheckpointServer {
     folder: PathBuf,
     bytes_per_s_max: u64,
-    open: Mutex<BTreeMap<(PartitionId, String), OpenFile>>,
+    /// The files that peers are reading, and when each was last read.
+    open: Mutex<BTreeMap<(PartitionId, String), (File, Instant)>>,
     free_at: Mutex<Instant>,
-}
-
-#[derive(Debug)]
-struct OpenFile {
-    file: File,
-    used_at: Instant,
 }
 
 impl CheckpointServer {
@@ -64,18 +59,16 @@ impl CheckpointServer {
         };
         let (changelog_offset, _) = parse_name(&name).ok_or(missing)?;
         let mut open = self.open.lock();
-        open.retain(|_, opened| opened.used_at.elapsed() < KEPT_OPEN);
-        let opened = match open.entry((request.partition, name.clone())) {
+        open.retain(|_, (_, used_at)| used_at.elapsed() < KEPT_OPEN);
+        let (file, used_at) = match open.entry((request.partition, name.clone())) {
             Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => {
-                entry.insert(OpenFile { file: File::open(folder.join(&name))?, used_at: Instant::now() })
-            }
+            Entry::Vacant(entry) => entry.insert((File::open(folder.join(&name))?, Instant::now())),
         };
-        opened.used_at = Instant::now();
-        let total = opened.file.metadata()?.len();
+        *used_at = Instant::now();
+        let total = file.metadata()?.len();
         let left = u32::try_from(total.saturating_sub(request.at)).unwrap_or(u32::MAX);
         let mut bytes = vec![0; left.min(request.bytes_max).min(CHUNK_BYTES_MAX) as usize];
-        opened.file.read_exact_at(&mut bytes, request.at)?;
+        file.read_exact_at(&mut bytes, request.at)?;
         Ok(CheckpointChunk { file: name, changelog_offset, total, at: request.at, bytes })
     }
 
@@ -84,18 +77,14 @@ impl CheckpointServer {
         if self.bytes_per_s_max == 0 || bytes == 0 {
             return true;
         }
-        #[allow(clippy::cast_precision_loss)] // a rate needs no more digits
-        let takes = Duration::from_secs_f64(bytes as f64 / self.bytes_per_s_max as f64);
-        let begin = {
-            let mut free_at = self.free_at.lock();
-            let begin = (*free_at).max(Instant::now());
-            if begin.saturating_duration_since(Instant::now()) > WAIT_MAX {
-                return false;
-            }
-            *free_at = begin + takes;
-            begin
-        };
-        hotspare_system::thread::sleep(begin.saturating_duration_since(Instant::now()));
+        let (mut free_at, now) = (self.free_at.lock(), Instant::now());
+        let wait = free_at.saturating_duration_since(now);
+        if wait > WAIT_MAX {
+            return false;
+        }
+        *free_at = now + wait + Duration::from_secs_f64(bytes as f64 / self.bytes_per_s_max as f64);
+        drop(free_at);
+        hotspare_system::thread::sleep(wait);
         true
     }
 }

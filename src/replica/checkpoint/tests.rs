@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use hotspare_kafka::LogIdentity;
 use hotspare_types::{Offset, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -15,8 +16,6 @@ mod in_a_child;
 mod retention;
 
 type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
-
-const HOUR_MS: u64 = 3_600_000;
 
 fn some_entries(count: u32, value_bytes: usize) -> Entries {
     (0..count).map(|n| (format!("key-{n}").into_bytes(), vec![n.to_le_bytes()[0]; value_bytes])).collect()
@@ -45,17 +44,11 @@ fn header_of(entries: &Entries, offset: i64) -> Header {
 }
 
 fn expect() -> Requirements {
-    Requirements {
-        cluster: "plant".to_owned(),
-        kafka_cluster_id: "kafka-a".to_owned(),
-        changelog_topic_id: "topic-a".to_owned(),
-        partition: PartitionId(3),
-        semantics_hashes: vec![0xfeed_beef_dead_cafe],
-        age_max_ms: Some(24 * HOUR_MS),
-        now_ms: 1_700_000_000_000,
-        log_start: None,
-        log_end: None,
-    }
+    let Header { cluster, partition, kafka_cluster_id, changelog_topic_id, semantics_hash, created_at_ms, .. } =
+        header_of(&small(), 0);
+    let (identity, semantics_hashes) = (LogIdentity { kafka_cluster_id, changelog_topic_id }, vec![semantics_hash]);
+    let age_max_ms = Some(24 * 3_600_000);
+    Requirements { cluster, partition, identity, semantics_hashes, age_max_ms, now_ms: created_at_ms, bounds: None }
 }
 
 fn read(loaded: &mut CheckpointFile) -> Entries {
@@ -96,7 +89,7 @@ impl Folder {
     }
 
     fn write(&self, header: &Header, entries: &Entries) -> Result<WrittenFile, CheckpointError> {
-        self.directory.write(header, |sink| entries.iter().for_each(|(key, value)| sink.entry(key, value)))
+        self.directory.write(header, |sink| entries.iter().for_each(|(key, value)| sink(key, value)))
     }
 
     fn write_snapshot(&self, header: &Header, entries: &Entries) -> Result<WrittenFile, CheckpointError> {

@@ -1,120 +1,81 @@
 //! Writes a checkpoint file.
 
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use hotspare_system::atomic_file::AtomicFile;
 use hotspare_system::thread;
-use xxhash_rust::xxh3::{Xxh3, xxh3_128};
+use xxhash_rust::xxh3::Xxh3;
 
-use super::error::CheckpointError;
 use super::format::{
     BLOCK_BYTES, BLOCK_BYTES_MAX, END_MAGIC, ENTRY_HEAD_BYTES, Header, KIND_BLOCK, KIND_TRAILER, MAGIC, length,
     put_entry, take_entry,
 };
+use super::refusal::RefusalReason;
 
-/// Writes the entries of a checkpoint to a temporary file.
-///
-/// After the first error the sink ignores further entries, and [`super::Directory::write`] returns the error.
-pub struct EntrySink {
-    path: PathBuf,
-    file: AtomicFile,
-    result: Result<(), CheckpointError>,
-    /// The payload of the open block, and the number of its entries.
-    payload: Vec<u8>,
-    entries_in_block: u32,
-    blocks: u32,
-    entries: u64,
-    digest: u128,
-    bytes: u64,
-    whole: Xxh3,
-    /// The limit on the average rate, which keeps checkpoints from starving the Raft log of disk bandwidth.
-    bytes_per_s_max: u64,
-    started_at: Instant,
+/// A failed checkpoint write. Earlier checkpoints are unaffected.
+#[derive(Debug, thiserror::Error)]
+pub enum CheckpointError {
+    #[error("cannot {action} \"{}\": {source}. Earlier checkpoints are intact; free space or check the disk", path.display())]
+    Io { action: &'static str, path: PathBuf, source: io::Error },
+    #[error("checkpoint \"{}\" not written: reading it back failed: {reason}", path.display())]
+    ReadBack { path: PathBuf, reason: RefusalReason },
 }
 
-impl EntrySink {
-    pub(super) fn create(path: &Path, header: &Header, bytes_per_s_max: u64) -> io::Result<Self> {
-        let mut sink = Self {
-            path: path.to_owned(),
-            file: AtomicFile::create(path)?,
-            result: Ok(()),
-            payload: Vec::new(),
-            entries_in_block: 0,
-            blocks: 0,
-            entries: 0,
-            digest: 0,
-            bytes: 0,
-            whole: Xxh3::new(),
-            bytes_per_s_max,
-            started_at: Instant::now(),
-        };
-        let json = serde_json::to_vec(header)?;
-        sink.put_with_checksum(&[&MAGIC, &header.format().to_le_bytes(), &length(&json), &json])?;
-        Ok(sink)
-    }
+/// Takes the key and the value of an entry. Keys must be unique and may come in any order.
+pub type EntrySink<'a> = &'a mut dyn FnMut(&[u8], &[u8]);
 
-    /// Adds an entry. Keys must be unique and may come in any order.
-    pub fn entry(&mut self, key: &[u8], value: &[u8]) {
-        let bytes = ENTRY_HEAD_BYTES + key.len() + value.len();
-        if self.result.is_ok() {
-            self.result = if bytes > BLOCK_BYTES_MAX {
-                Err(CheckpointError::EntryTooLarge { path: self.path.clone(), bytes })
-            } else {
-                self.add(key, value, bytes).map_err(CheckpointError::writing(&self.path))
-            };
+/// Writes a whole file and returns its size. The rate limit keeps checkpoints from starving the Raft log of disk bandwidth.
+pub(super) fn write(
+    file: &mut AtomicFile,
+    header: &Header,
+    bytes_per_s_max: u64,
+    fill: impl FnOnce(EntrySink<'_>),
+) -> io::Result<u64> {
+    let (mut out, json) = (Output { file, bytes: 0, whole: Xxh3::new(), blocks: 0 }, serde_json::to_vec(header)?);
+    out.put_with_checksum(&[&MAGIC, &header.format().to_le_bytes(), &length(&json), &json])?;
+    let (begin, mut block, mut entries, mut result) = (Instant::now(), Block::default(), 0_u64, Ok(()));
+    let mut close = |block: Block| {
+        out.put_block(&block).inspect(|()| thread::sleep(pause(out.bytes, bytes_per_s_max, begin.elapsed())))
+    };
+    fill(&mut |key, value| {
+        let bytes = block.payload.len() + ENTRY_HEAD_BYTES + key.len() + value.len();
+        if block.payload.len() >= BLOCK_BYTES || bytes > BLOCK_BYTES_MAX {
+            let full = std::mem::take(&mut block);
+            result = std::mem::replace(&mut result, Ok(())).and_then(|()| close(full));
         }
-    }
+        put_entry(&mut block.payload, key, value);
+        block.entries += 1;
+        entries += 1;
+    });
+    result.and_then(|()| close(block))?;
+    let trailer = [&entries.to_le_bytes()[..], &out.whole.digest128().to_le_bytes()].concat();
+    out.put_with_checksum(&[&KIND_TRAILER.to_le_bytes(), &length(&trailer), &out.blocks.to_le_bytes(), &trailer])?;
+    out.put(&END_MAGIC).map(|()| out.bytes)
+}
 
-    fn add(&mut self, key: &[u8], value: &[u8], bytes: usize) -> io::Result<()> {
-        if self.payload.len() >= BLOCK_BYTES || self.payload.len() + bytes > BLOCK_BYTES_MAX {
-            self.close_block()?;
+#[derive(Default)]
+struct Block {
+    entries: u32,
+    payload: Vec<u8>,
+}
+
+/// A file, and what its trailer needs to know about it.
+struct Output<'a> {
+    file: &'a mut AtomicFile,
+    bytes: u64,
+    whole: Xxh3,
+    blocks: u32,
+}
+
+impl Output<'_> {
+    fn put_block(&mut self, Block { entries, payload }: &Block) -> io::Result<()> {
+        if *entries == 0 {
+            return Ok(());
         }
-        let key_at = self.payload.len() + ENTRY_HEAD_BYTES;
-        put_entry(&mut self.payload, key, value);
-        self.digest = self.digest.wrapping_add(xxh3_128(&self.payload[key_at..]));
-        self.entries += 1;
-        self.entries_in_block += 1;
-        Ok(())
-    }
-
-    fn close_block(&mut self) -> io::Result<()> {
-        let (payload, count) = (std::mem::take(&mut self.payload), std::mem::take(&mut self.entries_in_block));
-        if count > 0 {
-            self.put_with_checksum(&[&KIND_BLOCK.to_le_bytes(), &length(&payload), &count.to_le_bytes(), &payload])?;
-            self.blocks += 1;
-            thread::sleep(pause(self.bytes, self.bytes_per_s_max, self.started_at.elapsed()));
-        }
-        Ok(())
-    }
-
-    /// Compares the entries with the header, and ends the file. Returns it under its temporary name, and its size.
-    pub(super) fn finish(mut self, header: &Header) -> Result<(AtomicFile, u64), CheckpointError> {
-        std::mem::replace(&mut self.result, Ok(()))?;
-        if (self.entries, self.digest) != (header.entries, header.digest) {
-            return Err(CheckpointError::EntriesDiffer {
-                path: self.path,
-                found_entries: self.entries,
-                found_digest: self.digest,
-                wanted_entries: header.entries,
-                wanted_digest: header.digest,
-            });
-        }
-        self.put_trailer().map_err(CheckpointError::writing(&self.path))?;
-        Ok((self.file, self.bytes))
-    }
-
-    fn put_trailer(&mut self) -> io::Result<()> {
-        self.close_block()?;
-        let payload = [&self.entries.to_le_bytes()[..], &self.whole.digest128().to_le_bytes()].concat();
-        self.put_with_checksum(&[
-            &KIND_TRAILER.to_le_bytes(),
-            &length(&payload),
-            &self.blocks.to_le_bytes(),
-            &payload,
-        ])?;
-        self.put(&END_MAGIC)
+        self.blocks += 1;
+        self.put_with_checksum(&[&KIND_BLOCK.to_le_bytes(), &length(payload), &entries.to_le_bytes(), payload])
     }
 
     fn put_with_checksum(&mut self, parts: &[&[u8]]) -> io::Result<()> {
@@ -136,10 +97,10 @@ impl EntrySink {
 
 /// A copy of a state, about as large as its file. A replica takes it between two commits, and a background task writes it.
 #[derive(Debug, Default)]
-pub struct Snapshot(Vec<Vec<u8>>);
+pub(crate) struct Snapshot(Vec<Vec<u8>>);
 
 impl Snapshot {
-    pub fn entry(&mut self, key: &[u8], value: &[u8]) {
+    pub(crate) fn entry(&mut self, key: &[u8], value: &[u8]) {
         let bytes = ENTRY_HEAD_BYTES + key.len() + value.len();
         let chunk = self.0.pop_if(|last| last.capacity() - last.len() >= bytes);
         let mut chunk = chunk.unwrap_or_else(|| Vec::with_capacity(BLOCK_BYTES.max(bytes)));
@@ -152,11 +113,11 @@ impl Snapshot {
     }
 
     /// Frees the memory as the entries are written.
-    pub fn drain(self, sink: &mut EntrySink) {
+    pub(crate) fn drain(self, sink: EntrySink<'_>) {
         for chunk in self.0 {
             let mut rest = &chunk[..];
             while let Some((both, key_bytes)) = take_entry(&mut rest) {
-                sink.entry(&both[..key_bytes], &both[key_bytes..]);
+                sink(&both[..key_bytes], &both[key_bytes..]);
             }
         }
     }

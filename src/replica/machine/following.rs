@@ -3,36 +3,43 @@
 use std::sync::Arc;
 
 use hotspare_types::Offset;
-use hotspare_types::changelog::{Progress, RESEED_KEY, RestoreOutcome};
+use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress, RESEED_KEY, RestoreOutcome};
 use hotspare_types::invariants::{self, CommitGap};
 use hotspare_types::state_machine::{MachineSettings, StateMachine, recompute_digest};
 
-use super::{DigestMismatch, Phase, Position, Replica, check_succession};
+use super::{Phase, Position, Replica, check_succession};
 use crate::publisher::Publisher;
 
-/// Evidence that a replica's state differs from the active's state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Divergence {
-    pub commit: u64,
-    /// Digest that the active wrote.
-    pub active: u128,
-    /// Digest of this replica.
-    pub here: u128,
-    /// Whether the replica's running digest matches its own entries. If not, the fault is in this replica.
-    pub sound: bool,
+/// Why a replica cannot follow the changelog any further.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum FollowError {
+    /// The state differs for no known reason. Unless it `is_sound`, the fault is in this replica.
+    #[error(
+        "digest differs from the active's at commit {commit}: here {here:032x}, active {active:032x}{}; rebuilding",
+        if *is_sound { "" } else { "; its entries do not match its own digest" }
+    )]
+    Diverged { commit: u64, active: u128, here: u128, is_sound: bool },
+    #[error(
+        "the changelog was written with other [input], [window] or [output] settings (semantics hash {found:016x}, here \
+         {here:016x}), and does not say which: configure the original settings on this node, or start a cluster with a new name"
+    )]
+    UnknownSettings { found: u64, here: u64 },
+    #[error("rebuilding with the settings of the changelog")]
+    OutdatedSettings,
+    #[error(
+        "the changelog cannot be read: {0}. Repair: upgrade this node if it is older than the active; else create a new \
+         changelog under a new cluster name"
+    )]
+    Unreadable(String),
+    /// The changelog does not continue from the replica's position.
+    #[error("{0}")]
+    Discontinuity(String),
 }
 
-/// The changelog was written with settings that this replica cannot adopt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the changelog was written with other [input], [window] or [output] settings (semantics hash {found:016x}, here \
-     {here:016x}), and does not say which: configure the original settings on this node, or start a cluster with a new name"
-)]
-pub struct SettingsMismatch {
-    /// Hash in the changelog.
-    pub found: u64,
-    /// Hash of this node's settings.
-    pub here: u64,
+impl FollowError {
+    pub(crate) fn lost_commit() -> Self {
+        Self::Discontinuity("the changelog lacks this replica's last commit".to_owned())
+    }
 }
 
 /// The condition of a replica that has applied the whole changelog.
@@ -42,23 +49,28 @@ pub enum SyncState {
     InSync,
     /// The replica lacks entries and must not be promoted. It keeps following, because later records can repair it.
     Incomplete(String),
-    /// Too many records are unreadable, so the replica must be rebuilt.
-    Unreadable(String),
-    /// The state differs for no known reason, so the replica must be rebuilt.
-    Diverged(Divergence),
+    /// The replica must be rebuilt.
+    Failed(FollowError),
 }
 
 impl<M: StateMachine> Replica<M> {
-    /// Applies one committed changelog record and returns whether it was a progress record. After an error, the replica
-    /// must be discarded.
+    /// Applies one committed changelog record and returns whether it was a new commit. `origin` decodes the record's headers.
+    /// After an error, the replica cannot follow further.
     #[inline]
     pub fn follow(
         &mut self,
         offset: Offset,
         key: Option<&[u8]>,
         value: Option<&[u8]>,
-    ) -> Result<bool, SettingsMismatch> {
-        let partition = Some(self.partition());
+        origin: impl FnOnce() -> Option<Origin>,
+    ) -> Result<bool, FollowError> {
+        if self.position == Position::Unconfirmed {
+            self.position = Position::AtCommit;
+            let is_own =
+                self.progress_offset == Some(offset) && self.progress().map(Progress::encode).as_deref() == value;
+            return if is_own { Ok(false) } else { Err(FollowError::lost_commit()) };
+        }
+        let partition = Some(self.partition);
         invariants::uphold(invariants::changelog_in_order(self.next, offset), partition);
         let before = self.progress().map(Progress::as_commit);
         let key = key.unwrap_or_default();
@@ -70,10 +82,15 @@ impl<M: StateMachine> Replica<M> {
             }
             return Ok(false);
         }
+        let reseed = |replica: &Self| replica.origin().map(|origin| (origin.reseeded_at, origin.changelog_start));
+        let reseed_before = reseed(self);
+        if key == PROGRESS_KEY {
+            self.origin = origin().map(Arc::new);
+        }
         let applied = self.state.restore(key, value);
         let first = self.unreadable.is_empty();
         if self.unreadable.track(offset, key, value, applied.as_ref().err().cloned()) && first {
-            tracing::error!(partition = %self.partition(), record = %self.unreadable, "changelog record cannot be read");
+            tracing::error!(partition = %self.partition, record = %self.unreadable, "changelog record cannot be read");
         }
         self.position = Position::MidCommit;
         self.has_skipped |= matches!(applied, Ok(RestoreOutcome::Unknown));
@@ -90,22 +107,27 @@ impl<M: StateMachine> Replica<M> {
         }
         // Skip the commit-order invariants right after a checkpoint or a reseed, because the changelog may have lost the previous
         // commit. The digest is still compared.
-        let is_continuous = self.progress_offset.replace(offset).is_some();
+        let is_reseeded = reseed_before.zip(reseed(self)).is_some_and(|(old, new)| old != new);
+        let is_continuous = self.progress_offset.replace(offset).is_some() && !is_reseeded;
         if let Some(before) = before.filter(|_| !is_superseded && is_continuous) {
             let checked = check_succession(before, &progress.as_commit(), self.origin.as_deref(), CommitGap::Compacted);
             invariants::uphold(checked, partition);
         }
         self.epoch_seen = self.epoch_seen.max(progress.epoch);
-        self.mismatch = self.compare();
-        self.checks.equal += u64::from(self.mismatch.is_none());
-        self.is_trimmed &= self.mismatch.is_some();
+        self.compare_digest();
+        self.checks.equal += u64::from(self.is_digest_equal);
+        self.is_trimmed &= !self.is_digest_equal;
         self.notify_observer();
+        if is_reseeded && self.is_following() && !self.is_digest_equal {
+            // A reseed cannot delete entries that only this replica still has.
+            return Err(FollowError::Discontinuity("the changelog was reseeded from another state".to_owned()));
+        }
         Ok(true)
     }
 
     /// Adopts the active's settings if they are compatible successors of the current ones. Commits with earlier
     /// settings need no change.
-    fn follow_settings(&mut self, found: u64) -> Result<(), SettingsMismatch> {
+    fn follow_settings(&mut self, found: u64) -> Result<(), FollowError> {
         let is_complete = !std::mem::take(&mut self.has_skipped) && self.unreadable.is_empty();
         let own = self.settings();
         if own.compatible_hashes().any(|hash| hash == found)
@@ -117,21 +139,18 @@ impl<M: StateMachine> Replica<M> {
             (own.hash(), self.origin.as_ref().and_then(|origin| own.decode(&origin.semantics, found)));
         // If compaction removed the commit that changed the settings, records may have been decoded with the wrong
         // settings. The replica must then be rebuilt.
-        let next = recorded
-            .map(Arc::new)
-            .filter(|recorded| is_complete && recorded.compatible_hashes().any(|hash| hash == here));
-        let next = next.ok_or(SettingsMismatch { found, here })?;
+        let next = Arc::new(recorded.ok_or(FollowError::UnknownSettings { found, here })?);
+        if !is_complete || next.compatible_hashes().all(|hash| hash != here) {
+            return Err(FollowError::OutdatedSettings);
+        }
         self.state.switch_settings(next, true);
         Ok(())
     }
 
     /// Compares the digest and the entry count with the last progress record.
-    fn compare(&self) -> Option<DigestMismatch> {
-        let of = |progress: &Progress<M::Counters>| (progress.commit, progress.digest, progress.entries);
-        let (commit, digest, entries) = self.progress().map_or((0, 0, 0), of);
-        let summary = self.state.summary();
-        let equal = (digest, entries) == (summary.digest, summary.entries);
-        (!equal).then_some(DigestMismatch { commit, active: digest })
+    fn compare_digest(&mut self) {
+        let (expected, summary) = (self.progress().map(|it| (it.digest, it.entries)), self.state.summary());
+        self.is_digest_equal = expected.unwrap_or_default() == (summary.digest, summary.entries);
     }
 
     /// Records that the changelog is applied up to its end, and evaluates the state.
@@ -150,18 +169,14 @@ impl<M: StateMachine> Replica<M> {
     #[must_use]
     pub fn sync_state(&mut self) -> SyncState {
         if self.unreadable.has_overflowed() {
-            return SyncState::Unreadable(format!(
-                "the changelog cannot be read: {}. Repair: upgrade this node if it is older than the active; else create \
-                 a new changelog under a new cluster name",
-                self.unreadable
-            ));
+            return SyncState::Failed(FollowError::Unreadable(self.unreadable.to_string()));
         }
         self.state.flush();
-        self.mismatch = self.compare();
+        self.compare_digest();
         if let Some(problem) = self.incompleteness() {
             return SyncState::Incomplete(problem);
         }
-        if self.unreadable.has_progress() || (self.mismatch.is_some() && !self.unreadable.is_empty()) {
+        if self.unreadable.has_progress() || (!self.is_digest_equal && !self.unreadable.is_empty()) {
             return SyncState::Incomplete(format!(
                 "a changelog record cannot be read, so this replica is not promoted: {}. Repair: none is needed if \
                  there is an active, because its next write of this key replaces the record. If the version is too \
@@ -169,11 +184,18 @@ impl<M: StateMachine> Replica<M> {
                 self.unreadable
             ));
         }
-        let Some(DigestMismatch { commit, active }) = self.mismatch else { return SyncState::InSync };
+        if self.is_digest_equal {
+            return SyncState::InSync;
+        }
         self.checks.different += 1;
+        let (commit, active) = self.progress().map_or((0, 0), |progress| (progress.commit, progress.digest));
         let here = self.state.summary().digest;
-        let sound = recompute_digest(&self.state) == here;
-        SyncState::Diverged(Divergence { commit, active, here, sound })
+        SyncState::Failed(FollowError::Diverged {
+            commit,
+            active,
+            here,
+            is_sound: recompute_digest(&self.state) == here,
+        })
     }
 
     /// A warning about unreadable changelog records that do not affect this replica.

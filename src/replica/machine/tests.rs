@@ -10,7 +10,7 @@ fn follows(records: &[(u64, u64, i64)]) -> Replica<Counter> {
         let value =
             Progress { epoch: Epoch(*epoch), next_input_offset: Offset(*next_input), ..empty_progress(*commit) }
                 .encode();
-        assert!(replica.follow(Offset(offset), Some(PROGRESS_KEY), Some(&value)).unwrap());
+        assert!(replica.follow(Offset(offset), Some(PROGRESS_KEY), Some(&value), || None).unwrap());
     }
     replica
 }
@@ -40,7 +40,7 @@ fn input_that_is_counted_again_is_noticed() {
 #[should_panic(expected = "invariant changelog_in_order (P1) is violated: offset 1 where 2 is the next")]
 fn a_changelog_record_that_comes_twice_is_noticed() {
     let mut replica = follows(&[(1, 1, 10), (1, 2, 20)]);
-    let _ = replica.follow(Offset(1), Some(PROGRESS_KEY), None);
+    let _ = replica.follow(Offset(1), Some(PROGRESS_KEY), None, || None);
 }
 
 #[test]

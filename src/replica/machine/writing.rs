@@ -20,33 +20,15 @@ use crate::transaction::Transaction;
 /// How far before its position a replica looks for its progress record, if it does not know the offset.
 const PROGRESS_LOOK_BACK: i64 = 64;
 
-/// The state machine panicked on an input record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ApplyPanic {
-    pub offset: Offset,
-    /// The input offset from which the batch must be replayed.
-    pub replay_from: Offset,
-}
-
 impl<M: StateMachine> Replica<M> {
-    /// Sets the origin for the commits of this tenure.
-    pub fn set_tenure_origin(&mut self, origin: Origin) {
-        let semantics = self.settings().encode().to_owned();
-        self.tenure_origin = Some(Arc::new(Origin { semantics, ..origin }));
-    }
-
     /// Switches to compatible new settings, starting with the next commit.
     pub fn change_settings(&mut self, semantics: Arc<M::Settings>) {
         self.state.switch_settings(semantics, false);
-        if let Some(origin) = self.tenure_origin.take() {
-            self.set_tenure_origin(Origin::clone(&origin));
-        }
     }
 
-    /// Marks the next commit as an input restart, which may lower the input offset.
-    pub fn restart_input(&mut self) {
-        let commit = self.progress().map_or(0, |progress| progress.commit) + 1;
-        self.tenure_origin.iter_mut().for_each(|origin| Arc::make_mut(origin).begun_anew_at = commit);
+    /// The number of the next commit.
+    pub(crate) fn next_commit(&self) -> u64 {
+        self.progress().map_or(0, |progress| progress.commit) + 1
     }
 
     /// Applies an input record.
@@ -54,7 +36,7 @@ impl<M: StateMachine> Replica<M> {
     /// If the state machine panics, the batch is rolled back and must be replayed. The replay rejects the record, so
     /// that it cannot crash one node after another.
     #[inline]
-    pub fn apply(&mut self, record: &InputRecord<'_>, batch_begin: Offset) -> Result<(), ApplyPanic> {
+    pub fn apply(&mut self, record: &InputRecord<'_>) -> std::thread::Result<()> {
         if self.poisoned.contains(&record.offset) {
             self.state.reject(record);
             return Ok(());
@@ -66,12 +48,10 @@ impl<M: StateMachine> Replica<M> {
             }
             state.apply(record);
         }));
-        if applied.is_ok() {
-            return Ok(());
-        }
-        self.state.roll_back();
-        self.poisoned.insert(record.offset);
-        Err(ApplyPanic { offset: record.offset, replay_from: batch_begin })
+        applied.inspect_err(|_| {
+            self.state.roll_back();
+            self.poisoned.insert(record.offset);
+        })
     }
 
     #[inline]
@@ -86,10 +66,10 @@ impl<M: StateMachine> Replica<M> {
         let before = self.progress().map(Progress::as_commit);
         let batch = self.state.seal(epoch, next_input);
         let after = batch.progress.as_commit();
-        let origin = self.tenure_origin.as_deref();
-        let checked = before.map_or(Ok(()), |before| check_succession(before, &after, origin, CommitGap::None));
-        invariants::uphold(checked, Some(self.partition()));
-        let (repaired, origin) = (self.repair(&batch), origin.cloned().unwrap_or_default());
+        let origin = Origin { semantics: self.settings().encode().to_owned(), ..self.tenure_origin.clone() };
+        let checked = before.map_or(Ok(()), |before| check_succession(before, &after, Some(&origin), CommitGap::None));
+        invariants::uphold(checked, Some(self.partition));
+        let repaired = self.repair(&batch);
         self.phase = Phase::InFlight;
         let mut transaction = Transaction::new(batch, repaired, origin);
         self.publisher.prepare(&mut transaction, self.state.uses_alarms());
@@ -118,7 +98,7 @@ impl<M: StateMachine> Replica<M> {
     pub fn committed(&mut self, transaction: &Transaction, committed: CommitResult) {
         self.advance_to_own_commit(transaction.commit.epoch, transaction.origin.clone(), committed);
         self.publisher.committed(transaction);
-        self.poisoned = self.poisoned.split_off(&transaction.next_input());
+        self.poisoned = self.poisoned.split_off(&transaction.commit.next_input);
         self.notify_observer();
     }
 
@@ -129,7 +109,7 @@ impl<M: StateMachine> Replica<M> {
         origin: Origin,
         CommitResult { changelog_next }: CommitResult,
     ) {
-        self.set_origin(Some(origin));
+        self.origin = Some(Arc::new(origin));
         self.unreadable.clear();
         self.next = changelog_next;
         self.progress_offset = Some(Offset(changelog_next.0 - 1));
@@ -141,7 +121,7 @@ impl<M: StateMachine> Replica<M> {
     /// Ends the tenure and rolls back to the last acknowledged commit. The changelog then shows whether an in-flight
     /// commit succeeded.
     pub fn stand_by(&mut self) {
-        self.mismatch = None;
+        self.is_digest_equal = true;
         let phase = std::mem::replace(&mut self.phase, Phase::CatchingUp);
         // A deliberate bug that the simulation must detect.
         fail::fail_point!("stand_by_without_undo", |_| ());
@@ -162,7 +142,7 @@ impl<M: StateMachine> Replica<M> {
     pub(crate) fn expectation(&self) -> Expectation {
         Expectation {
             progress: self.progress().map(Progress::encode),
-            progress_from: self.progress_offset().unwrap_or(Offset((self.next().0 - PROGRESS_LOOK_BACK).max(0))),
+            progress_from: self.progress_offset.unwrap_or(Offset((self.next().0 - PROGRESS_LOOK_BACK).max(0))),
             changelog_start: self.origin().map_or(Offset(0), |origin| origin.changelog_start),
             receipts: self.publisher.receipts().map(|(topic, receipt)| (topic, receipt.clone())).collect(),
         }

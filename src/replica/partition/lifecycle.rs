@@ -4,8 +4,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_types::Epoch;
 
-use crate::active::TenureEnd;
-use crate::control::{Directive, Duty, Order};
+use crate::control::{Directive, Duty, Order, TenureEnd};
 use crate::standby::Dropped;
 
 /// The pause before a failed tenure is tried again. If it was fenced, a legitimate successor may have done that.
@@ -22,7 +21,7 @@ pub(super) struct Lifecycle {
     attempted: Epoch,
     renew_at: Option<Instant>,
     /// The pause that preceded the last rebuild.
-    rebuild_backoff: Duration,
+    pub(super) rebuild_backoff: Duration,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -91,7 +90,8 @@ impl Lifecycle {
             Event::Following => self.state = State::Following,
             Event::TenureEnded(TenureEnd::Stopped | TenureEnd::Overtaken(_)) => {}
             Event::TenureEnded(TenureEnd::Interrupted(_)) => {
-                self.renew_at = Some(if self.has_lasted(now) { now } else { now + RESUME_AFTER });
+                self.renew_at =
+                    Some(if matches!(self.tenure(now), Some((_, true))) { now } else { now + RESUME_AFTER });
             }
             Event::TenureEnded(TenureEnd::Fenced { .. } | TenureEnd::Barred(_) | TenureEnd::Failed(_)) => {
                 self.renew_at = Some(now + RENEW_AFTER);
@@ -106,13 +106,13 @@ impl Lifecycle {
         }
     }
 
-    /// Whether the running tenure has lasted long enough that its end calls for no pause.
-    pub(super) fn has_lasted(&self, now: Instant) -> bool {
-        matches!(self.state, State::Leading { since } if now - since >= RENEW_AFTER)
-    }
-
-    pub(super) fn rebuild_backoff(&self) -> Duration {
-        self.rebuild_backoff
+    /// The epoch of the running tenure, and whether it has lasted long enough that its end calls for no pause.
+    pub(super) fn tenure(&self, now: Instant) -> Option<(Epoch, bool)> {
+        if let State::Leading { since } = self.state {
+            Some((self.attempted, now - since >= RENEW_AFTER))
+        } else {
+            None
+        }
     }
 }
 

@@ -8,9 +8,9 @@ use hotspare_kafka::Topic;
 use hotspare_types::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{Offset, Role};
 
-use super::{FollowError, Standby};
+use super::Standby;
 use crate::checkpointer::OwnedReplica;
-use crate::machine::{Replica, SyncState};
+use crate::machine::{FollowError, Replica, SyncState};
 
 /// Whether `replica` has a verified digest and is newer than the `retained` copy, if there is one.
 pub(super) fn is_best_copy<M: StateMachine>(replica: &Replica<M>, retained: Option<&Replica<M>>) -> bool {
@@ -48,8 +48,7 @@ impl<M: StateMachine> Standby<M> {
                 self.role = Role::Divergent;
                 Ok(Some(problem))
             }
-            SyncState::Unreadable(problem) => Err(FollowError::Unreadable(problem)),
-            SyncState::Diverged(found) => Err(FollowError::Diverged(found)),
+            SyncState::Failed(error) => Err(error),
         }
     }
 
@@ -61,11 +60,11 @@ impl<M: StateMachine> Standby<M> {
             return false;
         }
         // Assume 0 if the log start offset is unknown. If that is wrong, the fetch fails and this function runs again.
-        let range = self.log.range(Topic::Changelog, self.status.partition).await;
-        let empty = self.owned.replica.empty_copy(range.map_or(Offset(0), |(start, _)| start));
+        let range = self.context.log.range(Topic::Changelog, self.status.partition).await;
+        let empty = self.owned.replica.empty_copy(range.map_or(Offset(0), |(start, _)| start), &self.context.storage);
         let mut replica = std::mem::replace(&mut self.owned.replica, Box::new(empty));
         if is_best {
-            replica.detach();
+            replica.is_detached = true;
             if let Some(older) = self.retained.take() {
                 replica.replace(*older);
             }

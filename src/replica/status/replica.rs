@@ -10,12 +10,14 @@ use hotspare_types::{
     Epoch, Offset, OpenTransaction, PartitionId, Problem, ProblemReport, RecentMax, ReplicaReport, Role,
 };
 
-use super::{InputStatus, QueueDelay, RECENT_PERIOD};
+use super::{InputStatus, RECENT_PERIOD};
 use crate::machine::{DigestChecks, Replica};
 use crate::rate::Rate;
 
 /// The max number of characters of a problem text in a heartbeat.
 const PROBLEM_CHARS_MAX: usize = 1_000;
+/// An active queues for a thread when its input arrives, when its commit ends, and when it yields.
+const WAITS_PER_LOOP: u32 = 3;
 
 /// The status that a replica's task last published.
 #[derive(Debug, Clone, Default)]
@@ -93,21 +95,16 @@ pub struct ReplicaStatus<C> {
 pub struct Activity {
     /// When the task last completed a loop iteration or a Kafka call.
     pub(crate) looped_at: Instant,
-    in_kafka_call: bool,
-    pub(crate) queue_delay: Arc<Mutex<QueueDelay>>,
-    /// The longest time that input has recently waited for a commit.
-    waited: RecentMax<Instant>,
+    pub in_kafka_call: bool,
+    pub(crate) queue_delay: Option<Arc<Mutex<RecentMax<Instant>>>>,
+    /// The longest recent wait of input for a commit, or of a commit for its markers.
+    pub(crate) waited: RecentMax<Instant>,
 }
 
 impl Default for Activity {
     fn default() -> Self {
         let now = Instant::now();
-        Self {
-            looped_at: now,
-            in_kafka_call: false,
-            queue_delay: Arc::default(),
-            waited: RecentMax::new(RECENT_PERIOD, now),
-        }
+        Self { looped_at: now, in_kafka_call: false, queue_delay: None, waited: RecentMax::new(RECENT_PERIOD, now) }
     }
 }
 
@@ -184,7 +181,8 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
     #[must_use]
     pub fn loop_age(&self) -> Duration {
         let Activity { looped_at, in_kafka_call, queue_delay, .. } = &self.activity;
-        if *in_kafka_call { Duration::ZERO } else { queue_delay.lock().loop_age(*looped_at, Instant::now()) }
+        let queued = queue_delay.as_ref().map_or(Duration::ZERO, |longest| longest.lock().get(Instant::now()));
+        if *in_kafka_call { Duration::ZERO } else { looped_at.elapsed().saturating_sub(WAITS_PER_LOOP * queued) }
     }
 
     /// For how long input has waited without a commit.
@@ -206,13 +204,6 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             self.activity.looped_at = Instant::now();
             self.waiting_since = self.waiting_since.and(Some(self.activity.looped_at));
         }
-    }
-
-    /// Records that the waiting input has been committed.
-    pub(crate) fn end_wait(&mut self) {
-        let waited = self.waiting();
-        self.activity.waited.record(Instant::now(), waited);
-        self.waiting_since = None;
     }
 
     /// Records between the position and the last stable offset.
@@ -245,7 +236,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             waited_ms: ms(self.activity.waited.get(now)),
             unreadable_ms: ms(self.input.unreadable_for()),
             next_input: self.progress.as_ref().map(|progress| progress.next_input_offset),
-            readings_per_s: self.rate.per_s(),
+            readings_per_s: self.rate.per_s,
             open_alarms: self.alarms.iter().map(|count| count.open).reduce(u64::saturating_add),
             problem_code: problem.as_ref().map(|problem| problem.code),
             problem: problem.map(|problem| problem.text.chars().take(PROBLEM_CHARS_MAX).collect()),

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use hotspare_config::Config;
+use hotspare_kafka::LogIdentity;
 use hotspare_replica::checkpoint::{Directory, DirectoryOptions, Header, Requirements};
 use hotspare_replica::restore;
-use hotspare_system::wall_clock_ms;
 use hotspare_types::{Offset, PartitionId, WallTime};
 use hotspare_windows::changelog::Counters;
 use hotspare_windows::settings::Semantics;
@@ -86,14 +86,9 @@ impl SavedState {
 pub(super) fn load(folder: &Path, config: &Config, partition: PartitionId) -> Option<SavedState> {
     let expect = Requirements {
         cluster: config.cluster.name.clone(),
-        kafka_cluster_id: String::new(),
-        changelog_topic_id: String::new(),
         partition,
         semantics_hashes: config.semantics().lineage().map(|settings| settings.hash()).collect(),
-        age_max_ms: None,
-        now_ms: wall_clock_ms(),
-        log_start: None,
-        log_end: None,
+        ..Requirements::default()
     };
     let directory = Directory::open_to_read(folder.join(partition.to_string()));
     let found = directory.newest_valid(&expect, |mut loaded| {
@@ -124,24 +119,11 @@ pub(super) fn save(
     changelog_end: Offset,
 ) -> Result<(), VerifyError> {
     let Some(progress) = store.progress() else { return Ok(()) };
-    let header = Header {
-        cluster: config.cluster.name.clone(),
-        kafka_cluster_id: String::new(),
-        changelog_topic_id: options.changelog_topic_id.clone(),
-        partition: store.partition(),
-        semantics_hash: progress.semantics_hash,
-        changelog_offset: changelog_end,
-        progress: progress.encode(),
-        entries: progress.entries,
-        digest: progress.digest,
-        created_at_ms: wall_clock_ms(),
-        origin: None,
-    };
-    let settings = DirectoryOptions { keep: 1, bytes_per_s_max: 0, read_back: true };
-    let written =
-        Directory::open::<Counters>(folder.join(store.partition().to_string()), settings).and_then(|directory| {
-            directory.write(&header, |sink| store.for_each_entry(|key, value| sink.entry(key, value)))
-        });
+    let identity = LogIdentity { changelog_topic_id: options.changelog_topic_id.clone(), ..LogIdentity::default() };
+    let header = Header::new(&config.cluster.name, &identity, store.partition(), changelog_end, progress);
+    let settings = DirectoryOptions { keep: 1, bytes_per_s_max: 0 };
+    let written = Directory::open::<Counters>(folder.join(store.partition().to_string()), settings)
+        .and_then(|directory| directory.write(&header, |sink| store.for_each_entry(sink)));
     written.map(|_| ()).map_err(|error| VerifyError::State { source: io::Error::other(error) })
 }
 

@@ -1,12 +1,14 @@
 //! Checkpoints that no longer fit the changelog. One of them may be the last good copy of the state, so a few are kept.
 
 use std::cmp::Reverse;
-use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::fs;
+use std::path::Path;
 
 use hotspare_system::atomic_file;
 
-use super::{Directory, DirectoryOptions, ListedFile};
+use super::{
+    CheckpointError, Directory, DirectoryOptions, EntrySink, Header, ListedFile, RefusedCheckpoint, WrittenFile,
+};
 
 /// The last damaged file is kept under this name, for diagnosis.
 const DAMAGED: &str = "damaged";
@@ -18,22 +20,44 @@ impl Directory {
         Self { settings, rank: self.rank, ..Self::open_to_read(self.path.join("set-aside")) }
     }
 
-    /// Moves a file into the set-aside folder and returns its new path.
-    pub(super) fn move_aside(&self, path: &Path, is_damaged: bool) -> io::Result<PathBuf> {
+    /// Writes a checkpoint to the set-aside folder.
+    pub(crate) fn write_aside(
+        &self,
+        header: &Header,
+        fill: impl FnOnce(EntrySink<'_>),
+    ) -> Result<WrittenFile, CheckpointError> {
+        let (_guard, aside) = (self.lock(), self.aside().prepare()?);
+        aside.write_file(header, fill).inspect(|_| aside.prune_set_aside())
+    }
+
+    /// Sets a checkpoint aside: restores and peers no longer use it, but `hotspare state reseed` can.
+    pub(crate) fn set_aside(&self, refused: &RefusedCheckpoint) {
+        let _guard = self.lock();
+        self.move_aside(&refused.path, refused.reason.is_damage());
+    }
+
+    pub(crate) fn set_all_aside(&self) {
+        let _guard = self.lock();
+        self.list_or_log().iter().for_each(|listed| self.move_aside(&listed.path, false));
+    }
+
+    /// Only logs a failure.
+    pub(super) fn move_aside(&self, path: &Path, is_damaged: bool) {
         let aside = self.aside();
-        fs::create_dir_all(&aside.path)?;
         let target = aside.path.join(path.file_name().filter(|_| !is_damaged).unwrap_or(DAMAGED.as_ref()));
-        fs::rename(path, &target)?;
-        atomic_file::sync_folder(&aside.path)?;
-        atomic_file::sync_folder(&self.path)?;
+        let moved = fs::create_dir_all(&aside.path).and_then(|()| fs::rename(path, &target));
+        match moved.and_then(|()| [&aside.path, &self.path].into_iter().try_for_each(|it| atomic_file::sync_folder(it)))
+        {
+            Ok(()) => tracing::info!(path = %target.display(), "checkpoint set aside"),
+            Err(error) => return tracing::error!(path = %path.display(), %error, "checkpoint not set aside"),
+        }
         aside.prune_set_aside();
-        Ok(target)
     }
 
     /// Keeps at most four files: the two with the highest commits, the one with the most input records, and the newest one.
     ///
     /// No single order is safe. A state that started empty is newer than the lost state, and its commits can be higher.
-    pub(super) fn prune_set_aside(&self) {
+    fn prune_set_aside(&self) {
         // A file whose header cannot be read has commit 0 and no records.
         let rank = |listed: &ListedFile| listed.header().and_then(|it| (self.rank)(&it.progress)).unwrap_or_default();
         let mut files: Vec<_> = self.list_or_log().into_iter().map(|listed| (rank(&listed), listed)).collect();

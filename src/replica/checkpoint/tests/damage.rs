@@ -9,7 +9,7 @@ fn a_file_cut_off_at_any_byte_is_refused() {
     let (folder, _, bytes) = Folder::with_one();
     for at in 0..bytes.len() {
         let reason = folder.refusal_of(&bytes[..at]);
-        assert!(matches!(reason, RefusalReason::Truncated { length, .. } if length == at as u64), "{at}: {reason}");
+        assert!(reason.is_damage() && reason.text.starts_with(&format!("the file ends at byte {at},")), "{reason}");
     }
 }
 
@@ -60,6 +60,7 @@ fn a_truncated_checkpoint_never_replaces_a_good_one() {
     assert_eq!(refused.iter().map(|r| r.path.clone()).collect::<Vec<_>>(), [newer]);
 
     // The next checkpoint replaces the damaged file and keeps the valid one.
+    folder.directory.set_aside(&refused[0]);
     folder.write_small(30);
     assert_eq!(folder.offsets(), [30, 10]);
 }
@@ -82,8 +83,8 @@ fn entries_that_contradict_the_header_are_not_written() {
     let (folder, right) = (Folder::new(), header_of(&small(), 1));
     for header in [Header { entries: 4, ..right.clone() }, Header { digest: right.digest ^ 1, ..right }] {
         let error = folder.write(&header, &small()).unwrap_err();
-        assert!(matches!(error, CheckpointError::EntriesDiffer { .. }), "{error}");
-        assert_eq!(error.stage(), "verify");
+        assert!(matches!(error, CheckpointError::ReadBack { .. }), "{error}");
+        assert!(error.to_string().contains("its header says"), "{error}");
         assert_eq!(fs::read_dir(folder.directory.path()).unwrap().count(), 0);
     }
 }
@@ -93,7 +94,7 @@ fn an_entry_beyond_the_limit_is_refused() {
     let entries = Entries::from([(vec![1], vec![0; 64 * 1024 * 1024])]);
     for write in [Folder::write, Folder::write_snapshot] {
         let error = write(&Folder::new(), &header_of(&entries, 1), &entries).unwrap_err();
-        assert!(matches!(error, CheckpointError::EntryTooLarge { bytes: 67_108_873, .. }), "{error}");
+        assert!(error.to_string().ends_with("a length of 67108873 bytes"), "{error}");
     }
 }
 

@@ -6,35 +6,24 @@ use super::*;
 
 const FOLDER: &str = "HOTSPARE_TEST_CHECKPOINT_FOLDER";
 
-/// Runs the test `name` of this file alone, in another process started through `sh -c "<before>; exec ..."`.
-fn run(name: &str, before: &str, folder: &Folder, failpoints: &str) -> std::process::Output {
-    Command::new("sh")
+/// Runs [`write_a_large_one`] in another process, started through `sh -c "<before>; exec ..."`. Returns why it has failed.
+fn failure(before: &str, folder: &Folder, failpoints: &str) -> String {
+    let child = Command::new("sh")
         .args(["-c", &format!("{before}; exec \"$0\" \"$@\"")])
         .arg(std::env::current_exe().unwrap())
-        .args(["--exact", &format!("checkpoint::tests::in_a_child::{name}"), "--ignored", "--nocapture"])
+        .args(["--exact", "checkpoint::tests::in_a_child::write_a_large_one", "--ignored", "--nocapture"])
         .env(FOLDER, folder.directory.path())
         .env("FAILPOINTS", failpoints)
-        .output()
-        .unwrap()
+        .output();
+    String::from_utf8(child.unwrap().stderr).unwrap()
 }
 
 #[test]
 #[ignore = "the second process of the tests below"]
-fn writes_a_large_one_and_fails() {
+fn write_a_large_one() {
     let Some(path) = std::env::var_os(FOLDER) else { return };
-    let _failpoints = fail::FailScenario::setup();
-    let (folder, entries) = (Folder::at(path.as_ref()), some_entries(2000, 1000));
-    let error = folder.write(&header_of(&entries, 20), &entries).unwrap_err();
-    assert!(matches!(error, CheckpointError::Io { action: "write", .. }), "{error}");
-    assert_eq!(folder.offsets(), [10]);
-}
-
-#[test]
-#[ignore = "the second process of the tests below"]
-fn writes_one_and_is_killed() {
-    let Some(path) = std::env::var_os(FOLDER) else { return };
-    let _failpoints = fail::FailScenario::setup();
-    Folder::at(path.as_ref()).write_small(20);
+    let (_failpoints, entries) = (fail::FailScenario::setup(), some_entries(2000, 1000));
+    Folder::at(path.as_ref()).write(&header_of(&entries, 20), &entries).unwrap();
 }
 
 #[test]
@@ -42,9 +31,8 @@ fn a_write_that_the_system_or_a_failpoint_refuses_leaves_the_old_one() {
     // Limit files to 64 blocks and ignore SIGXFSZ, so that write(2) fails.
     for (before, failpoints) in [("trap '' XFSZ; ulimit -f 64", ""), (":", "checkpoint_write_error=3*off->return")] {
         let (folder, path, bytes) = Folder::with_one();
-        let child = run("writes_a_large_one_and_fails", before, &folder, failpoints);
-        let printed = String::from_utf8_lossy(&child.stdout);
-        assert!(child.status.success() && printed.contains("1 passed"), "{printed}");
+        let failure = failure(before, &folder, failpoints);
+        assert!(failure.contains("Io { action: \"write\""), "{failure}");
         assert_eq!(folder.only_file(), path);
         assert_eq!(fs::read(&path).unwrap(), bytes);
     }
@@ -54,7 +42,7 @@ fn a_write_that_the_system_or_a_failpoint_refuses_leaves_the_old_one() {
 fn killed_before_the_rename_the_old_one_is_used_and_after_it_the_new_one() {
     for (failpoints, newest) in [("checkpoint_before_rename=panic", 10), ("checkpoint_after_rename=panic", 20)] {
         let (folder, ..) = Folder::with_one();
-        assert!(!run("writes_one_and_is_killed", ":", &folder, failpoints).status.success(), "{failpoints}");
+        assert!(failure(":", &folder, failpoints).contains("failpoint checkpoint_"), "{failpoints}");
         assert_eq!(folder.newest().header.changelog_offset, Offset(newest), "{failpoints}");
     }
 }

@@ -26,7 +26,7 @@ fn a_file_with_corrupt_counters_is_refused_and_ranks_last() {
     let folder @ Folder { directory, .. } = &Folder::new();
     let mut corrupt = header_at(1, 99, 4000);
     corrupt.progress.pop();
-    let file = CheckpointFile::open(&directory.write_aside(&corrupt, |_| ()).unwrap()).unwrap();
+    let file = CheckpointFile::open(&directory.write_aside(&corrupt, |_| ()).unwrap().path).unwrap();
     assert!(file.progress::<RecordCount>().unwrap_err().reason.is_damage());
     for offset in [2, 3] {
         directory.write_aside(&header_at(offset, 5, 10), |_| ()).unwrap();
@@ -42,7 +42,7 @@ fn damaged_files_do_not_push_out_the_last_good_copy() {
         let written = directory.write(&header_at(offset, 9, 5000), |_| ()).unwrap();
         fs::File::options().write(true).open(&written.path).unwrap().set_len(written.bytes - 1).unwrap();
         let (_, refused) = folder.load(&expect());
-        directory.set_aside(&refused[0].path);
+        directory.set_aside(&refused[0]);
     }
     assert_eq!(folder.offsets_with_set_aside(), [1]);
     assert!(directory.path().join("set-aside/damaged").exists());

@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use hotspare_kafka::{Log, OffsetSpec, Topic};
-use hotspare_system::sync::Mutex;
 use hotspare_system::task;
-use hotspare_system::workers::Workers;
+use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Offset, PartitionId};
+
+use super::{Published, Statuses};
 
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -45,44 +46,19 @@ pub(crate) struct Found {
     pub(crate) is_suspicious: bool,
 }
 
-/// Its task runs while it has an entry.
-#[derive(Default)]
-pub(crate) struct OffsetWatch(Mutex<BTreeMap<PartitionId, Weak<Mutex<Watched>>>>);
-
-impl OffsetWatch {
-    pub(crate) fn add(
-        self: &Arc<Self>,
-        partition: PartitionId,
-        log: &Arc<dyn Log>,
-        workers: &Workers,
-    ) -> Arc<Mutex<Watched>> {
-        let (watched, mut all) = (Arc::default(), self.0.lock());
-        if all.is_empty() {
-            workers.spawn(Arc::clone(self).run(Arc::clone(log))).detach();
-        }
-        all.insert(partition, Arc::downgrade(&watched));
-        watched
-    }
-
-    async fn run(self: Arc<Self>, log: Arc<dyn Log>) {
-        loop {
-            task::sleep(CHECK_INTERVAL).await;
-            let mut round = Vec::new();
-            self.0
-                .lock()
-                .retain(|partition, watched| watched.upgrade().map(|it| round.push((*partition, it))).is_some());
-            if round.is_empty() {
-                return;
-            }
-            // Nobody awaits this task. The panic hook logs the error, and the next round starts from nothing.
-            let _ = AssertUnwindSafe(check(&*log, round)).catch_unwind().await;
-        }
+pub(crate) async fn run<M: StateMachine>(log: Weak<dyn Log>, statuses: Statuses<M>) {
+    loop {
+        task::sleep(CHECK_INTERVAL).await;
+        let Some(log) = log.upgrade() else { return };
+        let round: Vec<_> = statuses.0.replicas.lock().values().cloned().collect();
+        // Nobody awaits this task. The panic hook logs the error, and the next round starts from nothing.
+        let _ = AssertUnwindSafe(check(&*log, &round)).catch_unwind().await;
     }
 }
 
-async fn check(log: &dyn Log, round: Vec<(PartitionId, Arc<Mutex<Watched>>)>) {
-    let (mut stable, mut input_ends, mut starts, mut wanted) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-    for (partition, watched) in &round {
+async fn check<M: StateMachine>(log: &dyn Log, round: &[Arc<Published<M>>]) {
+    let (mut stable, mut actives, mut wanted) = (Vec::new(), Vec::new(), Vec::new());
+    for Published { partition, watched, .. } in round.iter().map(Arc::as_ref) {
         let mut watched = watched.lock();
         let mut now = watched.wanted.clone();
         match &mut now {
@@ -91,18 +67,17 @@ async fn check(log: &dyn Log, round: Vec<(PartitionId, Arc<Mutex<Watched>>)>) {
             Wanted::Commit { ends, .. } => {
                 std::mem::swap(ends, &mut watched.earlier_ends);
                 stable.extend(ends.iter().map(|(topic, _)| *topic).chain([Topic::Input]).map(|it| (it, *partition)));
-                input_ends.push((Topic::Input, *partition));
-                starts.push((Topic::Changelog, *partition));
+                actives.push(*partition);
             }
         }
         wanted.push(now);
     }
     let stable = look_up(log, stable, OffsetSpec::Stable).await;
-    let input_ends = look_up(log, input_ends, OffsetSpec::End).await;
-    let starts = look_up(log, starts, OffsetSpec::Start).await;
-    for ((partition, watched), wanted) in round.into_iter().zip(wanted) {
-        let (of, found) =
-            (|offsets: &Offsets, topic| offsets.get(&(topic, partition)).copied(), &mut watched.lock().found);
+    let input_ends = look_up(log, actives.iter().map(|it| (Topic::Input, *it)).collect(), OffsetSpec::End).await;
+    let starts = look_up(log, actives.iter().map(|it| (Topic::Changelog, *it)).collect(), OffsetSpec::Start).await;
+    for (replica, wanted) in round.iter().zip(wanted) {
+        let of = |offsets: &Offsets, topic| offsets.get(&(topic, replica.partition)).copied();
+        let found = &mut replica.watched.lock().found;
         found.changelog_end = of(&stable, Topic::Changelog);
         if let Wanted::Commit { ends, changelog_start } = wanted {
             let is_short = ends.iter().any(|(topic, end)| of(&stable, *topic).is_some_and(|stable| stable < *end));

@@ -1,0 +1,101 @@
+//! What a node provides to all its partitions.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use hotspare_kafka::Log;
+use hotspare_types::record::InputRecord;
+use hotspare_types::state_machine::StateMachine;
+use hotspare_types::{Epoch, PartitionId, ProblemReport, PromotionPoint};
+
+use crate::checkpoint::DirectoryOptions;
+use crate::control::PartitionEvent;
+use crate::fetch::Peers;
+use crate::machine::StateObserver;
+use crate::scheduler::Scheduler;
+use crate::status::{Statuses, offset_watch};
+
+pub type GateFactory<M> = Box<dyn Fn(PartitionId) -> Box<dyn InputGate<M>> + Send + Sync>;
+
+pub struct Context<M: StateMachine> {
+    pub log: Arc<dyn Log>,
+    /// The settings in this node's configuration.
+    pub semantics: Arc<M::Settings>,
+    pub options: ActiveOptions,
+    pub checkpoints: CheckpointOptions,
+    pub storage: M::Storage,
+    /// This node's slot and address, which each commit records.
+    pub node_name: String,
+    pub observer: Option<Arc<dyn StateObserver<M>>>,
+    /// The peers to download checkpoints from, or `None` to disable downloads.
+    pub peers: Option<Arc<dyn Peers>>,
+    pub gate: Option<GateFactory<M>>,
+    pub report: Box<dyn Fn(PartitionId, PartitionEvent) + Send + Sync>,
+    /// Called as a promotion advances, so that a drill can end the process there.
+    pub on_promotion: fn(PromotionPoint, PartitionId, Epoch),
+    pub statuses: Statuses<M>,
+    pub scheduler: Scheduler,
+}
+
+impl<M: StateMachine> Context<M> {
+    /// Starts the periodic offset lookups, which end with the context.
+    #[must_use]
+    pub fn start(self) -> Arc<Self> {
+        self.scheduler.workers.spawn(offset_watch::run(Arc::downgrade(&self.log), self.statuses.clone())).detach();
+        Arc::new(self)
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct ActiveOptions {
+    /// The time between commits while there is something to commit.
+    pub commit_interval: Duration,
+    /// Whether commits may come later, while nobody waits for them or the broker is busy.
+    pub is_interval_flexible: bool,
+    /// The max number of changed entries in one transaction.
+    pub commit_entries_max: usize,
+    /// The max size of one transaction.
+    pub commit_bytes_max: usize,
+    /// The max number of entries in one transaction of a reseed.
+    pub reseed_entries_max: usize,
+    /// A promotion fails if it takes longer than this.
+    pub promote_timeout: Duration,
+    /// The broker aborts a transaction that stays open for longer than this.
+    pub transaction_timeout: Duration,
+}
+
+#[derive(Debug, Clone)]
+pub struct CheckpointOptions {
+    /// The root folder, with one subfolder per partition.
+    pub folder: PathBuf,
+    pub cluster: String,
+    /// The max time between two checkpoints.
+    pub interval: Duration,
+    /// A checkpoint is due early after this many changelog records.
+    pub changelog_records: i64,
+    pub files: DirectoryOptions,
+    /// `delete.retention.ms` of the changelog: an older checkpoint may have missed tombstones.
+    pub age_max: Duration,
+}
+
+/// Fetches the data that input records refer to, and stores it in the state, where it is replicated like any other entry.
+#[async_trait]
+pub trait InputGate<M>: Send + Sync {
+    /// Whether records have to pass the gate under the current settings.
+    fn is_needed(&self, state: &M) -> bool;
+
+    /// Prepares the state for the record, without blocking. If this returns false, the active calls [`Self::wait`] until the
+    /// gate is open, and then reads the record again.
+    fn admit(&mut self, state: &mut M, record: &InputRecord<'_>) -> bool;
+
+    async fn wait(&mut self, timeout: Duration) -> GateState;
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum GateState {
+    Open,
+    /// The data has not arrived. There is a problem if a request has failed or is overdue.
+    Closed(Option<ProblemReport>),
+}
