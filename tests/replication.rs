@@ -6,6 +6,7 @@ mod unreadable;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use hotspare_kafka::model::{Access, Code, Kafka, NewRecord, TopicConfig};
 use hotspare_replica::amendment::amend;
@@ -218,6 +219,36 @@ fn a_standby_whose_fetches_fail_silently_reports_its_lag() {
     feed(&kafka, 50..100);
     node.wait_consumed(2, 100, &running);
     wait_known(&standby, "the lag", |status| status.lag_records() > 0);
+    assert!(matches!(finish(running), TenureEnd::Stopped));
+}
+
+#[test]
+fn a_wait_for_late_markers_is_reported_although_no_commit_was_slow() {
+    let kafka = broker();
+    let node = start_node(&kafka, 0, 0);
+    feed(&kafka, 0..1);
+    let running = node.promote(1);
+    node.wait_consumed(1, 1, &running);
+    let (statuses, found_late_at) = (node.statuses.clone(), Arc::new(Mutex::new((0, None))));
+    let shared = Arc::clone(&found_late_at);
+    // The markers of the last commit come between the active's first and second attempt to read that commit back.
+    let is_late = move || {
+        let (Some(status), (fed, at)) = (statuses.get(P0), &mut *shared.lock()) else { return false };
+        if status.activity.in_kafka_call && status.progress.is_some_and(|it| it.next_input_offset == Offset(*fed)) {
+            at.get_or_insert_with(Instant::now);
+        }
+        at.is_none_or(|at| at.elapsed() < Duration::from_millis(50))
+    };
+    kafka.lock().write_markers();
+    assert!(node.world.delays_markers_while.set(Box::new(is_late)).is_ok());
+    // On a busy machine the markers may come before the first attempt.
+    let is_reported = (2..12).any(|fed| {
+        *found_late_at.lock() = (fed, None);
+        feed(&kafka, fed - 1..fed);
+        wait_known(&node, "the read-back", |status| !status.activity.in_kafka_call && found_late_at.lock().1.is_some());
+        node.statuses.get(P0).is_some_and(|status| status.report(P0, Instant::now()).waited_ms >= 1_000)
+    });
+    assert!(is_reported);
     assert!(matches!(finish(running), TenureEnd::Stopped));
 }
 

@@ -202,7 +202,8 @@ class Turn:
         time.sleep(self.options.rest)
         self.whole()
         failovers = self.failovers(before)
-        say(f"  whole again after {len(failovers)} failovers; actives {self.spread()}")
+        reasons = ", ".join(f"{count} {reason}" for reason, count in Counter(event["reason"] for event in failovers).most_common())
+        say(f"  whole again after {len(failovers)} failovers ({reasons}); actives {self.spread()}")
         return failovers
 
     def kills(self, default_count: int) -> None:

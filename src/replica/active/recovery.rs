@@ -279,13 +279,14 @@ impl<M: StateMachine> ActiveLoop<M> {
         status.update(|status| status.set_in_kafka_call(true));
         let (slowdown, expected) = (context.scheduler.pacer().slowdown(), self.owned.replica.expectation());
         let result = check(auditor, &expected, slowdown).await;
-        status.update(|status| status.set_in_kafka_call(false));
-        let waited = result?;
-        if !waited.is_zero() {
+        if let Some(waited) = result.as_ref().copied().ok().filter(|waited| !waited.is_zero()) {
             // The lookup only expects the markers of commits before its previous round.
             context.scheduler.pacer().record_late_markers(CHECK_INTERVAL + waited);
+            // Otherwise this active would look fast, and one that waits for its markers within a commit would look stalled.
+            status.update(|status| status.activity.waited.record(Instant::now(), CHECK_INTERVAL + waited));
         }
-        Ok(())
+        status.update(|status| status.set_in_kafka_call(false));
+        result.map(drop)
     }
 
     /// Resumes the input at the offset from which it has lost records. The readings that were already consumed stay in the state.
