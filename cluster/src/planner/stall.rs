@@ -80,7 +80,7 @@ pub(super) fn find_trigger(
         return None;
     }
     let own = by(active, format!("input_waits {} ms", replica.waiting_ms));
-    let others = OtherActives::of(facts, state, partition, active);
+    let others = OtherActives::of(facts, state, partition, active, waiting);
     if let Some((other, of, waits)) = others.most_are_faster(waiting) {
         let other = by(other, format!("partition {of} commits within {} ms", waits.as_millis()));
         return Some(trigger(facts, Reason::Stalled, waiting, [Some(own), Some(other)]));
@@ -141,7 +141,7 @@ struct OtherActive {
 impl OtherActives {
     /// Collects the actives that are not idle. Prefers those on other nodes, because a fault may affect every active on
     /// one node.
-    fn of(facts: &Facts<'_>, state: &State, without: PartitionId, active: NodeId) -> Self {
+    fn of(facts: &Facts<'_>, state: &State, without: PartitionId, active: NodeId, waiting: Duration) -> Self {
         let late = facts.stalled_after / 2;
         let all = state.partitions.iter().filter(|(partition, _)| **partition != without);
         let all = all.filter_map(|(partition, entry)| {
@@ -150,11 +150,16 @@ impl OtherActives {
             let ms = Duration::from_millis;
             let commits = replica.commit_age_ms.is_some_and(|age| ms(age) <= late);
             // A replica that is assigned as active but reports another role has had trouble with Kafka too, so count it as not
-            // committing. Skip idle actives, which say nothing about Kafka.
+            // committing. Skip idle actives, which say nothing about Kafka, unless they have recently waited almost as long.
             let is_active = replica.role == Role::Active;
             let (commits, is_relevant) = (commits && is_active, !is_active || commits || ms(replica.waiting_ms) > late);
             let waits = ms(replica.waited_ms.max(replica.waiting_ms));
-            is_relevant.then_some(OtherActive { node, partition: *partition, commits, waits })
+            (is_relevant || waits.saturating_mul(SLOWER_FACTOR) > waiting).then_some(OtherActive {
+                node,
+                partition: *partition,
+                commits,
+                waits,
+            })
         });
         let (elsewhere, here): (Vec<_>, Vec<_>) = all.partition(|other| other.node != active);
         Self(if elsewhere.is_empty() { here } else { elsewhere })

@@ -151,6 +151,21 @@ fn idle_partitions_are_not_a_baseline() {
 }
 
 #[test]
+fn actives_that_have_waited_for_their_markers_are_a_baseline_between_their_commits() {
+    let (mut world, active) = healthy(6);
+    world.replica(active, 0).waiting_ms = 6_400;
+    // One active elsewhere is new, and has made its first commit at once.
+    let elsewhere: Vec<_> = (1..6).map(|it| (world.active(it), it)).filter(|(node, _)| *node != active).collect();
+    for (waited_ms, is_replaced) in [(120, true), (5_000, false)] {
+        for (node, partition) in &elsewhere[1..] {
+            let replica = world.replica(*node, *partition);
+            (replica.commit_age_ms, replica.waited_ms) = (Some(4_000), waited_ms);
+        }
+        assert_eq!(failover_of(&world, 0).is_some(), is_replaced);
+    }
+}
+
+#[test]
 fn fenced_actives_count_towards_the_baseline() {
     let (mut world, active) = healthy(2);
     let other = world.active(1);
