@@ -223,7 +223,7 @@ struct Comparison {
     /// Recomputed outputs that seem to be missing from the topic, by sequence number.
     texts: BTreeMap<u64, String>,
     window: WindowHistory,
-    /// Published outputs without a counterpart: offset, rank, and whether an equal output precedes it.
+    /// Published outputs without a counterpart: offset, rank, and whether it is one copy too many.
     unmatched: Sorter<3>,
     /// The lowest offset of an output that provably follows the start of the recomputation.
     first_later: u64,
@@ -241,8 +241,13 @@ impl Comparison {
             rows.into_iter().filter(|row| row.source != EARLIER).partition(|row| row.source == PUBLISHED);
         let current = recomputed.pop_if(|row| row.source == CURRENT).filter(|_| published.is_empty());
         for (index, row) in published.iter().enumerate() {
-            let equal = recomputed.iter().position(|other| other.hash == row.hash);
-            let is_copy = published[..index].iter().any(|other| other.hash == row.hash);
+            let copies = |rows: &[Row]| rows.iter().filter(|other| other.hash == row.hash).count();
+            // After a reset, the earlier of two equal final outputs may precede the start of the recomputation.
+            let is_surplus = self.may_repeat
+                && row.rank == FINAL
+                && (1..=copies(&published[index + 1..])).contains(&copies(&recomputed));
+            let equal = recomputed.iter().position(|other| other.hash == row.hash).filter(|_| !is_surplus);
+            let is_copy = is_surplus || copies(&published[..index]) > 0;
             if !self.may_repeat && index > 0 && equal.is_none() {
                 self.report_repetition(*row, is_copy, findings);
                 continue;

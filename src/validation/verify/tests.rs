@@ -350,3 +350,21 @@ fn after_a_reset_a_window_is_published_as_often_as_the_clean_run_publishes_it() 
         assert_eq!(counts(&findings), wanted, "{topic:?}");
     }
 }
+
+#[test]
+fn a_final_output_that_a_reset_repeats_does_not_put_older_outputs_into_the_recomputation() {
+    let output = |device: &str| format!("{{\"device\":\"{device}\",\"count\":0,\"final\":true}}");
+    // The recomputation starts after the first two outputs.
+    for (topic, wanted) in [(&["a", "b", "a", "c"][..], (0, 0, 0)), (&["a", "b", "a", "c", "c"], (0, 1, 0))] {
+        let (mut outputs, mut findings) =
+            (OutputCheck::new(PARTITION, OutputFormat::Json, true, 0, PathBuf::new()), Findings::default());
+        for (offset, device) in (0..).zip(topic) {
+            outputs.read(offset, Some(b"a"), Some(output(device).as_bytes()), &mut findings);
+        }
+        for device in ["a", "c"] {
+            outputs.expect(b"a", output(device).as_bytes(), true);
+        }
+        outputs.finish(None, 9, &mut findings).unwrap();
+        assert_eq!(counts(&findings), wanted, "{topic:?}");
+    }
+}
