@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use hotspare_types::metrics::TOTAL_BOUNDS_S;
 use hotspare_types::{Epoch, NodeId, PartitionId, WallTime, invariants};
 use serde::{Deserialize, Serialize};
 
@@ -90,12 +91,17 @@ impl History {
         *self.totals.standstill_ms.get_or_insert(0) += self.standstills.record(report);
     }
 
-    /// Keeps the duration of a promotion that ended at `end` from counting twice if it overlaps a standstill.
-    pub(crate) fn record_overlap(&mut self, event: &HistoryEvent, end: WallTime, is_in_totals: bool) {
-        let Some(total_ms) = event.total_ms.filter(|_| event.kind != EventKind::Initial) else { return };
-        let overlap_ms = self.standstills.record_promotion(event.partition, end, whole_ms(total_ms));
-        if overlap_ms > 0 && is_in_totals {
-            *self.totals.overlap_ms.entry(event.kind.name().to_owned()).or_default() += overlap_ms;
+    /// Makes the downtime of a promotion that ended at `end` count exactly once, also if it overlaps a standstill, was not timed,
+    /// or was reported after it had been counted as failed.
+    pub(crate) fn record_downtime(&mut self, event: &HistoryEvent, end: WallTime, is_late: bool) {
+        let Some(downtime_ms) = event.downtime_ms() else { return };
+        let kind = event.kind.name();
+        if is_late || event.total_ms.is_none() {
+            self.totals.untimed.entry(kind.to_owned()).or_default().observe(TOTAL_BOUNDS_S, downtime_ms / 1000.0);
+        }
+        let overlap_ms = self.standstills.record_promotion(event.partition, end, whole_ms(downtime_ms));
+        if overlap_ms > 0 {
+            *self.totals.overlap_ms.entry(kind.to_owned()).or_default() += overlap_ms;
         }
     }
 

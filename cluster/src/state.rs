@@ -497,7 +497,7 @@ impl State {
         if first {
             self.history.count_finished(outcome.partition, outcome.epoch);
         }
-        self.history.record_overlap(&event, at, first);
+        self.history.record_downtime(&event, at, !first);
         self.step_ended(&event, at);
         if let Some(entry) = self.partitions.get_mut(&outcome.partition) {
             // A superseded promotion may find the current active's epoch in the changelog. That must not depose the current

@@ -117,7 +117,8 @@ impl Standstills {
         let mut left_ms = counted.ms_since(start);
         let mut overlap_ms = 0;
         for standstill in self.list.iter_mut().filter(|standstill| standstill.partitions.contains(&partition)) {
-            let shared_ms = standstill.until.min(counted).ms_since(standstill.at.max(start)).min(left_ms);
+            let limit_ms = left_ms.min(standstill.unavailable_ms.saturating_sub(standstill.overlap_ms));
+            let shared_ms = standstill.until.min(counted).ms_since(standstill.at.max(start)).min(limit_ms);
             standstill.overlap_ms += shared_ms;
             (overlap_ms, left_ms) = (overlap_ms + shared_ms, left_ms - shared_ms);
         }

@@ -7,6 +7,7 @@ use hotspare_types::metrics::{Histogram, PHASE_BOUNDS_S, TOTAL_BOUNDS_S};
 use serde::{Deserialize, Serialize};
 
 use super::event::{EventKind, EventResult, HistoryEvent, Phases};
+use super::outage::{OutageKind, float_ms};
 use crate::drill::DrillTotals;
 
 /// Replicated statistics of history events. The map keys use the events' names for kinds, reasons and phases.
@@ -25,7 +26,10 @@ pub struct Totals {
     /// The partition-milliseconds of all standstills; `None` before the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standstill_ms: Option<u64>,
-    /// The part of `durations` that `standstill_ms` also covers, by kind.
+    /// The downtimes that `durations` lacks, by kind: of promotions that were not timed, or had already been counted as failed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub untimed: BTreeMap<String, Histogram>,
+    /// The part of `durations` and `untimed` that `standstill_ms` also covers, by kind.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub overlap_ms: BTreeMap<String, u64>,
     /// Results of drills.
@@ -78,6 +82,18 @@ pub fn phases_by_name(phases: &Phases) -> [(&'static str, f64); 9] {
 }
 
 impl Totals {
+    /// The partition-seconds that all outages of a kind have cost.
+    #[must_use]
+    pub fn unavailable_s(&self, kind: OutageKind) -> f64 {
+        if kind == OutageKind::Standstill {
+            return float_ms(self.standstill_ms.unwrap_or(0)) / 1000.0;
+        }
+        let kind = kind.name();
+        let downtimes = self.durations.iter().chain(&self.untimed).filter(|(key, _)| key.starts_with(kind));
+        let overlap_ms = float_ms(self.overlap_ms.get(kind).copied().unwrap_or(0));
+        downtimes.map(|(_, times)| times.sum()).sum::<f64>() - overlap_ms / 1000.0
+    }
+
     pub(crate) fn record_false_failover(&mut self, event: &HistoryEvent) {
         let count =
             |counts: &mut BTreeMap<String, u64>| *counts.entry(event.reason.name().to_owned()).or_default() += 1;

@@ -1,7 +1,7 @@
 use hotspare_types::PromotionPhases;
 
 use super::*;
-use crate::history::LastChange;
+use crate::history::{LastChange, Outage, OutageKind, StandstillCause, StandstillReport};
 
 fn new_node(id: u64, slot: &str) -> NewNode {
     NewNode {
@@ -92,6 +92,31 @@ fn an_outcome_completes_the_event_and_is_counted_once() {
     assert_eq!(event.total_ms, Some(21.0));
     assert_eq!(counted(&state, "failover/process_dead/success"), 1);
     assert_eq!(state.partitions[&PartitionId(0)].stage, Stage::Confirmed);
+}
+
+#[test]
+fn the_total_downtime_is_that_of_the_outages_also_with_late_and_untimed_outcomes() {
+    for (is_late, is_timed, standstill_ms) in
+        [(true, true, 0), (false, false, 0), (true, false, 5), (true, true, 5), (false, true, 5)]
+    {
+        let mut state = formed();
+        give(&mut state, 3, order(0, 0, 1, 1));
+        let partitions = vec![(PartitionId(0), standstill_ms)];
+        let report = StandstillReport { at: WallTime(7), cause: StandstillCause::NoProgress, stop: None, partitions };
+        state.history.record_standstill(&report);
+        if is_late {
+            give(&mut state, 4, order(0, 1, 2, 2));
+        }
+        let mut success = outcome(1, PromotionResult::Ok);
+        if let Command::Outcome { timing, .. } = &mut success {
+            *timing = timing.take().filter(|_| is_timed).map(|timing| Timing { total_ms: 20.0, ..timing });
+        }
+        state.apply(5, success, 10);
+        let History { events, standstills, totals, .. } = &state.history;
+        let listed_ms: f64 = Outage::all(events, &standstills.list).iter().map(|outage| outage.unavailable_ms).sum();
+        let total_s = totals.unavailable_s(OutageKind::Failover) + totals.unavailable_s(OutageKind::Standstill);
+        assert_eq!([listed_ms, total_s * 1000.0].map(f64::round), [20.0; 2], "{is_late} {is_timed} {standstill_ms}");
+    }
 }
 
 #[test]

@@ -176,11 +176,9 @@ pub(super) fn history(page: &mut Page, view: &View) {
     last_outages(page, view);
     page.fill(&all::UNAVAILABLE, |series| {
         series.init_zeros();
-        for (key, times) in totals.durations.iter().filter(|(key, _)| is_change(key)) {
-            series.add(&[key.split('/').next().unwrap_or_default()], times.sum());
+        for kind in [OutageKind::Failover, OutageKind::Switchover, OutageKind::Standstill] {
+            series.add(&[kind.name()], totals.unavailable_s(kind));
         }
-        totals.overlap_ms.iter().for_each(|(kind, ms)| series.add(&[kind], -number(*ms) / 1000.0));
-        series.add(&["standstill"], number(totals.standstill_ms.unwrap_or(0)) / 1000.0);
     });
 }
 
@@ -219,16 +217,12 @@ pub(super) fn statistics(page: &mut Page, facts: &ScrapeInput<'_>) {
     page.one(&all::AVAILABILITY, (total_ms > 0.0).then(|| (1.0 - statistics.unavailable_ms / total_ms).max(0.0)));
 }
 
-/// A partition's initial promotion does not count as a change of its active.
-fn is_change(key: &str) -> bool {
-    !key.starts_with("initial")
-}
-
 fn histograms(page: &mut Page, metric: &Metric, begin: Vec<Vec<&'static str>>, found: &BTreeMap<String, Histogram>) {
     let none = Histogram::default();
     let mut shown: BTreeMap<Vec<String>, &Histogram> =
         begin.into_iter().map(|labels| (labels.into_iter().map(str::to_owned).collect(), &none)).collect();
-    let found = found.iter().filter(|(key, _)| is_change(key));
+    // A partition's initial promotion does not count as a change of its active.
+    let found = found.iter().filter(|(key, _)| !key.starts_with("initial"));
     shown.extend(found.map(|(key, histogram)| (key.split('/').map(str::to_owned).collect(), histogram)));
     page.histograms(metric, shown.into_iter());
 }
