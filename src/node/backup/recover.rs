@@ -213,7 +213,8 @@ fn reseed_step(log: &dyn Log, config: &Config, path: &Path, partition: Partition
     // Reject a checkpoint from another Kafka cluster if it lacks the input topic's id: nodes could not detect that its offsets do
     // not apply.
     if origin.input_topic_id.is_empty() && !header.kafka_cluster_id.is_empty() {
-        requirements.identity.kafka_cluster_id = block_on(log.identity())?.kafka_cluster_id;
+        let id = block_on(log.identity())?.kafka_cluster_id;
+        requirements.identity.kafka_cluster_id = if id.is_empty() { "a cluster without an id".to_owned() } else { id };
         requirements.check(header).map_err(|reason| checkpoint.refused(reason))?;
     }
     if origin.receipts == Receipts::default() {
