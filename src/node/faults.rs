@@ -18,7 +18,7 @@ const DURATION_MAX: Duration = Duration::from_secs(300);
 /// The exit code that a shell gives for SIGKILL.
 const KILLED: i32 = 137;
 
-/// Where in which promotion the process is to exit.
+/// The promotion during which the process must exit, and the point at which it does.
 static ARMED: Mutex<Option<(PromotionPoint, PartitionId, Epoch)>> = Mutex::new(None);
 
 /// Schedules the fault and returns the milliseconds until it starts. Fails if drills are disabled or the fault would

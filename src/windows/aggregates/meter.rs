@@ -68,7 +68,7 @@ impl fmt::Display for StepEvent {
             Verdict::Dip => "is a small dip, which is ignored",
             Verdict::Glitch => "is a glitch, which is ignored: the next reading is back to normal",
             Verdict::Unconfirmed => "is a glitch unless a later reading confirms it, such as after a restart",
-            Verdict::Return => "ends a glitch: the increase that the glitch had added is reversed",
+            Verdict::Return => "is a return to normal after a glitch, so the increase from the glitch is taken back",
         };
         write!(f, "the step from {} to {} {meaning}", self.from, self.to)
     }

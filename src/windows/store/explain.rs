@@ -150,7 +150,7 @@ fn describe_late_reason(reason: LateReason) -> String {
             format!("windows up to {closed_end_ms} have published their final outputs")
         }
         LateReason::Retention { oldest_end_ms } => {
-            format!("retention has expired the windows that end by {oldest_end_ms}")
+            format!("windows that end at or before {oldest_end_ms} are past their retention")
         }
     }
 }
