@@ -71,13 +71,6 @@ impl<'b> Plant<'b> {
         }
     }
 
-    fn wait_incident(&mut self, partition: i32, text: &str) {
-        self.cluster.wait_until(&format!("the history of partition {partition} says {text:?}"), WITHIN, |cluster| {
-            let history = cluster.nodes[0].http_get(&format!("/v1/history?partition={partition}")).ok()?;
-            history.body.contains(text).then_some(())
-        });
-    }
-
     /// Kills an active, closes all windows, and compares the first partitions with the test's own counts.
     fn check(&mut self, partitions: i32) {
         let active = self.cluster.wait_active(0, WITHIN);
@@ -147,7 +140,7 @@ fn power_cut<'b>(broker: &'b Broker, nodes_survive: bool, cases: &[(Loss, &str)]
         (0..3).for_each(|_| plant.produce(3));
         plant.cluster.nodes.iter_mut().for_each(|node| node.start());
     }
-    cases.iter().zip(0..).for_each(|((_, incident), partition)| plant.wait_incident(partition, incident));
+    cases.iter().zip(0..).for_each(|((_, incident), partition)| plant.cluster.wait_incident(partition, incident));
     plant.feed(3);
     plant
 }
@@ -159,7 +152,14 @@ fn idle_actives_repair_what_a_power_cut_took() {
         (Loss::ChangelogMarker, "the changelog ended at commit"),
         (Loss::OutputMarker, "committed records of the output topic"),
     ];
-    power_cut(&Broker::start(&[]), true, &cases).check(3);
+    let broker = Broker::start(&[]);
+    let mut plant = power_cut(&broker, true, &cases);
+    plant.check(3);
+    // Partition 0 has also lost input, so its input offset goes back.
+    for partition in 1..3 {
+        let progress = plant.cluster.progress(partition);
+        plant.cluster.check_chain(partition, &progress);
+    }
 }
 
 #[test]
@@ -191,7 +191,7 @@ fn a_standby_finishes_the_reseed_of_a_deleted_changelog_when_the_active_dies_in_
     cluster.broker.request_topic_deletion(&cluster.changelog_topic());
     cluster.nodes[active].wait_exit(WITHIN);
     cluster.nodes[active].start();
-    plant.wait_incident(0, "was rewritten in 4 records");
+    plant.cluster.wait_incident(0, "was rewritten in 4 records");
     plant.feed(1);
     plant.check(1);
 }

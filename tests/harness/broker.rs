@@ -5,6 +5,7 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hotspare_system::sync::{Mutex, MutexGuard};
@@ -48,6 +49,7 @@ pub struct Broker {
     /// The launch script's output: `bootstrap`, `port`, and the address of each extra listener.
     state: BTreeMap<String, String>,
     running: Mutex<Option<BrokerProcess>>,
+    has_restarted: AtomicBool,
     pub(super) producer: OnceLock<BaseProducer<Failures>>,
 }
 
@@ -109,6 +111,7 @@ impl Broker {
             options,
             state,
             running,
+            has_restarted: AtomicBool::new(false),
             producer,
         }
     }
@@ -144,7 +147,17 @@ impl Broker {
         }
         let state = pairs(&std::fs::read_to_string(state).expect("the state of the broker"));
         let (running, producer) = (Mutex::new(None), OnceLock::new());
-        Broker { data, _owned_data: None, properties, listeners: Vec::new(), options, state, running, producer }
+        Broker {
+            data,
+            _owned_data: None,
+            properties,
+            listeners: Vec::new(),
+            options,
+            state,
+            running,
+            has_restarted: AtomicBool::new(false),
+            producer,
+        }
     }
 
     /// The librdkafka properties for connecting, including credentials for a secured broker.
@@ -191,6 +204,12 @@ impl Broker {
         let (again, state) = launch(&self.options, &self.data, &self.properties, &self.listeners);
         assert_eq!(state["bootstrap"], self.state["bootstrap"], "the broker's port was taken while it was stopped");
         *running = Some(again);
+        self.has_restarted.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the broker may have lost a commit marker: while it starts, its coordinator skips partitions without a leader.
+    pub(super) fn has_restarted(&self) -> bool {
+        self.has_restarted.load(Ordering::Relaxed)
     }
 
     pub fn restart(&self) {

@@ -56,7 +56,7 @@ impl TestCluster<'_> {
             let counters = &newest.counters;
             let records = u64::try_from(part.input_end.0).expect("an offset");
             assert_eq!(counters.records, records, "records of partition {partition}");
-            check_chain(&progress);
+            self.check_chain(partition, &progress);
         }
         for event in self.history() {
             let seq = event["seq"].clone();
@@ -66,6 +66,32 @@ impl TestCluster<'_> {
             }
         }
         report
+    }
+
+    /// Asserts that epochs never decrease, commits are consecutive and no input is read twice. Commits may be missing only if the
+    /// broker has restarted, and the history reports the loss and repair of exactly these commits.
+    pub fn check_chain(&mut self, partition: i32, progress: &[Progress]) {
+        for pair in progress.windows(2) {
+            let [before, after] = pair else { continue };
+            let mut gap = CommitGap::None;
+            if after.commit > before.commit + 1 && self.broker.has_restarted() {
+                let (kept, rewritten) = (before.commit, after.commit - 1);
+                let repair = format!("ended at commit {kept}; the state of commit {rewritten} was rewritten");
+                self.wait_incident(partition, &repair);
+                gap = CommitGap::Compacted;
+            }
+            let checked = invariants::succession(&before.as_commit(), &after.as_commit(), gap);
+            assert!(checked.is_ok(), "{checked:?}: {before:?}, then {after:?}");
+        }
+    }
+
+    /// Waits until the history of a partition contains `text`.
+    pub fn wait_incident(&mut self, partition: i32, text: &str) {
+        let path = format!("/v1/history?partition={partition}");
+        self.wait_until(&format!("the history of partition {partition} says {text:?}"), WITHIN, |cluster| {
+            let mut histories = cluster.nodes.iter().filter_map(|node| node.http_get(&path).ok());
+            histories.any(|history| history.body.contains(text)).then_some(())
+        });
     }
 
     /// The committed progress records of a partition, in order.
@@ -112,15 +138,6 @@ fn wait_for_commits(log: &KafkaLog, deadline: Instant) {
         if now_left != left {
             (left, changed_at) = (now_left, Instant::now());
         }
-    }
-}
-
-/// Asserts that epochs never decrease, commits are consecutive and no input is read twice.
-fn check_chain(progress: &[Progress]) {
-    for pair in progress.windows(2) {
-        let [before, after] = pair else { continue };
-        let checked = invariants::succession(&before.as_commit(), &after.as_commit(), CommitGap::None);
-        assert!(checked.is_ok(), "{checked:?}: {before:?}, then {after:?}");
     }
 }
 
