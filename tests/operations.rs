@@ -227,6 +227,38 @@ fn a_death_at_any_step_of_a_switchover_ends_it_undoes_it_or_is_followed_by_a_fai
     }
 }
 
+#[test]
+fn an_idle_active_that_is_fenced_without_a_handover_becomes_a_standby() {
+    let config = r#"
+drill.enabled = true
+planner.rebalance = false
+failover = { promote_timeout = "20s", suspect_after = "60s", stuck_after = "120s", stalled_after = "60s" }
+"#;
+    let tokens = Tokens::new();
+    let mut cluster = tokens
+        .plan(Broker::shared(), 3, 1)
+        .config(config)
+        .env("HOTSPARE_FAILPOINTS", "handover_before_ready=stop")
+        .start();
+    cluster.broker.produce(&cluster.topic, &Workload::new(15, 1).chunk(50));
+    cluster.wait_clean();
+    tokens.taken(&mut cluster, &["switchover", "0", "--wait", "1s"]);
+    let successor = cluster.wait_until("the successor is frozen", WITHIN, |cluster| {
+        cluster.nodes.iter().position(|node| node.is_stopped())
+    });
+    // After half of `promote_timeout`, the successor no longer asks the old active to stop.
+    std::thread::sleep(Duration::from_secs(10));
+    cluster.nodes[successor].sigcont();
+    cluster.wait_until("the successor fences", WITHIN, |cluster| {
+        cluster.nodes[successor].log_text().contains("the old active does not respond, fencing it").then_some(())
+    });
+    cluster.wait_until("the switchover is over, and only one node is active", WITHIN, |cluster| {
+        let is_over = cluster.nodes[successor].status()?["operations"].as_array()?.is_empty();
+        (is_over && cluster.nodes.iter().filter(|node| node.is_active(0)).count() == 1).then_some(())
+    });
+    cluster.wait_clean();
+}
+
 /// The failpoints of a drain, in the Raft leader, the drained node and its successor.
 const DRAIN_POINTS: [&str; 9] = [
     "leader_before_act",

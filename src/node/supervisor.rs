@@ -52,6 +52,8 @@ struct Supervised {
 #[derive(Default)]
 struct Outlook {
     dead: BTreeSet<NodeId>,
+    /// The promotions that have succeeded.
+    confirmed: BTreeSet<(PartitionId, Epoch)>,
     allows_new_rules: bool,
 }
 
@@ -128,7 +130,8 @@ impl Supervisor {
         let is_drill_running = view.operations.iter().any(|it| matches!(it.kind, OperationKind::Drill { .. }));
         self.context.scheduler.set_drill_running(is_drill_running);
         let dead = view.nodes.iter().filter(|node| node.state != Liveness::Live).map(|node| node.node_id).collect();
-        self.outlook = Outlook { dead, allows_new_rules: all_nodes_know_rules(&view) };
+        let confirmed = view.partitions.iter().filter(|it| it.confirmed).map(|it| (it.partition, it.epoch)).collect();
+        self.outlook = Outlook { dead, confirmed, allows_new_rules: all_nodes_know_rules(&view) };
     }
 
     /// Gives each partition the directive that its assignment calls for.
@@ -154,7 +157,7 @@ impl Supervisor {
         self.context.statuses.set_format_level(self.cluster.format_level());
         let cluster_id = Arc::from(self.cluster.identity().cluster_id);
         for (partition, assignment) in mine {
-            let duty = self.duty(assignment, &cluster_id);
+            let duty = self.duty(*partition, assignment, &cluster_id);
             let is_active = matches!(duty, Duty::Lead(_));
             let start = || {
                 if let Some(input) = &assignment.input {
@@ -185,10 +188,12 @@ impl Supervisor {
             .sort_by_cached_key(|(partition, it)| Reverse((it.active == Some(self.me), consumed_at.get(partition))));
     }
 
-    fn duty(&self, assignment: &Assignment, cluster_id: &Arc<str>) -> Duty {
+    fn duty(&self, partition: PartitionId, assignment: &Assignment, cluster_id: &Arc<str>) -> Duty {
         let from = old_active(assignment);
         if assignment.active != Some(self.me) {
-            return if from == Some(self.me) { Duty::HandOver } else { Duty::Follow };
+            // A successor may fence without a handover. An idle active would notice that only at its next commit.
+            let is_replaced = self.outlook.confirmed.contains(&(partition, assignment.epoch));
+            return if from == Some(self.me) && !is_replaced { Duty::HandOver } else { Duty::Follow };
         }
         Duty::Lead(Order {
             epoch: assignment.epoch,
