@@ -273,13 +273,15 @@ pub fn send(producer: &BaseProducer<Failures>, topic: &str, record: &Rec) {
 
 fn ends(consumer: &BaseConsumer, topic: &str) -> Vec<i64> {
     let metadata = consumer.fetch_metadata(Some(topic), TIMEOUT).expect("the broker answers");
-    // A new topic may not be known to every broker yet.
+    // A new topic may not be known to every broker yet, and a broker that was paused has no partitions for a moment. Each attempt
+    // is short, because librdkafka can wait out its whole timeout for a leader.
+    let attempt = Duration::from_secs(5);
     let end = |partition| {
         wait_until(&format!("{topic}/{partition} has an end"), TIMEOUT, || {
-            let watermarks = consumer.fetch_watermarks(topic, partition, TIMEOUT);
+            let watermarks = consumer.fetch_watermarks(topic, partition, attempt);
             if watermarks.is_err() {
                 // Refresh the metadata, because librdkafka caches a missing leader.
-                let _ = consumer.fetch_metadata(Some(topic), TIMEOUT);
+                let _ = consumer.fetch_metadata(Some(topic), attempt);
             }
             watermarks.ok().map(|(_, end)| end)
         })
