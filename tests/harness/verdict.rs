@@ -85,12 +85,12 @@ impl TestCluster<'_> {
         }
     }
 
-    /// Waits until the history of a partition contains `text`.
+    /// Waits until the first node's history of a partition contains `text`.
     pub fn wait_incident(&mut self, partition: i32, text: &str) {
         let path = format!("/v1/history?partition={partition}");
         self.wait_until(&format!("the history of partition {partition} says {text:?}"), WITHIN, |cluster| {
-            let mut histories = cluster.nodes.iter().filter_map(|node| node.http_get(&path).ok());
-            histories.any(|history| history.body.contains(text)).then_some(())
+            let history = cluster.nodes[0].http_get(&path).ok()?;
+            history.body.contains(text).then_some(())
         });
     }
 
