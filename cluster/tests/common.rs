@@ -28,6 +28,8 @@ pub struct ClusterSpec {
     pub standbys: u32,
     /// The initial backoff between failovers of a partition.
     pub antiflap_base_ms: u64,
+    /// Whether the Raft leader applies each entry later than its followers. Only for nodes in a [`Process`].
+    pub is_leader_slow: bool,
 }
 
 impl ClusterSpec {
@@ -42,6 +44,7 @@ impl ClusterSpec {
             partitions,
             standbys: 1,
             antiflap_base_ms: 1_000,
+            is_leader_slow: false,
         }
     }
 
@@ -291,6 +294,9 @@ pub fn run_if_child() {
             let actives: Vec<_> = node.actives().into_iter().collect();
             let at_us = now_us();
             let view = node.view();
+            if spec.is_leader_slow && view.is_leader {
+                fail::cfg("raft_before_apply", "sleep(100)").unwrap();
+            }
             let history = if changed { Vec::new() } else { node.cluster.history() };
             let skip = history.len().saturating_sub(40);
             let told = ChildStatus {

@@ -19,9 +19,9 @@ async fn settled(nodes: &[Process], live: usize) {
     .await;
 }
 
-async fn killed(leader: bool) {
+async fn killed(leader: bool, is_leader_slow: bool) {
     let folder = tempfile::tempdir().unwrap();
-    let spec = ClusterSpec::new(folder.path(), &["a", "b", "c"], 6);
+    let spec = ClusterSpec { is_leader_slow, ..ClusterSpec::new(folder.path(), &["a", "b", "c"], 6) };
     let mut nodes: Vec<_> = spec.addresses.keys().map(|slot| Process::start(&spec, slot, &AS_CHILD)).collect();
     settled(&nodes, 3).await;
     let at = nodes.iter().position(|n| n.last().unwrap().is_leader == leader).unwrap();
@@ -58,12 +58,17 @@ async fn killed(leader: bool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_active_is_replaced_on_proof() {
-    killed(false).await;
+    killed(false, false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_raft_leader_is_replaced_together_with_its_partitions() {
-    killed(true).await;
+    killed(true, false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promotion_that_is_reported_before_the_leader_has_applied_its_order_is_timed() {
+    killed(false, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

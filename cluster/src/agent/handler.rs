@@ -161,6 +161,11 @@ async fn propose(node: &Node, batch: Batch) -> Result<(), ProposeError> {
 
 /// Commits reports in one Raft entry. Leader only.
 pub(crate) async fn commit_reports(node: &Node, reports: Vec<AgedReport>) -> Result<(), ProposeError> {
+    // A successor can apply its order, and report the outcome, before this node has applied the order. Timing the promotion
+    // needs the order's event, so wait for it behind an empty entry.
+    if reports.iter().any(|it| is_ahead_of_state(node, &it.report)) {
+        propose(node, Batch::default()).await?;
+    }
     let mut finished = Vec::new();
     let commands = reports.into_iter().flat_map(|AgedReport { report, age_ms }| match report {
         Report::Outcome(outcome) => {
@@ -173,6 +178,12 @@ pub(crate) async fn commit_reports(node: &Node, reports: Vec<AgedReport>) -> Res
     let mut timings = node.order_timings();
     finished.iter().for_each(|key| _ = timings.remove(key));
     Ok(())
+}
+
+/// Whether the report is the outcome of an order that this node has not applied yet.
+fn is_ahead_of_state(node: &Node, report: &Report) -> bool {
+    let Report::Outcome(outcome) = report else { return false };
+    node.replicated.read().partitions.get(&outcome.partition).is_none_or(|entry| entry.epoch < outcome.epoch)
 }
 
 /// Handles an operation that a peer forwarded. The leader verifies the operator's token itself.

@@ -58,6 +58,7 @@ impl SharedState {
     }
 
     fn apply(&self, index: u64, batch: Batch) -> ApplyResult {
+        fail::fail_point!("raft_before_apply");
         let mut applied = ApplyResult { index, ..ApplyResult::default() };
         if self.next_index.fetch_max(index + 1, Ordering::AcqRel) > index {
             return applied;
