@@ -162,7 +162,7 @@ async fn propose(node: &Node, batch: Batch) -> Result<(), ProposeError> {
 /// Commits reports in one Raft entry. Leader only.
 pub(crate) async fn commit_reports(node: &Node, reports: Vec<AgedReport>) -> Result<(), ProposeError> {
     // A successor can apply its order, and report the outcome, before this node has applied the order. Timing the promotion
-    // needs the order's event, so wait for it behind an empty entry.
+    // needs the order's history event. An empty entry acts as a barrier: `propose` returns once it has been applied.
     if reports.iter().any(|it| is_ahead_of_state(node, &it.report)) {
         propose(node, Batch::default()).await?;
     }
