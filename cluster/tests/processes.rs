@@ -19,7 +19,15 @@ async fn settled(nodes: &[Process], live: usize) {
     .await;
 }
 
-async fn killed(leader: bool, is_leader_slow: bool) {
+#[derive(PartialEq)]
+enum Victim {
+    Leader,
+    Follower,
+    FollowerOfSlowLeader,
+}
+
+async fn killed(victim: Victim) {
+    let (leader, is_leader_slow) = (victim == Victim::Leader, victim == Victim::FollowerOfSlowLeader);
     let folder = tempfile::tempdir().unwrap();
     let spec = ClusterSpec { is_leader_slow, ..ClusterSpec::new(folder.path(), &["a", "b", "c"], 6) };
     let mut nodes: Vec<_> = spec.addresses.keys().map(|slot| Process::start(&spec, slot, &AS_CHILD)).collect();
@@ -58,17 +66,17 @@ async fn killed(leader: bool, is_leader_slow: bool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_active_is_replaced_on_proof() {
-    killed(false, false).await;
+    killed(Victim::Follower).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_raft_leader_is_replaced_together_with_its_partitions() {
-    killed(true, false).await;
+    killed(Victim::Leader).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_promotion_that_is_reported_before_the_leader_has_applied_its_order_is_timed() {
-    killed(false, true).await;
+    killed(Victim::FollowerOfSlowLeader).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
