@@ -104,6 +104,14 @@ pub(crate) fn live_slots(status: &StatusDoc) -> impl Iterator<Item = &str> {
     status.nodes.iter().filter(|node| node.state == Liveness::Live).map(|node| node.slot.0.as_str())
 }
 
+/// The number of nodes that were live `before` and are down `now`.
+///
+/// A node in an unknown state is not down: `now` may come from a restarted node that has not heard its peers yet.
+pub(super) fn nodes_lost(before: &StatusDoc, now: &StatusDoc) -> usize {
+    let down = now.nodes.iter().filter(|node| !matches!(node.state, Liveness::Live | Liveness::Unknown));
+    down.filter(|node| live_slots(before).any(|slot| slot == node.slot.0)).count()
+}
+
 #[cfg(test)]
 mod tests {
     use hotspare_api::document::Finding;
@@ -119,6 +127,21 @@ mod tests {
         status.findings.clear();
         status.partitions.iter_mut().for_each(|part| part.promotable = 1);
         status
+    }
+
+    #[test]
+    fn peers_that_a_restarted_node_has_not_heard_yet_are_not_lost() {
+        use Liveness::{Dead, Live, Stopped, Suspect, Unknown};
+        let with = |states: [Liveness; 3]| {
+            let mut status = healthy();
+            status.nodes.iter_mut().zip(states).for_each(|(node, state)| node.node.state = state);
+            status
+        };
+        let before = with([Live; 3]);
+        assert_eq!(nodes_lost(&before, &with([Live, Unknown, Unknown])), 0);
+        assert_eq!(nodes_lost(&before, &with([Live, Dead, Unknown])), 1);
+        assert_eq!(nodes_lost(&before, &with([Live, Suspect, Stopped])), 2);
+        assert_eq!(nodes_lost(&with([Live, Live, Dead]), &with([Live, Dead, Dead])), 1);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use hotspare_types::{Epoch, PartitionId, PromotionPoint, Slot};
 use super::client::{ClusterClient, new_request_id};
 use super::engine::{Drill, QUIET_WAIT, Target, Times, Victim, is_active_after, partition_of};
 use super::lease::Lease;
-use super::preflight::{Redundancy, live_slots};
+use super::preflight::{Redundancy, nodes_lost};
 use super::progress::Progress;
 use super::report::Sample;
 use super::scenario::Scenario;
@@ -81,7 +81,7 @@ impl Target for RemoteCluster<'_> {
     }
 
     fn check_failover(&self, before: &StatusDoc, now: &StatusDoc) -> Result<(), DrillError> {
-        if live_slots(now).count() + 1 < live_slots(before).count() {
+        if nodes_lost(before, now) > 1 {
             return Err(DrillError::Inconclusive(format!(
                 "a node that the drill did not touch is down: {}",
                 now.summary
