@@ -166,7 +166,9 @@ fn a_replica_that_cannot_be_built_is_not_built_without_pause() {
         // Each failure is followed by one line with the pause before the next rebuild.
         let pauses = cluster.wait_until("a standby has failed three times", WITHIN, |cluster| {
             let log = cluster.nodes[node].log_text();
-            let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+            // A standby may also rebuild while the cluster forms, to adopt the settings of the changelog.
+            let lines = log.lines().skip_while(|line| !line.contains("state divergence"));
+            let lines = lines.filter_map(|line| serde_json::from_str::<Value>(line).ok());
             let pauses: Vec<_> = lines.filter_map(|line| line["backoff_ms"].as_u64()).take(3).collect();
             (pauses.len() == 3).then_some(pauses)
         });
