@@ -1,7 +1,10 @@
 use hotspare_types::PromotionPhases;
 
 use super::*;
-use crate::history::{LastChange, Outage, OutageKind, StandstillCause, StandstillReport};
+use crate::history::{
+    EventKind, EventResult, LastChange, Outage, OutageKind, Phases, StandstillCause, StandstillReport,
+};
+use crate::report::{PromotionOutcome, PromotionResult};
 
 fn new_node(id: u64, slot: &str) -> NewNode {
     NewNode {
