@@ -65,9 +65,9 @@ def metric(http, name):
     return sum(value for _, value in samples(http, name))
 
 
-def committed_records(nodes):
-    """Standbys report the records of their partitions too, so each partition counts with its highest number."""
-    found = sorted((value, re.search(r'partition="\d+"', labels)[0]) for node in nodes for labels, value in samples(node.http, "input_records_total"))
+def partition_total(nodes, name):
+    """The sum of a metric over the partitions. Standbys report it too, so each partition counts with its highest number."""
+    found = sorted((value, re.search(r'partition="\d+"', labels)[0]) for node in nodes for labels, value in samples(node.http, name))
     return sum({partition: value for value, partition in found}.values())
 
 
@@ -119,7 +119,7 @@ def measure(args, cluster, records):
     while True:
         if not all(node.is_running() for node in nodes):
             raise RuntimeError("a node ended")
-        now, committed = time.monotonic(), committed_records(nodes)
+        now, committed = time.monotonic(), partition_total(nodes, "input_records_total")
         if now - started > args.timeout_s:
             raise RuntimeError(f"{committed} of {records} records within {args.timeout_s} s")
         if begin is None and committed == 0:
@@ -143,6 +143,7 @@ def measure(args, cluster, records):
         "cpu_s": round(nodes_cpu_seconds(), 2),
         "broker_cpu_s": round(broker, 2),
         "other_cpu_s": round(other, 2),
+        "changelog_per_reading": round(partition_total(nodes, "changelog_applied_offset") / args.readings, 2),
         "peak_rss_mib": round(max(peak_rss_mib(node.process.pid) for node in nodes)),
     }
 

@@ -9,6 +9,7 @@ FIGURES = [
     ("records_per_s", "readings/s", 0),
     ("cpu_s_per_million", "CPU s per million", 2),
     ("broker_cpu_s", "broker CPU s", 1),
+    ("changelog_per_reading", "changelog records per reading", 2),
     ("peak_rss_mib", "peak MiB", 0),
     ("other_cpu_s", "other CPU s", 1),
 ]

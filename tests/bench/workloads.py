@@ -6,6 +6,7 @@ Devices report in random order, five times a window on average. Meters report in
 """
 
 import argparse
+import itertools
 import json
 import math
 import pickle
@@ -26,10 +27,13 @@ RECORDS_PER_WINDOW = 5
 WINDOW_MS = 60_000
 METERS = 100_000
 HOUR_MS, DAY_MS = 3_600_000, 86_400_000
+HOLD_MS = HOUR_MS // 2
 CLIMATE = ("temperature", "humidity", "pressure", "battery")
 
-# The count, sum, min and max of each window, by device, metric, start and end.
-Windows = dict[tuple[str, str, int, int], tuple[int, float, float, float]]
+# A window's device, metric, start and end.
+Window = tuple[str, str, int, int]
+# The count, sum, min and max of each window.
+Windows = dict[Window, tuple[int, float, float, float]]
 
 
 def small_record(device: str, time_ms: int, values: Sequence[float], _: random.Random) -> bytes:
@@ -117,6 +121,22 @@ def meters(records: int, _: int, chance: random.Random) -> Schedule:
         yield device, midnight_ms + (HOUR_MS if is_last else (number - records + METERS) * step_ms), [totals[device], power], is_last
 
 
+def meter_results(device: str, sent: Sequence[tuple[int, Sequence[float]]], size_ms: int) -> Iterator[tuple[Window, float]]:
+    """The increase of the energy and the time-weighted mean of the power, in each window in which a meter has reported."""
+    used: dict[int, float] = defaultdict(float)
+    held: dict[int, list[tuple[float, int]]] = defaultdict(list)
+    for (from_ms, (energy, power)), (to_ms, (next_energy, _)) in itertools.pairwise(sent):
+        # A reading at the end of a window counts towards that window.
+        used[(to_ms - 1) // size_ms] += next_energy - energy
+        until_ms = min(to_ms, from_ms + HOLD_MS)
+        for number in range(from_ms // size_ms, (until_ms - 1) // size_ms + 1):
+            held[number].append((power, min(until_ms, (number + 1) * size_ms) - max(from_ms, number * size_ms)))
+    for number in {time_ms // size_ms for time_ms, _ in sent[:-1]}:
+        span = (number * size_ms, (number + 1) * size_ms)
+        yield (device, "energy", *span), used[number]
+        yield (device, "power", *span), sum(power * ms for power, ms in held[number]) / sum(ms for _, ms in held[number])
+
+
 @dataclass(frozen=True)
 class Workload:
     name: str
@@ -131,6 +151,8 @@ class Workload:
     windows_ms: tuple[int, ...] = (WINDOW_MS,)
     schedule: Callable[[int, int, random.Random], Schedule] = sensors
     expressions: tuple[tuple[str, str], ...] = ()
+    # The metrics whose outputs have a field that `meter_results` predicts, and that field.
+    meter_fields: tuple[tuple[str, str], ...] = ()
 
     @property
     def topic(self) -> str:
@@ -166,12 +188,12 @@ metrics = ["humidity"]
 raise = "window.mean > 35"
 """
 HOURS_AND_DAYS = '[[window]]\nname = "hour"\nsize = "1h"\ngrace = "1m"\n{0}[[window]]\nname = "day"\nsize = "1d"\ngrace = "1m"\n{0}'
-METER_TABLES = """
+METER_TABLES = f"""
 [output.increase]
 metrics = ["energy"]
 [output.time_weighted_mean]
 metrics = ["power"]
-hold = "30m"
+hold = "{HOLD_MS}ms"
 [[alarm]]
 name = "overload"
 metrics = ["power"]
@@ -202,6 +224,7 @@ WORKLOADS = {
             name="meters+all",
             tables=HOURS_AND_DAYS.format('idle_close = "2h"\n') + METER_TABLES,
             expressions=(("power", "body.volts * body.amps"),),
+            meter_fields=(("energy", "increase"), ("power", "time_weighted_mean")),
         ),
         Workload("mixed", mixed_envelope, CLIMATE),
         Workload("avro", avro_record, CLIMATE, device_pointer="/device_id", time_pointer="/ts", values_pointer="", settings=AVRO_SETTINGS),
@@ -229,12 +252,15 @@ def fill(workload: Workload, bootstrap: str, folder: Path, readings: int) -> Non
     producer = Producer({"bootstrap.servers": bootstrap, "linger.ms": 50, "batch.size": 131_072, "enable.idempotence": True, **reports})
     chance, names, size = random.Random(1), [workload.device_format.format(device) for device in range(METERS)], 0
     rows: dict[tuple[str, int, int], list[list[float]]] = defaultdict(list)
+    sent: dict[str, list[tuple[int, Sequence[float]]]] = defaultdict(list)
     for device, time_ms, values, is_last in workload.schedule(workload.records(readings), len(workload.metrics), chance):
         record = workload.encode(names[device], time_ms, values, chance)
         while len(producer) > 50_000:
             producer.poll(0.01)
         producer.produce(workload.topic, record, names[device], device % PARTITIONS)
         size += len(record)
+        if workload.schedule is meters:
+            sent[names[device]].append((time_ms, values))
         for size_ms in () if is_last else workload.windows_ms:
             start_ms = time_ms - time_ms % size_ms
             rows[names[device], start_ms, start_ms + size_ms].append(values)
@@ -245,7 +271,8 @@ def fill(workload: Workload, bootstrap: str, folder: Path, readings: int) -> Non
         for (name, start_ms, end_ms), table in rows.items()
         for metric, column in zip(workload.metrics, zip(*table, strict=True), strict=True)
     }
-    (folder / workload.topic).write_bytes(pickle.dumps(windows))
+    results = dict(result for name in sent for size_ms in workload.windows_ms for result in meter_results(name, sent[name], size_ms))
+    (folder / workload.topic).write_bytes(pickle.dumps((windows, results)))
     records = workload.records(readings)
     print(f"{workload.name}: {records:,} records of {size / records:,.0f} bytes, {len(windows):,} windows")
 
@@ -270,14 +297,16 @@ def committed_values(bootstrap: str, topic: str) -> Iterator[bytes]:
 
 def check(workload: Workload, bootstrap: str, folder: Path, topic: str, sum_tolerance: float = 0) -> dict[str, int]:
     """Compares the final outputs in a topic with the windows that `fill` has saved."""
-    missing: Windows = pickle.loads((folder / workload.topic).read_bytes())
-    wrong = 0
+    missing, results = pickle.loads((folder / workload.topic).read_bytes())
+    wrong, fields = 0, dict(workload.meter_fields)
     for output in map(json.loads, committed_values(bootstrap, topic)):
         if output.get("final", True):
             start_ms = output["window_start_ms"]
             window = (output["device"], output["metric"], start_ms, output.get("window_end_ms", start_ms + WINDOW_MS))
             count, total, *extremes = missing.pop(window, (0, 0.0))
             is_right = [output["count"], output["min"], output["max"]] == [count, *extremes]
+            if field := fields.get(output["metric"]):
+                is_right = is_right and output[field] == results[window]
             wrong += not (is_right and math.isclose(output["sum"], total, rel_tol=sum_tolerance))
     return {"wrong": wrong, "missing": len(missing)}
 
