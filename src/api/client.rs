@@ -56,7 +56,7 @@ pub struct ClientArgs {
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// No node responded. Holds one "address: error" line per node.
-    #[error("no node answered:\n  {}\nRepair: name a running node with --server", .0.join("\n  "))]
+    #[error("no node responded:\n  {}\nRepair: name a running node with --server", .0.join("\n  "))]
     Unreachable(Vec<String>),
     /// A node responded with an error status.
     #[error("{server}: {detail} (HTTP {status})")]

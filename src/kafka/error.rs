@@ -82,7 +82,7 @@ pub(super) enum RequestError {
     Misadvertised { address: String, source: Arc<io::Error> },
     #[error("connection to the broker {address}: {source}")]
     Broken { address: String, source: Arc<io::Error> },
-    #[error("the broker {0} does not answer")]
+    #[error("the broker {0} does not respond")]
     TimedOut(String),
     #[error("the broker {address} sent an invalid response: {what}")]
     Protocol { address: String, what: String },

@@ -63,6 +63,6 @@ fn node_finding(node: &NodeView) -> Option<Finding> {
         let code = report.kafka_problem_code.unwrap_or(Problem::KafkaError);
         return Some(Finding::new(code, format!("Kafka and {slot}{}", error?)));
     }
-    let text = format!("Kafka does not answer {slot} (for {} ms){}", report.kafka_age_ms, error.unwrap_or_default());
+    let text = format!("Kafka has not responded to {slot} for {} ms{}", report.kafka_age_ms, error.unwrap_or_default());
     Some(Finding::new(Problem::KafkaUnreachable, text))
 }

@@ -385,7 +385,7 @@ fn a_kafka_outage_is_one_problem() {
     assert_eq!((all.health, all.problems.len(), all.predicted_ms), (HealthState::Outage, 1, None));
     assert!(all.summary.starts_with("no node has reached Kafka for 134 s"), "{}", all.summary);
     let one = status_after(|s| lose_kafka(s, 1..2));
-    assert_eq!(one.problems, ["Kafka does not answer hotspare-1 (for 134000 ms): refused"]);
+    assert_eq!(one.problems, ["Kafka has not responded to hotspare-1 for 134000 ms: refused"]);
     let isolated = status_after(|s| {
         lose_kafka(s, 2..3);
         s.view.nodes[..2].iter_mut().for_each(|node| node.state = Liveness::Suspect);

@@ -124,5 +124,5 @@ fn an_unreachable_node_is_exit_code_5() {
         args.client.servers = vec!["127.0.0.1:1".to_owned()];
     });
     assert_eq!((code, out.as_str()), (Exit::Unreachable, ""));
-    assert!(err.starts_with("no node answered:\n  127.0.0.1:1: "), "{err}");
+    assert!(err.starts_with("no node responded:\n  127.0.0.1:1: "), "{err}");
 }

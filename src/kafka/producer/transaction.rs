@@ -231,10 +231,10 @@ impl TransactionWriter {
                 });
             }
             if begin.elapsed() > 2 * self.coordinator.transaction_timeout {
-                return Err(CommitError::Fatal(format!("{what} not answered: {error}")));
+                return Err(CommitError::Fatal(format!("no response to the {what} request: {error}")));
             }
             if !std::mem::replace(&mut said, true) {
-                tracing::warn!(partition = %self.partition, %error, "{what} not answered, asking again");
+                tracing::warn!(partition = %self.partition, %error, "no response to the {what} request, retrying");
             }
             task::sleep(retry_backoff(begin)).await;
         }

@@ -48,7 +48,7 @@ impl Requirements {
             ("kafka_cluster_id", problem, "check kafka.properties \"bootstrap.servers\"")
         } else if !own_id.is_empty() && id != own_id {
             let problem = format!("it belongs to the changelog topic with id {id}, but the topic now has id {own_id}");
-            ("topic_id", problem, "the topic was deleted and created again")
+            ("topic_id", problem, "the topic was deleted and recreated")
         } else if let Some(own) = hashes.first().filter(|_| !hashes.contains(&header.semantics_hash)) {
             return Err(RefusalReason::other_settings(header.semantics_hash, *own));
         } else if self.age_max_ms.is_some() && age_ms < -FUTURE_TOLERANCE_MS {
@@ -64,7 +64,7 @@ impl Requirements {
             ("offset", problem, "the records between them are gone")
         } else if let Some((_, end)) = self.bounds.filter(|(_, end)| offset > end) {
             let problem = format!("it belongs to changelog offset {offset}, the changelog ends at {end}");
-            ("offset", problem, "the changelog lost records that were committed, or was created again")
+            ("offset", problem, "the changelog lost records that were committed, or was recreated")
         } else {
             return Ok(());
         };

@@ -72,8 +72,8 @@ impl Store {
             .restated(self.change_at(offset), Some(reset.clone()))
             .ok_or(ReconfigureError::Rules.to_string())?;
         let description = format!(
-            "{device:?} was set back from {newest} to {} at input offset {offset}; windows discarded: {discarded}; windows that end \
-             after {} take its readings",
+            "the watermark of {device:?} was reset from {newest} to {} at input offset {offset}; windows discarded: {discarded}; \
+             its readings now count in windows that end after {}",
             WallTime(*to_ms),
             WallTime(open_from_ms)
         );

@@ -103,7 +103,7 @@ pub(super) fn replace(facts: &Facts<'_>, state: &State, node: NodeId) -> Result<
     let seen = facts.nodes.get(&node);
     match liveness(facts, node) {
         Liveness::Dead | Liveness::Stopped => {
-            allowed(format!("an empty disk in {slot} takes over from node id {node} at once"))
+            allowed(format!("{slot} can rejoin immediately with an empty disk, and replace node id {node}"))
         }
         Liveness::Live => {
             refused(format!("node id {node} of {slot} responds: {}. Its disk is not lost", last_heard(seen)))

@@ -43,7 +43,7 @@ fn a_foreign_checkpoint_is_refused_and_the_next_is_used() {
     check(|it| it.cluster = "other".into(), "cluster", text);
     let text = "it belongs to Kafka cluster kafka-b, this node is connected to kafka-a: check kafka.properties \"bootstrap.servers\"";
     check(|it| it.kafka_cluster_id = "kafka-b".into(), "kafka_cluster_id", text);
-    let text = "it belongs to the changelog topic with id topic-b, but the topic now has id topic-a: the topic was deleted and created again";
+    let text = "it belongs to the changelog topic with id topic-b, but the topic now has id topic-a: the topic was deleted and recreated";
     check(|it| it.changelog_topic_id = "topic-b".into(), "topic_id", text);
     let text = "it belongs to partition 4, not to partition 3: the file was moved between folders";
     check(|it| it.partition = PartitionId(4), "partition", text);
@@ -53,7 +53,7 @@ fn a_foreign_checkpoint_is_refused_and_the_next_is_used() {
     check(|it| it.created_at_ms = expect().now_ms - 90_060_001, "age", text);
     let text = "its time is 5m ahead of this machine's clock, so its age is unknown: check the clock";
     check(|it| it.created_at_ms = expect().now_ms + 300_001, "age", text);
-    let text = "it belongs to changelog offset 501, the changelog ends at 500: the changelog lost records that were committed, or was created again";
+    let text = "it belongs to changelog offset 501, the changelog ends at 500: the changelog lost records that were committed, or was recreated";
     check(|it| it.changelog_offset = Offset(501), "offset", text);
 }
 
