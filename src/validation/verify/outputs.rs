@@ -242,10 +242,8 @@ impl Comparison {
         let current = recomputed.pop_if(|row| row.source == CURRENT).filter(|_| published.is_empty());
         for (index, row) in published.iter().enumerate() {
             let copies = |rows: &[Row]| rows.iter().filter(|other| other.hash == row.hash).count();
-            // After a reset, the earlier of two equal final outputs may precede the start of the recomputation.
-            let is_surplus = self.may_repeat
-                && row.rank == FINAL
-                && (1..=copies(&published[index + 1..])).contains(&copies(&recomputed));
+            // After a reset or a revision, the earlier of two equal outputs may precede the start of the recomputation.
+            let is_surplus = self.may_repeat && (1..=copies(&published[index + 1..])).contains(&copies(&recomputed));
             let equal = recomputed.iter().position(|other| other.hash == row.hash).filter(|_| !is_surplus);
             let is_copy = is_surplus || copies(&published[..index]) > 0;
             if !self.may_repeat && index > 0 && equal.is_none() {

@@ -368,3 +368,22 @@ fn a_final_output_that_a_reset_repeats_does_not_put_older_outputs_into_the_recom
         assert_eq!(counts(&findings), wanted, "{topic:?}");
     }
 }
+
+#[test]
+fn a_revision_of_an_output_from_before_the_start_is_no_duplicate() {
+    let output = |increase: u32| format!("{{\"device\":\"a\",\"count\":7,\"increase\":{increase},\"final\":false}}");
+    // The recomputation starts at the offset `start`, and has one revision.
+    for (topic, start, wanted) in
+        [(&[50, 70][..], 1, (0, 0, 0)), (&[50, 70, 70], 1, (0, 1, 0)), (&[70, 70], 0, (0, 1, 0))]
+    {
+        let (mut outputs, mut findings) =
+            (OutputCheck::new(PARTITION, OutputFormat::Json, true, 0, PathBuf::new()), Findings::default());
+        for (offset, increase) in (0..).zip(topic) {
+            outputs.read(offset, Some(b"a"), Some(output(*increase).as_bytes()), &mut findings);
+        }
+        outputs.judge_from(start);
+        outputs.expect(b"a", output(70).as_bytes(), true);
+        outputs.finish(None, 9, &mut findings).unwrap();
+        assert_eq!(counts(&findings), wanted, "{topic:?} from {start}");
+    }
+}
