@@ -214,9 +214,10 @@ fn every_expression_gives_data(prometheus: &Prometheus, cluster: &TestCluster<'_
         rules.iter().map(|text| ("a rule".to_owned(), compared(text))).collect();
     for (title, text) in panels() {
         let text = compared(&text).replace("$cluster", ".*").replace("$slot", ".*");
+        // Raft last wrote its log at the kills, which can be minutes ago on a busy machine.
         expressions.push((
             title,
-            text.replace("$__rate_interval", "30s").replace("$__interval", "30s").replace("$__range", "10m"),
+            text.replace("$__rate_interval", "10m").replace("$__interval", "30s").replace("$__range", "10m"),
         ));
     }
     // No drill runs here. The promtool tests cover those expressions.

@@ -228,7 +228,10 @@ fn topics_are_added_grown_recreated_and_retired_under_load_and_kills() {
     let status = tokens.run(&cluster, "alice", &["status"]).1;
     assert!(status.contains(&format!("{json}-2 (retired)")) && !status.contains("does not exist"), "{status}");
     let label = format!("topic=\"{added}\"");
-    assert!(cluster.nodes.iter().any(|node| node.metric("hotspare_partition_input_info", &label).is_some()));
+    // Only the Raft leader has this metric, and an election may be running.
+    cluster.wait_until("the leader's metrics name the added topic", WITHIN, |cluster| {
+        cluster.nodes.iter().find_map(|node| node.metric("hotspare_partition_input_info", &label))
+    });
     let of_topic = |text: String, topic: &str| {
         text.lines().filter(|line| line.contains(&format!("\"topic\":\"{topic}\""))).count()
     };
