@@ -52,6 +52,10 @@ fn run_last_round(kafka: &Mutex<Kafka>, node: &Node<Counter>, epoch: u64) -> Out
     feed(kafka, 2);
     let running = node.promote(epoch);
     node.wait_consumed(epoch, TOTAL, &running);
+    finish_last_round(kafka, node, running)
+}
+
+fn finish_last_round(kafka: &Mutex<Kafka>, node: &Node<Counter>, running: Running) -> Outcome {
     assert!(matches!(finish(running), TenureEnd::Stopped));
     assert_eq!(*node.troubles.lock(), [""; 0]);
     let progress = node.statuses.get(P0).unwrap().progress.unwrap();
@@ -82,7 +86,18 @@ fn failover_and_failback_around_a_commit_change_no_result() {
         second.wait_consumed(2, 2 * ROUND, &successor);
         reconnect_and_stop(&first, deposed);
         // The second node is not told of the failback, and competes for the last round until it is fenced.
-        assert_eq!(run_last_round(&kafka, &first, 3), *CLEAN_RUN, "seed {seed}");
+        feed(&kafka, 2);
+        let running = (3..10).find_map(|epoch| {
+            let running = first.promote(epoch);
+            match first.try_consume(epoch, TOTAL, &running) {
+                Ok(()) => Some(running),
+                // After a fault, the second node can renew its tenure, which fences the first. A leader then orders the next epoch.
+                Err(TenureEnd::Fenced { .. }) if faults > 0 => None,
+                Err(end) => panic!("seed {seed}: the tenure of epoch {epoch} is over: {end:?}"),
+            }
+        });
+        let running = running.expect("a tenure that is not fenced");
+        assert_eq!(finish_last_round(&kafka, &first, running), *CLEAN_RUN, "seed {seed}");
         reconnect_and_stop(&second, successor);
         assert_eq!(committed(&kafka, "windows"), CLEAN_RUN.0, "seed {seed}");
         // A rebuild would hide a faulty rollback. Only compaction, which is one of the faults, justifies a rebuild.

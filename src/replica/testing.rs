@@ -197,12 +197,21 @@ impl<M: StateMachine> Node<M> {
     }
 
     pub fn wait_consumed(&self, epoch: u64, offset: i64, running: &Running) {
+        if let Err(end) = self.try_consume(epoch, offset, running) {
+            panic!("the tenure of epoch {epoch} is over: {end:?}");
+        }
+    }
+
+    /// Waits until the tenure has consumed the input up to `offset`, or has ended before that.
+    pub fn try_consume(&self, epoch: u64, offset: i64, running: &Running) -> Result<(), TenureEnd> {
+        let mut early_end = None;
         wait_known(self, &format!("epoch {epoch} does not get to {offset}"), |status| {
             let progress = status.progress.as_ref().filter(|it| it.epoch == Epoch(epoch));
             let has_consumed = progress.is_some_and(|it| it.next_input_offset >= Offset(offset));
-            assert!(has_consumed || running.end.get().is_none(), "the tenure of epoch {epoch} is over");
-            has_consumed
+            early_end = running.end.get().filter(|_| !has_consumed).cloned();
+            has_consumed || early_end.is_some()
         });
+        early_end.map_or(Ok(()), Err)
     }
 }
 
