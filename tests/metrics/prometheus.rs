@@ -215,9 +215,10 @@ fn every_expression_gives_data(prometheus: &Prometheus, cluster: &TestCluster<'_
     for (title, text) in panels() {
         let text = compared(&text).replace("$cluster", ".*").replace("$slot", ".*");
         // Raft last wrote its log at the kills, which can be minutes ago on a busy machine.
+        let rate_interval = if text.contains("hotspare_raft_") { "10m" } else { "30s" };
         expressions.push((
             title,
-            text.replace("$__rate_interval", "10m").replace("$__interval", "30s").replace("$__range", "10m"),
+            text.replace("$__rate_interval", rate_interval).replace("$__interval", "30s").replace("$__range", "10m"),
         ));
     }
     // No drill runs here. The promtool tests cover those expressions.
