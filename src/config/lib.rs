@@ -244,7 +244,7 @@ fn load_text(
     errors.extend(std::mem::take(&mut sources.within_lists).into_iter().map(|(key, origin)| ConfigError {
         origin,
         key,
-        message: "the file has a list of tables here, so only the file can set it".to_owned(),
+        message: "this key is inside an array of tables; set it in the configuration file".to_owned(),
     }));
     let (mut sections, invalid_values) = read::read(&sources.table);
     errors.extend(invalid_values.into_iter().map(|invalid| ConfigError {

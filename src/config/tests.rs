@@ -339,7 +339,7 @@ fn a_variable_or_flag_never_replaces_a_list_of_tables() {
     assert_eq!(load_with(&text, &[], &[]).unwrap().semantics().windows().len(), 2);
     let errors = load_with(&text, &[("HOTSPARE_WINDOW__SIZE", "5m")], &["window.grace=1m"]).unwrap_err().to_string();
     for index in ["HOTSPARE_WINDOW__SIZE", "--set window.grace"] {
-        assert!(errors.contains(index) && errors.contains("so only the file can set it"), "{errors}");
+        assert!(errors.contains(index) && errors.contains("set it in the configuration file"), "{errors}");
     }
 }
 

@@ -247,9 +247,7 @@ fn query_error(
     is_cut_off: bool,
 ) -> HttpError {
     let ask = match elsewhere {
-        _ if is_cut_off => {
-            "Kafka does not respond to this node. A larger max_age accepts the last known state".to_owned()
-        }
+        _ if is_cut_off => "this node cannot reach Kafka; raise max_age to read its last known state".to_owned(),
         [] => "try again".to_owned(),
         _ => format!("ask {}", elsewhere.join(" or ")),
     };
