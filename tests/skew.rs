@@ -9,6 +9,7 @@ use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::{Node, revive};
 use hotspare_harness::records::Rec;
+use hotspare_harness::release;
 use hotspare_harness::workload::{MESSY, Workload};
 use hotspare_types::FORMAT_LEVEL;
 
@@ -192,6 +193,15 @@ fn a_rolling_upgrade_from_format_level_5_changes_no_output() {
 }
 
 #[test]
+fn a_rolling_upgrade_from_format_level_6_changes_no_output() {
+    if let Some(old) = release("38ce555") {
+        let alarms = "[[alarm]]\nname = 'rising'\nraise = 'value > previous.value'\nfor = '1s'\n\
+            [[alarm]]\nname = 'offline'\nsilent = '10s'";
+        rolling_upgrade(&old, 6, &format!("{ALL_KINDS}\n{alarms}"));
+    }
+}
+
+#[test]
 fn a_log_time_that_an_older_release_let_run_ahead_is_reported_and_set_back() {
     let Some(old) = release("2286ae0") else { return };
     let dir = tempfile::tempdir().expect("a folder");
@@ -264,7 +274,7 @@ fn tumbling_windows_and_sessions_of_format_level_3_stay_open_through_the_upgrade
 
 #[test]
 fn an_empty_partition_below_the_newest_format_level_starts_with_the_rules_of_the_release() {
-    for (commit, level) in [("7219f4c", 4), ("2286ae0", 5)] {
+    for (commit, level) in [("7219f4c", 4), ("2286ae0", 5), ("38ce555", 6)] {
         let Some(old) = release(commit) else { return };
         let plan = TestCluster::of(Broker::shared(), 1, 2).config(ALL_KINDS).config("[drill]\nenabled = true");
         let mut cluster = plan.env("HOTSPARE_PRETEND", &format!("format_level={level}")).start();
@@ -277,29 +287,15 @@ fn an_empty_partition_below_the_newest_format_level_starts_with_the_rules_of_the
 
 /// Raises the format level, and waits until each partition has recorded the offset of its new rules. Restarts nodes that die.
 fn finalize(cluster: &mut TestCluster<'_>, token: &Path) {
-    cluster.wait_until("all partitions have rules version 3", WITHIN, |cluster| {
+    cluster.wait_until("all partitions have the newest rules", WITHIN, |cluster| {
         revive(&mut cluster.nodes);
         upgrade(cluster, token, &["finalize", "--reason", "calm for a day", "--wait", "2s"]);
         let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
         let diff = command.args(["config", "diff", "--config"]).arg(&cluster.nodes[0].config).output();
         let diff = String::from_utf8(diff.expect("the command runs").stdout).expect("text");
-        (diff.contains("from input offset") && !diff.contains("rules version 1") && !diff.contains("rules version 2"))
+        (diff.contains("from input offset") && (1..=3).all(|old| !diff.contains(&format!("rules version {old}"))))
             .then_some(())
     });
-}
-
-/// The path of a released program. Skips the test if there are no releases.
-pub fn release(commit: &str) -> Option<String> {
-    let folder = std::env::var_os("HOTSPARE_TEST_RELEASES").unwrap_or_else(|| "../shared/releases".into());
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
-    if !folder.is_dir() {
-        let reason = format!("there is no folder {}; HOTSPARE_TEST_RELEASES names another", folder.display());
-        hotspare_harness::skip(&format!("the rolling upgrade from release {commit}"), &reason);
-        return None;
-    }
-    let old = folder.join(commit).join("hotspare");
-    assert!(old.is_file(), "the released program {} is missing", old.display());
-    Some(old.display().to_string())
 }
 
 /// Two versions work side by side through deaths, an upgrade and a downgrade. Then the format level is raised, and actives die

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hotspare_types::PartitionId;
+use hotspare_types::rejection::IdleLosses;
 use serde::{Deserialize, Serialize};
 
 /// Fewer readings say too little about the share of refused ones.
@@ -16,12 +17,16 @@ pub struct ReadingCounts {
     pub skipped: u64,
     /// Readings by the reason in their dead letters: `late`, or the name of a rejection reason.
     pub refused: BTreeMap<String, u64>,
+    /// Late and counted readings that missed a window because of `idle_close`.
+    #[serde(default, skip_serializing_if = "IdleLosses::is_empty")]
+    pub idle_losses: IdleLosses,
 }
 
 impl ReadingCounts {
     pub fn add(&mut self, other: &Self) {
         self.counted += other.counted;
         self.skipped += other.skipped;
+        self.idle_losses.add(other.idle_losses);
         for (reason, count) in &other.refused {
             *self.refused.entry(reason.clone()).or_default() += count;
         }

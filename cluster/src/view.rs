@@ -236,3 +236,18 @@ pub struct WithheldView {
     /// The rejected candidates.
     pub candidates: Vec<RejectedCandidate>,
 }
+
+impl View {
+    /// The input topic of a partition, or an empty string if the cluster has only one.
+    #[must_use]
+    pub fn topic_of(&self, partition: PartitionId) -> &str {
+        let input = self.partitions.get(partition.0 as usize).and_then(|it| it.input.as_ref());
+        input.map_or("", |input| &input.topic)
+    }
+
+    /// The last reports of the replicas on live nodes.
+    pub fn live_replicas(&self) -> impl Iterator<Item = &hotspare_types::ReplicaReport> {
+        let live = self.nodes.iter().filter(|node| node.state == Liveness::Live);
+        live.filter_map(|node| node.report.as_ref()).flat_map(|report| &report.replicas)
+    }
+}

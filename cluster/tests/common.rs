@@ -225,6 +225,8 @@ fn replica(partition: PartitionId, role: Role, epoch: Epoch) -> ReplicaReport {
         reseeding: false,
         awaits_first_commit: false,
         open_transaction: None,
+        last_record_s: None,
+        input_silence: None,
         unreadable_ms: 0,
     }
 }

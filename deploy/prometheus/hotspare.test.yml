@@ -360,6 +360,19 @@ tests:
       - {series: 'hotspare_readings_total{cluster="a",slot="s1",partition="0",outcome="rejected"}', values: '0+5x120'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareReadingsRefused",alertstate="firing"}', eval_time: 900s}
+  - name: 'HotspareInputSilent fires once, also across a change of the leader'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_silent_inputs{cluster="a",slot="s1"}', values: '0x5 1x5 stale'}
+      - {series: 'hotspare_silent_inputs{cluster="a",slot="s2"}', values: '_x13 1x5'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareInputSilent",alertstate="firing"}', eval_time: 125s, exp_samples: [{labels: 'ALERTS{alertname="HotspareInputSilent",alertstate="firing",cluster="a",severity="critical"}', value: 1}]}
+  - name: 'HotspareInputSilent does not fire once records arrive again'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_silent_inputs{cluster="a",slot="s1"}', values: '1x5 0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareInputSilent",alertstate="firing"}', eval_time: 150s}
   - name: 'HotspareKafkaUnreachable fires when the last contact stays where it was'
     interval: 10s
     input_series:

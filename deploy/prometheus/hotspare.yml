@@ -241,6 +241,13 @@ groups:
         annotations:
           summary: More than one in a hundred readings is late or rejected, or most readings of a partition are.
           runbook_url: http://localhost:7401/runbooks#hotsparereadingsrefused
+      - alert: HotspareInputSilent
+        expr: |
+          max by (cluster) (max_over_time(hotspare_silent_inputs[30s])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: An input topic of {{ $labels.cluster }} had steady traffic, and now gets no record.
+          runbook_url: http://localhost:7401/runbooks#hotspareinputsilent
       - alert: HotspareKafkaUnreachable
         expr: |
           timestamp(hotspare_kafka_last_contact_timestamp_seconds) - hotspare_kafka_last_contact_timestamp_seconds > 10

@@ -171,6 +171,21 @@ pub struct ReadingsDoc {
     pub refusals: Option<RefusalsDoc>,
     /// Null unless some partitions refuse most of their own readings, which degrades the cluster.
     pub refusing: Option<RefusingDoc>,
+    /// Null unless recent readings missed a window only because `idle_close` had closed it.
+    pub idle_losses: Option<IdleLossesDoc>,
+}
+
+/// The recent readings that a longer `idle_close` would have kept.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct IdleLossesDoc {
+    /// Number of readings.
+    pub readings: u64,
+    /// An `idle_close` that would have kept them, in milliseconds.
+    pub idle_close_ms: u64,
+    /// Whether they are at least one in a hundred readings, which degrades the cluster.
+    pub degraded: bool,
+    /// The same as a sentence, with the repair.
+    pub text: String,
 }
 
 /// The partitions in which most readings are late or rejected.

@@ -56,6 +56,8 @@ fn report(partition: u32, role: Role, applied: i64, lso: i64) -> ReplicaReport {
         reseeding: false,
         awaits_first_commit: false,
         open_transaction: None,
+        last_record_s: None,
+        input_silence: None,
         unreadable_ms: 0,
     }
 }

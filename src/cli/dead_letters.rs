@@ -86,6 +86,9 @@ fn show(summary: &Summary, topic: &str, out: &mut dyn Write) -> io::Result<()> {
     write!(out, "{}", table(&columns, &summary.reasons.iter().map(row).chain([total]).collect::<Vec<_>>()))?;
     for ReasonSummary { reason, repair, top_devices, .. } in &summary.reasons {
         writeln!(out, "\n{reason}\n  Repair: {repair}")?;
+        if reason == Outcome::Late.label() && !summary.idle_losses.is_empty() {
+            writeln!(out, "  {}", summary.idle_losses)?;
+        }
         let devices: Vec<_> =
             top_devices.iter().map(|top| format!("{} ({})", one_line(&top.device), top.readings)).collect();
         if !devices.is_empty() {
@@ -102,7 +105,7 @@ fn show_letter(letter: &Letter, out: &mut dyn Write) -> io::Result<()> {
     let part = |label, text: &Option<String>| {
         text.as_ref().map_or_else(String::new, |text| format!("{label}{}", one_line(text)))
     };
-    let Letter { at, topic, partition, offset, key, value, readings } = letter;
+    let Letter { at, topic, partition, offset, key, value, readings, .. } = letter;
     let partition = topic.as_ref().map_or_else(|| partition.to_string(), |topic| format!("{topic}-{partition}"));
     writeln!(out, "{at}  partition {partition}  input offset {offset}{}{}", part("  key ", key), part("\n  ", value))?;
     for reading in readings.iter().take(READINGS_SHOWN_MAX) {

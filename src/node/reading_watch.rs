@@ -116,6 +116,7 @@ fn increase(from: &Counters, to: &Counters) -> ReadingCounts {
     let refused = rejected.into_iter().chain([(Outcome::Late.label(), gain(&|it| it.late))]);
     ReadingCounts {
         counted: gain(&|it| it.counted),
+        idle_losses: to.idle_losses_since(from.idle_closed),
         skipped: gain(&|it| it.missing + it.duplicate + it.null_record),
         refused: refused.filter(|(_, count)| *count > 0).map(|(reason, count)| (reason.to_owned(), count)).collect(),
     }

@@ -132,6 +132,13 @@ impl Supervisor {
         let dead = view.nodes.iter().filter(|node| node.state != Liveness::Live).map(|node| node.node_id).collect();
         let confirmed = view.partitions.iter().filter(|it| it.confirmed).map(|it| (it.partition, it.epoch)).collect();
         self.outlook = Outlook { dead, confirmed, allows_new_rules: all_nodes_know_rules(&view) };
+        let mut last_records_s = BTreeMap::new();
+        for (partition, time_s) in view.live_replicas().filter_map(|it| Some((it.partition, it.last_record_s?))) {
+            let newest_s = last_records_s.entry(view.topic_of(partition)).or_insert(time_s);
+            *newest_s = time_s.max(*newest_s);
+        }
+        let of_topic = |partition| last_records_s.get(view.topic_of(partition))?.checked_mul(1000);
+        self.context.statuses.set_last_records(of_topic);
     }
 
     /// Gives each partition the directive that its assignment calls for.

@@ -14,10 +14,6 @@ pub use error::TopicsError;
 use hotspare_config::Config;
 use hotspare_config::sections::TopicsSection;
 pub use hotspare_kafka::{ClusterDescription, TopicDescription};
-use hotspare_types::InputPartition;
-
-/// How far in the future the input topic may allow record timestamps when windows close by log time: one day.
-const TIMESTAMP_AHEAD_MAX_MS: u64 = 86_400_000;
 
 /// What a topic is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -107,8 +103,6 @@ pub struct TopicSpec {
     /// The replication factor to create the topic with. `None` for the input topic, which the user manages.
     pub replication_factor: Option<u32>,
     pub settings: Vec<SettingSpec>,
-    /// Whether the broker must assign or limit record timestamps. Applies only to the input.
-    pub timestamps_bounded: bool,
 }
 
 /// One thing that is wrong with a topic.
@@ -165,22 +159,19 @@ fn wanted_with(
     let (input, settings) = (config.semantics().input_section(), config.semantics());
     let named = input.topics.iter().chain([&input.topic]).filter(|name| !name.is_empty() && !input.is_retired(name));
     let inputs: BTreeSet<_> = named.cloned().chain(found).collect();
-    let (topics, of_topic) = (&config.topics, |name: &str| settings.for_input(&InputPartition::new(name, 0)));
+    let topics = &config.topics;
     let ours = |role, name: &str, settings| TopicSpec {
         role,
         name: name.to_owned(),
         partitions: input_partitions,
         replication_factor: Some(topics.replication_factor),
         settings,
-        timestamps_bounded: false,
     };
     let input = |name: String| TopicSpec {
         role: Role::Input,
         partitions: None,
         replication_factor: None,
         settings: Vec::new(),
-        // Idle series time out by log time, so a single far-future record timestamp would expire them all.
-        timestamps_bounded: of_topic(&name).is_ok_and(|it| it.has_expiry() || it.alarms().has_deadlines()),
         name,
     };
     let mut all: Vec<_> = inputs.into_iter().map(input).collect();
@@ -292,31 +283,6 @@ fn check(config: &Config, wanted: &TopicSpec, topic: &TopicDescription, problems
             problems.push(problem(name, *rule, *severity, found, value, repair.clone()));
         }
     }
-    problems.extend(check_timestamps(config, wanted, topic));
-}
-
-/// If windows close by log time, one far-future record would close them all, so the broker must limit timestamps.
-fn check_timestamps(config: &Config, wanted: &TopicSpec, topic: &TopicDescription) -> Option<TopicProblem> {
-    if !wanted.timestamps_bounded || has_bounded_timestamps(topic) {
-        return None;
-    }
-    let setting = "message.timestamp.type";
-    Some(TopicProblem {
-        role: wanted.role,
-        topic: wanted.name.clone(),
-        setting,
-        value: topic.settings.get(setting).map_or("?", String::as_str).to_owned(),
-        wanted: "LogAppendTime for window.idle_close, window.retention, window.fill, on-time outputs and alarms with silent or for".to_owned(),
-        rule: Comparison::Equal,
-        severity: Severity::Fatal,
-        repair: format!(
-            "remove those settings, or bound the timestamps (before Kafka 3.6 with \
-             message.timestamp.type=LogAppendTime): kafka-configs.sh --bootstrap-server {} --alter --topic {} \
-             --add-config message.timestamp.after.max.ms={TIMESTAMP_AHEAD_MAX_MS}",
-            config.kafka.servers(),
-            wanted.name
-        ),
-    })
 }
 
 /// Input partition p writes to partition p of each other topic. Only the changelog must not have more.
@@ -349,14 +315,6 @@ fn check_partitions(
         severity: Severity::Fatal,
         repair: if topic.partitions < partitions { too_few } else { too_many.to_owned() },
     })
-}
-
-fn has_bounded_timestamps(topic: &TopicDescription) -> bool {
-    let get = |name: &str| topic.settings.get(name).map(String::as_str);
-    get("message.timestamp.type") == Some("LogAppendTime")
-        || get("message.timestamp.after.max.ms")
-            .and_then(|ms| ms.parse::<u64>().ok())
-            .is_some_and(|ms| ms <= TIMESTAMP_AHEAD_MAX_MS)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ mod computed;
 
 use std::borrow::Cow;
 
+pub(crate) use crate::evidence::RawValue;
 use crate::evidence::{
     BodyEvidence, Candidate, Evidence, Metric, Reading, SourceDescription, Sources, ValueEvidence, ValueLocation,
 };
@@ -13,7 +14,7 @@ use crate::fields::Body;
 use crate::identity::BodyIdentity;
 use crate::outcome::{Outcome, Reason};
 use crate::pointer::Pointer;
-use crate::rules::{InputRules, NameRules, NumberRules, Selector, Source, TimeSource, ValueRules};
+use crate::rules::{InputRules, NameRules, Selector, Source, TimeSource, ValueRules};
 use crate::source;
 use crate::value::{self, Content, ValueError};
 use crate::{InputRecord, event_time, explain};
@@ -107,17 +108,6 @@ pub(crate) struct BodyFields<'a, 'd> {
     pub(crate) sources: &'a dyn Sources,
 }
 
-/// A value before it is converted to a number.
-#[derive(Clone, Copy)]
-pub(crate) struct RawValue<'a> {
-    pub(crate) metric: Metric<'a>,
-    pub(crate) location: ValueLocation<'a>,
-    pub(crate) content: &'a Content<'a>,
-    pub(crate) numbers: &'a NumberRules,
-    /// The SenML base value, which is added to the number.
-    pub(crate) base: f64,
-}
-
 impl<'a, 'd> BodyFields<'a, 'd> {
     #[inline(always)]
     pub(crate) fn of(of: &'a BodyContext<'_, 'd, impl Body<'d>>, index: u32) -> Self {
@@ -154,7 +144,8 @@ impl<'a, 'd> BodyFields<'a, 'd> {
         let RawValue { metric, location, content, .. } = *written;
         let mut error = None;
         let reading = self.reading(written, &mut error);
-        let value = Some(ValueEvidence { metric, location, content, error });
+        let value =
+            Some(ValueEvidence { metric, location, content, error, unconverted: Some((written, &self.labels)) });
         visit(Candidate {
             body: Some(self.index),
             metric: metric.name().ok(),

@@ -1,11 +1,11 @@
 //! Candidate readings, and the input data that `hotspare try --explain` shows for each.
 
-use crate::InputRecord;
 use crate::fault::{Fault, Position};
 use crate::identity::Identity;
 use crate::outcome::{Outcome, Reason};
-use crate::rules::{InputRules, Source};
-use crate::value::{Content, ValueError};
+use crate::rules::{InputRules, NumberRules, Source};
+use crate::value::{self, Content, ValueError};
+use crate::{InputRecord, timestamp};
 
 /// A decoded sensor value that passed all stateless checks.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -43,6 +43,30 @@ impl Candidate<'_> {
         value?.error.filter(|error| error.outcome() == Outcome::Missing)?;
         let (device, metric, time_ms) = (device.ok()?, self.metric?, time_ms.ok()?);
         Some(Reading { device, metric, time_ms, value: 0.0, identity: None, labels: &[], since_ms: i64::MIN })
+    }
+
+    /// A candidate that was rejected only for its time, as a reading at `time_ms`. Also returns whether its value is missing.
+    #[cold]
+    pub fn with_time(&self, time_ms: i64) -> Option<(Reading<'_>, bool)> {
+        let Evidence::Body(body @ BodyEvidence { time_ms: Err(_), excluded_by: None, .. }) = self.evidence else {
+            return None;
+        };
+        let (written, labels) = body.value?.unconverted?;
+        let value = match value::value(written.content, written.numbers, written.base) {
+            Ok(value) => Some(value),
+            Err(error) if error.outcome() == Outcome::Missing => None,
+            Err(_) => return None,
+        };
+        let reading = Reading {
+            device: body.device.ok()?,
+            metric: self.metric?,
+            time_ms: timestamp::in_range(time_ms).ok()?,
+            value: value.unwrap_or(0.0),
+            identity: None,
+            labels,
+            since_ms: i64::MIN,
+        };
+        Some((reading, value.is_none()))
     }
 
     /// The byte offset of the syntax error, if one caused the rejection.
@@ -85,6 +109,19 @@ pub(crate) struct ValueEvidence<'a> {
     pub(crate) content: &'a Content<'a>,
     /// Why the value is not a number. `None` if it is one, or if an earlier check failed.
     pub(crate) error: Option<ValueError>,
+    /// The value and the labels, unless an expression has failed.
+    pub(crate) unconverted: Option<(&'a RawValue<'a>, &'a Vec<u8>)>,
+}
+
+/// A value before it is converted to a number.
+#[derive(Clone, Copy)]
+pub(crate) struct RawValue<'a> {
+    pub(crate) metric: Metric<'a>,
+    pub(crate) location: ValueLocation<'a>,
+    pub(crate) content: &'a Content<'a>,
+    pub(crate) numbers: &'a NumberRules,
+    /// The SenML base value, which is added to the number.
+    pub(crate) base: f64,
 }
 
 #[derive(Clone, Copy)]

@@ -83,6 +83,10 @@ pub struct InputSection {
     /// Where a new cluster starts to consume: `earliest`, `latest`, or a time with an offset such as
     /// `2026-03-01T00:00:00Z`. An existing cluster continues from its stored offsets.
     pub start: InputStart,
+    /// If a topic with steady traffic gets no record at all, as when a bridge is down, the timeouts of windows and alarms wait
+    /// for up to this duration. If absent, they keep running.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_outage: Option<String>,
     /// The format of the record values: `json`, `avro`, `protobuf`, `cbor`, `msgpack`, `csv`, `senml` or `influx`.
     pub format: Format,
     /// `gzip` if producers compress each value themselves.
@@ -167,6 +171,7 @@ impl Default for InputSection {
             adopt_automatically: false,
             overrides: BTreeMap::new(),
             start: InputStart::Earliest,
+            max_outage: None,
             format: Format::Json,
             records: None,
             each: None,
@@ -283,6 +288,7 @@ impl InputSection {
     /// Copies the settings of `new` that can change without invalidating the existing state.
     pub fn apply_compatible_changes(&mut self, new: &Self, may_add_values: bool) {
         self.start = new.start;
+        self.max_outage.clone_from(&new.max_outage);
         self.allow_nan = new.allow_nan;
         self.skip_unmapped = new.skip_unmapped;
         self.limits.clone_from(&new.limits);

@@ -2,6 +2,7 @@
 
 mod clock;
 mod committing;
+mod contact;
 mod gate;
 mod handover;
 mod pacing;
@@ -15,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use clock::InputClock;
 use committing::CommitOutcome;
+use contact::Contact;
 use fail::fail_point;
 use hotspare_kafka::{LogError, Reader, Writer};
 use hotspare_system::workers::Task;
@@ -108,6 +110,7 @@ struct ActiveLoop<M: StateMachine> {
     early_commits: EarlyCommits,
     reported_at: Instant,
     clock: InputClock,
+    contact: Contact,
     position: ReadPosition,
     /// The last operation whose task this tenure has run.
     done: Option<OperationId>,

@@ -60,6 +60,8 @@ pub(crate) struct Published<M: StateMachine> {
     pub(crate) node: Statuses<M>,
     pub(crate) queries: Queries<M>,
     pub(crate) watched: Mutex<Watched>,
+    /// When any partition of the input topic last got a record, as the actives report it.
+    pub(crate) topic_record_ms: Mutex<Option<i64>>,
     status: Mutex<ReplicaStatus<M::Counters>>,
 }
 
@@ -139,6 +141,13 @@ impl<M: StateMachine> Statuses<M> {
         *self.0.format_level.lock() = Some(level);
     }
 
+    /// Passes each replica the time at which its input topic last got a record.
+    pub fn set_last_records(&self, of_topic: impl Fn(PartitionId) -> Option<i64>) {
+        for (partition, replica) in self.0.replicas.lock().iter() {
+            *replica.topic_record_ms.lock() = of_topic(*partition);
+        }
+    }
+
     /// Logs and counts an incident, and queues it for the replicated history. Does not wait for Raft.
     pub fn report_incident(&self, partition: PartitionId, kind: IncidentKind, detail: String) {
         if kind == IncidentKind::OutputsLost {
@@ -162,8 +171,9 @@ impl<M: StateMachine> Statuses<M> {
 
     /// Adds the status of a replica that is about to be restored, until [`Published::withdraw`].
     pub(crate) fn publish(&self, partition: PartitionId) -> Arc<Published<M>> {
-        let (queries, watched, status) = Default::default();
-        let published = Arc::new(Published { partition, node: self.clone(), queries, watched, status });
+        let (queries, watched, topic_record_ms, status) = Default::default();
+        let published =
+            Arc::new(Published { partition, node: self.clone(), queries, watched, topic_record_ms, status });
         self.0.replicas.lock().insert(partition, Arc::clone(&published));
         published
     }

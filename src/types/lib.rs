@@ -30,7 +30,9 @@ pub use input::InputPartition;
 pub use operation::{InputPosition, OperationId};
 pub use problem::{Problem, ProblemReport, Severity};
 pub use recent_max::RecentMax;
-pub use report::{IncidentKind, IncidentReport, OpenTransaction, PromotionPhases, PromotionPoint, ReplicaReport, Role};
+pub use report::{
+    IncidentKind, IncidentReport, InputSilence, OpenTransaction, PromotionPhases, PromotionPoint, ReplicaReport, Role,
+};
 pub use wall_time::WallTime;
 
 /// The highest format level that this program supports. A level covers peer messages, Raft entries, snapshots,
@@ -48,4 +50,5 @@ pub use wall_time::WallTime;
 ///   programs reject writes those records.
 /// - 5: reseeded changelogs, versioned rules, and incidents in the history.
 /// - 6: rules version 3, with its changelog entries and the operation `reset_log_time`; alarms; several input topics.
-pub const FORMAT_LEVEL: u32 = 6;
+/// - 7: rules version 4, with its facts, counters and longer entries; `input.max_outage`.
+pub const FORMAT_LEVEL: u32 = 7;

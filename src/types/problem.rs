@@ -73,6 +73,8 @@ problems! {
     InputReplaced: Degraded, "the-input-topic-was-deleted-and-created-again";
     InputExpired: Degraded, "kafka-deleted-old-input-before-hotspare-had-read-it";
     InputRefused: Degraded, "hotsparereadingsrefused";
+    InputSilent: Degraded, "hotspareinputsilent";
+    IdleCloseTooShort: Degraded, "hotsparereadingsrefused";
     LogTimeAhead: Degraded, "log-time-is-ahead";
     OutputsLost: Degraded, "hotspareoutputslost";
     DevicesSplit: Degraded, "a-device-is-on-several-partitions";

@@ -25,8 +25,10 @@ impl<'a> InputRecord<'a> {
     }
 }
 
-/// The number of `hotspare.*` headers that a dead letter adds to the original headers.
-pub const ADDED_HEADERS: usize = 6;
+/// The first of the headers that a dead letter adds to the original headers.
+pub const TOPIC_HEADER: &str = "hotspare.topic";
+/// The number of late readings that a longer `idle_close` would have kept, and that `idle_close` in milliseconds.
+pub const IDLE_LOSS_HEADERS: [&str; 2] = ["hotspare.idle_closed", "hotspare.idle_close_ms"];
 
 /// A record for the dead-letter topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,8 +63,7 @@ impl DeadLetter {
         let mut letter = self.without_value();
         let key = letter.key.take();
         // Select the added headers by position, because original headers may have the same names.
-        let ours = letter.headers.len().min(ADDED_HEADERS + 1);
-        let theirs = letter.headers.len() - ours;
+        let theirs = letter.headers.iter().rposition(|(name, _)| name == TOPIC_HEADER).unwrap_or(0);
         letter.headers.drain(..theirs);
         let omitted = [("hotspare.key_omitted", key.map_or(0, |key| key.len())), ("hotspare.headers_omitted", theirs)];
         for (name, count) in omitted {

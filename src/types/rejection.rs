@@ -1,5 +1,47 @@
 //! What an operator can do about readings that do not count.
 
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// Readings that missed a window only because `idle_close` had closed it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IdleLosses {
+    /// The number of readings.
+    pub readings: u64,
+    /// An `idle_close` that would have kept them, in milliseconds.
+    pub idle_close_ms: u64,
+}
+
+impl IdleLosses {
+    pub fn add(&mut self, other: Self) {
+        self.readings += other.readings;
+        self.idle_close_ms = self.idle_close_ms.max(other.idle_close_ms);
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.readings == 0
+    }
+}
+
+impl fmt::Display for IdleLosses {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (unit_ms, unit) = match self.idle_close_ms {
+            0..120_000 => (1_000, 's'),
+            120_000..21_600_000 => (60_000, 'm'),
+            _ => (3_600_000, 'h'),
+        };
+        write!(
+            f,
+            "{} reading{} missed a window that idle_close had closed. Repair: set window.idle_close = \"{}{unit}\" or longer",
+            self.readings,
+            if self.readings == 1 { "" } else { "s" },
+            self.idle_close_ms.div_ceil(unit_ms),
+        )
+    }
+}
+
 /// The repair for a reason that this version does not know, such as one that a newer node reports.
 pub const GENERIC_REPAIR: &str = "read the details with hotspare dead-letters";
 

@@ -66,6 +66,21 @@ pub struct ReplicaReport {
     /// Active only: an open producer transaction that blocks the input.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_transaction: Option<OpenTransaction>,
+    /// Active only, if timeouts are in use: when the input partition last got a record, in Unix seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_record_s: Option<i64>,
+    /// Active only: set while the whole input topic is silent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input_silence: Option<InputSilence>,
+}
+
+/// An input topic that had steady traffic, and now gets no record in any partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct InputSilence {
+    /// When the last record arrived, in Unix milliseconds.
+    pub since_ms: i64,
+    /// Until when `input.max_outage` holds the timeouts, in Unix milliseconds. Null if they are running.
+    pub held_until_ms: Option<i64>,
 }
 
 fn is_zero(number: &u64) -> bool {

@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::batch::{Batch, BatchSize};
 use crate::changelog::{ChangelogError, Progress, ProgressCounters, RestoreOutcome};
 use crate::record::InputRecord;
-use crate::{Epoch, InputPartition, Offset, OperationId, PartitionId};
+use crate::{Epoch, InputPartition, InputSilence, Offset, OperationId, PartitionId};
 
 /// The deterministic state of one partition, stored as key-value entries.
 ///
@@ -116,6 +116,11 @@ pub trait StateMachine: Send + Sized + 'static {
 
     fn clock(&self) -> Clock {
         Clock::default()
+    }
+
+    /// Takes what the active has seen of its input, before the records and the tick of a poll. Reports a silent topic.
+    fn observe_input(&mut self, _next_input: Offset, _observation: InputObservation) -> Option<InputSilence> {
+        None
     }
 
     /// Advances log time as far as the arrival of the next record allows, firing at most about `timers_max` timers. Returns false if more
@@ -258,6 +263,18 @@ pub struct Arrival {
     pub is_append_time: bool,
     /// The real time at which the active reads the record.
     pub now_ms: i64,
+}
+
+/// What the active has seen of its input. All times are real times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct InputObservation {
+    pub now_ms: i64,
+    /// When Kafka first responded in this tenure.
+    pub since_ms: i64,
+    /// The start and the end of the last time since then in which Kafka did not respond.
+    pub interruption_ms: Option<(i64, i64)>,
+    /// When any partition of the input topic last got a record.
+    pub last_record_ms: Option<i64>,
 }
 
 /// How a state keeps time.

@@ -13,6 +13,7 @@ use hotspare_registry::SchemaSource;
 use hotspare_replica::last_commit::effective_settings;
 use hotspare_replica::scan::scan;
 use hotspare_system::task::block_on;
+use hotspare_types::rejection::IdleLosses;
 use hotspare_types::{InputPartition, PartitionId, WallTime, rejection};
 use hotspare_windows::store::{Store, StoredSchemas};
 pub use letter::{Letter, Refusal};
@@ -42,6 +43,8 @@ pub struct Summary {
     /// Why schemas could not be fetched. The records that need them show no device.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub registry_error: Option<String>,
+    /// The late readings that a longer `idle_close` would have kept.
+    pub idle_losses: IdleLosses,
     /// The most frequent reason first.
     pub reasons: Vec<ReasonSummary>,
     /// The newest letter first.
@@ -117,6 +120,10 @@ impl Summary {
             return;
         }
         self.letters += 1;
+        let late = letter.readings.iter().filter(|reading| reading.reason == "late").map(|reading| reading.count).sum();
+        if late > 0 {
+            self.idle_losses.add(IdleLosses { readings: letter.idle_losses.readings.min(late), ..letter.idle_losses });
+        }
         let mut seen = BTreeSet::new();
         for Refusal { reason, device, count, .. } in &letter.readings {
             let index = self.reasons.iter().position(|known| known.reason == *reason).unwrap_or_else(|| {

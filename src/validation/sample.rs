@@ -14,6 +14,7 @@ use std::sync::Arc;
 use hotspare_readings::text::{as_string, write_string};
 use hotspare_readings::{InputRecord, Review};
 use hotspare_registry::SchemaSource;
+use hotspare_types::rejection::IdleLosses;
 use hotspare_types::{Epoch, InputPartition, Offset, PartitionId, text_file};
 use hotspare_windows::settings::{Emit, OutputFormat, Semantics};
 use hotspare_windows::store::{Store, StoredSchemas};
@@ -90,6 +91,7 @@ struct Collected {
     /// The metrics that have had a series.
     metrics: BTreeSet<String>,
     alarm_events: usize,
+    idle_losses: IdleLosses,
     /// Outputs, dead letters and alarm events to print at the end. `None` with `--explain`.
     results: Option<Spool<(Kind, PartitionId)>>,
 }
@@ -189,6 +191,9 @@ impl Run {
         warnings.extend(settings.input.warnings().into_iter().chain(review.warnings(semantics.input())));
         let stores: Vec<_> = self.partitions.values().map(|partition| &partition.store).collect();
         let mut summary = summary::describe(&stores);
+        if !self.collected.idle_losses.is_empty() {
+            summary.push(format!("  {}", self.collected.idle_losses));
+        }
         summary.extend(summary::alarms(&stores, self.collected.alarm_events));
         warnings.extend(summary::alarm_failures(&stores));
         Ok(Report { notes: layout.notes, warnings, summary })
@@ -232,7 +237,9 @@ impl Run {
         apply: &mut impl FnMut(&mut Store, &InputRecord<'_>, &mut Between<'_>) -> io::Result<()>,
     ) -> io::Result<()> {
         let (partition, collected) = self.with_collected(id);
+        let idle_closed = partition.store.counters().idle_closed;
         apply(&mut partition.store, record, &mut |store| collected.commit_if_full(store, record.offset))?;
+        collected.idle_losses.add(partition.store.counters().idle_losses_since(idle_closed));
         partition.next_offset = Offset(record.offset.0.saturating_add(1));
         self.commit_if_due(id)
     }

@@ -2,14 +2,16 @@
 
 mod condition;
 mod event;
+mod order;
 mod rules;
 mod section;
 mod subject;
 
 pub(crate) use event::Event;
+pub(crate) use order::{Behind, Disorder, Followed, Heard, Order};
 pub use rules::Alarms;
 pub(crate) use rules::{Kind, Rule};
 pub use section::AlarmSection;
 pub(crate) use section::{Context, compile};
 pub use subject::SubjectKey;
-pub(crate) use subject::{Alarm, ClosedWindow, Deadline, Followed, Observer, Raised, Subject, Watch};
+pub(crate) use subject::{Alarm, ClosedWindow, Deadline, Observer, Raised, Subject, Watch};

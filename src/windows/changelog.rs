@@ -23,7 +23,8 @@
 //! The last tumbling, hopping or calendar window that contains this time is always open, because it ends after the
 //! watermark. Its `last_ms` therefore equals the watermark. `closed_end` is redundant too: a window closes when the
 //! watermark reaches its end plus grace, and the watermark never falls. This argument fails for sessions, `idle_close`,
-//! `retention`, deduplication, panes and time-ordered aggregates, so only these write series entries.
+//! `retention`, deduplication, panes and time-ordered aggregates, so only these write series entries. So does a single series
+//! once it has had a reading that is ahead.
 
 mod auxiliary;
 mod counters;
@@ -68,12 +69,15 @@ pub mod kind {
     pub const OUTAGE: u8 = 21;
 }
 
-/// The version byte of window and series values that do not fit format version 1.
+/// The version byte of window, series and subject values that do not fit format version 1.
 const EXTENDED_VERSION: u8 = 2;
 
 /// Checks the version byte of an entry's value and returns the bytes after it.
 fn strip_version<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], ChangelogError> {
-    let newest =
-        if matches!(key, [kind::WINDOW | kind::SERIES | kind::AUXILIARY, ..]) { EXTENDED_VERSION } else { VERSION };
+    let newest = if matches!(key, [kind::WINDOW | kind::SERIES | kind::AUXILIARY | kind::SUBJECT, ..]) {
+        EXTENDED_VERSION
+    } else {
+        VERSION
+    };
     hotspare_types::changelog::strip_version(key, value, newest)
 }

@@ -12,6 +12,7 @@ mod reach;
 mod rules;
 mod selected_metrics;
 mod tables;
+mod timeouts;
 mod topics;
 mod window;
 
@@ -48,6 +49,7 @@ pub struct Semantics {
     input: Input,
     windows: Vec<WindowRules>,
     retention_ms: Option<i64>,
+    outage_max_ms: Option<i64>,
     emit: Emit,
     output: OutputRules,
     dead_letter: Vec<DeadLetterOutcome>,
@@ -70,9 +72,6 @@ pub struct Semantics {
 }
 
 impl Semantics {
-    pub(crate) const TIME_STEP_MIN_MS: i64 = 1_000;
-    pub(crate) const TIME_STEP_MAX_MS: i64 = 30_000;
-
     /// Validates and compiles the settings. Reports all invalid settings at once.
     pub fn compile(
         input: &InputSection,
@@ -155,16 +154,6 @@ impl Semantics {
         self.has_expiry() || self.dedup_keep_ms().is_some() || !self.alarms.is_empty()
     }
 
-    /// The least distance between two facts of a kind if producers set the timestamps: a sixtieth of the shortest timeout.
-    pub(crate) fn time_step_ms(&self) -> i64 {
-        let timeouts_ms = self.windows.iter().map(|rules| rules.idle_close_ms).chain([
-            self.retention_ms,
-            self.dedup_keep_ms(),
-            self.alarms.shortest_wait_ms(),
-        ]);
-        (timeouts_ms.flatten().min().unwrap_or(i64::MAX) / 60).clamp(Self::TIME_STEP_MIN_MS, Self::TIME_STEP_MAX_MS)
-    }
-
     #[inline]
     pub(crate) fn given_up(&self) -> Option<GivenUp> {
         self.given_up
@@ -204,7 +193,7 @@ impl Semantics {
         self.has_series_entries().then_some(self.series_since_ms.unwrap_or(i64::MIN))
     }
 
-    /// Returns the retention cutoff at this log time. Windows that end at or before the cutoff have expired.
+    /// `retention` may have published the windows that end at or before the result, when log time is `log_time_ms`.
     pub(crate) fn oldest_end_ms(&self, log_time_ms: i64) -> i64 {
         self.retention_ms.map_or(i64::MIN, |ms| log_time_ms.saturating_sub(ms)).max(self.expired_until_ms)
     }
@@ -221,6 +210,12 @@ impl Semantics {
     #[inline]
     pub(crate) fn is_legacy(&self) -> bool {
         self.rules_version() == 1
+    }
+
+    /// Whether each series and subject keeps its own time, as from rules version 4 on.
+    #[inline]
+    pub(crate) fn has_own_times(&self) -> bool {
+        self.rules_version() >= 4
     }
 
     /// The optional aggregate states of a new window or pane.

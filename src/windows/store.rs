@@ -3,6 +3,7 @@
 //! The active applies input records, builds the batch for one transaction, and then commits the batch or rolls it back.
 //! A standby applies changelog records. Equal digests prove that both reach the same state.
 
+mod ahead;
 mod alarm_state;
 mod alarms;
 mod allocator;
@@ -44,6 +45,7 @@ mod schemas;
 mod series;
 mod series_table;
 mod set_back;
+mod silence;
 mod sizing;
 mod small_map;
 mod state_machine;
@@ -51,6 +53,7 @@ mod storage;
 mod stored;
 mod subjects;
 mod timers;
+mod traffic;
 mod trail;
 mod value;
 mod windows;
@@ -147,7 +150,13 @@ impl Store {
     /// Returns the `Change` (offset, log time and newest event time) for new settings that take effect at this input offset.
     #[must_use]
     pub fn change_at(&self, offset: Offset) -> Change {
-        Change { offset, log_time_ms: self.log_time_ms(), newest_ms: self.engine.newest_ms, set_back_ms: None }
+        Change {
+            offset,
+            log_time_ms: self.log_time_ms(),
+            newest_ms: self.engine.newest_ms,
+            set_back_ms: None,
+            idle_since_ms: None,
+        }
     }
 
     /// Reserves capacity for this many additional entries.

@@ -24,6 +24,8 @@ pub struct Sent {
     /// The true time at which the broker appended the record lies in this range.
     pub arrival_ms: RangeInclusive<i64>,
     pub offset: i64,
+    /// The total length of the outages so far that must have stopped the timeouts.
+    pub outages_ms: i64,
 }
 
 /// How far the cluster has got in a partition.
@@ -97,12 +99,22 @@ impl Ledger {
             })
         });
         let step_ms = self.settings.iter().any(Settings::has_long_steps).then_some(LONG_STEP_MS);
-        waits.chain(self.alarms.is_some().then_some(alarms::SILENT_MS)).max().unwrap_or(0) + step_ms.unwrap_or(0)
+        let hold_ms = self.settings.iter().filter_map(|settings| settings.outage_max_ms).max();
+        let wait_ms = waits.chain(self.alarms.is_some().then_some(alarms::SILENT_MS)).max();
+        [wait_ms, step_ms, hold_ms].into_iter().flatten().sum()
+    }
+
+    /// Fails unless each device is offline whose silence had reached its deadline at `time_ms`, not counting outages.
+    pub fn check_offline(&self, time_ms: i64, outages_ms: i64) -> Result<(), String> {
+        let is_due = |last: &&Sent| last.arrival_ms.end() + alarms::SILENT_MS + outages_ms - last.outages_ms <= time_ms;
+        let mut due = self.sent.values().filter_map(|sent| sent.last()).filter(is_due);
+        due.try_for_each(|last| self.alarms.iter().try_for_each(|events| events.check_offline(&last.reading.device)))
     }
 
     /// Compares the outputs of a partition with the readings that the cluster has consumed.
     pub fn check(&self, partition: u32, stage: Stage) -> Result<(), String> {
         let is_consumed = |sent: &&Sent| !matches!(stage, Stage::Before(offset) if sent.offset >= offset);
+        let begin_ms = self.sent.values().map(|sent| *sent[0].arrival_ms.start()).min().unwrap_or(0);
         let no_outputs = BTreeMap::new();
         for (device, sent) in self.sent.iter().filter(|(_, sent)| sent[0].reading.partition == partition) {
             let readings: Vec<_> = sent.iter().take_while(is_consumed).collect();
@@ -110,7 +122,7 @@ impl Ledger {
             let mut is_counted = vec![false; readings.len()];
             let (added, original): (Vec<_>, Vec<_>) = self.rules.iter().partition(|(_, rules)| rules.is_added);
             for (name, rules) in original.into_iter().chain(added) {
-                let expected = Expected::new(rules, &readings, &mut is_counted);
+                let expected = Expected::new(rules, &readings, &mut is_counted, begin_ms);
                 let outputs = self.outputs.get(&(device.clone(), (*name).to_owned())).unwrap_or(&no_outputs);
                 if let Some((_, output)) = outputs.iter().find(|(start_ms, _)| !expected.windows.contains_key(start_ms))
                 {

@@ -70,3 +70,17 @@ pub fn program() -> String {
     let test = std::env::current_exe().expect("the path of the test");
     test.parent().expect("the test is in deps/").with_file_name("hotspare").display().to_string()
 }
+
+/// The path of a released program. Skips the test if there are no releases.
+pub fn release(commit: &str) -> Option<String> {
+    let folder = std::env::var_os("HOTSPARE_TEST_RELEASES").unwrap_or_else(|| "../shared/releases".into());
+    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(folder);
+    if !folder.is_dir() {
+        let reason = format!("there is no folder {}; HOTSPARE_TEST_RELEASES names another", folder.display());
+        skip(&format!("a test with release {commit}"), &reason);
+        return None;
+    }
+    let old = folder.join(commit).join("hotspare");
+    assert!(old.is_file(), "the released program {} is missing", old.display());
+    Some(old.display().to_string())
+}

@@ -18,9 +18,15 @@ pub(super) const CHECKS: &[(&str, &str, &str)] = &[
          last_commit_timestamp_seconds peer_last_heard_timestamp_seconds raft_applied_index raft_committed_index \
          raft_has_leader raft_term raft_voters readings_rejected_total readings_total readings_unaccounted replica_epoch \
          replica_role runtime_tick_age_seconds standby_lag_records standby_lag_seconds state_bytes state_bytes_limit \
-         state_entries state_limit_ratio memory_limit_ratio state_series unavailable_seconds_total windows_final_total increase_restarts_total increase_steps_dropped_total",
+         state_entries state_limit_ratio memory_limit_ratio state_series unavailable_seconds_total windows_final_total increase_restarts_total increase_steps_dropped_total \
+         idle_closed_readings_total alarm_ignored_readings_total",
         "src/node/http/metrics/tests.rs",
         "the_text_for_a_known_node_is_this",
+    ),
+    (
+        "silent_inputs",
+        "tests/operations/alarms.rs",
+        "a_silent_topic_is_one_finding_and_holds_the_alarms_but_a_silent_partition_does_not",
     ),
     ("config_mismatch", "src/node/http/metrics/tests.rs", "other_settings_on_a_live_node_are_a_mismatch"),
     ("failover_duration_seconds", "src/node/http/metrics/tests.rs", "a_failover_is_in_the_buckets_above_its_duration"),

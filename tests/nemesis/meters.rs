@@ -34,7 +34,7 @@ pub fn settings(seed: u64) -> Settings {
     let mut settings = found.expect("the draws never end");
     settings.windows.push(WIDE);
     // The times of the messy workload are years old, so `retention` would make all of it late.
-    Settings { retention_ms: None, ..settings }
+    Settings { retention_ms: None, outage_max_ms: None, ..settings }
 }
 
 pub fn record(reading: &Reading) -> Rec {
@@ -63,7 +63,7 @@ impl Meters {
         let arrival_ms = begin_ms..=wall_clock_ms();
         for reading in readings {
             // The offset does not matter, because the nemesis compares only when all input is consumed.
-            self.ledger.record(Sent { reading, arrival_ms: arrival_ms.clone(), offset: 0 });
+            self.ledger.record(Sent { reading, arrival_ms: arrival_ms.clone(), offset: 0, outages_ms: 0 });
         }
         records.len()
     }

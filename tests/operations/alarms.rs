@@ -47,7 +47,7 @@ fn with_fleet(cluster: &mut TestCluster<'static>, then: impl FnOnce(&mut TestClu
                 for reading in readings {
                     let offset = &mut offsets[reading.partition as usize];
                     let arrival_ms = begin_ms..=wall_clock_ms();
-                    sent.lock().expect("no panic").push(Sent { reading, arrival_ms, offset: *offset });
+                    sent.lock().expect("no panic").push(Sent { reading, arrival_ms, offset: *offset, outages_ms: 0 });
                     *offset += 1;
                 }
                 std::thread::sleep(Duration::from_millis(20));
@@ -100,6 +100,36 @@ fn no_event_is_lost_repeated_or_out_of_order_whatever_dies() {
         verified > 20 && Some(verified as usize) == ledger.alarms.map(|events| events.count()),
         "{verified} events"
     );
+}
+
+#[test]
+fn a_silent_topic_is_one_finding_and_holds_the_alarms_but_a_silent_partition_does_not() {
+    let mut cluster = TestCluster::start(3, 2, "input.max_outage = '1h'\n[[alarm]]\nname = 'offline'\nsilent = '15s'");
+    let silences = |cluster: &TestCluster<'_>| {
+        let status = cluster.nodes.iter().find_map(|node| node.status())?;
+        let findings = status["findings"].as_array()?.iter().filter(|finding| finding["code"] == "input_silent");
+        Some(Vec::from_iter(findings.map(|finding| finding["text"].to_string())))
+    };
+    send(&cluster, 1, "dead", 1);
+    cluster.wait_until("the only device of partition 1 is offline", WITHIN, |cluster| {
+        send(cluster, 0, "bridged", 1);
+        events(cluster).pop()
+    });
+    let found = cluster.wait_until("the topic is silent", WITHIN, |it| silences(it).filter(|all| !all.is_empty()));
+    assert!(matches!(&found[..], [text] if text.contains("max_outage holds the timeouts")), "{found:?}");
+    cluster.wait_until("the leader exports it", WITHIN, |cluster| {
+        let page = cluster.nodes[cluster.raft_leader()?].http_get("/metrics").ok()?;
+        page.body.lines().any(|line| line.starts_with("hotspare_silent_inputs") && line.ends_with(" 1")).then_some(())
+    });
+    let active = cluster.wait_active(0, WITHIN);
+    cluster.nodes[active].kill9();
+    std::thread::sleep(Duration::from_secs(8));
+    cluster.wait_until("the topic has records again", WITHIN, |cluster| {
+        send(cluster, 0, "bridged", 1);
+        silences(cluster).filter(Vec::is_empty)
+    });
+    cluster.wait_clean();
+    assert_eq!(Vec::from_iter(events(&cluster).iter().map(|event| event["device"].clone())), ["dead"]);
 }
 
 #[test]

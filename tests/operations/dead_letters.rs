@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use hotspare_harness::WITHIN;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::records::Rec;
 use serde_json::{Value, json};
@@ -52,4 +53,26 @@ fn dead_letters_are_summed_up_by_reason_and_device() {
     ] {
         assert!(text.contains(expected), "{expected}\n{text}");
     }
+}
+
+#[test]
+fn the_status_and_the_letters_name_the_idle_close_that_would_have_kept_a_reading() {
+    let mut cluster = TestCluster::start(1, 1, "window.idle_close = '1s'");
+    let reading =
+        |ms: i64| Rec::new(0, "a", json!({"device": "a", "ts": 1_700_000_000_000 + ms, "value": 1}).to_string());
+    cluster.broker.produce(&cluster.topic, &[reading(9_000)]);
+    cluster.wait_until("the window closes", WITHIN, |it| it.broker.read_committed(&it.output_topic()).pop());
+    cluster.broker.produce(&cluster.topic, &[reading(9_100), reading(9_200)]);
+    let text = cluster.wait_until("the status names the loss", WITHIN, |cluster| {
+        let status = cluster.nodes[0].status()?;
+        let finding = status["findings"].as_array()?.iter().find(|it| it["code"] == "idle_close_too_short")?;
+        finding["text"].as_str().filter(|text| text.starts_with("2 readings")).map(str::to_owned)
+    });
+    cluster.wait_clean();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
+    let output = command.args(["dead-letters", "--config"]).arg(&cluster.nodes[0].config).output().expect("it runs");
+    assert!(
+        text.contains("window.idle_close = ") && String::from_utf8_lossy(&output.stdout).contains(&text),
+        "{output:?}"
+    );
 }

@@ -91,6 +91,6 @@ fn new_zone_data_begins_when_all_nodes_have_it_and_the_open_day_keeps_its_bounds
 
 #[test]
 fn a_release_that_records_no_settings_upgrades_directly_to_new_zone_data() {
-    let Some(old) = crate::skew::release("3f09420") else { return };
+    let Some(old) = hotspare_harness::release("3f09420") else { return };
     upgrade_zone_data(&old);
 }

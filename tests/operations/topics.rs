@@ -249,7 +249,7 @@ fn topics_are_added_grown_recreated_and_retired_under_load_and_kills() {
 
 #[test]
 fn a_cluster_of_a_release_takes_another_topic_after_its_upgrade() {
-    let Some(old) = crate::skew::release("2286ae0") else { return };
+    let Some(old) = hotspare_harness::release("2286ae0") else { return };
     let (tokens, broker) = (Tokens::new(), Broker::shared());
     let (mut fleet, first, second) = (Fleet::new(broker), unique_name("first"), unique_name("second"));
     fleet.create(&first, 2);

@@ -9,21 +9,12 @@ import json_text
 from alarm_config import AlarmRule
 from conditions import Value, Variables
 from decimals import shortest
+from order import FOLLOWED, Labels, Seen, Unfollowed
+from outages import wait_end
 
 from config import Config
 
-Labels = dict[str, str | None]
 FORGET_MS = 30 * 86_400_000
-MIN_OUTAGE_MS = 5_000
-
-
-class Seen(NamedTuple):
-    """A reading, as alarms see it."""
-
-    time_ms: int
-    value: float
-    labels: Labels
-    arrival_ms: int
 
 
 class Open(NamedTuple):
@@ -39,6 +30,7 @@ class Subject:
     active_ms: int
     labels: Labels
     followed: Seen | None = None
+    unfollowed: Unfollowed = field(default_factory=Unfollowed)
     raised: int = 0  # how many alarms it has raised
     open: dict[str, Open] = field(default_factory=dict)  # by the name of the rule
     durations: dict[str, int] = field(default_factory=dict)  # S of each closed alarm whose duration is running
@@ -55,37 +47,45 @@ class Alarms:
         self.outages: list[tuple[int, int]] = []
         self.events: list[str] = []
 
-    def see_reading(self, device: bytes, metric: str, outcome: str, reading: Seen) -> None:
-        """A reading that is not rejected."""
-        for key in ((device, None), (device, metric)):
-            rules = self._rules(key[1])
-            if rules and key not in self.subjects and outcome not in ("late", "duplicate"):
-                self.subjects[key] = Subject(device, key[1], reading.arrival_ms, reading.labels)
-            if not (subject := self.subjects.get(key)):
-                continue
+    def see_reading(self, device: bytes, outcome: str, reading: Seen) -> None:
+        """A reading that is not rejected, or only for its time."""
+        for metric in [None] if reading.is_missing else [None, reading.metric]:
+            has_room = outcome not in ("late", "rejected") or len(self.subjects) < 2 * self.config.input.max_series
+            if self._rules(metric) and has_room and outcome != "duplicate" and not reading.is_missing:
+                self.subjects.setdefault((device, metric), Subject(device, metric, reading.arrival_ms, reading.labels))
+            if (subject := self.subjects.get((device, metric))) and outcome != "duplicate":
+                self._hear(subject, reading)
+
+    def _hear(self, subject: Subject, reading: Seen) -> None:
+        rules, previous = self._rules(subject.metric), subject.followed
+        order = subject.unfollowed.order(previous, reading, subject.metric is None)
+        running = [rule.name for rule in rules if rule.kind() == "readings" and rule.name in subject.durations]
+        has_labels = not reading.is_missing and (order in FOLLOWED or (previous and previous.time_ms == reading.time_ms))
+        labels = reading.labels if has_labels else subject.labels
+        if order != "repeated":
             subject.active_ms = reading.arrival_ms
-            follows = outcome != "duplicate" and (subject.followed is None or subject.followed.time_ms <= reading.time_ms)
-            labels = reading.labels if follows else subject.labels
-            for rule in rules:
-                if rule.kind() == "silence":
-                    self._clear(subject, rule.name, "sign_of_life", reading.time_ms, reading.value, labels)
-                elif rule.kind() == "readings" and follows:
-                    self._judge_reading(subject, rule, reading)
-            if follows:
-                subject.followed, subject.labels = reading, labels
+        if previous and order == "step":
+            step_ms = reading.time_ms - reading.elapsed(previous) - previous.time_ms
+            for name in running:
+                subject.durations[name] += step_ms
+            previous = previous._replace(time_ms=previous.time_ms + step_ms) if reading.elapsed(previous) else None
+        elif previous and order == "stuck" and running:
+            reading = reading._replace(arrival_ms=previous.arrival_ms)
+        for rule in rules:
+            if rule.kind() == "silence" and order != "repeated":
+                self._clear(subject, rule.name, "sign_of_life", reading.time_ms, reading.value, labels)
+            elif rule.kind() == "readings" and order in FOLLOWED:
+                self._judge_reading(subject, rule, reading, previous)
+        subject.labels = labels
+        if order in FOLLOWED:
+            subject.followed, subject.unfollowed = reading, Unfollowed()
 
-    def see_missing(self, device: bytes, time_ms: int, arrival_ms: int) -> None:
-        if subject := self.subjects.get((device, None)):
-            subject.active_ms = arrival_ms
-            for rule in self._rules(None):
-                self._clear(subject, rule.name, "sign_of_life", time_ms, None, subject.labels)
-
-    def _judge_reading(self, subject: Subject, rule: AlarmRule, reading: Seen) -> None:
+    def _judge_reading(self, subject: Subject, rule: AlarmRule, reading: Seen, previous: Seen | None) -> None:
         if rule.name in subject.durations and subject.durations[rule.name] + rule.for_ms <= reading.time_ms:
             self._complete_duration(subject, rule)
         variables: dict[str, Value] = {"value": reading.value, "time_ms": reading.time_ms}
-        if subject.followed:
-            variables |= {"previous.value": subject.followed.value, "previous.time_ms": subject.followed.time_ms}
+        if previous:
+            variables |= {"previous.value": previous.value, "previous.time_ms": previous.time_ms}
         raises, clears = _verdict(rule, subject, reading.labels, variables)
         if rule.name in subject.open:
             if clears:
@@ -140,19 +140,11 @@ class Alarms:
         """Those of the rules in their order, then that of forgetting."""
         for rule in self._rules(subject.metric):
             if rule.kind() == "silence" and rule.name not in subject.open:
-                yield self._deadline(rule, subject.active_ms, rule.silent_ms), subject, rule
+                yield wait_end(self.outages, subject.active_ms, rule.silent_ms), subject, rule
             elif rule.kind() == "readings" and rule.name in subject.durations and (last := subject.followed):
-                yield self._deadline(rule, last.arrival_ms, subject.durations[rule.name] + rule.for_ms - last.time_ms), subject, rule
+                yield wait_end(self.outages, last.arrival_ms, subject.durations[rule.name] + rule.for_ms - last.time_ms), subject, rule
         longest_ms = max(rule.silent_ms or rule.for_ms for rule in self.config.alarms)
-        yield subject.active_ms + (self.config.windows[0].retention_ms or FORGET_MS + longest_ms), subject, None
-
-    def _deadline(self, rule: AlarmRule, start_ms: int, wait_ms: int) -> int:
-        for from_ms, resumed_ms in self.outages:
-            length_ms = resumed_ms - from_ms
-            is_heeded = length_ms > MIN_OUTAGE_MS and 5 * length_ms > (rule.silent_ms or rule.for_ms)
-            if is_heeded and start_ms < resumed_ms and start_ms + wait_ms > from_ms:
-                start_ms = resumed_ms
-        return start_ms + wait_ms
+        yield wait_end(self.outages, subject.active_ms, self.config.windows[0].retention_ms or FORGET_MS + longest_ms), subject, None
 
     def change(self, config: Config, log_time_ms: int) -> None:
         """Go on by other settings."""

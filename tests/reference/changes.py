@@ -8,9 +8,9 @@ from shapes import window_after, windows_of
 from window_config import WindowRule
 
 
-def changed(old: Config, new: Config, newest_ms: float, log_time_ms: int) -> Config:
+def changed(old: Config, new: Config, newest_ms: float) -> Config:
     """The new settings, with what of the old ones still holds."""
-    windows = [_continued(rule, new_rule, newest_ms, log_time_ms) for rule, new_rule in zip(old.windows, new.windows)]
+    windows = [_continued(rule, new_rule, newest_ms) for rule, new_rule in zip(old.windows, new.windows)]
     windows += [replace(rule, since=newest_ms) for rule in new.windows[len(old.windows):]]
     since = {value.name: value.since for value in old.input.values}
     values = [replace(value, since=since.get(value.name, newest_ms)) for value in new.input.values]
@@ -38,11 +38,10 @@ def breaks(config: Config, metric: str) -> list[int]:
     return [switch for (switch, old), new in pairs if any(name in (metric, None) for name, *_ in _sources(new) - _sources(old))]
 
 
-def _continued(old: WindowRule, new: WindowRule, newest_ms: float, log_time_ms: int) -> WindowRule:
-    given_up = old.given_up if old.retention_ms is None else max(old.given_up, log_time_ms - old.retention_ms)
+def _continued(old: WindowRule, new: WindowRule, newest_ms: float) -> WindowRule:
     has_other_grace = old.grace_ms != new.grace_ms and newest_ms > float("-inf")
     before = old.before + [(newest_ms, old)] if has_other_grace else old.before
-    return replace(new, since=old.since, given_up=given_up, before=before)
+    return replace(new, since=old.since, before=before)
 
 
 def judges_silence(config: Config) -> bool:

@@ -94,6 +94,7 @@ class Input:
 def read(table):
     if not table.take("topic"):
         table.refuse("topic is required")
+    table.duration("max_outage", "off", may_be_off=True)  # it only decides which facts the active records
     format_name = table.take("format", "json", ["json", "senml", "influx"])
     defaults = {
         "missing": table.take("missing", []),

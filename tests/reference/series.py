@@ -42,6 +42,7 @@ class Definition:
         self.to_fill = None  # the window after the latest closed one, if fill reaches it
         self.windows = {}  # open windows by start
         self.closed_end = NEVER
+        self.ended_until = NEVER  # the end of the last window that emit = "on_time" has published
 
     def keep_points(self, config: Config, metric: str) -> None:
         """An added aggregate starts from the last reading of the newest open window."""
@@ -74,7 +75,7 @@ class Definition:
         if not self.points or self.has_begun(time_ms, since):
             return False
         start, end = windows_of(self.rule, time_ms)[-1]
-        return end > max(self.rule.given_up, oldest_end) and time_ms >= max(watermark - grace(self.rule, start), self._judged_ms())
+        return end > oldest_end and time_ms >= max(watermark - grace(self.rule, start), self._judged_ms())
 
     def _judged_ms(self) -> float:
         return next(reversed(self.points.judged), NEVER)
@@ -86,24 +87,28 @@ class Definition:
 
     def taking(self, time_ms, since, watermark, oldest_end):
         """The windows in which a reading of this time counts."""
-        oldest = max(self.rule.given_up, oldest_end)
         if self.points:
             newest_start = time_ms if self.rule.kind == "session" else windows_of(self.rule, time_ms)[-1][0]
             if newest_start > self.unordered_until and time_ms < max(watermark - grace(self.rule, newest_start), self._judged_ms()):
                 return []
         if self.rule.kind == "session":
-            return self._session_taking(time_ms, watermark, oldest)
+            return self._session_taking(time_ms, watermark, oldest_end)
         return [
             self.windows.get(start) or Window(start, end)
             for start, end in windows_of(self.rule, time_ms)
             if start > max(since, self.rule.since)
-            and watermark < closes_at(self.rule, start, end) and end > self.closed_end and end > oldest
+            and watermark < closes_at(self.rule, start, end) and end > self.closed_end and (end > oldest_end or self._has_had(start))
         ]
+
+    def _has_had(self, start: int) -> bool:
+        """Whether this window or an earlier one has existed."""
+        return self.closed_end > NEVER or any(other <= start for other in self.windows)
 
     def _session_taking(self, time_ms, watermark, oldest):
         end = time_ms + self.rule.gap_ms
         overlapping = [window for window in self.ordered() if window.start < end and time_ms < window.end]
-        if time_ms < self.closed_end or time_ms < oldest or (not overlapping and watermark >= end + self.rule.grace_ms):
+        is_expired = time_ms < oldest and not self._has_had(time_ms)
+        if time_ms < self.closed_end or is_expired or (not overlapping and watermark >= end + self.rule.grace_ms):
             return []
         first = min([time_ms] + [window.start for window in overlapping])
         return [Window(first, max([end] + [window.end for window in overlapping]), overlapping)]
@@ -174,22 +179,22 @@ class Series:
     def key(self):
         return self.device, self.metric.encode()
 
-    def count(self, reading: Reading, oldest_end: float, arrival_ms: float) -> tuple[bool, bool]:
+    def count(self, reading: Reading, oldest_end: float, arrival_ms: float, reached: float) -> tuple[bool, bool]:
         """Whether any window takes the reading, and whether the reading changes the series."""
         taking = [
             definition.taking(reading.time_ms, reading.since, self.watermark, oldest_end) for definition in self.definitions
         ]
-        if not self._add_point(reading.time_ms, reading.value, reading.since, oldest_end):
+        if not self._add_point(reading.time_ms, reading.value, reading.since, oldest_end, reached):
             return False, False
         for definition, windows in zip(self.definitions, taking):
             definition.count(reading, windows)
         self.active_ms = arrival_ms
         return any(taking), True
 
-    def add_gap(self, time_ms: int, since: float, oldest_end: float) -> None:
-        self._add_point(time_ms, None, since, oldest_end)
+    def add_gap(self, time_ms: int, since: float, oldest_end: float, reached: float) -> None:
+        self._add_point(time_ms, None, since, oldest_end, reached)
 
-    def _add_point(self, time_ms: int, value: float | None, since: float, oldest_end: float) -> bool:
+    def _add_point(self, time_ms: int, value: float | None, since: float, oldest_end: float, reached: float) -> bool:
         offered = time_ms, since, self.watermark, oldest_end
         taking = [each for each in self.definitions if each.taking(*offered) or each.leads_in(*offered)]
         if not taking:
@@ -198,8 +203,12 @@ class Series:
             definition.take_over(self.definitions)
         for definition in taking:
             definition.add_point(time_ms, value)
-        self.watermark = max(self.watermark, time_ms)
+        self.watermark = max(self.watermark, reached)
         return True
+
+    def newest_time(self) -> float:
+        windows = [window for definition in self.definitions for window in definition.windows.values()]
+        return max([self.watermark] + [reading.time_ms for window in windows for reading in window.readings])
 
     def newest_end(self):
         return max(definition.newest_end() for definition in self.definitions)

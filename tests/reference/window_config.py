@@ -26,7 +26,6 @@ class WindowRule:
     closes_early: bool = False
     fill_ms: int | None = None
     since: float = float("-inf")  # its windows begin after this time
-    given_up: float = float("-inf")  # an earlier retention gave windows up to this end up
     before: list = field(default_factory=list)  # (newest time, rule) of each earlier grace
 
 

@@ -56,7 +56,9 @@ const STEPS_MS: [i64; 8] = [0, 0, 1, 5_000, 10_000, 20_000, 30_000, 60_000];
 /// The last one is longer than subjects are kept without `retention`.
 const GAPS_MS: [i64; 8] = [120_000, 120_000, 300_000, 300_000, 600_000, 900_000, 2_400_000, 2_700_000_000];
 /// How far the time of a reading is behind the timestamp of its record.
-const DELAYS_MS: [i64; 10] = [0, 0, 0, 0, 0, 10_000, 30_000, 120_000, 600_000, -60_000];
+const DELAYS_MS: [i64; 13] = [0, 0, 0, 0, 0, 0, 0, 10_000, 30_000, 120_000, 600_000, -60_000, -360_000];
+/// How far a wrong clock sets both ahead.
+const LEADS_MS: [i64; 4] = [100_000, 400_000, 3_300_000, 90_000_000];
 
 fn pick<T: Copy>(random: &mut ChaCha8Rng, choices: &[T]) -> T {
     choices[random.random_range(0..choices.len())]
@@ -147,20 +149,21 @@ fn scenario(seed: u64) -> (String, String) {
             entries.push(json!({ "partition": 0, "log_time": now_ms }));
         }
         if offset == producers_from || (offset > producers_from && random.random_bool(0.3)) {
-            entries.push(json!({ "partition": 0, "arrival": now_ms }));
+            entries.push(json!({ "partition": 0, "arrival": now_ms, "ahead": random.random_bool(0.5) }));
         }
         if offset > 0 && random.random_bool(0.012) {
             change(random, &mut rules, windows);
             let settings = format!("{base}{}", rules.concat());
             entries.push(json!({ "partition": 0, "settings": settings }));
         }
+        let lead_ms = if offset > producers_from && random.random_bool(0.08) { pick(random, &LEADS_MS) } else { 0 };
         // Otherwise the last payload is sent again.
         if value.is_empty() || random.random_bool(0.9) {
             let device: usize = pick(random, &[0, 0, 0, 0, 1, 1, 2, 2, 3]);
-            value = payload(random, DEVICES[device], &mut levels[device], now_ms);
+            value = payload(random, DEVICES[device], &mut levels[device], now_ms + lead_ms);
         }
         let lag_ms: i64 = if random.random_bool(0.05) { 15_000 } else { 0 };
-        let timestamp = now_ms - lag_ms;
+        let timestamp = now_ms + lead_ms - lag_ms;
         entries.push(json!({ "partition": 0, "offset": offset, "timestamp": timestamp, "value": value }));
     }
     let lines: Vec<String> = entries.iter().map(Value::to_string).collect();

@@ -62,7 +62,7 @@ impl Producers {
             }
             let offset = self.last_offset(kafka, reading.partition);
             tracing::debug!(?reading, offset, "sent");
-            oracle.ledger.record(Sent { reading, arrival_ms: now_ms..=now_ms, offset });
+            oracle.ledger.record(Sent { reading, arrival_ms: now_ms..=now_ms, offset, outages_ms: 0 });
         }
         self.oracle = Some(oracle);
     }

@@ -280,6 +280,8 @@ fn replica(partition: PartitionId) -> ReplicaReport {
         reseeding: false,
         awaits_first_commit: false,
         open_transaction: None,
+        last_record_s: None,
+        input_silence: None,
         unreadable_ms: 0,
     }
 }

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use hotspare_cluster::{Liveness, ReadingCounts, RecentReadings, View};
 use hotspare_types::rejection::repair;
+use hotspare_types::{InputSilence, WallTime};
 
-use crate::document::{ReadingsDoc, RefusalsDoc, RefusingDoc};
+use crate::document::{IdleLossesDoc, ReadingsDoc, RefusalsDoc, RefusingDoc};
 
 /// Returns `None` if no live node reports its readings.
 #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]
@@ -23,6 +24,7 @@ pub(super) fn readings(view: &View) -> Option<ReadingsDoc> {
     }
     document.complete = view.partitions.iter().all(|partition| reporters.contains(&partition.active));
     document.refusals = refusals(&all.sample());
+    document.idle_losses = idle_losses(&all.sample());
     document.refusing = all.refusing.and_then(|it| {
         Some(RefusingDoc { refusals: refusals(&it.sample)?, partitions: it.partitions.into_iter().collect() })
     });
@@ -32,12 +34,38 @@ pub(super) fn readings(view: &View) -> Option<ReadingsDoc> {
 /// Each partition counts with the newest commit that any of its replicas reports, so a failover does not change the sum.
 pub(super) fn open_alarms(view: &View) -> Option<u64> {
     let mut newest = BTreeMap::new();
-    let live = view.nodes.iter().filter(|node| node.state == Liveness::Live);
-    for replica in live.filter_map(|node| node.report.as_ref()).flat_map(|report| &report.replicas) {
+    for replica in view.live_replicas() {
         let known = newest.entry(replica.partition).or_default();
         *known = (replica.commit, replica.open_alarms).max(*known);
     }
     newest.into_values().filter_map(|(_, open)| open).reduce(u64::saturating_add)
+}
+
+/// Describes each input topic that has fallen silent.
+pub(super) fn silent_inputs(view: &View) -> impl Iterator<Item = String> {
+    let reported = view.live_replicas().filter_map(|it| Some((view.topic_of(it.partition), it.input_silence?)));
+    reported.collect::<BTreeMap<_, _>>().into_iter().map(|(topic, InputSilence { since_ms, held_until_ms })| {
+        let input = if topic.is_empty() { "the input".to_owned() } else { format!("input topic {topic:?}") };
+        let effect = match held_until_ms {
+            Some(until_ms) => format!("input.max_outage holds the timeouts until {}", WallTime(until_ms)),
+            None => "the timeouts are running for all its devices, because input.max_outage is unset or has passed"
+                .to_owned(),
+        };
+        format!(
+            "{input} has had no record since {}; {effect}. Repair: check its producers and bridges",
+            WallTime(since_ms)
+        )
+    })
+}
+
+fn idle_losses(sample: &ReadingCounts) -> Option<IdleLossesDoc> {
+    let losses = sample.idle_losses;
+    (!losses.is_empty()).then(|| IdleLossesDoc {
+        readings: losses.readings,
+        idle_close_ms: losses.idle_close_ms,
+        degraded: losses.readings >= sample.total().div_ceil(100),
+        text: losses.to_string(),
+    })
 }
 
 fn refusals(sample: &ReadingCounts) -> Option<RefusalsDoc> {

@@ -398,7 +398,7 @@ fn a_cluster_that_refuses_most_of_its_input_is_degraded() {
     let with = |counted, rejected| {
         status_after(|s| {
             let refused = [("late".to_owned(), 1), ("before_min_time".to_owned(), rejected)].into();
-            let current = ReadingCounts { counted, skipped: 0, refused };
+            let current = ReadingCounts { counted, refused, ..ReadingCounts::default() };
             let recent = RecentReadings { period_ms: 10_000, current, ..RecentReadings::default() };
             s.view.nodes[0].report.as_mut().unwrap().readings = Some(recent);
         })
@@ -415,7 +415,8 @@ fn a_cluster_that_refuses_most_of_its_input_is_degraded() {
 #[test]
 fn a_partition_that_refuses_most_of_its_input_degrades_the_cluster() {
     let status = status_after(|s| {
-        let sample = ReadingCounts { counted: 1, skipped: 0, refused: [("late".to_owned(), 19)].into() };
+        let sample =
+            ReadingCounts { counted: 1, refused: [("late".to_owned(), 19)].into(), ..ReadingCounts::default() };
         let current = ReadingCounts { counted: 10_000, ..sample.clone() };
         let refusing = Some(RefusingPartitions { partitions: [PartitionId(0)].into(), sample });
         let recent = RecentReadings { period_ms: 10_000, current, refusing, ..RecentReadings::default() };
@@ -424,6 +425,20 @@ fn a_partition_that_refuses_most_of_its_input_degrades_the_cluster() {
     assert_eq!((status.health, status.findings[0].code), (HealthState::Degraded, Some(Problem::InputRefused)));
     assert!(status.summary.starts_with("partition 0: 19 of the last 20 readings"), "{}", status.summary);
     assert!(!status.readings.unwrap().refusals.unwrap().degraded);
+}
+
+#[test]
+fn losses_to_idle_close_are_always_named_and_degrade_from_one_in_a_hundred() {
+    for (readings, health) in [(9, HealthState::Ok), (10, HealthState::Degraded)] {
+        let status = status_after(|s| {
+            let idle_losses = hotspare_types::rejection::IdleLosses { readings, idle_close_ms: 1_891_000 };
+            let current = ReadingCounts { counted: 1_000, idle_losses, ..ReadingCounts::default() };
+            s.view.nodes[0].report.as_mut().unwrap().readings =
+                Some(RecentReadings { current, ..RecentReadings::default() });
+        });
+        assert_eq!(status.health, health);
+        assert!(status.readings.unwrap().idle_losses.unwrap().text.contains("idle_close = \"32m\""));
+    }
 }
 
 #[test]

@@ -8,7 +8,7 @@ use hotspare_cluster::{
 };
 use hotspare_types::{IncidentKind, PartitionId, Problem, ProblemReport};
 
-use super::{Snapshot, is_kafka_down, kafka};
+use super::{Snapshot, is_kafka_down, kafka, readings};
 use crate::document::{Finding, HealthState, NodeDoc, PartitionDoc, PartitionState, PredictedDoc, StatusDoc};
 use crate::health::KAFKA_AGE_MAX;
 
@@ -93,8 +93,11 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     let warnings = live.filter_map(|node| node.report.as_ref()).flat_map(|report| &report.warnings);
     findings.extend(warnings.map(|warning| Finding::new(warning.code, warning.text.clone())));
     losses(&snapshot.view, &mut findings);
+    let idle_losses = document.readings.iter().flat_map(|it| &it.idle_losses).filter(|it| it.degraded);
+    findings.extend(idle_losses.map(|it| Finding::new(Problem::IdleCloseTooShort, it.text.clone())));
     findings.extend(refused_input(document).map(|text| Finding::new(Problem::InputRefused, text)));
     kafka::report(&snapshot.view, &mut findings);
+    findings.extend(readings::silent_inputs(&snapshot.view).map(|text| Finding::new(Problem::InputSilent, text)));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.health));
     let mut seen = std::collections::BTreeSet::new();
     findings.retain(|finding| seen.insert(finding.text.clone()));

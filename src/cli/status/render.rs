@@ -58,6 +58,9 @@ fn readings(readings: &ReadingsDoc) -> String {
         rate(readings.skipped_per_s),
         if readings.complete { "" } else { " (some partitions do not report)" }
     );
+    if let Some(losses) = readings.idle_losses.as_ref().filter(|losses| !losses.degraded) {
+        writeln!(text, "{}", losses.text).ok();
+    }
     if let Some(refusals) = &readings.refusals {
         // Refusals that degrade the cluster are listed with the problems.
         if !refusals.degraded {

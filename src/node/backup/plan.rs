@@ -10,7 +10,7 @@ use hotspare_replica::restore::load_checkpoint;
 use hotspare_system::task::block_on;
 use hotspare_types::PartitionId;
 use hotspare_types::changelog::RESEED_KEY;
-use hotspare_windows::changelog::{EntryKey, Fact, Origin, Progress, VERSION};
+use hotspare_windows::changelog::{Origin, Progress, VERSION};
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 
@@ -41,7 +41,7 @@ pub(super) struct Step {
     /// The progress record to write. `load` fills in the digest, the entry count and the settings hash.
     pub(super) progress: Progress,
     pub(super) origin: Origin,
-    /// Whether to keep the checkpoint's log-time facts. They refer to input offsets, so they are dropped when the offsets change.
+    /// Whether the input offsets in the checkpoint's facts are still valid.
     pub(super) keeps_facts: bool,
 }
 
@@ -96,13 +96,7 @@ impl Step {
         }
         let invalid = |error| BackupError::Refused(format!("partition {}: {error}", self.partition));
         if !self.keeps_facts {
-            let names_offset = |fact: &Fact| matches!(fact, Fact::LogTime(_) | Fact::Arrival(_) | Fact::ReplayFrom);
-            for fact in store.facts().map(|(fact, _)| fact).filter(names_offset).collect::<Vec<_>>() {
-                let mut key = Vec::new();
-                EntryKey::Fact(fact).write_key(&mut key);
-                store.apply_changelog(&key, None).map_err(invalid)?;
-                store.flush();
-            }
+            store.rebase_facts();
         }
         let progress = Progress {
             digest: store.digest(),

@@ -37,6 +37,10 @@ fn counters() -> Counters {
         lost: 9,
         meter_restarts: 4,
         steps_dropped: 6,
+        alarm_ignored: 8,
+        idle_closed: 1,
+        idle_close_ms: 60_000,
+        idle_close_at_ms: 0,
         ..Counters::default()
     };
     for outcome in [

@@ -116,7 +116,13 @@ impl<'d> BodyFields<'_, 'd> {
         let earlier = self.device.as_ref().err().copied().or(metric.name().err()).or(self.time_ms.err());
         let reason = earlier.unwrap_or(Reason::BadExpression);
         let outcome = if self.excluded_by.is_some() { Outcome::Missing } else { reason.into() };
-        let value = ValueEvidence { metric, location: ValueLocation::Failed(&failure), content, error: None };
+        let value = ValueEvidence {
+            metric,
+            location: ValueLocation::Failed(&failure),
+            content,
+            error: None,
+            unconverted: None,
+        };
         let evidence = Evidence::Body(self.evidence(Some(value)));
         visit(Candidate { body: Some(self.index), metric: metric.name().ok(), reading: Err(outcome), evidence });
     }

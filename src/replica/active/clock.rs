@@ -11,6 +11,9 @@ const REPLICATION_MS: i64 = 250;
 /// Longer than a usual failover, so that a busy partition pays no extra commit.
 const CONFIRMED_FOR_MS: i64 = 2_000;
 
+/// If two clocks differ by more, one of them is wrong.
+const AHEAD_MAX_MS: i64 = 10_000;
+
 /// The present by the node's two clocks.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Now {
@@ -38,7 +41,10 @@ fn extrapolate(time_ms: i64, seen_at: Instant, at: Instant) -> i64 {
 #[derive(Debug)]
 pub(super) struct InputClock {
     /// The broker's clock at the last commit. Every tenure begins with a commit, so no wait restarts with the tenure.
-    pub(super) broker: Option<BrokerTime>,
+    broker: Option<BrokerTime>,
+    /// The broker's clock at the first commit of the tenure. The monotonic clock continues it.
+    first_broker: Option<BrokerTime>,
+    has_committed: bool,
     /// The timestamp of the last record.
     pub(super) timestamp_ms: Option<i64>,
     /// The highest timestamp and when it was seen. It stands in for the broker's clock.
@@ -53,12 +59,36 @@ pub(super) struct InputClock {
 impl InputClock {
     pub(super) fn new(log_time_ms: i64, now: Instant) -> Self {
         let (broker, timestamp_ms, reached, awaited, advanced_at) = Default::default();
-        Self { broker, timestamp_ms, anchor: (log_time_ms, now), reached, awaited, advanced_at }
+        Self {
+            broker,
+            first_broker: None,
+            has_committed: false,
+            timestamp_ms,
+            anchor: (log_time_ms, now),
+            reached,
+            awaited,
+            advanced_at,
+        }
     }
 
-    /// The best estimate of the real time.
+    /// Notes a commit, and the broker's clock if our topics show it.
+    pub(super) fn committed(&mut self, broker: Option<BrokerTime>) {
+        self.broker = broker;
+        self.first_broker = self.first_broker.or(broker);
+        self.has_committed = true;
+    }
+
+    /// Whether a commit should show the broker's clock before this timestamp is judged.
+    #[inline]
+    pub(super) fn needs_broker_time(&self, timestamp_ms: i64, now_ms: i64) -> bool {
+        !self.has_committed && timestamp_ms > now_ms + AHEAD_MAX_MS
+    }
+
+    /// The best estimate of the real time: the broker's clock, unless it has jumped ahead of both clocks of the node.
     pub(super) fn real_time_ms(&self, now: Now) -> i64 {
-        self.broker.map_or(now.wall_ms, |broker| extrapolate(broker.time_ms, broker.seen_at, now.instant))
+        let read = |broker: BrokerTime| extrapolate(broker.time_ms, broker.seen_at, now.instant);
+        let own_ms = self.first_broker.map_or(now.wall_ms, |first| read(first).max(now.wall_ms));
+        self.broker.map(read).filter(|broker_ms| *broker_ms <= own_ms.saturating_add(AHEAD_MAX_MS)).unwrap_or(own_ms)
     }
 
     /// Notes the newest end that a fetch has found, and the next input offset.
@@ -72,8 +102,7 @@ impl InputClock {
         }
     }
 
-    /// Returns the log time to advance to before offset `next`, if any. The node's wall clock and the broker's clock both limit the
-    /// result, so one clock that jumps ahead fires no timers.
+    /// Returns the log time to advance to before offset `next`, if any.
     pub(super) fn tick(&mut self, clock: Clock, next: Offset, now: Now) -> Option<i64> {
         let newest_ms = self.timestamp_ms.map_or(clock.log_time_ms, |timestamp_ms| timestamp_ms.max(clock.log_time_ms));
         if newest_ms > extrapolate(self.anchor.0, self.anchor.1, now.instant) {
@@ -81,9 +110,12 @@ impl InputClock {
         }
         let is_paced = self.advanced_at.is_some_and(|at| extrapolate(0, at, now.instant) < clock.step_ms);
         let sent_at = self.reached.filter(|reached| reached.end <= next && !is_paced)?.sent_at;
-        let broker = self.broker.filter(|_| clock.is_real_time);
-        let (time_ms, seen_at) = broker.map_or(self.anchor, |broker| (broker.time_ms, broker.seen_at));
-        let sent_ms = extrapolate(time_ms, seen_at, sent_at).min(extrapolate(now.wall_ms, now.instant, sent_at));
+        let now_ms = if clock.is_real_time && self.broker.is_some() {
+            self.real_time_ms(now)
+        } else {
+            extrapolate(self.anchor.0, self.anchor.1, now.instant).min(now.wall_ms)
+        };
+        let sent_ms = extrapolate(now_ms, now.instant, sent_at);
         Some(sent_ms.saturating_sub(REPLICATION_MS.max(clock.tolerance_ms)))
             .filter(|proven_ms| *proven_ms > clock.log_time_ms)
     }
@@ -111,7 +143,7 @@ mod tests {
         fn new() -> Self {
             let begin = Instant::now();
             let mut clock = InputClock::new(CLOCK.log_time_ms, begin);
-            clock.broker = Some(BrokerTime { time_ms: BEGIN_MS, seen_at: begin });
+            clock.committed(Some(BrokerTime { time_ms: BEGIN_MS, seen_at: begin }));
             Self { begin, clock }
         }
 
@@ -163,11 +195,13 @@ mod tests {
     }
 
     #[test]
-    fn the_slower_clock_decides_and_ticks_are_paced() {
+    fn no_single_clock_moves_log_time_and_ticks_are_paced() {
         let mut active = Active::new();
         active.fetch(10, 0, 0);
         assert_eq!(active.proven(Now { wall_ms: i64::MAX, ..active.at(10) }, 0), Some(10));
-        assert_eq!(active.proven(Now { wall_ms: BEGIN_MS + 4_000, ..active.at(10) }, 0), Some(4));
+        assert_eq!(active.proven(Now { wall_ms: BEGIN_MS + 4_000, ..active.at(10) }, 0), Some(10));
+        active.clock.committed(Some(BrokerTime { time_ms: 2 * BEGIN_MS, seen_at: active.begin }));
+        assert_eq!(active.proven(active.at(10), 0), Some(10));
         active.clock.advanced(active.at(10).instant);
         assert_eq!(active.proven(active.at(10), 0), None);
         assert_eq!(active.proven(active.at(11), 0), Some(10));

@@ -165,7 +165,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         let ends = topics.map(|topic| (topic, writer.end(topic))).collect();
         self.tenure.status.watched.lock().wanted =
             Wanted::Commit { ends, changelog_start: transaction.origin.changelog_start };
-        self.clock.broker = writer.broker_time();
+        self.clock.committed(writer.broker_time());
         self.writer = Some(writer);
         self.owned.replica.committed(&transaction, result?);
         self.committed_input = transaction.commit.next_input;

@@ -12,6 +12,7 @@ use hotspare_types::state_machine::{MachineSettings as _, StateMachine};
 use hotspare_types::{EventId, Offset, OperationId, Problem, PromotionPoint, Role, invariants};
 
 use super::clock::InputClock;
+use super::contact::Contact;
 use super::pacing::LINGER_MAX;
 use super::recovery::EarlyRead;
 use super::{ActiveLoop, Interruption, RETRY_AFTER, ReadPosition, Tenure, TenureEnd};
@@ -261,6 +262,7 @@ impl<M: StateMachine> Tenure<M> {
             early_commits: EarlyCommits::new(now),
             reported_at: now,
             clock: InputClock::new(log_time_ms, now),
+            contact: Contact::default(),
             position: ReadPosition::Unread,
             done: None,
             retiring: None,

@@ -25,7 +25,7 @@ pub(super) enum ReadPosition {
 
 pub(super) enum ReadOutcome {
     More,
-    /// The batch was full before a delivered record could be applied, so that record must be read again.
+    /// A commit is needed before a delivered record can be applied, so that record must be read again.
     Full,
     /// The gate holds the next record.
     Held,
@@ -81,7 +81,7 @@ impl<M: StateMachine> Applier<'_, M> {
 impl<M: StateMachine> ActiveLoop<M> {
     /// Applies what one fetch returns. Unless it `insists`, it stops waiting when a query arrives or the directive changes.
     pub(super) async fn read(&mut self, wait: Duration, insists: bool) -> ReadOutcome {
-        let Self { tenure, owned, input, next_input, position, clock, .. } = self;
+        let Self { tenure, owned, input, next_input, position, clock, contact, .. } = self;
         let (status, is_committing, is_full) = (&tenure.status, self.in_flight.is_some(), AtomicBool::new(false));
         let mut applier = Applier {
             gate: self.gate.as_mut().filter(|gate| gate.is_needed(owned.replica.state())),
@@ -98,7 +98,18 @@ impl<M: StateMachine> ActiveLoop<M> {
             Event::Record(_, record) => {
                 *position = ReadPosition::Unread;
                 clock.timestamp_ms = Some(record.timestamp_ms);
-                match applier.apply(&record, *read_ms.get_or_insert_with(|| clock.real_time_ms(Now::read()))) {
+                let now_ms = *read_ms.get_or_insert_with(|| {
+                    let now = Now::read();
+                    let now_ms = clock.real_time_ms(now);
+                    contact.received(now.instant, now_ms);
+                    contact.observation(None).map(|seen| applier.replica.state_mut().observe_input(*next_input, seen));
+                    now_ms
+                });
+                if clock.needs_broker_time(record.timestamp_ms, now_ms) {
+                    outcome = ReadOutcome::Full;
+                    return;
+                }
+                match applier.apply(&record, now_ms) {
                     Ok(()) => *next_input = Offset(record.offset.0 + 1),
                     Err(stopped) => outcome = stopped,
                 }
@@ -139,7 +150,11 @@ impl<M: StateMachine> ActiveLoop<M> {
         let (partition, now, clock) = (self.tenure.partition, Now::read(), self.owned.replica.state().clock());
         let fetch = self.input.fetch_status(partition);
         self.clock.observe(fetch.and_then(|fetch| fetch.observed), self.next_input);
-        let is_ahead = clock.is_used && clock.is_ahead(self.clock.real_time_ms(now));
+        let now_ms = self.clock.real_time_ms(now);
+        let is_ahead = clock.is_used && clock.is_ahead(now_ms);
+        self.contact.polled(fetch, now.instant, now_ms);
+        let seen = self.contact.observation(*self.tenure.status.topic_record_ms.lock());
+        let silence = seen.and_then(|seen| self.owned.replica.state_mut().observe_input(self.next_input, seen));
         self.tenure.status.update(|status| {
             status.activity.looped_at = now.instant;
             status.open_transaction = match self.position {
@@ -147,6 +162,8 @@ impl<M: StateMachine> ActiveLoop<M> {
                 ReadPosition::Unread | ReadPosition::AtEnd => None,
             };
             status.input.polled(fetch, has_records, failure, now.instant);
+            status.input.silence = silence;
+            status.input.last_record_ms = self.contact.last_record_ms().filter(|_| clock.is_used);
             status.input.timestamp_ms = self.clock.timestamp_ms;
             status.input.log_time_ahead = is_ahead.then_some(WallTime(clock.log_time_ms));
         });

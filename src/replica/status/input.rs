@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::FetchStatus;
-use hotspare_types::{Problem, ProblemReport, WallTime};
+use hotspare_types::{InputSilence, Problem, ProblemReport, WallTime};
 
 /// The input counts as unreadable once a response is this late. A Kafka leader election takes less time.
 const OVERDUE_MAX: Duration = Duration::from_secs(9);
@@ -17,6 +17,9 @@ pub struct InputStatus {
     error: Option<(String, Option<FetchStatus>)>,
     /// The timestamp of the last record that the active has read.
     pub timestamp_ms: Option<i64>,
+    /// When the partition last got a record, if results depend on log time.
+    pub(crate) last_record_ms: Option<i64>,
+    pub(crate) silence: Option<InputSilence>,
     /// Log time, if results depend on it and it is ahead of the real time.
     pub(crate) log_time_ahead: Option<WallTime>,
 }

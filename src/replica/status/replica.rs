@@ -244,6 +244,8 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             awaits_first_commit: self.role == Role::Active
                 && self.progress.as_ref().is_none_or(|progress| progress.epoch < self.epoch),
             reseeding: self.reseeding && matches!(self.role, Role::Promoting | Role::Active),
+            last_record_s: self.input.last_record_ms.map(|time_ms| time_ms / 1000),
+            input_silence: self.input.silence,
             open_transaction: self
                 .open_transaction
                 .filter(|_| self.role == Role::Active)

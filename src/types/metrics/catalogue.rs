@@ -128,6 +128,7 @@ catalogue! {
     UNAVAILABLE_PARTITIONS = "unavailable_partitions", Gauge, Leader, [], "Partitions that are not being processed: no active, no commits, or no Kafka.";
     PROMOTABLE_STANDBYS = "promotable_standbys", Gauge, Leader, ["partition": ANY], "Standbys that have caught up and could take over now.";
     PARTITION_INPUT = "partition_input_info", Gauge, Leader, ["partition": ANY, "topic": ANY, "topic_partition": ANY], "What each partition reads, in a cluster with several input topics. Always 1.";
+    SILENT_INPUTS = "silent_inputs", Gauge, Leader, [], "Input topics that had steady traffic and now get no record. Always 0 without timeouts.";
     UNDER_REPLICATED = "under_replicated_partitions", Gauge, Leader, [], "Partitions with fewer promotable standbys than configured.";
     FAILURE_TOLERANCE = "failure_tolerance", Gauge, Leader, [], "How many arbitrary nodes can fail without losing the quorum or a partition.";
 
@@ -178,6 +179,8 @@ catalogue! {
     WINDOWS_FINAL = "windows_final_total", Counter, Progress, ["partition": ANY], "Final windows.";
     METER_RESTARTS = "increase_restarts_total", Counter, Progress, ["partition": ANY], "Counter resets that the increase aggregate detected; counted at the latest when the window closes.";
     STEPS_DROPPED = "increase_steps_dropped_total", Counter, Progress, ["partition": ANY], "Counter steps that the increase aggregate dropped: above max_step or max_rate, or from a replaced meter.";
+    IDLE_CLOSED = "idle_closed_readings_total", Counter, Progress, ["partition": ANY], "Readings that missed a window only because idle_close had closed it.";
+    ALARM_IGNORED = "alarm_ignored_readings_total", Counter, Progress, ["partition": ANY], "Readings that the conditions of alarms did not see: repeated, out of order, or beyond a limit of the state.";
     DEAD_LETTERS = "dead_letters_total", Counter, Progress, ["partition": ANY], "Dead letters.";
     ALARMS_OPEN = "alarms_open", GaugeSum, Node, ["partition": ANY, "alarm": ANY], "Open alarms of each rule at the last commit. Only the active exports it.";
     ALARM_FAILURES = "alarm_failures_total", Counter, Node, ["partition": ANY, "alarm": ANY], "Readings and windows for which a condition of the rule was neither true nor false.";

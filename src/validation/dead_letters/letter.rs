@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hotspare_kafka::Record;
 use hotspare_readings::{InputRecord, InspectedValue};
+use hotspare_types::record::{IDLE_LOSS_HEADERS, TOPIC_HEADER};
+use hotspare_types::rejection::IdleLosses;
 use hotspare_types::{Offset, PartitionId, WallTime};
 use serde::Serialize;
 
@@ -24,6 +26,9 @@ pub struct Letter {
     /// The record's value, escaped like the key. `None` if it is null or was too large.
     pub value: Option<String>,
     pub readings: Vec<Refusal>,
+    /// The late readings that a longer `idle_close` would have kept.
+    #[serde(skip_serializing_if = "IdleLosses::is_empty")]
+    pub idle_losses: IdleLosses,
 }
 
 /// A reading that did not count.
@@ -84,8 +89,17 @@ impl Letter {
             key: key.map(text),
             value: value.map(text),
             readings,
+            idle_losses: idle_losses(&letter).unwrap_or_default(),
         })
     }
+}
+
+/// Looks only at the added headers, because a letter that was sent again has those of its first time among its own.
+fn idle_losses(letter: &InputRecord<'_>) -> Option<IdleLosses> {
+    let added = letter.headers.rsplit(|(name, _)| name == TOPIC_HEADER).next()?;
+    let [readings, idle_close_ms] = IDLE_LOSS_HEADERS
+        .map(|wanted| std::str::from_utf8(added.iter().find(|(name, _)| name == wanted)?.1?).ok()?.parse().ok());
+    Some(IdleLosses { readings: readings?, idle_close_ms: idle_close_ms? })
 }
 
 fn only_device<'a>(values: impl Iterator<Item = &'a InspectedValue>) -> Option<String> {

@@ -7,7 +7,13 @@ use hotspare_types::{PartitionId, Problem};
 use super::Scenario;
 
 /// Problems of past or incoming data. They do not make a failover less safe, and no failover fixes them.
-const DATA_PROBLEMS: &[Problem] = &[Problem::OutputsLost, Problem::DevicesSplit, Problem::InputRefused];
+const DATA_PROBLEMS: &[Problem] = &[
+    Problem::OutputsLost,
+    Problem::DevicesSplit,
+    Problem::InputRefused,
+    Problem::InputSilent,
+    Problem::IdleCloseTooShort,
+];
 
 /// Describes what keeps a drill from starting, if waiting may help. A starting node can have almost any problem for a moment.
 pub(super) fn passing_problem(status: &StatusDoc, scenarios: &[Scenario]) -> Option<String> {

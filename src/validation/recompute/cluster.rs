@@ -89,14 +89,16 @@ impl Cluster {
         Ok(Some(Self { records, next_input, is_same_topic, is_restarted, settings }))
     }
 
-    /// The facts that decided when the cluster closed windows by silence, if producers set the timestamps. Facts before the first
+    /// The facts that decided when the cluster closed windows and which readings were ahead, if producers set the timestamps. Facts before the first
     /// arrival fact are left out, because older rules did not prove silence.
     pub(super) fn facts(
         &self,
         config: &Config,
         input: &RangeReader<'_>,
     ) -> Result<VecDeque<(Offset, TimeFact)>, VerifyError> {
-        let is_usable = |settings: &&Arc<Semantics>| self.is_same_topic && settings.uses_log_time();
+        let is_usable = |settings: &&Arc<Semantics>| {
+            self.is_same_topic && (settings.uses_log_time() || settings.rules_version() >= 4)
+        };
         let Some(settings) = self.settings.first().filter(is_usable) else { return Ok(VecDeque::new()) };
         let mut store = Store::new(Arc::clone(settings), input.partition);
         restore(config, input, &mut store, |key| {

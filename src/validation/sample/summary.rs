@@ -64,7 +64,11 @@ pub(super) fn describe(stores: &[&Store]) -> Vec<String> {
 pub(super) fn alarms(stores: &[&Store], events: usize) -> Option<String> {
     let open =
         stores.iter().flat_map(|store| store.alarm_counts()).map(|count| count.open).reduce(u64::saturating_add)?;
-    Some(format!("Alarm events: {events}. Alarms still open: {open}."))
+    let ignored = match stores.iter().map(|store| store.counters().alarm_ignored).sum::<u64>() {
+        0 => String::new(),
+        count => format!(" Readings that the conditions ignored: {count}."),
+    };
+    Some(format!("Alarm events: {events}. Alarms still open: {open}.{ignored}"))
 }
 
 /// A warning for each rule whose conditions have failed.

@@ -18,6 +18,8 @@ struct Line {
     partition: u32,
     log_time: Option<i64>,
     arrival: Option<i64>,
+    #[serde(default)]
+    ahead: bool,
     outage: Option<(i64, i64)>,
     settings: Option<String>,
     offset: Option<i64>,
@@ -63,7 +65,8 @@ impl Entry {
         let line: Line =
             serde_json::from_str(&String::from_utf8_lossy(text)).map_err(|error| format!("invalid record: {error}"))?;
         let partition = PartitionId(line.partition);
-        let arrival = line.arrival.map(|time_ms| TimeFact::Arrival(Timestamps::Producer(time_ms)));
+        let arrival =
+            line.arrival.map(if line.ahead { Timestamps::Ahead } else { Timestamps::Producer }).map(TimeFact::Arrival);
         let outage = line.outage.map(|(from_ms, to_ms)| TimeFact::Outage(from_ms, to_ms));
         if let Some(fact) = line.log_time.map(TimeFact::LogTime).or(arrival).or(outage) {
             return Ok(Some(Self::Fact(partition, fact)));

@@ -13,7 +13,7 @@ use super::condition::Conditions;
 const KEPT_MS: i64 = 30 * 86_400_000;
 /// A failover and the steps of log time take less than this, so a shorter gap is never an outage.
 const OUTAGE_MIN_MS: i64 = 5_000;
-/// A rule heeds the outages that are longer than its wait divided by this.
+/// Under rules version 3, a rule heeds the outages that are longer than its wait divided by this.
 const OUTAGE_DIVISOR: i64 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ impl Rule {
         self.wait_ms > 0 && !matches!(self.kind, Kind::Windows(_))
     }
 
-    pub(super) fn outage_min_ms(&self) -> i64 {
+    pub(crate) fn outage_min_ms(&self) -> i64 {
         (self.wait_ms / OUTAGE_DIVISOR).max(OUTAGE_MIN_MS)
     }
 }
@@ -74,7 +74,7 @@ pub struct Alarms {
     /// All metrics, if the mapping names them.
     metrics: Option<BTreeSet<String>>,
     /// How long a silent subject is kept.
-    pub(super) kept_ms: i64,
+    pub(crate) kept_ms: i64,
     /// A longer gap in log time is an outage for some rule. `None` if no rule waits for log time.
     pub(crate) outage_min_ms: Option<i64>,
 }
@@ -103,12 +103,6 @@ impl Alarms {
         self.rules.is_empty()
     }
 
-    /// Whether log time can raise an alarm.
-    #[must_use]
-    pub fn has_deadlines(&self) -> bool {
-        self.outage_min_ms.is_some()
-    }
-
     pub(crate) fn rules(&self) -> &[Rule] {
         &self.rules
     }
@@ -132,6 +126,11 @@ impl Alarms {
     /// Whether a subject with this metric has a rule, and the mapping can still produce it.
     pub(crate) fn watches(&self, metric: Option<&str>) -> bool {
         self.has_rule_for(metric) && self.metrics.as_ref().zip(metric).is_none_or(|(all, it)| all.contains(it))
+    }
+
+    /// The values of `silent` or `for` in the rules of one kind.
+    pub(crate) fn waits_ms(&self, kind: Kind) -> impl Iterator<Item = i64> {
+        self.rules.iter().filter(move |rule| rule.kind == kind && rule.wait_ms > 0).map(|rule| rule.wait_ms)
     }
 
     pub(crate) fn shortest_wait_ms(&self) -> Option<i64> {

@@ -9,6 +9,7 @@ use hotspare_readings::scan::is_equal;
 
 use super::condition::{Inputs, Verdict};
 use super::event::Event;
+use super::order::{Disorder, Followed, Heard, Order};
 use super::rules::{Alarms, Kind, Rule};
 use crate::aggregates::{Bounds, Point};
 use crate::window::WindowView;
@@ -25,19 +26,12 @@ pub(crate) struct Subject {
     /// The arrival of the last sign of life.
     pub(crate) active_ms: i64,
     pub(crate) followed: Option<Followed>,
+    pub(crate) disorder: Option<Box<Disorder>>,
     pub(crate) labels: Box<[u8]>,
     /// The number of alarms that were raised.
     pub(crate) raises: u64,
     /// The open alarms and running durations, in order of name.
     pub(crate) alarms: Vec<Alarm>,
-}
-
-/// The newest reading.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Followed {
-    pub(crate) time_ms: i64,
-    pub(crate) value: f64,
-    pub(crate) arrival_ms: i64,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -47,6 +41,13 @@ pub(crate) struct Alarm {
     pub(crate) since_ms: i64,
     /// `None` while the duration runs.
     pub(crate) raised: Option<Raised>,
+}
+
+impl Alarm {
+    /// Whether this is a running duration on readings.
+    fn is_waiting(&self) -> bool {
+        self.kind == Kind::Readings && self.raised.is_none()
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -139,13 +140,24 @@ impl Subject {
         self.alarm(rule).filter(|alarm| alarm.raised.is_none()).map(|alarm| alarm.since_ms)
     }
 
-    /// A fast path of [`Watch::hear`] for a device without alarms. After the first reading of a record, the others change only the followed
-    /// value. Returns `false` and changes nothing if the fast path does not apply.
+    /// Whether a reading changes nothing in this device. That is so for most readings of a record after the first.
     #[inline]
-    pub(crate) fn hear_again(&mut self, reading: &Reading<'_>, arrival_ms: i64) -> bool {
-        let is_same = self.alarms.is_empty() && self.active_ms == arrival_ms && is_equal(&self.labels, reading.labels);
-        let followed = self.followed.as_mut().filter(|it| is_same && it.time_ms == reading.time_ms);
-        followed.map(|it| (it.value, it.arrival_ms) = (reading.value, arrival_ms)).is_some()
+    pub(crate) fn has_heard(&self, heard: &Heard<'_>) -> bool {
+        self.followed.is_some_and(|it| it.time_ms == heard.reading.time_ms && it.arrival_ms == heard.arrival_ms)
+            && self.disorder.is_none()
+            && !heard.is_untimed
+            && is_equal(&self.labels, heard.reading.labels)
+    }
+
+    /// Moves the followed reading and the running durations to a clock that has stepped, so that the real time counts.
+    #[cold]
+    fn step_clock(&mut self, heard: &Heard<'_>) {
+        let Some(last) = self.followed.as_mut() else { return };
+        let time_ms = heard.reading.time_ms - last.elapsed_ms(heard.arrival_ms);
+        for alarm in self.alarms.iter_mut().filter(|alarm| alarm.is_waiting()) {
+            alarm.since_ms = alarm.since_ms.saturating_add(time_ms.saturating_sub(last.time_ms));
+        }
+        last.time_ms = time_ms;
     }
 
     pub(crate) fn open_alarms(&self) -> impl Iterator<Item = &Alarm> {
@@ -170,12 +182,12 @@ impl Subject {
         })
     }
 
-    /// The first deadline. `outages` has the start and the end of each outage fact, in order.
+    /// The first deadline. `wait_end` gets the rule, if any, and the start and the length of a wait.
     pub(crate) fn deadline(
         &self,
         alarms: &Alarms,
         metric: Option<&str>,
-        outages: impl Iterator<Item = (i64, i64)> + Clone,
+        wait_end: impl Fn(Option<&Rule>, i64, i64) -> i64,
     ) -> (i64, Deadline) {
         let rules = alarms.rules().iter().enumerate().filter(|(_, rule)| rule.watches(metric));
         let raises = rules.filter_map(|(index, rule)| {
@@ -187,14 +199,9 @@ impl Subject {
                 }
                 Kind::Silence | Kind::Windows(_) => return None,
             };
-            let heeded =
-                outages.clone().filter(|(from_ms, to_ms)| to_ms.saturating_sub(*from_ms) > rule.outage_min_ms());
-            let start_ms = heeded.fold(start_ms, |start_ms, (from_ms, to_ms)| {
-                if start_ms.saturating_add(wait_ms) > from_ms { start_ms.max(to_ms) } else { start_ms }
-            });
-            Some((start_ms.saturating_add(wait_ms), Deadline::Raise(index)))
+            Some((wait_end(Some(rule), start_ms, wait_ms), Deadline::Raise(index)))
         });
-        raises.fold((self.active_ms.saturating_add(alarms.kept_ms), Deadline::Forget), Ord::min)
+        raises.fold((wait_end(None, self.active_ms, alarms.kept_ms), Deadline::Forget), Ord::min)
     }
 
     /// Whether some rule of this name and kind still watches the subject.
@@ -216,16 +223,30 @@ pub(crate) struct Watch<'a, O> {
 }
 
 impl<O: Observer> Watch<'_, O> {
-    /// Applies a sign of life. The subject may follow the reading unless it `is_repeated` or has no value.
+    /// Applies a reading as far as its order allows.
     #[inline]
-    pub(crate) fn hear(&mut self, reading: &Reading<'_>, is_repeated: bool, arrival_ms: i64) {
-        let Reading { device, metric, time_ms, value, labels, .. } = *reading;
+    pub(crate) fn hear(&mut self, heard: &Heard<'_>, order: Order) {
+        let Reading { device, metric, time_ms, value, labels, .. } = *heard.reading;
+        let mut next = heard.as_followed();
+        match (order, self.subject.followed) {
+            (Order::Stepped, _) => self.subject.step_clock(heard),
+            // Otherwise a clock that stands still would restart the wait with each reading.
+            (Order::Stuck, Some(last)) if self.subject.alarms.iter().any(Alarm::is_waiting) => {
+                next.arrival_ms = last.arrival_ms;
+            }
+            _ => {}
+        }
         let previous = self.subject.followed.map(|it| Point { time_ms: it.time_ms, value: it.value });
-        let is_followed = !is_repeated && previous.is_none_or(|previous| previous.time_ms <= time_ms);
-        let cause = Cause { time_ms, value: self.key.metric.and(Some(value)), labels: is_followed.then_some(labels) };
+        let has_same_time = previous.is_some_and(|previous| previous.time_ms == time_ms);
+        let previous = previous.filter(|_| order != Order::Stepped || !has_same_time);
+        let is_followed = order.is_followed();
+        let has_labels = (is_followed || has_same_time) && !heard.is_missing && !heard.is_duplicate;
+        let cause = Cause { time_ms, value: self.key.metric.and(Some(value)), labels: has_labels.then_some(labels) };
         for rule in self.alarms.watching(self.key.metric) {
             match (rule.kind, &rule.conditions) {
-                (Kind::Silence, _) if self.subject.is_open(rule) => self.clear(&rule.name, "sign_of_life", cause),
+                (Kind::Silence, _) if order != Order::Repeated && self.subject.is_open(rule) => {
+                    self.clear(&rule.name, "sign_of_life", cause)
+                }
                 (Kind::Readings, Some(conditions)) if is_followed => {
                     if self.subject.pending_since_ms(rule).is_some_and(|since_ms| since_ms + rule.wait_ms <= time_ms) {
                         self.end_duration(rule);
@@ -239,12 +260,14 @@ impl<O: Observer> Watch<'_, O> {
                 _ => {}
             }
         }
-        self.subject.active_ms = arrival_ms;
+        if order != Order::Repeated {
+            self.subject.active_ms = heard.arrival_ms;
+        }
         if is_followed {
-            self.subject.followed = Some(Followed { time_ms, value, arrival_ms });
-            if !is_equal(&self.subject.labels, labels) {
-                self.subject.labels = labels.into();
-            }
+            self.subject.followed = Some(next);
+        }
+        if has_labels && !is_equal(&self.subject.labels, labels) {
+            self.subject.labels = labels.into();
         }
     }
 
@@ -346,5 +369,6 @@ impl<O: Observer> Watch<'_, O> {
         let is_ahead = |alarm: &Alarm| alarm.kind != Kind::Silence && alarm.raised.is_none_or(|it| it.time_ms > to_ms);
         self.clear_where("device_reset", |alarm| is_ahead(alarm).then_some(Cause::at(i64::MIN)));
         self.subject.followed = None;
+        self.subject.disorder = None;
     }
 }

@@ -1,6 +1,8 @@
 //! Exact counters of a partition.
 
 use hotspare_readings::{Outcome, Reason};
+use hotspare_types::changelog::COUNTER_MAX;
+use hotspare_types::rejection::IdleLosses;
 
 /// The counters of a partition since its first record. They are stored in the progress record, so they survive
 /// failovers.
@@ -29,6 +31,13 @@ pub struct Counters {
     pub meter_restarts: u64,
     /// The counter steps that `increase` left out as too large.
     pub steps_dropped: u64,
+    /// Readings that a rule watches, but whose conditions were not evaluated.
+    pub alarm_ignored: u64,
+    /// Readings that missed a window only because `idle_close` had closed it. A longer window may have counted them.
+    pub idle_closed: u64,
+    /// The longest `idle_close` that a recent one of these readings needed, and its arrival.
+    pub idle_close_ms: u64,
+    pub idle_close_at_ms: u64,
 }
 
 /// The number of rejections for each reason.
@@ -73,6 +82,24 @@ impl Counters {
         [self.late, self.missing, self.duplicate, self.null_record, self.rejected.total()]
             .into_iter()
             .fold(self.counted, u64::saturating_add)
+    }
+
+    /// Counts a reading that this `idle_close` would have kept.
+    pub(crate) fn count_idle_loss(&mut self, idle_close_ms: u64, arrival_ms: i64) {
+        const RECENT_MS: u64 = 60_000;
+        let arrival_ms = arrival_ms.unsigned_abs().min(COUNTER_MAX);
+        self.idle_closed += 1;
+        if idle_close_ms >= self.idle_close_ms || arrival_ms > self.idle_close_at_ms + RECENT_MS {
+            self.idle_close_ms = idle_close_ms.min(COUNTER_MAX);
+            self.idle_close_at_ms = arrival_ms;
+        }
+    }
+
+    /// The recent losses to `idle_close`, since [`Self::idle_closed`] was `before`.
+    #[must_use]
+    pub fn idle_losses_since(&self, before: u64) -> IdleLosses {
+        let readings = self.idle_closed.saturating_sub(before);
+        IdleLosses { readings, idle_close_ms: if readings > 0 { self.idle_close_ms } else { 0 } }
     }
 
     pub fn count(&mut self, outcome: Outcome) {

@@ -12,7 +12,7 @@ pub enum Fact {
     Arrival(Offset),
     /// The time of the first [`Timestamps::Producer`]. No series counts as silent before it.
     ActiveSince,
-    /// The latest window end among the series that `retention` has forgotten since then.
+    /// The latest window end among the series that `retention` has forgotten. Rules version 3 omits those under the broker's timestamps.
     ForgottenEnd,
     /// The first input offset from which the state still has all facts that a replay needs.
     ReplayFrom,
@@ -20,17 +20,29 @@ pub enum Fact {
     SetBack,
     /// The time of the last [`Timestamps::Producer`] that was far ahead of log time. No deduplication key ages before it.
     IdentitiesSince,
-    /// The end of an outage that began at this time, and was noticed just before this input offset. SEMANTICS 11.
+    /// The end of an outage that began at this time, and was noticed just before this input offset.
     Outage(i64, Offset),
-    /// A recent time at which the input was readable. It only helps the active to notice outages, so a replay does not compute it.
+    /// A recent time at which the input was readable.
     ReadableAt,
     /// Exists until all subjects of alarms have followed a change of the settings.
     SubjectsChanging,
+    /// A recent time at which the input topic got a record.
+    LastRecordAt,
+    /// Since when the input topic has had records without a long gap.
+    TrafficSince,
+    /// The last time at which that traffic had lasted long enough to count as steady.
+    SteadyAt,
+    /// The longest recent gap in that traffic.
+    UsualGap,
 }
 
 impl Fact {
+    /// These facts only help the active to notice outages, so a replay does not compute them.
+    pub(crate) const OBSERVATIONS: [Self; 5] =
+        [Self::ReadableAt, Self::LastRecordAt, Self::TrafficSince, Self::SteadyAt, Self::UsualGap];
+
     /// The facts without an offset. The index of each is part of its key.
-    const SINGLE: [Self; 7] = [
+    pub(crate) const SINGLE: [Self; 11] = [
         Self::ActiveSince,
         Self::ForgottenEnd,
         Self::ReplayFrom,
@@ -38,14 +50,37 @@ impl Fact {
         Self::IdentitiesSince,
         Self::ReadableAt,
         Self::SubjectsChanging,
+        Self::LastRecordAt,
+        Self::TrafficSince,
+        Self::SteadyAt,
+        Self::UsualGap,
     ];
+
+    /// The position in [`Self::SINGLE`].
+    #[inline(always)]
+    pub(crate) fn index(self) -> usize {
+        match self {
+            Self::ActiveSince => 0,
+            Self::ForgottenEnd => 1,
+            Self::ReplayFrom => 2,
+            Self::SetBack => 3,
+            Self::IdentitiesSince => 4,
+            Self::ReadableAt => 5,
+            Self::SubjectsChanging => 6,
+            Self::LastRecordAt => 7,
+            Self::TrafficSince => 8,
+            Self::SteadyAt => 9,
+            Self::UsualGap => 10,
+            Self::LogTime(_) | Self::Arrival(_) | Self::Outage(..) => unreachable!("a fact with an offset"),
+        }
+    }
 
     pub(super) fn write_key(self, out: &mut Vec<u8>) {
         let (kind, number) = match self {
             Self::LogTime(offset) => (kind::LOG_TIME, offset.0),
             Self::Arrival(offset) => (kind::ARRIVAL, offset.0),
             Self::Outage(_, offset) => (kind::OUTAGE, offset.0),
-            single => (kind::CLOCK, Self::SINGLE.iter().take_while(|other| **other != single).count() as i64),
+            single => (kind::CLOCK, single.index() as i64),
         };
         out.push(kind);
         out.extend_from_slice(&number.to_be_bytes());
@@ -74,25 +109,40 @@ pub enum Timestamps {
     Broker(i64),
     /// `CreateTime`: timestamps do not raise log time, and each record counts as having arrived at this time or later.
     Producer(i64),
+    /// `CreateTime`, and some timestamps are ahead: each record counts as having arrived at this time, whatever its timestamp.
+    Ahead(i64),
 }
 
 impl Timestamps {
-    /// The sign of the stored number tells the variants apart.
+    const AHEAD: i64 = 1 << 62;
+
+    /// The two highest bits of the stored number tell the variants apart.
     #[must_use]
     pub fn from_value(value: i64) -> Self {
-        if value < 0 { Self::Broker(!value) } else { Self::Producer(value) }
+        match value {
+            ..0 => Self::Broker(!value),
+            Self::AHEAD.. => Self::Ahead(value - Self::AHEAD),
+            _ => Self::Producer(value),
+        }
     }
 
     pub(crate) fn value(self) -> i64 {
         match self {
             Self::Broker(time_ms) => !time_ms.max(0),
-            Self::Producer(time_ms) => time_ms.max(0),
+            Self::Producer(time_ms) => time_ms.clamp(0, Self::AHEAD - 1),
+            Self::Ahead(time_ms) => time_ms.max(0) | Self::AHEAD,
         }
     }
 
     pub(crate) fn time_ms(self) -> i64 {
-        let (Self::Broker(time_ms) | Self::Producer(time_ms)) = self;
+        let (Self::Broker(time_ms) | Self::Producer(time_ms) | Self::Ahead(time_ms)) = self;
         time_ms
+    }
+
+    /// The time, if producers set the timestamps.
+    #[inline]
+    pub(crate) fn producer_ms(self) -> Option<i64> {
+        (!matches!(self, Self::Broker(_))).then(|| self.time_ms())
     }
 }
 
@@ -112,7 +162,11 @@ mod tests {
             (Fact::SetBack, 19, 3),
             (Fact::IdentitiesSince, 19, 4),
             (Fact::ReadableAt, 19, 5),
-            (Fact::SubjectsChanging, 19, 6i64),
+            (Fact::SubjectsChanging, 19, 6),
+            (Fact::LastRecordAt, 19, 7),
+            (Fact::TrafficSince, 19, 8),
+            (Fact::SteadyAt, 19, 9),
+            (Fact::UsualGap, 19, 10i64),
         ] {
             let mut key = Vec::new();
             fact.write_key(&mut key);
@@ -122,8 +176,12 @@ mod tests {
         let outage = [&[21][..], &9i64.to_be_bytes(), &7i64.to_be_bytes()].concat();
         assert_eq!(EntryKey::decode(&outage), Some(EntryKey::Fact(Fact::Outage(7, Offset(9)))));
         assert_eq!(Fact::read_key(kind::LOG_TIME, &(-1i64).to_be_bytes()), None);
-        for (arrival, value) in [(Timestamps::Broker(0), -1), (Timestamps::Broker(7), -8), (Timestamps::Producer(7), 7)]
-        {
+        for (arrival, value) in [
+            (Timestamps::Broker(0), -1),
+            (Timestamps::Broker(7), -8),
+            (Timestamps::Producer(7), 7),
+            (Timestamps::Ahead(7), 0x4000_0000_0000_0007),
+        ] {
             assert_eq!((arrival.value(), Timestamps::from_value(value)), (value, arrival));
         }
     }

@@ -30,7 +30,15 @@ impl ProgressCounters for Counters {
             out.push(reason.code());
             write_varint(out, count);
         }
-        let optional = [self.lost, self.meter_restarts, self.steps_dropped];
+        let optional = [
+            self.lost,
+            self.meter_restarts,
+            self.steps_dropped,
+            self.alarm_ignored,
+            self.idle_closed,
+            self.idle_close_ms,
+            self.idle_close_at_ms,
+        ];
         let length = optional.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1);
         optional[..length].iter().for_each(|count| write_varint(out, *count));
     }
@@ -56,7 +64,15 @@ impl ProgressCounters for Counters {
             counters.rejected.set(reason, count);
             before = Some(reason);
         }
-        for counter in [&mut counters.lost, &mut counters.meter_restarts, &mut counters.steps_dropped] {
+        for counter in [
+            &mut counters.lost,
+            &mut counters.meter_restarts,
+            &mut counters.steps_dropped,
+            &mut counters.alarm_ignored,
+            &mut counters.idle_closed,
+            &mut counters.idle_close_ms,
+            &mut counters.idle_close_at_ms,
+        ] {
             if !reader.is_at_end() {
                 *counter =
                     reader.varint().filter(|count| *count <= COUNTER_MAX && (*count > 0 || !reader.is_at_end()))?;

@@ -18,8 +18,10 @@ pub struct SeriesKey<'a> {
 pub(crate) struct SeriesMetadata {
     /// The largest event time of any counted reading.
     pub(crate) watermark_ms: i64,
-    /// The log time at which the series last accepted a reading.
+    /// The arrival of the last sign of life.
     pub(crate) active_ms: i64,
+    /// The length of the silence that has closed windows, until the watermark passes them too. Otherwise 0.
+    pub(crate) silence_ms: u64,
     /// A summary of the windows that this series has closed for the first `[[window]]` table.
     first: ClosedWindows,
     /// One summary of closed windows per `[[window]]` table after the first. The vector ends at the last table that has closed a
@@ -48,8 +50,13 @@ impl ClosedWindows {
 
 impl SeriesMetadata {
     /// The metadata of a series without readings.
-    pub(crate) const NEVER: SeriesMetadata =
-        SeriesMetadata { watermark_ms: i64::MIN, active_ms: i64::MIN, first: ClosedWindows::NEVER, others: Vec::new() };
+    pub(crate) const NEVER: SeriesMetadata = SeriesMetadata {
+        watermark_ms: i64::MIN,
+        active_ms: i64::MIN,
+        silence_ms: 0,
+        first: ClosedWindows::NEVER,
+        others: Vec::new(),
+    };
 
     #[inline]
     pub(crate) fn closed(&self, definition: u8) -> ClosedWindows {
@@ -98,7 +105,16 @@ pub(super) fn write_series_key(out: &mut Vec<u8>, key: SeriesKey<'_>) {
 /// Version 2 is used for several `[[window]]` tables or time-ordered aggregates. It holds the watermark, `active_ms` and the
 /// number of tables. For each table follow the end of its latest closed window and, optionally, the latest reading in a closed
 /// window.
+///
+/// Both versions end with `silence_ms`, unless it is 0.
 pub(crate) fn write_series_value(out: &mut Vec<u8>, metadata: &SeriesMetadata) {
+    write_times(out, metadata);
+    if metadata.silence_ms > 0 {
+        write_varint(out, metadata.silence_ms);
+    }
+}
+
+fn write_times(out: &mut Vec<u8>, metadata: &SeriesMetadata) {
     let times = |out: &mut Vec<u8>, times_ms: &[i64]| {
         times_ms.iter().for_each(|time_ms| out.extend_from_slice(&time_ms.to_be_bytes()));
     };
@@ -168,18 +184,22 @@ pub(crate) fn decode_series(key: &[u8], value: &[u8]) -> Result<SeriesMetadata, 
 /// Decodes a series value whose version has already been checked.
 pub(crate) fn read_series_value(value: &[u8]) -> Option<SeriesMetadata> {
     let mut reader = Reader::new(value.get(1..)?);
-    let metadata = match value.first() {
+    let mut metadata = match value.first() {
         Some(&VERSION) => {
             let (watermark_ms, closed_end_ms, active_ms) = (reader.i64()?, reader.i64()?, reader.i64()?);
             SeriesMetadata {
                 watermark_ms,
                 active_ms,
+                silence_ms: 0,
                 first: ClosedWindows { closed_end_ms, last: None },
                 others: Vec::new(),
             }
         }
         _ => read_definitions(&mut reader)?,
     };
+    if !reader.is_at_end() {
+        metadata.silence_ms = reader.varint().filter(|silence_ms| *silence_ms > 0)?;
+    }
     if reader.is_at_end() { Some(metadata) } else { None }
 }
 
@@ -198,7 +218,7 @@ fn read_definitions(reader: &mut Reader<'_>) -> Option<SeriesMetadata> {
     let first = closed()?;
     let others: Vec<_> = (1..count).map(|_| closed()).collect::<Option<_>>()?;
     let is_canonical = others.last().map_or(first.last.is_some(), |last| *last != ClosedWindows::NEVER);
-    is_canonical.then_some(SeriesMetadata { watermark_ms, active_ms, first, others })
+    is_canonical.then_some(SeriesMetadata { watermark_ms, active_ms, silence_ms: 0, first, others })
 }
 
 /// Decodes a changelog value that holds only a log time, as log-time facts and deduplication entries do.
@@ -288,7 +308,10 @@ mod tests {
         let key = [3, 0, 0, 0, 0, 0, 0, 0, 9];
         assert_eq!(decode_log_time(&key, &log_time_value(-5)), Ok(-5));
         assert!(decode_log_time(&key, &[1, 0]).is_err());
-        assert!(decode_series(&key, &[1; 26]).is_err());
+        assert!(decode_series(&key, &[1; 27]).is_err());
+        let silent = SeriesMetadata { silence_ms: 300, ..metadata() };
+        let value = written(|out| write_series_value(out, &silent));
+        assert_eq!((hex(&value[25..]).as_str(), decode_series(&[2], &value)), ("ac02", Ok(silent)));
     }
 
     proptest! {

@@ -4,8 +4,9 @@ use hotspare_readings::scan::short_text;
 use hotspare_types::bytes::{Reader, write_bytes, write_f64, write_signed, write_varint};
 use hotspare_types::changelog::COUNTER_MAX;
 
-use super::{ChangelogError, VERSION, kind, strip_version};
-use crate::alarms::{Alarm, Followed, Kind, Raised, Subject, SubjectKey};
+use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
+use crate::aggregates::Point;
+use crate::alarms::{Alarm, Behind, Disorder, Followed, Kind, Raised, Subject, SubjectKey};
 
 /// Event times are far closer to 1970, so sums with durations cannot overflow.
 const TIME_MAX_MS: u64 = 1 << 60;
@@ -38,14 +39,57 @@ fn read_option<'a, T>(reader: &mut Reader<'a>, read: impl FnOnce(&mut Reader<'a>
     }
 }
 
-pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
-    out.push(VERSION);
-    write_signed(out, subject.active_ms);
-    write_option(out, subject.followed, |out, Followed { time_ms, value, arrival_ms }| {
-        write_signed(out, time_ms.wrapping_sub(subject.active_ms));
-        write_f64(out, value);
-        write_signed(out, arrival_ms.wrapping_sub(subject.active_ms));
+/// Times are written relative to `base_ms`.
+fn write_reading(out: &mut Vec<u8>, Followed { time_ms, value, arrival_ms }: Followed, base_ms: i64) {
+    write_signed(out, time_ms.wrapping_sub(base_ms));
+    write_f64(out, value);
+    write_signed(out, arrival_ms.wrapping_sub(base_ms));
+}
+
+fn read_reading(reader: &mut Reader<'_>, base_ms: i64) -> Option<Followed> {
+    let time_ms = base_ms.wrapping_add(reader.signed()?);
+    Some(Followed { time_ms, value: reader.double()?, arrival_ms: base_ms.wrapping_add(reader.signed()?) })
+}
+
+fn write_disorder(out: &mut Vec<u8>, disorder: &Disorder) {
+    out.push(disorder.is_untimed.into());
+    write_option(out, disorder.behind, |out, Behind { oldest_ms, newest_ms, anchor }| {
+        write_signed(out, oldest_ms);
+        write_signed(out, newest_ms);
+        write_reading(out, anchor, newest_ms);
     });
+    write_varint(out, disorder.repeats.len() as u64);
+    for (metric, Point { time_ms, value }) in &disorder.repeats {
+        write_bytes(out, metric.as_bytes());
+        write_signed(out, *time_ms);
+        write_f64(out, *value);
+    }
+}
+
+fn read_disorder(reader: &mut Reader<'_>) -> Option<Box<Disorder>> {
+    let is_untimed = reader.byte().filter(|flag| *flag <= 1)? == 1;
+    let behind = read_option(reader, |reader| {
+        let oldest_ms = reader.signed()?;
+        let newest_ms = reader.signed()?;
+        Some(Behind { oldest_ms, newest_ms, anchor: read_reading(reader, newest_ms)? })
+    })?;
+    let repeats = (0..reader.varint()?).map(|_| {
+        Some((short_text(reader.bytes()?)?.into(), Point { time_ms: reader.signed()?, value: reader.double()? }))
+    });
+    Some(Box::new(Disorder { is_untimed, behind, repeats: repeats.collect::<Option<_>>()? }))
+}
+
+/// Version 2 begins with the subject's [`Disorder`].
+pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
+    match &subject.disorder {
+        None => out.push(VERSION),
+        Some(disorder) => {
+            out.push(EXTENDED_VERSION);
+            write_disorder(out, disorder);
+        }
+    }
+    write_signed(out, subject.active_ms);
+    write_option(out, subject.followed, |out, followed| write_reading(out, followed, subject.active_ms));
     write_bytes(out, &subject.labels);
     write_varint(out, subject.raises);
     for Alarm { rule, kind, since_ms, raised } in &subject.alarms {
@@ -60,12 +104,10 @@ pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
     }
 }
 
-fn read_subject(reader: &mut Reader<'_>) -> Option<Subject> {
+fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> {
+    let disorder = if has_disorder { Some(read_disorder(reader)?) } else { None };
     let active_ms = reader.signed()?;
-    let followed = read_option(reader, |reader| {
-        let (time_ms, value) = (active_ms.wrapping_add(reader.signed()?), reader.double()?);
-        Some(Followed { time_ms, value, arrival_ms: active_ms.wrapping_add(reader.signed()?) })
-    })?;
+    let followed = read_option(reader, |reader| read_reading(reader, active_ms))?;
     let (labels, raises) = (reader.bytes()?.into(), reader.varint().filter(|raises| *raises <= COUNTER_MAX)?);
     let mut alarms = Vec::new();
     while !reader.is_at_end() {
@@ -80,11 +122,18 @@ fn read_subject(reader: &mut Reader<'_>) -> Option<Subject> {
         })?;
         alarms.push(Alarm { rule, kind, since_ms, raised });
     }
-    alarms.is_sorted_by(|a, b| a.rule < b.rule).then_some(Subject { active_ms, followed, labels, raises, alarms })
+    alarms.is_sorted_by(|a, b| a.rule < b.rule).then_some(Subject {
+        active_ms,
+        followed,
+        disorder,
+        labels,
+        raises,
+        alarms,
+    })
 }
 
 pub(crate) fn decode_subject(key: &[u8], value: &[u8]) -> Result<Subject, ChangelogError> {
-    let subject = read_subject(&mut Reader::new(strip_version(key, value)?));
+    let subject = read_subject(&mut Reader::new(strip_version(key, value)?), value[0] == EXTENDED_VERSION);
     subject.ok_or_else(|| ChangelogError::corrupt(key, Some(value), "invalid value for the subject of an alarm"))
 }
 
@@ -105,6 +154,7 @@ mod tests {
         Subject {
             active_ms: 10,
             followed: Some(Followed { time_ms: 9, value: 2.0, arrival_ms: 10 }),
+            disorder: None,
             labels: b"n".as_slice().into(),
             raises: 1,
             alarms: vec![Alarm { rule: "a".into(), kind: Kind::Windows(1), since_ms: 2, raised }],
@@ -123,14 +173,30 @@ mod tests {
         }
     }
 
+    fn disordered() -> Subject {
+        let anchor = Followed { time_ms: 2, value: 0.0, arrival_ms: 4 };
+        let behind = Some(Behind { oldest_ms: 1, newest_ms: 3, anchor });
+        let repeats = vec![("m".into(), Point { time_ms: 9, value: 0.0 })];
+        Subject { disorder: Some(Box::new(Disorder { is_untimed: true, behind, repeats })), ..sample() }
+    }
+
+    #[test]
+    fn the_bytes_of_version_2_stay() {
+        let bytes =
+            [&[2, 1, 1, 2, 6, 1][..], &[0; 8], &[2, 1, 1, b'm', 18], &[0; 8], &encoded(&sample())[1..]].concat();
+        assert_eq!(encoded(&disordered()), bytes);
+        assert_eq!(decode_subject(&[kind::SUBJECT], &bytes), Ok(disordered()));
+    }
+
     proptest! {
         #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn a_changed_byte_round_trips_or_is_refused(at in any::<prop::sample::Index>(), byte in any::<u8>()) {
-            let mut bytes = encoded(&sample());
-            *at.get_mut(&mut bytes) = byte;
-            if let Ok(subject) = decode_subject(&[kind::SUBJECT], &bytes) {
-                prop_assert_eq!(encoded(&subject), bytes);
+            for mut bytes in [encoded(&sample()), encoded(&disordered())] {
+                *at.get_mut(&mut bytes) = byte;
+                if let Ok(subject) = decode_subject(&[kind::SUBJECT], &bytes) {
+                    prop_assert_eq!(encoded(&subject), bytes);
+                }
             }
         }
     }

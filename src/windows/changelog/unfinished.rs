@@ -1,6 +1,7 @@
 //! The changelog entry of an input record that takes several commits.
 
-use hotspare_types::bytes::{Reader, write_bytes, write_signed};
+use hotspare_types::bytes::{Reader, write_bytes, write_signed, write_varint};
+use hotspare_types::rejection::IdleLosses;
 
 use super::{ChangelogError, VERSION, strip_version};
 use hotspare_readings::{Outcome, Reason};
@@ -16,6 +17,8 @@ pub(crate) struct UnfinishedRecord {
     pub(crate) folds: u16,
     /// The outcomes of the applied readings, for the dead letter.
     pub(crate) outcomes: Vec<Outcome>,
+    /// Also for the dead letter. Always empty before rules version 4.
+    pub(crate) idle_losses: IdleLosses,
     /// Always empty before rules version 3.
     pub(crate) revisions: Vec<Revision>,
 }
@@ -30,6 +33,8 @@ pub(crate) struct Revision {
 
 /// Precedes each revision. No outcome has this code.
 const REVISION: u8 = 0xff;
+/// Precedes the losses to `idle_close`, which come last.
+const IDLE_LOSSES: u8 = 0xfe;
 
 /// All outcomes, in the order of their stored codes.
 fn outcomes() -> impl Iterator<Item = Outcome> {
@@ -51,6 +56,11 @@ impl UnfinishedRecord {
             write_signed(&mut out, *first_ms);
             write_signed(&mut out, *last_ms);
         }
+        if !self.idle_losses.is_empty() {
+            out.push(IDLE_LOSSES);
+            write_varint(&mut out, self.idle_losses.readings);
+            write_varint(&mut out, self.idle_losses.idle_close_ms);
+        }
         out
     }
 
@@ -67,6 +77,11 @@ impl UnfinishedRecord {
                 if code == REVISION {
                     let (definition, first_ms, last_ms) = (reader.byte()?, reader.signed()?, reader.signed()?);
                     record.revisions.push(Revision { definition, first_ms, last_ms });
+                } else if code == IDLE_LOSSES {
+                    let readings =
+                        reader.varint().filter(|count| (1..=record.outcomes.len() as u64).contains(count))?;
+                    let idle_close_ms = reader.varint().filter(|_| reader.is_at_end())?;
+                    record.idle_losses = IdleLosses { readings, idle_close_ms };
                 } else {
                     record.outcomes.push(outcomes().nth(code.into()).filter(|_| record.revisions.is_empty())?);
                 }

@@ -23,6 +23,9 @@ pub struct Change {
     /// The log time after the change, if the change sets log time back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set_back_ms: Option<i64>,
+    /// The real time, if the change brings the first timeout of a series. Log time may be far behind it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idle_since_ms: Option<i64>,
 }
 
 /// The windows that `retention` may have published while log time was ahead: those that start and end by these times.
@@ -157,7 +160,7 @@ mod tests {
     }
 
     fn change(newest_ms: i64) -> Change {
-        Change { offset: Offset(7), log_time_ms: 1_000_000, newest_ms, set_back_ms: None }
+        Change { offset: Offset(7), log_time_ms: 1_000_000, newest_ms, set_back_ms: None, idle_since_ms: None }
     }
 
     #[test]
@@ -181,7 +184,7 @@ mod tests {
     #[test]
     fn serialized_settings_include_their_lineage() {
         let added = "[[input.value]]\nname = \"b\"\npointer = \"/b\"\n";
-        let first = semantics(MINUTES);
+        let first = Arc::new(Arc::unwrap_or_clone(semantics(MINUTES)).with_rules_version(3).unwrap());
         let kept = semantics(&format!("{MINUTES}idle_close = \"1h\"\nretention = \"1d\"\n{added}"));
         let second = Arc::new(first.changed(&kept, change(90_000)).unwrap());
         let third = second.changed(&semantics(&format!("{MINUTES}{added}")), change(95_000)).unwrap();

@@ -25,6 +25,8 @@ impl Tables {
 pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Semantics, Vec<SemanticsError>> {
     let Tables { input, window, output, alarm, source } = tables;
     let input_rules = Input::compile(input, &mut errors);
+    let outage_max = input.max_outage.as_ref().filter(|text| *text != "off");
+    let outage_max_ms = outage_max.and_then(|text| errors.length_ms("input.max_outage", text));
     let window_rules = window::compile(window, &mut errors);
     let is_tiled = |kind| matches!(kind, WindowKind::Tumbling | WindowKind::Calendar);
     let windows: Vec<_> = window.0.iter().map(|section| (section.name.as_deref(), is_tiled(section.kind))).collect();
@@ -59,6 +61,7 @@ pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Seman
                 input: input_rules,
                 windows,
                 retention_ms,
+                outage_max_ms,
                 emit: output.emit,
                 output: output_rules,
                 dead_letter: output.dead_letter.clone(),

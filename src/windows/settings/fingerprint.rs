@@ -25,6 +25,7 @@ pub(super) fn hash(semantics: &Semantics) -> u64 {
         canonical.number("window.fill", rules.fill_ms.unwrap_or(0), 0);
     }
     canonical.number("window.retention", semantics.retention_ms.unwrap_or(0), 0);
+    canonical.number("input.max_outage", semantics.outage_max_ms.unwrap_or(0), 0);
     match semantics.emit {
         Emit::Final => {}
         Emit::Changes => canonical.text("output.emit", "changes"),
@@ -124,6 +125,7 @@ mod tests {
     const DIFFERENT: &[&str] = &[
         "",
         "booleans = true\n",
+        "max_outage = '1h'\n",
         "[[alarm]]\nname = 'a'\nsilent = '1h'\n",
         "[[alarm]]\nname = 'a'\nsilent = '1h'\nmetrics = ['value']\n",
         "[[alarm]]\nname = 'b'\nsilent = '1h'\n",

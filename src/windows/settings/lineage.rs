@@ -154,13 +154,14 @@ impl Semantics {
         let serialized = write(self, &next, change, reset.clone());
         let Change { log_time_ms, newest_ms, .. } = change;
         let (cutoff_ms, set_back_ms) = (self.oldest_end_ms(log_time_ms), change.set_back_ms.unwrap_or(i64::MAX));
-        next.expired_until_ms = cutoff_ms.min(set_back_ms);
+        // From rules version 4 on, the state records what `retention` has really forgotten.
+        next.expired_until_ms = if next.has_own_times() { self.expired_until_ms } else { cutoff_ms }.min(set_back_ms);
         let end_ms = self.given_up.map_or(cutoff_ms, |earlier| earlier.end_ms.max(cutoff_ms));
         next.given_up =
             (cutoff_ms > set_back_ms).then_some(GivenUp { start_ms: set_back_ms, end_ms }).or(self.given_up);
         // Treat all windows before the retention cutoff as started: after a restore, `newest_ms` does not cover expired series,
         // but the changelog may still hold their windows.
-        let begun_ms = newest_ms.max(next.expired_until_ms.saturating_sub(1));
+        let begun_ms = newest_ms.max(cutoff_ms.min(set_back_ms).saturating_sub(1));
         for (index, window) in next.windows.iter_mut().enumerate() {
             match self.windows.get(index) {
                 Some(before) => {
@@ -179,7 +180,8 @@ impl Semantics {
         // Idle time counts from when `idle_close` or `retention` is turned on. Once series metadata is written to the changelog,
         // all later settings keep writing it.
         let is_first = next.has_expiry() && !self.has_expiry();
-        next.series_since_ms = if is_first { Some(log_time_ms) } else { self.series_since_ms() };
+        next.series_since_ms =
+            if is_first { Some(log_time_ms).max(change.idle_since_ms) } else { self.series_since_ms() };
         // After a reset, the watermark of a series no longer follows from its windows. A reset also needs to know whether
         // series entries began later than the state, because they then omit the windows that had already closed.
         let needs_entries = reset.is_some() || (!next.is_legacy() && next.has_series_entries());
@@ -191,7 +193,7 @@ impl Semantics {
         if let Some(reset) = &reset {
             next.hash ^= xxh3_64(json!([reset.device, reset.to_ms]).to_string().as_bytes());
         }
-        if let Some(to_ms) = change.set_back_ms {
+        if let Some(to_ms) = change.set_back_ms.or(change.idle_since_ms) {
             next.hash ^= xxh3_64(&to_ms.to_be_bytes());
         }
         (next.serialized, next.predecessor) =

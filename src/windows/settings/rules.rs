@@ -17,14 +17,11 @@ use crate::window::Shape;
 
 /// The newest version of the computation. To correct a rule, raise this number and [`RULES_FORMAT_LEVEL`], and branch on
 /// [`Semantics::rules_version`]. The old branch stays, for running clusters and for `verify`.
-const RULES_VERSION: u32 = 3;
+const RULES_VERSION: u32 = 4;
 
 /// The cluster-wide format level required to switch to this release's computation version and time zone data. Releases that lack
 /// them cannot join at that level.
-pub const RULES_FORMAT_LEVEL: u32 = 6;
-
-/// The format level that introduced rules version 2.
-const VERSION_2_FORMAT_LEVEL: u32 = 5;
+pub const RULES_FORMAT_LEVEL: u32 = 7;
 
 /// The rules version and the zone database of this program, such as `1/2027a`.
 #[must_use]
@@ -117,11 +114,12 @@ impl Semantics {
 
     /// Returns the settings with which an empty partition starts, so that every program of the cluster's format level can follow.
     pub fn at_format_level(self: &Arc<Self>, level: u32) -> Result<Arc<Self>, ReconfigureError> {
-        if level >= RULES_FORMAT_LEVEL {
-            return Ok(Arc::clone(self));
-        }
-        let rules =
-            if level >= VERSION_2_FORMAT_LEVEL { Rules { version: 2, ..self.rules.clone() } } else { Rules::default() };
+        let rules = match level {
+            RULES_FORMAT_LEVEL.. => return Ok(Arc::clone(self)),
+            6 => Rules { version: 3, ..self.rules.clone() },
+            5 => Rules { version: 2, ..self.rules.clone() },
+            ..5 => Rules::default(),
+        };
         self.check_rules_version(rules.version)?;
         let baseline = self.without_lineage().and_then(|settings| settings.with_rules(rules));
         baseline.map(Arc::new).ok_or_else(|| ReconfigureError::RulesVersion(vec!["a new time zone".to_owned()]))
@@ -129,7 +127,7 @@ impl Semantics {
 
     /// Refuses settings that are newer than this rules version.
     pub(super) fn check_rules_version(&self, version: u32) -> Result<(), ReconfigureError> {
-        let unknown = match version {
+        let mut unknown = match version {
             1 => level_4::unknown_settings(self),
             2 => {
                 let tables = self.tables();
@@ -146,6 +144,12 @@ impl Semantics {
             }
             _ => Vec::new(),
         };
+        if matches!(version, 2 | 3) {
+            let input = self.tables().input;
+            if input.max_outage.is_some() || input.overrides.values().any(|table| table.contains_key("max_outage")) {
+                unknown.push("input.max_outage".to_owned());
+            }
+        }
         if unknown.is_empty() { Ok(()) } else { Err(ReconfigureError::RulesVersion(unknown)) }
     }
 

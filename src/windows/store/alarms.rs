@@ -10,7 +10,7 @@ use super::Store;
 use super::alarm_state::{AlarmState, Emitter};
 use super::engine::Engine;
 use super::subjects::SubjectId;
-use crate::alarms::{Deadline, Subject, SubjectKey, Watch};
+use crate::alarms::{Deadline, Heard, Kind, Order, Subject, SubjectKey, Watch};
 use crate::changelog::{Fact, write_subject};
 use crate::settings::Semantics;
 
@@ -29,7 +29,7 @@ impl Engine {
         let events = self.open.alarms.len();
         match &candidate.reading {
             Ok(reading) => self.alarm_reading(semantics, reading, outcome),
-            Err(_) => candidate.missing_value().iter().for_each(|it| self.hear(semantics, (it, None), false, true)),
+            Err(_) => self.alarm_incomplete(semantics, candidate, outcome),
         }
         if !self.open.closed_windows.is_empty() {
             self.alarm_windows(semantics, self.arrival_ms());
@@ -38,56 +38,85 @@ impl Engine {
     }
 
     #[inline(always)]
-    pub(super) fn alarm_reading(&mut self, semantics: &Semantics, reading: &Reading<'_>, outcome: Outcome) {
-        if !matches!(outcome, Outcome::Rejected(_)) {
-            let creates = !matches!(outcome, Outcome::Late | Outcome::Duplicate);
-            self.hear(semantics, (reading, None), creates, outcome == Outcome::Duplicate);
-            self.hear(semantics, (reading, Some(reading.metric)), creates, outcome == Outcome::Duplicate);
+    fn heard<'a>(&self, reading: &'a Reading<'a>, outcome: Outcome) -> Heard<'a> {
+        Heard {
+            reading,
+            arrival_ms: self.arrival_ms(),
+            plausible_until_ms: self.plausible_until_ms,
+            is_duplicate: outcome == Outcome::Duplicate,
+            is_missing: false,
+            is_untimed: false,
         }
     }
 
-    /// Most calls end here, because no rule watches the subject or the reading only repeats a sign of life.
     #[inline(always)]
-    fn hear(
-        &mut self,
-        semantics: &Semantics,
-        (reading, metric): (&Reading<'_>, Option<&str>),
-        creates: bool,
-        is_repeated: bool,
-    ) {
-        if !semantics.alarms().has_rule_for(metric) {
-            return;
-        }
-        let (arrival_ms, subjects) = (self.arrival_ms(), &mut self.alarms.subjects);
-        let is_heard = metric.is_none()
-            && !is_repeated
-            && subjects.last_changed_device(reading.device).is_some_and(|it| it.hear_again(reading, arrival_ms));
-        if !is_heard {
-            self.hear_in_general(semantics, (reading, metric), creates, is_repeated);
+    pub(super) fn alarm_reading(&mut self, semantics: &Semantics, reading: &Reading<'_>, outcome: Outcome) {
+        if matches!(outcome, Outcome::Rejected(_)) {
+            self.count_ignored(semantics, Some(reading.metric));
+        } else {
+            self.hear(semantics, &self.heard(reading, outcome), outcome);
         }
     }
 
-    fn hear_in_general(
-        &mut self,
-        semantics: &Semantics,
-        (reading, metric): (&Reading<'_>, Option<&str>),
-        creates: bool,
-        is_repeated: bool,
-    ) {
-        let (key, subjects) = (SubjectKey { device: reading.device, metric }, &mut self.alarms.subjects);
-        let found = subjects.find(key);
-        let before = found.and_then(|id| subjects.get(id)).map(|(_, it)| (it.active_ms, it.alarms.is_empty()));
-        if before.is_none() && !creates {
-            return;
+    /// Shows a candidate that lacks its value, its time or both.
+    #[inline(never)]
+    fn alarm_incomplete(&mut self, semantics: &Semantics, candidate: &Candidate<'_>, outcome: Outcome) {
+        if let Some(reading) = candidate.missing_value() {
+            self.hear(semantics, &Heard { is_missing: true, ..self.heard(&reading, outcome) }, outcome);
+        } else if semantics.has_own_times()
+            && let Some((reading, is_missing)) = candidate.with_time(self.arrival_ms())
+        {
+            self.hear(semantics, &Heard { is_missing, is_untimed: true, ..self.heard(&reading, outcome) }, outcome);
         }
-        let (id, arrival_ms) = (found.unwrap_or_else(|| subjects.insert(key)), self.arrival_ms());
+    }
+
+    /// Most calls end here, because no rule watches the metric and the device has been heard in this record.
+    #[inline(always)]
+    fn hear(&mut self, semantics: &Semantics, heard: &Heard<'_>, outcome: Outcome) {
+        let Reading { device, metric, .. } = *heard.reading;
+        let is_known = || self.alarms.subjects.last_device(device).is_some_and(|subject| subject.has_heard(heard));
+        if semantics.alarms().has_rule_for(None) && !(semantics.has_own_times() && is_known()) {
+            self.hear_subject(semantics, SubjectKey { device, metric: None }, heard, outcome);
+        }
+        if !heard.is_missing && semantics.alarms().has_rule_for(Some(metric)) {
+            self.hear_subject(semantics, SubjectKey { device, metric: Some(metric) }, heard, outcome);
+        }
+    }
+
+    fn count_ignored(&mut self, semantics: &Semantics, metric: Option<&str>) {
+        let is_watched = semantics.alarms().watching(metric).any(|rule| rule.kind == Kind::Readings);
+        self.totals.counters.alarm_ignored += u64::from(is_watched && semantics.has_own_times());
+    }
+
+    fn hear_subject(&mut self, semantics: &Semantics, key: SubjectKey<'_>, heard: &Heard<'_>, outcome: Outcome) {
+        let found = self.alarms.subjects.find(key);
+        let before =
+            found.and_then(|id| self.alarms.subjects.get(id)).map(|(_, it)| (it.active_ms, it.alarms.is_empty()));
+        let creates = || match outcome {
+            _ if heard.is_missing || heard.is_duplicate => false,
+            Outcome::Late | Outcome::Rejected(_) => semantics.has_own_times() && self.has_room_for_subject(semantics),
+            _ => true,
+        };
+        if before.is_none() && !creates() {
+            return self.count_ignored(semantics, key.metric);
+        }
+        let id = found.unwrap_or_else(|| self.alarms.subjects.insert(key));
         // Most readings only put the deadlines off, so the timer can stay.
-        let mut keeps_timer = before.is_some_and(|(active_ms, was_quiet)| was_quiet && active_ms <= arrival_ms);
+        let mut keeps_timer = before.is_some_and(|(active_ms, was_quiet)| was_quiet && active_ms <= heard.arrival_ms);
         let entries = self.open.entries;
+        let mut order = Order::Next;
         self.watch(semantics, id, |watch| {
-            watch.hear(reading, is_repeated, arrival_ms);
+            order = if semantics.has_own_times() {
+                heard.order(watch.subject.followed, &mut watch.subject.disorder, key.metric.is_none())
+            } else {
+                heard.order_by_time(watch.subject.followed)
+            };
+            watch.hear(heard, order);
             keeps_timer &= watch.subject.alarms.is_empty();
         });
+        if !order.is_followed() {
+            self.count_ignored(semantics, key.metric);
+        }
         if keeps_timer {
             // A sign of life is small and needs no working copy, so only its bytes count towards the commit limits.
             self.open.entries = entries;
@@ -115,7 +144,11 @@ impl Engine {
 
     fn subject_deadline(&self, semantics: &Semantics, id: SubjectId) -> Option<(i64, Deadline)> {
         let (key, subject) = self.alarms.subjects.get(id)?;
-        Some(subject.deadline(semantics.alarms(), key.metric, self.facts.outages()))
+        Some(subject.deadline(semantics.alarms(), key.metric, |rule, start_ms, wait_ms| match rule {
+            _ if semantics.has_own_times() => self.facts.wait_end_ms(start_ms, wait_ms),
+            Some(rule) => self.facts.restarted_wait_end_ms(start_ms, wait_ms, rule.outage_min_ms()),
+            None => start_ms.saturating_add(wait_ms),
+        }))
     }
 
     fn schedule_subject(&mut self, semantics: &Semantics, id: SubjectId) {
@@ -214,6 +247,9 @@ impl Engine {
                 is_gone = !alarms.watches(watch.key.metric);
                 watch.subject.active_ms = watch.subject.active_ms.min(latest_ms);
                 watch.subject.followed.iter_mut().for_each(|it| it.arrival_ms = it.arrival_ms.min(latest_ms));
+                if let Some(disorder) = &mut watch.subject.disorder {
+                    disorder.behind.take_if(|behind| behind.anchor.arrival_ms > latest_ms);
+                }
                 watch.drop_removed_rules(is_gone, log_time_ms);
             });
             if is_gone {

@@ -10,7 +10,7 @@ use super::Batch;
 use super::engine::Engine;
 use super::open_batch::StagedSeries;
 use super::value::entry_key;
-use crate::changelog::{EntryKey, Fact, Progress, VERSION, log_time_value, write_subject};
+use crate::changelog::{EntryKey, Progress, VERSION, log_time_value, write_subject};
 use crate::settings::{Emit, Semantics};
 
 /// Writes changed entries and their undo records, and updates the digest and the entry count.
@@ -187,7 +187,7 @@ impl Engine {
         }
         for (fact, old) in std::mem::take(&mut self.open.facts) {
             self.facts.replace(fact, old);
-            self.alarms.has_late_timers |= matches!(fact, Fact::Outage(..));
+            self.note_removed(fact);
         }
         self.alarms.subjects.undo(|id| self.alarms.timers.schedule_now(id));
         self.alarms.changing = None;

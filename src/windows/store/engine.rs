@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use hotspare_types::batch::BatchSize;
+use hotspare_types::rejection::IdleLosses;
+use hotspare_types::state_machine::InputObservation;
 use hotspare_types::{PartitionId, invariants};
 
 use super::alarm_state::AlarmState;
@@ -18,7 +20,7 @@ use super::schema_table::SchemaTable;
 use super::series_table::SeriesTable;
 use super::timers::Timers;
 use crate::aggregates::StepEvent;
-use crate::changelog::{Counters, UnfinishedRecord};
+use crate::changelog::{Counters, Timestamps, UnfinishedRecord};
 use crate::settings::Semantics;
 use hotspare_readings::{Identity, InputRecord, Outcome, Reading};
 
@@ -30,6 +32,14 @@ pub(super) struct Engine {
     pub(super) facts: Facts,
     /// The timestamp of the current record.
     pub(super) timestamp_ms: i64,
+    /// A reading of the current record with a later time is ahead.
+    pub(super) plausible_until_ms: i64,
+    /// The late readings of the current record that a longer `idle_close` would have kept.
+    pub(super) idle_losses: IdleLosses,
+    /// What the active has last seen of its input.
+    pub(super) observation: Option<InputObservation>,
+    /// Whether the deadlines of series may have moved before their timers.
+    pub(super) has_late_timers: bool,
     /// The two times of [`super::Store::assume_arrival`].
     pub(super) ceiling_ms: i64,
     pub(super) assumed_arrival_ms: i64,
@@ -77,6 +87,10 @@ impl Engine {
             state: SeriesTable::new(semantics.series_since_ms(), backing),
             facts: Facts::default(),
             timestamp_ms: i64::MIN,
+            plausible_until_ms: i64::MAX,
+            idle_losses: IdleLosses::default(),
+            observation: None,
+            has_late_timers: false,
             ceiling_ms: i64::MAX,
             assumed_arrival_ms: i64::MIN,
             set_back_slot: 0,
@@ -141,6 +155,11 @@ impl Engine {
         self.open.records += 1;
         self.timestamp_ms = record.timestamp_ms;
         self.follow_timestamp(semantics, record.timestamp_ms, usize::MAX);
+        self.idle_losses = IdleLosses::default();
+        self.plausible_until_ms = i64::MAX;
+        if let Some(Timestamps::Ahead(_)) = self.facts.last_arrival() {
+            self.bound_timestamp(semantics);
+        }
     }
 
     pub(super) fn count(&mut self, outcome: Outcome) {
@@ -167,7 +186,7 @@ impl Engine {
         self.totals.counters.records += 1;
         let Some(dead_letter) = dead_letter else { return };
         let partition = semantics.source().map_or(self.partition, |source| PartitionId(source.partition));
-        let letter = dead_letter.into_letter(semantics.topic(), partition, record);
+        let letter = dead_letter.into_letter(semantics.topic(), partition, record, self.idle_losses);
         self.totals.counters.dead_letters += 1;
         self.open.bytes += letter.bytes();
         self.open.dead_letters.push(Arc::new(letter));
@@ -189,7 +208,7 @@ impl Engine {
     pub(super) fn touch_series(&mut self, id: SeriesId, semantics: &Semantics) {
         let has_entries = self.state.has_series_entries();
         if let Some(series) = self.state.load(id, semantics.windows())
-            && has_entries
+            && (has_entries || series.has_entry)
         {
             series.mark_entry_dirty(&mut self.open);
             series.has_entry = true;

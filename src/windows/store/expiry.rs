@@ -2,6 +2,7 @@
 
 use super::definition::Definition;
 use super::engine::Engine;
+use super::fact_table::Facts;
 use super::ids::SeriesId;
 use super::series::Series;
 use crate::changelog::{Fact, SeriesMetadata};
@@ -25,36 +26,50 @@ pub(super) enum ExpiryAction {
 pub(super) fn deadlines(
     series: &Series,
     semantics: &Semantics,
+    facts: &Facts,
     since_ms: i64,
 ) -> impl Iterator<Item = (i64, ExpiryAction)> {
     let active_ms = series.metadata.active_ms.max(since_ms);
-    let is_known = series.metadata.watermark_ms > i64::MIN;
+    let watermark_ms = series.metadata.watermark_ms;
+    // When the series has been silent for `silence_ms`, and its own time has reached `time_ms`.
+    let after = move |silence_ms: i64, time_ms: i64| {
+        if semantics.has_own_times() {
+            facts.wait_end_ms(active_ms, silence_ms.max(time_ms.saturating_sub(watermark_ms)))
+        } else {
+            active_ms.saturating_add(silence_ms)
+        }
+    };
+    let is_known = watermark_ms > i64::MIN;
     let definitions = move || Definition::all(semantics).filter(move |_| is_known);
     let close = definitions().filter_map(move |definition| {
         let idle_ms = definition.rules.idle_close_ms?;
         let window = series.next_to_close(definition)?;
-        let mut due_ms = active_ms.saturating_add(idle_ms);
-        if !definition.rules.closes_early && !semantics.is_legacy() {
+        let due_ms = if definition.rules.closes_early || semantics.is_legacy() {
+            after(idle_ms, window.start_ms)
+        } else {
             let wait_ms =
                 if semantics.aggregates().has_increase(series.key().metric) { idle_ms.min(EDGE_WAIT_MS) } else { 0 };
-            due_ms = due_ms.max(definition.due_ms(window)).max(window.end_ms.saturating_add(wait_ms));
-        }
+            let time_ms = definition.due_ms(window).max(window.end_ms.saturating_add(wait_ms));
+            after(idle_ms, time_ms).max(time_ms)
+        };
         Some((due_ms, ExpiryAction::Close(definition.index)))
     });
-    let announce = definitions().filter(|_| semantics.emit() == Emit::OnTime).filter_map(|definition| {
-        Some((series.next_to_announce(definition)?.end_ms, ExpiryAction::Announce(definition.index)))
+    let announce = definitions().filter(|_| semantics.emit() == Emit::OnTime).filter_map(move |definition| {
+        let end_ms = series.next_to_announce(definition)?.end_ms;
+        let due_ms = if semantics.has_own_times() { after(0, end_ms).max(end_ms) } else { end_ms };
+        Some((due_ms, ExpiryAction::Announce(definition.index)))
     });
-    let forget = semantics
-        .retention_ms()
-        .filter(|_| is_known)
-        .map(|wait_ms| (active_ms.max(series.newest_end_ms(semantics)).saturating_add(wait_ms), ExpiryAction::Forget));
+    let forget = semantics.retention_ms().filter(|_| is_known).map(|wait_ms| {
+        let time_ms = series.newest_end_ms(semantics).saturating_add(wait_ms);
+        (after(wait_ms, time_ms).max(time_ms), ExpiryAction::Forget)
+    });
     let retire = (semantics.is_retired() && is_known).then_some((i64::MIN, ExpiryAction::Forget));
     close.chain(announce).chain(forget).chain(retire)
 }
 
 impl Engine {
     /// Runs a due action on a touched series. It closes at most one window, so that the commit limits hold.
-    pub(super) fn expire(&mut self, id: SeriesId, semantics: &Semantics, action: ExpiryAction, due_ms: i64) {
+    pub(super) fn expire(&mut self, id: SeriesId, semantics: &Semantics, action: ExpiryAction) {
         let Some(series) = self.state.get_mut(id) else { return };
         let definition = match action {
             ExpiryAction::Close(index) | ExpiryAction::Announce(index) => Definition::at(semantics, index),
@@ -62,13 +77,13 @@ impl Engine {
         };
         let Some(definition) = definition else {
             let end_ms = series.newest_end_ms(semantics);
-            if self.facts.producer_arrival_ms().is_some() {
+            if semantics.has_own_times() || self.facts.producer_arrival_ms().is_some() {
                 self.raise_fact(Fact::ForgottenEnd, end_ms);
             }
             return self.discard(id);
         };
         if let ExpiryAction::Announce(_) = action {
-            series.announce(definition, due_ms, &mut self.open);
+            series.announce_next(definition, &mut self.open);
         } else if let Some(window) = series.next_to_close(definition) {
             series.close(definition, window, self.partition, (&mut self.open, &mut self.totals.counters));
         }

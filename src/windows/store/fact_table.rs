@@ -6,13 +6,16 @@ use hotspare_types::Offset;
 
 use crate::changelog::{Fact, Timestamps};
 
+/// How long producers may take to reconnect after an outage.
+const RECONNECT_MAX_MS: i64 = 60_000;
+
 /// The value of each [`Fact`]. The kinds are kept apart, because every record looks up the last of each.
 #[derive(Debug, Default)]
 pub(super) struct Facts {
     log_times: BTreeMap<Offset, i64>,
     arrivals: BTreeMap<Offset, i64>,
     outages: BTreeMap<(i64, Offset), i64>,
-    single: BTreeMap<Fact, i64>,
+    single: [Option<i64>; Fact::SINGLE.len()],
 }
 
 fn replace<K: Ord>(map: &mut BTreeMap<K, i64>, key: K, value: Option<i64>) -> Option<i64> {
@@ -29,7 +32,7 @@ impl Facts {
             Fact::LogTime(offset) => self.log_times.get(&offset),
             Fact::Arrival(offset) => self.arrivals.get(&offset),
             Fact::Outage(from_ms, offset) => self.outages.get(&(from_ms, offset)),
-            single => self.single.get(&single),
+            single => self.single[single.index()].as_ref(),
         }
         .copied()
     }
@@ -40,7 +43,7 @@ impl Facts {
             Fact::LogTime(offset) => replace(&mut self.log_times, offset, value),
             Fact::Arrival(offset) => replace(&mut self.arrivals, offset, value),
             Fact::Outage(from_ms, offset) => replace(&mut self.outages, (from_ms, offset), value),
-            single => replace(&mut self.single, single, value),
+            single => std::mem::replace(&mut self.single[single.index()], value),
         }
     }
 
@@ -48,12 +51,39 @@ impl Facts {
         let log_times = self.log_times.iter().map(|(offset, value)| (Fact::LogTime(*offset), *value));
         let arrivals = self.arrivals.iter().map(|(offset, value)| (Fact::Arrival(*offset), *value));
         let outages = self.outages.iter().map(|((from_ms, offset), to_ms)| (Fact::Outage(*from_ms, *offset), *to_ms));
-        log_times.chain(arrivals).chain(outages).chain(self.single.iter().map(|(fact, value)| (*fact, *value)))
+        let single = Fact::SINGLE.into_iter().zip(self.single).filter_map(|(fact, value)| Some((fact, value?)));
+        log_times.chain(arrivals).chain(outages).chain(single)
     }
 
     /// The start and the end of each outage, in order.
-    pub(super) fn outages(&self) -> impl Iterator<Item = (i64, i64)> + Clone {
+    pub(super) fn outages(&self) -> impl DoubleEndedIterator<Item = (i64, i64)> {
         self.outages.iter().map(|((from_ms, _), to_ms)| (*from_ms, *to_ms))
+    }
+
+    /// The log time at which a wait ends. Outages stop the wait, and it does not end while producers may be reconnecting.
+    #[inline]
+    pub(super) fn wait_end_ms(&self, start_ms: i64, wait_ms: i64) -> i64 {
+        let mut end_ms = start_ms.saturating_add(wait_ms);
+        let later = self.outages.iter().rev().take_while(|(_, to_ms)| **to_ms > start_ms);
+        let Some((first, _)) = later.last() else { return end_ms };
+        let mut reconnected_ms = i64::MIN;
+        for (&(from_ms, _), &to_ms) in self.outages.range(first..) {
+            if end_ms <= from_ms {
+                break;
+            }
+            end_ms = end_ms.saturating_add(to_ms.saturating_sub(from_ms.max(start_ms)));
+            let allowance_ms = to_ms.saturating_sub(from_ms).min(wait_ms).min(RECONNECT_MAX_MS);
+            reconnected_ms = reconnected_ms.max(to_ms.saturating_add(allowance_ms));
+        }
+        end_ms.max(reconnected_ms)
+    }
+
+    /// The same under rules version 3, where each outage of more than `outage_min_ms` restarts the wait of an alarm.
+    pub(super) fn restarted_wait_end_ms(&self, start_ms: i64, wait_ms: i64, outage_min_ms: i64) -> i64 {
+        let heeded = self.outages().filter(|(from_ms, to_ms)| to_ms.saturating_sub(*from_ms) > outage_min_ms);
+        heeded.fold(start_ms.saturating_add(wait_ms), |end_ms, (from_ms, to_ms)| {
+            if end_ms > from_ms { end_ms.max(to_ms.saturating_add(wait_ms)) } else { end_ms }
+        })
     }
 
     /// The approximate memory use.
@@ -83,10 +113,7 @@ impl Facts {
     /// The time of the arrival fact in force, if producers set the timestamps.
     #[inline]
     pub(super) fn producer_arrival_ms(&self) -> Option<i64> {
-        match self.last_arrival()? {
-            Timestamps::Producer(time_ms) => Some(time_ms),
-            Timestamps::Broker(_) => None,
-        }
+        self.last_arrival()?.producer_ms()
     }
 
     /// The oldest fact with a time up to `until_ms`, and its offset. The arrival fact in force never expires.

@@ -12,7 +12,7 @@ use crate::settings::{Emit, Semantics};
 
 /// How long facts with an offset stay in the state. `verify` and `recompute` need them to replay the input.
 pub(super) const FACTS_KEPT_MS: i64 = 7 * 86_400_000;
-/// A producer's timestamp that is at most this far behind the time of reading serves as the arrival time.
+/// A producer's timestamp that is at most this far from the time of reading serves as the arrival time.
 const ARRIVAL_TOLERANCE_MS: i64 = 1_000;
 /// Log time can lag by nearly this much without a backlog.
 const BACKLOG_MIN_MS: i64 = 10_000;
@@ -22,10 +22,20 @@ impl Engine {
     pub(super) fn change_fact(&mut self, fact: Fact, value: Option<i64>) {
         self.open.prepared = None;
         let old = self.facts.replace(fact, value);
-        self.alarms.has_late_timers |= matches!(fact, Fact::Outage(..)) && old.is_some();
+        if old.is_some() {
+            self.note_removed(fact);
+        }
         if let Entry::Vacant(first_change) = self.open.facts.entry(fact) {
             first_change.insert(old);
             self.open.count_entry(0);
+        }
+    }
+
+    /// Without an outage, deadlines come earlier.
+    pub(super) fn note_removed(&mut self, fact: Fact) {
+        if let Fact::Outage(..) = fact {
+            self.has_late_timers = true;
+            self.alarms.has_late_timers = true;
         }
     }
 
@@ -53,6 +63,17 @@ impl Engine {
         }
     }
 
+    /// At an upgrade, records what the older rules may have forgotten. They did so themselves only for producers' timestamps.
+    pub(super) fn keep_retention_cutoff(&mut self, semantics: &Semantics) {
+        if let Some(before) = semantics.predecessor().filter(|before| !before.settings.has_own_times())
+            && semantics.has_own_times()
+            && semantics.retention_ms().is_some()
+            && self.facts.producer_arrival_ms().is_none()
+        {
+            self.raise_fact(Fact::ForgottenEnd, semantics.oldest_end_ms(before.change.log_time_ms));
+        }
+    }
+
     fn record_arrival(&mut self, semantics: &Semantics, from: Offset, timestamps: Timestamps) {
         self.open.has_clock_changes = true;
         if self.facts.has_any_after(from) {
@@ -63,16 +84,18 @@ impl Engine {
                 _ => false,
             });
         }
-        if let Timestamps::Producer(time_ms) = timestamps
+        if let Some(time_ms) = timestamps.producer_ms()
             && self.facts.producer_arrival_ms().is_none()
         {
             // Until now, active times and the retention cutoff followed timestamps, which may be far from the real time.
             if self.facts.get(Fact::ActiveSince).is_none() {
                 self.change_fact(Fact::ActiveSince, Some(time_ms));
             }
-            self.raise_fact(Fact::ForgottenEnd, semantics.oldest_end_ms(self.totals.log_time_ms));
+            if !semantics.has_own_times() {
+                self.raise_fact(Fact::ForgottenEnd, semantics.oldest_end_ms(self.totals.log_time_ms));
+            }
         }
-        if let (Timestamps::Producer(time_ms), Some(keep_ms)) = (timestamps, semantics.dedup_keep_ms())
+        if let Some((time_ms, keep_ms)) = timestamps.producer_ms().zip(semantics.dedup_keep_ms())
             && time_ms.saturating_sub(self.totals.log_time_ms) > (keep_ms / 2).max(BACKLOG_MIN_MS)
         {
             // After the backlog, log time leaps past the keys of devices whose clocks are behind.
@@ -104,34 +127,67 @@ impl Store {
     /// The timers of the last log-time fact go first; the result is as for [`Store::follow_timestamp`].
     #[inline]
     pub(super) fn note_arrival(&mut self, arrival: Arrival, actions_max: usize) -> bool {
-        let Arrival { offset, timestamp_ms, is_append_time, now_ms } = arrival;
-        let (semantics, last) = (&self.semantics, self.engine.facts.last_arrival());
-        if (last.is_none() && !semantics.uses_log_time()) || semantics.rules_version() < 3 || self.is_mid_record() {
+        let last = self.engine.facts.last_arrival();
+        let is_ahead = self.is_ahead(arrival);
+        let is_described = match last {
+            None => !is_ahead && !self.semantics.uses_log_time(),
+            Some(last) => !self.engine.facts.has_any_after(arrival.offset) && self.describes(last, arrival, is_ahead),
+        };
+        if is_described || self.semantics.rules_version() < 3 || self.is_mid_record() {
             return true;
         }
-        let is_described = last.is_some_and(|timestamps| {
-            !self.engine.facts.has_any_after(offset)
-                && match timestamps {
-                    Timestamps::Broker(_) => is_append_time,
-                    // A fact far in the future comes from a clock that has been corrected since.
-                    Timestamps::Producer(time_ms) => {
-                        !is_append_time
-                            && time_ms.max(timestamp_ms) >= now_ms - ARRIVAL_TOLERANCE_MS
-                            && time_ms <= now_ms + Semantics::TIME_STEP_MAX_MS
-                    }
-                }
-        });
-        if is_described {
-            return true;
-        }
-        if !self.engine.raise_log_time(semantics, i64::MIN, actions_max) {
+        if !self.engine.raise_log_time(&self.semantics, i64::MIN, actions_max) {
             return false;
         }
-        let lease_ms = if last.is_some() { semantics.time_step_ms() - ARRIVAL_TOLERANCE_MS } else { 0 };
-        let timestamps =
-            if is_append_time { Timestamps::Broker(now_ms) } else { Timestamps::Producer(now_ms + lease_ms) };
-        self.record_arrival(offset, timestamps);
+        let lease_ms = if last.is_some() { self.semantics.time_step_ms() - ARRIVAL_TOLERANCE_MS } else { 0 };
+        let timestamps = match arrival {
+            Arrival { is_append_time: true, now_ms, .. } => Timestamps::Broker(now_ms),
+            Arrival { now_ms, .. } if is_ahead => Timestamps::Ahead(now_ms + lease_ms),
+            Arrival { now_ms, .. } => Timestamps::Producer(now_ms + lease_ms),
+        };
+        self.record_arrival(arrival.offset, timestamps);
         true
+    }
+
+    /// Whether a producer's timestamp is so far ahead that it would delay a timeout, or else exceeds `max_future`.
+    #[inline]
+    fn is_ahead(&self, arrival: Arrival) -> bool {
+        let semantics = &self.semantics;
+        let lead_ms = arrival.timestamp_ms.saturating_sub(arrival.now_ms);
+        lead_ms > ARRIVAL_TOLERANCE_MS
+            && !arrival.is_append_time
+            && semantics.has_own_times()
+            && ((semantics.uses_log_time() && lead_ms > semantics.time_step_ms())
+                || semantics.input().rules.future_max_ms.is_some_and(|max_ms| lead_ms > max_ms))
+    }
+
+    #[inline]
+    fn describes(&self, fact: Timestamps, arrival: Arrival, is_ahead: bool) -> bool {
+        let earliest_ms = arrival.now_ms - ARRIVAL_TOLERANCE_MS;
+        match fact {
+            Timestamps::Broker(_) => arrival.is_append_time,
+            // A fact far in the future comes from a clock that has been corrected since.
+            _ if arrival.is_append_time || fact.time_ms() > arrival.now_ms + Semantics::TIME_STEP_MAX_MS => false,
+            Timestamps::Ahead(time_ms) => time_ms >= earliest_ms,
+            Timestamps::Producer(time_ms) => {
+                !is_ahead && (time_ms.max(arrival.timestamp_ms) >= earliest_ms || !self.semantics.uses_log_time())
+            }
+        }
+    }
+
+    /// Prepares a restored state for an input with other offsets. The facts that still have an effect move to offset 0, and
+    /// those that only a replay needs are dropped.
+    pub fn rebase_facts(&mut self) {
+        let arrival = self.engine.facts.last_arrival();
+        let outages: Vec<_> = self.engine.facts.outages().collect();
+        self.engine.delete_facts(|fact, _| {
+            matches!(fact, Fact::LogTime(_) | Fact::Arrival(_) | Fact::Outage(..) | Fact::ReplayFrom)
+        });
+        self.engine.change_fact(Fact::Arrival(Offset(0)), arrival.map(Timestamps::value));
+        for (from_ms, to_ms) in outages {
+            self.engine.change_fact(Fact::Outage(from_ms, Offset(0)), Some(to_ms));
+        }
+        self.flush();
     }
 
     /// For replays that have no facts: the timestamp of the next record raises log time only up to `ceiling_ms`, and the record

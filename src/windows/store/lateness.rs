@@ -99,7 +99,7 @@ impl Placement<'_> {
             })
         } else if last_ms < closed_end_ms {
             Some(LateReason::FinalOutputs { closed_end_ms })
-        } else if last_ms < oldest_end_ms {
+        } else if last_ms < oldest_end_ms && !self.is_after_own_window(window) {
             Some(LateReason::Retention { oldest_end_ms })
         } else if let Some(oldest_end_ms) = self.given_up_before_set_back(window) {
             Some(LateReason::Retention { oldest_end_ms })
@@ -108,6 +108,31 @@ impl Placement<'_> {
         } else {
             None
         }
+    }
+
+    /// Whether the series has had this window or an earlier one since it was last forgotten. Then `retention` has not published it.
+    fn is_after_own_window(&self, window: Bounds) -> bool {
+        self.series.filter(|_| self.definition.semantics.has_own_times()).is_some_and(|series| {
+            series.metadata.closed(self.definition.index).closed_end_ms > i64::MIN
+                || series.next_window(self.definition, i64::MIN).is_some_and(|open| open.start_ms <= window.start_ms)
+        })
+    }
+
+    /// Whether the newest closed window of the reading would take it, if `idle_close` had not closed that window.
+    pub(super) fn is_refused_by_idle_close(&self) -> bool {
+        let definition = self.definition;
+        let Some(series) = self.series.filter(|_| definition.rules.idle_close_ms.is_some()) else { return false };
+        let closed_end_ms = series.metadata.closed(definition.index).closed_end_ms;
+        if self.reading.time_ms >= closed_end_ms {
+            return false;
+        }
+        let newest_ms = definition.starts_around(self.reading.time_ms).1;
+        let start_ms = definition.hops().map_or(newest_ms, |hops| newest_ms.min(closed_end_ms - hops.size_ms));
+        let mut window = definition.bounds(start_ms);
+        window.end_ms = window.end_ms.min(closed_end_ms);
+        self.exists(start_ms)
+            && series.metadata.watermark_ms < definition.due_ms(window)
+            && !matches!(self.refusal_by_order(series, start_ms), Some(LateReason::Order { .. }))
     }
 
     /// While log time was ahead, `retention` may have published this window and forgotten its series. Returns the cutoff of that

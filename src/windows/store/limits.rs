@@ -57,6 +57,13 @@ impl Engine {
         Ok(())
     }
 
+    /// Whether a reading that no window takes may create a subject. A series has up to two: its own and that of its device.
+    pub(super) fn has_room_for_subject(&self, semantics: &Semantics) -> bool {
+        let rules = &semantics.input().rules;
+        rules.series_max.is_none_or(|max| self.alarms.subjects.len() < 2 * u64::from(max))
+            && rules.entries_max.is_none_or(|max| self.entry_count() < u64::from(max))
+    }
+
     /// Whether a series holds at least an equal share of `entries`. A reading that closes a window is exempt, because the series
     /// could otherwise never shrink.
     fn exceeds_share(&self, semantics: &Semantics, id: SeriesId, time_ms: i64, entries: u64) -> bool {

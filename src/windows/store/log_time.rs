@@ -9,7 +9,7 @@ use super::expiry::{ExpiryAction, deadlines};
 use super::ids::SeriesId;
 use super::subjects::SubjectId;
 use crate::alarms::Deadline;
-use crate::changelog::Fact;
+use crate::changelog::{Fact, Timestamps};
 use crate::settings::Semantics;
 
 /// With producers' timestamps, log time follows the real time in steps of `dedup.keep` divided by this.
@@ -41,20 +41,26 @@ impl Engine {
     /// The time at which the series of the current record count as active.
     #[inline]
     pub(super) fn arrival_ms(&self) -> i64 {
-        let recorded_ms = self.facts.producer_arrival_ms().unwrap_or(self.assumed_arrival_ms);
-        self.totals.log_time_ms.max(self.timestamp_ms).max(recorded_ms)
+        let recorded_ms = match self.facts.last_arrival() {
+            Some(Timestamps::Ahead(time_ms)) => time_ms,
+            Some(Timestamps::Producer(time_ms)) => time_ms.max(self.timestamp_ms),
+            Some(Timestamps::Broker(_)) | None => self.assumed_arrival_ms.max(self.timestamp_ms),
+        };
+        self.totals.log_time_ms.max(recorded_ms)
     }
 
     /// For the current record, `retention` has given up the windows that end at or before this time.
     #[inline]
     pub(super) fn oldest_end_ms(&self, semantics: &Semantics) -> i64 {
-        let log_time_ms = self.totals.log_time_ms;
-        if self.timestamp_ms < 0 || self.facts.producer_arrival_ms().is_none() {
-            return semantics.oldest_end_ms(log_time_ms);
-        }
-        // A backfill with old timestamps counts, as long as its windows cannot have been published.
         let forgotten_end_ms = self.facts.get(Fact::ForgottenEnd).unwrap_or(i64::MIN);
-        semantics.oldest_end_ms(log_time_ms.min(self.timestamp_ms)).max(forgotten_end_ms)
+        let log_time_ms = self.totals.log_time_ms;
+        if semantics.has_own_times() {
+            semantics.oldest_end_ms(i64::MIN).max(forgotten_end_ms)
+        } else if self.timestamp_ms < 0 || self.facts.producer_arrival_ms().is_none() {
+            semantics.oldest_end_ms(log_time_ms)
+        } else {
+            semantics.oldest_end_ms(log_time_ms.min(self.timestamp_ms)).max(forgotten_end_ms)
+        }
     }
 
     /// Advances log time and runs a limited number of due expiries in order. If more are due, it stops log time just before the
@@ -95,7 +101,7 @@ impl Engine {
                 Expiry::Identity => self.expire_identity(semantics),
                 Expiry::Series(id, action, due_ms) => {
                     self.touch_series(id, semantics);
-                    self.expire(id, semantics, action, due_ms);
+                    self.expire(id, semantics, action);
                     self.alarm_windows(semantics, due_ms);
                 }
                 Expiry::Subject(id, deadline) => self.pass_deadline(semantics, id, deadline, due_ms),
@@ -165,6 +171,7 @@ impl Engine {
 
     /// Returns the first expiry of a series by time, device, metric and action. Postpones the timers that fire too early.
     fn next_of_series(&mut self, semantics: &Semantics, until_ms: i64) -> Option<(i64, Expiry)> {
+        self.repair_timers(semantics);
         loop {
             let (timer_ms, id) = self.timers.first_due(until_ms, |id| self.state.names_of(id))?;
             match self.next_deadline(semantics, id) {
@@ -177,8 +184,9 @@ impl Engine {
     }
 
     fn next_deadline(&mut self, semantics: &Semantics, id: SeriesId) -> Option<(i64, ExpiryAction)> {
-        let since_ms = self.facts.get(Fact::ActiveSince).max(semantics.series_since_ms()).unwrap_or(i64::MIN);
-        self.state.inspect(id, semantics.windows(), |series| deadlines(series, semantics, since_ms).min())?
+        let since_ms = self.silent_since_ms(semantics);
+        self.state
+            .inspect(id, semantics.windows(), |series| deadlines(series, semantics, &self.facts, since_ms).min())?
     }
 
     fn expire_identity(&mut self, semantics: &Semantics) {
@@ -206,8 +214,16 @@ impl Engine {
         (0..self.state.slots()).for_each(|slot| self.schedule(semantics, SeriesId(slot)));
     }
 
+    /// Sets all timers again if deadlines may have moved before them.
+    fn repair_timers(&mut self, semantics: &Semantics) {
+        if std::mem::take(&mut self.has_late_timers) {
+            self.reschedule_all(semantics);
+        }
+    }
+
     /// Drops the timers that the active has already handled. A standby calls this at each commit.
     pub(super) fn prune_timers(&mut self, semantics: &Semantics) {
+        self.repair_timers(semantics);
         let log_time_ms = self.totals.log_time_ms;
         for id in self.timers.pop_due(log_time_ms) {
             self.schedule(semantics, id);

@@ -43,6 +43,8 @@ impl Engine {
         let (time_ms, watermark_ms) = (reading.time_ms, series.metadata.watermark_ms.max(reading.time_ms));
         let start_ms = time_ms - (time_ms - offset_ms).rem_euclid(size_ms);
         if watermark_ms >= series.due_ms
+            || series.has_entry
+            || time_ms > self.plausible_until_ms
             || start_ms <= rules.since_ms.max(reading.since_ms)
             || !series.add_to_existing((Lane::windows(0), start_ms), semantics, reading, &mut self.open)
         {
@@ -63,7 +65,12 @@ impl Engine {
         }
         let refusal = self.find_targets(found, semantics, reading);
         let lead_ins = self.find_lead_ins(found, semantics, reading);
+        let loss = found.and_then(|id| self.count_idle_loss(id, semantics, reading));
         if let Some(outcome) = refusal.filter(|_| lead_ins == 0) {
+            if let (Some(id), Outcome::Late) = (found, outcome) {
+                self.idle_losses.add(loss.unwrap_or_default());
+                self.keep_alive(id, semantics, Some(reading.time_ms));
+            }
             return outcome;
         }
         if let Err(reason) = self.admit(semantics, found, reading.time_ms) {
@@ -142,8 +149,9 @@ impl Engine {
         self.touch_series(id, semantics);
         let has_timelines = semantics.aggregates().has_timelines();
         let has_new_chunk = has_timelines && self.add_point(id, semantics, reading, (has_value, lead_ins));
-        let arrival_ms = self.arrival_ms();
+        let ahead_of_ms = (reading.time_ms > self.plausible_until_ms).then(|| self.arrival_ms());
         let Some(series) = self.state.get_mut(id) else { return };
+        let reached_ms = ahead_of_ms.map_or(reading.time_ms, |ms| series.prepare_ahead(semantics, ms, &mut self.open));
         for &(index, start_ms) in &self.targets {
             let Some(definition) = Definition::at(semantics, index) else { continue };
             if has_value {
@@ -166,11 +174,8 @@ impl Engine {
             }
         }
         let before_ms = series.metadata.watermark_ms;
-        series.metadata.watermark_ms = before_ms.max(reading.time_ms);
+        series.metadata.watermark_ms = before_ms.max(reached_ms);
         self.newest_ms = self.newest_ms.max(reading.time_ms);
-        if series.has_entry && has_value {
-            series.metadata.active_ms = arrival_ms;
-        }
         let watermark_ms = series.metadata.watermark_ms;
         invariants::uphold(invariants::watermark_never_falls(before_ms, watermark_ms), Some(self.partition));
         if series.has_entry || watermark_ms >= series.due_ms {
@@ -179,6 +184,9 @@ impl Engine {
             let accepts = |it: Definition<'_>| !has_value || lead_ins & it.bit() != 0 || series.has_open_windows(it);
             let folding = Definition::all(semantics).filter(|it| has_new_chunk && accepts(*it));
             let folds = folding.map(Definition::bit).sum();
+            if series.has_entry && has_value {
+                self.end_silence(id, semantics);
+            }
             self.follow_watermark(id, semantics, (reading.metric, folds));
         }
         if let Some(keep_ms) = semantics.dedup_keep_ms() {
@@ -201,8 +209,9 @@ impl Engine {
             }
         }
         if semantics.emit() == Emit::OnTime {
+            let now_ms =
+                if semantics.has_own_times() { watermark_ms } else { watermark_ms.max(self.totals.log_time_ms) };
             for definition in Definition::all(semantics) {
-                let now_ms = watermark_ms.max(self.totals.log_time_ms);
                 self.part.revisions.extend(series.mark_announced(definition, now_ms, &mut self.open));
             }
         }

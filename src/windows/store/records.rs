@@ -96,6 +96,9 @@ impl Store {
         if engine.unfinished.is_some() {
             engine.resume(semantics, record);
         }
+        let bounded = (engine.timestamp_ms != record.timestamp_ms)
+            .then(|| InputRecord { timestamp_ms: engine.timestamp_ms, ..record.clone() });
+        let decoded = bounded.as_ref().unwrap_or(record);
         let (mut dead_letter, mut index) = (None, 0);
         let mut visit = |candidate: Candidate<'_>| {
             if engine.unfinished.is_some() {
@@ -116,20 +119,19 @@ impl Store {
             };
             index += 1;
             if semantics.is_dead_letter(outcome) {
-                dead_letter.get_or_insert_with(DeadLetterBuilder::default).add(
-                    candidate.body,
-                    candidate.metric,
-                    outcome,
-                );
+                let letter = dead_letter.get_or_insert_with(DeadLetterBuilder::default);
+                letter.add(candidate.body, candidate.metric, outcome);
             }
         };
         match semantics.earlier_mappings() {
-            [] => reader.read(semantics.input(), record, visit),
-            earlier => reader.read_remapped(earlier, semantics.input(), record, &mut visit),
+            [] => reader.read(semantics.input(), decoded, visit),
+            earlier => reader.read_remapped(earlier, semantics.input(), decoded, &mut visit),
         }
         match &mut engine.unfinished {
             Some(unfinished) => {
-                (unfinished.record_hash, unfinished.outcomes) = (hash_of(record), engine.outcomes.clone())
+                unfinished.record_hash = hash_of(record);
+                unfinished.outcomes.clone_from(&engine.outcomes);
+                unfinished.idle_losses = engine.idle_losses;
             }
             None => engine.end_record(semantics, record, dead_letter),
         }
@@ -158,6 +160,10 @@ impl Engine {
         let growth = self.open.growth;
         let outcome = match &candidate.reading {
             Ok(reading) => self.apply_reading(semantics, reading),
+            Err(outcome @ Outcome::Rejected(_)) => {
+                self.apply_rejected(semantics, candidate);
+                *outcome
+            }
             Err(outcome) => {
                 candidate.missing_value().iter().for_each(|missing| self.apply_missing(semantics, missing));
                 *outcome
@@ -179,6 +185,7 @@ impl Engine {
         // It is another record if Kafka has lost the unfinished one.
         if unfinished.record_hash == hash_of(record) {
             self.outcomes = unfinished.outcomes;
+            self.idle_losses = unfinished.idle_losses;
         }
         if let Some(id) = self.state.find(&unfinished.device, &unfinished.metric) {
             self.touch_series(id, semantics);

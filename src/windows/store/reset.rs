@@ -20,6 +20,7 @@ impl Store {
     pub fn apply_change(&mut self, semantics: Arc<Semantics>) {
         self.reconfigure_in_batch(semantics);
         let Self { semantics, engine, .. } = self;
+        engine.keep_retention_cutoff(semantics);
         if let Some(to_ms) = semantics.predecessor().and_then(|before| before.change.set_back_ms) {
             engine.begin_set_back(to_ms);
         }
@@ -31,7 +32,7 @@ impl Store {
             if engine
                 .state
                 .load(id, semantics.windows())
-                .is_some_and(|series| series.metadata.watermark_ms > reset.to_ms)
+                .is_some_and(|series| series.reached_ms(semantics) > reset.to_ms)
             {
                 engine.touch_series(id, semantics);
                 if let Some(series) = engine.state.get_mut(id) {
@@ -58,8 +59,8 @@ impl Store {
         let all = state.of_device(device, None).into_iter().filter_map(|id| state.snapshot(id.0, semantics.windows()));
         let (mut newest_ms, mut discarded, mut open_from_ms) = (None, 0, *to_ms);
         for series in all {
-            newest_ms = newest_ms.max(Some(series.metadata.watermark_ms));
-            for definition in Definition::all(semantics).filter(|_| series.metadata.watermark_ms > *to_ms) {
+            newest_ms = newest_ms.max(Some(series.reached_ms(semantics)));
+            for definition in Definition::all(semantics).filter(|_| series.reached_ms(semantics) > *to_ms) {
                 discarded += series.open_windows(definition, to_ms + 1).count();
                 open_from_ms = open_from_ms.max(series.closed_end_after_reset(definition, *to_ms));
             }
@@ -82,6 +83,14 @@ impl Store {
 }
 
 impl Series {
+    /// The watermark, or the time of a reading that has opened a window after it.
+    fn reached_ms(&self, semantics: &Semantics) -> i64 {
+        let watermark_ms = self.metadata.watermark_ms;
+        let is_ahead =
+            Definition::all(semantics).any(|it| self.next_window(it, watermark_ms.saturating_add(1)).is_some());
+        if is_ahead { self.newest_ms(semantics) } else { watermark_ms }
+    }
+
     /// Whether a window that starts after `time_ms` has been closed.
     pub(super) fn has_closed_after(&self, semantics: &Semantics, time_ms: i64) -> bool {
         Definition::all(semantics).filter(|definition| !definition.rules.shape.is_session()).any(|definition| {
@@ -121,8 +130,10 @@ impl Series {
                 self.remove((points, key_ms), open);
             }
         }
-        let active_ms = std::mem::take(&mut self.metadata).active_ms;
-        (self.metadata.watermark_ms, self.metadata.active_ms, self.due_ms) = (to_ms, active_ms, i64::MIN);
+        let before = std::mem::take(&mut self.metadata);
+        self.metadata.watermark_ms = before.watermark_ms.min(to_ms);
+        self.metadata.active_ms = before.active_ms;
+        self.due_ms = i64::MIN;
         for (index, end_ms) in (0..).zip(closed_ends_ms).filter(|(_, end_ms)| *end_ms > i64::MIN) {
             self.metadata.close(index, end_ms, None);
         }

@@ -115,9 +115,11 @@ impl Series {
         self.next_window(definition, self.bookmark_ms(definition.singleton(lane::ANNOUNCED)))
     }
 
-    /// Has the next commit publish the open windows that have newly ended by `now_ms`.
-    pub(super) fn announce(&mut self, definition: Definition<'_>, now_ms: i64, open: &mut OpenBatch) {
-        if let Some(revision) = self.mark_announced(definition, now_ms, open) {
+    /// Has the next commit publish that window.
+    pub(super) fn announce_next(&mut self, definition: Definition<'_>, open: &mut OpenBatch) {
+        if let Some(window) = self.next_to_announce(definition)
+            && let Some(revision) = self.mark_announced(definition, window.end_ms, open)
+        {
             self.revise(definition, revision, u64::MAX, open);
         }
     }

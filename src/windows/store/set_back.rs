@@ -34,7 +34,8 @@ impl Store {
         let (clock, log_time_ms) = (self.clock(), self.log_time_ms());
         let expires_the_present = |settings: &Semantics| settings.oldest_end_ms(log_time_ms) > now_ms;
         if !clock.is_ahead(now_ms) {
-            Ok(self.change_at(offset))
+            let is_first = self.semantics.has_own_times() && wanted.has_expiry() && !self.semantics.has_expiry();
+            Ok(Change { idle_since_ms: is_first.then_some(now_ms), ..self.change_at(offset) })
         } else if !clock.is_used && wanted.uses_log_time() {
             self.set_back_at(offset, now_ms)
         } else if expires_the_present(wanted) && !expires_the_present(&self.semantics) {
@@ -50,7 +51,7 @@ impl Store {
     fn set_back_at(&self, offset: Offset, to_ms: i64) -> Result<Change, String> {
         if self.semantics.rules_version() < 3 {
             return Err(format!(
-                "log time is ahead, at {}, and only rules version 3 can set it back. Repair: start all nodes with this \
+                "log time is ahead, at {}, and rules before version 3 cannot set it back. Repair: start all nodes with this \
                  version, run hotspare upgrade finalize, and try again",
                 WallTime(self.log_time_ms())
             ));
@@ -64,7 +65,7 @@ impl Engine {
     pub(super) fn begin_set_back(&mut self, to_ms: i64) {
         self.totals.log_time_ms = to_ms;
         self.delete_facts(|fact, value| {
-            matches!(fact, Fact::LogTime(_) | Fact::Outage(..) | Fact::ReadableAt) && value > to_ms
+            (matches!(fact, Fact::LogTime(_) | Fact::Outage(..)) || Fact::OBSERVATIONS.contains(&fact)) && value > to_ms
         });
         for fact in [Fact::ActiveSince, Fact::ForgottenEnd, Fact::IdentitiesSince] {
             if self.facts.get(fact) > Some(to_ms) {
@@ -109,9 +110,7 @@ impl Engine {
         let Some(series) = self.state.get_mut(id) else { return };
         series.metadata.active_ms = series.metadata.active_ms.min(to_ms);
         if has_closed_future {
-            let watermark_ms = series.metadata.watermark_ms;
-            series.reset(semantics, to_ms.max(watermark_ms), &mut self.open);
-            series.metadata.watermark_ms = watermark_ms;
+            series.reset(semantics, to_ms.max(series.metadata.watermark_ms), &mut self.open);
         }
         self.schedule(semantics, id);
     }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use hotspare_types::state_machine::{
-    AlarmCount, Arrival, Clock, DeviceReset, MachineSettings, SettingsChange, SettingsPlan, SettingsRequest,
-    StateMachine, Summary,
+    AlarmCount, Arrival, Clock, DeviceReset, InputObservation, MachineSettings, SettingsChange, SettingsPlan,
+    SettingsRequest, StateMachine, Summary,
 };
-use hotspare_types::{Epoch, InputPartition, Offset, PartitionId, WallTime};
+use hotspare_types::{Epoch, InputPartition, InputSilence, Offset, PartitionId, WallTime};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{Backing, Batch, BatchSize, RestoreOutcome, Store};
@@ -185,6 +185,10 @@ impl StateMachine for Store {
         self.clock()
     }
 
+    fn observe_input(&mut self, next_input: Offset, observation: InputObservation) -> Option<InputSilence> {
+        self.engine.observe_input(&self.semantics, next_input, observation)
+    }
+
     #[inline]
     fn advance_time(&mut self, arrival: Arrival, timers_max: usize) -> bool {
         if !self.note_arrival(arrival, timers_max) {
@@ -197,6 +201,7 @@ impl StateMachine for Store {
     }
 
     fn tick(&mut self, next_input: Offset, log_time_ms: i64, timers_max: usize) -> bool {
+        let log_time_ms = self.engine.hold_log_time(&self.semantics, log_time_ms);
         self.engine.note_readable(&self.semantics, next_input, log_time_ms);
         !self.is_expiry_due(log_time_ms) || self.record_log_time(next_input, log_time_ms, timers_max)
     }

@@ -49,7 +49,10 @@ impl Slot {
     fn heap_bytes(&self, subject: Option<&Subject>) -> usize {
         let names = [&self.device].into_iter().chain(&self.metric).filter(|name| name.is_heap_allocated());
         let names: usize = names.map(CompactString::capacity).sum();
-        subject.map_or(0, |subject| names + subject.labels.len() + size_of_val(subject.alarms.as_slice()))
+        subject.map_or(0, |subject| {
+            let disorder = subject.disorder.as_ref().map_or(0, |disorder| disorder.heap_bytes());
+            names + disorder + subject.labels.len() + size_of_val(subject.alarms.as_slice())
+        })
     }
 }
 
@@ -147,11 +150,11 @@ impl Subjects {
         Some(self.last)
     }
 
-    /// The subject of this device, if it was looked up last and the open batch has already changed it.
+    /// The subject of this device, if it was looked up last.
     #[inline]
-    pub(super) fn last_changed_device(&mut self, device: &str) -> Option<&mut Subject> {
-        let slot = self.slots.get_mut(self.last_device.index());
-        slot.filter(|it| it.change.is_some() && it.has_key(SubjectKey { device, metric: None }))?.subject.as_mut()
+    pub(super) fn last_device(&self, device: &str) -> Option<&Subject> {
+        let slot = self.slots.get(self.last_device.index());
+        slot.filter(|it| it.has_key(SubjectKey { device, metric: None }))?.subject.as_ref()
     }
 
     /// Prefetches the bucket of an upcoming device, and the subjects of the device before it. Assumes that the first subject of

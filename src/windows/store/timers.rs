@@ -34,6 +34,11 @@ impl Timers {
             + self.identities.capacity() * size_of::<(i64, SeriesId, Identity)>()
     }
 
+    /// Whether no series waits for a deadline.
+    pub(super) fn is_idle(&self) -> bool {
+        self.series.is_empty() && self.firing.is_empty()
+    }
+
     /// Ensures that the series is checked no later than at log time `due_ms`.
     pub(super) fn schedule(&mut self, due_ms: i64, id: SeriesId) {
         if self.scheduled_ms.len() <= id.index() {

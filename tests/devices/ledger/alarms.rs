@@ -1,6 +1,6 @@
 //! The alarms that the sent readings must cause.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -63,7 +63,10 @@ impl Events {
     /// Compares the events of a device with its consumed readings.
     pub(super) fn check(&self, device: &str, readings: &[&Sent], stage: Stage) -> Result<(), String> {
         let mut newest_ms = i64::MIN;
-        let mut followed = readings.to_vec();
+        // A repetition is no sign of life.
+        let mut times_ms = BTreeSet::new();
+        let readings: Vec<_> = readings.iter().copied().filter(|sent| times_ms.insert(sent.reading.time_ms)).collect();
+        let mut followed = readings.clone();
         followed.retain(|sent| {
             newest_ms = newest_ms.max(sent.reading.time_ms);
             newest_ms == sent.reading.time_ms
@@ -87,8 +90,19 @@ impl Events {
             if let Some(sent) = readings.iter().find(is_within) {
                 return Err(format!("{device} is offline at {time_ms}, although it has sent {sent:?}"));
             }
+            let is_around = |pair: &&[&Sent]| (pair[0].arrival_ms.end()..pair[1].arrival_ms.start()).contains(&time_ms);
+            if let Some([before, after]) = readings.windows(2).find(is_around)
+                && after.arrival_ms.end() - before.arrival_ms.start() - (after.outages_ms - before.outages_ms)
+                    < SILENT_MS - TOLERANCE_MS
+            {
+                return Err(format!("{device} is offline at {time_ms} only because of an outage before {after:?}"));
+            }
         }
-        let is_missing = stage == Stage::Silent && !readings.is_empty() && offline.len().is_multiple_of(2);
+        if stage == Stage::Silent && !readings.is_empty() { self.check_offline(device) } else { Ok(()) }
+    }
+
+    pub(super) fn check_offline(&self, device: &str) -> Result<(), String> {
+        let is_missing = self.of(device, "offline").len().is_multiple_of(2);
         if is_missing { Err(format!("{device} is silent, but not offline")) } else { Ok(()) }
     }
 }

@@ -3,7 +3,7 @@
 //! A window holds the readings that arrived before it closed. The ledger does not know when a timer fired or when settings
 //! changed. So it computes how many readings had arrived at the earliest moment at which the window was allowed to close.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Sent;
 use super::settings::{Definition, HOLD_MS, Settings};
@@ -85,22 +85,38 @@ pub(super) struct Expected<'l> {
 
 impl<'l> Expected<'l> {
     /// `is_counted` marks the readings that are known to count in some definition. This function adds to the marks.
-    pub(super) fn new(rules: &Rules, readings: &[&'l Sent], is_counted: &mut [bool]) -> Self {
+    /// No device has sent anything before `begin_ms`.
+    pub(super) fn new(rules: &Rules, readings: &[&'l Sent], is_counted: &mut [bool], begin_ms: i64) -> Self {
         let Definition { size_ms, grace_ms, idle_close_ms, idle_close_early, fill_ms, .. } = rules.strictest;
         let mut this = Self::default();
         // Windows that end at `closable_ms` or before it were allowed to close.
         let (mut newest_ms, mut active_ms, mut closable_ms) = (0, 0, 0);
+        // The start of the first window since `retention` may have forgotten the series.
+        let mut known_from_ms = i64::MAX;
+        let mut times_ms = BTreeSet::new();
         let mut expiries = 0;
         for (sent, is_counted) in readings.iter().zip(is_counted) {
             let (time_ms, now_ms) = (sent.reading.time_ms, *sent.arrival_ms.end());
-            let has_passed = |wait_ms: Option<i64>| wait_ms.is_some_and(|wait_ms| now_ms >= active_ms + wait_ms);
+            let silence_ms = now_ms - sent.outages_ms - active_ms;
+            let has_passed = |wait_ms: Option<i64>| wait_ms.is_some_and(|wait_ms| silence_ms >= wait_ms);
+            // A constant delay changes neither the silence nor the device's own time.
+            let own_ms = now_ms.min(newest_ms + silence_ms);
+            let last_end_ms = this.windows.last_key_value().map_or(0, |(start_ms, _)| start_ms + size_ms);
             if has_passed(idle_close_ms) {
-                let last_end_ms = this.windows.last_key_value().map_or(0, |(start_ms, _)| start_ms + size_ms);
-                let due_ms = if idle_close_early { i64::MAX } else { now_ms - grace_ms };
+                let due_ms = if idle_close_early { i64::MAX } else { own_ms - grace_ms };
                 closable_ms = closable_ms.max(last_end_ms.min(due_ms));
             }
+            if has_passed(rules.retention_ms) {
+                known_from_ms = i64::MAX;
+                expiries += 1;
+            }
             closable_ms = closable_ms.max(newest_ms - grace_ms);
-            closable_ms = closable_ms.max(rules.retention_ms.map_or(0, |retention_ms| now_ms - retention_ms));
+            // Once a series may have been forgotten, an unknown series cannot be told from it.
+            let cutoff_ms = rules.retention_ms.map(|ms| now_ms - ms).filter(|ms| *ms >= begin_ms).unwrap_or(0);
+            // Any new reading shows that the device lives.
+            if times_ms.insert(time_ms) {
+                active_ms = sent.arrival_ms.start() - sent.outages_ms;
+            }
             if rules.is_in_order && time_ms < newest_ms - grace_ms {
                 continue;
             }
@@ -108,7 +124,10 @@ impl<'l> Expected<'l> {
             for start_ms in rules.starts(time_ms, time_ms).filter(|ms| ms + size_ms + rules.grace_max_ms > newest_ms) {
                 let window = this.windows.entry(start_ms).or_default();
                 window.readings.push(sent);
-                if start_ms + size_ms > closable_ms {
+                if start_ms + size_ms > closable_ms && (start_ms >= known_from_ms || start_ms + size_ms > cutoff_ms) {
+                    if !rules.is_added {
+                        known_from_ms = known_from_ms.min(start_ms);
+                    }
                     window.in_time = window.readings.len();
                     window.is_required = true;
                     is_in_time = true;
@@ -118,12 +137,11 @@ impl<'l> Expected<'l> {
                 this.windows.entry(start_ms).or_default().is_required |= is_in_time && rules.always_fills;
             }
             *is_counted |= is_in_time && !rules.is_added;
-            expiries += u32::from(has_passed(rules.retention_ms));
             let point = Point { value: sent.reading.value, is_certain: is_in_time && *is_counted, expiries };
             this.points.entry(time_ms).or_insert(point);
             newest_ms = newest_ms.max(time_ms);
             if *is_counted {
-                active_ms = *sent.arrival_ms.start();
+                active_ms = sent.arrival_ms.start() - sent.outages_ms;
                 this.watermark_ms = this.watermark_ms.max(time_ms);
             }
         }

@@ -1,4 +1,4 @@
-//! Devices that send in real time: meters with pauses, buffers, delays, repeats and slow clocks.
+//! Devices that send in real time: meters with pauses, batches, history, repeats and wrong clocks, behind mirrors and bridges.
 
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -33,12 +33,19 @@ impl Reading {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Meter {
     name: String,
     partition: u32,
     period_ms: i64,
+    /// A mirror that keeps the timestamps has the same effect as a clock that is behind.
     clock_behind_ms: i64,
+    /// How much the clock loses with each reading.
+    drift_ms: i64,
+    /// When the clock is set right.
+    corrected_ms: i64,
+    /// The time between two uploads, or 0.
+    batch_ms: i64,
     /// The chance of a pause after each reading.
     pause_chance: f64,
     next_ms: i64,
@@ -61,23 +68,29 @@ impl Fleet {
     pub fn new(seed: u64, partitions: u32, begin_ms: i64) -> Self {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let mut meters = Vec::new();
+        let mirror_lag_ms = pick(&mut random, &[0, 0, 0, 2_700, 4_500_000]);
         for partition in 0..partitions {
             for _ in 0..random.random_range(1..=3) {
                 let mut meter = Meter {
                     name: format!("{METER}{}", meters.len()),
                     partition,
                     period_ms: pick(&mut random, &[150, 300]),
-                    clock_behind_ms: 0,
-                    pause_chance: 0.0,
+                    clock_behind_ms: mirror_lag_ms,
+                    corrected_ms: i64::MAX,
                     next_ms: begin_ms,
-                    offline_until_ms: 0,
-                    buffer: Vec::new(),
-                    delayed: None,
+                    ..Meter::default()
                 };
                 if !meters.is_empty() {
                     meter.period_ms = pick(&mut random, &[150, 300, 300, 700, 2_300]);
-                    meter.clock_behind_ms = pick(&mut random, &[0, 0, 0, 0, 1_200, 3_300_000]);
+                    meter.clock_behind_ms += pick(&mut random, &[0, 0, 0, 0, 1_200, 3_300_000]);
                     meter.pause_chance = pick(&mut random, &[0.0, 0.05, 0.1]);
+                    match random.random_range(0..8) {
+                        0 => meter.drift_ms = meter.period_ms / 10,
+                        1 => meter.corrected_ms = begin_ms + random.random_range(2_000..10_000),
+                        2 => meter.batch_ms = pick(&mut random, &[800, 1_700, 3_000]),
+                        3 => meter.remember_history(&mut random, begin_ms),
+                        _ => {}
+                    }
                 }
                 meters.push(meter);
             }
@@ -85,9 +98,27 @@ impl Fleet {
         Self { random, begin_ms, meters }
     }
 
+    /// No meter reaches Kafka before this time.
+    pub fn cut_off(&mut self, until_ms: i64) {
+        self.meters.iter_mut().for_each(|meter| meter.buffer_until(until_ms));
+    }
+
+    /// The last meter never measures again, unless it is the only one.
+    pub fn scrap_one(&mut self) {
+        if let [_, .., last] = self.meters.as_mut_slice() {
+            last.next_ms = i64::MAX;
+            last.delayed = None;
+        }
+    }
+
     /// The readings that the meters send now.
     pub fn due(&mut self, now_ms: i64) -> Vec<Reading> {
         let mut due = Vec::new();
+        // All meters but the first are behind a bridge, which buffers their readings while it is down.
+        if self.random.random_bool(0.002) {
+            let until_ms = now_ms + self.random.random_range(400..4_000);
+            self.meters[1..].iter_mut().for_each(|meter| meter.buffer_until(until_ms));
+        }
         for meter in &mut self.meters {
             if meter.next_ms <= now_ms {
                 meter.measure(&mut self.random, now_ms, now_ms - self.begin_ms);
@@ -95,6 +126,9 @@ impl Fleet {
             if meter.offline_until_ms <= now_ms {
                 due.append(&mut meter.buffer);
                 due.extend(meter.delayed.take_if(|(at_ms, _)| *at_ms <= now_ms).map(|(_, reading)| reading));
+                if meter.batch_ms > 0 {
+                    meter.buffer_until(now_ms + meter.batch_ms);
+                }
             }
         }
         due
@@ -102,7 +136,24 @@ impl Fleet {
 }
 
 impl Meter {
+    fn buffer_until(&mut self, until_ms: i64) {
+        self.offline_until_ms = self.offline_until_ms.max(until_ms);
+        self.delayed = None;
+    }
+
+    fn remember_history(&mut self, random: &mut ChaCha8Rng, begin_ms: i64) {
+        self.buffer_until(begin_ms);
+        for number in -30..0 {
+            let age_ms = number * self.period_ms;
+            self.measure(random, begin_ms + age_ms, age_ms);
+        }
+    }
+
     fn measure(&mut self, random: &mut ChaCha8Rng, now_ms: i64, age_ms: i64) {
+        self.clock_behind_ms += self.drift_ms;
+        if now_ms >= self.corrected_ms && std::mem::take(&mut self.clock_behind_ms) > 0 {
+            self.delayed = None;
+        }
         // The counter always rises and no time is on the edge of a window, so `increase` is a plain difference.
         let reading = Reading {
             device: self.name.clone(),

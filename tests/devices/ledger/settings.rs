@@ -24,6 +24,7 @@ pub struct Definition {
 pub struct Settings {
     pub windows: Vec<Definition>,
     pub retention_ms: Option<i64>,
+    pub outage_max_ms: Option<i64>,
     pub emit: &'static str,
     pub dedup: bool,
     pub increase: bool,
@@ -63,6 +64,7 @@ impl Settings {
             increase: random.random_bool(0.3),
             time_weighted_mean: random.random_bool(0.3),
             variance: random.random_bool(0.3),
+            outage_max_ms: pick(random, &[None, None, Some(4_000)]),
         }
     }
 
@@ -93,11 +95,11 @@ impl Settings {
         self.emit == "on_time" && !has_wait && !self.dedup
     }
 
-    /// The configuration, except for the table `[input]` itself.
+    /// The configuration, to follow the topic in `[input]`.
     pub fn toml(&self) -> String {
         let time = |key: &str, ms: Option<i64>| ms.map(|ms| format!("{key} = \"{ms}ms\"\n")).unwrap_or_default();
         let only = |is_set: bool, text: &str| if is_set { text.to_owned() } else { String::new() };
-        let mut text = "[input.device]\npointer = \"/device\"\n".to_owned();
+        let mut text = time("max_outage", self.outage_max_ms) + "[input.device]\npointer = \"/device\"\n";
         text += &only(self.dedup, "[input.dedup]\nby = \"reading\"\nkeep = \"4s\"\n");
         for window in &self.windows {
             let is_hopping = window.advance_ms < window.size_ms;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use hotspare_api::document::{PartitionState, PredictedDoc};
 use hotspare_api::status::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
 use hotspare_cluster::{LastChange, Liveness, Operation, OutageKind, View, can_stop, unavailable_for_ms};
+use hotspare_types::Problem;
 use hotspare_types::metrics::catalogue::{FAILOVER_REASONS, SWITCHOVER_REASONS};
 use hotspare_types::metrics::{Histogram, Metric, catalogue as all};
 
@@ -118,6 +119,8 @@ pub(super) fn planner(page: &mut Page, facts: &ScrapeInput<'_>) {
     page.one(&all::UNAVAILABLE_PARTITIONS, Some(count(unavailable.count())));
     page.one(&all::FAILOVER_PREDICTION_SAMPLES, status.predicted_ms.map(|it| count(it.measured_failovers)));
     page.one(&all::UNDER_REPLICATED, Some(count(too_few)));
+    let silent = status.findings.iter().filter(|finding| finding.code == Some(Problem::InputSilent));
+    page.one(&all::SILENT_INPUTS, Some(count(silent.count())));
     page.one(&all::FAILURE_TOLERANCE, status.tolerance.map(f64::from));
     page.fill(&all::FAILOVER_PREDICTED, |series| {
         let Some(predicted) = &status.predicted_ms else { return };

@@ -27,7 +27,7 @@ fn october(day: i64, hour: i64) -> i64 {
 }
 
 fn change(newest_ms: i64) -> Change {
-    Change { offset: Offset(7), log_time_ms: newest_ms, newest_ms, set_back_ms: None }
+    Change { offset: Offset(7), log_time_ms: newest_ms, newest_ms, set_back_ms: None, idle_since_ms: None }
 }
 
 fn switched(from: Semantics, to: Rules, day: i64) -> Semantics {

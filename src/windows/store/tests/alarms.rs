@@ -103,8 +103,8 @@ fn an_outage_is_no_silence_whether_a_tick_or_a_record_ends_it() {
         }
         assert_eq!(tick_minutes(&mut pair, 80..=82).concat(), [""; 0]);
         pair.apply(&reading("alive", 82, "1"));
-        assert_eq!(tick_minutes(&mut pair, 83..=109).concat(), [""; 0]);
-        assert_eq!(tick_minutes(&mut pair, 110..=110).concat(), ["offline dead raised silence"]);
+        assert_eq!(tick_minutes(&mut pair, 83..=89).concat(), [""; 0]);
+        assert_eq!(tick_minutes(&mut pair, 90..=90).concat(), ["offline dead raised silence"]);
     }
 }
 

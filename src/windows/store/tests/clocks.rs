@@ -1,6 +1,6 @@
 //! Producers' clocks, and a log time that is ahead.
 
-use hotspare_types::state_machine::{Arrival, SettingsRequest, StateMachine};
+use hotspare_types::state_machine::{Arrival, InputObservation, SettingsRequest, StateMachine};
 use serde_json::Value;
 
 use super::pair::Pair;
@@ -58,6 +58,8 @@ impl Partition {
     /// The input is proven to be consumed up to this time.
     fn prove(&mut self, now: i64) {
         let next = self.next();
+        let seen = InputObservation { now_ms: ms(now), since_ms: 0, interruption_ms: None, last_record_ms: None };
+        self.pair.active.observe_input(next, seen);
         while !self.pair.active.tick(next, ms(now), 2) {
             self.commit();
         }
@@ -100,7 +102,7 @@ impl Partition {
 #[test]
 fn no_record_closes_the_window_of_another_device_live_or_in_a_backlog() {
     for read_at in [|minute| minute, |_| 600] as [fn(i64) -> i64; 2] {
-        let mut partition = Partition::new(IDLE, 3);
+        let mut partition = Partition::new(IDLE, 4);
         for minute in 0..60 {
             partition.read("good", minute, read_at(minute));
             (0..5).for_each(|number| partition.read(&format!("ahead-{number}"), minute + 900, read_at(minute)));
@@ -113,7 +115,7 @@ fn no_record_closes_the_window_of_another_device_live_or_in_a_backlog() {
 
 #[test]
 fn a_device_whose_clock_is_behind_is_active_while_it_sends() {
-    let mut partition = Partition::new(IDLE, 3);
+    let mut partition = Partition::new(IDLE, 4);
     // The nodes are away from minute 20 to 40.
     for minute in 0..60 {
         let now = if (20..40).contains(&minute) { 40 } else { minute };
@@ -130,37 +132,40 @@ fn a_device_whose_clock_is_behind_is_active_while_it_sends() {
 
 #[test]
 fn punctual_records_need_one_arrival_fact() {
-    let mut partition = Partition::new(IDLE, 3);
+    let mut partition = Partition::new(IDLE, 4);
     (0..200).for_each(|minute| partition.read("good", minute, minute));
     assert_eq!(partition.pair.active.facts().filter(|(fact, _)| matches!(fact, Fact::Arrival(_))).count(), 1);
 }
 
 #[test]
 fn a_backfill_counts_unless_retention_may_have_published_its_window() {
-    let mut partition = Partition::new("[window]\nretention = '1h'\n", 3);
+    let mut partition = Partition::new("[window]\nretention = '1h'\n", 4);
     let now = 100 * DAY_MINUTES;
     partition.read("first", 10, now);
-    partition.prove(now + 61);
+    // The rest of the window passes first.
+    partition.prove(now + 109);
+    assert_eq!(partition.finals_of("first"), []);
+    partition.prove(now + 111);
     assert_eq!(partition.finals_of("first"), [(0, 1)]);
-    partition.read("first", 20, now + 62);
+    partition.read("first", 20, now + 112);
     assert_eq!(partition.late(), 1);
-    partition.read("first", 70, now + 62);
+    partition.read("first", 70, now + 112);
     assert_eq!((partition.late(), partition.pair.active.counters().counted), (1, 2));
 }
 
 #[test]
 fn deduplication_in_a_backlog_follows_each_device_and_stays_small() {
-    let mut partition = Partition::new("[input.dedup]\nby = 'id:/a'\nkeep = '10m'\n", 3);
+    let mut partition = Partition::new("[input.dedup]\nby = 'id:/a'\nkeep = '10m'\n", 4);
     for minute in 0..300 {
         // The id wraps after a quarter of an hour.
         let record = reading("meter", minute, &(minute % 15).to_string());
         partition.read_record(&record, 300);
-        partition.read("ahead", 10_000, 300);
+        partition.read("ahead", 1_000, 300);
         partition.read_record(&record, 300);
     }
     let store = &partition.pair.active;
     assert_eq!((store.counters().counted, store.counters().duplicate), (301, 599));
-    let mut partition = Partition::new("[input.dedup]\nby = 'reading'\nkeep = '10m'\n", 3);
+    let mut partition = Partition::new("[input.dedup]\nby = 'reading'\nkeep = '10m'\n", 4);
     (0..300).for_each(|minute| partition.read("meter", minute, 300));
     assert!(partition.pair.active.engine.identities.len() <= 20);
     partition.prove(400);
@@ -169,7 +174,7 @@ fn deduplication_in_a_backlog_follows_each_device_and_stays_small() {
 
 #[test]
 fn old_facts_are_dropped_and_a_replay_starts_after_them() {
-    let mut partition = Partition::new(IDLE, 3);
+    let mut partition = Partition::new(IDLE, 4);
     (0..10).for_each(|day| partition.read("behind", day * DAY_MINUTES - 5, day * DAY_MINUTES));
     let store = &partition.pair.active;
     assert_eq!(store.facts().filter(|(fact, _)| matches!(fact, Fact::Arrival(_))).count(), 7);
@@ -217,7 +222,7 @@ fn after_a_set_back_only_windows_that_retention_has_published_stay_closed() {
 fn a_log_time_that_is_ahead_does_not_make_a_new_retention_refuse_everything() {
     let (far_ahead, retention) = (Record { timestamp_ms: ms(0) * 1000, value: None }, "retention = '30d'\n");
     // Log time had no effect so far, so the change sets it back.
-    let mut partition = Partition::new("", 3);
+    let mut partition = Partition::new("", 4);
     partition.read("good", 10, 10);
     partition.read_record(&far_ahead, 11);
     partition.configure(&format!("[window]\n{retention}"), 12).unwrap();
@@ -232,7 +237,7 @@ fn a_log_time_that_is_ahead_does_not_make_a_new_retention_refuse_everything() {
 
 #[test]
 fn facts_beyond_a_truncated_input_are_dropped() {
-    let mut partition = Partition::new(IDLE, 3);
+    let mut partition = Partition::new(IDLE, 4);
     (0..5).for_each(|minute| partition.read("good", minute, minute));
     partition.prove(61);
     assert_eq!(partition.pair.active.log_time_facts().count(), 1);
@@ -244,7 +249,7 @@ fn facts_beyond_a_truncated_input_are_dropped() {
 #[test]
 fn a_repeat_from_a_clock_that_is_behind_is_a_duplicate_after_any_outage() {
     for outage in [3, 8, 30, 600] {
-        let mut partition = Partition::new("[input.dedup]\nby = 'reading'\nkeep = '10m'\n", 3);
+        let mut partition = Partition::new("[input.dedup]\nby = 'reading'\nkeep = '10m'\n", 4);
         partition.read("good", 0, 0);
         partition.prove(1);
         partition.read("behind", outage - 55, outage);

@@ -61,8 +61,13 @@ proptest! {
         let rules = Arc::new(Arc::unwrap_or_clone(semantics(&settings)).with_rules_version(1).expect("version 1"));
         let (mut old, mut new, mut minute) = (store(&rules), store(&rules), 0);
         for (offset, (pause, delay, gauge)) in steps.into_iter().chain([(1000, 0, 0)]).enumerate() {
-            if offset == upgrade_at {
-                new.reconfigure(Arc::new(rules.upgraded(new.change_at(Offset(1))).expect("version 2")));
+            // Version 4 counts delayed readings that `retention` used to refuse, so those are compared with version 3.
+            let has_retention = rules.retention_ms().is_some();
+            let delay = if has_retention && upgrade_at > 0 { 0 } else { delay };
+            if has_retention && (offset, upgrade_at) == (0, 0) {
+                new = store(&Arc::new(rules.as_ref().clone().with_rules_version(3).expect("version 3")));
+            } else if offset == upgrade_at {
+                new.reconfigure(Arc::new(rules.upgraded(new.change_at(Offset(1))).expect("the newest version")));
             }
             minute += pause;
             // No reading is on an edge, where the versions differ on purpose.
@@ -134,5 +139,5 @@ fn idle_close_without_a_grace_waits_for_a_meter_reading_on_the_edge() {
     commit(&mut store, &reading("d", 0, "100"));
     let delayed = Record { timestamp_ms: BASE_MS + 60 * MINUTE_MS + 300, ..reading("d", 60, "107") };
     assert!(texts(&commit(&mut store, &delayed))[0].contains("\"increase\":7,"));
-    assert!(store.is_expiry_due(BASE_MS + 121 * MINUTE_MS));
+    assert!(store.is_expiry_due(BASE_MS + 121 * MINUTE_MS + 300));
 }

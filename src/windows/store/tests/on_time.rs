@@ -43,7 +43,10 @@ proptest! {
         let (mut pair, mut latest) = (Pair::new(&semantics(&text)), BTreeMap::new());
         for (step, fault) in readings {
             let record = reading("d", 5 * step, fault.unwrap_or(&(1000 + step).to_string()));
-            pair.apply(&Record { timestamp_ms: BASE_MS + 1440 * MINUTE_MS, ..record });
+            let timestamp_ms = pair.active.log_time_ms().max(BASE_MS + 1440 * MINUTE_MS);
+            pair.apply(&Record { timestamp_ms, ..record });
+            // The silence ends all windows.
+            pair.active.raise_log_time(timestamp_ms + 20 * MINUTE_MS, usize::MAX);
             latest.extend(by_start(&pair.commit()));
             for (start_ms, wanted) in closed_now(&pair.active) {
                 prop_assert_eq!(latest.get(&start_ms), Some(&wanted));

@@ -24,6 +24,7 @@ export function readings({ readings }) {
       h("p", { class: "quiet" }, h("code", null, "hotspare dead-letters"), " shows them."),
     );
   }
+  if (readings.idle_losses) parts.push(h("p", null, `${shown(readings.idle_losses.text)}.`));
   if (refusing && !refusals?.degraded) {
     const where = `${refusing.partitions.length === 1 ? "partition" : "partitions"} ${refusing.partitions.join(", ")}`;
     parts.push(h("p", null, `Most readings of ${where} did not count.`));

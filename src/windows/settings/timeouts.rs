@@ -1,0 +1,47 @@
+//! The intervals that follow from the configured timeouts. SEMANTICS 7.
+
+use super::Semantics;
+use crate::alarms::Kind;
+
+impl Semantics {
+    pub(crate) const TIME_STEP_MIN_MS: i64 = 1_000;
+    pub(crate) const TIME_STEP_MAX_MS: i64 = 30_000;
+
+    /// Each `idle_close`, and `retention`.
+    fn window_timeouts_ms(&self) -> impl Iterator<Item = i64> {
+        self.windows.iter().filter_map(|rules| rules.idle_close_ms).chain(self.retention_ms)
+    }
+
+    /// The least distance between two facts of a kind if producers set the timestamps: a sixtieth of the shortest timeout.
+    pub(crate) fn time_step_ms(&self) -> i64 {
+        let timeouts_ms = self.window_timeouts_ms().chain(self.dedup_keep_ms()).chain(self.alarms.shortest_wait_ms());
+        (timeouts_ms.min().unwrap_or(i64::MAX) / 60).clamp(Self::TIME_STEP_MIN_MS, Self::TIME_STEP_MAX_MS)
+    }
+
+    /// The shortest silence of a device that has an effect. `for` says little about how often devices send, so it counts last.
+    pub(crate) fn shortest_silence_ms(&self) -> Option<i64> {
+        let silences_ms = self.window_timeouts_ms().chain(self.alarms.waits_ms(Kind::Silence));
+        silences_ms.min().or_else(|| self.alarms.waits_ms(Kind::Readings).min())
+    }
+
+    /// A longer time in which no active has watched the input is an outage. `None` if no timeout depends on outages.
+    #[inline]
+    pub(crate) fn outage_min_ms(&self) -> Option<i64> {
+        if !self.has_own_times() {
+            return self.alarms.outage_min_ms;
+        }
+        let fifths_ms = self.window_timeouts_ms().map(|timeout_ms| timeout_ms / 5);
+        Some(fifths_ms.chain(self.alarms.outage_min_ms).min()?.clamp(5_000, 120_000))
+    }
+
+    /// The value of `input.max_outage`.
+    pub(crate) fn outage_max_ms(&self) -> Option<i64> {
+        self.outage_max_ms
+    }
+
+    /// The longest configured wait of a series or a subject.
+    pub(crate) fn longest_wait_ms(&self) -> i64 {
+        let fills_ms = self.windows.iter().filter_map(|rules| rules.fill_ms);
+        self.window_timeouts_ms().chain(fills_ms).fold(self.alarms.kept_ms, i64::max)
+    }
+}
