@@ -6,3 +6,4 @@ mod layout;
 mod metrics_page;
 mod replication;
 mod semantics;
+mod time;
