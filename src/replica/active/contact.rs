@@ -21,7 +21,7 @@ pub(super) struct Contact {
 }
 
 impl Contact {
-    /// Notes records. They show that commits succeed, while a reader with a full queue does not fetch.
+    /// Counts delivered records as contact with Kafka, because a consumer with a full queue sends no fetch requests.
     pub(super) fn received(&mut self, now: Instant, now_ms: i64) {
         self.renew(now, now, now_ms, true);
     }

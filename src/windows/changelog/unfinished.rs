@@ -33,7 +33,7 @@ pub(crate) struct Revision {
 
 /// Precedes each revision. No outcome has this code.
 const REVISION: u8 = 0xff;
-/// Precedes the losses to `idle_close`, which come last.
+/// The tag byte of the optional last field, `idle_losses`.
 const IDLE_LOSSES: u8 = 0xfe;
 
 /// All outcomes, in the order of their stored codes.

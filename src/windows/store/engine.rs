@@ -32,7 +32,7 @@ pub(super) struct Engine {
     pub(super) facts: Facts,
     /// The timestamp of the current record.
     pub(super) timestamp_ms: i64,
-    /// A reading of the current record with a later time is ahead.
+    /// The latest plausible event time for the current record. Later readings come from a clock that is ahead.
     pub(super) plausible_until_ms: i64,
     /// The late readings of the current record that a longer `idle_close` would have kept.
     pub(super) idle_losses: IdleLosses,

@@ -63,7 +63,7 @@ impl Engine {
         }
     }
 
-    /// At an upgrade, records what the older rules may have forgotten. They did so themselves only for producers' timestamps.
+    /// Stores the retention cutoff at the upgrade to rules version 4. Version 3 stored it only for topics with `CreateTime`.
     pub(super) fn keep_retention_cutoff(&mut self, semantics: &Semantics) {
         if let Some(before) = semantics.predecessor().filter(|before| !before.settings.has_own_times())
             && semantics.has_own_times()

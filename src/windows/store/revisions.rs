@@ -115,7 +115,7 @@ impl Series {
         self.next_window(definition, self.bookmark_ms(definition.singleton(lane::ANNOUNCED)))
     }
 
-    /// Has the next commit publish that window.
+    /// Queues the next unannounced window for the next commit.
     pub(super) fn announce_next(&mut self, definition: Definition<'_>, open: &mut OpenBatch) {
         if let Some(window) = self.next_to_announce(definition)
             && let Some(revision) = self.mark_announced(definition, window.end_ms, open)

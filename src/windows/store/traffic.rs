@@ -72,7 +72,7 @@ impl Engine {
         Some(self.facts.get(Fact::SteadyAt)?.saturating_add(outage_max_ms))
     }
 
-    /// The gap from which the topic is silent.
+    /// How long the topic must go without a record to count as silent.
     fn silence_min_ms(&self, timeout_ms: i64) -> i64 {
         let busy_ms = (timeout_ms / 5).clamp(SILENCE_MIN_MS, BUSY_SILENCE_MAX_MS);
         self.facts.get(Fact::UsualGap).unwrap_or(0).saturating_mul(3).clamp(busy_ms, timeout_ms)
