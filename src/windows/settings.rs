@@ -214,7 +214,7 @@ impl Semantics {
 
     /// Whether each series and subject keeps its own time, as from rules version 4 on.
     #[inline]
-    pub(crate) fn has_own_times(&self) -> bool {
+    pub fn has_own_times(&self) -> bool {
         self.rules_version() >= 4
     }
 

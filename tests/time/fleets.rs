@@ -147,7 +147,8 @@ fn judge(partition: &mut Partition, ledger: &mut Ledger, outages_ms: i64) -> Res
 #[test]
 fn delays_outages_and_moves_of_the_state_change_no_window_and_no_alarm() {
     use Fault::{BridgeDown, Failover, KafkaDown, NewOffsets, Rebuild, Transactions, Upgrade};
-    for seed in seeds(150) {
+    // With seed 2556, a timeout has less than a second left when the bridge fails.
+    for seed in seeds(150).chain([2556]) {
         let scenario =
             Scenario::draw(seed, &[Failover, Rebuild, NewOffsets, Upgrade, KafkaDown, BridgeDown, Transactions]);
         if let Err(error) = scenario.run(RULES_VERSION).verdict {
@@ -209,12 +210,24 @@ fn is_documented_loss(settings: &Settings, readings: &[Outcome], refused: &[usiz
     is_overtaken || is_buffered_too_long
 }
 
+/// Whether only a fault of 0.2.0 that the changelog names can have counted the reading at `offset`.
+fn is_fault_of_rules_version_2(settings: &Settings, readings: &[Outcome], offset: usize) -> bool {
+    let lost = &readings[offset];
+    let counted = || readings[..offset].iter().filter(|it| it.is_counted && it.reading.device == lost.reading.device);
+    let is_duplicate = counted().any(|it| it.reading.time_ms == lost.reading.time_ms);
+    let has_timed_out = counted().next_back().is_some_and(|last| {
+        settings.windows.iter().all(|window| window.idle_close_ms.is_some_and(|ms| lost.sent_ms - last.sent_ms > ms))
+    });
+    is_duplicate || has_timed_out
+}
+
 #[test]
 fn each_reading_that_a_release_counts_still_counts() {
     let mut lost = Vec::new();
     for (commit, rules_version) in [("2286ae0", 2), ("38ce555", 3)] {
         let Some(program) = hotspare_harness::release(commit) else { return };
-        for seed in seeds(40) {
+        // The last two seeds show the faults of 0.2.0.
+        for seed in seeds(40).chain([2873, 2995]) {
             let scenario = Scenario::draw(seed, &[Fault::None, Fault::KafkaDown, Fault::Transactions]);
             let scenario = Scenario { has_alarms: false, ..scenario };
             let refused = refused_by(&program, &scenario, &scenario.run(rules_version).partition.sample);
@@ -222,7 +235,9 @@ fn each_reading_that_a_release_counts_still_counts() {
             for (offset, reading) in
                 readings.iter().enumerate().filter(|(at, it)| !it.is_counted && !refused.contains(at))
             {
-                if !is_documented_loss(&scenario.settings, &readings, &refused, offset) {
+                let is_old_fault =
+                    rules_version == 2 && is_fault_of_rules_version_2(&scenario.settings, &readings, offset);
+                if !is_old_fault && !is_documented_loss(&scenario.settings, &readings, &refused, offset) {
                     lost.push(format!("{commit}, seed {seed}, {:?}, offset {offset}: {reading:?}", scenario.fault));
                 }
             }

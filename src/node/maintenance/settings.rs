@@ -86,7 +86,7 @@ pub fn plan_apply(config: &Config, outdated: &[Arc<Semantics>]) -> Result<Config
             result => result.or_else(|error| refuse(error.to_string()))?,
         }
     }
-    if let Some(why) = input_topic_problem(config) {
+    if let Some(why) = input_topic_problem(config, outdated) {
         return refuse(why);
     }
     let before = outdated.first().map(|cluster| format!("{:016x}", cluster.settings_hash()));
@@ -105,10 +105,34 @@ pub fn create_alarm_topic(config: &Config) -> Result<(), MaintenanceError> {
 
 /// Why the input topic is unsuitable for these settings. Ignores Kafka errors, because the caller has just reached
 /// Kafka.
-fn input_topic_problem(config: &Config) -> Option<String> {
+fn input_topic_problem(config: &Config, outdated: &[Arc<Semantics>]) -> Option<String> {
     let ready = ensure(config, false).ok()?;
     let is_fatal = |problem: &&TopicProblem| problem.role == Role::Input && problem.severity == Severity::Fatal;
-    ready.problems.iter().find(is_fatal).map(ToString::to_string)
+    let of_timestamps = |cluster: &Arc<Semantics>| {
+        timestamp_problem(cluster, config.semantics(), &ready.found.topics.get(cluster.topic())?.settings)
+    };
+    ready.problems.iter().find(is_fatal).map(ToString::to_string).or_else(|| outdated.iter().find_map(of_timestamps))
+}
+
+/// Before rules version 3, one record with a timestamp far in the future fires all timeouts, unless the broker refuses it.
+fn timestamp_problem(
+    cluster: &Semantics,
+    new: &Semantics,
+    topic_settings: &BTreeMap<String, String>,
+) -> Option<String> {
+    const AHEAD_MAX_MS: u64 = 86_400_000;
+    let get = |name: &str| topic_settings.get(name).map(String::as_str);
+    let is_bounded = get("message.timestamp.type") == Some("LogAppendTime")
+        || get("message.timestamp.after.max.ms")
+            .and_then(|ms| ms.parse().ok())
+            .is_some_and(|ms: u64| ms <= AHEAD_MAX_MS);
+    (cluster.rules_version() < 3 && new.has_expiry() && !is_bounded).then(|| {
+        format!(
+            "with rules version {}, timeouts need bounded timestamps in the topic \"{}\". Repair: run hotspare upgrade finalize first",
+            cluster.rules_version(),
+            cluster.topic()
+        )
+    })
 }
 
 pub fn read_settings(config: &Config) -> Result<ClusterSettings, LogError> {
@@ -200,5 +224,23 @@ fn effect(difference: &Difference, is_refused: bool) -> &'static str {
         }
         Some("grace") => "for windows that have not begun",
         _ => "from then on",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_rules_get_timeouts_only_on_a_topic_with_bounded_timestamps() {
+        let settings = |window| Semantics::from_toml(&format!("[input]\ntopic = 't'\n[window]\n{window}")).unwrap();
+        let is_refused = |version, window, ahead_ms: &str| {
+            let topic = BTreeMap::from([("message.timestamp.after.max.ms".to_owned(), ahead_ms.to_owned())]);
+            timestamp_problem(&settings("").with_rules_version(version).unwrap(), &settings(window), &topic).is_some()
+        };
+        assert!(is_refused(2, "idle_close = '1h'", "86400001"));
+        assert!(!is_refused(2, "idle_close = '1h'", "86400000"));
+        assert!(!is_refused(2, "grace = '1h'", "86400001"));
+        assert!(!is_refused(3, "idle_close = '1h'", "86400001"));
     }
 }

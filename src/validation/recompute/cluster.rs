@@ -96,9 +96,8 @@ impl Cluster {
         config: &Config,
         input: &RangeReader<'_>,
     ) -> Result<VecDeque<(Offset, TimeFact)>, VerifyError> {
-        let is_usable = |settings: &&Arc<Semantics>| {
-            self.is_same_topic && (settings.uses_log_time() || settings.rules_version() >= 4)
-        };
+        let is_usable =
+            |settings: &&Arc<Semantics>| self.is_same_topic && (settings.uses_log_time() || settings.has_own_times());
         let Some(settings) = self.settings.first().filter(is_usable) else { return Ok(VecDeque::new()) };
         let mut store = Store::new(Arc::clone(settings), input.partition);
         restore(config, input, &mut store, |key| {

@@ -18,6 +18,11 @@ const ARRIVAL_TOLERANCE_MS: i64 = 1_000;
 const BACKLOG_MIN_MS: i64 = 10_000;
 
 impl Engine {
+    /// How much too early an arrival may be recorded. Log time stays this far behind, and an outage begins this much earlier.
+    pub(super) fn arrival_tolerance_ms(&self) -> i64 {
+        self.facts.producer_arrival_ms().map_or(0, |_| ARRIVAL_TOLERANCE_MS)
+    }
+
     /// Inserts, replaces or deletes a fact.
     pub(super) fn change_fact(&mut self, fact: Fact, value: Option<i64>) {
         self.open.prepared = None;
@@ -206,7 +211,7 @@ impl Store {
             is_used: semantics.uses_log_time() || !self.engine.alarms.subjects.is_unused(),
             is_real_time: facts.last_arrival().is_some(),
             step_ms: if is_coarse { semantics.time_step_ms() } else { Semantics::TIME_STEP_MIN_MS },
-            tolerance_ms: facts.producer_arrival_ms().map_or(0, |_| ARRIVAL_TOLERANCE_MS),
+            tolerance_ms: self.engine.arrival_tolerance_ms(),
         }
     }
 }

@@ -27,6 +27,7 @@ impl Engine {
         // Outages are recorded in order, so this one includes what is still open: the time before the tenure, or a hold.
         let is_open = seen.since_ms.saturating_sub(known_ms) > min_ms || self.is_held_silence(semantics, from_ms);
         if known_ms < to_ms {
+            let from_ms = from_ms.saturating_sub(self.arrival_tolerance_ms());
             self.record_outage(semantics, before, (if is_open { known_ms } else { known_ms.max(from_ms) }, to_ms));
         }
     }

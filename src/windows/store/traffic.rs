@@ -52,7 +52,8 @@ impl Engine {
     /// Limits a proven log time. During a hold, only a later record shows that the devices could reach Kafka.
     pub(super) fn hold_log_time(&self, semantics: &Semantics, proven_ms: i64) -> i64 {
         let is_held = self.held_until_ms(semantics).is_some_and(|until_ms| proven_ms < until_ms);
-        let limit_ms = is_held.then(|| self.last_record_ms().max(self.facts.last_log_time_ms())).flatten();
+        let record_ms = self.last_record_ms().map(|record_ms| record_ms.saturating_sub(self.arrival_tolerance_ms()));
+        let limit_ms = is_held.then(|| record_ms.max(self.facts.last_log_time_ms())).flatten();
         limit_ms.map_or(proven_ms, |limit_ms| proven_ms.min(limit_ms))
     }
 
