@@ -3,25 +3,20 @@
 //! A process is declared dead if its connection was reset and reconnecting was refused, if it is silent and another
 //! node confirms the silence, or if a new process appears in its slot. A goodbye is not a failure. Silence does not
 //! count while this node itself is stalled.
-//!
-//! The silence timeout adapts to the regularity of a peer's heartbeats and never exceeds `failover.suspect_after`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hotspare_types::{RecentMax, Slot};
+use hotspare_types::Slot;
 
+use self::timeout::SilenceTimeout;
 use crate::history::{Evidence, Symptom};
 use crate::options::Settings;
 use crate::view::Liveness;
 
 #[cfg(test)]
 mod tests;
-
-/// Heartbeats needed before a peer's timeout becomes adaptive.
-const SAMPLES_MIN: u32 = 200;
-/// The longest gap between a peer's heartbeats is remembered for at least this long.
-const GAP_WINDOW: Duration = Duration::from_secs(600);
+mod timeout;
 
 /// Monotonic time since the start of this process.
 pub(crate) type Moment = Duration;
@@ -118,24 +113,18 @@ struct Peer {
     /// Whether a TCP probe was requested since the peer's last message.
     probed: bool,
     accepts_at: Option<Moment>,
-    /// The number of messages received from this process.
-    samples: u32,
-    gaps: RecentMax<Moment>,
+    timeout: SilenceTimeout,
+    pause: Pause,
     status: Status,
     /// Why and when the previous process in this slot was declared gone.
     previous_verdict: Option<Verdict>,
 }
 
-impl Peer {
-    /// How long the peer may be silent before it is suspected: about twice its longest recent heartbeat gap. The
-    /// configured timeout is the upper limit, and applies until there are enough samples.
-    fn suspect_timeout(&self, settings: &Settings, now: Moment) -> Duration {
-        if self.samples < SAMPLES_MIN {
-            return settings.suspect_after;
-        }
-        let usual = 2 * self.gaps.get(now) + settings.heartbeat_interval;
-        usual.max(4 * settings.heartbeat_interval).min(settings.suspect_after)
-    }
+/// The latest time in which a process showed no sign of life.
+#[derive(Clone, Copy, Debug, Default)]
+struct Pause {
+    length: Duration,
+    ended_at: Moment,
 }
 
 /// The detector of one node, for all its peers.
@@ -145,12 +134,20 @@ pub(crate) struct Detector {
     settings: Settings,
     peers: BTreeMap<Slot, Peer>,
     ticked: Option<Moment>,
+    own_pause: Pause,
     suspicions: Suspicions,
 }
 
 impl Detector {
     pub(crate) fn new(me: Slot, settings: Settings) -> Self {
-        Self { me, settings, peers: BTreeMap::new(), ticked: None, suspicions: Suspicions::default() }
+        Self {
+            me,
+            settings,
+            peers: BTreeMap::new(),
+            ticked: None,
+            own_pause: Pause::default(),
+            suspicions: Suspicions::default(),
+        }
     }
 
     /// Starts tracking a peer. A peer that has never connected gets an extra grace period.
@@ -166,8 +163,8 @@ impl Detector {
             reset_at: None,
             probed: false,
             accepts_at: None,
-            samples: 0,
-            gaps: RecentMax::new(GAP_WINDOW, now),
+            timeout: SilenceTimeout::new(now),
+            pause: Pause::default(),
             status: Status::Unknown,
             previous_verdict: None,
         };
@@ -241,11 +238,16 @@ impl Detector {
             Status::Suspect { refuted: false, .. } => self.suspicions.cleared += 1,
             _ => {}
         }
-        if back {
-            (peer.samples, peer.gaps) = (0, RecentMax::new(GAP_WINDOW, now));
+        let gap = now.saturating_sub(peer.last_heard);
+        if falsely_deposed {
+            peer.timeout.record_false_positive(gap, now);
+        } else if back {
+            peer.timeout = SilenceTimeout::new(now);
         } else {
-            peer.samples = peer.samples.saturating_add(1);
-            peer.gaps.record(now, now.saturating_sub(peer.last_heard));
+            peer.timeout.record_gap(gap, now);
+        }
+        if !new_process && gap > self.settings.heartbeat_interval + self.settings.own_stall_max {
+            peer.pause = Pause { length: gap, ended_at: now };
         }
         peer.incarnation = incarnation;
         (peer.probed, peer.accepts_at) = (false, None);
@@ -303,7 +305,7 @@ impl Detector {
         };
         // Two thirds of the timeout is enough to confirm the silence, because the reporting node may have received one or two
         // more heartbeats than this node.
-        let enough = peer.suspect_timeout(&self.settings, now) * 2 / 3;
+        let enough = peer.timeout.get(&self.settings, now) * 2 / 3;
         let Status::Suspect { since, refuted, .. } = &mut peer.status else {
             return Vec::new();
         };
@@ -336,13 +338,16 @@ impl Detector {
         let gap = self.ticked.map_or(Duration::ZERO, |t| now.saturating_sub(t));
         self.ticked = Some(now);
         let stalled = gap > self.settings.own_stall_max;
+        if stalled {
+            self.own_pause = Pause { length: gap, ended_at: now };
+        }
         let mut findings = Vec::new();
         for (slot, peer) in &mut self.peers {
             if stalled {
                 peer.silent_from = peer.silent_from.max(now);
             }
             let silence = now.saturating_sub(peer.silent_from);
-            let timeout = peer.suspect_timeout(&self.settings, now);
+            let timeout = peer.timeout.get(&self.settings, now);
             match &mut peer.status {
                 Status::Live if !peer.probed && silence < timeout && silence >= timeout / 2 => {
                     peer.probed = true;
@@ -407,9 +412,20 @@ impl Detector {
         (peer.incarnation != 0).then(|| now.saturating_sub(peer.last_heard))
     }
 
-    /// How long the peer may currently be silent before it is suspected.
-    pub(crate) fn suspect_timeout(&self, slot: &Slot, now: Moment) -> Option<Duration> {
-        self.peers.get(slot).map(|peer| peer.suspect_timeout(&self.settings, now))
+    /// How long each peer may currently be silent before it is suspected.
+    pub(crate) fn timeouts_ms(&self, now: Moment) -> BTreeMap<Slot, u64> {
+        self.peers.iter().map(|(slot, peer)| (slot.clone(), ms(peer.timeout.get(&self.settings, now)))).collect()
+    }
+
+    /// The length of a pause from which a node has resumed within the last `failover.stalled_after`, or zero.
+    pub(crate) fn recent_pause(&self, slot: &Slot, now: Moment) -> Duration {
+        let since_tick = now.saturating_sub(self.ticked.unwrap_or(now));
+        let pause = match self.peers.get(slot) {
+            Some(peer) => peer.pause,
+            None if since_tick > self.settings.own_stall_max => return since_tick,
+            None => self.own_pause,
+        };
+        if now < pause.ended_at + self.settings.stalled_after { pause.length } else { Duration::ZERO }
     }
 
     /// How often peers have been suspected of failure, by outcome.

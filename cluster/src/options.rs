@@ -53,8 +53,10 @@ pub struct Settings {
     pub probe_timeout: Duration,
     /// `failover.confirm_timeout`: how long to wait for another node to confirm a suspicion.
     pub confirm_timeout: Duration,
-    /// `failover.suspect_after`: the longest silence before a peer is suspected. Regular heartbeats shorten it.
+    /// `failover.suspect_after`: the silence before a peer is suspected.
     pub suspect_after: Duration,
+    /// Whether regular heartbeats shorten `suspect_after` and false positives lengthen it, because the user has not set it.
+    pub is_suspect_after_adaptive: bool,
     /// If the failure detector's own tick is delayed by more than this, it restarts the silence timers of all peers.
     pub own_stall_max: Duration,
     /// `failover.promote_timeout`: how long a promotion may take before the next candidate is tried.
@@ -120,6 +122,7 @@ impl Default for Settings {
             probe_timeout: ms(20),
             confirm_timeout: ms(50),
             suspect_after: ms(300),
+            is_suspect_after_adaptive: true,
             own_stall_max: ms(100),
             promote_timeout: ms(10_000),
             promote_retry_after: ms(1_000),

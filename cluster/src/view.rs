@@ -166,8 +166,8 @@ pub struct NodeView {
     /// Whether the planner prefers the node for actives.
     #[serde(default)]
     pub preferred: bool,
-    /// How long the node may currently be silent before it is suspected. Regular heartbeats shorten this. Absent for
-    /// the local node.
+    /// How long the node may currently be silent before it is suspected. For the local node, the longest timeout that a
+    /// peer reports.
     #[serde(default)]
     pub suspect_after_ms: Option<u64>,
     /// How far the node's wall clock is ahead of the cluster's median, if known.

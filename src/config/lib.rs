@@ -127,7 +127,17 @@ impl Config {
     /// Whether actives choose their commit interval, because the user has not set one.
     #[must_use]
     pub fn is_commit_interval_flexible(&self) -> bool {
-        self.effective_settings.iter().any(|it| it.key == "active.commit_interval" && it.origin == Origin::Default)
+        self.is_unset("active.commit_interval")
+    }
+
+    /// Whether the failure detector chooses its timeouts, because the user has not set one.
+    #[must_use]
+    pub fn is_suspect_after_adaptive(&self) -> bool {
+        self.is_unset("failover.suspect_after")
+    }
+
+    fn is_unset(&self, key: &str) -> bool {
+        self.effective_settings.iter().any(|it| it.key == key && it.origin == Origin::Default)
     }
 
     /// The obsolete settings that the user has set.

@@ -31,6 +31,7 @@ pub(super) fn cluster(config: &Config, version_override: &VersionOverride, tls: 
         probe_timeout: failover.probe_timeout.get(),
         confirm_timeout: failover.confirm_timeout.get(),
         suspect_after: failover.suspect_after.get(),
+        is_suspect_after_adaptive: config.is_suspect_after_adaptive(),
         stuck_after: failover.stuck_after.get(),
         stalled_after: failover.stalled_after.get(),
         promote_timeout: failover.promote_timeout.get(),

@@ -194,6 +194,7 @@ pub fn config(names: &[&str], slot: &str, folder: &Path, semantics: &str, seed: 
         "raft.snapshot_entries=50".to_owned(),
     ];
     sets.extend((seed % 4 != 3).then(|| "active.commit_interval=\"30ms\"".to_owned()));
+    sets.extend((seed % 5 == 4).then(|| "failover.suspect_after=\"800ms\"".to_owned()));
     hotspare_config::load(Some(&file), std::iter::empty(), &sets)
         .unwrap_or_else(|errors| panic!("{errors}\n{semantics}"))
 }

@@ -198,6 +198,7 @@ impl Leader {
         for (id, known) in &state.nodes {
             let facts = if *id == me {
                 NodeFacts {
+                    recent_pause: detector.recent_pause(&known.slot, now),
                     liveness: Liveness::Live,
                     incarnation: Some(node.incarnation),
                     report: Some(&own_report),
@@ -221,7 +222,7 @@ impl Leader {
                 let age = detector.age(&known.slot, now);
                 let last_heard_ms = age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
                 let facts = peer_facts(*id, liveness, incarnation, peers.get(&known.slot).map(Arc::as_ref), verdicts);
-                NodeFacts { last_heard_ms, ..facts }
+                NodeFacts { last_heard_ms, recent_pause: detector.recent_pause(&known.slot, now), ..facts }
             };
             nodes.insert(*id, facts);
         }
@@ -355,6 +356,7 @@ fn peer_facts<'a>(
     // Ignore a report from the node's previous process.
     let current = incarnation == Some(peer.incarnation);
     NodeFacts {
+        recent_pause: Duration::ZERO,
         liveness: if replaced && liveness == Liveness::Live { Liveness::Dead } else { liveness },
         incarnation: incarnation.filter(|_| !replaced),
         report: Some(&heartbeat.report).filter(|_| current && !replaced),

@@ -423,6 +423,7 @@ impl Node {
             report.disk_failed = Some(format!("{RAFT_STOPPED}: {why}"));
             report.disk_problem_code = Some(Problem::RaftStopped);
         }
+        let suspect_after_ms = self.detector().timeouts_ms(self.now());
         Heartbeat {
             node_id: identity.node_id,
             cluster_id: if initialized { identity.cluster_id } else { String::new() },
@@ -443,6 +444,7 @@ impl Node {
             format_level: self.options.format_level,
             report,
             restart: self.restart,
+            suspect_after_ms,
             pending_incidents: self.pending_incidents().newest_of_each_kind(),
         }
     }

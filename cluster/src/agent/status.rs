@@ -132,6 +132,8 @@ fn nodes(node: &Node, status: &RaftStatus, now: Moment) -> Vec<NodeView> {
     let state = node.replicated.read();
     // Skip dead peers: our clock may have been adjusted since their offset was measured.
     let live = peers.iter().filter(|(slot, _)| detector.liveness(slot) == Liveness::Live);
+    let own_timeout_ms =
+        live.clone().filter_map(|(_, peer)| peer.heartbeat.suspect_after_ms.get(&node.options.slot)).max();
     let median_ms = median(live.filter_map(|(_, peer)| peer.clock_ahead_ms).chain([0]).collect());
     let view = |(id, known): (&NodeId, &crate::state::Node)| {
         let mine = *id == own.node_id;
@@ -152,7 +154,7 @@ fn nodes(node: &Node, status: &RaftStatus, now: Moment) -> Vec<NodeView> {
             last_log_index: heartbeat.and_then(|t| t.last_log_index),
             nofailover: heartbeat.is_some_and(|t| t.nofailover),
             preferred: heartbeat.is_some_and(|t| t.preferred),
-            suspect_after_ms: detector.suspect_timeout(&known.slot, now).filter(|_| !mine).map(ms),
+            suspect_after_ms: if mine { own_timeout_ms } else { own.suspect_after_ms.get(&known.slot) }.copied(),
             clock_ahead_ms: if mine { Some(0) } else { peer.and_then(|p| p.clock_ahead_ms) }.map(|ms| ms - median_ms),
             stopping: known.stopping || heartbeat.is_some_and(|t| t.report.stopping),
             version: heartbeat.map(|t| compat::real_version(&t.version).to_owned()),

@@ -157,7 +157,7 @@ fn regular_heartbeats_shorten_the_timeout() {
     assert_eq!(suspected_after(&mut d, 9_000), 300, "not yet known for regular");
     let mut d = connected();
     let _ = run(&mut d, 0, 11_000, &[("b", 7), ("c", 8)]);
-    assert_eq!(d.suspect_timeout(&slot("b"), ms(11_000)), Some(ms(200)), "four heartbeats at least");
+    assert_eq!(d.timeouts_ms(ms(11_000))[&slot("b")], 200, "four heartbeats at least");
     assert_eq!(suspected_after(&mut d, 11_000), 200);
     assert!(d.observe(&slot("b"), reported(120, 7), ms(11_200)).is_empty(), "it was heard elsewhere since");
     assert_eq!(d.observe(&slot("b"), reported(190, 7), ms(11_200)), vec![Finding::Gone(slot("b"))]);
@@ -165,7 +165,7 @@ fn regular_heartbeats_shorten_the_timeout() {
     let _ = run(&mut d, 0, 11_000, &[("b", 7), ("c", 8)]);
     let _ = run(&mut d, 11_010, 11_140, &[("c", 8)]);
     let _ = run(&mut d, 11_150, 20_000, &[("b", 7), ("c", 8)]);
-    assert_eq!(d.suspect_timeout(&slot("b"), ms(20_000)), Some(ms(300)), "a pause of 150 ms is remembered");
+    assert_eq!(d.timeouts_ms(ms(20_000))[&slot("b")], 300, "a pause of 150 ms is remembered");
     assert_eq!(suspected_after(&mut d, 20_000), 300);
 }
 
@@ -179,4 +179,47 @@ fn an_accepted_probe_is_recorded_as_evidence() {
     let evidence = &d.verdict(&slot("b"), 7).unwrap().evidence;
     let evidence: Vec<_> = evidence.iter().map(|e| (e.what.as_str(), e.at_ms)).collect();
     assert_eq!(evidence, [("heartbeats_missed", 300.0), ("heartbeats_missed", 302.0), ("accepts_connections", 151.0)]);
+}
+
+/// Lets `b` pause after 11 s of regular heartbeats, while `c` confirms its silence. Returns whether `b` was declared dead.
+fn is_deposed_by_pause(d: &mut Detector, from: u64, pause: u64) -> bool {
+    let end = from + 11_000 + pause;
+    let _ = run(d, from, from + 11_000, &[("b", 7), ("c", 8)]);
+    let _ = run(d, from + 11_010, end, &[("c", 8)]);
+    let findings = d.observe(&slot("b"), reported(pause, 7), ms(end));
+    let _ = d.observe(&slot("b"), Observation::Heard { incarnation: 7 }, ms(end));
+    findings == [Finding::Gone(slot("b"))]
+}
+
+#[test]
+fn a_configured_timeout_never_changes() {
+    for (timeout, is_deposed) in [(5_000, false), (300, true)] {
+        let mut d = connected();
+        d.settings = Settings { suspect_after: ms(timeout), is_suspect_after_adaptive: false, ..d.settings };
+        assert_eq!(is_deposed_by_pause(&mut d, 0, 1_500), is_deposed);
+        assert_eq!(Vec::from_iter(d.timeouts_ms(ms(12_500)).into_values()), [timeout, timeout]);
+    }
+}
+
+#[test]
+fn a_false_positive_lengthens_the_timeout_of_that_node_for_a_while() {
+    for (pause, timeout) in [(400, 600), (1_500, 2_250), (5_000, 300)] {
+        let mut d = connected();
+        assert!(is_deposed_by_pause(&mut d, 0, pause));
+        assert_eq!(is_deposed_by_pause(&mut d, 11_000 + pause, pause), pause > timeout);
+        let _ = run(&mut d, 22_000 + 2 * pause, 600_000, &[("b", 7), ("c", 8)]);
+        assert_eq!(Vec::from_iter(d.timeouts_ms(ms(600_000)).into_values()), [timeout, 200]);
+        let _ = run(&mut d, 600_000, 1_200_000, &[("b", 7), ("c", 8)]);
+        assert_eq!(d.timeouts_ms(ms(1_200_000))[&slot("b")], 200);
+    }
+}
+
+#[test]
+fn a_pause_of_a_peer_or_of_this_node_is_known_for_a_moment() {
+    let mut d = connected();
+    is_deposed_by_pause(&mut d, 0, 1_500);
+    assert_eq!(["a", "b", "c"].map(|name| d.recent_pause(&slot(name), ms(12_500))), [0, 1_500, 0].map(ms));
+    assert_eq!(["a", "b"].map(|name| d.recent_pause(&slot(name), ms(14_500))), [2_000, 0].map(ms));
+    let _ = d.tick(ms(14_500));
+    assert_eq!(d.recent_pause(&slot("a"), ms(14_510)), ms(2_000));
 }

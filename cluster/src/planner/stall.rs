@@ -41,7 +41,10 @@ pub(super) fn find_trigger(
     }
     let reseeding = facts.is_reseeding(partition, entry);
     let active = entry.active.filter(|_| entry.stage == Stage::Confirmed || reseeding)?;
-    let report = facts.nodes.get(&active)?.report?;
+    let node = facts.nodes.get(&active)?;
+    let report = node.report?;
+    // Only `suspect_after` judges a pause of the whole process.
+    let without_pause = |ms| Duration::from_millis(ms).saturating_sub(node.recent_pause);
     let reaches_kafka =
         |node: NodeId| facts.nodes.get(&node).is_some_and(|node| node.reaches_kafka(facts.stalled_after));
     let connected_standby = entry.standbys.iter().copied().find(|standby| reaches_kafka(*standby));
@@ -52,7 +55,7 @@ pub(super) fn find_trigger(
     let others = facts.nodes.iter().filter(|(id, _)| **id != active && reaches_kafka(**id));
     let gap = others.filter_map(|(_, node)| Some(node.report?.kafka_gap_ms)).min().map(Duration::from_millis);
     let slower = |than: Option<Duration>| than.unwrap_or_default().saturating_mul(SLOWER_FACTOR);
-    let kafka_age = Duration::from_millis(report.kafka_age_ms);
+    let kafka_age = without_pause(report.kafka_age_ms);
     // If no standby reaches Kafka either, Kafka itself is down.
     if kafka_age >= facts.stalled_after && kafka_age >= slower(gap) && connected_standby.is_some() {
         let own = by(active, format!("{} {} ms", Symptom::KafkaSilent.as_ref(), report.kafka_age_ms));
@@ -63,12 +66,12 @@ pub(super) fn find_trigger(
         return None;
     }
     let replica = report.replica(partition).filter(|r| r.role == Role::Active && r.epoch == entry.epoch)?;
-    let loop_age = Duration::from_millis(replica.loop_age_ms);
+    let loop_age = without_pause(replica.loop_age_ms);
     if loop_age >= facts.stuck_after {
         let own = by(active, format!("loop_stopped {} ms", replica.loop_age_ms));
         return Some(trigger(facts, Reason::Stuck, loop_age, [Some(own), None]));
     }
-    let waiting = Duration::from_millis(replica.waiting_ms);
+    let waiting = without_pause(replica.waiting_ms);
     // A successor would wait for the same schema, and have the same quota.
     let waits_for_registry = replica.problem_code == Some(Problem::SchemaRegistryUnavailable);
     let is_throttled = report.kafka_problem_code == Some(Problem::KafkaThrottled);

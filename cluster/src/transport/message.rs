@@ -1,5 +1,7 @@
 //! Messages between peers. Variants and fields may only be added.
 
+use std::collections::BTreeMap;
+
 use hotspare_types::{CheckpointChunk, ChunkRequest, NodeId, OperationId, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
@@ -63,6 +65,9 @@ pub(crate) struct Heartbeat {
     /// Absent for the first process of a data folder, and before format level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restart: Option<Restart>,
+    /// The sender's silence timeout for each peer. Empty before format level 7.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) suspect_after_ms: BTreeMap<Slot, u64>,
 }
 
 /// How a node's previous process ended, and when the current one started, by the node's wall clock.

@@ -58,10 +58,15 @@ pub fn predict(view: &View, partitions: &[PartitionDoc], settings: &SettingsDoc)
     let promotion = measured.unwrap_or_else(|| built_in(&PROMOTION_MS));
     // The old active keeps working during the first phase of a switchover.
     let switchover = history.switchover_pause_ms.or(measured).unwrap_or_else(|| built_in(&PROMOTION_MS[1..]));
-    let silence = silence_ms(settings.suspect_after_ms, settings.heartbeat_interval_ms);
-    // A much longer detection time was measured with a higher `failover.suspect_after`.
-    let silent = history.silent.filter(|typical| typical.detect_ms < silence * 3.0);
-    let silent = silent.map_or(silence + promotion, |typical| typical.total_ms);
+    // Measured detection times belong to the timeouts of the past.
+    let after_silence = history.silent.map_or(promotion, |typical| typical.total_ms - typical.detect_ms);
+    let silent = |partition: &PartitionDoc| {
+        let active = partition.active.as_ref().map(|active| active.node_id);
+        let timeout_ms =
+            view.nodes.iter().find(|node| Some(node.node_id) == active).and_then(|node| node.suspect_after_ms);
+        let timeout_ms = timeout_ms.and_then(|ms| u32::try_from(ms).ok()).map_or(settings.suspect_after_ms, f64::from);
+        silence_ms(timeout_ms, settings.heartbeat_interval_ms) + after_silence
+    };
     let elect = |partition: &PartitionDoc| {
         let leads = partition.active.as_ref().is_some_and(|active| view.leader == Some(active.node_id));
         if leads { ELECT_MS } else { 0.0 }
@@ -82,7 +87,7 @@ pub fn predict(view: &View, partitions: &[PartitionDoc], settings: &SettingsDoc)
                     + catch_up_ms(partition, true)?,
             )
         }),
-        silent: worst(&|partition| Some(silent + queueing(partition) + catch_up_ms(partition, true)?)),
+        silent: worst(&|partition| Some(silent(partition) + queueing(partition) + catch_up_ms(partition, true)?)),
         switchover: worst(&|partition| Some(switchover + catch_up_ms(partition, false)?)),
         measured_failovers: history.failover.map_or(0, |typical| typical.samples),
     })
@@ -135,6 +140,13 @@ mod tests {
     }
 
     #[test]
+    fn silence_is_predicted_with_the_timeouts_in_force() {
+        let short = prediction_after(|view| view.nodes.iter_mut().for_each(|node| node.suspect_after_ms = Some(200)));
+        near(short.silent, 210.0 + 19.0);
+        near(prediction_after(|view| view.nodes[0].suspect_after_ms = Some(2_250)).silent, 2_260.0 + 19.0);
+    }
+
+    #[test]
     fn the_last_of_many_partitions_of_a_node_is_back_later() {
         let view = healthy_view();
         let one = status(&snapshot(view.clone())).partitions.remove(0);
@@ -171,7 +183,7 @@ mod tests {
             80.0,
         );
         let silent = |detect| prediction_from(Reason::Silent, Phases { detect, ..Phases::default() }, &[detect + 50.0]);
-        near(silent(200.0).silent, 250.0);
+        near(silent(200.0).silent, 360.0);
         near(silent(5_000.0).silent, 360.0);
     }
 

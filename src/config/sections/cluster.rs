@@ -106,8 +106,8 @@ section! {
         pub probe_timeout: Timespan = Timespan::from_ms(20),
         /// How long to wait for another node to confirm a suspected failure.
         pub confirm_timeout: Timespan = Timespan::from_ms(50),
-        /// A node is suspected after this much silence. At least 4 heartbeat intervals. Nodes with regular heartbeats
-        /// are suspected sooner.
+        /// A node is suspected after this much silence. At least 4 heartbeat intervals. If this is not set, regular
+        /// heartbeats shorten a node's timeout, and a false positive lengthens it for a while.
         ///
         /// Raise it if `hotspare history` shows false positives, for example on hosts that pause briefly. Failovers of
         /// frozen or unreachable nodes then take that much longer.

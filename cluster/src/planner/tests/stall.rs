@@ -296,3 +296,16 @@ fn the_last_active_to_resume_after_a_kafka_outage_is_not_replaced() {
     set_kafka_contact(&mut world, 10, 260);
     assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled);
 }
+
+#[test]
+fn a_tolerated_pause_of_the_process_is_no_stall() {
+    let (mut world, active) = healthy(2);
+    world.replica(active, 0).loop_age_ms = 4_100;
+    world.replica(active, 0).waiting_ms = 4_100;
+    let node = world.nodes.get_mut(&NodeId(active)).unwrap();
+    node.report.kafka_age_ms = 4_250;
+    node.recent_pause = Duration::from_secs(4);
+    assert_eq!(failover_of(&world, 0), None);
+    world.replica(active, 0).loop_age_ms = 5_000;
+    assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stuck);
+}
