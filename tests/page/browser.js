@@ -80,20 +80,3 @@ export async function accessible(page, what) {
   }
   await page.emulateMedia({ colorScheme: "light" });
 }
-
-/**
- * Clicks a button or a summary. If a live update moves it between the press and the release, the click misses and is repeated.
- * @param {import("playwright-core").Locator} target
- */
-export async function click(target) {
-  const seen = await target.page().evaluateHandle(() => {
-    const seen = { hit: false };
-    const isControl = (/** @type {unknown} */ it) => it instanceof Element && it.closest("button, summary") !== null;
-    document.addEventListener("click", (event) => (seen.hit ||= isControl(event.target)), true);
-    return seen;
-  });
-  for (let misses = 0; !(await seen.evaluate((seen) => seen.hit)); misses++) {
-    assert.ok(misses < 3, `${target} keeps moving away`);
-    await target.click();
-  }
-}

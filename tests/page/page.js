@@ -9,7 +9,7 @@
 import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
 import { took } from "../../src/node/http/page/assets/text.js";
-import { accessible, browser, click, close, open } from "./browser.js";
+import { accessible, browser, close, open } from "./browser.js";
 import { NASTY, serve, withNastyNames, withPartitions } from "./documents.js";
 
 /** @typedef {import("playwright-core").Page} Page */
@@ -100,9 +100,9 @@ const scenarios = [
       await chart.waitFor();
       await accessible(page, "a device");
       await page.getByRole("combobox", { name: "Device" }).fill(NASTY);
-      await click(page.getByRole("button", { name: "Look up" }));
+      await page.getByRole("button", { name: "Look up" }).click();
       await page.getByText("no open window").waitFor();
-      await click(page.getByRole("button", { name: DEVICE }));
+      await page.getByRole("button", { name: DEVICE }).click();
       await chart.waitFor();
       assert.equal(await page.locator("#device-names option").getAttribute("value"), DEVICE);
       await close(page);
@@ -113,24 +113,59 @@ const scenarios = [
     async () => {
       const page = await open();
       await page.goto(address(0));
-      await click(page.getByRole("button", { name: "Switch over… partition 0" }));
+      await page.getByRole("button", { name: "Switch over… partition 0" }).click();
       const dialog = page.getByRole("dialog");
       await dialog.getByText("Allowed:").waitFor();
       await dialog.getByLabel("Reason").fill("a test");
       await dialog.getByLabel("Your token").fill(TOKEN);
       await dialog.getByLabel("To confirm").fill("0");
-      await click(dialog.getByText("The same as a command"));
+      await dialog.getByText("The same as a command").click();
       await dialog.getByText("hotspare switchover 0 --reason 'a test'").waitFor();
       await picture(dialog, "switchover");
       await accessible(page, "a dialog");
       await dialog.getByLabel("To confirm").fill("1");
-      await click(dialog.getByRole("button", { name: "Switch over" }));
+      await dialog.getByRole("button", { name: "Switch over" }).click();
       await dialog.getByText("Type 0 to confirm.").waitFor();
       await dialog.getByLabel("To confirm").fill("0");
-      await click(dialog.getByRole("button", { name: "Switch over" }));
+      await dialog.getByRole("button", { name: "Switch over" }).click();
       await dialog.getByText(/op-\d+: done/).waitFor();
-      await click(dialog.getByRole("button", { name: "Close" }));
+      await dialog.getByRole("button", { name: "Close" }).click();
       await page.locator("#change").getByText("Switchover of partition 0").waitFor();
+      await close(page);
+    },
+  ],
+  [
+    "a live update moves no button away from the pointer",
+    async () => {
+      const page = await open();
+      const status = await (await page.request.get(address(0, "v1/status"))).json();
+      const serveFindings = (/** @type {number} */ length) => {
+        const findings = Array.from({ length }, (_, index) => ({
+          health: "degraded",
+          text: `finding ${index + 1}`,
+          runbook_url: null,
+        }));
+        return serve(page, { ...status, health: "degraded", findings });
+      };
+      await serveFindings(2);
+      await page.goto(address(0));
+      await page.getByRole("table", { name: "History" }).waitFor();
+      // At the top of the page, the browser's own scroll anchoring is off.
+      await page.setViewportSize({ width: 1280, height: 1800 });
+      const button = page.getByRole("button", { name: "Drain… hotspare-1" });
+      await button.hover();
+      const top = async () => (await button.boundingBox())?.y ?? NaN;
+      const before = await top();
+      await serveFindings(4);
+      await page.getByText("finding 4").waitFor();
+      assert.ok(Math.abs((await top()) - before) < 2, "the button stays under the pointer");
+      // No scrolling can make up for the next update, so it must wait for the click.
+      await page.mouse.down();
+      await serve(page, { ...status, nodes: status.nodes.slice(0, 1) });
+      for (let updates = 0; updates < 4; updates++) await page.waitForResponse("**/v1/events");
+      await page.mouse.up();
+      await page.getByRole("dialog").getByRole("heading", { name: "hotspare-1" }).waitFor();
+      await button.waitFor({ state: "detached" });
       await close(page);
     },
   ],
@@ -139,12 +174,7 @@ const scenarios = [
     async () => {
       const page = await open();
       await page.goto(address(1));
-      // The button is disabled during an election, and a key press does not wait for that to end.
-      const button = page.getByRole("button", { name: "Switch over… partition 1", disabled: false });
-      for (let presses = 0; !(await page.getByRole("dialog").isVisible()); presses++) {
-        assert.ok(presses < 3, "Enter does not open the dialog");
-        await button.press("Enter");
-      }
+      await page.getByRole("button", { name: "Switch over… partition 1", disabled: false }).press("Enter");
       await page.getByText("Allowed:").waitFor();
       for (const [label, text] of [
         ["Reason", "keys alone"],
@@ -168,12 +198,12 @@ const scenarios = [
     async () => {
       const page = await open();
       await page.goto(address(2));
-      await click(page.getByRole("button", { name: "Drain… hotspare-1" }));
+      await page.getByRole("button", { name: "Drain… hotspare-1" }).click();
       const dialog = page.getByRole("dialog");
       await dialog.getByLabel("Reason").fill("a test");
       await dialog.getByLabel("To confirm").fill("hotspare-1");
       await dialog.getByLabel("Your token").fill(`${TOKEN}?`);
-      await click(dialog.getByRole("button", { name: "Drain" }));
+      await dialog.getByRole("button", { name: "Drain" }).click();
       await dialog.getByText("the token is not known here").waitFor();
       await dialog.getByLabel("Your token").waitFor();
       await close(page);
@@ -188,14 +218,14 @@ const scenarios = [
         ["Pause", "rack 4"],
         ["Resume", "Healthy"],
       ]) {
-        await click(page.getByRole("button", { name: `${name} failovers…` }));
+        await page.getByRole("button", { name: `${name} failovers…` }).click();
         const dialog = page.getByRole("dialog");
         await dialog.getByLabel("Reason").fill("rack 4");
         await dialog.getByLabel("To confirm").fill("plant");
         if (name === "Pause") await dialog.getByLabel("Your token").fill(TOKEN);
-        await click(dialog.getByRole("button", { name }));
+        await dialog.getByRole("button", { name }).click();
         await dialog.getByText(": done").waitFor();
-        await click(dialog.getByRole("button", { name: "Close" }));
+        await dialog.getByRole("button", { name: "Close" }).click();
         await headline(page)
           .getByText(seen ?? "")
           .waitFor();
@@ -213,7 +243,7 @@ const scenarios = [
       await headline(page).getByText("No active for 999").waitFor();
       const rows = page.getByRole("table", { name: "Partitions" }).getByRole("row");
       await rows.nth(1).getByText("no active").waitFor();
-      await click(page.getByRole("button", { name: "Show 950 more" }));
+      await page.getByRole("button", { name: "Show 950 more" }).click();
       await rows.nth(1000).waitFor();
       await page.locator("#partitions-filter").fill("512");
       await page.getByText("1 partition of 1 000 matches").waitFor();
@@ -356,7 +386,7 @@ const scenarios = [
 ];
 
 // A test that hangs must end before the one who waits for it gives up.
-setTimeout(() => assert.fail("the browser took more than a quarter of an hour"), 900_000).unref();
+setTimeout(() => assert.fail("the browser took more than nine minutes"), 540_000).unref();
 for (const [name, run] of scenarios) {
   if (!name.includes(process.argv[2] ?? "")) continue;
   const began = performance.now();

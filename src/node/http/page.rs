@@ -12,7 +12,7 @@ use super::error::HttpError;
 const HTML: &str = include_str!("page/assets/index.html");
 
 /// The files served under `/assets/`.
-const ASSETS: [(&str, &str); 18] = [
+const ASSETS: [(&str, &str); 19] = [
     ("actions.js", include_str!("page/assets/actions.js")),
     ("alarms.js", include_str!("page/assets/alarms.js")),
     ("api.js", include_str!("page/assets/api.js")),
@@ -28,6 +28,7 @@ const ASSETS: [(&str, &str); 18] = [
     ("page.js", include_str!("page/assets/page.js")),
     ("partitions.js", include_str!("page/assets/partitions.js")),
     ("place.js", include_str!("page/assets/place.js")),
+    ("pointer.js", include_str!("page/assets/pointer.js")),
     ("readings.js", include_str!("page/assets/readings.js")),
     ("style.css", include_str!("page/assets/style.css")),
     ("text.js", include_str!("page/assets/text.js")),

@@ -3,6 +3,7 @@
 import { Problem, Refused, get, hasToken, post, setToken } from "./api.js";
 import { sign } from "./banner.js";
 import { byId, draw, h, row, table } from "./dom.js";
+import { keepStill } from "./pointer.js";
 import { shown, took, words } from "./text.js";
 
 /**
@@ -185,6 +186,10 @@ async function submit(event) {
 }
 
 function show() {
+  keepStill(drawDialog);
+}
+
+function drawDialog() {
   const act = asked;
   if (!act) return draw(dialog(), []);
   const { name, preflight, operation } = act;

@@ -4,6 +4,7 @@ import { Problem, Refused, get } from "./api.js";
 import { byId, draw, h, row, table } from "./dom.js";
 import { pageAt } from "./feed.js";
 import { placeWith } from "./place.js";
+import { keepStill } from "./pointer.js";
 import { clock, counted, listed, shown, span, whole } from "./text.js";
 
 /**
@@ -89,7 +90,7 @@ export async function suggestDevices(choose) {
   const options = names.map((value) => h("option", { value }));
   const buttons = names.slice(0, EXAMPLES).map((name) => h("button", { onclick: () => choose(name) }, shown(name)));
   draw(byId("device-names"), options);
-  draw(byId("device-examples"), [h("span", null, "For example"), ...buttons]);
+  keepStill(() => draw(byId("device-examples"), [h("span", null, "For example"), ...buttons]));
   return true;
 }
 

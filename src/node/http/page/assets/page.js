@@ -13,6 +13,7 @@ import { nodes, views } from "./nodes.js";
 import { drills } from "./outages.js";
 import { partitions } from "./partitions.js";
 import { place, setPlace } from "./place.js";
+import { keepStill } from "./pointer.js";
 import { readings } from "./readings.js";
 import { clock, shown, took } from "./text.js";
 
@@ -39,7 +40,7 @@ function changed() {
 function timed() {
   const began = performance.now();
   isDue = false;
-  show();
+  keepStill(show);
   drawingMs = performance.now() - began;
 }
 
