@@ -4,6 +4,9 @@
 //! run a simulation instead. Clocks and random numbers need no wrapper, because the simulation overrides `clock_gettime` and
 //! `getrandom`.
 
+#[cfg(not(target_os = "linux"))]
+compile_error!("hotspare needs Linux. On other systems, use a Linux virtual machine or container.");
+
 pub mod atomic_file;
 pub mod failpoints;
 #[cfg(feature = "simulation")]
