@@ -41,7 +41,7 @@ fn an_active_that_is_cut_off_from_kafka_or_from_its_peers_is_replaced_and_nobody
         Err(reason) => return skip("cuts between nodes and Kafka", &reason),
     };
     let brokers = Brokers::start(vec![BrokerAddress::at(&kafka)]);
-    let plan = TestCluster::of(&brokers.all[0], 3, 1).hosts(&nodes).config(MESSY);
+    let plan = TestCluster::of(&brokers.all[0], 3, 1).hosts(&nodes).config(MESSY).production_timeouts();
     let mut cluster = plan.config("[replication]\nstandbys = 2\n[peers]\nplaintext = true").start();
     let mut workload = Workload::new(96, 1);
     cluster.broker.produce(&cluster.topic, &workload.chunk(100));

@@ -90,7 +90,7 @@ fn start_cluster(overrides: &str) -> TestCluster<'static> {
     // The objectives are generous, so that a busy machine cannot fail the test.
     let settings = format!(
         "[auth]\ntokens_file = {:?}\n[drill]\nenabled = true\nprobe = true\n[replication]\nstandbys = 2\n[failover]\nobjective = \"60s\"\n\
-         objective_silent = \"60s\"\npromote_timeout = \"60s\"",
+         objective_silent = \"60s\"",
         folder.join("tokens")
     );
     let mut cluster = TestCluster::of(Broker::shared(), 3, 2).config(MESSY).config(&settings).config(overrides);
@@ -190,7 +190,9 @@ fn a_drill_on_quiet_hourly_windows_times_the_faults_and_leaves_no_trace() {
 
 #[test]
 fn drills_in_any_order_reach_a_verdict_right_after_a_restart() {
-    let mut cluster = start_cluster("replication.standbys = 1\nplanner.rebalance_after = \"2s\"");
+    // `cut-kafka` lasts twice as long as `stalled_after`.
+    let mut cluster =
+        start_cluster("replication.standbys = 1\nplanner.rebalance_after = '2s'\nfailover.stalled_after = '5s'");
     let mut scenarios =
         ["kill-successor", "kill-leader", "stop", "cut-kafka", "kill", "freeze", "switchover", "drain", "restart-all"];
     if budget(false, true) {
@@ -252,10 +254,9 @@ fn a_drill_on_busy_short_windows_passes_and_counts_only_when_finished() {
 
 #[test]
 fn a_drill_on_monthly_windows_fails_slow_detection_by_the_objective_of_the_cluster() {
-    // With frequent heartbeats, the detector would soon wait less than `suspect_after`.
     let mut cluster = start_cluster(
         "window = { kind = \"calendar\", unit = \"month\" }\n\
-         failover = { heartbeat_interval = \"500ms\", suspect_after = \"2s\", objective = \"250ms\", objective_silent = \"600ms\" }",
+         failover = { objective = \"250ms\", objective_silent = \"600ms\" }",
     );
     let (code, printed) =
         Drill::start(&cluster, &["kill", "--dry-run", "--set", "cluster.name=other"]).end(&mut cluster);

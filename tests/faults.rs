@@ -62,6 +62,7 @@ fn an_active_that_was_frozen_becomes_a_standby_and_never_writes() {
         .config(MESSY)
         .config("[drill]\nenabled = true\n[replication]\nstandbys = 2")
         .node_config(2, "[node]\nnofailover = true")
+        .production_timeouts()
         .start();
     let mut workload = Workload::new(11, 1);
     cluster.broker.produce(&cluster.topic, &workload.chunk(200));
@@ -106,6 +107,25 @@ fn an_active_that_was_frozen_becomes_a_standby_and_never_writes() {
     let (_, since_start) = log.rsplit_once("--- start").expect("it was started");
     assert!(since_start.contains("refused EndTxn"), "its transaction is refused: {since_start}");
     assert!(cluster.nodes[frozen].metric("hotspare_fenced_total", "") > Some(0.0));
+}
+
+#[test]
+fn a_pause_within_the_configured_timeout_causes_no_failover() {
+    let plan = TestCluster::of(Broker::shared(), 3, 3).config(MESSY).production_timeouts();
+    // Frequent heartbeats would shorten an adaptive timeout after 4 s.
+    let mut cluster = plan.config("failover = { suspect_after = '20s', heartbeat_interval = '20ms' }").start();
+    let mut workload = Workload::new(17, 3);
+    for node in 0..3 {
+        feed(&cluster, &mut workload, Duration::from_secs(2));
+        cluster.nodes[node].sigstop();
+        feed(&cluster, &mut workload, Duration::from_millis(1_500));
+        cluster.nodes[node].sigcont();
+    }
+    cluster.wait_clean();
+    let history = cluster.history();
+    assert!(history.iter().all(|event| event["kind"] != "failover"), "{history:#?}");
+    let status = cluster.nodes[0].status().expect("a status");
+    assert!((0..3).all(|node| status["nodes"][node]["suspect_after_ms"] == 20_000), "{status}");
 }
 
 #[test]

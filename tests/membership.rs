@@ -28,7 +28,7 @@ impl Operator {
 
     fn plan<'b>(&self, broker: &'b Broker, nodes: usize, partitions: i32, config: &str) -> ClusterBuilder<'b> {
         let tokens = format!("[auth]\ntokens_file = {:?}", self.dir.path().join("tokens"));
-        let quick = "[cluster]\nslot_takeover_after = \"2s\"\n[failover]\npromote_timeout = \"60s\"";
+        let quick = "[cluster]\nslot_takeover_after = \"2s\"";
         TestCluster::of(broker, nodes, partitions).config(MESSY).config(quick).config(&tokens).config(config)
     }
 

@@ -93,25 +93,8 @@ fn line(text: &mut String, metric: &Metric) {
     writeln!(text, "| `hotspare_{}` | {kind} {source} | {labels} | {help} |", metric.name).ok();
 }
 
-/// Dashboards and alerts depend on these names.
-const RELEASED: &str = "incidents_total incident_last_timestamp_seconds outputs_lost_timestamp_seconds raft_stopped \
-    input_lost_records_total failover_objective_seconds devices_on_two_partitions changelog_unreadable_records \
-    build_info node_info config_info config_mismatch failovers_total failover_duration_seconds \
-    failover_phase_seconds failover_last_duration_seconds failover_last_timestamp_seconds unavailable_seconds_total \
-    false_failovers_total failovers_withheld_total failovers_blocked_no_quorum_total suspicions_total nodes partitions \
-    promotable_standbys under_replicated_partitions failure_tolerance failover_predicted_seconds node_stop_safe paused \
-    pause_end_timestamp_seconds node_draining node_nofailover replica_role active_claims replica_epoch commit_number \
-    changelog_applied_offset changelog_lso_offset digest_checks_total fenced_total standby_lag_records \
-    standby_lag_seconds last_applied_timestamp_seconds last_commit_timestamp_seconds state_entries state_series \
-    state_bytes state_bytes_limit restore_remaining_records checkpoint_last_timestamp_seconds checkpoint_bytes \
-    restore_seconds checkpoint_seconds checkpoint_failures_total checkpoints_discarded_total input_records_total \
-    windows_final_total dead_letters_total consumed_total readings_total readings_rejected_total readings_unaccounted \
-    input_lag_records input_lag_seconds commits_total commit_seconds commit_entries end_to_end_seconds \
-    kafka_errors_total kafka_last_contact_timestamp_seconds kafka_rtt_seconds topic_setting_wrong raft_is_leader \
-    raft_has_leader raft_term raft_committed_index raft_applied_index raft_voters raft_quorum_ack_timestamp_seconds \
-    raft_elections_total raft_leader_changes_total raft_fsync_seconds raft_commit_seconds peer_rtt_seconds \
-    peer_last_heard_timestamp_seconds peer_rejected_total invariant_violations_total runtime_tick_age_seconds \
-    http_requests_total http_request_seconds drill_running drills_total drill_last_timestamp_seconds";
+/// Dashboards and alerts depend on these names. `tests/releases --metrics` writes the file.
+const RELEASED: &str = include_str!("metrics_page/released.txt");
 
 #[test]
 fn names_are_unique_and_no_released_metric_is_missing() {

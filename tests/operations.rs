@@ -42,9 +42,7 @@ impl Tokens {
     }
 
     fn plan<'b>(&self, broker: &'b Broker, nodes: usize, partitions: i32) -> ClusterBuilder<'b> {
-        // Promotions can be slow on a busy machine.
-        let patient = "[replication]\nstandbys = 2\n[failover]\npromote_timeout = \"60s\"";
-        let tokens = format!("[auth]\ntokens_file = {:?}\n{patient}", self.dir.path().join("tokens"));
+        let tokens = format!("[auth]\ntokens_file = {:?}\n[replication]\nstandbys = 2", self.dir.path().join("tokens"));
         TestCluster::of(broker, nodes, partitions).config(MESSY).config(&tokens)
     }
 

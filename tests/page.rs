@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
-use hotspare_harness::cluster::{PATIENT, TestCluster};
+use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::Node;
 use hotspare_harness::records::Rec;
 
@@ -68,7 +68,6 @@ fn the_page_shows_and_does_what_operators_need() {
     let mut cluster = TestCluster::of(Broker::shared(), 3, 3)
         .config(&format!("[auth]\ntokens_file = {tokens:?}\n[replication]\nstandbys = 2\n[planner]\nrebalance = false"))
         .config("[cluster]\nname = \"plant\"\n[window]\nsize = \"1h\"")
-        .config(PATIENT)
         .start();
     let now_s = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs();
     let reading = |second: u64| {

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 
 use hotspare_harness::broker::Broker;
+use hotspare_harness::cluster::PATIENT;
 use hotspare_harness::ports::Port;
 use hotspare_harness::records::Rec;
 use hotspare_harness::{WITHIN, skip, tail_of, wait_until_or_explain};
@@ -13,14 +14,6 @@ use rustix::process::{Pid, Signal, kill_process_group};
 
 const README: &str = include_str!("../README.md");
 const GUIDE: &str = include_str!("../docs/guide/getting-started.md");
-/// Timings must not decide the test, so a busy machine causes neither a failover nor a failed drill.
-const PATIENT: [(&str, &str); 5] = [
-    ("HOTSPARE_FAILOVER__OBJECTIVE", "60s"),
-    ("HOTSPARE_FAILOVER__OBJECTIVE_SILENT", "60s"),
-    ("HOTSPARE_FAILOVER__SUSPECT_AFTER", "3s"),
-    ("HOTSPARE_FAILOVER__STUCK_AFTER", "20s"),
-    ("HOTSPARE_FAILOVER__STALLED_AFTER", "20s"),
-];
 
 /// The code blocks of a language, in their order.
 fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
@@ -42,7 +35,9 @@ impl<'a> Terminal<'a> {
             .args(["-ec", &format!("exec 2>&1\n{script}")])
             .current_dir(folder)
             .env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").expect("a PATH")))
-            .envs(PATIENT)
+            // A busy machine must cause neither a failover nor a failed drill.
+            .envs(PATIENT.map(|(section, key, value)| (format!("hotspare_{section}__{key}").to_uppercase(), value)))
+            .envs(["HOTSPARE_FAILOVER__OBJECTIVE", "HOTSPARE_FAILOVER__OBJECTIVE_SILENT"].map(|name| (name, "60s")))
             .envs(["HOTSPARE_HTTP__LISTEN", "HOTSPARE_SERVER"].map(|name| (name, http.address())))
             .stdout(output.reopen().expect("the file"))
             .process_group(0)

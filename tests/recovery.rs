@@ -17,8 +17,7 @@ use hotspare_validation::verify::Options;
 use serde_json::Value;
 
 fn plan<'b>(broker: &'b Broker, partitions: i32, config: &str) -> ClusterBuilder<'b> {
-    let patient = "[replication]\nstandbys = 2\n[failover]\npromote_timeout = \"60s\"";
-    TestCluster::of(broker, 3, partitions).config(MESSY).config(patient).config(config)
+    TestCluster::of(broker, 3, partitions).config(MESSY).config("replication.standbys = 2").config(config)
 }
 
 fn lose(cluster: &TestCluster<'_>, node: usize) {
@@ -156,9 +155,7 @@ fn one_survivor_of_a_lost_majority_goes_on_after_a_typed_word_and_refuses_while_
 /// Hangs the active of partition 0 at a failpoint, and returns the resulting failover.
 fn hung(point: &str, partitions: i32, reason: &str) -> Value {
     let armed = format!("{point}=hang@60");
-    // On a starved machine the armed node must keep its active, and a hang that others do not outpace is repeated.
-    let config = "[drill]\nenabled = true\n[failover]\nsuspect_after = '10s'";
-    let mut cluster = plan(Broker::shared(), partitions, config).prepare();
+    let mut cluster = plan(Broker::shared(), partitions, "drill.enabled = true").production_timeouts().prepare();
     let mut first = true;
     for node in &mut cluster.nodes {
         // Arm only one node, so that the others can take over.

@@ -1,5 +1,4 @@
-//! Nodes of two versions side by side. The released programs are `COMMIT/hotspare` in the folder `HOTSPARE_TEST_RELEASES`
-//! (default: `../shared/releases`, relative to the checkout).
+//! Nodes of two versions side by side. The released programs are `COMMIT/hotspare` in the folder `HOTSPARE_TEST_RELEASES`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -14,8 +13,8 @@ use hotspare_harness::workload::{MESSY, Workload};
 use hotspare_types::FORMAT_LEVEL;
 
 /// Each round causes a failover, which must not trigger the anti-flap backoff.
-const PATIENT: &str = "[replication]\nstandbys = 2\n\
-                       [failover]\npromote_timeout = \"60s\"\nantiflap_base = \"100ms\"\nantiflap_max = \"100ms\"";
+const MANY_FAILOVERS: &str = "[replication]\nstandbys = 2\n\
+                       [failover]\nantiflap_base = \"100ms\"\nantiflap_max = \"100ms\"";
 
 /// Every kind of window and every aggregate of format level 4.
 const ALL_KINDS: &str = r#"
@@ -93,7 +92,8 @@ fn the_format_level_is_raised_when_every_node_knows_it_and_from_then_on_older_pr
     let (tokens, token) = tokens(dir.path());
     let config =
         format!("[drill]\nenabled = true\n[auth]\ntokens_file = {tokens:?}\n[cluster]\nslot_takeover_after = \"2s\"");
-    let mut cluster = TestCluster::of(Broker::shared(), 3, 1).config(MESSY).config(PATIENT).config(&config).start();
+    let mut cluster =
+        TestCluster::of(Broker::shared(), 3, 1).config(MESSY).config(MANY_FAILOVERS).config(&config).start();
     let mut workload = Workload::new(92, 1);
     let next = FORMAT_LEVEL + 1;
     let minor: u32 = env!("CARGO_PKG_VERSION_MINOR").parse().expect("a number");
@@ -298,6 +298,20 @@ fn finalize(cluster: &mut TestCluster<'_>, token: &Path) {
     });
 }
 
+/// Checks that the list of released metrics has all that these released nodes export.
+fn assert_metrics_are_listed(cluster: &TestCluster<'_>) {
+    for node in &cluster.nodes {
+        let page = node.http_get("/metrics").expect("a response").body;
+        let names =
+            Vec::from_iter(page.lines().filter_map(|line| line.strip_prefix("# TYPE hotspare_")?.split(' ').next()));
+        assert!(!names.is_empty(), "{page}");
+        for name in names {
+            let is_listed = include_str!("metrics_page/released.txt").lines().any(|line| line == name);
+            assert!(is_listed, "{name} is not listed; run tests/releases --metrics");
+        }
+    }
+}
+
 /// Two versions work side by side through deaths, an upgrade and a downgrade. Then the format level is raised, and actives die
 /// while the partitions change their rules and their layout.
 fn rolling_upgrade(old: &str, level: u32, settings: &str) {
@@ -305,10 +319,12 @@ fn rolling_upgrade(old: &str, level: u32, settings: &str) {
     let dir = tempfile::tempdir().expect("a folder");
     let (tokens, token) = tokens(dir.path());
     let config = format!("{settings}\n[drill]\nenabled = true\n[auth]\ntokens_file = {tokens:?}");
-    let mut cluster = TestCluster::of(Broker::shared(), 3, 2).config(MESSY).config(PATIENT).config(&config).prepare();
+    let mut cluster =
+        TestCluster::of(Broker::shared(), 3, 2).config(MESSY).config(MANY_FAILOVERS).config(&config).prepare();
     cluster.nodes = cluster.nodes.iter().map(|node| node.run_by(old)).collect();
     cluster.nodes.iter_mut().for_each(Node::start);
     cluster.wait_ready();
+    assert_metrics_are_listed(&cluster);
     let mut workload = Workload::new(91, 2);
     // Upgrade each node, then downgrade and upgrade one again. An active dies after each step.
     for (node, program) in [(0, new.as_str()), (1, &new), (2, &new), (1, old), (1, &new)] {

@@ -30,6 +30,8 @@ pub struct ClusterSpec {
     pub antiflap_base_ms: u64,
     /// Whether the Raft leader applies each entry later than its followers. Only for nodes in a [`Process`].
     pub is_leader_slow: bool,
+    /// By default, a busy machine causes no failover. `None` selects the adaptive timeout of production.
+    pub suspect_after: Option<Duration>,
 }
 
 impl ClusterSpec {
@@ -45,6 +47,7 @@ impl ClusterSpec {
             standbys: 1,
             antiflap_base_ms: 1_000,
             is_leader_slow: false,
+            suspect_after: Some(Duration::from_secs(3)),
         }
     }
 
@@ -67,6 +70,8 @@ impl ClusterSpec {
                 slot_takeover_after: Duration::from_millis(500),
                 placement_wait: Duration::from_secs(3),
                 antiflap_base: Duration::from_millis(self.antiflap_base_ms),
+                suspect_after: self.suspect_after.unwrap_or(Settings::default().suspect_after),
+                is_suspect_after_adaptive: self.suspect_after.is_none(),
                 ..Settings::default()
             },
             replicas_here: true,

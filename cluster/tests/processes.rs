@@ -101,7 +101,7 @@ async fn a_process_that_restarts_faster_than_the_failover_does_not_resume() {
 
 async fn frozen(leader: bool) {
     let folder = tempfile::tempdir().unwrap();
-    let spec = ClusterSpec::new(folder.path(), &["a", "b", "c"], 3);
+    let spec = ClusterSpec { suspect_after: None, ..ClusterSpec::new(folder.path(), &["a", "b", "c"], 3) };
     let start = |slot| Process::start(&spec, slot, &AS_CHILD);
     let mut nodes: Vec<_> = spec.addresses.keys().map(|slot| start(slot)).collect();
     settled(&nodes, 3).await;

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Checks the repository's links, addresses and Python files, and the skips of a test run.
+"""Checks the repository's links, addresses, Python and JavaScript files, and the skips of a test run.
 
-Usage: tests/checks/repository.py links | addresses | python | skips FILE
+Usage: tests/checks/repository.py links | addresses | python | javascript | skips FILE
 """
 
 import os
@@ -121,6 +121,16 @@ def check_python(texts: Texts) -> Iterator[str]:
             yield f"failed: {' '.join(command)}"
 
 
+def check_javascript(texts: Texts) -> Iterator[str]:
+    exempt = set(map(Path, read_list("javascript-exempt.txt")))
+    found = {path for path in texts if path.suffix in {".js", ".mjs", ".cjs"}}
+    yield from (f"{path} is gone. Remove it from tests/checks/javascript-exempt.txt" for path in exempt - found)
+    subprocess.run(["npm", "ci", "--silent", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=HERE, check=True)
+    eslint = [f"{HERE}/node_modules/.bin/eslint", f"--config={HERE}/eslint.config.js", "--max-warnings=0"]
+    if subprocess.run([*eslint, *sorted(found - exempt)], check=False).returncode:
+        yield "ESLint found problems"
+
+
 def main() -> None:
     os.chdir(HERE.parents[1])
     texts = read_texts()
@@ -133,6 +143,8 @@ def main() -> None:
             problems = check_addresses(ours)
         case ["python"]:
             problems = check_python(texts)
+        case ["javascript"]:
+            problems = check_javascript(texts)
         case ["skips", file]:
             problems = check_skips(Path(file).read_text())
         case _:

@@ -51,8 +51,8 @@ fn actives_that_wait_for_a_slow_broker_are_not_replaced() {
     // Keep the controller from declaring the slow broker dead, which would fence the writers.
     let broker = Broker::start(&[("broker.session.timeout.ms", "60000")]);
     // Keep the slow commits from running into the transaction timeout.
-    let patient = "[active]\ntransaction_timeout = \"60s\"";
-    let mut cluster = TestCluster::of(&broker, 3, 3).config(MESSY).config(patient).start();
+    let config = "[active]\ntransaction_timeout = \"60s\"";
+    let mut cluster = TestCluster::of(&broker, 3, 3).config(MESSY).config(config).production_timeouts().start();
     cluster.wait_ready();
     let mut workload = Workload::new(98, 3);
     feed(&cluster, &mut workload, Duration::from_secs(1));

@@ -109,9 +109,8 @@ fn many_partitions_share_connections_and_commits_wait_for_outputs_and_actives_sp
     const PARTITIONS: i32 = 36;
     let relayed = RelayedBroker::start();
     let (plan, relay) = relayed.plan(3, PARTITIONS);
-    // The defaults for outputs and commits. A busy machine must not cause failovers of its own.
-    let settings = "[window]\nsize = \"1h\"\n[replication]\nstandbys = 2\n[planner]\nrebalance_after = \"1s\"\n\
-                    [failover]\nsuspect_after = \"5s\"\nstuck_after = \"10s\"\nstalled_after = \"10s\"";
+    // The defaults for outputs and commits.
+    let settings = "[window]\nsize = \"1h\"\n[replication]\nstandbys = 2\n[planner]\nrebalance_after = \"1s\"";
     let mut cluster = plan.config(settings).start();
     let send_to_all = |cluster: &TestCluster<'_>| {
         let reading = |partition| {

@@ -97,7 +97,6 @@ impl Broker {
 
     /// Starts a broker and waits until it responds. In a cluster, the other brokers must start concurrently.
     pub fn start_at(options: LaunchOptions, properties: &[(&str, &str)], listeners: &[&str]) -> Broker {
-        crate::admission::wait();
         let data = tempfile::Builder::new().prefix("hotspare-kafka-").tempdir().expect("a folder for Kafka's data");
         let properties = with_defaults(properties);
         let listeners: Vec<String> = listeners.iter().map(|&listener| listener.to_owned()).collect();
@@ -133,7 +132,6 @@ impl Broker {
     /// A broker for all test processes that use this name. The first of them starts it in the folder `HOTSPARE_TEST_BROKERS`, and
     /// `tests/run` stops it. Without that variable, the broker belongs to this process.
     pub fn named(name: &str, options: LaunchOptions, properties: &[(&str, &str)]) -> Broker {
-        crate::admission::wait();
         let Some(folder) = std::env::var_os("HOTSPARE_TEST_BROKERS") else {
             return Self::start_at(options, properties, &[]);
         };

@@ -33,20 +33,20 @@ kind = "tumbling"
 size = "10s"
 "#;
 
-/// Timeouts for tests that count failovers or elections, so that a busy machine adds none.
-pub const PATIENT: &str = r#"
-[failover]
-# The detector shortens `suspect_after` to as little as four heartbeats.
-heartbeat_interval = "500ms"
-suspect_after = "3s"
-stuck_after = "30s"
-stalled_after = "30s"
-promote_timeout = "60s"
-[raft]
-election_timeout_min = "1s"
-election_timeout_max = "1500ms"
-quorum_loss_probe_interval = "3s"
-"#;
+/// The section, key and value of each timeout with which a busy machine causes no failover and no election. A kill is detected
+/// by proof, so it stays fast.
+pub const PATIENT: [(&str, &str, &str); 10] = [
+    ("failover", "suspect_after", "5s"),
+    ("failover", "confirm_timeout", "500ms"),
+    ("failover", "stuck_after", "30s"),
+    ("failover", "stalled_after", "30s"),
+    ("failover", "promote_timeout", "60s"),
+    ("peers", "rpc_timeout", "2s"),
+    ("raft", "heartbeat_interval", "200ms"),
+    ("raft", "election_timeout_min", "1s"),
+    ("raft", "election_timeout_max", "1500ms"),
+    ("raft", "quorum_loss_probe_interval", "3s"),
+];
 
 #[derive(Debug)]
 pub struct ClusterBuilder<'b> {
@@ -55,6 +55,7 @@ pub struct ClusterBuilder<'b> {
     partitions: i32,
     topic_settings: Vec<(&'static str, &'static str)>,
     removed_keys: Vec<(&'static str, &'static str)>,
+    is_patient: bool,
     config: Table,
     per_node: Vec<(usize, Table)>,
     env: Vec<(String, String)>,
@@ -66,6 +67,15 @@ impl<'b> ClusterBuilder<'b> {
     #[must_use]
     pub fn config(mut self, overrides: &str) -> Self {
         merge(&mut self.config, table(overrides));
+        self
+    }
+
+    /// Uses the product's default timeouts instead of [`PATIENT`], for a test of silence or stalls.
+    #[must_use]
+    pub fn production_timeouts(mut self) -> Self {
+        let is_alone = std::env::var_os("NEXTEST_TEST_GROUP").is_none_or(|group| group == "alone");
+        assert!(is_alone, "add this test to the group `alone` in tests/nextest.toml");
+        self.is_patient = false;
         self
     }
 
@@ -123,6 +133,12 @@ impl<'b> ClusterBuilder<'b> {
             hosts: self.hosts.iter().map(|host| host.host.clone()).collect(),
         };
         let configure = |index, config: &mut Table| {
+            if self.is_patient {
+                merge(
+                    config,
+                    table(&PATIENT.map(|(section, key, value)| format!("{section}.{key} = '{value}'")).join("\n")),
+                );
+            }
             merge(config, self.config.clone());
             for (_, overrides) in self.per_node.iter().filter(|(node, _)| *node == index) {
                 merge(config, overrides.clone());
@@ -134,6 +150,8 @@ impl<'b> ClusterBuilder<'b> {
             }
         };
         let mut local = LocalCluster::prepare(&options, configure).expect("the cluster's files are written");
+        // For the summary of `tests/run`. A test that hangs gets no later chance to print this.
+        eprintln!("logs: {}", local.dir().display());
         let mut nodes: Vec<Node> = local.nodes.drain(..).map(Node).collect();
         nodes.iter_mut().for_each(|node| node.env.extend(self.env.iter().cloned()));
         for (node, host) in nodes.iter_mut().zip(&self.hosts) {
@@ -154,7 +172,7 @@ impl<'b> ClusterBuilder<'b> {
     }
 }
 
-/// Dropping the cluster kills its nodes and deletes its files. If the test has failed, it prints the logs first.
+/// Dropping the cluster kills its nodes and deletes its files. If the test has failed, it prints the logs and keeps the files.
 #[derive(Debug)]
 pub struct TestCluster<'b> {
     pub broker: &'b Broker,
@@ -183,6 +201,7 @@ impl<'b> TestCluster<'b> {
             // Tests produce records with old timestamps, which retention would delete.
             topic_settings: vec![("retention.ms", "-1")],
             removed_keys: Vec::new(),
+            is_patient: true,
             config: table(DEFAULT_CONFIG),
             per_node: Vec::new(),
             env: Vec::new(),
@@ -270,8 +289,8 @@ impl Drop for TestCluster<'_> {
             }
         }
         self.nodes.clear();
-        if std::env::var_os("HOTSPARE_TEST_KEEP").is_some() {
-            eprintln!("=== files of cluster {}: {}", self.name, self.local.keep().display());
+        if std::thread::panicking() || std::env::var_os("HOTSPARE_TEST_KEEP").is_some() {
+            self.local.keep();
         }
     }
 }

@@ -7,7 +7,6 @@
 //! `HOTSPARE_TEST_KEEP=1` keeps the configurations and logs of clusters. `HOTSPARE_TEST_NODE` selects another node executable.
 #![allow(clippy::print_stderr, reason = "failed tests print diagnostics")]
 
-mod admission;
 pub mod broker;
 pub mod brokers;
 pub mod clock;
@@ -73,13 +72,14 @@ pub fn program() -> String {
 
 /// The path of a released program. Skips the test if there are no releases.
 pub fn release(commit: &str) -> Option<String> {
-    let folder = std::env::var_os("HOTSPARE_TEST_RELEASES").unwrap_or_else(|| "../shared/releases".into());
-    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(folder);
-    if !folder.is_dir() {
-        let reason = format!("there is no folder {}; HOTSPARE_TEST_RELEASES names another", folder.display());
-        skip(&format!("a test with release {commit}"), &reason);
+    let Some(folder) = std::env::var_os("HOTSPARE_TEST_RELEASES") else {
+        skip(
+            &format!("a test with release {commit}"),
+            "HOTSPARE_TEST_RELEASES is not set; tests/releases prints a value",
+        );
         return None;
-    }
+    };
+    let folder = hotspare_types::testing::repository_root().join(folder);
     let old = folder.join(commit).join("hotspare");
     assert!(old.is_file(), "the released program {} is missing", old.display());
     Some(old.display().to_string())

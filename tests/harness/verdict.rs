@@ -104,9 +104,9 @@ impl TestCluster<'_> {
             .collect()
     }
 
-    /// The history events from the first node that responds, oldest first.
+    /// The history events from the first node that responds, oldest first. Panics if none does.
     pub fn history(&self) -> Vec<Value> {
-        self.nodes.iter().find_map(Node::history).unwrap_or_default()
+        crate::wait_until("a node returns its history", WITHIN, || self.nodes.iter().find_map(Node::history))
     }
 
     /// The index of the Raft leader, according to the first node that knows a leader.

@@ -15,11 +15,11 @@ use serde_json::Value;
 use super::prometheus::{Prometheus, panels};
 use crate::drill::{Drill, TOKEN};
 
-/// The default windows and outputs, and timers under which only the injected faults cause failovers.
+/// The default windows and outputs, and a `stalled_after` that the Kafka outage can reach.
 const CONFIG: &str = r#"
 window.size = "1h"
 replication.standbys = 2
-failover = { suspect_after = "10s", stuck_after = "30s", stalled_after = "10s", objective = "60s", objective_silent = "60s" }
+failover = { stalled_after = "10s", objective = "60s", objective_silent = "60s" }
 planner.rebalance = false
 drill.enabled = true
 "#;

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Instant;
 
 use hotspare_harness::broker::Broker;
-use hotspare_harness::cluster::{PATIENT, TestCluster};
+use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::Node;
 use hotspare_harness::ports::Port;
 use hotspare_harness::workload::{MESSY, Workload};
@@ -131,7 +131,6 @@ fn kills_fire_the_alerts_that_they_should_and_every_expression_gives_data() {
     }
     let mut cluster = TestCluster::of(Broker::shared(), 3, 2)
         .config(MESSY)
-        .config(PATIENT)
         .config("[replication]\nstandbys = 2\n[checkpoint]\ninterval = \"1s\"\n[node]\nstate_bytes_max = \"1GiB\"")
         .config("[input.limits]\nmax_series = 1000\n[[alarm]]\nname = 'high'\nraise = 'value > 1e9'")
         .start();

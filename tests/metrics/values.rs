@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use hotspare_harness::WITHIN;
 use hotspare_harness::broker::Broker;
-use hotspare_harness::cluster::{PATIENT, TestCluster};
+use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::Node;
 use hotspare_harness::workload::{MESSY, Workload};
 use serde_json::Value;
@@ -96,7 +96,6 @@ fn metrics_of_a_cluster_at_work_say_what_has_happened() {
     std::fs::write(operator.0.path().join("token"), TOKEN).expect("a file");
     let mut cluster = TestCluster::of(Broker::shared(), 3, 2)
         .config(MESSY)
-        .config(PATIENT)
         .config("[replication]\nstandbys = 2\n[checkpoint]\ninterval = \"500ms\"\n[node]\nstate_bytes_max = \"1GiB\"")
         .config(&format!("[auth]\ntokens_file = {tokens:?}\n[kafka]\nstatistics_interval = \"200ms\""))
         .start();

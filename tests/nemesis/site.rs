@@ -68,7 +68,7 @@ pub fn start_brokers(places: &Places) -> Brokers {
 pub fn start_nodes<'b>(brokers: &'b Brokers, places: &Places, semantics: &str) -> (TestCluster<'b>, Disks) {
     let plan = TestCluster::of(&brokers.all[0], NODES, PARTITIONS).config(MESSY).config(SETTINGS);
     let plan = plan.config(semantics).config(&brokers.topics_config());
-    let mut cluster = plan.hosts(&places.nodes).prepare();
+    let mut cluster = plan.hosts(&places.nodes).production_timeouts().prepare();
     let data = |node: usize| cluster.dir().join(format!("hotspare-{node}/data"));
     let disks = Disks { full: Disk::in_memory(&data(FULL), 16 * 1024), breaks: Disk::breakable(&data(BREAKS), 32) };
     cluster.nodes.iter_mut().for_each(Node::start);

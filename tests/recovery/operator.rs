@@ -46,7 +46,7 @@ impl Operator {
         TestCluster::of(broker, nodes, 2)
             .config(&format!("[auth]\ntokens_file = {:?}", self.path("tokens")))
             .config("[window]\nsize = \"1h\"\ngrace = \"0s\"\n[output]\nemit = \"final\"")
-            .config("[checkpoint]\ninterval = \"50ms\"\n[drill]\nenabled = true\n[failover]\npromote_timeout = \"60s\"")
+            .config("[checkpoint]\ninterval = \"50ms\"\n[drill]\nenabled = true")
             .config(&format!("[replication]\nstandbys = {}", nodes - 1))
     }
 
