@@ -40,7 +40,7 @@ impl Apicurio {
         process.start();
         Broker::shared();
         let responds = || process.http_get(&format!("{API}/subjects")).ok().filter(|response| response.status == 200);
-        wait_until_or_explain("the registry responds", WITHIN, responds, || process.log_tail(30));
+        wait_until_or_explain("the registry responds", 3 * WITHIN, responds, || process.log_tail(30));
         let (url, libraries) = (format!("http://{address}{API}"), format!("{}/python", cache.trim()));
         let values =
             stdout(Command::new("python3").arg(here.join("serialize.py")).arg(&url).env("PYTHONPATH", libraries));

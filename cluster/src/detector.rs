@@ -344,7 +344,8 @@ impl Detector {
         let mut findings = Vec::new();
         for (slot, peer) in &mut self.peers {
             if stalled {
-                peer.silent_from = peer.silent_from.max(now);
+                // Restarting the wait instead would keep a busy node from ever reaching a long timeout.
+                peer.silent_from += gap.min(now.saturating_sub(peer.silent_from));
             }
             let silence = now.saturating_sub(peer.silent_from);
             let timeout = peer.timeout.get(&self.settings, now);

@@ -57,7 +57,7 @@ pub struct Settings {
     pub suspect_after: Duration,
     /// Whether regular heartbeats shorten `suspect_after` and false positives lengthen it, because the user has not set it.
     pub is_suspect_after_adaptive: bool,
-    /// If the failure detector's own tick is delayed by more than this, it restarts the silence timers of all peers.
+    /// If the failure detector's own tick is delayed by more than this, the delay does not count as the peers' silence.
     pub own_stall_max: Duration,
     /// `failover.promote_timeout`: how long a promotion may take before the next candidate is tried.
     pub promote_timeout: Duration,

@@ -223,3 +223,14 @@ fn a_pause_of_a_peer_or_of_this_node_is_known_for_a_moment() {
     let _ = d.tick(ms(14_500));
     assert_eq!(d.recent_pause(&slot("a"), ms(14_510)), ms(2_000));
 }
+
+#[test]
+fn a_node_that_stalls_every_second_still_reaches_a_long_timeout() {
+    let mut d = connected();
+    d.settings = Settings { suspect_after: ms(5_000), is_suspect_after_adaptive: false, ..d.settings };
+    let suspects = |second: &u64| {
+        run(&mut d, second * 1_000, second * 1_000 + 800, &[("c", 8)]).contains(&Finding::Confirm(slot("b")))
+    };
+    assert_eq!((0..60).find(suspects), Some(6));
+    assert_eq!(d.liveness(&slot("c")), Liveness::Live);
+}
