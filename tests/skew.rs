@@ -298,7 +298,7 @@ fn finalize(cluster: &mut TestCluster<'_>, token: &Path) {
     });
 }
 
-/// Checks that the list of released metrics has all that these released nodes export.
+/// Asserts that `released.txt` lists every metric that the nodes export.
 fn assert_metrics_are_listed(cluster: &TestCluster<'_>) {
     for node in &cluster.nodes {
         let page = node.http_get("/metrics").expect("a response").body;

@@ -120,7 +120,7 @@ struct Peer {
     previous_verdict: Option<Verdict>,
 }
 
-/// The latest time in which a process showed no sign of life.
+/// The most recent long gap in a peer's messages or in this node's ticks.
 #[derive(Clone, Copy, Debug, Default)]
 struct Pause {
     length: Duration,

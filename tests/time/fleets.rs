@@ -210,7 +210,7 @@ fn is_documented_loss(settings: &Settings, readings: &[Outcome], refused: &[usiz
     is_overtaken || is_buffered_too_long
 }
 
-/// Whether only a fault of 0.2.0 that the changelog names can have counted the reading at `offset`.
+/// Whether the reading at `offset` is a duplicate or came after `idle_close`. The changelog says that 0.2.0 could count those.
 fn is_fault_of_rules_version_2(settings: &Settings, readings: &[Outcome], offset: usize) -> bool {
     let lost = &readings[offset];
     let counted = || readings[..offset].iter().filter(|it| it.is_counted && it.reading.device == lost.reading.device);

@@ -11,7 +11,7 @@ use crate::options::Settings;
 const SAMPLES_MIN: u32 = 200;
 /// Gaps and false positives are remembered for at least this long, and at most twice as long.
 const MEMORY: Duration = Duration::from_secs(600);
-/// A longer pause, such as that of a drill, deserves its failover. The timeout does not grow to cover it.
+/// The timeout does not grow to cover a longer pause, such as a freeze drill, because a failover is much faster.
 const TOLERATED_PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// The timeout of one peer process.

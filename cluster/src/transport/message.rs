@@ -65,7 +65,7 @@ pub(crate) struct Heartbeat {
     /// Absent for the first process of a data folder, and before format level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restart: Option<Restart>,
-    /// The sender's silence timeout for each peer. Empty before format level 7.
+    /// The sender's silence timeout for each peer. Empty if the sender does not support format level 7.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) suspect_after_ms: BTreeMap<Slot, u64>,
 }

@@ -58,7 +58,7 @@ pub fn predict(view: &View, partitions: &[PartitionDoc], settings: &SettingsDoc)
     let promotion = measured.unwrap_or_else(|| built_in(&PROMOTION_MS));
     // The old active keeps working during the first phase of a switchover.
     let switchover = history.switchover_pause_ms.or(measured).unwrap_or_else(|| built_in(&PROMOTION_MS[1..]));
-    // Measured detection times belong to the timeouts of the past.
+    // Ignore the measured detection time, because the timeout may have changed since.
     let after_silence = history.silent.map_or(promotion, |typical| typical.total_ms - typical.detect_ms);
     let silent = |partition: &PartitionDoc| {
         let active = partition.active.as_ref().map(|active| active.node_id);

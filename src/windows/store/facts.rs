@@ -18,7 +18,7 @@ const ARRIVAL_TOLERANCE_MS: i64 = 1_000;
 const BACKLOG_MIN_MS: i64 = 10_000;
 
 impl Engine {
-    /// How much too early an arrival may be recorded. Log time stays this far behind, and an outage begins this much earlier.
+    /// The maximum error of a recorded arrival time. It is subtracted from log time and from the start of an outage.
     pub(super) fn arrival_tolerance_ms(&self) -> i64 {
         self.facts.producer_arrival_ms().map_or(0, |_| ARRIVAL_TOLERANCE_MS)
     }
