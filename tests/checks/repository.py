@@ -9,7 +9,7 @@ import re
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -101,11 +101,17 @@ def install_linters() -> Path:
     return folder
 
 
+def without_exempt(found: set[Path], list_name: str) -> Generator[str, None, list[Path]]:
+    """Reports the stale entries of an exemption list, and returns the files to check."""
+    exempt = set(map(Path, read_list(list_name)))
+    yield from (f"{path} is gone. Remove it from tests/checks/{list_name}" for path in exempt - found)
+    return sorted(found - exempt)
+
+
 def check_python(texts: Texts) -> Iterator[str]:
-    exempt = set(map(Path, read_list("python-exempt.txt")))
     found = {path for path, text in texts.items() if path.suffix == ".py" or re.match(r"#!.*python", text)}
-    yield from (f"{path} is gone. Remove it from tests/checks/python-exempt.txt" for path in exempt - found)
-    files, linters = sorted(found - exempt), install_linters()
+    files = yield from without_exempt(found, "python-exempt.txt")
+    linters = install_linters()
     ruff = [f"{linters}/bin/ruff", "--isolated", "--config=line-length=140", "--config=target-version='py311'"]
     # Checked files may call exempt ones, which have no annotations.
     mypy = [sys.executable, "-m", "mypy", "--strict", "--follow-imports=silent", "--allow-untyped-calls", f"--cache-dir={linters}/cache"]
@@ -122,12 +128,11 @@ def check_python(texts: Texts) -> Iterator[str]:
 
 
 def check_javascript(texts: Texts) -> Iterator[str]:
-    exempt = set(map(Path, read_list("javascript-exempt.txt")))
     found = {path for path in texts if path.suffix in {".js", ".mjs", ".cjs"}}
-    yield from (f"{path} is gone. Remove it from tests/checks/javascript-exempt.txt" for path in exempt - found)
+    files = yield from without_exempt(found, "javascript-exempt.txt")
     subprocess.run(["npm", "ci", "--silent", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=HERE, check=True)
     eslint = [f"{HERE}/node_modules/.bin/eslint", f"--config={HERE}/eslint.config.js", "--max-warnings=0"]
-    if subprocess.run([*eslint, *sorted(found - exempt)], check=False).returncode:
+    if subprocess.run([*eslint, *files], check=False).returncode:
         yield "ESLint found problems"
 
 
