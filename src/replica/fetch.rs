@@ -1,6 +1,7 @@
 //! Downloads a checkpoint from a peer in chunks. A download resumes after a broken connection, and falls back to
 //! another peer after a timeout. The file is verified like any local checkpoint.
 
+use std::cmp::Reverse;
 use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -16,6 +17,8 @@ pub const FETCH_RECORDS_MIN: i64 = 10_000;
 /// A download is abandoned after this long without data.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// Attempts beyond one for each peer. A peer that restarts during a download may have replaced the file with a newer one.
+const FURTHER_ATTEMPTS: usize = 2;
 
 /// The peers from which a restore can download checkpoints. All calls block.
 pub trait Peers: Send + Sync {
@@ -36,29 +39,37 @@ pub(super) fn fetch(
     wanted: &dyn Fn() -> bool,
     mut accept: impl FnMut() -> bool,
 ) -> bool {
-    let request = ChunkRequest { partition, file: None, at: 0, bytes_max: 0 };
-    let ask = |from: String| {
-        let response = peers.chunk(&from, request.clone());
-        let newest =
-            response.inspect_err(|why| tracing::info!(%partition, from, why, "no response to the checkpoint request"));
-        Some((from, newest.ok()??))
-    };
-    let mut offers: Vec<_> = peers.holders(partition).into_iter().filter_map(ask).collect();
-    offers.retain(|(_, newest)| parse_name(&newest.file).is_some_and(|(at, _)| at == newest.changelog_offset));
-    offers.sort_by_key(|(_, newest)| std::cmp::Reverse(newest.changelog_offset));
-    offers.iter().take_while(|_| wanted()).any(|(from, newest @ CheckpointChunk { file, total: bytes, .. })| {
+    let holders = peers.holders(partition);
+    let mut tried = Vec::new();
+    for _ in (0..holders.len() + FURTHER_ATTEMPTS).take_while(|_| wanted()) {
+        let offers = holders.iter().filter_map(|from| Some((from, newest_of(peers, from, partition)?)));
+        let untried = offers.filter(|offer| !tried.contains(offer));
+        let Some((from, offer)) = untried.min_by_key(|(_, offer)| Reverse(offer.changelog_offset)) else { break };
+        let CheckpointChunk { file, total: bytes, .. } = &offer;
         tracing::info!(%partition, from, file, bytes, "fetching a checkpoint");
         let (begin, path) = (Instant::now(), folder.join(file));
         let read = |at| {
             peers.chunk(from, ChunkRequest { partition, file: Some(file.clone()), at, bytes_max: CHUNK_BYTES_MAX })
         };
-        if let Err(error) = download(read, newest, &path, wanted) {
+        if let Err(error) = download(read, &offer, &path, wanted) {
             tracing::warn!(%partition, from, path = %path.display(), %error, "checkpoint not fetched");
-            return false;
+        } else {
+            tracing::info!(%partition, from, bytes, took_ms = begin.elapsed().as_millis(), "checkpoint fetched");
+            if accept() {
+                return true;
+            }
         }
-        tracing::info!(%partition, from, bytes, took_ms = begin.elapsed().as_millis(), "checkpoint fetched");
-        accept()
-    })
+        tried.push((from, offer));
+    }
+    false
+}
+
+/// Asks a peer for its newest checkpoint.
+fn newest_of(peers: &dyn Peers, from: &str, partition: PartitionId) -> Option<CheckpointChunk> {
+    let response = peers.chunk(from, ChunkRequest { partition, file: None, at: 0, bytes_max: 0 });
+    let log = |why: &String| tracing::info!(%partition, from, why, "no response to the checkpoint request");
+    let newest = response.inspect_err(log).ok()??;
+    (parse_name(&newest.file)?.0 == newest.changelog_offset).then_some(newest)
 }
 
 /// Writes the file that `offer` describes to `path`. `read` requests the chunk at a position.
@@ -176,6 +187,16 @@ mod tests {
         }));
         assert!(!run(&peers, into.path(), || false));
         assert!(!run(&FlakyPeers::default(), into.path(), || true));
+    }
+
+    #[test]
+    fn a_checkpoint_that_appears_during_a_failed_attempt_is_fetched_next() {
+        let (dir, into) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let peers = FlakyPeers::default().with(dir.path(), "a", OLDER, b"old", 1000);
+        assert!(run(&peers, into.path(), || {
+            std::fs::write(dir.path().join("a/0").join(NAME), b"new").unwrap();
+            into.path().join(NAME).exists()
+        }));
     }
 
     #[test]
