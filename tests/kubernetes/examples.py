@@ -56,7 +56,7 @@ def problem(program: str, values: Any) -> str | None:
     helm = subprocess.run(command, input=json.dumps(values), capture_output=True, text=True, check=False)
     if helm.returncode:
         return helm.stderr
-    objects = {one["kind"]: one for one in yaml.safe_load_all(helm.stdout)}
+    objects = {one["kind"]: one for one in yaml.load_all(helm.stdout, yaml.CSafeLoader)}
     files, (hook,) = objects["ConfigMap"]["data"], objects["Job"]["spec"]["template"]["spec"]["containers"]
     if not contains(tomllib.loads(files["hotspare.toml"]), values.get("config", {})):
         return f"the chart changed a value:\n{files['hotspare.toml']}"

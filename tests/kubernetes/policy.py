@@ -116,7 +116,7 @@ def check_cron_job(one: dict[str, Any], objects: list[dict[str, Any]]) -> None:
 
 
 def main():
-    objects = [one for one in yaml.safe_load_all(sys.stdin) if one]
+    objects = [one for one in yaml.load_all(sys.stdin, yaml.CSafeLoader) if one]
     rule(not [o for o in objects if "Role" in o["kind"]], "RBAC: none is needed")
     accounts = [o for o in objects if o["kind"] == "ServiceAccount"]
     rule(all(o.get("automountServiceAccountToken") is False for o in accounts), "ServiceAccount: gives pods a token")
