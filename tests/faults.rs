@@ -8,6 +8,7 @@ mod checkpoints;
 mod clocks;
 mod disks;
 mod kafka_loss;
+mod log_sink;
 mod records;
 mod replaced;
 mod start;
@@ -30,6 +31,11 @@ fn local(cluster: &TestCluster<'_>, node: usize, partition: u32) -> Option<Value
 
 fn commit(cluster: &TestCluster<'_>, node: usize, partition: u32) -> Option<u64> {
     local(cluster, node, partition)?["progress"]["commit"].as_u64()
+}
+
+fn has_finding(cluster: &TestCluster<'_>, node: usize, code: &str) -> bool {
+    let status = cluster.nodes[node].status().unwrap_or_default();
+    status["findings"].as_array().is_some_and(|findings| findings.iter().any(|finding| finding["code"] == code))
 }
 
 /// Waits for an active of partition 0 that is another node.

@@ -93,6 +93,22 @@ fn no_folder_has_an_import_cycle() {
     }
 }
 
+/// A task that starts elsewhere could die unnoticed.
+#[test]
+fn a_node_starts_its_tasks_and_threads_only_as_services() {
+    let crates = crates();
+    let all =
+        ["kafka", "replica", "cluster", "registry", "node"].into_iter().flat_map(|name| files(crates[name].clone()));
+    let is_test = |file: &Path| file.ancestors().take(2).any(|part| stem(part) == "tests");
+    for file in all.filter(|file| file.extension() == Some("rs".as_ref()) && !is_test(file)) {
+        let source = fs::read_to_string(&file).unwrap();
+        let product = source.split("mod tests {").next().unwrap();
+        for call in ["tokio::spawn", "io().spawn(", "thread::spawn", "thread::Builder", "JoinSet", ".detach()"] {
+            assert!(!product.contains(call), "{} uses {call} instead of hotspare_system::services", file.display());
+        }
+    }
+}
+
 /// proptest silently ignores seeds whose test file was moved or renamed.
 #[test]
 fn regression_seeds_lie_beside_their_property_tests() {

@@ -191,7 +191,10 @@ fn an_active_whose_loop_hangs_is_replaced_as_stuck_and_writes_nothing_when_it_wa
 fn an_active_whose_commit_hangs_while_others_commit_is_replaced_as_stalled_with_two_witnesses() {
     let event = hung("before_commit", 3, "stalled");
     let seen: Vec<_> = event["evidence"].as_array().into_iter().flatten().filter_map(|e| e["what"].as_str()).collect();
-    assert!(seen[0].starts_with("input_waits ") && seen[1].contains("commits"), "{event}");
+    assert!(
+        seen[0].starts_with("input_waits ") && seen[0].ends_with(" on commit") && seen[1] == "kafka_answers",
+        "{event}"
+    );
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Nodes of two versions side by side. The released programs are `COMMIT/hotspare` in the folder `HOTSPARE_TEST_RELEASES`.
 
+mod elections;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

@@ -1,4 +1,7 @@
 //! The agent: wires detector, planner, Raft and transport together, behind the handle [`Cluster`].
+//!
+//! `core` owns the state and decides, `runtime` does its IO, and `storage` owns the data folder. All other code sends them messages,
+//! and reads what they publish.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -6,44 +9,42 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_types::{CheckpointChunk, ChunkRequest, Epoch, EventId, NodeId, OperationId, PartitionId, Slot};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{broadcast, watch};
 
 use crate::assignment::Assignments;
 use crate::drill::Fault;
-use crate::history::{HistoryEvent, Incident, Standstill};
+use crate::history::{HistoryEvent, Incident, Standstill, Stop};
 use crate::identity::{self, Identity, IdentityError};
 use crate::operation::{Operation, OperationError, OperationRequest, OperationResponse, Task, TokenHash};
 use crate::options::Options;
-use crate::raft;
-use crate::report::{HandoverMessage, PromotionOutcome, PromotionResult, Replicas};
+use crate::report::{HandoverMessage, PromotionOutcome, Replicas};
 use crate::state::Command;
-use crate::transport::{Notice, Report, Request, Response, TransportOptions, net, serve_forever};
+use crate::transport::{Heartbeat, Notice, Report, Request, Response, net};
 use crate::view::{Liveness, NodeView, View};
 
 mod availability;
 mod bootstrap;
-mod election;
-mod event_loop;
+mod core;
 mod forwarding;
 mod handler;
+mod heartbeat;
 mod incidents;
 mod last_run;
-mod leader;
-mod metrics;
+mod messages;
 mod node;
 mod outbox;
 mod outcome;
-mod raft_restart;
-mod removal;
+mod proposals;
+mod runtime;
+mod snapshot;
 mod status;
-mod upgrade;
+mod storage;
 
-use handler::Server;
+use messages::Event;
 use node::Node;
-pub use removal::JoinError;
+pub use storage::JoinError;
+use storage::Storage;
 
-/// Capacity of the event loop's queue.
-const INPUTS_MAX: usize = 4096;
 /// Time allowed for sending goodbye messages before the connections close.
 const GOODBYE_TIME: Duration = Duration::from_millis(20);
 /// Longest wait for another node to take Raft leadership.
@@ -103,35 +104,16 @@ impl Cluster {
             let (version, known) = (options.version, options.format_level);
             return Err(StartError::TooOld { version, known, cluster: identity.format_level });
         }
-        let joined = identity.node_id != NodeId(0);
-        if joined && !identity.removed && !raft::log_exists(&options.data_dir) {
-            let folder = options.data_dir.display().to_string();
-            let why = "the log is missing although this node has an id, so a vote may be lost. \
-                       Repair: restore the whole volume, or give this node an empty folder so that it joins under a new id";
-            return Err(StartError::Raft { folder, why: why.into() });
-        }
         let listener = net::listen(&options.listen)
             .await
             .map_err(|source| StartError::Listen { address: options.listen.clone(), source })?;
-        let settings = &options.settings;
-        let limits = TransportOptions {
-            probe_timeout: settings.probe_timeout,
-            frame_bytes_max: settings.frame_bytes_max,
-            idle_max: (settings.suspect_after * 4).max(Duration::from_secs(1)),
-            tls: options.tls.clone(),
-        };
-        let (inputs, input_receiver) = mpsc::channel(INPUTS_MAX);
+        // 53 bits, so that JSON readers that use doubles keep it exact.
+        let incarnation = (uuid::Uuid::new_v4().as_u64_pair().0 >> 11).max(1);
         let restart = last_run::read(&options.data_dir);
-        let node = Arc::new(Node::new(options, replicas, identity.clone(), lock, inputs, restart));
-        let event_loop = event_loop::EventLoop::new(node.clone(), limits.clone(), input_receiver);
-        if joined
-            && !identity.removed
-            && let Err(why) = bootstrap::start_group(&node, &identity).await
-        {
-            let folder = node.options.data_dir.display().to_string();
-            node.stop().await;
-            return Err(StartError::Raft { folder, why });
-        }
+        let folder = options.data_dir.display().to_string();
+        let storage = Storage::open(options, lock, identity, incarnation).await;
+        let storage = storage.map_err(|why| StartError::Raft { folder, why })?;
+        let (node, ends) = Node::new(storage, replicas, incarnation, restart);
         // Check the replicated state too: a crash may have kept a committed format level out of the identity file.
         let (cluster, known) = (node.replicated.read().format_level, node.options.format_level);
         if cluster > known {
@@ -139,20 +121,8 @@ impl Cluster {
             node.stop().await;
             return Err(StartError::TooOld { version, known, cluster });
         }
-        node.replicas.set_format_level(node.format_level());
-        node.spawn_task(serve_forever(listener, Arc::new(Server(node.clone())), limits.clone()));
-        node.spawn_task(event_loop.run());
-        node.spawn_task(event_loop::send_heartbeats(node.clone()));
-        node.spawn_task(outbox::run(node.clone()));
-        node.spawn_task(incidents::record(node.clone()));
-        node.spawn_task(availability::watch(node.clone()));
-        node.spawn_task(last_run::keep_noting(node.clone()));
-        node.spawn_task(raft_restart::supervise(node.clone()));
-        for address in &node.options.seeds {
-            if *address != node.options.advertise && node.mark_dialled(address) {
-                event_loop::dial(&node, address, &limits);
-            }
-        }
+        node.replicas.set_format_level(node.look(|_, cx| cx.format_level()));
+        runtime::start(&node, ends, listener);
         Ok(Self { node })
     }
 
@@ -178,7 +148,7 @@ impl Cluster {
     /// The incidents of the history, newest last. Includes incidents that still wait for a leader.
     #[must_use]
     pub fn incidents(&self) -> Vec<Incident> {
-        incidents::known(&self.node, |_| true)
+        self.node.look(|known, cx| incidents::known(known, cx.state, |_| true))
     }
 
     /// The standstills of the history, newest last.
@@ -190,31 +160,32 @@ impl Cluster {
     /// The format level of the cluster; 1 until this node has joined. See [`FORMAT_LEVEL`](hotspare_types::FORMAT_LEVEL).
     #[must_use]
     pub fn format_level(&self) -> u32 {
-        self.node.format_level()
+        self.node.look(|_, cx| cx.format_level())
+    }
+
+    fn report(&self, report: Report) {
+        self.node.notify(Event::Report(Box::new(report), self.node.now()));
     }
 
     /// Reports the outcome of a promotion. Retries in the background until the history contains it.
     pub fn report_promotion(&self, outcome: PromotionOutcome) {
-        if outcome.result == PromotionResult::Ok {
-            self.node.fenced().remove(&outcome.partition);
-        }
-        self.node.enqueue_report(Report::Outcome(outcome));
+        self.report(Report::Outcome(outcome));
     }
 
     /// Reports that the changelog already contains the assigned epoch or a higher one. The planner then assigns an epoch above
     /// `seen`.
     pub fn report_epoch_seen(&self, partition: PartitionId, seen: Epoch) {
-        self.node.enqueue_report(Report::Command(Command::EpochSeen { partition, seen }));
+        self.report(Report::Command(Command::EpochSeen { partition, seen }));
     }
 
     /// Reports that Kafka fenced this node's active. With `reassign`, the leader orders a new epoch if `epoch` is still
     /// the latest, which is faster than a local retry.
     pub fn report_fenced(&self, partition: PartitionId, epoch: Epoch, reassign: bool) {
         tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, "active_fenced");
-        self.node.fenced().insert(partition, epoch);
+        self.node.notify(Event::Fenced(partition, epoch));
         if reassign {
             let node = self.node.me();
-            self.node.enqueue_report(Report::Command(Command::Fenced { partition, node, epoch }));
+            self.report(Report::Command(Command::Fenced { partition, node, epoch }));
         }
     }
 
@@ -229,7 +200,7 @@ impl Cluster {
     pub fn report_task(&self, operation: OperationId, partition: PartitionId, result: Result<String, String>) {
         let (is_done, detail) = result.map_or_else(|why| (false, why), |detail| (true, detail));
         let at = Node::wall();
-        self.node.enqueue_report(Report::Command(Command::TaskEnded { operation, partition, is_done, detail, at }));
+        self.report(Report::Command(Command::TaskEnded { operation, partition, is_done, detail, at }));
     }
 
     /// Submits an operation to the Raft leader. Every request except a dry run needs an operator's token.
@@ -270,20 +241,14 @@ impl Cluster {
     /// Rejoins under a new id after this node was removed or its cluster was replaced. Returns the folder that now
     /// holds the old identity and Raft log. Checkpoints stay, because they are verified on every use.
     pub async fn rejoin(&self) -> Result<std::path::PathBuf, JoinError> {
-        removal::rejoin(&self.node).await
+        self.node.storage.rejoin().await
     }
 
     /// Live peers that hold a replica of a partition and can be asked for its checkpoints.
     #[must_use]
     pub fn checkpoint_holders(&self, partition: PartitionId) -> Vec<Slot> {
-        let peers = self.node.peers().clone();
-        let detector = self.node.detector();
-        let holds = |slot: &Slot, heartbeat: &crate::transport::Heartbeat| {
-            heartbeat.format_level >= 2
-                && detector.liveness(slot) == Liveness::Live
-                && heartbeat.report.replica(partition).is_some()
-        };
-        peers.iter().filter(|(slot, peer)| holds(slot, &peer.heartbeat)).map(|(slot, _)| slot.clone()).collect()
+        let holds = |peer: &Heartbeat| peer.format_level >= 2 && peer.report.replica(partition).is_some();
+        self.node.snapshot().live_peers().filter(|(_, peer)| holds(peer)).map(|(slot, _)| slot.clone()).collect()
     }
 
     /// Fetches a chunk of a checkpoint from a peer. Returns `None` if the peer has no such file.
@@ -305,7 +270,7 @@ impl Cluster {
     pub fn liveness(&self, node: NodeId) -> Liveness {
         match self.node.slot_of(node) {
             Some(_) if node == self.node.me() => Liveness::Live,
-            Some(slot) => self.node.detector().liveness(&slot),
+            Some(slot) => self.node.snapshot().detector.liveness(&slot),
             None => Liveness::Dead,
         }
     }
@@ -317,10 +282,10 @@ impl Cluster {
         }
     }
 
-    /// Returns the receiver of incoming handover messages and their senders. Later calls return `None`.
+    /// Subscribes to incoming handover messages and their senders.
     #[must_use]
-    pub fn take_handovers(&self) -> Option<mpsc::Receiver<(NodeId, HandoverMessage)>> {
-        self.node.take_handovers()
+    pub fn handovers(&self) -> broadcast::Receiver<(NodeId, HandoverMessage)> {
+        self.node.handovers.subscribe()
     }
 
     /// Prepares a graceful shutdown: waits up to `timeout` for the leader to move all actives off this node, then
@@ -328,9 +293,8 @@ impl Cluster {
     pub async fn hand_over(&self, timeout: Duration) -> HandoverSummary {
         let node = &self.node;
         let started = node.now();
-        node.set_stopping();
+        node.notify(Event::Stopping);
         let me = node.me();
-        node.enqueue_report(Report::Command(Command::Stopping { node: me, incarnation: node.incarnation }));
         let left = || {
             let state = node.replicated.read();
             // A partition whose promotion failed has nothing to hand over.
@@ -350,7 +314,7 @@ impl Cluster {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        node.spawn_task(last_run::note(node.clone()));
+        node.tasks.spawn("last-run", last_run::note(node.clone(), Stop::Planned));
         let rest = timeout.saturating_sub(node.now().saturating_sub(started));
         let raft_leadership_moved = self.transfer_leadership(rest.min(LEADERSHIP_TRANSFER_TIMEOUT)).await;
         HandoverSummary { actives_left: left(), raft_leadership_moved, took: node.now().saturating_sub(started) }
@@ -371,7 +335,7 @@ impl Cluster {
                     return requested;
                 }
             } else if !requested {
-                let Some(to) = status::successor(node, &status) else {
+                let Some(to) = node.snapshot().successor(&status) else {
                     return false;
                 };
                 if group.transfer_leadership(to).await.is_err() {

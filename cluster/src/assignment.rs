@@ -52,6 +52,9 @@ pub struct Order {
     pub reason: Reason,
     /// The previous active.
     pub from: Option<NodeId>,
+    /// How long the partition had been waiting, if its active is replaced for that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waited_ms: Option<u64>,
 }
 
 /// Merges assignments from the Raft log and from the leader's direct messages. An older assignment never replaces a

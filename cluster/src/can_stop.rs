@@ -1,8 +1,9 @@
 //! Decides from one node's view whether a set of nodes can be stopped safely.
 
-use hotspare_types::{PartitionId, ReplicaReport, Role, Slot};
+use hotspare_types::{PartitionId, Problem, ReplicaReport, Role, Slot};
 
-use crate::health::{counts_for_quorum, takeover_obstacle};
+use crate::health::takeover_obstacle;
+use crate::quorum::judge_voters;
 use crate::view::{Liveness, NodeView, PartitionView, View};
 
 /// Lists the reasons not to stop these nodes now. An empty list means that stopping is safe. Fails for an unknown slot.
@@ -15,20 +16,22 @@ pub fn can_stop(view: &View, slots: &[Slot]) -> Result<Vec<String>, String> {
     }
     let stays = |node: &&NodeView| node.state == Liveness::Live && !node.stopping && !leaving.contains(&node.node_id);
     let mut objections = Vec::new();
-    let voters: Vec<_> = view.nodes.iter().filter(stays).filter(|node| node.voter).collect();
-    let (voters, lacking): (Vec<_>, Vec<_>) = voters.into_iter().partition(|node| counts_for_quorum(view, node));
-    let voters = voters.len();
+    let judged = judge_voters(view, view.nodes.iter().filter(stays));
+    let lacking: Vec<_> =
+        judged.iter().filter_map(|(node, why)| Some(format!("; {} {}", node.slot, (*why)?))).collect();
+    let voters = judged.len() - lacking.len();
     let quorum = view.voters.len() / 2 + 1;
     if voters < quorum {
-        let why = |node: &NodeView| if node.raft_stopped() { "cannot write" } else { "lacks" };
-        let lacking: Vec<_> =
-            lacking.iter().map(|node| format!("; {} {} the Raft log", node.slot, why(node))).collect();
         let (all, lacking) = (view.voters.len(), lacking.concat());
         objections.push(format!("{voters} of {all} voters would be left, and a quorum needs {quorum}{lacking}"));
     }
     if view.leader.is_none() {
         objections.push("no raft leader is known here, so no partition could be handed over".to_owned());
     }
+    // A stopped node could not start again, or not connect to the node that has the certificate.
+    let reports = view.nodes.iter().filter(|node| node.state == Liveness::Live).filter_map(|node| node.report.as_ref());
+    let unusable = reports.flat_map(|report| &report.warnings).filter(|it| it.code == Problem::CertificateUnusable);
+    objections.extend(unusable.map(|warning| warning.text.clone()));
     for partition in &view.partitions {
         let holders = partition.active.into_iter().chain(partition.standbys.iter().copied());
         if !holders.into_iter().any(|node| leaving.contains(&node)) {
@@ -41,7 +44,7 @@ pub fn can_stop(view: &View, slots: &[Slot]) -> Result<Vec<String>, String> {
         }
         let others = left.iter().filter_map(|node| Some((node, replica(node, partition.partition)?)));
         let others: Vec<_> =
-            others.map(|(node, replica)| format!("{} {}", node.slot, describe_replica(node, replica))).collect();
+            others.map(|(node, replica)| format!("{} {}", node.slot, describe_replica(view, node, replica))).collect();
         objections.push(match others.len() {
             0 => format!("there is no other copy of partition {}", partition.partition),
             1 => format!("the only other copy of partition {}: {}", partition.partition, others.join(", ")),
@@ -59,6 +62,7 @@ fn replica(node: &NodeView, partition: PartitionId) -> Option<&ReplicaReport> {
 fn can_serve(view: &View, node: &NodeView, partition: &PartitionView) -> bool {
     let role = replica(node, partition.partition).map(|replica| replica.role);
     match role {
+        _ if node.has_broken_path(partition.partition) => false,
         Some(Role::Active) if partition.active == Some(node.node_id) => true,
         // The promotion may be confirmed in the replicated state before a heartbeat reports the new role.
         Some(Role::Promoting | Role::Standby) if partition.active == Some(node.node_id) => partition.confirmed,
@@ -66,7 +70,7 @@ fn can_serve(view: &View, node: &NodeView, partition: &PartitionView) -> bool {
     }
 }
 
-fn describe_replica(node: &NodeView, replica: &ReplicaReport) -> String {
+fn describe_replica(view: &View, node: &NodeView, replica: &ReplicaReport) -> String {
     let ends = replica.lso.0.max(1);
     let percent = replica.applied.0.saturating_mul(100).checked_div(ends).unwrap_or(0).clamp(0, 100);
     match replica.role {
@@ -76,6 +80,10 @@ fn describe_replica(node: &NodeView, replica: &ReplicaReport) -> String {
         Role::Promoting => "is being promoted".to_owned(),
         Role::Active | Role::Standby if node.drain.is_some() => "is being drained".to_owned(),
         Role::Active | Role::Standby if node.nofailover => "is never promoted (nofailover)".to_owned(),
+        Role::Active | Role::Standby if node.has_broken_path(replica.partition) => "has a bad path to Kafka".to_owned(),
+        Role::Active | Role::Standby if view.unproven.contains(&node.node_id) => {
+            "has not committed since it stalled".to_owned()
+        }
         Role::Active | Role::Standby => format!("is {} records behind", replica.lag_records),
     }
 }

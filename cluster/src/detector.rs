@@ -128,7 +128,7 @@ struct Pause {
 }
 
 /// The detector of one node, for all its peers.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Detector {
     me: Slot,
     settings: Settings,
@@ -268,6 +268,11 @@ impl Detector {
         let Some(peer) = self.peers.get_mut(slot) else {
             return Vec::new();
         };
+        if let Status::Gone(verdict @ Verdict { cause: Cause::Silent, .. }) = &mut peer.status {
+            // A frozen process was killed. Its failover no longer waits for the backoff of false ones.
+            verdict.cause = Cause::ProcessDead;
+            verdict.evidence.push(evidence_of(&me, "reconnect_refused", verdict.last_sign, now));
+        }
         let Some(reset_at) = peer.reset_at else {
             return Vec::new();
         };

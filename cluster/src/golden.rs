@@ -243,6 +243,7 @@ fn commands() -> Vec<Command> {
         evidence: vec![Evidence { seen_by: slot(), what: "loop_stopped 1240 ms".into(), at_ms: 1.5 }],
         phases_ms: Phases { detect: 1.5, ..Phases::default() },
         passed_over: Vec::new(),
+        waited_ms: None,
         antiflap_window_ms: 600_000,
         operation: Some(OperationId(812)),
     };

@@ -1,13 +1,14 @@
 //! Decides from node reports whether a replica can take over and whether a partition is making progress. The planner,
 //! preflight checks, `can-stop`, status and metrics all use these pure functions.
 
-use hotspare_types::{Offset, PartitionId, ProblemReport, ReplicaReport, Role};
+use hotspare_types::{Offset, PartitionId, ProblemReport, ReplicaReport, Role, Wait, WaitingOn};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::compat::{MINORS_APART_MAX, major_and_minor};
 use crate::history::CandidateReason;
 use crate::kafka_outage::KafkaOutage;
+use crate::quorum::are_cut_off;
 use crate::report::NodeReport;
 use crate::view::{Liveness, NodeView, PartitionView, View};
 
@@ -19,10 +20,6 @@ pub(crate) const STANDSTILL_MS: u64 = 10_000;
 const STUCK_MS: u64 = 3_000;
 /// Replaces these limits after a failover or a Kafka outage, when the partition has yet to show that it works.
 const RELAPSE_MS: u64 = 1_000;
-/// A new active that cannot fetch learns of waiting input from an offset lookup, within this time.
-const WAIT_NOTICED_MS: u64 = 2_000;
-/// A voter that lags by more log entries does not count towards a quorum.
-const RAFT_LAG_ENTRIES_MAX: u64 = 1_000;
 
 /// The facts that decide whether a node can take over a partition.
 #[derive(Clone, Copy, Debug)]
@@ -114,25 +111,44 @@ pub(crate) fn is_warm(replica: &ReplicaReport) -> bool {
     check_promotable(replica).is_ok() && replica.lag_ms <= WARM_LAG_MS_MAX
 }
 
-/// Why a switchover to this node would be refused now, or `None` if the node is ready.
+/// Why this node cannot be relied on to take over now, or `None` if the node is ready.
 #[must_use]
 pub fn takeover_obstacle(view: &View, partition: &PartitionView, node: &NodeView) -> Option<CandidateReason> {
-    let active = partition.active.and_then(|id| view.nodes.iter().find(|node| node.node_id == id));
+    let active = partition.active.and_then(|id| view.node(id));
     let version = active.and_then(|node| node.version.as_deref()).unwrap_or_default();
     let judged = Host::of(node).check_eligible(version, false).and_then(|report| {
         let replica = report.replica(partition.partition).ok_or(CandidateReason::NoReplica)?;
         check_promotable(replica)?;
+        if report.broken_path(partition.partition).is_some() || view.unproven.contains(&node.node_id) {
+            return Err(CandidateReason::KafkaUnreachable);
+        }
+        // The leader must reach the standby, unless the failure of the active also brings a new leader.
+        let leader = view.leader.filter(|id| Some(*id) != partition.active).and_then(|id| view.node(id));
+        if leader.is_some_and(|leader| leader.state == Liveness::Live && are_cut_off(leader, node)) {
+            return Err(CandidateReason::Suspect);
+        }
         if is_warm(replica) { Ok(()) } else { Err(CandidateReason::Cold) }
     });
     judged.err()
 }
 
-/// Whether a voter is running Raft and its log is nearly up to date.
+/// Why this node, unlike others, cannot be relied on to commit.
 #[must_use]
-pub fn counts_for_quorum(view: &View, node: &NodeView) -> bool {
-    let committed = view.committed_index.unwrap_or(0);
-    !node.raft_stopped()
-        && node.last_log_index.is_none_or(|last| last.saturating_add(RAFT_LAG_ENTRIES_MAX) >= committed)
+pub fn kafka_obstacle(view: &View, node: &NodeView) -> Option<String> {
+    let (slot, live) = (&node.slot, view.nodes.iter().filter(|node| node.state == Liveness::Live));
+    if let Some(path) = node.report.as_ref()?.own_broken_path(&live.filter_map(|node| node.report.as_ref())) {
+        return Some(format!(
+            "{slot} has had a bad path to Kafka for {} s, unlike other nodes: {}. Repair: check its routes, firewall and MTU",
+            path.for_ms / 1000,
+            path.error
+        ));
+    }
+    view.unproven.contains(&node.node_id).then(|| {
+        format!(
+            "{slot} has lost a partition by a stall, and has not committed since. Repair: check its path to Kafka; a switchover \
+             to it shows whether it works"
+        )
+    })
 }
 
 /// Whether a partition is being processed.
@@ -151,7 +167,7 @@ pub enum PartitionState {
 
 #[must_use]
 pub fn partition_state(view: &View, partition: &PartitionView) -> PartitionState {
-    let find = |id| view.nodes.iter().find(|node| node.node_id == id);
+    let find = |id| view.node(id);
     // During a switchover, the old active keeps working until its successor is ready.
     let old = partition.handover_from.and_then(find);
     if old.is_some_and(|old| state_on(old, partition) == PartitionState::Active) {
@@ -194,7 +210,7 @@ pub fn reseeding_node<'a>(view: &'a View, partition: &PartitionView) -> Option<&
 #[must_use]
 pub fn partition_problem(view: &View, partition: &PartitionView) -> Option<ProblemReport> {
     let holders = partition.active.into_iter().chain(partition.standbys.iter().copied());
-    let mut nodes = holders.filter_map(|id| view.nodes.iter().find(|node| node.node_id == id));
+    let mut nodes = holders.filter_map(|id| view.node(id));
     nodes.find_map(|node| {
         let replica = replica_on(node, partition.partition)?;
         Some(replica.problem_code.unwrap_or_default().report(replica.problem.as_ref()?))
@@ -223,17 +239,18 @@ pub enum InputStall {
 /// Returns the partition's stall if it has lasted long enough to count as an outage.
 #[must_use]
 pub fn input_stall(view: &View, partition: &PartitionView) -> Option<InputStall> {
-    let active = partition.active.and_then(|id| view.nodes.iter().find(|node| node.node_id == id))?;
+    let active = partition.active.and_then(|id| view.node(id))?;
     let replica =
         replica_on(active, partition.partition).filter(|replica| replica.role == Role::Active && !replica.reseeding)?;
     // The reported durations end when the report was sent, so add the time since then.
     let now = |ms: u64| ms.saturating_add(active.last_heard_ms.unwrap_or(0));
     let cause = || replica.problem.clone().or_else(|| active.report.as_ref()?.kafka_problem.clone());
-    if replica.unreadable_ms > 0 {
-        return Some(InputStall::Unreadable { for_ms: now(replica.unreadable_ms), cause: cause() });
-    }
-    if now(replica.waiting_ms) >= STANDSTILL_MS && replica.waiting_ms > 0 {
-        return Some(InputStall::Standstill { for_ms: now(replica.waiting_ms), cause: cause() });
+    match replica.wait().map(|wait| (wait.on, now(wait.for_ms))) {
+        Some((WaitingOn::Input, for_ms @ Wait::UNREADABLE_MS..)) => {
+            return Some(InputStall::Unreadable { for_ms, cause: cause() });
+        }
+        Some((_, for_ms @ STANDSTILL_MS..)) => return Some(InputStall::Standstill { for_ms, cause: cause() }),
+        _ => {}
     }
     if replica.loop_age_ms >= if partition.failovers_recent > 0 { RELAPSE_MS } else { STUCK_MS } {
         let offset = replica.next_input.unwrap_or_default();
@@ -245,26 +262,17 @@ pub fn input_stall(view: &View, partition: &PartitionView) -> Option<InputStall>
     Some(InputStall::OpenTransaction { offset: open.offset, for_ms: now(open.for_ms) })
 }
 
-/// Whether input has been waiting since the partition's stalled active was replaced. Each tenure measures its own wait, so
-/// failovers that do not help would hide a stall from [`input_stall`].
+/// What the active of a partition waits for, as of its last report.
 #[must_use]
-pub fn is_still_stalled(view: &View, partition: &PartitionView) -> bool {
-    let active = view.nodes.iter().find(|node| Some(node.node_id) == partition.active);
-    let behind =
-        active.and_then(|node| replica_on(node, partition.partition)).filter(|it| it.input_lag_records != Some(0));
-    behind.zip(partition.since_stall_ms).is_some_and(|(it, ms)| has_waited_throughout(it, ms))
-}
-
-/// Whether the active's input has been waiting for its whole tenure.
-pub(crate) fn has_waited_throughout(active: &ReplicaReport, tenure_ms: u64) -> bool {
-    tenure_ms <= active.waiting_ms.saturating_add(WAIT_NOTICED_MS)
+pub fn active_wait(view: &View, partition: &PartitionView) -> Option<Wait> {
+    replica_on(view.node(partition.active?)?, partition.partition)?.wait()
 }
 
 /// If the partition is not being processed, returns for at least how long. The result is 0 if the reports do not show that.
 #[must_use]
 pub fn unavailable_for_ms(view: &View, partition: &PartitionView) -> Option<u64> {
     let active = view.nodes.iter().find(|node| Some(node.node_id) == partition.active);
-    let waiting_ms = || replica_on(active?, partition.partition).map(|replica| replica.waiting_ms);
+    let waiting_ms = || active_wait(view, partition).map(|wait| wait.for_ms);
     match (KafkaOutage::of(view), partition_state(view, partition), input_stall(view, partition)) {
         (Some(KafkaOutage::Ongoing { for_ms }), ..)
         | (.., Some(InputStall::Standstill { for_ms, .. } | InputStall::Unreadable { for_ms, .. })) => Some(for_ms),

@@ -20,7 +20,10 @@ mod kafka_outage;
 mod health;
 mod operation;
 mod options;
+mod paths;
 mod planner;
+mod probation;
+mod quorum;
 mod raft;
 mod readings;
 mod recover;
@@ -36,7 +39,7 @@ pub use assignment::{Assignment, Assignments, Order};
 pub use can_stop::can_stop;
 pub use drill::{DRILL_MS_MAX, DrillTotals, Fault, Verdict};
 pub use health::{
-    InputStall, PartitionState, counts_for_quorum, input_stall, is_still_stalled, partition_problem, partition_state,
+    InputStall, PartitionState, active_wait, input_stall, kafka_obstacle, partition_problem, partition_state,
     reseeding_node, takeover_obstacle, unavailable_for_ms,
 };
 pub use history::{
@@ -51,6 +54,8 @@ pub use operation::{
     PAUSE_MS_MAX, PartitionPreflight, PartitionSelector, Pause, Preflight, Step, StepState, Task, TokenHash,
 };
 pub use options::{Options, Settings};
+pub use paths::{BrokenPath, Paths};
+pub use quorum::{Contact, are_cut_off, judge_voters};
 pub use readings::{READINGS_SAMPLE_MIN, ReadingCounts, RecentReadings, RefusingPartitions};
 pub use recover::{RecoverError, RecoveryResult, Survivor};
 pub use report::{HandoverMessage, HandoverStep, NodeReport, PromotionOutcome, PromotionResult, Replicas};

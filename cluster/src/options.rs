@@ -51,7 +51,7 @@ pub struct Settings {
     pub heartbeat_interval: Duration,
     /// `failover.probe_timeout`: how long to keep reconnecting rapidly after a peer's connection is reset.
     pub probe_timeout: Duration,
-    /// `failover.confirm_timeout`: how long to wait for another node to confirm a suspicion.
+    /// `failover.confirm_timeout`: how long to wait for another node to confirm a suspicion, before asking again.
     pub confirm_timeout: Duration,
     /// `failover.suspect_after`: the silence before a peer is suspected.
     pub suspect_after: Duration,
@@ -140,7 +140,7 @@ impl Default for Settings {
             quorum_loss_probe_interval: ms(300),
             snapshot_entries: 10_000,
             fsync_warn: ms(10),
-            rpc_timeout: ms(100),
+            rpc_timeout: ms(2_000),
             frame_bytes_max: 8 * 1024 * 1024,
             rebalance: true,
             rebalance_after: ms(300_000),

@@ -6,13 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hotspare_types::{Epoch, NodeId, Offset, OperationId, PartitionId, Problem, ProblemReport, Role, WallTime};
+use hotspare_types::{Epoch, NodeId, Offset, OperationId, PartitionId, Problem, ProblemReport, Role, Wait, WallTime};
 use strum::AsRefStr;
 
 use crate::detector::{Cause, Moment, Verdict, ms_between};
+use crate::health;
 use crate::history::{EventKind, Evidence, Phases, Reason, RejectedCandidate};
 use crate::kafka_outage::KafkaOutage;
 use crate::options::Settings;
+use crate::paths::BrokenPath;
+use crate::probation::Probation;
 use crate::report::NodeReport;
 use crate::state::{Command, OrderCommand, Partition, Stage, State};
 use crate::view::Liveness;
@@ -32,7 +35,7 @@ mod withhold;
 use candidates::{Choice, choose};
 use loads::Loads;
 pub(crate) use membership::{MembershipChange, next_change};
-pub(crate) use preflight::{Approval, preflight};
+pub(crate) use preflight::preflight;
 pub(crate) use withhold::failover_backoff;
 
 /// The maximum number of commands in a plan. The rest go into the next plan.
@@ -60,6 +63,8 @@ pub(crate) struct Facts<'a> {
     /// `failover.stalled_after`: how long an active's node may be cut off from Kafka while a standby is not.
     pub(crate) stalled_after: Duration,
     pub(crate) nodes: BTreeMap<NodeId, NodeFacts<'a>>,
+    /// By incarnation.
+    pub(crate) probations: BTreeMap<u64, Probation>,
     /// When this leader first saw the newest promotion order of each partition.
     pub(crate) ordered_at: &'a BTreeMap<PartitionId, (Epoch, Moment)>,
     /// Since when each partition's needed change of active has been blocked.
@@ -67,15 +72,35 @@ pub(crate) struct Facts<'a> {
 }
 
 impl Facts<'_> {
-    /// Whether the replica that was ordered to be active is reseeding the changelog.
-    fn is_reseeding(&self, partition: PartitionId, entry: &Partition) -> bool {
-        let replica = entry.active.and_then(|active| self.nodes.get(&active)?.report?.replica(partition));
-        replica.is_some_and(|replica| replica.reseeding)
+    /// What the replica that was ordered to be active waits for.
+    fn wait(&self, partition: PartitionId, entry: &Partition) -> Option<Wait> {
+        self.nodes.get(&entry.active?)?.report?.replica(partition)?.wait()
+    }
+
+    /// Whether another node would have the same wait as the active.
+    fn has_shared_wait(&self, partition: PartitionId, entry: &Partition) -> bool {
+        self.wait(partition, entry).is_some_and(|wait| !wait.on.depends_on_node())
+    }
+
+    fn live_reports(&self) -> impl Iterator<Item = &NodeReport> + Clone {
+        self.nodes.values().filter(|node| node.liveness == Liveness::Live).filter_map(|node| node.report)
+    }
+
+    fn broken_path(&self, node: NodeId, partition: PartitionId) -> Option<&BrokenPath> {
+        self.nodes.get(&node)?.report?.broken_path(partition)
+    }
+
+    fn is_warm(&self, partition: PartitionId, node: NodeId) -> bool {
+        let replica = self.nodes.get(&node).and_then(|node| node.report?.replica(partition));
+        replica.is_some_and(health::is_warm) && self.broken_path(node, partition).is_none()
+    }
+
+    fn is_on_probation(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).and_then(|node| node.incarnation).is_some_and(|it| self.probations.contains_key(&it))
     }
 
     fn kafka_outage(&self) -> Option<KafkaOutage> {
-        let live = self.nodes.values().filter(|node| node.liveness == Liveness::Live);
-        KafkaOutage::from_reports(live.filter_map(|node| node.report), self.voters.len())
+        KafkaOutage::from_reports(self.live_reports(), self.voters.len())
     }
 
     fn is_kafka_down(&self) -> bool {
@@ -143,7 +168,7 @@ pub(crate) struct Plan {
     pub(crate) withheld: Vec<Withheld>,
     /// Problems that need an operator's attention.
     pub(crate) problems: Vec<ProblemReport>,
-    /// Partitions whose promotion timeout is suspended because Kafka is down, the new active is reseeding the changelog, or no replica
+    /// Partitions whose promotion timeout is suspended because Kafka is down, any other node would wait too, or no replica
     /// exists yet.
     pub(crate) timeouts_suspended: Vec<PartitionId>,
 }
@@ -205,6 +230,8 @@ pub(crate) struct Trigger {
     /// Observations that support the change, in addition to those of the failure detector.
     evidence: Vec<Evidence>,
     last_sign: Option<Moment>,
+    /// For a stall, the standbys that can do better than the active.
+    successors: Vec<NodeId>,
     pub(crate) intent: OperatorIntent,
 }
 
@@ -228,6 +255,7 @@ impl Trigger {
             proved: false,
             evidence: Vec::new(),
             last_sign: None,
+            successors: Vec::new(),
             intent: OperatorIntent::default(),
         }
     }
@@ -243,7 +271,7 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
     let busy_nodes = promotions::busy_nodes(facts);
     for (partition, entry) in state.partitions.iter().filter(|(_, entry)| !entry.is_new()) {
         if is_kafka_down
-            || facts.is_reseeding(*partition, entry)
+            || facts.has_shared_wait(*partition, entry)
             || promotions::is_starting(facts, *partition, entry, &busy_nodes)
         {
             plan.timeouts_suspended.push(*partition);
@@ -389,8 +417,11 @@ fn find_trigger(
         Stage::Ordered => {
             let since = facts.ordered_at.get(&partition).filter(|(epoch, _)| *epoch == entry.epoch);
             let over = since.is_some_and(|(_, at)| facts.now.saturating_sub(*at) >= settings.promote_timeout);
-            let works = seen.report.and_then(|r| r.replica(partition));
-            over && !works.is_some_and(|r| r.reseeding || (r.role == Role::Active && r.epoch == entry.epoch))
+            let replica = seen.report.and_then(|report| report.replica(partition));
+            // The report of the outcome may still be on its way.
+            let has_committed =
+                replica.is_some_and(|it| it.role == Role::Active && it.epoch == entry.epoch && !it.awaits_first_commit);
+            over && !has_committed && !facts.has_shared_wait(partition, entry)
         }
         Stage::Confirmed | Stage::Superseded => false,
     };
@@ -452,6 +483,7 @@ fn order(
         evidence,
         phases_ms,
         passed_over: choice.passed_over,
+        waited_ms: facts.wait(partition, entry).filter(|_| trigger.reason == Reason::Stalled).map(|wait| wait.for_ms),
         antiflap_window_ms: millis(settings.antiflap_window),
         operation: trigger.intent.operation,
     })));

@@ -12,13 +12,16 @@ use hotspare_system::sync::Mutex;
 use hotspare_types::NodeId;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
-use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendError, TransferLeaderRequest, VoteRequest};
 use openraft::storage::Snapshot;
+use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{ChangeMembers, Instant, Raft, ServerState, SnapshotPolicy};
 
 use crate::options::Settings;
 use crate::state::Batch;
 
+mod backoff;
+mod disk;
 mod log;
 mod log_file;
 mod network;
@@ -28,8 +31,10 @@ mod state_machine;
 mod tests;
 mod types;
 
+use backoff::ElectionBackoff;
+use disk::{DiskHealth, DiskWatch};
 use log::Log;
-use log_file::FsyncStats;
+use log_file::LogFile;
 use network::{Network, RaftRequest, RaftResponse, SNAPSHOT_BYTES_MAX};
 pub(crate) use network::{RaftTransport, RequestError};
 pub(crate) use state_machine::SharedState;
@@ -39,6 +44,12 @@ use types::{LogId, Types, Vote, WireVote, wire_log_id};
 
 /// The free disk space that Raft needs to restart after a storage error, in addition to room for a copy of its log.
 const RESUME_FREE_BYTES: usize = 128 * 1024;
+
+/// A disk hangs if a write takes this long, and this many times `raft.election_timeout_max`.
+const HUNG_AFTER_MIN: Duration = Duration::from_secs(2);
+const HUNG_AFTER_ELECTION_TIMEOUTS: u32 = 5;
+/// Bounds the requests that pile up while the disk hangs. By then, the peer has stopped waiting.
+const SERVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A reference count held by everything that can write the files or the state of one Raft instance. Raft restarts only after all
 /// clones are dropped.
@@ -75,6 +86,27 @@ pub(crate) struct RaftStatus {
     pub(crate) quorum_age_ms: Option<u64>,
     /// The error that stopped Raft.
     pub(crate) failed: Option<String>,
+    pub(crate) disk: DiskHealth,
+    /// Leader only: how many log entries each member lacks.
+    pub(crate) missing_entries: BTreeMap<NodeId, u64>,
+    /// If this node has campaigned in this term, why: `timeout`, `proof` or `transfer`.
+    pub(crate) election_cause: &'static str,
+}
+
+impl RaftStatus {
+    /// Why this node cannot write its log, if it cannot.
+    pub(crate) fn storage_problem(&self) -> Option<&String> {
+        self.failed.as_ref().or(self.disk.problem.as_ref())
+    }
+}
+
+/// What the agent lets Raft do.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Conduct {
+    /// Whether this node starts an election when its election timeout expires.
+    pub(crate) may_campaign: bool,
+    /// Whether a leader sends nothing, so that the followers elect another.
+    pub(crate) is_quiet: bool,
 }
 
 /// A handle to the local Raft instance; cheap to clone.
@@ -83,9 +115,12 @@ pub(crate) struct Group {
     raft: Raft<Types, StateMachine>,
     me: NodeId,
     snapshot_buffer: Arc<Mutex<Vec<u8>>>,
-    fsyncs: Arc<FsyncStats>,
-    /// Set when the leader transfers leadership to this node, and cleared when the election is counted.
-    transferred: Arc<AtomicBool>,
+    file: Weak<LogFile>,
+    disk: Arc<DiskWatch>,
+    hung_after: Duration,
+    is_quiet: Arc<AtomicBool>,
+    /// The last term for which something other than a timeout made this node campaign, and that cause.
+    prompted: Arc<Mutex<Option<(u64, &'static str)>>>,
     storage_guards: [Weak<()>; 2],
 }
 
@@ -124,14 +159,23 @@ impl Group {
         replicated: Arc<SharedState>,
     ) -> Result<Self, String> {
         let folder = data_dir.join("raft");
-        let log = Log::open(&folder.join("log"), settings.fsync_warn).map_err(|e| e.to_string())?;
+        let mut log = Log::open(&folder.join("log"), settings.fsync_warn).map_err(|e| e.to_string())?;
         let machine = StateMachine::open(&folder.join("snapshot"), replicated).map_err(|e| e.to_string())?;
-        let fsyncs = log.fsyncs();
-        let storage_guards = [log.storage_guard(), machine.storage_guard()];
         let config = config(cluster_name, settings).validate().map_err(|e| e.to_string())?;
-        let network = Network { transport, rpc_timeout: settings.rpc_timeout };
-        let raft = Raft::new(me.0, Arc::new(config), network, log, machine).await.map_err(|e| e.to_string())?;
-        Ok(Self { raft, me, snapshot_buffer: Arc::default(), fsyncs, transferred: Arc::default(), storage_guards })
+        let backoff = Arc::new(Mutex::new(ElectionBackoff::new(settings.raft_election_timeout_max)));
+        log.backoff = Some(backoff.clone());
+        let network = Network { transport, rpc_timeout: settings.rpc_timeout, backoff, is_quiet: Arc::default() };
+        Ok(Self {
+            me,
+            snapshot_buffer: Arc::default(),
+            file: Arc::downgrade(&log.file),
+            disk: log.file.disk.clone(),
+            hung_after: HUNG_AFTER_MIN.max(settings.raft_election_timeout_max * HUNG_AFTER_ELECTION_TIMEOUTS),
+            is_quiet: network.is_quiet.clone(),
+            prompted: Arc::default(),
+            storage_guards: [log.storage_guard(), machine.storage_guard()],
+            raft: Raft::new(me.0, Arc::new(config), network, log, machine).await.map_err(|e| e.to_string())?,
+        })
     }
 
     /// Whether a task or a thread of this instance can still write the log, a snapshot or the state.
@@ -139,13 +183,15 @@ impl Group {
         self.storage_guards.iter().any(|guard| guard.strong_count() > 0)
     }
 
-    pub(crate) fn fsyncs(&self) -> &FsyncStats {
-        &self.fsyncs
+    pub(crate) fn disk(&self) -> &DiskWatch {
+        &self.disk
     }
 
-    /// Whether leadership was transferred to this node since the last call.
-    pub(crate) fn take_transferred(&self) -> bool {
-        self.transferred.swap(false, Ordering::AcqRel)
+    /// Starts a write that proves the disk, if it has been idle. The status shows the result.
+    pub(crate) fn probe_disk(&self) {
+        if let Some(file) = self.file.upgrade() {
+            file.probe();
+        }
     }
 
     pub(crate) fn status(&self) -> RaftStatus {
@@ -155,6 +201,8 @@ impl Group {
         let is_leader = m.state == ServerState::Leader && m.current_leader == Some(self.me.0);
         let has_committed = m.last_applied.as_ref().is_some_and(|id| id.leader_id.term == m.current_term);
         let committed_index = m.local_committed.as_ref().map(|id| id.index);
+        let matched = m.replication.iter().flatten().filter_map(|(id, last)| Some((NodeId(*id), last.as_ref()?.index)));
+        let prompted = self.prompted.lock().filter(|(term, _)| *term == m.current_term);
         RaftStatus {
             leader: m.current_leader.map(NodeId),
             is_leader,
@@ -173,18 +221,20 @@ impl Group {
                 m.last_quorum_acked.as_ref().map(|at| u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX))
             },
             failed: m.running_state.as_ref().err().map(ToString::to_string),
-        }
-    }
-
-    /// Waits until the Raft status may have changed.
-    pub(crate) async fn changed(watched: &mut StatusWatch) {
-        if watched.0.changed().await.is_err() {
-            std::future::pending::<()>().await;
+            disk: self.disk.health(self.hung_after),
+            missing_entries: matched
+                .map(|(id, index)| (id, m.last_log_index.unwrap_or(0).saturating_sub(index)))
+                .collect(),
+            election_cause: prompted.map_or("timeout", |(_, cause)| cause),
         }
     }
 
     pub(crate) fn watch(&self) -> StatusWatch {
-        StatusWatch(self.raft.metrics())
+        StatusWatch(Some(self.raft.metrics()))
+    }
+
+    fn vote(&self) -> Vote {
+        self.raft.metrics().borrow_watched().vote
     }
 
     /// Writes the first membership into an empty log; this node then votes for itself.
@@ -204,15 +254,19 @@ impl Group {
         }
     }
 
-    /// Sets whether this node starts an election when its election timeout expires.
-    pub(crate) fn allow_elections(&self, is_allowed: bool) {
-        self.raft.runtime_config().elect(is_allowed);
+    pub(crate) fn set_conduct(&self, conduct: Conduct) {
+        self.is_quiet.store(conduct.is_quiet, Ordering::Relaxed);
+        // Setting the flag wakes Raft.
+        if self.raft.runtime_config().is_elect_enabled() != conduct.may_campaign {
+            self.raft.runtime_config().elect(conduct.may_campaign);
+        }
     }
 
     /// Starts an election immediately, ignoring the leader's lease. Call it only when the leader's death is proven and
     /// confirmed.
     pub(crate) async fn campaign_now(&self) -> Result<(), String> {
-        let vote = self.raft.metrics().borrow_watched().vote;
+        let vote = self.vote();
+        *self.prompted.lock() = Some((vote.leader_id.term + 1, "proof"));
         let request = TransferLeaderRequest::new(vote, self.me.0, None);
         match self.raft.handle_transfer_leader(request).await {
             Ok(Ok(())) => Ok(()),
@@ -256,18 +310,13 @@ impl Group {
         self.raft.change_membership(change, false).await.map(drop).map_err(|e| e.to_string())
     }
 
-    /// Leader only: how many log entries a member is missing.
-    pub(crate) fn missing_entries(&self, id: NodeId) -> Option<u64> {
-        let watched = self.raft.metrics();
-        let m = watched.borrow_watched();
-        let matched = m.replication.as_ref()?.get(&id.0)?.as_ref()?.index;
-        Some(m.last_log_index.unwrap_or(0).saturating_sub(matched))
-    }
-
     /// Handles a peer's request.
     pub(crate) async fn serve(&self, body: &[u8]) -> Vec<u8> {
         let response = match network::decode::<RaftRequest>(body) {
-            Ok(request) => self.handle(request).await.unwrap_or_else(RaftResponse::Failed),
+            Ok(request) => match tokio::time::timeout(SERVE_TIMEOUT, self.handle(request)).await {
+                Ok(result) => result.unwrap_or_else(RaftResponse::Failed),
+                Err(elapsed) => RaftResponse::Failed(elapsed.to_string()),
+            },
             Err(why) => RaftResponse::Failed(why),
         };
         network::encode(&response).unwrap_or_default()
@@ -279,25 +328,27 @@ impl Group {
                 let request = network::append_request(vote, prev, entries, commit);
                 let response = self.raft.append_entries(request).await.map_err(|e| e.to_string())?;
                 Ok(match response {
-                    AppendEntriesResponse::Success => RaftResponse::Appended,
-                    AppendEntriesResponse::PartialSuccess(id) => RaftResponse::AppendedUpTo(wire_log_id(id.as_ref())),
-                    AppendEntriesResponse::Conflict => RaftResponse::Conflict,
-                    AppendEntriesResponse::HigherVote(vote) => RaftResponse::HigherVote((&vote).into()),
+                    Ok(_) => RaftResponse::Appended,
+                    Err(AppendError::Conflict { .. }) => RaftResponse::Conflict,
+                    Err(AppendError::HigherVote(vote)) => RaftResponse::HigherVote((&vote).into()),
                 })
             }
-            RaftRequest::Vote { vote, last, transfer } => {
-                let request = vote_request(vote, last.map(LogId::from), transfer);
+            RaftRequest::Vote { vote, last, transfer, transfer_from } => {
+                let mut request = VoteRequest::new(vote.into(), last.map(LogId::from));
+                // An older candidate does not name the leader whose lease it ends, and means the current one.
+                request.leadership_transfer_from =
+                    transfer.then(|| transfer_from.map_or_else(|| self.vote(), Vote::from));
                 let r = self.raft.vote(request).await.map_err(|e| e.to_string())?;
                 Ok(voted(&r.vote, r.vote_granted, r.last_log_id.as_ref()))
             }
-            RaftRequest::PreVote { vote, last, transfer } => {
-                let request = vote_request(vote, last.map(LogId::from), transfer);
+            RaftRequest::PreVote { vote, last, .. } => {
+                let request = VoteRequest::new(vote.into(), last.map(LogId::from));
                 let r = self.raft.pre_vote(request).await.map_err(|e| e.to_string())?;
                 Ok(voted(&r.vote, r.vote_granted, r.last_log_id.as_ref()))
             }
             RaftRequest::Chunk { vote, total, at, bytes } => self.receive_snapshot_chunk(vote, total, at, bytes).await,
             RaftRequest::Transfer { vote, to, last } => {
-                self.transferred.store(to == self.me.0, Ordering::Release);
+                *self.prompted.lock() = (to == self.me.0).then(|| (Vote::from(vote).leader_id.term + 1, "transfer"));
                 let request = TransferLeaderRequest::new(vote.into(), to, last.map(LogId::from));
                 match self.raft.handle_transfer_leader(request).await.map_err(|e| e.to_string())? {
                     Ok(()) => Ok(RaftResponse::Transferred),
@@ -348,12 +399,19 @@ impl Group {
 }
 
 /// A subscription to changes of the Raft status.
-pub(crate) struct StatusWatch(openraft::type_config::alias::WatchReceiverOf<Types, openraft::RaftMetrics<Types>>);
+#[derive(Default)]
+pub(crate) struct StatusWatch(Option<WatchReceiverOf<Types, openraft::RaftMetrics<Types>>>);
 
-fn vote_request(vote: WireVote, last: Option<LogId>, transfer: bool) -> VoteRequest<Types> {
-    let mut request = VoteRequest::new(vote.into(), last);
-    request.leadership_transfer = transfer;
-    request
+impl StatusWatch {
+    /// Waits until the status may have changed. Without a running Raft, that is never.
+    pub(crate) async fn changed(&mut self) {
+        if let Some(metrics) = &mut self.0
+            && metrics.changed().await.is_ok()
+        {
+            return;
+        }
+        std::future::pending().await
+    }
 }
 
 fn voted(vote: &Vote, granted: bool, last: Option<&LogId>) -> RaftResponse {
@@ -367,7 +425,8 @@ fn config(cluster_name: &str, settings: &Settings) -> openraft::Config {
         heartbeat_interval: ms(settings.raft_heartbeat_interval),
         election_timeout_min: ms(settings.raft_election_timeout_min),
         election_timeout_max: ms(settings.raft_election_timeout_max),
-        quorum_loss_probe_interval: Some(ms(settings.quorum_loss_probe_interval)),
+        // This would silence a leader at its first late acknowledgement. See `Conduct::is_quiet` instead.
+        quorum_loss_probe_interval: None,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(settings.snapshot_entries.max(1)),
         replication_lag_threshold: settings.snapshot_entries.max(1) * 2,
         max_in_snapshot_log_to_keep: settings.snapshot_entries.clamp(1, 1000),

@@ -1,13 +1,14 @@
 //! Reports from the data plane to the control plane.
 
 use hotspare_types::{
-    CheckpointChunk, ChunkRequest, Epoch, IncidentReport, InputPartition, Offset, PartitionId, Problem, ProblemReport,
-    PromotionPhases, ReplicaReport,
+    CheckpointChunk, ChunkRequest, Epoch, IncidentReport, InputPartition, NodeId, Offset, PartitionId, Problem,
+    ProblemReport, PromotionPhases, ReplicaReport,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::drill::Fault;
 use crate::operation::TokenHash;
+use crate::paths::{BrokenPath, Paths};
 use crate::readings::RecentReadings;
 
 /// The prefix of [`NodeReport::disk_failed`] while Raft is stopped. Part of the peer protocol: all releases send this text.
@@ -106,9 +107,18 @@ pub struct NodeReport {
     /// The recent readings of the node's actives. Programs before format level 5 do not report them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub readings: Option<RecentReadings>,
-    /// Limits of the state or of memory that are nearly reached.
+    /// Problems that do not stop the node, such as a slow disk or a limit that is nearly reached.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<ProblemReport>,
+    /// Programs before format level 7 do not probe their paths.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paths: Option<Paths>,
+    /// The members that this node does not hear, or cannot connect to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unheard: Vec<NodeId>,
+    /// The members whose responses come too late to renew the lease of a Raft leader.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub too_distant: Vec<NodeId>,
 }
 
 impl NodeReport {
@@ -124,6 +134,31 @@ impl NodeReport {
         let text = self.disk_failed.as_ref()?;
         let legacy = if text.starts_with(RAFT_STOPPED) { Problem::RaftStopped } else { Problem::CheckpointFailed };
         Some(self.disk_problem_code.filter(|code| *code != Problem::Unknown).unwrap_or(legacy))
+    }
+
+    pub fn broken_paths(&self) -> impl Iterator<Item = &BrokenPath> {
+        self.paths.iter().flat_map(|paths| &paths.broken)
+    }
+
+    /// Why the node could not work as the active of a partition, if its probes have found a reason.
+    #[must_use]
+    pub fn broken_path(&self, partition: PartitionId) -> Option<&BrokenPath> {
+        self.broken_paths().find(|path| path.partitions.binary_search(&partition).is_ok())
+    }
+
+    /// Whether probes that began within the last `ms` show that the node reaches what an active of the partition needs. A program
+    /// without probes is taken to reach it.
+    pub(crate) fn has_proven_path(&self, partition: PartitionId, ms: u64) -> bool {
+        self.replica(partition).is_some()
+            && self.paths.as_ref().is_none_or(|it| it.age_ms <= ms && it.unproven.binary_search(&partition).is_err())
+    }
+
+    /// A path that is broken for this node while it works for one of the `others`, so that Kafka is not at fault.
+    pub(crate) fn own_broken_path<'a>(&self, others: &(impl Iterator<Item = &'a Self> + Clone)) -> Option<&BrokenPath> {
+        self.broken_paths().find(|path| {
+            let mut probing = others.clone().filter(|other| other.paths.is_some());
+            probing.any(|other| path.partitions.iter().any(|partition| other.has_proven_path(*partition, path.for_ms)))
+        })
     }
 
     /// The report of this node's replica of `partition`, if it holds one.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::assignment::{Assignment, Order};
 use crate::compat;
-use crate::history::{History, NodeRef, Reason};
+use crate::history::{History, NodeRef};
 use crate::operation::{Drain, Pause};
 
 mod command;
@@ -88,6 +88,9 @@ pub(crate) struct Partition {
     pub(crate) stage: Stage,
     /// The times of recent automatic failovers, which determine the backoff before the next one.
     pub(crate) failovers: Vec<WallTime>,
+    /// Those of `failovers` that had no proven death. Programs before format level 7 do not keep them apart.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unproven_failovers: Vec<WallTime>,
     /// The Raft log index of the newest change to this partition's assignment.
     pub(crate) revision: u64,
     /// The partition's own pause of automatic changes.
@@ -145,11 +148,6 @@ impl Stage {
 }
 
 impl Partition {
-    /// The age of the tenure, if it has replaced a stalled active.
-    pub(crate) fn since_stall_ms(&self, now: WallTime) -> Option<u64> {
-        self.order.as_ref().filter(|order| order.reason == Reason::Stalled).map(|_| now.ms_since(self.since))
-    }
-
     pub(crate) fn assignment(&self) -> Assignment {
         Assignment {
             epoch: self.epoch,

@@ -26,6 +26,7 @@ mod handshake;
 mod message;
 pub(crate) mod net;
 mod probe;
+mod round_trip;
 mod server;
 
 pub(crate) use dialer::{accepts_connections, dial_forever};
@@ -33,6 +34,7 @@ use frame::{Frame, Kind};
 pub(crate) use handshake::{Hello, MAGIC, MemberRecord, PROTOCOLS, Refusal, RefusalReason, check};
 pub(crate) use message::{AgedReport, Heartbeat, LastRun, Notice, Report, Request, Response, Restart};
 pub(crate) use probe::{ProbeResult, probe};
+use round_trip::RoundTrip;
 pub(crate) use server::serve_forever;
 
 /// The maximum number of frames queued for one peer.
@@ -79,6 +81,7 @@ pub(crate) struct Link {
     out: mpsc::Sender<Frame>,
     next_id: AtomicU64,
     waiting: Mutex<HashMap<u64, oneshot::Sender<Frame>>>,
+    round_trip: Mutex<RoundTrip>,
 }
 
 impl Link {
@@ -90,6 +93,7 @@ impl Link {
             out,
             next_id: AtomicU64::new(1),
             waiting: Mutex::default(),
+            round_trip: Mutex::default(),
         }
     }
 
@@ -145,6 +149,11 @@ impl Links {
     /// Request round-trip times by peer slot.
     pub(crate) fn round_trips(&self) -> BTreeMap<String, Histogram> {
         self.round_trips.lock().clone()
+    }
+
+    /// The network's round-trip time to a peer, or `None` without a connection.
+    pub(crate) fn round_trip(&self, slot: &Slot) -> Option<Duration> {
+        Some(self.get(slot)?.round_trip.lock().get())
     }
 
     async fn timed_request(
@@ -210,7 +219,10 @@ impl Links {
         };
         let links: Vec<_> = self.links().values().cloned().collect();
         for link in links {
-            let _ = link.out.try_send(frame.clone());
+            let mut round_trip = link.round_trip.lock();
+            if link.out.try_send(frame.clone()).is_ok() && notice.gets_pong() {
+                round_trip.sent(Instant::now());
+            }
         }
     }
 

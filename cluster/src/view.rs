@@ -38,10 +38,14 @@ pub struct View {
     /// The current leader's commit index, once it has committed in its own term. It covers every entry of earlier terms
     /// that any node has applied.
     pub led_index: Option<u64>,
+    /// Whether the leader has registered this process and counts its replicas.
+    pub is_counted: bool,
     /// The level of the formats that may be written; see [`FORMAT_LEVEL`](hotspare_types::FORMAT_LEVEL).
     pub format_level: u32,
     pub voters: Vec<NodeId>,
     pub nodes: Vec<NodeView>,
+    /// The nodes that have lost a partition by an unexplained stall, and have not committed since.
+    pub unproven: Vec<NodeId>,
     pub partitions: Vec<PartitionView>,
     /// The highest input partition count that any node reports. Added partitions are not consumed until they are
     /// adopted.
@@ -54,7 +58,7 @@ pub struct View {
     pub operations: Vec<Operation>,
     /// The hashes of the aggregation settings that `config apply` has replaced, in hex.
     pub replaced_settings: Vec<String>,
-    /// The error that stopped Raft on this node. Raft resumes when the disk accepts writes again.
+    /// Why this node cannot write its Raft log. Raft resumes when the disk accepts writes again.
     pub raft_failed: Option<String>,
     /// Problems that need an operator's attention.
     pub problems: Vec<ProblemReport>,
@@ -85,6 +89,11 @@ pub struct View {
 }
 
 impl View {
+    #[must_use]
+    pub fn node(&self, id: NodeId) -> Option<&NodeView> {
+        self.nodes.iter().find(|node| node.node_id == id)
+    }
+
     /// With several input topics: the longest numbering that a live node proposes, if it adds to the cluster's.
     #[must_use]
     pub fn proposed_inputs(&self) -> &[InputPartition] {
@@ -188,6 +197,12 @@ pub struct NodeView {
 }
 
 impl NodeView {
+    /// Whether the node cannot reach a broker that the active of this partition needs.
+    #[must_use]
+    pub fn has_broken_path(&self, partition: PartitionId) -> bool {
+        self.report.as_ref().is_some_and(|report| report.broken_path(partition).is_some())
+    }
+
     /// Whether the newest report of the node says that Raft has stopped there.
     #[must_use]
     pub fn raft_stopped(&self) -> bool {
@@ -211,11 +226,9 @@ pub struct PartitionView {
     pub handover_from: Option<NodeId>,
     /// The partition's own pause of automatic changes, if any.
     pub pause: Option<Pause>,
-    /// The age of the tenure, if its active has replaced a stalled one.
-    pub since_stall_ms: Option<u64>,
     /// Automatic failovers in the anti-flap window.
     pub failovers_recent: u32,
-    /// How long anti-flap would delay an automatic failover that became necessary now.
+    /// How long anti-flap would delay the failover if the active died now.
     pub next_failover_held_ms: u64,
 }
 

@@ -219,6 +219,8 @@ fn replica(partition: PartitionId, role: Role, epoch: Epoch) -> ReplicaReport {
         input_lag_records: None,
         digest_equal: Some(true),
         waiting_ms: 0,
+        waiting_on: None,
+        inherited_ms: 0,
         waited_ms: 0,
         loop_age_ms: 0,
         next_input: None,

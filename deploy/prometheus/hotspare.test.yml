@@ -783,6 +783,14 @@ tests:
       - {expr: 'ALERTS{alertname="HotspareRaftStopped",alertstate="firing"}', eval_time: 40s, exp_samples: [{labels: 'ALERTS{alertname="HotspareRaftStopped",alertstate="firing",cluster="a",slot="s1",severity="warning"}', value: 1}]}
       - {expr: 'ALERTS{alertname="HotspareRaftStopped",alertstate="firing"}', eval_time: 20s}
       - {expr: 'ALERTS{alertname="HotspareRaftStopped",alertstate="firing"}', eval_time: 70s}
+  - name: 'HotspareCertificateExpiring fires until the certificate is renewed'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_certificate_problems{cluster="a",slot="s1"}', values: '1x7 0x3'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareCertificateExpiring",alertstate="firing"}', eval_time: 70s, exp_samples: [{labels: 'ALERTS{alertname="HotspareCertificateExpiring",alertstate="firing",cluster="a",slot="s1",severity="warning"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="HotspareCertificateExpiring",alertstate="firing"}', eval_time: 50s}
+      - {expr: 'ALERTS{alertname="HotspareCertificateExpiring",alertstate="firing"}', eval_time: 90s}
   - name: 'A Kafka outage is one alert, and a stall with a working Kafka is HotsparePartitionStalled'
     interval: 10s
     input_series:

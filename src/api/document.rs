@@ -6,7 +6,7 @@ use std::ops::Deref;
 
 pub use hotspare_cluster::PartitionState;
 use hotspare_cluster::{NodeView, Operation, Outage, Pause, WithheldView};
-use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Problem, Role, Severity, Slot, WallTime};
+use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Problem, Role, Severity, Slot, Wait, WallTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -351,6 +351,9 @@ pub struct ReplicaDoc {
     pub digest_equal: Option<bool>,
     /// Milliseconds since the last iteration of the replica's thread.
     pub loop_age_ms: u64,
+    /// What the active waits for. Absent for a standby, and while there is no wait.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<Wait>,
 }
 
 /// A partition.

@@ -23,8 +23,12 @@ pub struct ProbeFacts {
     pub node_id: NodeId,
     /// Whether this node was removed from the cluster.
     pub removed: bool,
-    /// Whether a Raft leader was seen since the start.
+    /// Whether a Raft leader has registered this process and counted its replicas.
     pub leader_seen: bool,
+    /// Why the other nodes cannot rely on this one, if it lacks contact with one of them.
+    pub peers: Option<String>,
+    /// The same, if its path to Kafka is worse than theirs.
+    pub kafka_path: Option<String>,
     /// Why Raft has stopped on this node, if it has.
     pub raft_failed: Option<String>,
     /// Time since a broker last responded; `None` if none ever has.
@@ -85,7 +89,7 @@ pub fn checks(probe: Probe, facts: &ProbeFacts) -> Vec<Check> {
                 "leader_seen",
                 Problem::NoLeader,
                 facts.leader_seen,
-                "no Raft leader has been seen since this node started",
+                "no Raft leader has registered this process and counted its replicas yet",
             ),
             check(
                 "raft",
@@ -128,6 +132,13 @@ pub fn checks(probe: Probe, facts: &ProbeFacts) -> Vec<Check> {
                     facts.state_bytes, facts.state_bytes_max
                 ),
             ),
+            check("peers", Problem::PeerUnreachable, facts.peers.is_none(), facts.peers.clone().unwrap_or_default()),
+            check(
+                "kafka_path",
+                Problem::KafkaPathBroken,
+                facts.kafka_path.is_none(),
+                facts.kafka_path.clone().unwrap_or_default(),
+            ),
         ],
     }
 }
@@ -155,6 +166,8 @@ mod tests {
             node_id: NodeId(3),
             removed: false,
             leader_seen: true,
+            peers: None,
+            kafka_path: None,
             raft_failed: None,
             kafka_age: Some(Duration::from_millis(9_999)),
             kafka_lost_by_all: false,
@@ -172,11 +185,13 @@ mod tests {
     #[test]
     fn each_rule_of_readiness_fails_for_its_own_reason() {
         type Change = fn(&mut ProbeFacts);
-        let cases: [(Change, &[&str]); 15] = [
+        let cases: [(Change, &[&str]); 17] = [
             (|_| {}, &[]),
             (|f| f.node_id = NodeId(0), &["identity"]),
             (|f| f.leader_seen = false, &["leader_seen"]),
             (|f| f.raft_failed = Some("full".into()), &["raft"]),
+            (|f| f.peers = Some("deaf".into()), &["peers"]),
+            (|f| f.kafka_path = Some("MTU".into()), &["kafka_path"]),
             (|f| f.stopping = true, &["not_stopping"]),
             (|f| f.removed = true, &["not_removed"]),
             (|f| f.kafka_age = None, &["kafka_client"]),

@@ -104,12 +104,8 @@ fn is_down(node: &NodeView) -> bool {
 }
 
 fn member(view: &View, id: NodeId) -> Member {
-    let slot = node(view, id).map_or_else(|| Slot("?".to_owned()), |node| node.slot.clone());
+    let slot = view.node(id).map_or_else(|| Slot("?".to_owned()), |node| node.slot.clone());
     Member { slot, node_id: id }
-}
-
-fn node(view: &View, id: NodeId) -> Option<&NodeView> {
-    view.nodes.iter().find(|node| node.node_id == id)
 }
 
 fn node_doc(node: &NodeView, view: &View) -> NodeDoc {
@@ -163,6 +159,7 @@ fn replica_doc(report: &ReplicaReport, node: &NodeView) -> ReplicaDoc {
         input_lag_records: report.input_lag_records,
         digest_equal: report.digest_equal,
         loop_age_ms: report.loop_age_ms,
+        waiting: report.wait(),
     }
 }
 
@@ -185,7 +182,7 @@ fn reported_lag(report: &ReplicaReport, node: &NodeView) -> (Option<u64>, Option
 
 fn partition_doc(partition: &PartitionView, snapshot: &Snapshot) -> PartitionDoc {
     let view = &snapshot.view;
-    let active = partition.active.and_then(|id| node(view, id));
+    let active = partition.active.and_then(|id| view.node(id));
     let report = active.and_then(|node| Some((node, node.report.as_ref()?.replica(partition.partition)?)));
     let standbys: Vec<StandbyDoc> = partition.standbys.iter().map(|id| standby_doc(*id, partition, view)).collect();
     let problem = verdict::standstill(view, partition);
@@ -214,7 +211,7 @@ fn partition_doc(partition: &PartitionView, snapshot: &Snapshot) -> PartitionDoc
 
 fn standby_doc(id: NodeId, partition: &PartitionView, view: &View) -> StandbyDoc {
     let Member { slot, node_id } = member(view, id);
-    let node = node(view, id);
+    let node = view.node(id);
     let replica = node.and_then(|node| node.report.as_ref()?.replica(partition.partition));
     let (lag_records, lag_ms) = replica.zip(node).map_or((None, None), |(replica, node)| reported_lag(replica, node));
     let reason = node

@@ -3,4 +3,4 @@
 pub(crate) mod access;
 pub(crate) mod oauth;
 mod sasl;
-mod tls;
+pub(crate) mod tls;

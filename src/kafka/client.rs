@@ -2,6 +2,7 @@
 
 mod factory;
 pub(crate) mod options;
+mod probe;
 mod warm;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,8 +12,9 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use factory::ClientFactory;
+use hotspare_system::services::spawn_io;
 use hotspare_system::sync::Mutex;
-use hotspare_system::task::{self, block_on};
+use hotspare_system::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 use uuid::Uuid;
 
@@ -20,7 +22,8 @@ use crate::client::options::KafkaOptions;
 use crate::consumer::read_back::{Sharing, read_back};
 use crate::error::LogError;
 use crate::log::{
-    Chunk, FenceResult, FirstReads, Log, LogIdentity, OffsetSpec, Reader, Renumbered, Topics, includes_alarms,
+    Chunk, FenceResult, FirstReads, Log, LogIdentity, OffsetSpec, ProbeTarget, Reader, Renumbered, Topics,
+    includes_alarms,
 };
 use crate::producer::leaders::EndOffsets;
 use crate::producer::transaction::{TransactionWriter, WRITTEN_TOPICS, is_fence_complete};
@@ -73,9 +76,9 @@ impl KafkaLog {
         warn_of_ignored_properties(&options)?;
         let clients = Arc::new(ClientFactory::new(options)?);
         if !interval.is_zero() {
-            task::io().spawn(ClientFactory::run_monitoring(Arc::downgrade(&clients), interval));
+            spawn_io(ClientFactory::run_monitoring(Arc::downgrade(&clients), interval));
         }
-        task::io().spawn(ClientFactory::watch_connections(Arc::downgrade(&clients)));
+        spawn_io(ClientFactory::watch_connections(Arc::downgrade(&clients)));
         Ok(Self { clients, warming: Arc::default() })
     }
 
@@ -247,11 +250,15 @@ impl Log for KafkaLog {
             state.is_running = state.wanted.is_some();
             state.wanted.take()
         };
-        task::io().spawn(async move {
+        spawn_io(async move {
             while let Some((wanted, has_alarms)) = next() {
                 warm::maintain(&clients, &wanted, has_alarms).await;
             }
         });
+    }
+
+    async fn probe(&self, targets: &[ProbeTarget], within: Duration) -> BTreeMap<PartitionId, String> {
+        probe::probe(&self.clients, targets, within).await
     }
 
     fn check_access(&self) -> Result<(), LogError> {

@@ -4,6 +4,6 @@ pub(crate) mod leader_epochs;
 mod pace;
 pub(crate) mod read_back;
 pub(crate) mod reader;
-mod request;
+pub(crate) mod request;
 pub(crate) mod session;
 mod subscription;

@@ -18,12 +18,13 @@ mod wire;
 
 pub use admin::{Admin, ClusterDescription, NewTopic, TopicDescription};
 pub use auth::oauth::token;
+pub use auth::tls::client_certificates;
 pub use client::KafkaLog;
 pub use client::options::KafkaOptions;
 pub use error::{CommitError, LOGIN, LogError, forbidden};
 pub use log::{
     BrokerTime, Chunk, CommitResult, Event, FenceResult, FetchStatus, FirstReads, Log, LogEntry, LogIdentity, NoInput,
-    ObservedEnd, OffsetSpec, Reader, Sink, Topics, Writer,
+    ObservedEnd, OffsetSpec, ProbeTarget, Reader, Sink, Topics, Writer,
 };
 pub use properties::{ClientKind, Properties, PropertySource};
 pub use record::{InputMap, Message, OwnedRecord, Producer, Record, Topic, TopicNames};

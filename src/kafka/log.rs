@@ -181,6 +181,14 @@ pub enum OffsetSpec {
     Since(i64),
 }
 
+/// A partition for [`Log::probe`].
+#[derive(Debug, Clone, Copy)]
+pub struct ProbeTarget {
+    pub partition: PartitionId,
+    pub has_input: bool,
+    pub has_alarms: bool,
+}
+
 /// Read access to the topics of one hotspare cluster. The methods that are not async block.
 #[async_trait]
 pub trait Topics: Send + Sync {
@@ -264,6 +272,10 @@ pub trait Log: Topics {
 
     /// Keeps connections open for the partitions that this node may have to take over. Call it every few seconds.
     fn keep_warm(&self, partitions: &[PartitionId], has_alarms: bool);
+
+    /// Checks, without writing, the paths that an active of each partition needs: a request of several packets to its coordinator and
+    /// to the leaders that it writes to, and a fetch of its input. Returns the partitions that fail within the time, with the error.
+    async fn probe(&self, targets: &[ProbeTarget], within: Duration) -> BTreeMap<PartitionId, String>;
 
     /// Checks connectivity and all ACLs that replicas need. The error says how to fix the problem. Blocks.
     fn check_access(&self) -> Result<(), LogError> {

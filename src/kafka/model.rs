@@ -48,7 +48,7 @@ pub use self::broker::{Access, Bounds, Kafka};
 pub use self::log::ModelLog;
 pub use self::options::ModelOptions;
 pub use self::partition::{Content, Entry, Isolation, NewRecord, Producer, TopicConfig};
-pub use self::world::{Choice, SeededWorld, World};
+pub use self::world::{Choice, RequestKind, Route, SeededWorld, World};
 
 /// The Kafka error codes that the model returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

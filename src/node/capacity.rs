@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, io, thread};
 
+use hotspare_system::services;
 use hotspare_system::sync::Mutex;
 use hotspare_types::state_machine::LimitUsage;
 use hotspare_types::{PartitionId, Problem, ProblemReport};
@@ -46,7 +47,7 @@ pub(crate) fn watch_memory() -> io::Result<()> {
             thread::sleep(SAMPLE_INTERVAL);
         }
     };
-    thread::Builder::new().name("memory".to_owned()).spawn(watch).map(drop)
+    services::spawn_thread("memory", watch)
 }
 
 /// Reads a field in kB from a file under `/proc`.

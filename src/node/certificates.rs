@@ -1,15 +1,23 @@
-//! Loads the node's certificates at start-up and reloads them on SIGHUP or when the files change.
+//! Loads the node's certificates at start-up, reloads them on SIGHUP or when the files change, and watches their expiry.
 
-use std::future::Future;
+mod validity;
+
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_cluster::tls::{NamedFile, PeerFiles, PeerTls, TlsError};
 use hotspare_config::Config;
-use hotspare_types::Slot;
+use hotspare_kafka::{PropertySource, client_certificates};
+use hotspare_system::wall_clock_ms;
+use hotspare_types::metrics::Meters;
+use hotspare_types::metrics::catalogue::{CERTIFICATE_EXPIRY, CERTIFICATE_PROBLEMS};
+use hotspare_types::{Problem, Slot, WallTime};
+use rustls::pki_types::CertificateDer;
 use tokio::signal::unix::Signal;
 
-use crate::http::HttpTls;
+use self::validity::Validity;
+use crate::http::{Health, HttpTls};
 
 /// How often to check the certificate files. A long interval is enough, because certificates are renewed well before they expire.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -40,53 +48,108 @@ pub(crate) fn http(config: &Config) -> Result<Option<Arc<HttpTls>>, TlsError> {
     HttpTls::load(cert, key).map(|loaded| Some(Arc::new(loaded)))
 }
 
-/// A name for the log, and a function that reloads certificates and returns whether they changed.
-type Reloader = (&'static str, Box<dyn Fn() -> Result<bool, TlsError> + Send + Sync>);
+type Chain = Vec<CertificateDer<'static>>;
 
-/// Reloads the certificates until `stop` resolves. Also consumes SIGHUP when no certificates are configured.
-pub(super) async fn reload_until(
-    peers: Option<Arc<PeerTls>>,
-    http: Option<Arc<HttpTls>>,
-    mut hangup: Signal,
-    stop: impl Future<Output = ()>,
-) {
-    let mut reloaders: Vec<Reloader> = Vec::new();
-    if let Some(tls) = peers {
-        reloaders.push(("peers", Box::new(move || tls.reload())));
-    }
-    if let Some(tls) = http {
-        reloaders.push(("http", Box::new(move || tls.reload())));
-    }
-    let mut last_errors = vec![None; reloaders.len()];
-    tokio::pin!(stop);
-    loop {
-        let is_sighup = tokio::select! {
-            () = &mut stop => return,
-            _ = hangup.recv() => true,
-            () = tokio::time::sleep(POLL_INTERVAL), if !reloaders.is_empty() => false,
-        };
-        if reloaders.is_empty() {
-            tracing::info!("ignoring SIGHUP: no certificates are configured");
+/// One certificate of the node.
+enum Source {
+    Peers(Arc<PeerTls>),
+    Http(Arc<HttpTls>),
+    /// The Kafka client reads its files itself, for each new connection.
+    Kafka(PropertySource),
+}
+
+impl Source {
+    fn purpose(&self) -> &'static str {
+        match self {
+            Self::Peers(_) => "peers",
+            Self::Http(_) => "http",
+            Self::Kafka(_) => "kafka",
         }
-        for ((purpose, reload), last_error) in reloaders.iter().zip(&mut last_errors) {
-            let error = match reload() {
-                Ok(true) => {
-                    tracing::info!(of = purpose, "certificates read again: new connections use them");
-                    None
-                }
-                Ok(false) => {
-                    if is_sighup {
-                        tracing::info!(of = purpose, "certificates read again: they have not changed");
-                    }
-                    None
-                }
-                Err(error) => Some(error),
+    }
+
+    /// Returns whether the files have changed, and the chain that is in use.
+    fn reload(&self) -> (Result<bool, TlsError>, Chain) {
+        match self {
+            Self::Peers(tls) => (tls.reload(), tls.chain()),
+            Self::Http(tls) => (tls.reload(), tls.chain()),
+            Self::Kafka(properties) => (Ok(false), client_certificates(properties)),
+        }
+    }
+}
+
+/// Reloads the certificates, and reports those that expire.
+pub(super) struct Watch {
+    slot: String,
+    /// Each with the error of its last reload.
+    sources: Vec<(Source, Option<TlsError>)>,
+    health: Arc<Health>,
+    meters: Meters,
+}
+
+impl Watch {
+    pub(super) fn new(
+        config: &Config,
+        peers: Option<Arc<PeerTls>>,
+        http: Option<Arc<HttpTls>>,
+        health: Arc<Health>,
+        meters: Meters,
+    ) -> Self {
+        let kafka =
+            Some(config.kafka_options().clients).filter(|properties| !client_certificates(properties).is_empty());
+        let sources = [peers.map(Source::Peers), http.map(Source::Http), kafka.map(Source::Kafka)];
+        let sources = sources.into_iter().flatten().map(|source| (source, None)).collect();
+        Self { slot: config.node.slot.clone(), sources, health, meters }
+    }
+
+    /// Also consumes SIGHUP when no certificates are configured.
+    pub(super) async fn run(mut self, mut hangup: Signal) -> Infallible {
+        let mut is_sighup = false;
+        loop {
+            tokio::task::block_in_place(|| self.check(is_sighup));
+            is_sighup = tokio::select! {
+                _ = hangup.recv() => true,
+                () = tokio::time::sleep(POLL_INTERVAL), if !self.sources.is_empty() => false,
             };
-            // Log each error once instead of at every poll.
-            if let Some(error) = error.as_ref().filter(|error| is_sighup || last_error.as_ref() != Some(*error)) {
-                tracing::error!(of = purpose, %error, "cannot reload the certificates; keeping the previous ones");
+            if self.sources.is_empty() {
+                tracing::info!("ignoring SIGHUP: no certificates are configured");
             }
-            *last_error = error;
         }
+    }
+
+    fn check(&mut self, is_sighup: bool) {
+        let mut problems = Vec::new();
+        for (source, last_error) in &mut self.sources {
+            let of = source.purpose();
+            let (reloaded, chain) = source.reload();
+            match &reloaded {
+                Ok(true) => tracing::info!(of, "certificates read again: new connections use them"),
+                Ok(false) if is_sighup => tracing::info!(of, "certificates read again: they have not changed"),
+                // Log each error once instead of at every poll.
+                Err(error) if is_sighup || last_error.as_ref() != Some(error) => {
+                    tracing::error!(of, %error, "cannot reload the certificates; keeping the previous ones");
+                }
+                _ => {}
+            }
+            *last_error = reloaded.err();
+            let name = format!("the certificate of {} for {of}", self.slot);
+            let unreadable = |error| format!("{name} cannot be loaded, so the node could not start again: {error}");
+            let unreadable = last_error.as_ref().map(|error| Problem::CertificateUnusable.report(unreadable(error)));
+            let validity = Validity::of(&chain);
+            if let Some(validity) = validity {
+                self.meters.set(
+                    &CERTIFICATE_EXPIRY,
+                    &[of],
+                    Duration::from_millis(validity.until.ms_since(WallTime(0))).as_secs_f64(),
+                );
+            }
+            problems.extend(unreadable.or_else(|| validity?.problem(&name, WallTime(wall_clock_ms()))));
+        }
+        let known = self.health.certificate_problems();
+        problems
+            .iter()
+            .filter(|problem| !known.contains(problem))
+            .for_each(|problem| tracing::warn!("{}", problem.text));
+        self.meters.set(&CERTIFICATE_PROBLEMS, &[], u32::try_from(problems.len()).map_or(f64::MAX, f64::from));
+        self.health.set_certificate_problems(problems);
     }
 }

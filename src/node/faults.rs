@@ -7,6 +7,7 @@ use std::{fs, io};
 
 use hotspare_cluster::Fault;
 use hotspare_config::sections::DrillSection;
+use hotspare_system::services;
 use hotspare_system::sync::Mutex;
 use hotspare_types::{Epoch, PartitionId, PromotionPoint};
 use rustix::process::Signal;
@@ -44,8 +45,8 @@ pub(super) fn inject(fault: &Fault, settings: &DrillSection) -> Result<u64, Stri
             tracing::error!(%error, ?fault, "cannot inject the drill's fault");
         }
     };
-    let spawned = std::thread::Builder::new().name("drill".to_owned()).spawn(run);
-    spawned.map(|_| u64::try_from(START_DELAY.as_millis()).unwrap_or(u64::MAX)).map_err(|error| error.to_string())
+    let spawned = services::spawn_thread("drill", run);
+    spawned.map(|()| u64::try_from(START_DELAY.as_millis()).unwrap_or(u64::MAX)).map_err(|error| error.to_string())
 }
 
 fn trigger(fault: &Fault, duration: Duration) -> io::Result<()> {

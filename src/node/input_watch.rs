@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use hotspare_cluster::{Cluster, OperationKind, OperationRequest, View};
 use hotspare_config::Config;
 use hotspare_kafka::{Log, LogError, Topic};
+use hotspare_system::services;
 use hotspare_system::sync::Mutex;
 use hotspare_system::thread;
 use hotspare_types::{InputPartition, PartitionId, Problem, ProblemReport};
@@ -47,7 +48,7 @@ impl InputWatch {
     pub(crate) fn start(self) -> std::io::Result<Arc<Self>> {
         let (settings, watch) = (Arc::clone(self.config.semantics()), Arc::new(self));
         let this = Arc::downgrade(&watch);
-        thread::Builder::new().name("input-watch".to_owned()).spawn(move || run(&this, settings))?;
+        services::spawn_thread("input-watch", move || run(&this, settings))?;
         Ok(watch)
     }
 
@@ -99,7 +100,8 @@ impl InputWatch {
         let (cluster, request) =
             (self.cluster.clone(), OperationRequest { kind, by, reason, request_id: None, dry_run: false });
         // A refused request is repeated after the next look.
-        self.runtime.spawn(async move {
+        let _context = self.runtime.enter();
+        services::spawn("adoption", async move {
             let result = cluster.submit(request, None).await;
             tracing::info!(?result, "adopting partitions");
         });

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use hotspare_config::Config;
 use hotspare_kafka::{Log, Topic};
 use hotspare_replica::status::RECENT_PERIOD;
+use hotspare_system::services;
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_system::thread;
 use hotspare_types::metrics::Meters;
@@ -87,7 +88,7 @@ impl KafkaWatch {
         let (contact, partitions) = (Mutex::new(Contact::new(Instant::now())), AtomicU32::new(0));
         let watch = Arc::new(Self { log, inputs, partitions, contact, problem: Mutex::default() });
         let this = Arc::downgrade(&watch);
-        thread::Builder::new().name("kafka-watch".to_owned()).spawn(move || poll(&this, &health, &meters))?;
+        services::spawn_thread("kafka-watch", move || poll(&this, &health, &meters))?;
         Ok(watch)
     }
 

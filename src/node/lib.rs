@@ -14,6 +14,7 @@ pub mod maintenance;
 mod memory;
 mod metric_watch;
 mod options;
+mod path_watch;
 mod peers;
 mod process;
 mod reading_watch;
@@ -35,14 +36,16 @@ use hotspare_kafka::{KafkaLog, Log, LogError};
 use hotspare_replica::checkpoint::CheckpointServer;
 use hotspare_system::failpoints;
 use hotspare_system::failpoints::VersionOverride;
+use hotspare_system::services;
 use hotspare_system::sync::Mutex;
-use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport, Problem, Role};
+use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport, Problem, Role, WaitingOn};
 use input_watch::{InputFindings, InputWatch, SharedFindings};
 use kafka_watch::KafkaWatch;
+use path_watch::PathWatch;
 pub use process::run_process;
 use supervisor::{Supervisor, SupervisorOptions};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::http::{App, Auth, Health};
@@ -72,8 +75,6 @@ pub enum NodeError {
     Cluster(#[from] StartError),
     #[error(transparent)]
     Http(#[from] http::BindError),
-    #[error("internal error in the supervisor of the replicas; the lines above say where")]
-    Supervisor,
     /// A signal handler or thread could not be created.
     #[error(transparent)]
     Io(#[from] std::io::Error),
@@ -84,6 +85,7 @@ struct Reporter {
     slot: String,
     statuses: Statuses,
     watch: Arc<KafkaWatch>,
+    paths: Arc<Mutex<PathWatch>>,
     inputs: SharedFindings,
     readings: Arc<Mutex<RecentReadings>>,
     health: Arc<Health>,
@@ -107,13 +109,21 @@ impl Replicas for Reporter {
             disk_failed = disk_failed.take().or_else(|| status.checkpoint_problem.clone());
             sizes.add(status);
         });
+        if kafka_problem.as_ref().is_some_and(|problem| problem.code == Problem::KafkaThrottled) {
+            let waits = replicas.iter_mut().filter_map(|replica| replica.waiting_on.as_mut());
+            waits.filter(|on| on.depends_on_node()).for_each(|on| *on = WaitingOn::Quota);
+        }
         let settings_differ = in_force.iter().any(|hash| *hash != self.semantics_hash);
         let inputs = self.inputs.lock().clone();
         let inputs =
             inputs.unwrap_or_else(|| InputFindings { partitions: self.watch.partitions(), ..InputFindings::default() });
         NodeReport {
-            warnings: [capacity::warnings(&self.slot, limits.into_iter(), sizes.memory_usage()), inputs.warnings]
-                .concat(),
+            warnings: [
+                capacity::warnings(&self.slot, limits.into_iter(), sizes.memory_usage()),
+                inputs.warnings,
+                self.health.certificate_problems(),
+            ]
+            .concat(),
             partitions_of_input: inputs.partitions,
             proposed_inputs: inputs.proposed,
             retired_topics: inputs.retired,
@@ -134,6 +144,9 @@ impl Replicas for Reporter {
             disk_failed,
             http_address: self.http_address.clone(),
             readings: Some(self.readings.lock().clone()),
+            paths: Some(self.paths.lock().report(now)),
+            // The control plane adds what it knows about its peers.
+            ..NodeReport::default()
         }
     }
 
@@ -198,23 +211,21 @@ async fn run(config: Config) -> Result<(), NodeError> {
         "" => None,
         endpoint => Some(traces::Traces::new(endpoint, &config.cluster.name, &config.node.slot)?),
     };
-    let traces = traces.map(|traces| tokio::spawn(traces.run(cluster.clone(), http_ended.clone())));
-    let server = tokio::spawn(http::run(listeners, app, http_tls.clone(), until(http_ended.clone())));
-    tokio::spawn(certificates::reload_until(tls, http_tls, hangup, until(http_ended.clone())));
-    tokio::spawn(record_runtime_ticks(Arc::clone(&health), http_ended));
+    let traces = traces.map(|traces| services::spawn("traces", traces.run(cluster.clone(), http_ended.clone())));
+    let server = services::spawn("http", http::run(listeners, app, http_tls.clone(), until(http_ended.clone())));
+    let meters = parts.context.statuses.meters().clone();
+    let certificates = certificates::Watch::new(&config, tls, http_tls, Arc::clone(&health), meters);
+    services::spawn("certificates", certificates.run(hangup));
+    services::spawn("liveness", record_runtime_ticks(Arc::clone(&health), http_ended));
     health.set_started();
     tracing::info!(slot = config.node.slot, version = env!("CARGO_PKG_VERSION"), "node started");
     let result = run_replicas(&config, parts, &health, stop_requested).await;
     end_http.send_replace(true);
-    if let Some(traces) = traces
-        && let Err(error) = traces.await
-    {
-        tracing::error!(%error, "trace exporter failed");
+    if let Some(traces) = traces {
+        let _ = traces.await;
     }
     cluster.shutdown().await;
-    if let Err(error) = server.await {
-        tracing::error!(%error, "http server failed");
-    }
+    let _ = server.await;
     result
 }
 
@@ -239,6 +250,12 @@ async fn start_control_plane(
             Arc::clone(health),
             statuses.meters().clone(),
         )?,
+        paths: PathWatch::start(
+            Arc::clone(&log),
+            statuses.clone(),
+            Arc::clone(&findings),
+            2 * config.failover.stalled_after.get(),
+        ),
         inputs: Arc::clone(&findings),
         health: Arc::clone(health),
         semantics_hash: config.semantics().settings_hash(),
@@ -275,15 +292,15 @@ async fn start_control_plane(
 pub async fn run_simulated(
     config: &Config,
     log: Arc<dyn Log>,
-    started: impl FnOnce(&Cluster, &Statuses),
+    started: impl FnOnce(&Cluster, &Statuses, &Arc<Health>),
     stop: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
     let health = Arc::new(Health::default());
     let (parts, _input_watch) = start_control_plane(config, log, &health, &VersionOverride::default(), None).await?;
-    started(&parts.cluster, &parts.context.statuses);
+    started(&parts.cluster, &parts.context.statuses, &health);
     let cluster = parts.cluster.clone();
     let (end_work, work_ended) = watch::channel(false);
-    let supervisor = tokio::spawn(Supervisor::new(parts).run(until(work_ended)));
+    let supervisor = services::spawn("supervisor", Supervisor::new(parts).run(until(work_ended)));
     stop.await;
     shut_down(config, &cluster, &health, &end_work, Some(supervisor)).await;
     cluster.shutdown().await;
@@ -299,7 +316,7 @@ async fn run_replicas(
 ) -> Result<(), NodeError> {
     tokio::pin!(stop_requested);
     let cluster = parts.cluster.clone();
-    let (mut supervisor, (has_ended, ended)) = (None, oneshot::channel());
+    let mut supervisor = None;
     let (end_work, work_ended) = watch::channel(false);
     if config.node.replicas {
         health.set_topic_problem(Some("the topics have not been checked yet".to_owned()));
@@ -313,25 +330,20 @@ async fn run_replicas(
         }
         let meters = parts.context.statuses.meters().clone();
         let (config, health) = (Arc::clone(config), Arc::clone(health));
-        tokio::spawn(kafka_watch::check_topics(
-            config,
-            Arc::clone(&parts.context.log),
-            health,
-            meters,
-            partition_count(&cluster),
-            work_ended.clone(),
-        ));
-        let run = Supervisor::new(parts).run(until(work_ended));
-        supervisor = Some(tokio::spawn(async move {
-            run.await;
-            // Only a panic drops the sender unused.
-            let _ = has_ended.send(());
-        }));
+        services::spawn(
+            "topic-watch",
+            kafka_watch::check_topics(
+                config,
+                Arc::clone(&parts.context.log),
+                health,
+                meters,
+                partition_count(&cluster),
+                work_ended.clone(),
+            ),
+        );
+        supervisor = Some(services::spawn("supervisor", Supervisor::new(parts).run(until(work_ended))));
     }
-    tokio::select! {
-        () = stop_requested => {}
-        Err(_) = ended, if supervisor.is_some() => return Err(NodeError::Supervisor),
-    }
+    stop_requested.await;
     shut_down(config, &cluster, health, &end_work, supervisor).await;
     Ok(())
 }
@@ -355,10 +367,8 @@ async fn shut_down(
     if let Some(supervisor) = supervisor {
         // A commit may wait for Kafka indefinitely, so the shutdown needs its own timeout.
         let rest = config.node.shutdown_timeout.get().saturating_sub(started_at.elapsed()).max(FINAL_COMMIT_WAIT_MIN);
-        match tokio::time::timeout(rest, supervisor).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(%error, "supervisor failed"),
-            Err(_) => tracing::warn!("kafka does not respond, exiting without the outcome of the last transactions"),
+        if tokio::time::timeout(rest, supervisor).await.is_err() {
+            tracing::warn!("kafka does not respond, exiting without the outcome of the last transactions");
         }
     }
     tokio::time::sleep(config.node.shutdown_linger.get()).await;

@@ -1,25 +1,29 @@
 //! Process-wide set-up of a node: logging, file permissions, memory and the async runtime.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, IsTerminal as _};
 
 use hotspare_config::Config;
 use hotspare_config::sections::LogFormat;
-use hotspare_system::task;
+use hotspare_system::log_sink::LogSink;
+use hotspare_system::{services, task};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing_subscriber::EnvFilter;
 
 use crate::{NodeError, folder, memory};
 
 const WORKERS_MAX: usize = 4;
-/// The threads whose work nobody waits for, and without which the node would seem healthy and stand still.
-const SERVICE_THREADS: [&str; 4] = ["io", "kafka-token", "kafka-watch", "memory"];
 
 /// Runs this process as a node until SIGTERM or SIGINT. Call it once, before starting other threads.
 ///
 /// A returned error has already been logged, as the last line.
 pub fn run_process(config: Config) -> Result<(), NodeError> {
+    memory::pin_mmap_threshold();
+    let memory_holder = memory::spawn_memory_holder();
+    LogSink::start()?;
     log_to_stderr(&config);
-    end_with_services();
+    log_panics();
+    services::exit_on_failure(exit);
     let ignored: Vec<&str> = config.without_effect().into_iter().map(|setting| setting.key.as_str()).collect();
     if !ignored.is_empty() {
         tracing::warn!(
@@ -36,23 +40,30 @@ pub fn run_process(config: Config) -> Result<(), NodeError> {
         let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
     }
     raise_open_files_limit();
-    memory::pin_mmap_threshold();
-    if let Err(error) = memory::spawn_memory_holder() {
+    if let Err(error) = memory_holder {
         tracing::warn!(%error, "cannot start the memory helper; with a large state, peers will detect a crash later");
     }
-    crate::capacity::watch_memory()?;
-    run_on_runtime(config).inspect_err(|error| tracing::error!(%error, "node ends"))
+    let result = run_on_runtime(config).inspect_err(|error| tracing::error!(%error, "node ends"));
+    LogSink::drain();
+    result
 }
 
-/// Makes a panic in one of the [`SERVICE_THREADS`] end the process, so that other nodes take over. Other panics reach the owner of
-/// their task.
-fn end_with_services() {
-    let print = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        print(panic);
-        if let Some(thread) = std::thread::current().name().filter(|name| SERVICE_THREADS.contains(name)) {
-            tracing::error!(error = format!("internal error in the thread {thread}: {panic}"), "node ends");
-            std::process::exit(1);
+/// Ends the process, so that other nodes take over.
+fn exit(error: &str) -> ! {
+    tracing::error!(error, "node ends");
+    LogSink::drain();
+    std::process::exit(1)
+}
+
+/// Replaces the default panic hook, which blocks if standard error does.
+fn log_panics() {
+    std::panic::set_hook(Box::new(|panic| {
+        let backtrace = Some(Backtrace::capture()).filter(|it| it.status() == BacktraceStatus::Captured);
+        let thread = std::thread::current();
+        tracing::error!(thread = thread.name(), backtrace = backtrace.map(tracing::field::display), "{panic}");
+        // The main thread is no service, and openraft starts its tasks itself.
+        if thread.name() == Some("main") || panic.location().is_some_and(|at| at.file().contains("/openraft")) {
+            exit(&format!("internal error: {panic}"));
         }
     }));
 }
@@ -67,6 +78,7 @@ fn raise_open_files_limit() {
 }
 
 fn run_on_runtime(config: Config) -> Result<(), NodeError> {
+    crate::capacity::watch_memory()?;
     let runtime = {
         // The control plane and the HTTP server need few threads on any machine.
         let mut builder = tokio::runtime::Builder::new_multi_thread();
@@ -81,7 +93,7 @@ fn run_on_runtime(config: Config) -> Result<(), NodeError> {
 fn log_to_stderr(config: &Config) {
     let filter = EnvFilter::try_new(format!("{},openraft=error", translate_targets(&config.log.level)))
         .unwrap_or_else(|_| EnvFilter::new("info,openraft=error"));
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
+    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| LogSink);
     match config.log.format {
         LogFormat::Json => log.json().flatten_event(true).init(),
         LogFormat::Text => log.with_ansi(io::stderr().is_terminal()).init(),

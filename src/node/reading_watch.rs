@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_cluster::{READINGS_SAMPLE_MIN, ReadingCounts, RecentReadings, RefusingPartitions};
 use hotspare_readings::{Outcome, Reason};
+use hotspare_system::services;
 use hotspare_system::sync::Mutex;
 use hotspare_types::rejection::repair;
 use hotspare_types::{Epoch, PartitionId, Role};
@@ -23,7 +24,7 @@ const AGE_MAX: Duration = Duration::from_hours(1);
 pub(super) fn start(statuses: Statuses) -> Arc<Mutex<RecentReadings>> {
     let latest = Arc::new(Mutex::new(RecentReadings::default()));
     let shared = Arc::downgrade(&latest);
-    tokio::spawn(async move {
+    services::spawn("reading-watch", async move {
         let (mut sampler, mut warned_at) = (Sampler::new(Instant::now()), None::<Instant>);
         loop {
             tokio::time::sleep(SAMPLE_EVERY).await;

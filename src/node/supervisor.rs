@@ -92,15 +92,12 @@ impl Supervisor {
         tokio::pin!(stop);
         let mut assignments = self.cluster.assignments();
         let mut tick = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
-        // `take_handovers` returns `None` on a second call, hence the fallback channel. A node has only one supervisor, so the
-        // fallback is never used.
-        let (_spare, spare) = tokio::sync::mpsc::channel(1);
-        let mut messages = self.cluster.take_handovers().unwrap_or(spare);
+        let mut messages = self.cluster.handovers();
         let mut stopping: Option<Instant> = None;
         while stopping.is_none_or(|since| self.is_handing_over() && since.elapsed() < self.handover_timeout) {
             tokio::select! {
                 () = &mut stop, if stopping.is_none() => stopping = Some(Instant::now()),
-                Some((from, message)) = messages.recv() => {
+                Ok((from, message)) = messages.recv() => {
                     self.on_handover_message(from, &message);
                     continue;
                 }
@@ -208,6 +205,9 @@ impl Supervisor {
             had_state: assignment.had_state,
             input_start: if assignment.adopted { StartPosition::Earliest } else { self.input_start },
             has_predecessor: from.is_some_and(|from| from != self.me),
+            stalled_for: Duration::from_millis(
+                assignment.order.as_ref().and_then(|order| order.waited_ms).unwrap_or(0),
+            ),
         })
     }
 

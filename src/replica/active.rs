@@ -279,13 +279,6 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.advance_log_time();
         let pending = self.replica().pending();
         let is_due = at_once || self.options.is_full(pending) || self.commit_due_in() == Some(Duration::ZERO);
-        if !pending.is_empty() {
-            // The time until a commit is due does not count as waiting, or a quiet batch would look like a stall.
-            let is_waiting = is_due || self.in_flight.is_some();
-            self.tenure.status.update(|status| {
-                status.waiting_since = is_waiting.then(|| status.waiting_since.unwrap_or_else(Instant::now));
-            });
-        }
         if is_due {
             self.commit(at_once).await?;
             return Ok(pending.records);

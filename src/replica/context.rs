@@ -43,7 +43,9 @@ impl<M: StateMachine> Context<M> {
     /// Starts the periodic offset lookups, which end with the context.
     #[must_use]
     pub fn start(self) -> Arc<Self> {
-        self.scheduler.workers.spawn(offset_watch::run(Arc::downgrade(&self.log), self.statuses.clone())).detach();
+        self.scheduler
+            .workers
+            .spawn_service("offset-watch", offset_watch::run(Arc::downgrade(&self.log), self.statuses.clone()));
         Arc::new(self)
     }
 }

@@ -53,6 +53,8 @@ pub struct Order {
     pub input_start: StartPosition,
     /// In a switchover, the old active keeps working until this node is ready.
     pub has_predecessor: bool,
+    /// How long the old active had been waiting, if it was replaced for that.
+    pub stalled_for: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
-use hotspare_system::task;
+use hotspare_system::{services, task};
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{EventId, PartitionId, Problem, Role};
 use tokio::sync::watch;
@@ -17,7 +17,7 @@ use crate::active::Tenure;
 use crate::context::Context;
 use crate::control::{Directive, Directives, Duty, PartitionEvent, TenureEnd};
 use crate::standby::{Dropped, Standby};
-use crate::status::Published;
+use crate::status::{Published, Waiting};
 
 /// How often an idle standby looks whether a checkpoint is due.
 const IDLE_MAX: Duration = Duration::from_millis(500);
@@ -32,7 +32,7 @@ impl PartitionHandle {
         let status = context.statuses.publish(partition);
         let (directives, lifecycle) = (Directives(receiver), Lifecycle::default());
         let task = Partition { context: Arc::clone(context), directives, lifecycle, status, standby: None };
-        context.scheduler.workers.spawn(task.run()).detach();
+        context.scheduler.workers.spawn_service("partition", task.run());
         Self(sender)
     }
 
@@ -64,7 +64,15 @@ struct Partition<M: StateMachine> {
 impl<M: StateMachine> Partition<M> {
     async fn run(mut self) {
         loop {
-            let is_barred = self.status.update(|status| status.barred.is_some());
+            let is_assigned = self.directives.read(|directive| matches!(directive.duty, Duty::Lead(_)));
+            let is_barred = self.status.update(|status| {
+                if is_assigned && status.barred.is_none() {
+                    status.waiting.commit_due(Instant::now());
+                } else {
+                    status.waiting = Waiting::default();
+                }
+                status.barred.is_some()
+            });
             let Some(command) = self.directives.read(|it| self.lifecycle.next(it, is_barred, Instant::now())) else {
                 break;
             };
@@ -113,8 +121,7 @@ impl<M: StateMachine> Partition<M> {
 
     /// The state is lost with the command that had it. A tenure fails, so that another node takes over.
     fn on_panic(&mut self, panic: &(dyn std::any::Any + Send)) -> Dropped {
-        let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref().copied());
-        let error = format!("internal error: {}; the replica is rebuilt", text.unwrap_or("a panic"));
+        let error = format!("internal error: {}; the replica is rebuilt", services::panic_message(panic));
         tracing::error!(partition = %self.status.partition, error, "replica failed");
         self.status.fail(Role::Restoring, Problem::TenureFailed.report(&error));
         self.end_tenure(TenureEnd::Failed(error), false);

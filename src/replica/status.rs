@@ -3,6 +3,7 @@
 mod input;
 pub(crate) mod offset_watch;
 mod replica;
+mod waiting;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,9 @@ use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId, Pr
 pub use input::InputStatus;
 use offset_watch::Watched;
 pub use replica::{Activity, PromotionBar, ReplicaStatus};
+use tokio::sync::watch;
 use tokio::time::timeout;
+pub use waiting::Waiting;
 
 use crate::machine::DigestChecks;
 use crate::queries::{Queries, QueryError, QueryResponse, TAIL_TIMEOUT};
@@ -28,6 +31,9 @@ pub const RECENT_PERIOD: Duration = Duration::from_secs(10);
 
 /// The max number of incidents queued for the next heartbeat. Further incidents are only logged and counted.
 const QUEUED_INCIDENTS_MAX: usize = 1_024;
+
+/// Queries wait for a promotion or a demotion until it has lasted this long.
+const ROLE_CHANGE_MAX: Duration = Duration::from_secs(2);
 
 /// The status of all replicas of a node; a cheap handle.
 pub struct Statuses<M: StateMachine>(Arc<Shared<M>>);
@@ -63,16 +69,41 @@ pub(crate) struct Published<M: StateMachine> {
     /// When any partition of the input topic last got a record, as the actives report it.
     pub(crate) topic_record_ms: Mutex<Option<i64>>,
     status: Mutex<ReplicaStatus<M::Counters>>,
+    /// Since when a replica that has served queries is between two roles.
+    changing_since: watch::Sender<Option<Instant>>,
+}
+
+fn serves_queries(role: Role) -> bool {
+    matches!(role, Role::Active | Role::Standby)
 }
 
 impl<M: StateMachine> Published<M> {
     pub(crate) fn update<T>(&self, change: impl FnOnce(&mut ReplicaStatus<M::Counters>) -> T) -> T {
-        change(&mut self.status.lock())
+        let mut status = self.status.lock();
+        let has_served = serves_queries(status.role);
+        let result = change(&mut status);
+        if serves_queries(status.role) != has_served {
+            self.changing_since.send_replace(has_served.then(Instant::now));
+        }
+        result
+    }
+
+    /// The role in which the replica serves queries, after any change that has just begun.
+    async fn serving_role(&self) -> Option<Role> {
+        let mut changes = self.changing_since.subscribe();
+        loop {
+            let (role, since) = self.update(|status| (status.role, *changes.borrow_and_update()));
+            if serves_queries(role) {
+                return Some(role);
+            }
+            timeout(ROLE_CHANGE_MAX.checked_sub(since?.elapsed())?, changes.changed()).await.ok()?.ok()?;
+        }
     }
 
     /// Clears the status of a replica that has lost its state.
     pub(crate) fn fail(&self, role: Role, problem: ProblemReport) {
-        self.replace(ReplicaStatus { role, problem: Some(problem), ..ReplicaStatus::default() });
+        let waiting = self.update(|status| status.waiting);
+        self.replace(ReplicaStatus { role, problem: Some(problem), waiting, ..ReplicaStatus::default() });
     }
 
     /// Takes the status out of the node's list. What a job still writes is seen by nobody.
@@ -108,10 +139,8 @@ impl<M: StateMachine> Statuses<M> {
         max_age: Duration,
     ) -> Result<QueryResponse<T>, QueryError> {
         let replica = self.0.replicas.lock().get(&partition).cloned().ok_or(QueryError::NotHere)?;
-        let (role, applied, mut caught_up_at) = replica.update(|it| (it.role, it.applied, it.caught_up_at));
-        if !matches!(role, Role::Active | Role::Standby) {
-            return Err(QueryError::NotHere);
-        }
+        let role = replica.serving_role().await.ok_or(QueryError::NotHere)?;
+        let (applied, mut caught_up_at) = replica.update(|it| (it.applied, it.caught_up_at));
         let now = Instant::now();
         if caught_up_at.is_none_or(|at| at.elapsed() > max_age)
             && matches!(
@@ -172,8 +201,15 @@ impl<M: StateMachine> Statuses<M> {
     /// Adds the status of a replica that is about to be restored, until [`Published::withdraw`].
     pub(crate) fn publish(&self, partition: PartitionId) -> Arc<Published<M>> {
         let (queries, watched, topic_record_ms, status) = Default::default();
-        let published =
-            Arc::new(Published { partition, node: self.clone(), queries, watched, topic_record_ms, status });
+        let published = Arc::new(Published {
+            changing_since: watch::Sender::default(),
+            partition,
+            node: self.clone(),
+            queries,
+            watched,
+            topic_record_ms,
+            status,
+        });
         self.0.replicas.lock().insert(partition, Arc::clone(&published));
         published
     }
@@ -219,6 +255,18 @@ mod tests {
         published.fail(Role::Divergent, Problem::StateDivergence.report("rebuilding"));
         assert_eq!(note(0, 0), DigestChecks { equal: 5, different: 1 });
         assert_eq!(note(2, 0), DigestChecks { equal: 7, different: 1 });
+    }
+
+    #[tokio::test]
+    async fn a_query_waits_for_a_change_of_role_but_not_for_a_restore() {
+        let published = Statuses::<Counter>::default().publish(PartitionId(3));
+        let set = |role| published.update(|status| status.role = role);
+        assert_eq!(published.serving_role().await, None);
+        set(Role::Standby);
+        for (between, next) in [(Role::Promoting, Role::Active), (Role::Restoring, Role::Standby)] {
+            set(between);
+            assert_eq!(tokio::join!(published.serving_role(), async { set(next) }).0, Some(next));
+        }
     }
 
     #[test]

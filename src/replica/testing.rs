@@ -132,7 +132,14 @@ pub(crate) fn context<M: StateMachine>(
 
 pub(crate) fn order(epoch: u64, cluster_id: &str) -> Order {
     let (cluster_id, input_start) = (cluster_id.into(), StartPosition::Earliest);
-    Order { epoch: Epoch(epoch), cluster_id, had_state: epoch > 1, input_start, has_predecessor: false }
+    Order {
+        epoch: Epoch(epoch),
+        cluster_id,
+        had_state: epoch > 1,
+        input_start,
+        has_predecessor: false,
+        stalled_for: Duration::ZERO,
+    }
 }
 
 pub const OPTIONS: ActiveOptions = ActiveOptions {

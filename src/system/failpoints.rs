@@ -90,6 +90,7 @@ pub fn arm(text: &str) -> Result<(), BadFailpoint> {
         let hits = AtomicU64::new(0);
         let act = move || {
             if hits.fetch_add(1, Ordering::Relaxed) + 1 == nth {
+                crate::log_sink::LogSink::drain();
                 raise(signal);
             }
         };

@@ -9,6 +9,8 @@ compile_error!("hotspare needs Linux. On other systems, use a Linux virtual mach
 
 pub mod atomic_file;
 pub mod failpoints;
+pub mod log_sink;
+pub mod services;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 pub mod task;

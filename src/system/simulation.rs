@@ -22,6 +22,7 @@ use interpose::is_running;
 use tokio::task::JoinError;
 
 pub use scheduler::network::Cut;
+pub(crate) use scheduler::panic_if_due;
 pub(crate) use scheduler::timers::Sleep;
 pub use scheduler::{Crash, HostId, Simulation, kill_here};
 

@@ -52,6 +52,11 @@ impl Workers {
         task
     }
 
+    /// Starts a task that nobody awaits. Its panic ends the process: see [`services`](crate::services).
+    pub fn spawn_service(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn(crate::services::supervised(name, task)).detach();
+    }
+
     /// Runs blocking code within a task. Another thread stands in meanwhile, so callers must limit how many block at a time.
     pub fn block_in_place<T>(&self, work: impl FnOnce() -> T) -> T {
         struct Blocked<'a>(&'a Pool);

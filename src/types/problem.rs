@@ -79,6 +79,7 @@ problems! {
     OutputsLost: Degraded, "hotspareoutputslost";
     DevicesSplit: Degraded, "a-device-is-on-several-partitions";
     KafkaUnreachable: Degraded, "hotsparekafkaunreachable";
+    KafkaPathBroken: Degraded, "one-node-has-a-bad-path-to-kafka";
     KafkaError: Degraded, "hotsparekafkaunreachable";
     KafkaThrottled: Degraded, "kafka-throttles-a-node";
     TopicSettingWrong: Degraded, "hotsparetopicsettingwrong";
@@ -87,6 +88,11 @@ problems! {
     NoQuorum: Degraded, "hotsparenoquorum";
     Isolated: Degraded, "hotsparenoquorum";
     RaftStopped: Degraded, "hotspareraftstopped";
+    DiskSlow: Degraded, "a-disk-or-a-link-is-slow";
+    PeerLinkSlow: Degraded, "a-disk-or-a-link-is-slow";
+    PeerUnreachable: Degraded, "two-nodes-cannot-reach-each-other";
+    CertificateExpiring: Degraded, "hotsparecertificateexpiring";
+    CertificateUnusable: Degraded, "hotsparecertificateexpiring";
     CheckpointFailed: Degraded, "hotsparecheckpointold";
     NodeDown: Degraded, "hotsparenodedown";
     NodeDrained: Degraded, "a-node-is-drained";

@@ -30,13 +30,19 @@ pub struct ReplicaReport {
     pub digest_equal: Option<bool>,
     /// Time since the last iteration of the replica's loop, excluding Kafka calls.
     pub loop_age_ms: u64,
-    /// Active only: how long input has been waiting for a commit, or 0 if none is waiting.
+    /// How long the replica itself has been waiting. Read it through [`ReplicaReport::wait`], like the next two fields.
     #[serde(default)]
     pub waiting_ms: u64,
+    /// Programs before format level 7 do not send this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_on: Option<WaitingOn>,
+    /// How long the partition had been waiting before `waiting_ms` began.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub inherited_ms: u64,
     /// Active only: the longest wait for a commit in the last 10 to 20 seconds.
     #[serde(default)]
     pub waited_ms: u64,
-    /// Active only: how long no fetch of the input has succeeded, or 0 if none is overdue.
+    /// Active only: a long wait for input, as programs of format level 6 send and read it.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub unreadable_ms: u64,
     /// The first input offset that is not part of the state; none before the first commit.
@@ -72,6 +78,85 @@ pub struct ReplicaReport {
     /// Active only: set while the whole input topic is silent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub input_silence: Option<InputSilence>,
+}
+
+impl ReplicaReport {
+    /// What keeps the partition from advancing, if this replica is meant to be its active.
+    #[must_use]
+    pub fn wait(&self) -> Option<Wait> {
+        let (on, own_ms) = match self.waiting_on {
+            _ if self.reseeding => (WaitingOn::Reseed, self.waiting_ms),
+            Some(on) => (on, self.waiting_ms),
+            None if self.unreadable_ms > 0 => (WaitingOn::Input, self.unreadable_ms),
+            None if self.waiting_ms == 0 => return None,
+            None if self.problem_code == Some(Problem::SchemaRegistryUnavailable) => {
+                (WaitingOn::Schema, self.waiting_ms)
+            }
+            None => (WaitingOn::Commit, self.waiting_ms),
+        };
+        Some(Wait { on, for_ms: own_ms.saturating_add(self.inherited_ms), own_ms })
+    }
+}
+
+/// What a partition waits for, and since when.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Wait {
+    pub on: WaitingOn,
+    /// The whole wait in milliseconds, including the tenures of earlier actives.
+    pub for_ms: u64,
+    /// The part of the wait that the current active has spent, in milliseconds.
+    pub own_ms: u64,
+}
+
+impl Wait {
+    /// The input counts as unreadable once a response is this late. A Kafka leader election takes less time.
+    pub const UNREADABLE_MS: u64 = 9_000;
+
+    /// Whether a new tenure has not ended the wait.
+    #[must_use]
+    pub fn is_inherited(self) -> bool {
+        self.for_ms > self.own_ms
+    }
+}
+
+/// What an active waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum WaitingOn {
+    /// A fetch of the input.
+    Input,
+    /// A fence or a commit.
+    Commit,
+    /// The end of the throttling that a Kafka quota imposes.
+    Quota,
+    /// The schema registry.
+    Schema,
+    /// The rewrite of the changelog.
+    Reseed,
+    /// Something that only a newer version knows.
+    #[serde(other)]
+    Other,
+}
+
+impl WaitingOn {
+    /// The name in JSON and metrics.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Input => "input",
+            Self::Commit => "commit",
+            Self::Quota => "quota",
+            Self::Schema => "schema",
+            Self::Reseed => "reseed",
+            Self::Other => "other",
+        }
+    }
+
+    /// Whether another node might not have to wait. All nodes share a quota and the registry, and a reseed would start over.
+    #[must_use]
+    pub fn depends_on_node(self) -> bool {
+        matches!(self, Self::Input | Self::Commit)
+    }
 }
 
 /// An input topic that had steady traffic, and now gets no record in any partition.

@@ -1,6 +1,7 @@
 //! TLS between peers: failover, certificate rotation, and rejection of nodes without a valid certificate.
 
 use std::path::Path;
+use std::time::{Duration, SystemTime};
 
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
@@ -9,7 +10,7 @@ use hotspare_harness::workload::{MESSY, Workload};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use tempfile::TempDir;
 
-use super::WITHIN;
+use super::{WITHIN, has_finding};
 
 /// A CA and the folder with the node certificates.
 struct Certificates {
@@ -31,8 +32,13 @@ impl Certificates {
     }
 
     fn issue(&self, node: usize, name: &str) {
+        self.issue_for(node, name, Duration::from_hours(365 * 24));
+    }
+
+    fn issue_for(&self, node: usize, name: &str, remaining: Duration) {
         let key = KeyPair::generate().expect("a key");
-        let params = CertificateParams::new(vec![name.to_owned()]).expect("a name");
+        let mut params = CertificateParams::new(vec![name.to_owned()]).expect("a name");
+        params.not_after = (SystemTime::now() + remaining).into();
         let cert = params.signed_by(&key, &self.authority).expect("a certificate");
         let file = |what: &str| self.folder.path().join(format!("hotspare-{node}-{what}.pem"));
         std::fs::write(file("cert"), cert.pem()).expect("written");
@@ -82,6 +88,7 @@ fn says(cluster: &mut TestCluster<'_>, node: usize, text: &str) {
 #[test]
 fn nodes_with_certificates_survive_deaths_and_take_renewed_ones() {
     let certificates = Certificates::new();
+    certificates.issue_for(0, "hotspare-0", Duration::from_hours(24));
     let mut cluster = certificates.plan().start();
     let mut workload = Workload::new(11, 2);
     for renewed in [false, true] {
@@ -94,6 +101,14 @@ fn nodes_with_certificates_survive_deaths_and_take_renewed_ones() {
                 says(&mut cluster, node, "certificates read again: new connections use them");
             }
         }
+        cluster.wait_until("only the old certificate is reported as expiring", WITHIN, |cluster| {
+            let is_counted = cluster.nodes[0].metric("hotspare_certificate_problems", "")? > 0.0;
+            let expiry = cluster.nodes[0].metric("hotspare_certificate_expiry_timestamp_seconds", "peers")?;
+            let left = Duration::from_secs_f64(expiry).checked_sub(SystemTime::UNIX_EPOCH.elapsed().ok()?)?;
+            ([is_counted, left <= Duration::from_hours(24), has_finding(cluster, 1, "certificate_expiring")]
+                == [!renewed; 3])
+                .then_some(())
+        });
         one_dies(&mut cluster, &mut workload);
     }
     for node in 0..3 {
@@ -107,6 +122,9 @@ fn nodes_with_certificates_survive_deaths_and_take_renewed_ones() {
     std::fs::write(certificates.folder.path().join("hotspare-0-key.pem"), "none").expect("written");
     cluster.nodes[0].sighup();
     says(&mut cluster, 0, "the file contains no private key in PEM format. Repair: ");
+    cluster.wait_until("a node that could not start again must not stop", WITHIN, |cluster| {
+        cluster.nodes[1].status()?["nodes"][0]["stop_objections"].to_string().contains("certificate").then_some(())
+    });
     cluster.wait_clean();
 }
 

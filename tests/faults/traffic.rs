@@ -12,7 +12,7 @@ use hotspare_harness::workload::{MESSY, Workload};
 use kafka_protocol::messages::ApiKey;
 use rdkafka::producer::Producer as _;
 
-use super::{WITHIN, feed, wait_other_active};
+use super::{WITHIN, feed, has_finding, wait_other_active};
 
 /// A broker behind a relay.
 struct RelayedBroker {
@@ -29,9 +29,15 @@ impl RelayedBroker {
     }
 
     fn plan(&self, nodes: usize, partitions: i32) -> (ClusterBuilder<'_>, Relay) {
+        let (servers, relay) = self.relay();
+        (TestCluster::of(&self.broker, nodes, partitions).config(&servers), relay)
+    }
+
+    /// Starts the relay, and returns the settings of a node that uses it.
+    fn relay(&self) -> (String, Relay) {
         let [own, relay] = &self.ports;
         let servers = format!("[kafka.properties]\n\"bootstrap.servers\" = \"127.0.0.1:{}\"", relay.number);
-        (TestCluster::of(&self.broker, nodes, partitions).config(&servers), Relay::start(relay.number, own.number))
+        (servers, Relay::start(relay.number, own.number))
     }
 }
 
@@ -165,6 +171,33 @@ fn a_response_may_take_longer_than_any_timeout_while_its_bytes_arrive() {
     relay.traffic().slow = Some((100_000, Duration::from_secs(12)));
     cluster.nodes[0].start();
     cluster.wait_clean();
+}
+
+#[test]
+fn a_node_with_a_bad_path_to_kafka_loses_its_partition_and_gets_it_back_after_the_repair() {
+    let relayed = RelayedBroker::start();
+    let (servers, relay) = relayed.relay();
+    let mut cluster = TestCluster::of(&relayed.broker, 3, 1)
+        .config(MESSY)
+        .config("[failover]\nstalled_after = '2s'\nantiflap_max = '1s'\n[planner]\nrebalance_after = '1s'")
+        .node_config(0, &format!("{servers}\n[node]\npreferred = true"))
+        .start();
+    let mut workload = Workload::new(73, 1);
+    let faults: [fn(&Request) -> bool; 2] =
+        [|request| request.bytes.len() > 1_000, |request| is(request, ApiKey::Fetch)];
+    for loses in faults {
+        cluster.wait_until("the preferred node is active", WITHIN, |cluster| {
+            (cluster.nodes[0].is_active(0) && cluster.nodes[0].is_ready()).then_some(())
+        });
+        relay.traffic().loses = Some(loses);
+        cluster.broker.produce(&cluster.topic, &workload.chunk(400));
+        wait_other_active(&mut cluster, 0);
+        cluster.wait_until("the others name the node, and it is not ready", WITHIN, |cluster| {
+            (has_finding(cluster, 1, "kafka_path_broken") && !cluster.nodes[0].is_ready()).then_some(())
+        });
+        relay.traffic().loses = None;
+    }
+    assert!(cluster.wait_consumed().is_clean());
 }
 
 #[test]

@@ -35,13 +35,12 @@ size = "10s"
 
 /// The section, key and value of each timeout with which a busy machine causes no failover and no election. A kill is detected
 /// by proof, so it stays fast.
-pub const PATIENT: [(&str, &str, &str); 10] = [
+pub const PATIENT: [(&str, &str, &str); 9] = [
     ("failover", "suspect_after", "5s"),
     ("failover", "confirm_timeout", "500ms"),
     ("failover", "stuck_after", "30s"),
     ("failover", "stalled_after", "30s"),
     ("failover", "promote_timeout", "60s"),
-    ("peers", "rpc_timeout", "2s"),
     ("raft", "heartbeat_interval", "200ms"),
     ("raft", "election_timeout_min", "1s"),
     ("raft", "election_timeout_max", "1500ms"),

@@ -1,4 +1,4 @@
-//! A relay between clients and a plaintext listener. It records the requests, and can slow down the responses.
+//! A relay between clients and a plaintext listener. It records the requests, and can lose them or slow down the responses.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -35,6 +35,8 @@ pub struct Traffic {
     pub delay: Duration,
     /// A response with at least this many bytes takes this long to pass.
     pub slow: Option<(usize, Duration)>,
+    /// A connection falls silent at the first request for which this is true.
+    pub loses: Option<fn(&Request) -> bool>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -75,16 +77,21 @@ impl Relay {
     fn pass_requests(
         &self,
         connection: usize,
-        from: &TcpStream,
+        mut from: &TcpStream,
         mut to: &TcpStream,
         sent: &Sender<usize>,
     ) -> io::Result<()> {
         loop {
             let frame = read_frame(from)?;
             let mut traffic = self.traffic();
+            let request =
+                Request { connection, bytes: frame[4..].to_vec(), sent_at: Instant::now(), answered_at: None };
+            if traffic.loses.is_some_and(|loses| loses(&request)) {
+                drop(traffic);
+                return io::copy(&mut from, &mut io::sink()).map(drop);
+            }
             sent.send(traffic.requests.len()).map_err(io::Error::other)?;
-            let bytes = frame[4..].to_vec();
-            traffic.requests.push(Request { connection, bytes, sent_at: Instant::now(), answered_at: None });
+            traffic.requests.push(request);
             drop(traffic);
             to.write_all(&frame)?;
         }

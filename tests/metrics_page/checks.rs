@@ -28,6 +28,17 @@ pub(super) const CHECKS: &[(&str, &str, &str)] = &[
         "tests/operations/alarms.rs",
         "a_silent_topic_is_one_finding_and_holds_the_alarms_but_a_silent_partition_does_not",
     ),
+    ("longest_wait_seconds", "src/node/http/metrics/tests.rs", "the_longest_wait_includes_earlier_tenures"),
+    (
+        "log_lines_dropped_total",
+        "tests/faults/log_sink.rs",
+        "nodes_fail_over_and_stop_although_their_log_is_closed_or_blocked",
+    ),
+    (
+        "certificate_problems certificate_expiry_timestamp_seconds",
+        "tests/faults/certificates.rs",
+        "nodes_with_certificates_survive_deaths_and_take_renewed_ones",
+    ),
     ("config_mismatch", "src/node/http/metrics/tests.rs", "other_settings_on_a_live_node_are_a_mismatch"),
     ("failover_duration_seconds", "src/node/http/metrics/tests.rs", "a_failover_is_in_the_buckets_above_its_duration"),
     (

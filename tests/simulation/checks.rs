@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hotspare_api::document::HealthState;
+use hotspare_api::document::{HealthState, StatusDoc};
 use hotspare_api::status::{Snapshot, status};
 use hotspare_cluster::{Cluster, EventResult};
 use hotspare_config::Config;
@@ -49,6 +49,12 @@ pub struct Checks {
 
 fn running(nodes: &Nodes) -> Vec<Seen> {
     nodes.iter().filter_map(|node| node.lock().clone()).collect()
+}
+
+pub fn status_of(node: &Seen, config: &Config) -> StatusDoc {
+    let mut snapshot = Snapshot { view: node.cluster.view(), ..Snapshot::default() };
+    snapshot.settings.standbys = config.replication.standbys;
+    status(&snapshot)
 }
 
 impl Checks {
@@ -97,9 +103,7 @@ impl Checks {
     pub fn look_at_status(&mut self, nodes: &Nodes, config: &Config, now: Duration) {
         let Some((fault, since)) = self.outage.filter(|(_, since)| now >= *since + OUTAGE_SHOWN_WITHIN) else { return };
         for node in running(nodes) {
-            let mut snapshot = Snapshot { view: node.cluster.view(), ..Snapshot::default() };
-            snapshot.settings.standbys = config.replication.standbys;
-            let status = status(&snapshot);
+            let status = status_of(&node, config);
             if status.health == HealthState::Ok {
                 let (slot, lasted, summary) = (status.this.slot, now - since, status.summary);
                 self.failures.push(format!("the status of {slot} is OK after {lasted:?} of {fault:?}: {summary}"));
@@ -124,6 +128,11 @@ impl Checks {
             }
             *newest = epoch;
         }
+    }
+
+    /// The epoch of a partition's last commit in Kafka.
+    pub fn committed_epoch(&self, partition: PartitionId) -> Option<Epoch> {
+        self.commits.get(&partition.0).map(|(_, epoch, _)| *epoch)
     }
 
     /// Checks the changelog from its start again, because it may have lost records.

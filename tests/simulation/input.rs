@@ -9,7 +9,7 @@ use hotspare_system::simulation::faults::Dice;
 
 use crate::kafka::BEGIN_MS;
 use crate::operators::TOKEN;
-use crate::world::{Shape, VOTERS};
+use crate::world::{NAMES, Shape, VOTERS};
 use hotspare_devices::messy::Messy;
 
 /// The hosts' addresses, in the order of their names.
@@ -159,7 +159,8 @@ fn read(line: &str) -> Option<(u32, NewRecord)> {
 }
 
 /// The configuration of a node. The first three names are the voters. Every fourth seed leaves the commit interval to the nodes.
-pub fn config(names: &[&str], slot: &str, folder: &Path, semantics: &str, seed: u64, standbys: u32) -> Config {
+pub fn config(shape: Shape, slot: &str, folder: &Path, semantics: &str, seed: u64, standbys: u32) -> Config {
+    let names = &NAMES[..shape.nodes];
     let file = folder.join(format!("{slot}.toml"));
     let text = format!("{semantics}\n[kafka.properties]\n\"bootstrap.servers\" = \"modelled:9092\"\n");
     let tokens = folder.join("tokens");
@@ -195,6 +196,10 @@ pub fn config(names: &[&str], slot: &str, folder: &Path, semantics: &str, seed: 
     ];
     sets.extend((seed % 4 != 3).then(|| "active.commit_interval=\"30ms\"".to_owned()));
     sets.extend((seed % 5 == 4).then(|| "failover.suspect_after=\"800ms\"".to_owned()));
+    if shape == Shape::EVEN {
+        sets.retain(|set| !set.starts_with("failover."));
+        sets.push("planner.rebalance_after=\"8s\"".to_owned());
+    }
     hotspare_config::load(Some(&file), std::iter::empty(), &sets)
         .unwrap_or_else(|errors| panic!("{errors}\n{semantics}"))
 }

@@ -1,19 +1,23 @@
 //! The unreliable network between simulated nodes and the Kafka model.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use hotspare_config::Config;
 use hotspare_kafka::model::{
-    Access, Choice, Code, Kafka, ModelLog, ModelOptions, NewRecord, Producer, TopicConfig, World,
+    Access, Choice, Code, Kafka, ModelLog, ModelOptions, NewRecord, Producer, RequestKind, Route, TopicConfig, World,
 };
-use hotspare_kafka::{Chunk, FenceResult, Log, LogError, LogIdentity, OffsetSpec, Reader, Topic, TopicNames, Topics};
+use hotspare_kafka::{
+    Chunk, FenceResult, Log, LogError, LogIdentity, OffsetSpec, ProbeTarget, Reader, Topic, TopicNames, Topics,
+};
 use hotspare_system::simulation::HostId;
-use hotspare_system::simulation::faults::{Dice, TopicFault};
+use hotspare_system::simulation::faults::{Dice, PathFault, TopicFault};
 use hotspare_system::sync::Mutex;
 use hotspare_types::{Offset, PartitionId};
+
+use crate::world::Shape;
 
 /// 2026-01-01, where the simulated clocks begin.
 pub const BEGIN_MS: i64 = 1_767_225_600_000;
@@ -29,6 +33,26 @@ pub struct Weather {
     pub stalled: BTreeSet<HostId>,
     /// How many of 1000 requests or their responses are lost.
     pub trouble_permille: u32,
+    pub paths: BTreeMap<HostId, Option<PathFault>>,
+    pub service_time: Duration,
+    pub quota_pause: Duration,
+    /// When each broker will have worked off its queue.
+    busy_until: BTreeMap<Option<u32>, Instant>,
+}
+
+impl Weather {
+    pub fn new(dice: Dice) -> Self {
+        Self {
+            dice,
+            cut_off: BTreeSet::new(),
+            stalled: BTreeSet::new(),
+            trouble_permille: 0,
+            paths: BTreeMap::new(),
+            service_time: Duration::ZERO,
+            quota_pause: Duration::ZERO,
+            busy_until: BTreeMap::new(),
+        }
+    }
 }
 
 /// How a node reaches Kafka.
@@ -53,6 +77,27 @@ impl World for Way {
     fn travel(&self) -> Duration {
         let dice = &mut self.weather.lock().dice;
         Duration::from_millis(if dice.chance(300) { 1 + dice.below(3) } else { 0 })
+    }
+
+    fn admit(&self, Route { broker, kind }: Route) -> Option<Duration> {
+        let weather = &mut *self.weather.lock();
+        let is_lost = weather.paths.get(&self.host).copied().flatten().is_some_and(|fault| match fault {
+            PathFault::Broker(number) => broker == Some(number),
+            PathFault::LargeRequests => matches!(kind, RequestKind::Probe | RequestKind::Produce),
+            PathFault::Produce => kind == RequestKind::Produce,
+            PathFault::Fetch => kind == RequestKind::Fetch,
+        });
+        if is_lost {
+            return None;
+        }
+        let now = Instant::now();
+        let busy_until = weather.busy_until.entry(broker).or_insert(now);
+        *busy_until = now.max(*busy_until) + weather.service_time;
+        Some(*busy_until - now + if kind == RequestKind::Produce { weather.quota_pause } else { Duration::ZERO })
+    }
+
+    fn throttle(&self) -> Duration {
+        self.weather.lock().quota_pause
     }
 
     fn choose(&self, choice: Choice, options: usize) -> usize {
@@ -110,8 +155,18 @@ pub struct NodeLog {
 }
 
 impl NodeLog {
-    pub fn new(owner: &str, way: impl Fn(bool) -> Way, kafka: &Arc<Mutex<Kafka>>, config: &Config) -> Self {
-        let options = options(owner, config);
+    pub fn new(
+        owner: &str,
+        way: impl Fn(bool) -> Way,
+        kafka: &Arc<Mutex<Kafka>>,
+        config: &Config,
+        shape: Shape,
+    ) -> Self {
+        let mut options = options(owner, config);
+        if shape == Shape::EVEN {
+            options.transaction_timeout = config.kafka_options().transaction_timeout;
+            options.operation_timeout = config.kafka_options().operation_timeout;
+        }
         let log = |follows| ModelLog::new(Arc::clone(kafka), Arc::new(way(follows)), options.clone());
         Self { log: log(false), following: log(true) }
     }
@@ -155,7 +210,7 @@ impl Log for NodeLog {
         self.log.input_reader(partition).await
     }
 
-    fn list_topics(&self, names: Option<&[&str]>) -> Result<std::collections::BTreeMap<String, u32>, LogError> {
+    fn list_topics(&self, names: Option<&[&str]>) -> Result<BTreeMap<String, u32>, LogError> {
         self.log.list_topics(names)
     }
 
@@ -177,6 +232,14 @@ impl Log for NodeLog {
 
     fn keep_warm(&self, partitions: &[PartitionId], has_alarms: bool) {
         self.log.keep_warm(partitions, has_alarms);
+    }
+
+    fn throttled(&self) -> BTreeMap<String, Duration> {
+        self.log.throttled()
+    }
+
+    async fn probe(&self, targets: &[ProbeTarget], within: Duration) -> BTreeMap<PartitionId, String> {
+        self.log.probe(targets, within).await
     }
 
     async fn identity(&self) -> Result<LogIdentity, LogError> {

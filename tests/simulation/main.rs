@@ -5,6 +5,7 @@
 mod accidents;
 mod checks;
 mod failpoints;
+mod gray_failures;
 mod input;
 mod kafka;
 mod mistakes;
@@ -36,6 +37,7 @@ fn main() -> ExitCode {
     let failpoint = failpoints::all().find(|point| arguments.scenario.as_deref() == Some(point));
     let (shape, scenario) = match arguments.scenario.as_deref() {
         None => (Shape::USUAL, None),
+        Some("availability") => (Shape::EVEN, None),
         Some("medium") => (Shape::MEDIUM, None),
         Some("large") => (Shape::LARGE, None),
         Some("failpoints") => return sweep_failpoints(&arguments),
@@ -45,7 +47,7 @@ fn main() -> ExitCode {
                 let known = Scenario::value_variants().iter().filter_map(Scenario::to_possible_value);
                 let known: Vec<_> = known.map(|value| value.get_name().to_owned()).collect();
                 seeds::say(&format!(
-                    "there is no scenario {name}; there are: medium, large, failpoints, {}",
+                    "there is no scenario {name}; there are: availability, medium, large, failpoints, {}",
                     known.join(", ")
                 ));
                 return ExitCode::FAILURE;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use hotspare_kafka::{
     BrokerTime, Chunk, CommitError, CommitResult, Event, FenceResult, FetchStatus, Log, LogEntry, LogError,
-    LogIdentity, Message, OffsetSpec, Reader, Sink, Topic, Topics, Writer,
+    LogIdentity, Message, OffsetSpec, ProbeTarget, Reader, Sink, Topic, Topics, Writer,
 };
 use hotspare_types::{Offset, PartitionId};
 
@@ -44,7 +44,7 @@ pub enum Mistake {
     CheckpointBeforeCommit,
     /// The end of the input that the last fetch found is assumed to be the end still.
     SilenceAssumed,
-    /// Fetches of the input that get no response are not noticed.
+    /// Fetches of the input that get no response are not noticed: not by the reader, a probe or an offset lookup.
     OutageUnnoticed,
     /// The timestamps that producers set are taken for the broker's.
     DeviceClocksTrusted,
@@ -130,12 +130,18 @@ impl Log for Mistaken {
         Ok(FenceResult { writer, changelog_end })
     }
 
-    fn list_topics(&self, names: Option<&[&str]>) -> Result<std::collections::BTreeMap<String, u32>, LogError> {
+    fn list_topics(&self, names: Option<&[&str]>) -> Result<BTreeMap<String, u32>, LogError> {
         self.log.list_topics(names)
     }
 
     async fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
-        self.log.offsets(partitions, spec).await
+        let mut offsets = self.log.offsets(partitions, spec).await;
+        for ((topic, _), offset) in partitions.iter().zip(&mut offsets) {
+            if matches!((self.mistake, topic, spec), (Mistake::OutageUnnoticed, Topic::Input, OffsetSpec::Stable)) {
+                *offset = Ok(Offset(0));
+            }
+        }
+        offsets
     }
 
     async fn prepare(&self, partition: PartitionId) -> Result<(), LogError> {
@@ -158,6 +164,10 @@ impl Log for Mistaken {
 
     fn keep_warm(&self, partitions: &[PartitionId], has_alarms: bool) {
         self.log.keep_warm(partitions, has_alarms);
+    }
+
+    async fn probe(&self, targets: &[ProbeTarget], within: Duration) -> BTreeMap<PartitionId, String> {
+        self.log.probe(if self.mistake == Mistake::OutageUnnoticed { &[] } else { targets }, within).await
     }
 
     async fn identity(&self) -> Result<LogIdentity, LogError> {

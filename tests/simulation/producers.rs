@@ -25,18 +25,19 @@ pub struct Producers {
     /// The open transaction that blocks the input, if any.
     connector: Option<OpenTransaction>,
     next_at: Duration,
+    pub end_at: Duration,
 }
 
 impl Producers {
     pub fn new(input: Input, oracle: Option<Oracle>, inputs: Inputs, partitions: u32) -> Self {
-        Self { input, oracle, inputs, partitions, sent: 0, connector: None, next_at: FEED_BEGIN }
+        Self { input, oracle, inputs, partitions, sent: 0, connector: None, next_at: FEED_BEGIN, end_at: FEED_END }
     }
 
     /// Sends the records that are due.
     pub fn feed(&mut self, kafka: &mut Kafka, now: Duration) {
         let is_append_time = self.oracle.as_ref().is_some_and(|oracle| oracle.is_append_time);
         self.inputs.create(kafka, self.partitions, &topic_config(false, is_append_time), now);
-        if now < self.next_at || now > FEED_END {
+        if now < self.next_at || now > self.end_at {
             return;
         }
         self.next_at = now + FEED_EVERY;

@@ -1,5 +1,6 @@
 //! Runs one seed: the nodes and Kafka go through a storm of faults and then recover.
 
+mod availability;
 mod events;
 
 use std::path::PathBuf;
@@ -11,6 +12,7 @@ use hotspare_cluster::Cluster;
 use hotspare_config::Config;
 use hotspare_kafka::Log;
 use hotspare_kafka::model::Kafka;
+use hotspare_node::http::Health;
 use hotspare_node::replication::Statuses;
 use hotspare_system::simulation::faults::{Dice, Fault};
 use hotspare_system::simulation::seeds::SeedResult;
@@ -55,6 +57,8 @@ pub struct Shape {
 
 impl Shape {
     pub const USUAL: Self = Self { nodes: 3, partitions: 2 };
+    /// One active on each node, with default timeouts. These seeds check availability.
+    pub const EVEN: Self = Self { nodes: 3, partitions: 3 };
     /// The cluster size for the scenario that loses a node with many actives.
     pub const LARGE: Self = Self { nodes: 12, partitions: 96 };
     /// The same scenario at a fraction of the cost.
@@ -70,6 +74,7 @@ impl Shape {
 pub struct Seen {
     pub cluster: Cluster,
     pub statuses: Statuses,
+    pub health: Arc<Health>,
 }
 
 /// The inspection handles of each host, or `None` if it runs no process.
@@ -117,16 +122,16 @@ impl World {
         }
         let semantics = inputs.toml(&semantics);
         // If replicas hold the only copies of the state, two faults must not destroy all of them.
-        let needs_two = shape != Shape::USUAL || scenario.is_some_and(Scenario::destroys_records);
-        let standbys = if needs_two { 2 } else { Dice::new(seed, 10).pick(&[1, 2, 2]) };
+        let needs_two = shape.nodes > VOTERS || scenario.is_some_and(Scenario::destroys_records);
+        let standbys =
+            if needs_two { 2 } else { Dice::new(seed, 10).pick(&[1, if shape == Shape::EVEN { 1 } else { 2 }, 2]) };
         tracing::info!(semantics, standbys, ?inputs);
         let names = &NAMES[..shape.nodes];
-        let config = |name: &&str| Arc::new(input::config(names, name, folder.path(), &semantics, seed, standbys));
+        let config = |name: &&str| Arc::new(input::config(shape, name, folder.path(), &semantics, seed, standbys));
         let configs: Vec<_> = names.iter().map(config).collect();
         let mut kafka = kafka::broker(&configs[0], shape.partitions);
         let mut producers = Producers::new(input, oracle, inputs.clone(), shape.partitions);
         producers.feed(&mut kafka, Duration::ZERO);
-        let weather = Weather { dice: Dice::new(seed, 3), cut_off: [].into(), stalled: [].into(), trouble_permille: 0 };
         Self {
             seed,
             shape,
@@ -136,7 +141,7 @@ impl World {
             folder,
             configs,
             kafka: Arc::new(Mutex::new(kafka)),
-            weather: Arc::new(Mutex::new(weather)),
+            weather: Arc::new(Mutex::new(Weather::new(Dice::new(seed, 3)))),
             begin: Instant::now(),
             producers,
             copied: None,
@@ -154,9 +159,10 @@ impl World {
         self.shape.hosts().for_each(|host| self.start(host));
         match self.shape {
             Shape::USUAL => self.storm(failpoint),
+            Shape::EVEN => self.check_availability(),
             _ => self.lose_a_node(),
         }
-        self.calm(STORM_END + BACK_WITHIN);
+        self.calm(self.simulation.now() + BACK_WITHIN);
         if let Some(host) = self.copied {
             self.put_back(host);
             self.calm(self.simulation.now() + BACK_WITHIN);
@@ -242,7 +248,8 @@ impl World {
                 self.start(host);
             }
         }
-        let earliest_end = FEED_END + if self.scenario.is_some() { LOSS_FOUND_WITHIN } else { Duration::ZERO };
+        let earliest_end =
+            self.producers.end_at + if self.scenario.is_some() { LOSS_FOUND_WITHIN } else { Duration::ZERO };
         while self.checks.failures.is_empty() {
             self.go_on();
             let now = self.simulation.now();
@@ -372,8 +379,8 @@ impl World {
             }
         };
         self.simulation.start(host, async move {
-            let started = |cluster: &Cluster, statuses: &Statuses| {
-                let node = Seen { cluster: cluster.clone(), statuses: statuses.clone() };
+            let started = |cluster: &Cluster, statuses: &Statuses, health: &Arc<Health>| {
+                let node = Seen { cluster: cluster.clone(), statuses: statuses.clone(), health: Arc::clone(health) };
                 *seen.lock() = Some(node);
             };
             let result = hotspare_node::run_simulated(&config, log, started, stop).await;
@@ -385,7 +392,7 @@ impl World {
         // Each node has a transactional id of its own, so that nobody is fenced.
         let owner = if self.mistake == Some(Mistake::NoFencing) { NAMES[host.0] } else { "plant" };
         let way = |follows| kafka::Way { host, follows, begin: self.begin, weather: Arc::clone(&self.weather) };
-        let log = kafka::NodeLog::new(owner, way, &self.kafka, &self.configs[host.0]);
+        let log = kafka::NodeLog::new(owner, way, &self.kafka, &self.configs[host.0], self.shape);
         match self.mistake {
             Some(Mistake::EpochKept) => Arc::new(log.keeping_epoch()),
             Some(mistake) => Arc::new(Mistaken { log: Arc::new(log), mistake }),

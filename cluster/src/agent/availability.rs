@@ -2,11 +2,13 @@
 //! that a new Raft leader knows when one began.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_types::{PartitionId, WallTime};
 
+use super::messages::Event;
 use super::node::Node;
 use super::outcome::note;
 use super::{outbox, status};
@@ -24,7 +26,7 @@ const REFRESH_EVERY_MS: u64 = 10_000;
 const KAFKA_OUTAGE_MS_MIN: u64 = 4_000;
 
 /// Runs until the agent stops.
-pub(super) async fn watch(node: Arc<Node>) {
+pub(super) async fn watch(node: Arc<Node>) -> Infallible {
     let (mut tracker, mut computed_for) = (StandstillTracker::default(), None);
     loop {
         let (view, now_ms) = (status::view(&node), ms(node.now()));
@@ -34,12 +36,14 @@ pub(super) async fn watch(node: Arc<Node>) {
                 let history = &node.replicated.read().history;
                 Statistics::of(&history.events, &history.standstills, Node::wall())
             };
-            node.findings().statistics = statistics;
+            node.notify(Event::Statistics(Box::new(statistics)));
         }
         let outage = KafkaOutage::of(&view);
         let stopped = view.partitions.iter().filter_map(|it| Some((it.partition, unavailable_for_ms(&view, it)?)));
         let standstill = tracker.observe(&stopped.collect(), outage, now_ms, Node::wall());
-        if let Some(note) = standstill.filter(|_| view.is_leader).and_then(|report| note(&node, report)) {
+        if let Some(note) =
+            standstill.filter(|_| view.is_leader).and_then(|report| note(&node.replicated.read(), report))
+        {
             // The next report includes the time of a lost one.
             let _ = tokio::time::timeout(TICK, outbox::send_command(&node, note)).await;
         }

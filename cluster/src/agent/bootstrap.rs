@@ -10,63 +10,24 @@ use std::time::Duration;
 
 use hotspare_types::{NodeId, Slot};
 
-use super::node::{Input, Node};
-use crate::identity::Identity;
-use crate::raft::{self, Group, Member};
+use super::node::Node;
+use super::snapshot::Peer;
+use crate::raft::Member;
 use crate::state::NewNode;
 use crate::transport::{Request, Response};
 
 /// How long a peer may take to persist its node id.
-const FORM_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Starts Raft. The identity must already have a node id.
-pub(crate) async fn start_group(node: &Arc<Node>, identity: &Identity) -> Result<(), String> {
-    let group = Group::start(
-        identity.node_id,
-        &identity.cluster_name,
-        &node.options.data_dir,
-        &node.options.settings,
-        node.links.clone(),
-        node.replicated.clone(),
-    )
-    .await?;
-    node.set_group(group);
-    let _ = node.inputs.try_send(Input::Wake);
-    Ok(())
-}
-
-/// Persists the assigned node id and starts Raft with it.
-async fn adopt(node: &Arc<Node>, cluster_id: String, node_id: NodeId) -> Result<(), String> {
-    let guard = node.identity_change.lock().await;
-    let before = node.identity();
-    if before.node_id != NodeId(0) && before.node_id != node_id {
-        return Err(format!("this data folder already has node id {}", before.node_id));
-    }
-    let identity = Identity { cluster_id, node_id, ..before };
-    let folder = node.options.data_dir.clone();
-    // Create the log first: at startup, a node id without a log is treated as a lost log.
-    let create = move || {
-        raft::create_log(&folder).map_err(|e| format!("cannot create the raft log in {}: {e}", folder.display()))
-    };
-    hotspare_system::spawn_blocking(create).await.map_err(|e| e.to_string())??;
-    fail::fail_point!("adopt_before_identity");
-    node.save_identity(&guard, identity.clone()).await?;
-    fail::fail_point!("adopt_after_identity");
-    if node.group().is_none() {
-        start_group(node, &identity).await?;
-    }
-    Ok(())
-}
+const FORM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Accepts the node id assigned by the peer that is forming the cluster.
-pub(crate) async fn handle_form_request(node: &Arc<Node>, cluster_id: String, members: &[(NodeId, Slot)]) -> Response {
-    if node.initialized() {
+pub(crate) async fn handle_form_request(node: &Node, cluster_id: String, members: &[(NodeId, Slot)]) -> Response {
+    if node.look(|_, cx| cx.is_initialized()) {
         return Response::Failed("this node already belongs to a cluster".into());
     }
     let Some((node_id, _)) = members.iter().find(|(_, slot)| *slot == node.options.slot) else {
         return Response::Failed(format!("{} is not among the members", node.options.slot));
     };
-    if let Err(why) = adopt(node, cluster_id, *node_id).await {
+    if let Err(why) = node.storage.adopt(cluster_id, *node_id).await {
         return Response::Failed(why);
     }
     for (id, slot) in members {
@@ -76,15 +37,12 @@ pub(crate) async fn handle_form_request(node: &Arc<Node>, cluster_id: String, me
 }
 
 /// Makes one attempt to form or join a cluster.
-pub(crate) async fn step(node: Arc<Node>) {
-    if node.is_removed() {
-        return;
-    }
-    let peers = node.peers().clone();
+pub(crate) async fn step(node: &Node) {
+    let peers = node.snapshot().peers.clone();
     let leader = peers.values().filter(|p| p.heartbeat.initialized).find_map(|p| p.heartbeat.leader);
     if peers.values().any(|p| p.heartbeat.initialized) {
         if node.me() == NodeId(0) {
-            join(&node, leader).await;
+            join(node, leader).await;
         }
         return;
     }
@@ -99,12 +57,12 @@ pub(crate) async fn step(node: Arc<Node>) {
     if !all_empty || slots.first() != Some(&node.options.slot) {
         return;
     }
-    if let Err(why) = form(&node, &slots, &peers).await {
+    if let Err(why) = form(node, &slots, &peers).await {
         tracing::warn!(why, "cluster_not_formed");
     }
 }
 
-async fn form(node: &Arc<Node>, slots: &[Slot], peers: &BTreeMap<Slot, Arc<super::node::Peer>>) -> Result<(), String> {
+async fn form(node: &Node, slots: &[Slot], peers: &BTreeMap<Slot, Arc<Peer>>) -> Result<(), String> {
     let mut cluster_id = node.identity().cluster_id;
     if cluster_id.is_empty() {
         cluster_id = uuid::Uuid::new_v4().to_string();
@@ -119,7 +77,7 @@ async fn form(node: &Arc<Node>, slots: &[Slot], peers: &BTreeMap<Slot, Arc<super
         }
     }
     let me = members.iter().find(|(_, slot)| *slot == node.options.slot).map(|(id, _)| *id);
-    adopt(node, cluster_id, me.ok_or("this node is not among the expected slots")?).await?;
+    node.storage.adopt(cluster_id, me.ok_or("this node is not among the expected slots")?).await?;
     for (id, slot) in &members {
         node.links.set_node_id(slot, *id);
     }
@@ -133,9 +91,8 @@ async fn form(node: &Arc<Node>, slots: &[Slot], peers: &BTreeMap<Slot, Arc<super
     Ok(())
 }
 
-async fn join(node: &Arc<Node>, leader: Option<NodeId>) {
-    let at = |id: NodeId| node.peers().iter().find(|(_, p)| p.heartbeat.node_id == id).map(|(slot, _)| slot.clone());
-    let Some(slot) = leader.and_then(at) else {
+async fn join(node: &Node, leader: Option<NodeId>) {
+    let Some(slot) = leader.and_then(|id| node.slot_of(id)) else {
         return;
     };
     let identity = node.identity();
@@ -147,7 +104,7 @@ async fn join(node: &Arc<Node>, leader: Option<NodeId>) {
         store_uuid: identity.store_uuid,
     };
     match node.links.request(&slot, &Request::Join(new), FORM_TIMEOUT).await {
-        Ok(Response::Joined { cluster_id, node_id }) => match adopt(node, cluster_id, node_id).await {
+        Ok(Response::Joined { cluster_id, node_id }) => match node.storage.adopt(cluster_id, node_id).await {
             Ok(()) => tracing::info!(%node_id, "cluster_joined"),
             Err(why) => tracing::warn!(why, "cluster_not_joined"),
         },

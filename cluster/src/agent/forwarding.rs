@@ -7,7 +7,6 @@ use hotspare_types::{OperationId, Slot};
 
 use super::handler;
 use super::node::Node;
-use super::outbox::slot_at;
 use crate::drill::Fault;
 use crate::operation::{ForwardedRequest, OperationError, OperationRequest, OperationResponse, TokenHash};
 use crate::transport::{Request, Response};
@@ -59,7 +58,7 @@ async fn try_submit(node: &Arc<Node>, request: &ForwardedRequest) -> Result<Oper
     if status.is_leader {
         return handler::handle_operation(node, request.request.clone()).await;
     }
-    let slot = status.leader.and_then(|id| slot_at(node, id)).ok_or(OperationError::NoLeader)?;
+    let slot = status.leader.and_then(|id| node.slot_of(id)).ok_or(OperationError::NoLeader)?;
     match node.links.request(&slot, &Request::Operation(Box::new(request.clone())), RESPONSE_TIMEOUT).await {
         Ok(Response::Operation(response)) => response,
         Ok(other) => Err(OperationError::Unknown(format!("{slot} answered {other:?}"))),

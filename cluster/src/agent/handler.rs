@@ -1,15 +1,19 @@
 //! Handles requests and notices from peers.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_types::{ChunkRequest, OperationId, Slot};
 use tokio::sync::oneshot;
 
-use super::bootstrap;
-use super::node::{Input, Node};
+use super::messages::Event;
+use super::node::Node;
+use super::snapshot::Snapshot;
+use super::storage::Job;
+use super::{bootstrap, heartbeat, outcome};
 use crate::compat;
-use crate::detector::Observation;
+use crate::detector::{Cause, Observation};
 use crate::drill::Fault;
 use crate::operation::{ForwardedRequest, OperationError, OperationRequest, OperationResponse, TokenHash};
 use crate::raft::ProposeError;
@@ -23,11 +27,11 @@ use crate::transport::{
 const PROOF_WAIT: Duration = Duration::from_millis(20);
 
 /// Connects the transport to the agent.
-pub(crate) struct Server(pub(crate) std::sync::Arc<Node>);
+pub(crate) struct Server(pub(crate) Arc<Node>);
 
 impl Handler for Server {
     fn hello(&self) -> Hello {
-        self.0.hello()
+        self.0.look(|_, cx| heartbeat::hello(cx))
     }
 
     fn check(&self, theirs: &Hello) -> Result<u16, Refusal> {
@@ -36,12 +40,12 @@ impl Handler for Server {
             let store_uuid = state.nodes.get(&theirs.node_id).map(|n| n.store_uuid.clone());
             MemberRecord { store_uuid, tombstoned: state.tombstones.contains_key(&theirs.node_id) }
         };
-        crate::transport::check(&self.0.hello(), theirs, &known)
+        crate::transport::check(&self.hello(), theirs, &known)
     }
 
     async fn observe(&self, slot: &Slot, seen: Observation) {
         let at = self.0.now();
-        let _ = self.0.inputs.send(Input::Observed { slot: slot.clone(), seen, at }).await;
+        let _ = self.0.from_peers.send(Event::Observed { slot: slot.clone(), seen, at }).await;
     }
 
     async fn notice(&self, from: &Hello, notice: Notice) {
@@ -49,23 +53,24 @@ impl Handler for Server {
         let (slot, at) = (from.slot.clone(), node.now());
         match notice {
             Notice::Heartbeat(heartbeat) => {
+                node.links.set_node_id(&slot, heartbeat.node_id);
                 let incarnation = from.incarnation;
-                let _ = node.inputs.send(Input::Heartbeat { slot, incarnation, heartbeat, at }).await;
+                let _ = node.from_peers.send(Event::Heartbeat { slot, incarnation, heartbeat, at }).await;
             }
             Notice::Alive => {
                 let seen = Observation::Heard { incarnation: from.incarnation };
-                let _ = node.inputs.send(Input::Observed { slot, seen, at }).await;
+                let _ = node.from_peers.send(Event::Observed { slot, seen, at }).await;
             }
             Notice::Goodbye => {
                 let seen = Observation::Goodbye { incarnation: from.incarnation };
-                let _ = node.inputs.send(Input::Observed { slot, seen, at }).await;
+                let _ = node.from_peers.send(Event::Observed { slot, seen, at }).await;
             }
             Notice::Assigned(updates) => node.replicated.assignments.merge(updates),
             Notice::Handover(message) => {
                 // Look up the sender by slot, because it may not have had a node id at the handshake.
                 let id = node.replicated.read().nodes.iter().find(|(_, n)| n.slot == from.slot).map(|(id, _)| *id);
                 if let Some(id) = id {
-                    drop(node.handovers.try_send((id, message)));
+                    drop(node.handovers.send((id, message)));
                 }
             }
         }
@@ -75,7 +80,7 @@ impl Handler for Server {
         let node = &self.0;
         match request {
             Request::Propose(batch) if batch.commands.iter().all(Command::is_node_report) => {
-                to_response(propose(node, batch).await)
+                to_response(node.propose(batch.commands).await.map(drop))
             }
             Request::Reports(reports) if reports.iter().all(|it| it.report.is_allowed()) => {
                 to_response(commit_reports(node, reports).await)
@@ -87,7 +92,7 @@ impl Handler for Server {
                 let report = AgedReport { report: Report::Outcome(outcome), age_ms: 0.0 };
                 to_response(commit_reports(node, vec![report]).await)
             }
-            Request::ViewOf(slot) => Response::View(node.detector().view_of(&slot, node.now())),
+            Request::ViewOf(slot) => Response::View(node.snapshot().detector.view_of(&slot, node.now())),
             Request::Proof { slot, incarnation } => proof(node, &slot, incarnation).await,
             Request::Form { cluster_id, members } => bootstrap::handle_form_request(node, cluster_id, &members).await,
             Request::Join(new) => join(node, from, new).await,
@@ -101,13 +106,14 @@ impl Handler for Server {
     }
 
     fn check_removed(&self, theirs: &Hello, heartbeat: &Heartbeat) -> Option<Refusal> {
+        self.0.replicated.read().tombstones.get(&heartbeat.node_id)?;
         let claimed = Hello { node_id: heartbeat.node_id, ..theirs.clone() };
         self.check(&claimed).err().filter(|refusal| refusal.reason == RefusalReason::Tombstoned)
     }
 
     fn refused_by(&self, ours: &Hello, refusal: &Refusal) {
         self.refused(refusal);
-        super::removal::refused_by_peer(&self.0, ours, refusal);
+        self.0.storage.offer(Job::Refused { store_uuid: ours.store_uuid.clone(), refusal: refusal.clone() });
     }
 
     async fn serve_raft(&self, body: Vec<u8>) -> Vec<u8> {
@@ -118,12 +124,12 @@ impl Handler for Server {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.0.spawn_task(task);
+        self.0.tasks.spawn("peer-connection", task);
     }
 
     fn refused(&self, refusal: &Refusal) {
         tracing::warn!(reason = refusal.reason.as_ref(), detail = refusal.detail, "peer_refused");
-        *self.0.refusals().entry(refusal.reason.as_ref().to_owned()).or_default() += 1;
+        let _ = self.0.from_peers.try_send(Event::Refused(refusal.reason));
     }
 }
 
@@ -152,32 +158,23 @@ fn to_response(result: Result<(), ProposeError>) -> Response {
     }
 }
 
-async fn propose(node: &Node, batch: Batch) -> Result<(), ProposeError> {
-    let group = node.group().ok_or(ProposeError::NotLeader(None))?;
-    group.propose(batch).await?;
-    let _ = node.inputs.try_send(Input::Wake);
-    Ok(())
-}
-
 /// Commits reports in one Raft entry. Leader only.
 pub(crate) async fn commit_reports(node: &Node, reports: Vec<AgedReport>) -> Result<(), ProposeError> {
     // A successor can apply its order, and report the outcome, before this node has applied the order. Timing the promotion
     // needs the order's history event. An empty entry acts as a barrier: `propose` returns once it has been applied.
     if reports.iter().any(|it| is_ahead_of_state(node, &it.report)) {
-        propose(node, Batch::default()).await?;
+        node.propose(Vec::new()).await?;
     }
-    let mut finished = Vec::new();
-    let commands = reports.into_iter().flat_map(|AgedReport { report, age_ms }| match report {
-        Report::Outcome(outcome) => {
-            finished.push((outcome.partition, outcome.epoch));
-            super::outcome::commands(node, outcome, Duration::try_from_secs_f64(age_ms / 1000.0).unwrap_or_default())
-        }
-        Report::Command(command) => vec![command],
+    let commands = node.look(|known, cx| {
+        let commands = reports.into_iter().flat_map(|AgedReport { report, age_ms }| match report {
+            Report::Outcome(outcome) => {
+                outcome::commands(known, cx, outcome, Duration::try_from_secs_f64(age_ms / 1000.0).unwrap_or_default())
+            }
+            Report::Command(command) => vec![command],
+        });
+        commands.collect()
     });
-    propose(node, Batch { commands: commands.collect() }).await?;
-    let mut timings = node.order_timings();
-    finished.iter().for_each(|key| _ = timings.remove(key));
-    Ok(())
+    node.propose(commands).await.map(drop)
 }
 
 /// Whether the report is the outcome of an order that this node has not applied yet.
@@ -211,28 +208,24 @@ fn authorize(node: &Node, peer: &Slot, token: Option<TokenHash>, name: &str) -> 
     known.inspect_err(|why| tracing::warn!(%peer, act = name, why, "operator_refused"))
 }
 
-/// Passes an operation request to the event loop and waits for the decision. Leader only.
+/// Passes an operation request to the core and waits for the decision. Leader only.
 pub(crate) async fn handle_operation(
     node: &Node,
     request: OperationRequest,
 ) -> Result<OperationResponse, OperationError> {
     let (reply, response) = oneshot::channel();
-    let input = Input::Operation { request: Box::new(request), reply };
-    node.inputs.send(input).await.map_err(|_| OperationError::NoLeader)?;
+    let input = Event::Operation { request: Box::new(request), reply };
+    node.from_peers.send(input).await.map_err(|_| OperationError::NoLeader)?;
     response.await.unwrap_or_else(|_| Err(OperationError::Unknown("this node is shutting down".to_owned())))
 }
 
 async fn proof(node: &Node, slot: &Slot, incarnation: u64) -> Response {
-    let give_up = node.now() + PROOF_WAIT;
-    loop {
-        let proved =
-            node.detector().verdict(slot, incarnation).is_some_and(|v| v.cause == crate::detector::Cause::ProcessDead);
-        if proved || node.now() >= give_up {
-            let last_log_index = node.raft_status().last_log_index.unwrap_or(0);
-            return Response::Proof { proved, node_id: node.me(), last_log_index };
-        }
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    let is_proved = |known: &Arc<Snapshot>| {
+        known.detector.verdict(slot, incarnation).is_some_and(|it| it.cause == Cause::ProcessDead)
+    };
+    let proved =
+        matches!(tokio::time::timeout(PROOF_WAIT, node.snapshots.clone().wait_for(is_proved)).await, Ok(Ok(_)));
+    Response::Proof { proved, node_id: node.me(), last_log_index: node.raft_status().last_log_index.unwrap_or(0) }
 }
 
 /// Admits a node with an empty data folder, once the previous holder of its slot has been silent for long enough. Leader only.
@@ -259,7 +252,7 @@ async fn join(node: &Node, from: &Hello, new: NewNode) -> Response {
             return Response::Joined { cluster_id: identity.cluster_id, node_id };
         }
         Some((old, _, lost)) => {
-            let last = node.last_heard().get(&old).copied().unwrap_or_default();
+            let last = node.snapshot().last_heard.get(&old).copied().unwrap_or_default();
             let silent = node.now().saturating_sub(last);
             let settings = &node.options.settings;
             let wanted = if lost { settings.suspect_after } else { settings.slot_takeover_after };

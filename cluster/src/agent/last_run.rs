@@ -1,6 +1,7 @@
 //! Finds out for how long a node was down when no other node saw it stop. A running node notes the time in its data folder, and its
 //! next process reports that note in its heartbeats.
 
+use std::convert::Infallible;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -10,6 +11,7 @@ use std::time::Duration;
 use hotspare_types::{Role, WallTime};
 
 use super::node::Node;
+use super::snapshot::{Context, Snapshot};
 use crate::history::{HistoryEvent, Stop};
 use crate::transport::{LastRun, Restart};
 
@@ -25,21 +27,19 @@ pub(super) fn read(data_dir: &Path) -> Option<Restart> {
 }
 
 /// Keeps the note current while this process can be an active.
-pub(super) async fn keep_noting(node: Arc<Node>) {
+pub(super) async fn keep_noting(node: Arc<Node>) -> Infallible {
     loop {
-        let is_registered =
-            node.replicated.read().nodes.get(&node.me()).is_some_and(|it| it.incarnation == node.incarnation);
+        let is_stopping = node.snapshot().is_stopping;
         let has_actives = || node.replicas.report().replicas.iter().any(|replica| replica.role == Role::Active);
-        if is_registered && (!node.is_stopping() || has_actives()) {
-            note(Arc::clone(&node)).await;
+        if node.look(|_, cx| cx.is_registered()) && (!is_stopping || has_actives()) {
+            note(Arc::clone(&node), if is_stopping { Stop::Planned } else { Stop::Unplanned }).await;
         }
         tokio::time::sleep(NOTE_EVERY).await;
     }
 }
 
 /// Writes the note in place and does not flush it, so that it costs no disk IO of its own.
-pub(super) async fn note(node: Arc<Node>) {
-    let stop = if node.is_stopping() { Stop::Planned } else { Stop::Unplanned };
+pub(super) async fn note(node: Arc<Node>, stop: Stop) {
     let (run, path) =
         (LastRun { incarnation: node.incarnation, until: Node::wall(), stop }, node.options.data_dir.join(FILE));
     let write = move || -> io::Result<()> {
@@ -51,16 +51,16 @@ pub(super) async fn note(node: Arc<Node>) {
 }
 
 /// The end of the process that a promotion replaces, by this node's clock, unless this node has seen that end itself.
-pub(super) fn unseen_end(node: &Node, event: &HistoryEvent) -> Option<LastRun> {
+pub(super) fn unseen_end(known: &Snapshot, cx: &Context<'_>, event: &HistoryEvent) -> Option<LastRun> {
     let (slot, incarnation) = (&event.from.as_ref()?.slot, event.from_incarnation);
-    if node.detector().verdict(slot, incarnation).is_some() {
+    if known.detector.verdict(slot, incarnation).is_some() {
         return None;
     }
-    let peers = node.peers();
-    let others = peers
+    let others = known
+        .peers
         .iter()
         .map(|(slot, it)| (slot, it.heartbeat.restart.map(|run| run.earlier_by(it.clock_ahead_ms.unwrap_or(0)))));
-    let restarts: Vec<_> = others.chain([(&node.options.slot, node.restart)]).collect();
+    let restarts: Vec<_> = others.chain([(&cx.options.slot, cx.restart)]).collect();
     match restarts.iter().find(|(heard, _)| *heard == slot) {
         Some((_, restart)) => Some((*restart)?.previous).filter(|run| run.incarnation == incarnation),
         None => common_end(&restarts.into_iter().map(|(_, restart)| restart).collect::<Option<Vec<_>>>()?),

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hotspare_types::{NodeId, Slot};
+use hotspare_types::Slot;
+use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::handler::commit_reports;
 use super::node::Node;
 use crate::compat::REPORTS_SINCE;
-use crate::detector::ms_between;
+use crate::detector::{Moment, ms_between};
 use crate::history::EventResult;
 use crate::state::{Batch, Command};
 use crate::transport::{AgedReport, Report, Request, Response};
@@ -17,32 +18,35 @@ use crate::transport::{AgedReport, Report, Request, Response};
 /// processors to the promotions.
 const PAUSE: Duration = Duration::from_millis(50);
 const BATCH_REPORTS_MAX: usize = 256;
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Drains the outbox in order, until the agent stops.
-pub(crate) async fn run(node: Arc<Node>) {
+pub(crate) async fn run(node: Arc<Node>, mut reports: UnboundedReceiver<(Moment, Report)>) {
+    let mut unsent: Vec<(Moment, Report)> = Vec::new();
     loop {
-        let waiting = node.outbox().clone();
+        let mut waiting = std::mem::take(&mut unsent);
         if waiting.is_empty() {
-            node.outbox_changed.notified().await;
-            continue;
+            let Some(first) = reports.recv().await else { return };
+            waiting.push(first);
         }
-        let leader = node.raft_status().leader.and_then(|id| slot_at(&node, id));
+        while let Ok((at, report)) = reports.try_recv() {
+            if waiting.iter().all(|(_, queued)| *queued != report) {
+                waiting.push((at, report));
+            }
+        }
+        let leader = node.raft_status().leader.and_then(|id| node.slot_of(id));
         let batch_len = if leader.is_none_or(|slot| takes_batches(&node, &slot)) { BATCH_REPORTS_MAX } else { 1 };
-        let mut is_done = true;
         for batch in waiting.chunks(batch_len) {
             let now = node.now();
             let current = batch.iter().filter(|(_, report)| !is_obsolete(&node, report));
             let reports: Vec<_> = current
                 .map(|(at, report)| AgedReport { report: report.clone(), age_ms: ms_between(*at, now) })
                 .collect();
-            if reports.is_empty() || send(&node, reports).await {
-                node.outbox().retain(|queued| !batch.contains(queued));
-            } else {
-                is_done = false;
+            if !reports.is_empty() && !send(&node, reports).await {
+                unsent.extend_from_slice(batch);
             }
         }
-        if !is_done || (batch_len > 1 && waiting.len() > 1) {
+        if !unsent.is_empty() || (batch_len > 1 && waiting.len() > 1) {
             tokio::time::sleep(PAUSE).await;
         }
     }
@@ -50,7 +54,7 @@ pub(crate) async fn run(node: Arc<Node>) {
 
 fn takes_batches(node: &Node, slot: &Slot) -> bool {
     *slot == node.options.slot
-        || node.peers().get(slot).is_some_and(|peer| peer.heartbeat.format_level >= REPORTS_SINCE)
+        || node.snapshot().peers.get(slot).is_some_and(|peer| peer.heartbeat.format_level >= REPORTS_SINCE)
 }
 
 /// Whether a report is already in the replicated state, or no longer applies.
@@ -68,7 +72,9 @@ fn is_obsolete(node: &Node, report: &Report) -> bool {
             state.partitions.get(partition).is_some_and(|p| p.floor >= *seen || p.epoch >= *seen)
         }
         // This node may have become active again since it was fenced.
-        Report::Command(Command::Fenced { partition, epoch, .. }) => node.fenced().get(partition) != Some(epoch),
+        Report::Command(Command::Fenced { partition, epoch, .. }) => {
+            node.snapshot().fenced.get(partition) != Some(epoch)
+        }
         Report::Command(Command::FalsePositive { node, incarnation }) => {
             state.history.falsely_deposed(*node, *incarnation).next().is_none()
         }
@@ -88,9 +94,10 @@ pub(super) async fn send_command(node: &Node, command: Command) -> bool {
 async fn send(node: &Node, reports: Vec<AgedReport>) -> bool {
     let status = node.raft_status();
     if status.is_leader {
-        return commit_reports(node, reports).await.is_ok();
+        // A proposal does not end while the disk hangs, even if another node has become the leader.
+        return matches!(tokio::time::timeout(COMMIT_TIMEOUT, commit_reports(node, reports)).await, Ok(Ok(())));
     }
-    let Some(mut slot) = status.leader.and_then(|id| slot_at(node, id)) else {
+    let Some(mut slot) = status.leader.and_then(|id| node.slot_of(id)) else {
         return false;
     };
     for _ in 0..2 {
@@ -104,7 +111,7 @@ async fn send(node: &Node, reports: Vec<AgedReport>) -> bool {
         };
         match node.links.request(&slot, &request, COMMIT_TIMEOUT).await {
             Ok(Response::Done) => return true,
-            Ok(Response::NotLeader(Some(other))) => match slot_at(node, other) {
+            Ok(Response::NotLeader(Some(other))) => match node.slot_of(other) {
                 Some(other) if other != slot => slot = other,
                 _ => return false,
             },
@@ -112,9 +119,4 @@ async fn send(node: &Node, reports: Vec<AgedReport>) -> bool {
         }
     }
     false
-}
-
-pub(super) fn slot_at(node: &Node, id: NodeId) -> Option<Slot> {
-    let heartbeat = node.peers().iter().find(|(_, p)| p.heartbeat.node_id == id).map(|(slot, _)| slot.clone());
-    heartbeat.or_else(|| node.slot_of(id))
 }

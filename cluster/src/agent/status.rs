@@ -2,52 +2,58 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_types::{NodeId, Problem};
+use hotspare_types::{NodeId, Problem, WallTime};
 
+use super::heartbeat::heartbeat;
 use super::node::Node;
+use super::snapshot::{Context, Findings, Snapshot};
 use crate::compat;
-use crate::detector::{Moment, ms};
+use crate::detector::ms;
 use crate::history::EventKind;
 use crate::options::Settings;
 use crate::planner::failover_backoff;
+use crate::probation::Probation;
 use crate::raft::RaftStatus;
 use crate::state::{Stage, State};
 use crate::transport::Heartbeat;
 use crate::view::{Liveness, NodeView, PartitionView, View, WithheldView};
 
 pub(crate) fn view(node: &Node) -> View {
-    let now = node.now();
-    let status = node.raft_status();
-    let identity = node.identity();
-    let findings = node.findings().clone();
-    let suspicions = node.detector().suspicions();
-    let nodes = nodes(node, &status, now);
-    let refused_connections = node.refusals().clone();
-    let fenced = node.fenced().clone();
-    let led_index = led_index(node, &status);
-    let mut meters = node.meters().clone();
-    meters.peer_rtt = node.links.round_trips();
-    let mut raft_fsync_us_max = 0;
-    if let Some(group) = node.group() {
-        (raft_fsync_us_max, meters.raft_fsync) = (group.fsyncs().us_max(), group.fsyncs().histogram());
+    let stored = node.storage.current();
+    let mut view = node.look(|known, cx| build(known, cx, stored.foreign.as_deref()));
+    view.meters.peer_rtt = node.links.round_trips();
+    if let Some(group) = &stored.group {
+        view.raft_fsync_us_max = group.disk().us_max();
+        view.meters.raft_fsync = group.disk().histogram();
     }
-    let wall = Node::wall();
-    let recent_incidents = super::incidents::known(node, |incident| incident.shown_until() > wall);
-    let state = node.replicated.read();
+    view
+}
+
+fn build(known: &Snapshot, cx: &Context<'_>, foreign: Option<&str>) -> View {
+    let Context { now, raft: status, state, .. } = cx;
+    let identity = cx.identity.clone();
+    let findings = Findings::clone(&known.findings);
+    let suspicions = known.detector.suspicions();
+    let own = heartbeat(known, cx);
+    let nodes = nodes(known, cx, &own);
+    let leader = if status.is_leader { Some(&own) } else { leader_heartbeat(known, status) };
+    let counts_this_process =
+        |leader: &Heartbeat| leader.counted.as_ref().is_none_or(|it| it.contains(&cx.incarnation));
+    let recent_incidents = super::incidents::known(known, state, |incident| incident.shown_until() > cx.wall);
     let drilled = state.history.totals.drill_failovers.iter().flat_map(|it| it.false_failovers.values()).sum();
     let mut problems = findings.problems;
-    problems.extend(status.failed.iter().map(|why| {
+    problems.extend(status.storage_problem().map(|why| {
         Problem::RaftStopped.report(format!("raft has stopped on this node, so its view may be out of date: {why}. Repair: free space or check the disk; \
              raft then resumes by itself"))
     }));
-    if node.is_removed() {
+    if identity.removed {
         let text = format!(
             "node id {} was removed from the cluster, so this node does nothing. Repair: run hotspare join \
              --discard-state on this node to rejoin under a new id",
             identity.node_id
         );
         problems.push(Problem::NodeRemoved.report(text));
-    } else if let Some(why) = node.foreign() {
+    } else if let Some(why) = foreign {
         let text = format!(
             "peers refuse this node: {why}. To join their cluster and delete this node's state, run hotspare join --discard-state"
         );
@@ -57,7 +63,7 @@ pub(crate) fn view(node: &Node) -> View {
         let text = "no raft leader is known here: no failover is possible until a quorum of voters is back";
         problems.push(Problem::NoLeader.report(text));
     }
-    for (partition, epoch) in fenced {
+    for (&partition, &epoch) in known.fenced.iter() {
         let still =
             state.partitions.get(&partition).is_some_and(|p| p.epoch == epoch && p.active == Some(identity.node_id));
         if still {
@@ -78,24 +84,26 @@ pub(crate) fn view(node: &Node) -> View {
         cluster_id: identity.cluster_id,
         slot: identity.slot.0,
         node_id: identity.node_id,
-        incarnation: node.incarnation,
+        incarnation: cx.incarnation,
         leader: status.leader,
         is_leader: status.is_leader,
         term: status.term,
         quorum_age_ms: status.quorum_age_ms.filter(|_| status.is_leader),
         applied_index: status.applied_index,
         committed_index: status.committed_index,
-        led_index,
+        led_index: leader.and_then(|leader| leader.led_index),
+        is_counted: cx.is_registered() && leader.is_some_and(counts_this_process),
         format_level: compat::level(state.format_level),
         voters: status.voters.iter().copied().collect(),
         partitions_of_input: nodes.iter().filter_map(|node| node.report.as_ref()?.partitions_of_input).max(),
+        unproven: unproven(&nodes, cx),
         nodes,
-        partitions: partitions(&state, &node.options.settings),
+        partitions: partitions(state, &cx.options.settings, cx.wall),
         withheld: withheld.collect(),
-        pause: state.paused(None, Node::wall()).cloned(),
+        pause: state.paused(None, cx.wall).cloned(),
         operations: state.operations.running().map(|operation| state.with_progress(operation)).collect(),
         replaced_settings: state.operations.replaced_settings().map(str::to_owned).collect(),
-        raft_failed: status.failed,
+        raft_failed: status.storage_problem().cloned(),
         problems,
         recent_incidents,
         suspicions: BTreeMap::from([
@@ -103,51 +111,45 @@ pub(crate) fn view(node: &Node) -> View {
             ("refuted".to_owned(), suspicions.refuted),
             ("cleared".to_owned(), suspicions.cleared),
         ]),
-        refused_connections,
+        refused_connections: known.refusals.clone(),
         events_total: state.history.ended.clone(),
         false_positives_total: state.history.false_positives.saturating_sub(drilled),
-        removed: node.is_removed(),
+        removed: identity.removed,
         tombstones: state.tombstones.keys().copied().collect(),
-        raft_fsync_us_max,
+        raft_fsync_us_max: 0,
         store_uuid: identity.store_uuid,
         totals: state.history.totals.clone(),
-        statistics: findings.statistics,
-        meters,
+        statistics: (*known.statistics).clone(),
+        meters: (*known.meters).clone(),
     }
 }
 
-/// The leader's `led_index`: this node's own, or the one in the leader's last heartbeat.
-fn led_index(node: &Node, status: &RaftStatus) -> Option<u64> {
-    if status.is_leader {
-        return status.led_index;
-    }
-    let is_leader = |heartbeat: &&Heartbeat| (Some(heartbeat.node_id), heartbeat.term) == (status.leader, status.term);
-    node.peers().values().map(|peer| &peer.heartbeat).find(is_leader)?.led_index
+/// The last heartbeat of the leader, if it was sent as the leader of the current term.
+fn leader_heartbeat<'a>(known: &'a Snapshot, status: &RaftStatus) -> Option<&'a Heartbeat> {
+    let (_, heartbeat) = known.peer(status.leader?)?;
+    (heartbeat.leader == status.leader && heartbeat.term == status.term).then_some(heartbeat)
 }
 
-fn nodes(node: &Node, status: &RaftStatus, now: Moment) -> Vec<NodeView> {
-    let own = node.heartbeat();
-    let peers = node.peers().clone();
-    let detector = node.detector();
-    let state = node.replicated.read();
+fn nodes(known: &Snapshot, cx: &Context<'_>, own: &Heartbeat) -> Vec<NodeView> {
+    let Snapshot { peers, detector, .. } = known;
     // Skip dead peers: our clock may have been adjusted since their offset was measured.
     let live = peers.iter().filter(|(slot, _)| detector.liveness(slot) == Liveness::Live);
     let own_timeout_ms =
-        live.clone().filter_map(|(_, peer)| peer.heartbeat.suspect_after_ms.get(&node.options.slot)).max();
+        live.clone().filter_map(|(_, peer)| peer.heartbeat.suspect_after_ms.get(&cx.options.slot)).max();
     let median_ms = median(live.filter_map(|(_, peer)| peer.clock_ahead_ms).chain([0]).collect());
     let view = |(id, known): (&NodeId, &crate::state::Node)| {
         let mine = *id == own.node_id;
         let peer = peers.get(&known.slot).filter(|p| p.heartbeat.node_id == *id);
-        let heartbeat = if mine { Some(&own) } else { peer.map(|p| &p.heartbeat) };
+        let heartbeat = if mine { Some(own) } else { peer.map(|p| &p.heartbeat) };
         NodeView {
             node_id: *id,
             slot: known.slot.clone(),
             address: known.address.clone(),
             zone: known.zone.clone(),
             state: if mine { Liveness::Live } else { detector.liveness(&known.slot) },
-            last_heard_ms: if mine { Some(0) } else { detector.age(&known.slot, now).map(ms) },
-            incarnation: if mine { Some(node.incarnation) } else { detector.incarnation(&known.slot) },
-            voter: status.voters.contains(id),
+            last_heard_ms: if mine { Some(0) } else { detector.age(&known.slot, cx.now).map(ms) },
+            incarnation: if mine { Some(cx.incarnation) } else { detector.incarnation(&known.slot) },
+            voter: cx.raft.voters.contains(id),
             draining: known.drain.is_some(),
             drain: known.drain.clone(),
             store_uuid: known.store_uuid.clone(),
@@ -163,7 +165,15 @@ fn nodes(node: &Node, status: &RaftStatus, now: Moment) -> Vec<NodeView> {
             report: heartbeat.map(|t| t.report.clone()),
         }
     };
-    state.nodes.iter().map(view).collect()
+    cx.state.nodes.iter().map(view).collect()
+}
+
+fn unproven(nodes: &[NodeView], cx: &Context<'_>) -> Vec<NodeId> {
+    let probations = Probation::all(&cx.state.history, cx.wall, &cx.options.settings);
+    let unproven = |node: &NodeView| {
+        probations.get(&node.incarnation?)?.is_unproven(node.report.as_ref()?).then_some(node.node_id)
+    };
+    nodes.iter().filter_map(unproven).collect()
 }
 
 /// Returns the lower median, so that all nodes pick the same reference clock.
@@ -172,8 +182,7 @@ fn median(mut all: Vec<i64>) -> i64 {
     all.get(all.len().saturating_sub(1) / 2).copied().unwrap_or_default()
 }
 
-fn partitions(state: &State, settings: &Settings) -> Vec<PartitionView> {
-    let wall = Node::wall();
+fn partitions(state: &State, settings: &Settings, wall: WallTime) -> Vec<PartitionView> {
     let view = |(partition, entry): (&hotspare_types::PartitionId, &crate::state::Partition)| {
         let flap = failover_backoff(state, *partition, entry, wall, settings, true);
         let switchover = entry.order.as_ref().filter(|o| o.kind == EventKind::Switchover);
@@ -187,25 +196,9 @@ fn partitions(state: &State, settings: &Settings) -> Vec<PartitionView> {
             confirmed: entry.stage == Stage::Confirmed,
             handover_from: switchover.filter(|_| entry.stage == Stage::Ordered).and_then(|o| o.from),
             pause: entry.pause.clone().filter(|pause| pause.until > wall),
-            since_stall_ms: entry.since_stall_ms(wall),
             failovers_recent: u32::try_from(flap.recent).unwrap_or(u32::MAX),
             next_failover_held_ms: flap.remaining.map_or(0, ms),
         }
     };
     state.partitions.iter().map(view).collect()
-}
-
-/// The live voter with the longest log, to take Raft leadership.
-pub(crate) fn successor(node: &Node, status: &RaftStatus) -> Option<NodeId> {
-    let peers = node.peers().clone();
-    let detector = node.detector();
-    let fit = peers.iter().filter(|(slot, p)| {
-        let heartbeat = &p.heartbeat;
-        status.voters.contains(&heartbeat.node_id)
-            && detector.liveness(slot) == Liveness::Live
-            && !heartbeat.report.stopping
-            && !heartbeat.report.raft_stopped()
-    });
-    let best = fit.max_by_key(|(_, p)| (p.heartbeat.last_log_index, std::cmp::Reverse(p.heartbeat.node_id)));
-    best.map(|(_, p)| p.heartbeat.node_id)
 }

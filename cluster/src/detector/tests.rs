@@ -72,6 +72,8 @@ fn silence_needs_the_confirmation_of_another_node() {
     assert_eq!(d.observe(&slot("b"), reported(280, 7), ms(302)), vec![Finding::Gone(slot("b"))]);
     assert_eq!(d.verdict(&slot("b"), 7).unwrap().cause, Cause::Silent);
     assert_eq!(d.suspicions(), Suspicions { confirmed: 1, refuted: 0, cleared: 0 });
+    let _ = d.observe(&slot("b"), Observation::Refused, ms(900));
+    assert_eq!(d.verdict(&slot("b"), 7).unwrap().cause, Cause::ProcessDead, "the frozen process was killed");
 }
 
 #[test]

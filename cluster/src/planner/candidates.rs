@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hotspare_types::{Epoch, NodeId, PartitionId, Role};
 
-use super::{Facts, Loads, Trigger, placement};
+use super::{Facts, Loads, Trigger};
 use crate::compat::major_and_minor;
 use crate::health;
 use crate::health::Host;
@@ -31,6 +31,8 @@ pub(crate) struct Choice {
 /// The candidate with the highest rank is promoted. Earlier fields decide first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
+    /// A node with a broken path is the last resort.
+    reaches_kafka: bool,
     /// A switchover waits for its successor, so warm nodes go first.
     is_ready: bool,
     /// A shutdown may be part of a rolling restart. With nodes that restart last or have restarted, a partition moves at most twice.
@@ -38,6 +40,8 @@ struct Rank {
     is_preferred: bool,
     /// In a failover, the applied changelog offset, or the highest one if it is close to that.
     rounded_offset: Option<i64>,
+    /// Whether the node is not on probation.
+    is_trusted: bool,
     actives: Reverse<usize>,
     offset: Option<i64>,
     /// The Raft leader has other work.
@@ -72,11 +76,14 @@ pub(crate) fn choose(
     let best = good.iter().max_by_key(|&&(node, applied, position)| {
         let is_warm = judge.is_warm(node);
         let is_close = applied == highest || (is_warm && commit(node) + CLOSE_COMMITS >= newest);
+        let is_trusted = !facts.is_on_probation(node);
         Rank {
-            is_ready: is_warm || !planned,
+            reaches_kafka: facts.broken_path(node, partition).is_none(),
+            is_ready: (is_warm && is_trusted) || !planned,
             stays_up: (trigger.reason == Reason::Shutdown).then(|| judge.rollout_rank(node)),
-            is_preferred: is_warm && facts.is_preferred(node),
+            is_preferred: is_warm && is_trusted && facts.is_preferred(node),
             rounded_offset: (!planned).then_some(if is_close { highest } else { applied }),
+            is_trusted,
             actives: Reverse(loads.actives(node)),
             offset: (!planned).then_some(applied),
             is_follower: node != facts.me,
@@ -177,10 +184,10 @@ impl Evaluator<'_> {
         let version = active.map(|node| node.version.as_str()).unwrap_or_default();
         let report = host.check_eligible(version, self.trigger.intent.allow_nofailover)?;
         let is_cut_off = match self.trigger.reason {
-            Reason::Stalled => !seen.reaches_kafka(self.facts.stalled_after),
+            Reason::Stalled => !self.trigger.successors.contains(&node),
             // A promotion would fail again while Kafka is unreachable.
             Reason::PromotionFailed => Duration::from_millis(report.kafka_age_ms) > KAFKA_AGE_MAX,
-            _ => false,
+            _ => self.must_be_warm() && report.broken_path(self.partition).is_some(),
         };
         if is_cut_off {
             return Err(CandidateReason::KafkaUnreachable);
@@ -211,7 +218,7 @@ impl Evaluator<'_> {
     }
 
     fn is_warm(&self, node: NodeId) -> bool {
-        placement::is_warm(self.facts, self.partition, node)
+        self.facts.is_warm(self.partition, node)
     }
 
     /// Ranks nodes by how long they will stay up in a rolling restart. The newest version has already restarted, and

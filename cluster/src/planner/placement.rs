@@ -4,22 +4,25 @@ use std::collections::BTreeMap;
 
 use hotspare_types::{Epoch, NodeId, PartitionId};
 
-use super::{Facts, Loads, NodeFacts, Plan, millis};
-use crate::health;
+use super::{Facts, Loads, NodeFacts, Plan, failover_backoff, millis};
 use crate::history::{EventKind, Phases, Reason};
 use crate::options::Settings;
+use crate::report::NodeReport;
 use crate::state::{Command, OrderCommand, Partition, Stage, State};
 use crate::view::Liveness;
 
+/// A standby that alone has had a broken path to Kafka for this long gets a substitute.
+const SUBSTITUTE_AFTER_MS: u64 = 10_000;
+
 /// Nodes that may be given another replica.
 fn hosts(facts: &Facts<'_>, state: &State) -> Vec<NodeId> {
+    let is_unfit =
+        |it: &NodeReport| it.stopping || it.raft_stopped() || it.own_broken_path(&facts.live_reports()).is_some();
     let fit = |id: &NodeId| {
         let known = state.nodes.get(id).is_some_and(|n| !n.stopping && n.drain.is_none() && n.leaving.is_none());
         let seen = facts.nodes.get(id);
         known
-            && seen.is_some_and(|n| {
-                n.liveness == Liveness::Live && n.replicas_here && !n.report.is_some_and(|r| r.stopping)
-            })
+            && seen.is_some_and(|n| n.liveness == Liveness::Live && n.replicas_here && !n.report.is_some_and(is_unfit))
     };
     state.nodes.keys().copied().filter(fit).collect()
 }
@@ -116,6 +119,7 @@ fn push_order(
         evidence: Vec::new(),
         phases_ms: Phases::default(),
         passed_over: Vec::new(),
+        waited_ms: None,
         antiflap_window_ms: millis(settings.antiflap_window),
         operation: None,
     })));
@@ -136,7 +140,12 @@ pub(super) fn standbys(facts: &Facts<'_>, state: &State, settings: &Settings, lo
         // list a node that was removed just before it was committed.
         new.retain(|s| state.nodes.contains_key(s));
         let leaves = |s: &NodeId| state.nodes.get(s).and_then(|n| n.drain.as_ref()).is_some_and(|d| d.evacuate);
-        let gone = |s: &NodeId| leaves(s) || facts.nodes.get(s).is_none_or(|n| n.liveness == Liveness::Dead);
+        let is_cut_off = |s: &NodeId| {
+            !hosts.contains(s)
+                && facts.broken_path(*s, *partition).is_some_and(|path| path.for_ms >= SUBSTITUTE_AFTER_MS)
+        };
+        let gone =
+            |s: &NodeId| leaves(s) || is_cut_off(s) || facts.nodes.get(s).is_none_or(|n| n.liveness == Liveness::Dead);
         let present = |new: &Vec<NodeId>| new.iter().filter(|s| !gone(s)).count();
         while present(&new) < wanted && new.len() < wanted + 2 {
             let Some(standby) = pick_standby(facts, &hosts, entry.active, &new, loads) else {
@@ -147,7 +156,7 @@ pub(super) fn standbys(facts: &Facts<'_>, state: &State, settings: &Settings, lo
         }
         // Drop the standby on a node that is being evacuated once enough other standbys are nearly caught up, or as many as the
         // remaining hosts allow.
-        let warm_ones = new.iter().filter(|s| !leaves(s) && is_warm(facts, *partition, **s)).count();
+        let warm_ones = new.iter().filter(|s| !leaves(s) && facts.is_warm(*partition, **s)).count();
         let enough = warm_ones >= wanted.min(hosts.len().saturating_sub(1)).max(1);
         new.retain(|s| !(leaves(s) && enough));
         new.retain(|s| !(gone_for_long(facts, *s, settings) && has_enough_standbys(entry, facts, *s, wanted)));
@@ -171,11 +180,6 @@ fn gone_for_long(facts: &Facts<'_>, node: NodeId, settings: &Settings) -> bool {
 fn has_enough_standbys(entry: &Partition, facts: &Facts<'_>, without: NodeId, wanted: usize) -> bool {
     let live = |s: &&NodeId| **s != without && facts.nodes.get(s).is_some_and(|n| n.liveness == Liveness::Live);
     entry.standbys.iter().filter(live).count() >= wanted
-}
-
-pub(super) fn is_warm(facts: &Facts<'_>, partition: PartitionId, node: NodeId) -> bool {
-    let replica = facts.nodes.get(&node).and_then(|n| n.report).and_then(|r| r.replica(partition));
-    replica.is_some_and(health::is_warm)
 }
 
 /// Input rates below this are too small to justify moving a partition.
@@ -205,21 +209,29 @@ struct Imbalance {
 
 /// Finds actives to move to the least loaded node. Actives leave non-preferred nodes first. Otherwise they leave the busiest
 /// node, if a move lowers the maximum of the source's and the target's load by at least [`WEIGHT`].
-fn find_imbalance(facts: &Facts<'_>, state: &State) -> Option<Imbalance> {
+fn find_imbalance(facts: &Facts<'_>, state: &State, settings: &Settings) -> Option<Imbalance> {
     let able = |id: &NodeId| facts.nodes.get(id).is_some_and(|n| !n.nofailover);
     let hosts: Vec<NodeId> = hosts(facts, state).into_iter().filter(able).collect();
     let (preferred, others): (Vec<NodeId>, Vec<NodeId>) = hosts.iter().copied().partition(|id| facts.is_preferred(*id));
     let (preferred, others) = if preferred.is_empty() { (others, preferred) } else { (preferred, others) };
     let weights = weights(facts, state);
     let load = |node: &NodeId| state.actives_on(*node).map(|partition| weights[&partition]).sum::<u64>();
-    let to = preferred.iter().copied().min_by_key(|home| (load(home), *home))?;
+    let to = preferred
+        .iter()
+        .copied()
+        .filter(|home| !facts.is_on_probation(*home))
+        .min_by_key(|home| (load(home), *home))?;
     let misplaced = others.into_iter().filter(|other| load(other) > 0).max_by_key(|other| (load(other), *other));
     let from = misplaced.or_else(|| preferred.iter().copied().max_by_key(|home| (load(home), *home)))?;
     let (highest, lowest) = (load(&from), load(&to));
     let larger = |partition: &PartitionId| (highest - weights[partition]).max(lowest + weights[partition]);
-    let free = |partition: &PartitionId| state.blocking_pause(Some(*partition), facts.wall).is_none();
+    let free = |partition: &PartitionId| {
+        // If the receiving node died again, the backoff would hold the failover.
+        let backoff = failover_backoff(state, *partition, &state.partitions[partition], facts.wall, settings, true);
+        backoff.remaining.is_none() && state.blocking_pause(Some(*partition), facts.wall).is_none()
+    };
     let is_useful = |partition: &PartitionId| misplaced.is_some() || larger(partition) + WEIGHT <= highest;
-    let mut partitions: Vec<PartitionId> = state.actives_on(from).filter(free).filter(is_useful).collect();
+    let mut partitions: Vec<PartitionId> = state.actives_on(from).filter(is_useful).filter(free).collect();
     partitions.sort_by_key(|partition| (larger(partition), *partition));
     Some(Imbalance { to, partitions }).filter(|uneven| !uneven.partitions.is_empty())
 }
@@ -232,14 +244,14 @@ pub(super) fn rebalance(facts: &Facts<'_>, state: &State, settings: &Settings, l
     if !settings.rebalance || !calm || !settled || state.has_drill_targets() {
         return;
     }
-    if let Some(Imbalance { to, partitions }) = find_imbalance(facts, state) {
+    if let Some(Imbalance { to, partitions }) = find_imbalance(facts, state, settings) {
         // A standby without Kafka sees no lag, and so seems warm.
         if facts.nodes.get(&to).and_then(NodeFacts::kafka_age).is_none_or(|age| age > facts.stalled_after / 2) {
             return;
         }
         let entries: Vec<_> = partitions.iter().map(|partition| (*partition, &state.partitions[partition])).collect();
         let stands_by = |entry: &Partition| entry.standbys.contains(&to);
-        if let Some((partition, entry)) = entries.iter().find(|(p, e)| stands_by(e) && is_warm(facts, *p, to)) {
+        if let Some((partition, entry)) = entries.iter().find(|(p, e)| stands_by(e) && facts.is_warm(*p, to)) {
             let epoch = Epoch(entry.epoch.max(entry.floor).0 + 1);
             let why = (EventKind::Switchover, Reason::Rebalance);
             push_order(facts, *partition, entry, to, epoch, why, settings, plan);
@@ -255,7 +267,8 @@ pub(super) fn rebalance(facts: &Facts<'_>, state: &State, settings: &Settings, l
         return;
     }
     let surplus = state.partitions.iter().find(|(p, e)| {
-        e.standbys.len() > facts.standbys as usize && e.standbys.iter().all(|s| is_warm(facts, **p, *s))
+        e.standbys.len() > facts.standbys as usize
+            && e.standbys.iter().all(|s| facts.is_warm(**p, *s) && !facts.is_on_probation(*s))
     });
     if let Some((partition, entry)) = surplus {
         let drop = entry
@@ -272,7 +285,7 @@ pub(super) fn rebalance(facts: &Facts<'_>, state: &State, settings: &Settings, l
 
 /// Finds a standby whose node backs at least two more actives of one node than another host does, within the zone rules.
 fn spread_standby(facts: &Facts<'_>, state: &State, loads: &Loads) -> Option<Command> {
-    let hosts = hosts(facts, state);
+    let hosts: Vec<_> = hosts(facts, state).into_iter().filter(|host| !facts.is_on_probation(*host)).collect();
     let is_uneven = |active: &NodeId| {
         let backed = || hosts.iter().filter(|host| *host != active).map(|host| loads.backed(Some(*active), *host));
         backed().max() >= backed().min().map(|fewest| fewest + 2)
@@ -281,7 +294,7 @@ fn spread_standby(facts: &Facts<'_>, state: &State, loads: &Loads) -> Option<Com
     let mut partitions =
         state.partitions.iter().filter(|(_, entry)| entry.active.is_some_and(|it| uneven.contains(&it)));
     partitions.find_map(|(partition, entry)| {
-        let is_steady = entry.standbys.iter().all(|it| hosts.contains(it) && is_warm(facts, *partition, *it));
+        let is_steady = entry.standbys.iter().all(|it| hosts.contains(it) && facts.is_warm(*partition, *it));
         if !is_steady || state.blocking_pause(Some(*partition), facts.wall).is_some() {
             return None;
         }

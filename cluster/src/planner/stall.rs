@@ -1,34 +1,24 @@
-//! Detects an active that is alive but not working: it cannot reach Kafka, its loop is stuck, or it does not commit
-//! waiting input. Each active is compared with the others, so a Kafka problem that affects all nodes causes no
-//! failover.
+//! Replaces an active that is alive but not working, if a standby can do better. The active reports what it waits for, and every
+//! node reports what it can reach.
 
 use std::time::Duration;
 
-use hotspare_types::{NodeId, PartitionId, Problem, Role};
+use hotspare_types::{NodeId, PartitionId, ReplicaReport, Role, WaitingOn};
 
-use super::{Facts, Trigger};
-use crate::detector::{Moment, ms_between};
-use crate::health::has_waited_throughout;
+use super::{Facts, NodeFacts, Trigger};
+use crate::detector::{Moment, ms, ms_between};
 use crate::history::{EventKind, Evidence, Reason, Symptom};
 use crate::options::Settings;
 use crate::report::NodeReport;
 use crate::state::{Partition, Stage, State};
 
-/// With no other active to compare with, an active counts as stalled only after its input has waited this multiple of
-/// `stalled_after`.
-const ALONE_FACTOR: u32 = 5;
-/// An active that can reach Kafka counts as stalled only after its input has waited this multiple of `stalled_after`. A Kafka
-/// leader change blocks a partition for over a second, because followers retry only after `replica.fetch.backoff.ms`. A successor
-/// would be blocked too.
-const REACHABLE_FACTOR: u32 = 3;
-/// If a failover has not ended a stall, the cause is probably in Kafka. The next attempt waits for this multiple of `stalled_after`.
-const INHERITED_FACTOR: u32 = 60;
-/// An active must be this many times slower than the others to be replaced. If all are slow, Kafka is the cause.
+/// A wait is a stall at this many times what is usual, and this many times `stalled_after`. A Kafka leader change blocks a partition
+/// for over a second, because followers retry only after `replica.fetch.backoff.ms`.
 const SLOWER_FACTOR: u32 = 3;
 /// The approximate number of sequential Kafka requests in a commit.
 const COMMIT_ROUND_TRIPS: u32 = 4;
 
-/// Returns a failover trigger if the live active is stuck or stalled.
+/// Returns a failover trigger if the live active is cut off from Kafka, stuck or stalled.
 pub(super) fn find_trigger(
     facts: &Facts<'_>,
     state: &State,
@@ -39,66 +29,130 @@ pub(super) fn find_trigger(
         // The waits that actives report include the outage, and Kafka does not bring back all partitions at once.
         return None;
     }
-    let reseeding = facts.is_reseeding(partition, entry);
-    let active = entry.active.filter(|_| entry.stage == Stage::Confirmed || reseeding)?;
-    let node = facts.nodes.get(&active)?;
-    let report = node.report?;
-    // Only `suspect_after` judges a pause of the whole process.
-    let without_pause = |ms| Duration::from_millis(ms).saturating_sub(node.recent_pause);
-    let reaches_kafka =
-        |node: NodeId| facts.nodes.get(&node).is_some_and(|node| node.reaches_kafka(facts.stalled_after));
-    let connected_standby = entry.standbys.iter().copied().find(|standby| reaches_kafka(*standby));
-    let by = |node: NodeId, what: String| Evidence { seen_by: state.slot_of(node), what, at_ms: 0.0 };
-    let heard = connected_standby.map(|standby| by(standby, "kafka_answers".to_owned()));
-    // Each node reports its longest recent gap between Kafka responses. The smallest among the other connected nodes is the
-    // baseline for judging the active.
-    let others = facts.nodes.iter().filter(|(id, _)| **id != active && reaches_kafka(**id));
-    let gap = others.filter_map(|(_, node)| Some(node.report?.kafka_gap_ms)).min().map(Duration::from_millis);
-    let slower = |than: Option<Duration>| than.unwrap_or_default().saturating_mul(SLOWER_FACTOR);
-    let kafka_age = without_pause(report.kafka_age_ms);
-    // If no standby reaches Kafka either, Kafka itself is down.
-    if kafka_age >= facts.stalled_after && kafka_age >= slower(gap) && connected_standby.is_some() {
-        let own = by(active, format!("{} {} ms", Symptom::KafkaSilent.as_ref(), report.kafka_age_ms));
-        return Some(trigger(facts, Reason::Stalled, kafka_age, [Some(own), heard]));
-    }
-    if reseeding {
-        // Do not replace a slow active that is reseeding the changelog: a successor would have to start over.
-        return None;
-    }
-    let replica = report.replica(partition).filter(|r| r.role == Role::Active && r.epoch == entry.epoch)?;
-    let loop_age = without_pause(replica.loop_age_ms);
-    if loop_age >= facts.stuck_after {
-        let own = by(active, format!("loop_stopped {} ms", replica.loop_age_ms));
-        return Some(trigger(facts, Reason::Stuck, loop_age, [Some(own), None]));
-    }
-    let waiting = without_pause(replica.waiting_ms);
-    // A successor would wait for the same schema, and have the same quota.
-    let waits_for_registry = replica.problem_code == Some(Problem::SchemaRegistryUnavailable);
-    let is_throttled = report.kafka_problem_code == Some(Problem::KafkaThrottled);
-    if waits_for_registry || is_throttled || waiting < facts.stalled_after * REACHABLE_FACTOR {
-        return None;
-    }
-    let is_inherited = entry.since_stall_ms(facts.wall).is_some_and(|ms| has_waited_throughout(replica, ms));
-    if is_overloaded(report, partition, waiting) || (is_inherited && waiting < facts.stalled_after * INHERITED_FACTOR) {
-        return None;
-    }
-    let own = by(active, format!("input_waits {} ms", replica.waiting_ms));
-    let others = OtherActives::of(facts, state, partition, active, waiting);
-    if let Some((other, of, waits)) = others.most_are_faster(waiting) {
-        let other = by(other, format!("partition {of} commits within {} ms", waits.as_millis()));
-        return Some(trigger(facts, Reason::Stalled, waiting, [Some(own), Some(other)]));
-    }
-    let alone =
-        others.0.is_empty() && connected_standby.is_some() && waiting >= slower(gap).saturating_mul(COMMIT_ROUND_TRIPS);
-    (alone && waiting >= facts.stalled_after * ALONE_FACTOR)
-        .then(|| trigger(facts, Reason::Stalled, waiting, [Some(own), heard]))
+    let id = entry.active?;
+    let node = facts.nodes.get(&id)?;
+    let active = Active { facts, state, partition, entry, id, node, report: node.report? };
+    active.cut_off().or_else(|| active.stuck()).or_else(|| active.stalled())
 }
 
-/// Whether another active of the node has recently needed almost as long, and got its commit. The node's commits then stand in a
-/// queue, which promotions would only lengthen.
-fn is_overloaded(report: &NodeReport, partition: PartitionId, waiting: Duration) -> bool {
-    let mut others = report.replicas.iter().filter(|other| other.role == Role::Active && other.partition != partition);
-    others.any(|other| Duration::from_millis(other.waited_ms).saturating_mul(SLOWER_FACTOR) > waiting)
+struct Active<'a> {
+    facts: &'a Facts<'a>,
+    state: &'a State,
+    partition: PartitionId,
+    entry: &'a Partition,
+    id: NodeId,
+    node: &'a NodeFacts<'a>,
+    report: &'a NodeReport,
+}
+
+impl Active<'_> {
+    /// No broker responds to the active's node.
+    fn cut_off(&self) -> Option<Trigger> {
+        // A node that has just started has had no response yet, and no replica.
+        self.report.replica(self.partition)?;
+        let silence = self.without_pause(self.report.kafka_age_ms);
+        if silence < self.facts.stalled_after || silence < self.usual_gap() * SLOWER_FACTOR {
+            return None;
+        }
+        let what = format!("{} {} ms", Symptom::KafkaSilent.as_ref(), self.report.kafka_age_ms);
+        self.stall(silence, what, |_, standby| standby.broken_path(self.partition).is_none())
+    }
+
+    /// The active's loop does not turn, although it waits for nothing.
+    fn stuck(&self) -> Option<Trigger> {
+        let replica = self.running().filter(|replica| self.entry.stage == Stage::Confirmed && !replica.reseeding)?;
+        let age = self.without_pause(replica.loop_age_ms);
+        let what = || format!("loop_stopped {} ms", replica.loop_age_ms);
+        (age >= self.facts.stuck_after).then(|| self.trigger(Reason::Stuck, age, what()))
+    }
+
+    /// The active waits for Kafka, and a standby has reached the same brokers since that wait began.
+    fn stalled(&self) -> Option<Trigger> {
+        let wait = self.report.replica(self.partition)?.wait().filter(|wait| wait.on.depends_on_node())?;
+        let waited = self.without_pause(wait.own_ms);
+        if waited < self.facts.stalled_after * SLOWER_FACTOR {
+            return None;
+        }
+        let is_proven =
+            |standby: &NodeReport| standby.has_proven_path(self.partition, ms(waited - self.facts.stalled_after));
+        let what = format!("{} ms on {}", wait.for_ms, wait.on.name());
+        if let Some(path) = self.report.broken_path(self.partition) {
+            let what = format!("{} {what}: {}", Symptom::KafkaSilent.as_ref(), path.error);
+            return self.stall(waited, what, |_, standby| is_proven(standby));
+        }
+        // Nothing shows whose fault the wait is, so it must be unusual. Until a promotion has caught up, it has its own timeout.
+        let has_begun = self.entry.stage == Stage::Confirmed || self.running().is_some();
+        if !has_begun || waited < self.usual_wait() * SLOWER_FACTOR {
+            return None;
+        }
+        let has_tried = |id| wait.is_inherited() && self.facts.is_on_probation(id);
+        self.stall(waited, format!("input_waits {what}"), |id, standby| is_proven(standby) && !has_tried(id))
+    }
+
+    fn running(&self) -> Option<&ReplicaReport> {
+        self.report.replica(self.partition).filter(|it| it.role == Role::Active && it.epoch == self.entry.epoch)
+    }
+
+    /// Only `suspect_after` judges a pause of the whole process.
+    fn without_pause(&self, ms: u64) -> Duration {
+        Duration::from_millis(ms).saturating_sub(self.node.recent_pause)
+    }
+
+    /// The other nodes to which Kafka responds.
+    fn others(&self) -> impl Iterator<Item = (NodeId, &NodeReport)> {
+        let connected = self
+            .facts
+            .nodes
+            .iter()
+            .filter(|(id, node)| **id != self.id && node.reaches_kafka(self.facts.stalled_after));
+        connected.filter_map(|(id, node)| Some((*id, node.report?)))
+    }
+
+    /// The longest recent time between two responses of Kafka, on the other node that fares best.
+    fn usual_gap(&self) -> Duration {
+        Duration::from_millis(self.others().map(|(_, report)| report.kafka_gap_ms).min().unwrap_or(0))
+    }
+
+    /// How long commits take at present: on half of the other busy nodes, or for this node's other partitions. Here only finished
+    /// commits count, because one fault may stall them all.
+    fn usual_wait(&self) -> Duration {
+        let longest_ms = |replica: &ReplicaReport| {
+            let current = replica.wait().filter(|wait| matches!(wait.on, WaitingOn::Commit | WaitingOn::Quota));
+            current.map_or(0, |wait| wait.own_ms).max(replica.waited_ms)
+        };
+        let is_other = |replica: &&ReplicaReport| replica.partition != self.partition;
+        let by_node =
+            self.others().filter_map(|(_, report)| report.replicas.iter().filter(is_other).map(longest_ms).max());
+        let mut elsewhere: Vec<_> = by_node.filter(|ms| *ms > 0).collect();
+        elsewhere.sort_unstable();
+        let median = elsewhere.get(elsewhere.len().saturating_sub(1) / 2).copied();
+        let here = self.report.replicas.iter().filter(is_other).map(|replica| replica.waited_ms).max();
+        let elsewhere = median.map_or(self.usual_gap() * COMMIT_ROUND_TRIPS, Duration::from_millis);
+        elsewhere.max(Duration::from_millis(here.unwrap_or(0)))
+    }
+
+    /// Returns a trigger if a standby reaches Kafka and `is_better`.
+    fn stall(
+        &self,
+        lasted: Duration,
+        what: String,
+        is_better: impl Fn(NodeId, &NodeReport) -> bool,
+    ) -> Option<Trigger> {
+        let better = self.others().filter(|(id, report)| self.entry.standbys.contains(id) && is_better(*id, report));
+        let mut trigger = self.trigger(Reason::Stalled, lasted, what);
+        trigger.successors = better.map(|(id, _)| id).collect();
+        trigger.evidence.push(self.evidence(*trigger.successors.first()?, "kafka_answers".to_owned()));
+        Some(trigger)
+    }
+
+    fn trigger(&self, reason: Reason, lasted: Duration, what: String) -> Trigger {
+        let last_sign = Some(self.facts.now.saturating_sub(lasted));
+        Trigger { evidence: vec![self.evidence(self.id, what)], last_sign, ..Trigger::new(EventKind::Failover, reason) }
+    }
+
+    fn evidence(&self, node: NodeId, what: String) -> Evidence {
+        Evidence { seen_by: self.state.slot_of(node), what, at_ms: 0.0 }
+    }
 }
 
 /// Collects evidence from standbys that a silent active still commits, which means that it is only cut off from its
@@ -122,57 +176,4 @@ pub(super) fn still_commits(
         Some(Evidence { seen_by, what, at_ms: ms_between(last_sign, at) })
     };
     entry.standbys.iter().filter_map(seen).collect()
-}
-
-fn trigger(facts: &Facts<'_>, reason: Reason, since: Duration, evidence: [Option<Evidence>; 2]) -> Trigger {
-    let evidence = evidence.into_iter().flatten().collect();
-    let last_sign = Some(facts.now.saturating_sub(since));
-    Trigger { evidence, last_sign, ..Trigger::new(EventKind::Failover, reason) }
-}
-
-/// The actives of other partitions, as a baseline for Kafka's latency.
-struct OtherActives(Vec<OtherActive>);
-
-struct OtherActive {
-    node: NodeId,
-    partition: PartitionId,
-    commits: bool,
-    /// The longest recent or current wait for a commit.
-    waits: Duration,
-}
-
-impl OtherActives {
-    /// Collects the actives that are not idle. Prefers those on other nodes, because a fault may affect every active on
-    /// one node.
-    fn of(facts: &Facts<'_>, state: &State, without: PartitionId, active: NodeId, waiting: Duration) -> Self {
-        let late = facts.stalled_after / 2;
-        let all = state.partitions.iter().filter(|(partition, _)| **partition != without);
-        let all = all.filter_map(|(partition, entry)| {
-            let node = entry.active?;
-            let replica = facts.nodes.get(&node)?.report?.replica(*partition).filter(|replica| !replica.reseeding)?;
-            let ms = Duration::from_millis;
-            let commits = replica.commit_age_ms.is_some_and(|age| ms(age) <= late);
-            // A replica that is assigned as active but reports another role has had trouble with Kafka too, so count it as not
-            // committing. Skip idle actives, which say nothing about Kafka, unless they have recently waited almost as long.
-            let is_active = replica.role == Role::Active;
-            let (commits, is_relevant) = (commits && is_active, !is_active || commits || ms(replica.waiting_ms) > late);
-            let waits = ms(replica.waited_ms.max(replica.waiting_ms));
-            (is_relevant || waits.saturating_mul(SLOWER_FACTOR) > waiting).then_some(OtherActive {
-                node,
-                partition: *partition,
-                commits,
-                waits,
-            })
-        });
-        let (elsewhere, here): (Vec<_>, Vec<_>) = all.partition(|other| other.node != active);
-        Self(if elsewhere.is_empty() { here } else { elsewhere })
-    }
-
-    /// Returns the fastest of the other actives if at least half of them commit within `waiting` divided by [`SLOWER_FACTOR`].
-    fn most_are_faster(&self, waiting: Duration) -> Option<(NodeId, PartitionId, Duration)> {
-        let is_faster = |other: &&OtherActive| other.commits && other.waits.saturating_mul(SLOWER_FACTOR) <= waiting;
-        let faster: Vec<_> = self.0.iter().filter(is_faster).collect();
-        let first = faster.iter().min_by_key(|other| other.waits)?;
-        (2 * faster.len() >= self.0.len()).then_some((first.node, first.partition, first.waits))
-    }
 }

@@ -127,6 +127,7 @@ impl World {
             stuck_after: self.settings.stuck_after,
             stalled_after: self.settings.stalled_after,
             nodes: nodes.collect(),
+            probations: Probation::all(&self.state.history, self.wall, &self.settings),
             ordered_at: &self.ordered_at,
             withheld_since: &self.withheld_since,
         };
@@ -272,6 +273,8 @@ fn replica(partition: PartitionId) -> ReplicaReport {
         digest_equal: None,
         loop_age_ms: 0,
         waiting_ms: 0,
+        waiting_on: None,
+        inherited_ms: 0,
         waited_ms: 0,
         next_input: None,
         readings_per_s: 0,

@@ -147,6 +147,9 @@ fn next_input(facts: &Facts<'_>, partition: PartitionId) -> Option<Offset> {
     reports.filter_map(|report| report.replica(partition)?.next_input).max()
 }
 
+/// A silence or a stall that lasts this long is no flap, so the backoff holds its failover no longer.
+const FLAP_MAX: Duration = Duration::from_secs(10);
+
 /// The remaining backoff before an automatic failover, if any.
 fn antiflap(
     facts: &Facts<'_>,
@@ -158,7 +161,11 @@ fn antiflap(
     let entry = state.partitions.get(&partition).filter(|_| trigger.kind == EventKind::Failover)?;
     let Backoff { pause, remaining, .. } = match trigger.reason {
         Reason::ProcessDead | Reason::Silent | Reason::Stuck | Reason::Stalled => {
-            failover_backoff(state, partition, entry, facts.wall, settings, trigger.proved)
+            let backoff = failover_backoff(state, partition, entry, facts.wall, settings, trigger.proved);
+            // A stuck active may have met input that would hang its successor too.
+            let may_flap = matches!(trigger.reason, Reason::Silent | Reason::Stalled);
+            let hold_max = if may_flap { FLAP_MAX.max(settings.antiflap_base) } else { Duration::MAX };
+            Backoff { pause: backoff.pause.min(hold_max), ..backoff }
         }
         Reason::PromotionFailed | Reason::EpochJump => promotion_backoff(facts, state, partition, settings),
         _ => return None,
@@ -219,7 +226,8 @@ pub(crate) struct Backoff {
 }
 
 /// Computes the delay before the next automatic failover. Successive failovers within `antiflap_window` wait 0, 0,
-/// `antiflap_base`, twice that, and so on. Without proof that the active died, the backoff starts one step earlier.
+/// `antiflap_base`, twice that, and so on. Without proof that the active died, the backoff starts one step earlier. With
+/// proof, only earlier deaths count.
 pub(crate) fn failover_backoff(
     state: &State,
     partition: PartitionId,
@@ -234,14 +242,14 @@ pub(crate) fn failover_backoff(
         // Usually there was no recent failover, so skip the scan of the history.
         return Backoff::default();
     }
+    let counted = recent.iter().filter(|at| !proved || !entry.unproven_failovers.contains(at));
     let pause = if is_crash_looping(state, partition) {
         settings.antiflap_max
     } else {
-        let k = recent.len() + 1 + usize::from(!proved);
-        k.checked_sub(3)
-            .map_or(Duration::ZERO, |times| doubled(settings.antiflap_base, times).min(settings.antiflap_max))
+        let doublings = (counted.clone().count() + usize::from(!proved)).checked_sub(2);
+        doublings.map_or(Duration::ZERO, |times| doubled(settings.antiflap_base, times).min(settings.antiflap_max))
     };
-    let remaining = recent.iter().map(|t| t.0).max().and_then(|last| {
+    let remaining = counted.map(|t| t.0).max().and_then(|last| {
         let passed = Duration::from_millis(u64::try_from(wall.0.saturating_sub(last)).unwrap_or(0));
         pause.checked_sub(passed).filter(|left| !left.is_zero())
     });

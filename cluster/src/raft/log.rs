@@ -6,20 +6,25 @@ use std::io;
 use std::ops::RangeBounds;
 use std::path::Path;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hotspare_system::sync::{Mutex, MutexGuard};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 
-use super::log_file::{self, FsyncStats, LogFile, Record};
+use super::backoff::ElectionBackoff;
+use super::log_file::{self, LogFile, QUEUE_MAX, Record};
 use super::types::{Entry, LogId, Types, Vote, WireEntry, WireLogId, WireVote, wire_log_id};
 
 /// The log of one node; cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Log {
-    file: Arc<LogFile>,
+    pub(super) file: Arc<LogFile>,
+    /// Learns of each vote.
+    pub(super) backoff: Option<Arc<Mutex<ElectionBackoff>>>,
+    /// Appends wait here for a hung disk, because a full queue would block the thread.
+    room: Arc<Semaphore>,
     cache: Arc<Mutex<LogCache>>,
 }
 
@@ -81,7 +86,8 @@ impl Log {
         for record in records {
             cache.replay(record);
         }
-        Ok(Self { file: Arc::new(file), cache: Arc::new(Mutex::new(cache)) })
+        let room = Arc::new(Semaphore::new(QUEUE_MAX / 2));
+        Ok(Self { file: Arc::new(file), backoff: None, room, cache: Arc::new(Mutex::new(cache)) })
     }
 
     /// Reads the entries and the vote of a stopped node.
@@ -89,10 +95,6 @@ impl Log {
         let log = Self::open(path, Duration::MAX)?;
         let mut cache = log.cache();
         Ok((std::mem::take(&mut cache.entries), cache.vote))
-    }
-
-    pub(crate) fn fsyncs(&self) -> Arc<FsyncStats> {
-        self.file.fsyncs()
     }
 
     /// A weak reference that stays alive until the log's writer thread has ended.
@@ -138,7 +140,11 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        let begin = Instant::now();
         self.write(Record::Vote(WireVote::from(vote))).await?;
+        if let Some(backoff) = &self.backoff {
+            backoff.lock().voted(vote.leader_id.term, begin.elapsed(), Instant::now());
+        }
         self.cache().vote = Some(*vote);
         Ok(())
     }
@@ -161,6 +167,7 @@ impl RaftLogStorage<Types> for Log {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
+        let permit = self.room.clone().acquire_owned().await;
         let mut records = Vec::new();
         {
             let mut cache = self.cache();
@@ -172,7 +179,11 @@ impl RaftLogStorage<Types> for Log {
                 cache.entries.insert(entry.log_id.index, entry);
             }
         }
-        self.file.append(records, Box::new(move |result| callback.io_completed(result)));
+        let done = move |result| {
+            drop(permit);
+            callback.io_completed(result);
+        };
+        self.file.append(records, Box::new(done));
         Ok(())
     }
 

@@ -7,17 +7,16 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::SendError;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use hotspare_system::mpsc::{Receiver, SyncSender, sync_channel};
-use hotspare_system::sync::Mutex;
-use hotspare_system::{atomic_file, disk, thread};
-use hotspare_types::metrics::{Histogram, SHORT_BOUNDS_S};
+use hotspare_system::{atomic_file, disk, services};
 use serde::{Deserialize, Serialize};
 
 use super::StorageGuard;
+use super::disk::DiskWatch;
 use super::types::{WireEntry, WireLogId, WireVote};
 use crate::framing;
 use crate::framing::ReadResult;
@@ -26,7 +25,7 @@ use crate::framing::ReadResult;
 const FORMAT: u8 = 1;
 
 /// The maximum number of queued writes.
-const QUEUE_MAX: usize = 1024;
+pub(super) const QUEUE_MAX: usize = 1024;
 
 /// One record of the log file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -48,6 +47,7 @@ enum Job {
     Append(Vec<Record>, WriteCallback),
     /// Replaces the contents of the log file with these records.
     Rewrite(Vec<Record>, WriteCallback),
+    Probe,
 }
 
 /// The writing end of the log file; its thread ends when this is dropped.
@@ -55,31 +55,7 @@ enum Job {
 pub(crate) struct LogFile {
     jobs: SyncSender<Job>,
     pub(super) storage_guard: Weak<()>,
-    fsyncs: Arc<FsyncStats>,
-}
-
-/// How long fsyncs of the log took.
-#[derive(Debug, Default)]
-pub(crate) struct FsyncStats {
-    us_max: AtomicU64,
-    times: Mutex<Histogram>,
-}
-
-impl FsyncStats {
-    pub(crate) fn us_max(&self) -> u64 {
-        self.us_max.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn histogram(&self) -> Histogram {
-        self.times.lock().clone()
-    }
-
-    fn record(&self, time: Duration) -> u64 {
-        let us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        self.us_max.fetch_max(us, Ordering::Relaxed);
-        self.times.lock().observe(SHORT_BOUNDS_S, time.as_secs_f64());
-        us
-    }
+    pub(super) disk: Arc<DiskWatch>,
 }
 
 /// Opens or creates the log file and returns its records.
@@ -100,13 +76,12 @@ pub(crate) fn open(path: &Path, fsync_warn: Duration) -> io::Result<(LogFile, Ve
     }
     file.seek(SeekFrom::Start(good as u64))?;
     let (jobs, queue) = sync_channel(QUEUE_MAX);
-    let fsyncs = Arc::<FsyncStats>::default();
+    let disk = Arc::<DiskWatch>::default();
     let guard = StorageGuard::default();
     let storage_guard = Arc::downgrade(&guard);
-    let writer =
-        Writer { path: path.to_owned(), file, failed: None, fsync_warn, fsyncs: fsyncs.clone(), _guard: guard };
-    thread::Builder::new().name("raft-log".into()).spawn(move || writer.run(&queue))?;
-    Ok((LogFile { jobs, storage_guard, fsyncs }, records))
+    let writer = Writer { path: path.to_owned(), file, failed: None, fsync_warn, disk: disk.clone(), _guard: guard };
+    services::spawn_thread("raft-log", move || writer.run(&queue))?;
+    Ok((LogFile { jobs, storage_guard, disk }, records))
 }
 
 fn decode(bytes: &[u8], path: &Path) -> io::Result<(Vec<Record>, usize)> {
@@ -169,13 +144,15 @@ impl LogFile {
         self.send(Job::Rewrite(records, done));
     }
 
-    pub(crate) fn fsyncs(&self) -> Arc<FsyncStats> {
-        self.fsyncs.clone()
+    /// Proves that an idle disk still accepts writes.
+    pub(crate) fn probe(&self) {
+        if self.disk.needs_probe() {
+            self.send(Job::Probe);
+        }
     }
 
     fn send(&self, job: Job) {
-        if let Err(refused) = self.jobs.send(job) {
-            let (Job::Append(_, done) | Job::Rewrite(_, done)) = refused.0;
+        if let Err(SendError(Job::Append(_, done) | Job::Rewrite(_, done))) = self.jobs.send(job) {
             done(Err(io::Error::other("the writer of the raft log has stopped")));
         }
     }
@@ -186,7 +163,7 @@ struct Writer {
     file: File,
     failed: Option<String>,
     fsync_warn: Duration,
-    fsyncs: Arc<FsyncStats>,
+    disk: Arc<DiskWatch>,
     _guard: StorageGuard,
 }
 
@@ -195,6 +172,7 @@ impl Writer {
         let mut next = queue.recv().ok();
         while let Some(job) = next.take() {
             match job {
+                Job::Probe => self.probe(),
                 Job::Rewrite(records, done) => {
                     let result = self.guarded(|w| w.replace(&records));
                     done(result);
@@ -208,8 +186,8 @@ impl Writer {
                                 records.extend(more);
                                 waiting.push(done);
                             }
-                            Ok(rewrite) => {
-                                next = Some(rewrite);
+                            Ok(other) => {
+                                next = Some(other);
                                 break;
                             }
                             Err(_) => break,
@@ -232,7 +210,9 @@ impl Writer {
         if let Some(why) = &self.failed {
             return Err(io::Error::other(format!("the raft log failed before: {why}")));
         }
+        self.disk.begin_write();
         let result = action(self);
+        self.disk.end_write(None);
         if let Err(e) = &result {
             tracing::error!(file = %self.path.display(), error = %e, "raft_log_failed");
             self.failed = Some(e.to_string());
@@ -242,14 +222,31 @@ impl Writer {
 
     fn write(&mut self, records: &[Record]) -> io::Result<()> {
         self.file.write_all(&encode(records)?)?;
-        let started = Instant::now();
-        disk::sync_data(&self.file)?;
-        let took = started.elapsed();
-        let took_us = self.fsyncs.record(took);
+        let took = self.sync(&self.file)?;
         if took > self.fsync_warn {
-            tracing::warn!(took_us, "raft_fsync_slow");
+            tracing::warn!(took_us = u64::try_from(took.as_micros()).ok(), "raft_fsync_slow");
         }
         Ok(())
+    }
+
+    fn sync(&self, file: &File) -> io::Result<Duration> {
+        let begin = Instant::now();
+        disk::sync_data(file)?;
+        let took = begin.elapsed();
+        self.disk.record_fsync(took);
+        Ok(took)
+    }
+
+    /// Writes and syncs a new block beside the log, which itself stays untouched.
+    fn probe(&self) {
+        let path = self.path.with_file_name("probe");
+        self.disk.begin_write();
+        let result = OpenOptions::new().create(true).append(true).open(&path).and_then(|mut file| {
+            file.write_all(&[0xff; 512])?;
+            self.sync(&file)?;
+            file.set_len(0)
+        });
+        self.disk.end_write(result.err().map(|error| format!("{}: {error}", path.display())));
     }
 
     fn replace(&mut self, records: &[Record]) -> io::Result<()> {

@@ -1,24 +1,31 @@
 //! Raft RPCs between peers, and their conversion between openraft's types and the wire format.
 
 use std::future::Future;
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
+use hotspare_system::sync::Mutex;
 use hotspare_types::{NodeId, Slot};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::{Deserialize, Serialize};
 
+use super::backoff::ElectionBackoff;
 use super::types::{Entry, LogId, Member, Types, Vote, WireEntry, WireLogId, WireVote, wire_log_id};
 
 /// The format version, which is the first byte of each Raft message.
 const FORMAT: u8 = 1;
+
+/// A response waits for the disk of the peer, and a late one is as good as any. So no setting shortens the wait below this.
+const TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 /// Snapshots are sent in chunks, so that they do not delay heartbeats on the same connection.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -64,7 +71,11 @@ pub(crate) enum RaftRequest {
     Vote {
         vote: WireVote,
         last: Option<WireLogId>,
+        /// Whether the voter should ignore the lease of its leader.
         transfer: bool,
+        /// The vote of that leader. Programs before format level 7 neither send nor check it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        transfer_from: Option<WireVote>,
     },
     PreVote {
         vote: WireVote,
@@ -149,15 +160,18 @@ pub(crate) fn decode<T: for<'de> Deserialize<'de>>(body: &[u8]) -> Result<T, Str
 }
 
 /// Creates an openraft network client for each peer.
+#[derive(Clone)]
 pub(crate) struct Network {
-    pub(crate) transport: Arc<dyn RaftTransport>,
-    pub(crate) rpc_timeout: Duration,
+    pub(super) transport: Arc<dyn RaftTransport>,
+    pub(super) rpc_timeout: Duration,
+    pub(super) backoff: Arc<Mutex<ElectionBackoff>>,
+    /// See [`Conduct::is_quiet`](super::Conduct::is_quiet).
+    pub(super) is_quiet: Arc<AtomicBool>,
 }
 
 /// The openraft network client for one peer.
 pub(crate) struct Client {
-    transport: Arc<dyn RaftTransport>,
-    rpc_timeout: Duration,
+    network: Network,
     target: NodeId,
     slot: Slot,
 }
@@ -166,21 +180,25 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Client;
 
     async fn new_client(&mut self, target: u64, node: &Member) -> Client {
-        Client {
-            transport: self.transport.clone(),
-            rpc_timeout: self.rpc_timeout,
-            target: NodeId(target),
-            slot: Slot(node.slot.clone()),
-        }
+        Client { network: self.clone(), target: NodeId(target), slot: Slot(node.slot.clone()) }
     }
 }
 
 impl Client {
     async fn request(&self, request: &RaftRequest, option: &RPCOption) -> Result<RaftResponse, RPCError<Types>> {
+        let Network { transport, rpc_timeout, backoff, is_quiet } = &self.network;
+        let is_held_back = match request {
+            RaftRequest::Append { .. } | RaftRequest::Chunk { .. } => is_quiet.load(Ordering::Relaxed),
+            RaftRequest::PreVote { .. } => !backoff.lock().is_over(Instant::now()),
+            RaftRequest::Vote { .. } | RaftRequest::Transfer { .. } => false,
+        };
+        if is_held_back {
+            return Err(RPCError::Unreachable(Unreachable::new(&io::Error::other("held back during an election"))));
+        }
         let network = |why: String| RPCError::Network(NetworkError::from_string(why));
-        let timeout = option.hard_ttl().max(self.rpc_timeout);
+        let timeout = option.hard_ttl().max(*rpc_timeout).max(TIMEOUT_MIN);
         let body = encode(request).map_err(network)?;
-        let response = self.transport.send(self.target, &self.slot, body, timeout).await.map_err(|e| match e {
+        let response = transport.send(self.target, &self.slot, body, timeout).await.map_err(|e| match e {
             RequestError::Unreachable(_) => RPCError::Unreachable(Unreachable::new(&e)),
             RequestError::Failed { .. } => RPCError::Network(NetworkError::new(&e)),
         })?;
@@ -237,23 +255,20 @@ impl RaftNetworkV2<Types> for Client {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let fitting = entries_that_fit(&rpc.entries);
-        let cut = (fitting < rpc.entries.len()).then(|| rpc.entries.get(fitting.saturating_sub(1)).map(|e| e.log_id));
         let request = RaftRequest::Append {
             vote: (&rpc.vote).into(),
             prev: wire_log_id(rpc.prev_log_id.as_ref()),
             entries: rpc.entries.iter().take(fitting).map(WireEntry::from).collect(),
             commit: wire_log_id(rpc.leader_commit.as_ref()),
         };
-        match self.request(&request, &option).await? {
-            RaftResponse::Appended => {
-                Ok(cut.map_or(AppendEntriesResponse::Success, AppendEntriesResponse::PartialSuccess))
-            }
-            RaftResponse::AppendedUpTo(id) => Ok(AppendEntriesResponse::PartialSuccess(id.map(LogId::from))),
-            RaftResponse::Conflict => Ok(AppendEntriesResponse::Conflict),
-            RaftResponse::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
-            other => Err(self.unexpected(&other)),
+        match (self.request(&request, &option).await?, rpc.prev_log_id) {
+            (RaftResponse::Appended, prev) => Ok(Ok(rpc.entries[..fitting].last().map(|entry| entry.log_id).or(prev))),
+            (RaftResponse::AppendedUpTo(id), _) => Ok(Ok(id.map(LogId::from))),
+            (RaftResponse::Conflict, Some(log_id)) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
+            (RaftResponse::HigherVote(vote), _) => Ok(Err(AppendError::HigherVote(vote.into()))),
+            (other, _) => Err(self.unexpected(&other)),
         }
     }
 
@@ -263,7 +278,9 @@ impl RaftNetworkV2<Types> for Client {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let last = wire_log_id(rpc.last_log_id.as_ref());
-        let request = RaftRequest::Vote { vote: (&rpc.vote).into(), last, transfer: rpc.leadership_transfer };
+        let transfer_from = rpc.leadership_transfer_from.as_ref().map(WireVote::from);
+        let request =
+            RaftRequest::Vote { vote: (&rpc.vote).into(), last, transfer: transfer_from.is_some(), transfer_from };
         self.request_vote(request, &option).await
     }
 
@@ -273,7 +290,7 @@ impl RaftNetworkV2<Types> for Client {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let last = wire_log_id(rpc.last_log_id.as_ref());
-        let request = RaftRequest::PreVote { vote: (&rpc.vote).into(), last, transfer: rpc.leadership_transfer };
+        let request = RaftRequest::PreVote { vote: (&rpc.vote).into(), last, transfer: false };
         self.request_vote(request, &option).await
     }
 

@@ -194,6 +194,9 @@ pub(crate) struct OrderCommand {
     /// The durations of the failover phases that had ended when the promotion was planned.
     pub(crate) phases_ms: Phases,
     pub(crate) passed_over: Vec<RejectedCandidate>,
+    /// How long the partition had been waiting, if its active is replaced for that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) waited_ms: Option<u64>,
     /// How long a failover counts towards the backoff between automatic failovers.
     pub(crate) antiflap_window_ms: i64,
     /// The operation that requested the promotion.

@@ -78,9 +78,12 @@ impl State {
             entry.failovers.retain(|t| *t >= oldest);
             let surplus = entry.failovers.len().saturating_sub(FAILOVERS_MAX);
             entry.failovers.drain(..surplus);
+            entry.unproven_failovers.extend((order.reason != Reason::ProcessDead).then_some(order.at));
+            entry.unproven_failovers.retain(|at| entry.failovers.contains(at));
         }
         let before = entry.epoch;
-        entry.order = Some(Order { seq, kind: order.kind, reason: order.reason, from: entry.active });
+        entry.order =
+            Some(Order { seq, kind: order.kind, reason: order.reason, from: entry.active, waited_ms: order.waited_ms });
         entry.epoch = order.epoch;
         entry.active = Some(order.target);
         entry.active_incarnation = order.target_incarnation;
@@ -199,6 +202,11 @@ impl State {
         let falsely: Vec<_> = self.history.falsely_deposed(node, incarnation).map(|event| event.seq).collect();
         for event in self.history.events.iter_mut().filter(|event| falsely.contains(&event.seq)) {
             event.false_positive = true;
+            if let Some(entry) =
+                self.partitions.get_mut(&event.partition).filter(|_| event.reason == Reason::ProcessDead)
+            {
+                entry.unproven_failovers.push(event.at);
+            }
             found += 1;
             self.history.totals.record_false_failover(event);
         }

@@ -2,7 +2,7 @@ use hotspare_types::PromotionPhases;
 
 use super::*;
 use crate::history::{
-    EventKind, EventResult, LastChange, Outage, OutageKind, Phases, StandstillCause, StandstillReport,
+    EventKind, EventResult, LastChange, Outage, OutageKind, Phases, Reason, StandstillCause, StandstillReport,
 };
 use crate::report::{PromotionOutcome, PromotionResult};
 
@@ -39,6 +39,7 @@ fn order(partition: u32, expected: u64, epoch: u64, target: u64) -> OrderCommand
         evidence: Vec::new(),
         phases_ms: Phases { detect: 1.0, ..Phases::default() },
         passed_over: Vec::new(),
+        waited_ms: None,
         antiflap_window_ms: 600_000,
         operation: None,
     }

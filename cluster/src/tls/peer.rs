@@ -42,6 +42,7 @@ pub struct PeerTls {
 #[derive(Clone)]
 struct LoadedConfig {
     digest: u64,
+    chain: Vec<CertificateDer<'static>>,
     acceptor: TlsAcceptor,
     connector: TlsConnector,
 }
@@ -84,6 +85,12 @@ impl PeerTls {
         Ok(true)
     }
 
+    /// The certificates that this node presents.
+    #[must_use]
+    pub fn chain(&self) -> Vec<CertificateDer<'static>> {
+        self.current().chain
+    }
+
     fn current(&self) -> LoadedConfig {
         self.current.lock().clone()
     }
@@ -117,9 +124,11 @@ impl PemFiles {
         let roots = authorities(&files.ca, &self.ca)?;
         check_own_certificate(files, slot, &own, &roots)?;
         let server = server_config(&own, &roots).map_err(|error| unusable(files, &error))?;
+        let chain = own.cert.clone();
         let client = client_config(own, roots).map_err(|error| unusable(files, &error))?;
         Ok(LoadedConfig {
             digest: self.digest(),
+            chain,
             acceptor: TlsAcceptor::from(Arc::new(server)),
             connector: TlsConnector::from(Arc::new(client)),
         })

@@ -27,7 +27,12 @@ const DUPLICATE_RETRY_AFTER: Duration = Duration::from_secs(1);
 const PROBE_RETRY_AFTER: Duration = Duration::from_millis(1);
 
 enum Attempt {
-    Connected(Box<Hello>, BufReader<net::ReadHalf>, net::WriteHalf),
+    Connected {
+        theirs: Box<Hello>,
+        reading: BufReader<net::ReadHalf>,
+        writing: net::WriteHalf,
+        resolved: String,
+    },
     NotListening,
     /// One side rejected the handshake.
     Refused,
@@ -42,29 +47,30 @@ pub(crate) async fn dial_forever<H: Handler>(
     links: Arc<Links>,
     limits: TransportOptions,
 ) {
-    // The peer whose connection was reset. A refused connection is evidence of death only after a reset.
-    let mut lost: Option<Slot> = None;
-    let mut probe_until: Option<Instant> = None;
+    let mut last_peer: Option<Slot> = None;
+    // After a reset: the resolved address, so that the proof of death needs no name lookup, and until when to try it.
+    let mut probe: Option<(String, Instant)> = None;
     loop {
-        let probing = probe_until.is_some_and(|until| Instant::now() < until);
-        let pause = match attempt(&address, handler.as_ref(), &limits).await {
-            Attempt::Connected(theirs, ..) if links.is_connected_to(&theirs) => DUPLICATE_RETRY_AFTER,
-            Attempt::Connected(theirs, reading, writing) => {
+        probe.take_if(|(_, until)| Instant::now() >= *until);
+        let target = probe.as_ref().map_or(&address, |(resolved, _)| resolved);
+        let pause = match attempt(target, handler.as_ref(), &limits).await {
+            Attempt::Connected { theirs, .. } if links.is_connected_to(&theirs) => DUPLICATE_RETRY_AFTER,
+            Attempt::Connected { theirs, reading, writing, resolved } => {
                 let reset = run_connection(&theirs, reading, writing, &handler, &links, &limits).await;
-                lost = reset.then(|| theirs.slot.clone());
-                probe_until = reset.then(|| Instant::now() + limits.probe_timeout);
+                last_peer = Some(theirs.slot);
+                probe = reset.then(|| (resolved, Instant::now() + limits.probe_timeout));
                 continue;
             }
             Attempt::NotListening => {
-                probe_until = None;
-                if let Some(slot) = &lost {
+                probe = None;
+                if let Some(slot) = &last_peer {
                     handler.observe(slot, Observation::Refused).await;
                 }
                 RETRY_AFTER
             }
             Attempt::Myself => return,
             Attempt::Refused => REFUSED_RETRY_AFTER,
-            Attempt::Failed if probing => PROBE_RETRY_AFTER,
+            Attempt::Failed if probe.is_some() => PROBE_RETRY_AFTER,
             Attempt::Failed => RETRY_AFTER,
         };
         sleep(pause).await;
@@ -73,7 +79,7 @@ pub(crate) async fn dial_forever<H: Handler>(
 
 /// Whether the address accepts a TCP connection. Sends no data.
 pub(crate) async fn accepts_connections(address: &str, within: Duration) -> bool {
-    net::dial(address, within).await.is_ok()
+    matches!(timeout(within, net::dial(address, within)).await, Ok(Ok(_)))
 }
 
 /// Connects with TLS if it is configured, and falls back to plaintext if that is allowed.
@@ -100,8 +106,8 @@ async fn connect<H: Handler>(
     tls: Option<&PeerTls>,
     limits: &TransportOptions,
 ) -> Result<Attempt, Refusal> {
-    let stream = match net::dial(address, CONNECT_TIMEOUT).await {
-        Ok(stream) => stream,
+    let (stream, resolved) = match net::dial(address, CONNECT_TIMEOUT).await {
+        Ok(connected) => connected,
         Err(e) if e.kind() == io::ErrorKind::ConnectionRefused => return Ok(Attempt::NotListening),
         Err(_) => return Ok(Attempt::Failed),
     };
@@ -123,7 +129,7 @@ async fn connect<H: Handler>(
         Welcome::Welcome { hello, .. } => {
             let wrong_slot = names.and_then(|names| wrong_slot(&names, &hello.slot)).map(Refusal::tls);
             match wrong_slot.map_or_else(|| handler.check(&hello), Err) {
-                Ok(_) => return Ok(Attempt::Connected(Box::new(hello), reading, writing)),
+                Ok(_) => return Ok(Attempt::Connected { theirs: Box::new(hello), reading, writing, resolved }),
                 Err(refusal) => refusal,
             }
         }
@@ -167,11 +173,11 @@ async fn run_connection<H: Handler>(
     handler.observe(&theirs.slot, Observation::Connected { incarnation: link.incarnation }).await;
     let reset = loop {
         match timeout(limits.idle_max, frame::read(&mut reading, limits.frame_bytes_max)).await {
-            Ok(Ok(frame)) => {
-                if matches!(frame.kind, Kind::Response | Kind::RaftResponse) {
-                    link.complete(frame);
-                }
-            }
+            Ok(Ok(frame)) => match frame.kind {
+                Kind::Response | Kind::RaftResponse => link.complete(frame),
+                Kind::Pong => link.round_trip.lock().acknowledged(std::time::Instant::now()),
+                _ => {}
+            },
             // A protocol error is not evidence that the peer died.
             Ok(Err(e)) if e.kind() == io::ErrorKind::InvalidData => break false,
             Ok(Err(_)) => break true,

@@ -1,6 +1,6 @@
 //! Messages between peers. Variants and fields may only be added.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hotspare_types::{CheckpointChunk, ChunkRequest, NodeId, OperationId, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
@@ -26,6 +26,13 @@ pub(crate) enum Notice {
     Assigned(Vec<(PartitionId, Assignment)>),
     /// Coordinates a switchover between the old active and its successor.
     Handover(HandoverMessage),
+}
+
+impl Notice {
+    /// Whether the receiver acknowledges this notice.
+    pub(super) fn gets_pong(&self) -> bool {
+        matches!(self, Self::Heartbeat(_) | Self::Alive)
+    }
 }
 
 /// A node's periodic report of its own state.
@@ -68,6 +75,9 @@ pub(crate) struct Heartbeat {
     /// The sender's silence timeout for each peer. Empty if the sender does not support format level 7.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) suspect_after_ms: BTreeMap<Slot, u64>,
+    /// The incarnations that have reported all their replicas as restored. Only a leader that supports format level 7 sends this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) counted: Option<BTreeSet<u64>>,
 }
 
 /// How a node's previous process ended, and when the current one started, by the node's wall clock.

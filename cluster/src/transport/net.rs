@@ -15,6 +15,8 @@ use crate::tls::{PeerTls, dns_names};
 /// message sent.
 const LINGER_BYTES: u64 = 64 * 1024;
 const LINGER_TIMEOUT: Duration = Duration::from_millis(200);
+/// A resolver waits 5 s for each name server that does not respond.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) type Stream = hotspare_system::net::TcpStream;
 pub(crate) type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
@@ -33,11 +35,17 @@ pub(crate) async fn accept(listener: &Listener) -> io::Result<(Stream, String)> 
     Ok((stream, format!("{from:?}")))
 }
 
-/// Connects to `host:port`.
-pub(crate) async fn dial(address: &str, within: Duration) -> io::Result<Stream> {
-    let stream = timeout(within, Stream::connect(address)).await.map_err(|_| io::ErrorKind::TimedOut)??;
-    stream.set_nodelay(true)?;
-    Ok(stream)
+/// Connects to `host:port`, and returns the resolved address too. `within` applies to each address of the host, after the lookup.
+pub(crate) async fn dial(address: &str, within: Duration) -> io::Result<(Stream, String)> {
+    let mut error = io::ErrorKind::NotFound.into();
+    for resolved in timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(address)).await?? {
+        let resolved = resolved.to_string();
+        match timeout(within, Stream::connect(&resolved)).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(stream) => return stream.set_nodelay(true).map(|()| (stream, resolved)),
+            Err(failure) => error = failure,
+        }
+    }
+    Err(error)
 }
 
 /// An established TLS or plaintext connection.

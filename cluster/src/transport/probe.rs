@@ -26,7 +26,7 @@ pub(crate) enum ProbeResult {
 /// Identifies the node at `address`. The handshake uses a slot name that no member has.
 pub(crate) async fn probe(address: &str, identity: &Identity, tls: Option<&PeerTls>, within: Duration) -> ProbeResult {
     let stream = match net::dial(address, within).await {
-        Ok(stream) => stream,
+        Ok((stream, _)) => stream,
         Err(_) => return ProbeResult::Unreachable,
     };
     let hello = Hello {

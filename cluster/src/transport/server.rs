@@ -1,5 +1,6 @@
 //! The server side: validates handshakes, receives notices and serves requests.
 
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,12 +25,14 @@ const HELLO_BYTES_MAX: usize = 64 * 1024;
 const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(20);
 
 /// Accepts connections until the agent stops.
-pub(crate) async fn serve_forever<H: Handler>(listener: net::Listener, handler: Arc<H>, limits: TransportOptions) {
+pub(crate) async fn serve_forever<H: Handler>(
+    listener: net::Listener,
+    handler: Arc<H>,
+    limits: TransportOptions,
+) -> Infallible {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
-        let Ok(permit) = permits.clone().acquire_owned().await else {
-            return;
-        };
+        let permit = permits.clone().acquire_owned().await;
         match net::accept(&listener).await {
             Ok((stream, from)) => {
                 let (handler, limits) = (handler.clone(), limits.clone());
@@ -128,7 +131,7 @@ async fn handle_frame<H: Handler>(
                 handler.refused(&refusal);
                 return Err(io::Error::new(io::ErrorKind::ConnectionAborted, refusal.detail));
             }
-            if matches!(notice, Notice::Heartbeat(_) | Notice::Alive) {
+            if notice.gets_pong() {
                 let _ = out.try_send(Frame { kind: Kind::Pong, id: 0, body: Vec::new() });
             }
             handler.notice(theirs, notice).await;

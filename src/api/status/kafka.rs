@@ -1,14 +1,15 @@
 //! Reports trouble with Kafka once: for each affected node, or for the whole cluster.
 
-use hotspare_cluster::{KafkaOutage, Liveness, NodeView, View, unavailable_for_ms};
+use hotspare_cluster::{KafkaOutage, Liveness, NodeView, View, kafka_obstacle, unavailable_for_ms};
 use hotspare_types::Problem;
 
 use crate::document::{Finding, HealthState};
 
 /// The problems that a Kafka outage causes, and that last until the partitions have resumed.
-const SYMPTOMS: [Problem; 8] = [
+const SYMPTOMS: [Problem; 9] = [
     Problem::KafkaUnreachable,
     Problem::KafkaError,
+    Problem::KafkaPathBroken,
     Problem::CommitFailed,
     Problem::TenureFailed,
     Problem::Fenced,
@@ -36,6 +37,8 @@ const BLOCKED: [Problem; 11] = [
 pub(super) fn report(view: &View, findings: &mut Vec<Finding>) {
     let live = || view.nodes.iter().filter(|node| node.state == Liveness::Live);
     findings.extend(live().filter_map(node_finding));
+    let connected = live().filter(|node| node.report.as_ref().is_some_and(|report| report.kafka_ok));
+    findings.extend(connected.filter_map(|node| path_finding(view, node)));
     let Some(outage) = KafkaOutage::of(view) else { return };
     let text = if let KafkaOutage::Ongoing { for_ms } = outage {
         let error = live().find_map(|node| node.report.as_ref()?.kafka_problem.as_deref()).unwrap_or("no response");
@@ -54,6 +57,15 @@ pub(super) fn report(view: &View, findings: &mut Vec<Finding>) {
     let is_consequence = |code| SYMPTOMS.contains(&code) || (outage.is_ongoing() && BLOCKED.contains(&code));
     findings.retain(|finding| !finding.code.is_some_and(is_consequence));
     findings.insert(0, Finding { health: HealthState::Outage, ..Finding::new(Problem::KafkaUnreachable, text) });
+}
+
+fn path_finding(view: &View, node: &NodeView) -> Option<Finding> {
+    if let Some(text) = kafka_obstacle(view, node) {
+        return Some(Finding::new(Problem::KafkaPathBroken, text));
+    }
+    // The nodes that share this error get one finding.
+    let path = node.report.as_ref()?.broken_paths().next()?;
+    Some(Finding::new(Problem::KafkaError, format!("probes of Kafka fail: {}", path.error)))
 }
 
 fn node_finding(node: &NodeView) -> Option<Finding> {

@@ -88,16 +88,16 @@ fn other_problems_degrade_the_cluster() {
 
 #[test]
 fn a_failover_that_does_not_help_does_not_hide_the_stall() {
-    let health = |since_stall_ms, waiting_ms, lag| {
+    let health = |inherited_ms, waiting_ms| {
         let change = |s: &mut Snapshot| {
-            s.view.partitions[0].since_stall_ms = Some(since_stall_ms);
+            reported(s, 0, 0).waiting_on = Some(hotspare_types::WaitingOn::Input);
             reported(s, 0, 0).waiting_ms = waiting_ms;
-            reported(s, 0, 0).input_lag_records = lag;
+            reported(s, 0, 0).inherited_ms = inherited_ms;
         };
         status_after(change).health
     };
-    assert_eq!([health(100, 0, None), health(3_200, 2_000, Some(9))], [HealthState::Degraded; 2]);
-    assert_eq!([health(100, 0, Some(0)), health(60_000, 2_000, Some(9))], [HealthState::Ok; 2]);
+    assert_eq!([health(3_000, 0), health(3_000, 2_000)], [HealthState::Degraded; 2]);
+    assert_eq!([health(0, 2_000), health(8_000, 2_000)], [HealthState::Ok, HealthState::Outage]);
 }
 
 #[test]

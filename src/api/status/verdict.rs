@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use hotspare_cluster::{
-    Incident, InputStall, Liveness, PartitionView, Pause, View, counts_for_quorum, input_stall, is_still_stalled,
+    Incident, InputStall, Liveness, PartitionView, Pause, View, active_wait, are_cut_off, input_stall, judge_voters,
     partition_problem, partition_state, reseeding_node,
 };
-use hotspare_types::{IncidentKind, PartitionId, Problem, ProblemReport};
+use hotspare_types::{IncidentKind, PartitionId, Problem, ProblemReport, Wait};
 
 use super::{Snapshot, is_kafka_down, kafka, readings};
 use crate::document::{Finding, HealthState, NodeDoc, PartitionDoc, PartitionState, PredictedDoc, StatusDoc};
@@ -68,13 +68,14 @@ pub(super) fn tolerance(view: &View, partitions: &[PartitionDoc]) -> Option<u32>
     if view.voters.is_empty() || partitions.is_empty() {
         return None;
     }
-    let live = |node: &&hotspare_cluster::NodeView| {
-        node.voter && node.state == Liveness::Live && counts_for_quorum(view, node)
-    };
-    let live = view.nodes.iter().filter(live).count();
+    let live = judge_voters(view, view.nodes.iter()).iter().filter(|(_, obstacle)| obstacle.is_none()).count();
     let quorum = view.voters.len() / 2 + 1;
     let copies = |partition: &PartitionDoc| {
-        u32::from(partition.state == PartitionState::Active).saturating_add(partition.promotable).saturating_sub(1)
+        let active = partition.active.as_ref().and_then(|active| view.node(active.node_id));
+        let is_cut_off = active.is_some_and(|node| node.has_broken_path(partition.partition));
+        u32::from(partition.state == PartitionState::Active && !is_cut_off)
+            .saturating_add(partition.promotable)
+            .saturating_sub(1)
     };
     let voters = u32::try_from(live.saturating_sub(quorum)).unwrap_or(u32::MAX);
     partitions.iter().map(copies).chain([voters]).min()
@@ -86,6 +87,7 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     partitions(document, snapshot, &mut findings);
     control_plane(document, snapshot, &mut findings);
     nodes(document, &mut findings);
+    peer_links(&snapshot.view, &mut findings);
     other_settings(&snapshot.view, &mut findings);
     replicas(document, snapshot, &mut findings);
     findings.extend(snapshot.view.problems.iter().map(|problem| Finding::new(problem.code, problem.text.clone())));
@@ -233,7 +235,8 @@ fn partitions(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Find
     }
     let standstills = view.partitions.iter().filter_map(|partition| standstill(view, partition));
     findings.extend(standstills.map(|problem| Finding::new(problem.code, problem.text)));
-    for partition in view.partitions.iter().filter(|it| is_still_stalled(view, it) && standstill(view, it).is_none()) {
+    let is_still_stalled = |partition| active_wait(view, partition).is_some_and(Wait::is_inherited);
+    for partition in view.partitions.iter().filter(|it| is_still_stalled(it) && standstill(view, it).is_none()) {
         let name = named(partition.partition, partition.input.as_ref());
         let text = format!("partition {name} has not caught up since its stalled active was replaced");
         findings.push(Finding { health: HealthState::Degraded, ..Finding::new(Problem::PartitionStalled, text) });
@@ -350,6 +353,20 @@ fn nodes(document: &StatusDoc, findings: &mut Vec<Finding>) {
                 node.slot
             );
             findings.push(Finding::new(Problem::ClockSkew, text));
+        }
+    }
+}
+
+/// Names the pairs of nodes that this node hears, but that have no contact with each other.
+fn peer_links(view: &View, findings: &mut Vec<Finding>) {
+    let live: Vec<_> = view.nodes.iter().filter(|node| node.state == Liveness::Live).collect();
+    for (index, one) in live.iter().enumerate() {
+        for other in live[..index].iter().filter(|other| are_cut_off(one, other)) {
+            let text = format!(
+                "{} and {} do not reach each other. Repair: check DNS, routes and firewalls for {} and {}",
+                other.slot, one.slot, other.address, one.address
+            );
+            findings.push(Finding::new(Problem::PeerUnreachable, text));
         }
     }
 }

@@ -73,8 +73,8 @@ section! {
         /// `true` allows peer connections without TLS. Use this only in a trusted network. A node with certificates in
         /// `[tls]` still uses TLS with every peer that supports it.
         pub plaintext: bool = false,
-        /// Timeout for a request to a peer. Raise it if round trips between nodes exceed 50 ms.
-        pub rpc_timeout: Timespan = Timespan::from_ms(100),
+        /// Timeout for a request to a peer. Raft requests wait for at least 2 s. For distant nodes, see `raft.heartbeat_interval`.
+        pub rpc_timeout: Timespan = Timespan::from_secs(2),
         /// Maximum size of a message between nodes. At least 64 KiB.
         pub frame_bytes_max: ByteSize = ByteSize::from_mib(8),
         /// Rate limit for sending checkpoints to peers, in bytes per second. Lower it if transfers disturb other
@@ -104,7 +104,7 @@ section! {
         /// Timeout for the reconnect that checks whether a peer's process has died after a connection broke. A timeout
         /// does not count as proof of a failure.
         pub probe_timeout: Timespan = Timespan::from_ms(20),
-        /// How long to wait for another node to confirm a suspected failure.
+        /// How long to wait for another node to confirm a suspected failure, before asking again.
         pub confirm_timeout: Timespan = Timespan::from_ms(50),
         /// A node is suspected after this much silence. At least 4 heartbeat intervals. If this is not set, regular
         /// heartbeats shorten a node's timeout, and a false positive lengthens it for a while.
@@ -115,7 +115,8 @@ section! {
         /// An active is replaced if its processing loop is blocked for this long. Time spent waiting for Kafka or for a
         /// worker thread does not count.
         pub stuck_after: Timespan = Timespan::from_secs(1),
-        /// An active is replaced if it gets no response from Kafka for this long while a standby does.
+        /// An active is replaced if it gets no response from Kafka for this long while a standby does, or if it waits three times
+        /// as long for a broker that a standby reaches. Also the timeout of the probes that show this.
         pub stalled_after: Timespan = Timespan::from_secs(1),
         /// `true` disables automatic failovers and moves. The history and the log show what hotspare would have done.
         /// Useful at the start of a pilot.
@@ -139,7 +140,7 @@ section! {
         /// The backoff before the third automatic failover of a partition. It doubles with each further failover. The
         /// first two are immediate.
         pub antiflap_base: Timespan = Timespan::from_secs(1),
-        /// The maximum backoff between failovers. At least `antiflap_base`.
+        /// The maximum backoff between failovers, and the first probation of a node that has stalled. At least `antiflap_base`.
         pub antiflap_max: Timespan = Timespan::from_secs(60),
         /// Failovers older than this do not count towards the backoff.
         pub antiflap_window: Timespan = Timespan::from_secs(600),
@@ -149,7 +150,8 @@ section! {
 section! {
     /// `[raft]`: the replicated log in which the nodes agree on actives. Must be the same on all nodes.
     pub struct RaftSection {
-        /// The interval between heartbeats of the Raft leader.
+        /// The interval between heartbeats of the Raft leader. The status names a longer round trip between nodes as slow. For a
+        /// quorum, a round trip plus this interval must stay below `election_timeout_max`.
         pub heartbeat_interval: Timespan = Timespan::from_ms(30),
         /// The lower bound of the election timeout. At least 3 heartbeat intervals and 10 times `fsync_warn`.
         pub election_timeout_min: Timespan = Timespan::from_ms(100),

@@ -9,13 +9,13 @@ use hotspare_system::sync::Mutex;
 use hotspare_system::tls::provider;
 use identity::ClientIdentity;
 use rustls::client::WebPkiServerVerifier;
-use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore};
 use verifier::{Verifier, public_key};
 
-use crate::properties::{Properties, SettingError, flag, read_file, text};
+use crate::properties::{ClientKind, Properties, PropertySource, SettingError, flag, read_file, text};
 
 pub(crate) mod authorities;
 mod explain;
@@ -138,4 +138,11 @@ fn revocations(path: &str) -> Result<Vec<CertificateRevocationListDer<'static>>,
                 .with_value(path))
         }
     }
+}
+
+/// The certificates with which the writing client logs in. Empty if it has none, or if they cannot be read.
+#[must_use]
+pub fn client_certificates(source: &PropertySource) -> Vec<CertificateDer<'static>> {
+    let identity = source(ClientKind::Producer).ok().and_then(|properties| ClientIdentity::read(&properties).ok()?);
+    identity.map(|identity| identity.chain).unwrap_or_default()
 }

@@ -20,21 +20,21 @@ const BY_NAME: i16 = 12;
 /// The oldest fetch version that carries the last fetched epoch.
 const WITH_LAST_EPOCH: i16 = 12;
 
-pub(super) struct Fetch<'a> {
-    pub(super) topic: &'a str,
+pub(crate) struct Fetch<'a> {
+    pub(crate) topic: &'a str,
     /// The expected topic id, which prevents reading from a recreated topic. Nil if the broker has no topic ids.
-    pub(super) topic_id: Uuid,
+    pub(crate) topic_id: Uuid,
     /// How long the broker may wait for records.
-    pub(super) wait: Duration,
-    pub(super) bytes_max: i32,
+    pub(crate) wait: Duration,
+    pub(crate) bytes_max: i32,
     /// `client.rack`, or empty to fetch from the leader.
-    pub(super) rack: &'a str,
-    pub(super) partitions: Vec<FetchPartition>,
+    pub(crate) rack: &'a str,
+    pub(crate) partitions: Vec<FetchPartition>,
 }
 
 impl Fetch<'_> {
     /// Sends the request. `done` receives the response.
-    pub(super) fn send(
+    pub(crate) fn send(
         mut self,
         connection: &Connection,
         done: impl FnOnce(Result<Vec<PartitionData>, RequestError>) + Send + 'static,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use hotspare_system::services::spawn_io;
 use hotspare_system::task;
 use hotspare_types::Offset;
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -85,7 +86,7 @@ impl Session {
             refresh_at: Some(Instant::now()),
             wake_at: Instant::now(),
         };
-        task::io().spawn(worker.run(receiver));
+        spawn_io(worker.run(receiver));
         Arc::new(Self { options, inputs, queued_bytes: Arc::default(), assignments: AtomicU64::new(0) })
     }
 
@@ -253,7 +254,7 @@ impl Worker {
         if !self.lanes.contains_key(lane) && pool.open_connection(&lane.0, lane.1).is_none() {
             self.lanes.insert(lane.clone(), LaneState::Connecting);
             let (inputs, lane) = (self.inputs.clone(), lane.clone());
-            task::io().spawn(async move {
+            spawn_io(async move {
                 let result = pool.connection(&lane.0, lane.1).await.map(drop);
                 drop(inputs.send(Input::Connected(lane, result)));
             });
@@ -359,7 +360,7 @@ impl Worker {
         }
         (self.needs_metadata, self.refresh_at) = (false, None);
         let (options, inputs) = (Arc::clone(&self.options), self.inputs.clone());
-        task::io().spawn(async move {
+        spawn_io(async move {
             if let Err(error) = options.brokers.metadata(&[&options.name]).await {
                 tracing::debug!(topic = options.name, %error, "no leaders found");
             }

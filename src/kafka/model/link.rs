@@ -8,7 +8,7 @@ use hotspare_system::sync::Mutex;
 use hotspare_system::task::sleep;
 
 use super::broker::late::LateRequest;
-use super::{Choice, Code, Kafka, World};
+use super::{Choice, Code, Kafka, RequestKind, Route, World};
 use crate::error::LogError;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(5);
@@ -39,9 +39,15 @@ impl From<Failure> for LogError {
 pub(super) struct Link {
     pub(super) kafka: Arc<Mutex<Kafka>>,
     pub(super) world: Arc<dyn World>,
+    pub(super) route: Route,
 }
 
 impl Link {
+    /// See [`Route::to`].
+    pub(super) fn to(&self, name: &str, partition: u32, kind: RequestKind) -> Self {
+        Self { route: Route::to(name, partition, kind), ..self.clone() }
+    }
+
     pub(super) async fn call<T>(&self, request: impl FnOnce(&mut Kafka) -> Result<T, Code>) -> Result<T, Failure> {
         self.round_trip(request, None).await
     }
@@ -52,13 +58,13 @@ impl Link {
         request: impl FnOnce(&mut Kafka) -> Result<T, Code>,
         copy: Option<&LateRequest>,
     ) -> Result<T, Failure> {
-        sleep(self.world.travel()).await;
+        sleep(self.world.travel() + self.world.admit(self.route).ok_or(Failure::NoResponse)?).await;
         let response = self.handle(request, copy);
         sleep(self.world.travel()).await;
         response
     }
 
-    fn handle<T>(
+    pub(super) fn handle<T>(
         &self,
         request: impl FnOnce(&mut Kafka) -> Result<T, Code>,
         copy: Option<&LateRequest>,

@@ -2,18 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use hotspare_system::sync::Mutex;
-use hotspare_system::task::block_on;
+use hotspare_system::task::{block_on, sleep};
 use hotspare_types::{Offset, PartitionId};
 
 use super::link::{Failure, Link};
 use super::reader::{self, ModelReader};
 use super::writer::ModelWriter;
-use super::{Bounds, Code, Content, Entry, Kafka, ModelOptions, World};
+use super::{Access, Bounds, Code, Content, Entry, Kafka, ModelOptions, RequestKind, Route, World};
 use crate::error::LogError;
-use crate::log::{Chunk, FenceResult, Log, LogEntry, LogIdentity, OffsetSpec, Reader, Renumbered, Topics, Writer as _};
+use crate::log::{
+    Chunk, FenceResult, Log, LogEntry, LogIdentity, OffsetSpec, ProbeTarget, Reader, Renumbered, Topics, Writer as _,
+};
 use crate::record::{InputMap, OwnedRecord, Topic};
 
 /// One node's client for the topics of its hotspare cluster on the in-memory Kafka.
@@ -26,13 +29,25 @@ pub struct ModelLog {
 impl ModelLog {
     #[must_use]
     pub fn new(kafka: Arc<Mutex<Kafka>>, world: Arc<dyn World>, options: ModelOptions) -> Self {
-        Self { link: Link { kafka, world }, options: Arc::new(options), keeps_epoch: false }
+        Self { link: Link { kafka, world, route: Route::default() }, options: Arc::new(options), keeps_epoch: false }
     }
 
     /// Injects a bug: writers keep their epoch after an unanswered request, so a late `EndTxn` can commit part of a later transaction.
     #[must_use]
     pub fn keeping_epoch(self) -> Self {
         Self { keeps_epoch: true, ..self }
+    }
+
+    /// How long the slowest request of a probe takes, or `None` if one fails.
+    fn probe_one(&self, ProbeTarget { partition, has_input, has_alarms }: ProbeTarget) -> Option<Duration> {
+        let (input, number) = self.options.topics.locate(Topic::Input, partition);
+        let fetch = |kafka: &mut Kafka| kafka.bounds(&input, number.0).and(kafka.check_access(&input, Access::Fetch));
+        self.link.handle(|kafka| if has_input { fetch(kafka) } else { Ok(()) }, None).ok()?;
+        let written = self.options.topics.written(has_alarms).into_iter();
+        let mut routes: Vec<_> = written.map(|topic| Route::to(topic, partition.0, RequestKind::Probe)).collect();
+        routes.push(Route::to(&self.options.transactional_id(partition), 0, RequestKind::Probe));
+        routes.extend(has_input.then(|| Route::to(&input, number.0, RequestKind::Fetch)));
+        routes.into_iter().try_fold(Duration::ZERO, |slowest, route| Some(slowest.max(self.link.world.admit(route)?)))
     }
 }
 
@@ -121,6 +136,23 @@ impl Log for ModelLog {
     }
 
     fn keep_warm(&self, _partitions: &[PartitionId], _has_alarms: bool) {}
+
+    async fn probe(&self, targets: &[ProbeTarget], within: Duration) -> BTreeMap<PartitionId, String> {
+        let (mut failures, mut took) = (BTreeMap::new(), Duration::ZERO);
+        for target in targets {
+            match self.probe_one(*target).filter(|time| *time < within) {
+                Some(time) => took = took.max(time),
+                None => drop(failures.insert(target.partition, Failure::NoResponse.to_string())),
+            }
+        }
+        sleep(if failures.is_empty() { took } else { within }).await;
+        failures
+    }
+
+    fn throttled(&self) -> BTreeMap<String, Duration> {
+        let pause = Some(self.link.world.throttle()).filter(|pause| !pause.is_zero());
+        pause.map(|pause| ("model".to_owned(), pause)).into_iter().collect()
+    }
 
     async fn identity(&self) -> Result<LogIdentity, LogError> {
         let describe = |kafka: &mut Kafka| Ok(kafka.describe(&self.options.topics.changelog));

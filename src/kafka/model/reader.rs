@@ -10,7 +10,7 @@ use hotspare_types::{Offset, PartitionId};
 use uuid::Uuid;
 
 use super::link::{Failure, Link};
-use super::{Access, Bounds, Choice, Code, Entry, Isolation, Kafka};
+use super::{Access, Bounds, Choice, Code, Entry, Isolation, Kafka, RequestKind};
 use crate::consumer::leader_epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::log::{Event, FetchStatus, ObservedEnd, Reader, Sink};
@@ -141,6 +141,7 @@ impl ModelReader {
         let (sent_at, mut is_append_time) = (Instant::now(), false);
         let response = self
             .link
+            .to(&self.topic, partition.0, RequestKind::Fetch)
             .call(|kafka| {
                 is_append_time = kafka.has_append_time(&self.topic);
                 let (id, _) = kafka.describe(&self.topic).ok_or(Code::UnknownTopicOrPartition)?;
@@ -277,6 +278,7 @@ pub(super) async fn bounds(
     partition: PartitionId,
     within: Duration,
 ) -> Result<(Offset, Offset), LogError> {
+    let link = link.to(topic, partition.0, RequestKind::Control);
     let bounds = link.retry_until_deadline(within, |kafka| kafka.bounds(topic, partition.0)).await?;
     Ok((Offset(bounds.start), Offset(bounds.stable)))
 }

@@ -25,6 +25,33 @@ pub enum Choice {
     ResponseSize,
 }
 
+const BROKERS: u32 = 3;
+
+/// Where a request goes. The brokers of the model share all data, and differ only in their paths and queues.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Route {
+    /// `None` if any broker will do.
+    pub broker: Option<u32>,
+    pub kind: RequestKind,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum RequestKind {
+    #[default]
+    Control,
+    /// A request that is padded to several packets.
+    Probe,
+    Fetch,
+    Produce,
+}
+
+impl Route {
+    /// The route to the leader of a partition, or with a transactional id as `name` to its coordinator.
+    pub(super) fn to(name: &str, partition: u32, kind: RequestKind) -> Self {
+        Self { broker: Some(crc32c::crc32c(name.as_bytes()).wrapping_add(partition) % BROKERS), kind }
+    }
+}
+
 /// The environment of a client. A simulation has one for each node, so that clocks can differ and single nodes can be
 /// cut off.
 pub trait World: Send + Sync {
@@ -36,6 +63,16 @@ pub trait World: Send + Sync {
 
     /// How long a request or a response is in transit. Called with no lock held.
     fn travel(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// How long the broker queues and serves a request, or `None` if the request does not reach it.
+    fn admit(&self, _route: Route) -> Option<Duration> {
+        Some(Duration::ZERO)
+    }
+
+    /// The pause that a quota currently imposes on this client.
+    fn throttle(&self) -> Duration {
         Duration::ZERO
     }
 

@@ -10,7 +10,7 @@ use fail::fail_point;
 use hotspare_types::{Offset, PartitionId};
 
 use super::link::{Failure, Link};
-use super::{Bounds, Choice, Code, Kafka, ModelOptions, NewRecord, Producer};
+use super::{Bounds, Choice, Code, Kafka, ModelOptions, NewRecord, Producer, RequestKind};
 use crate::error::{CommitError, LogError};
 use crate::log::{BrokerTime, CommitResult, Writer};
 use crate::producer::coordinator::LAST_EPOCH;
@@ -107,7 +107,8 @@ impl ModelWriter {
         within: Duration,
         request: impl Fn(&mut Kafka, &str) -> Result<T, Code> + Send + Sync + 'static,
     ) -> Result<T, Failure> {
-        self.link.retry_transactional(&self.transactional_id, within, &self.unanswered, request).await
+        let link = self.link.to(&self.transactional_id, 0, RequestKind::Control);
+        link.retry_transactional(&self.transactional_id, within, &self.unanswered, request).await
     }
 
     async fn bounds(&self) -> Result<Vec<Bounds>, Failure> {
@@ -177,6 +178,7 @@ impl ModelWriter {
         let (within, unanswered) = (self.options.transaction_timeout / 2, AtomicBool::default());
         let response = self
             .link
+            .to(name, partition, RequestKind::Produce)
             .retry_transactional(&self.transactional_id, within, &unanswered, move |kafka, id| {
                 kafka.produce(id, producer, &to, partition, (sequence, &records))
             })
@@ -317,6 +319,10 @@ impl Writer for ModelWriter {
 
     fn end(&self, topic: Topic) -> Offset {
         Offset(self.ends[index_of(topic)])
+    }
+
+    fn throttle(&self) -> Duration {
+        self.link.world.throttle()
     }
 
     fn broker_time(&self) -> Option<BrokerTime> {

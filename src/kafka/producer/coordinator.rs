@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use hotspare_system::services::spawn_io;
 use hotspare_system::task;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -111,7 +112,7 @@ impl Coordinator {
     /// Begins a transaction in the background, before its messages are known.
     pub(super) fn begin_early(&self, producer: Producer, topics: Vec<String>, partition: i32) -> EarlyTransaction {
         let (this, (claim, claimed)) = (self.clone(), oneshot::channel());
-        let task = task::io().spawn(async move {
+        let task = spawn_io(async move {
             let topics: Vec<_> = topics.iter().map(String::as_str).collect();
             let is_begun = this.begin(producer, &topics, partition).await.is_ok();
             // Abort in time if the messages are slow to come, because the coordinator fences a producer whose transaction expires.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hotspare_system::services::spawn_io;
 use hotspare_system::sync::Mutex;
 use hotspare_system::task;
 use kafka_protocol::error::ResponseError;
@@ -154,8 +155,7 @@ impl Brokers {
         for address in self.candidates()? {
             let (this, sender, request) = (Arc::clone(self), sender.clone(), request.clone());
             // Sending on the channel fails if another broker has already responded.
-            task::io()
-                .spawn(async move { drop(sender.send(this.call(&address, &request).await.map(|it| (address, it)))) });
+            spawn_io(async move { drop(sender.send(this.call(&address, &request).await.map(|it| (address, it)))) });
             match task::timeout(HEDGE_AFTER, receiver.recv()).await.flatten() {
                 Some(Ok(response)) => return Ok(response),
                 Some(Err(error)) => errors.push(error),

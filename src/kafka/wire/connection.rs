@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use hotspare_system::services::spawn_io;
 use hotspare_system::sync::Mutex;
 use hotspare_system::task;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
@@ -49,7 +50,7 @@ pub(crate) struct Pending<T> {
 
 impl<T> Pending<T> {
     /// Closes the connection if neither the response nor any other byte has arrived for this long.
-    pub(super) async fn close_unless_answered(mut self, within: Duration) {
+    pub(crate) async fn close_unless_answered(mut self, within: Duration) {
         // The silence begins when the request is written, which may be later than now.
         while task::timeout(within.saturating_sub(self.connection.silent_for()), &mut self.response).await.is_none() {
             if self.connection.silent_for() >= within {
@@ -95,7 +96,7 @@ impl Connection {
             queue: Mutex::new(Queue::new()),
             has_unsent: Notify::new(),
         }));
-        let started = task::io().spawn(Arc::clone(&connection.0).start());
+        let started = spawn_io(Arc::clone(&connection.0).start());
         started.await.map_err(|error| connection.0.protocol_error(error))??;
         Ok(connection)
     }
@@ -104,7 +105,7 @@ impl Connection {
         &self.0.address
     }
 
-    pub(super) fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.0.queue.lock().error.is_none()
     }
 

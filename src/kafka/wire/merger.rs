@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hotspare_system::services::spawn_io;
 use hotspare_system::sync::Mutex;
 use hotspare_system::task;
 use tokio::sync::oneshot;
@@ -53,7 +54,7 @@ impl<K: Ord + Clone + Send + 'static, I: Send + 'static, R: Clone + Send + 'stat
         }
         let (queues, (running, ended)) = (Arc::clone(&self.0), oneshot::channel::<()>());
         let (before, hold) = (queue.newest.replace(ended), queue.hold);
-        task::io().spawn(async move {
+        spawn_io(async move {
             if let Some(before) = before
                 && task::timeout(hold, before).await.is_none()
                 && let Some(queue) = queues.lock().get_mut(&key)

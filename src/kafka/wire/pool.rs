@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use hotspare_system::services::spawn_io;
 use hotspare_system::sync::Mutex;
 use hotspare_system::task;
 
@@ -35,6 +36,8 @@ pub(crate) enum Lane {
     Coordinator,
     /// Produce requests, which wait for replication and for quotas.
     Produce,
+    /// Large requests that test the path, and may hang on a bad one.
+    Probe,
     /// Fetch requests that do not wait for new records.
     Fetch(TopicKey),
     /// Fetch requests that wait for new records.
@@ -198,7 +201,7 @@ impl Pool {
             return;
         }
         let (this, address, begin) = (Arc::clone(self), address.to_owned(), Instant::now());
-        task::io().spawn(async move {
+        spawn_io(async move {
             let connecting = broker.connecting.lock().await;
             if let Ok(connection) = this.connect(&address, &broker).await
                 && broker.is_silent(PROBE_AFTER + begin.elapsed())

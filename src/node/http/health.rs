@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use hotspare_api::health::ProbeFacts;
-use hotspare_cluster::{Liveness, View};
+use hotspare_cluster::{Contact, Liveness, View, kafka_obstacle};
 use hotspare_system::sync::{Mutex, MutexGuard};
-use hotspare_types::PartitionId;
+use hotspare_types::{PartitionId, ProblemReport};
 
 use super::readiness::{Readiness, ReadyLimits, lags};
 use crate::replication::ReplicaStatus;
+
+/// A ready node stays ready for this long with a bad link to a peer or to Kafka.
+const BAD_LINK_GRACE: Duration = Duration::from_secs(3);
 
 /// The process state behind the probes, updated by the node's components.
 #[derive(Debug)]
@@ -24,11 +27,30 @@ struct ProcessState {
     kafka_at: Option<Instant>,
     topics: Option<String>,
     leader_seen: bool,
+    /// Whether the node has once been counted while it had contact with all running members.
+    was_connected: bool,
+    peers: Obstacle,
+    kafka_path: Obstacle,
+    certificates: Vec<ProblemReport>,
     first_committed: Option<u64>,
     history_known: bool,
     readiness: Readiness,
     state_bytes: u64,
     state_bytes_max: u64,
+}
+
+/// A reason to be unready, and when it takes effect.
+#[derive(Debug, Default)]
+struct Obstacle(Option<(String, Instant)>);
+
+impl Obstacle {
+    fn set(&mut self, reason: Option<String>, effective_at: Instant) {
+        self.0 = reason.map(|reason| (reason, self.0.as_ref().map_or(effective_at, |(_, at)| *at)));
+    }
+
+    fn get(&self, now: Instant) -> Option<String> {
+        self.0.as_ref().filter(|(_, at)| now >= *at).map(|(reason, _)| reason.clone())
+    }
 }
 
 impl Default for Health {
@@ -41,6 +63,10 @@ impl Default for Health {
             kafka_at: None,
             topics: None,
             leader_seen: false,
+            was_connected: false,
+            peers: Obstacle::default(),
+            kafka_path: Obstacle::default(),
+            certificates: Vec::new(),
             first_committed: None,
             history_known: false,
             readiness: Readiness::default(),
@@ -107,6 +133,15 @@ impl Health {
         self.lock().topics.clone()
     }
 
+    pub fn set_certificate_problems(&self, problems: Vec<ProblemReport>) {
+        self.lock().certificates = problems;
+    }
+
+    #[must_use]
+    pub fn certificate_problems(&self) -> Vec<ProblemReport> {
+        self.lock().certificates.clone()
+    }
+
     /// Whether this node has applied the Raft log up to the first commit index that it learned from a leader. Until
     /// then, counters derived from the history would appear to have reset. The locally stored commit index is not
     /// enough, because it may be lower than the index applied before a restart.
@@ -125,7 +160,15 @@ impl Health {
     ) {
         let lags = lags(view, replicas, now);
         let mut state = self.lock();
-        state.leader_seen |= view.leader.is_some();
+        let contact = Contact::of(view);
+        state.leader_seen |= view.is_counted;
+        state.was_connected |= view.is_counted && contact.missing.is_none();
+        let missing = contact.missing.filter(|_| contact.is_odd_one_out || !state.was_connected);
+        let effective_at = if state.was_connected { now + BAD_LINK_GRACE } else { now };
+        state
+            .peers
+            .set(missing.map(|peer| format!("this node and {} do not reach each other", peer.slot)), effective_at);
+        state.kafka_path.set(view.node(view.node_id).and_then(|this| kafka_obstacle(view, this)), effective_at);
         state.first_committed = state.first_committed.or(view.led_index);
         state.history_known |= state.first_committed.is_some_and(|first| view.applied_index >= Some(first));
         // A Kafka outage that affects all nodes does not make a ready node unready.
@@ -147,6 +190,8 @@ impl Health {
             node_id: view.node_id,
             removed: view.removed || view.tombstones.contains(&view.node_id),
             leader_seen: state.leader_seen,
+            peers: state.peers.get(now),
+            kafka_path: state.kafka_path.get(now),
             raft_failed: view.raft_failed.clone(),
             kafka_age: state.kafka_at.map(age),
             kafka_lost_by_all: is_kafka_lost_by_all(view),
@@ -177,8 +222,9 @@ mod tests {
         let limits =
             ReadyLimits { lag: Duration::ZERO, lag_records: 0, unready_after: Duration::ZERO, state_bytes_max: 0 };
         let (none, now) = (BTreeMap::new(), Instant::now());
-        let led = View { leader: Some(NodeId(1)), node_id: NodeId(3), ..View::default() };
-        let alone = View { leader: None, ..led.clone() };
+        let led = View { leader: Some(NodeId(1)), is_counted: true, node_id: NodeId(3), ..View::default() };
+        // The vote on disk names a leader too.
+        let alone = View { is_counted: false, ..led.clone() };
         health.observe(&alone, &none, &limits, now);
         assert!(!health.facts(&alone, now).leader_seen);
         health.observe(&led, &none, &limits, now);

@@ -76,12 +76,7 @@ impl ServerOptions {
         Self {
             cluster: config.cluster.name.clone(),
             slot: config.node.slot.clone(),
-            ready: ReadyLimits {
-                lag: replication.ready_lag.get(),
-                lag_records: replication.ready_lag_records,
-                unready_after: replication.unready_after.get(),
-                state_bytes_max: config.node.state_bytes_max.get(),
-            },
+            ready: ReadyLimits::of(config),
             body_bytes_max: http.body_bytes_max.get(),
             header_bytes_max: http.header_bytes_max.get(),
             request_timeout: http.request_timeout.get(),

@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use hotspare_cluster::View;
+use hotspare_config::Config;
 use hotspare_types::{PartitionId, Role};
 
 use crate::replication::ReplicaStatus;
@@ -23,6 +24,18 @@ pub struct ReadyLimits {
     pub unready_after: Duration,
     /// `node.state_bytes_max`; 0 means no limit.
     pub state_bytes_max: u64,
+}
+
+impl ReadyLimits {
+    #[must_use]
+    pub fn of(config: &Config) -> Self {
+        Self {
+            lag: config.replication.ready_lag.get(),
+            lag_records: config.replication.ready_lag_records,
+            unready_after: config.replication.unready_after.get(),
+            state_bytes_max: config.node.state_bytes_max.get(),
+        }
+    }
 }
 
 /// A replica's lag. An unknown value counts as over the limit.

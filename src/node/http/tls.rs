@@ -9,6 +9,7 @@ use hotspare_cluster::tls::{NamedFile, TlsError, certified_key, digest};
 use hotspare_system::sync::Mutex;
 use hotspare_system::tls::provider;
 use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
 use rustls::sign::SingleCertAndKey;
 use rustls::version::TLS13;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -19,7 +20,14 @@ use tokio_rustls::{Accept, TlsAcceptor};
 pub struct HttpTls {
     cert: NamedFile,
     key: NamedFile,
-    current: Mutex<(u64, TlsAcceptor)>,
+    current: Mutex<Loaded>,
+}
+
+#[derive(Clone)]
+struct Loaded {
+    digest: u64,
+    chain: Vec<CertificateDer<'static>>,
+    acceptor: TlsAcceptor,
 }
 
 impl fmt::Debug for HttpTls {
@@ -39,7 +47,7 @@ impl HttpTls {
     /// Rereads the files for new connections and returns whether they changed. Keeps the old certificate on error.
     pub fn reload(&self) -> Result<bool, TlsError> {
         let (cert, key) = (self.cert.read()?, self.key.read()?);
-        if digest(&[&cert, &key]) == self.current().0 {
+        if digest(&[&cert, &key]) == self.current().digest {
             return Ok(false);
         }
         let current = build_acceptor((&self.cert, &cert), (&self.key, &key))?;
@@ -47,13 +55,19 @@ impl HttpTls {
         Ok(true)
     }
 
-    fn current(&self) -> (u64, TlsAcceptor) {
+    /// The certificates that the server presents.
+    pub(crate) fn chain(&self) -> Vec<CertificateDer<'static>> {
+        self.current().chain
+    }
+
+    fn current(&self) -> Loaded {
         self.current.lock().clone()
     }
 }
 
-fn build_acceptor(cert: (&NamedFile, &[u8]), key: (&NamedFile, &[u8])) -> Result<(u64, TlsAcceptor), TlsError> {
+fn build_acceptor(cert: (&NamedFile, &[u8]), key: (&NamedFile, &[u8])) -> Result<Loaded, TlsError> {
     let own = certified_key(cert, key)?;
+    let chain = own.cert.clone();
     let config = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]);
     let mut config = config
         .map_err(|error| TlsError {
@@ -65,7 +79,7 @@ fn build_acceptor(cert: (&NamedFile, &[u8]), key: (&NamedFile, &[u8])) -> Result
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Ok((digest(&[cert.1, key.1]), TlsAcceptor::from(Arc::new(config))))
+    Ok(Loaded { digest: digest(&[cert.1, key.1]), chain, acceptor: TlsAcceptor::from(Arc::new(config)) })
 }
 
 /// A plain or TLS connection. The handshake runs on first use, so that a slow client does not block the accept loop.
@@ -80,7 +94,7 @@ impl Stream {
     pub(super) fn new(stream: TcpStream, tls: Option<&HttpTls>) -> Self {
         match tls {
             None => Self::Plain(stream),
-            Some(tls) => Self::Handshake(Box::new(tls.current().1.accept(stream))),
+            Some(tls) => Self::Handshake(Box::new(tls.current().acceptor.accept(stream))),
         }
     }
 

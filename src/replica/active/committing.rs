@@ -45,7 +45,10 @@ pub(super) struct CommitJob<M: StateMachine> {
 
 impl<M: StateMachine> CommitJob<M> {
     async fn run(mut self) -> CommitOutcome<M> {
-        self.status.update(|status| status.set_in_kafka_call(true));
+        self.status.update(|status| {
+            status.set_in_kafka_call(true);
+            status.waiting.commit_due(self.begin);
+        });
         let result = self.commit_with_retries().await;
         self.context.scheduler.pacer().committing.remove(&self.status.partition);
         self.status.update(|status| status.set_in_kafka_call(false));
@@ -172,14 +175,11 @@ impl<M: StateMachine> ActiveLoop<M> {
         // Under load, this is the only moment without an in-flight commit, so serve queries now.
         self.tenure.status.queries.serve(&self.owned.replica);
         let replica = &self.owned.replica;
-        let is_waiting = !replica.pending().is_empty();
         self.tenure.status.update(|status| {
             status.observe(replica);
             status.lso = status.applied;
             status.caught_up_at = Some(Instant::now());
-            status.activity.waited.record(Instant::now(), status.waiting());
-            // Input that was read during this commit now waits for the next one.
-            status.waiting_since = is_waiting.then_some(self.committed_at);
+            status.activity.waited.record(Instant::now(), status.waiting.committed(Instant::now()));
             status.problem = None;
             status.failure = None;
         });

@@ -28,11 +28,10 @@ impl<M: StateMachine> ActiveLoop<M> {
         let was_held = std::mem::replace(&mut self.is_held, state != GateState::Open);
         self.tenure.status.update(|status| {
             status.activity.looped_at = Instant::now();
-            status.is_held = self.is_held;
+            status.waiting.set_held(self.is_held, status.activity.looped_at);
             match state {
                 GateState::Closed(problem) => status.problem = problem,
-                // The time at the gate must not look like a slow commit, which would cause a failover.
-                GateState::Open if was_held => (status.problem, status.waiting_since) = (None, None),
+                GateState::Open if was_held => status.problem = None,
                 GateState::Open => {}
             }
         });

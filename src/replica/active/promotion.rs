@@ -70,6 +70,8 @@ impl<M: StateMachine> Tenure<M> {
         let (partition, epoch) = (self.partition, self.epoch());
         tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, renewed = self.is_renewed, "promoting");
         self.report(TenureEvent::Began);
+        let stalled_for = if self.is_renewed { Duration::ZERO } else { self.order.stalled_for };
+        self.status.update(|status| status.waiting.promoting(stalled_for, Instant::now()));
         let mut fenced = match self.fence_and_catch_up(&mut standby).await {
             Ok(fenced) => fenced,
             Err(Interruption::End(end)) => {
@@ -227,7 +229,9 @@ impl<M: StateMachine> Tenure<M> {
         self.status.update(|status| {
             status.role = Role::Active;
             status.epoch = self.epoch();
-            status.waiting_since = status.waiting_since.filter(|_| self.is_renewed);
+            if !self.is_renewed {
+                status.waiting.restart(now);
+            }
             status.activity = Activity::default();
             status.activity.queue_delay = Some(Arc::clone(&self.context.scheduler.queue_delay));
             status.observe(replica);

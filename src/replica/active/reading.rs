@@ -82,7 +82,7 @@ impl<M: StateMachine> ActiveLoop<M> {
     /// Applies what one fetch returns. Unless it `insists`, it stops waiting when a query arrives or the directive changes.
     pub(super) async fn read(&mut self, wait: Duration, insists: bool) -> ReadOutcome {
         let Self { tenure, owned, input, next_input, position, clock, contact, .. } = self;
-        let (status, is_committing, is_full) = (&tenure.status, self.in_flight.is_some(), AtomicBool::new(false));
+        let (status, is_full) = (&tenure.status, AtomicBool::new(false));
         let mut applier = Applier {
             gate: self.gate.as_mut().filter(|gate| gate.is_needed(owned.replica.state())),
             replica: &mut owned.replica,
@@ -117,10 +117,9 @@ impl<M: StateMachine> ActiveLoop<M> {
             Event::End(_, end) => {
                 *next_input = (*next_input).max(end);
                 *position = ReadPosition::AtEnd;
-                let pending = is_committing || !applier.replica.pending().is_empty();
                 status.update(|status| {
                     status.input_lag_records = Some(0);
-                    status.waiting_since = status.waiting_since.filter(|_| pending);
+                    status.waiting.set_unread(false, Instant::now());
                 });
             }
             Event::Undecided(_, offset) => *position = ReadPosition::Undecided(offset, Instant::now()),
@@ -162,6 +161,10 @@ impl<M: StateMachine> ActiveLoop<M> {
                 ReadPosition::Unread | ReadPosition::AtEnd => None,
             };
             status.input.polled(fetch, has_records, failure, now.instant);
+            status.waiting.polled(status.input.overdue_since(now.instant), has_records || fetch.is_some());
+            if has_records {
+                status.waiting.set_unread(false, now.instant);
+            }
             status.input.silence = silence;
             status.input.last_record_ms = self.contact.last_record_ms().filter(|_| clock.is_used);
             status.input.timestamp_ms = self.clock.timestamp_ms;

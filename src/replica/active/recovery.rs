@@ -226,7 +226,7 @@ impl<M: StateMachine> Tenure<M> {
         self.status.update(|status| {
             status.set_in_kafka_call(true);
             status.problem = Some(Problem::KafkaError.report(&reason));
-            status.waiting_since.get_or_insert_with(Instant::now);
+            status.waiting.commit_due(Instant::now());
         });
         let end = loop {
             if self.ending().is_some() {
@@ -265,7 +265,7 @@ impl<M: StateMachine> ActiveLoop<M> {
             self.tenure.status.update(|status| {
                 status.input_lag_records = Some((end.0 - next.0).max(0));
                 // Records in a producer's open transaction cannot be read, so they do not wait.
-                status.waiting_since = status.waiting_since.or_else(|| (stable > next).then(Instant::now));
+                status.waiting.set_unread(stable > next, Instant::now());
             });
         }
         if !found.is_suspicious {

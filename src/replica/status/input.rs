@@ -3,10 +3,9 @@
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::FetchStatus;
-use hotspare_types::{InputSilence, Problem, ProblemReport, WallTime};
+use hotspare_types::{InputSilence, Problem, ProblemReport, Wait, WallTime};
 
-/// The input counts as unreadable once a response is this late. A Kafka leader election takes less time.
-const OVERDUE_MAX: Duration = Duration::from_secs(9);
+const OVERDUE_MAX: Duration = Duration::from_millis(Wait::UNREADABLE_MS);
 
 #[derive(Debug, Clone, Default)]
 pub struct InputStatus {
@@ -41,6 +40,10 @@ impl InputStatus {
         if let Some(error) = error {
             self.error = Some((error, fetch));
         }
+    }
+
+    pub(crate) fn overdue_since(&self, now: Instant) -> Option<Instant> {
+        self.due_at.filter(|due_at| *due_at < now)
     }
 
     /// How long the input has been unreadable, or zero.

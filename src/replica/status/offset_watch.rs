@@ -2,11 +2,9 @@
 //! lag, and data loss even in topics that get no further writes.
 
 use std::collections::BTreeMap;
-use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use hotspare_kafka::{Log, OffsetSpec, Topic};
 use hotspare_system::task;
 use hotspare_types::state_machine::StateMachine;
@@ -51,8 +49,7 @@ pub(crate) async fn run<M: StateMachine>(log: Weak<dyn Log>, statuses: Statuses<
         task::sleep(CHECK_INTERVAL).await;
         let Some(log) = log.upgrade() else { return };
         let round: Vec<_> = statuses.0.replicas.lock().values().cloned().collect();
-        // Nobody awaits this task. The panic hook logs the error, and the next round starts from nothing.
-        let _ = AssertUnwindSafe(check(&*log, &round)).catch_unwind().await;
+        check(&*log, &round).await;
     }
 }
 

@@ -7,10 +7,10 @@ use hotspare_system::sync::Mutex;
 use hotspare_types::changelog::{Origin, Progress, ProgressCounters};
 use hotspare_types::state_machine::{AlarmCount, LimitUsage, StateMachine};
 use hotspare_types::{
-    Epoch, Offset, OpenTransaction, PartitionId, Problem, ProblemReport, RecentMax, ReplicaReport, Role,
+    Epoch, Offset, OpenTransaction, PartitionId, Problem, ProblemReport, RecentMax, ReplicaReport, Role, WaitingOn,
 };
 
-use super::{InputStatus, RECENT_PERIOD};
+use super::{InputStatus, RECENT_PERIOD, Waiting};
 use crate::machine::{DigestChecks, Replica};
 use crate::rate::Rate;
 
@@ -60,10 +60,8 @@ pub struct ReplicaStatus<C> {
     /// Changelog records that cannot be read and were not replaced yet.
     pub unreadable_records: usize,
     pub activity: Activity,
-    /// Since when input has been waiting for the active to commit, or `None` if no input waits.
-    pub waiting_since: Option<Instant>,
-    /// Whether the input gate holds the next record. That counts as waiting only once the gate reports a problem.
-    pub is_held: bool,
+    /// Empty unless the replica is meant to be the active.
+    pub waiting: Waiting,
     /// When the last checkpoint was written.
     pub checkpoint_at: Option<Instant>,
     /// The size of the last checkpoint.
@@ -185,14 +183,6 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
         if *in_kafka_call { Duration::ZERO } else { looped_at.elapsed().saturating_sub(WAITS_PER_LOOP * queued) }
     }
 
-    /// For how long input has waited without a commit.
-    #[must_use]
-    pub fn waiting(&self) -> Duration {
-        let since =
-            self.waiting_since.filter(|_| self.role == Role::Active && (!self.is_held || self.problem.is_some()));
-        since.map_or(Duration::ZERO, |since| since.elapsed())
-    }
-
     pub(crate) fn set_in_kafka_call(&mut self, is_in_call: bool) {
         self.activity.in_kafka_call = is_in_call;
         self.activity.looped_at = Instant::now();
@@ -202,7 +192,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
     pub(crate) fn end_reseeding(&mut self) {
         if std::mem::take(&mut self.reseeding) {
             self.activity.looped_at = Instant::now();
-            self.waiting_since = self.waiting_since.and(Some(self.activity.looped_at));
+            self.waiting.restart(self.activity.looped_at);
         }
     }
 
@@ -219,6 +209,8 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
         let age_ms = |at: Instant| ms(now.saturating_duration_since(at));
         let lag_ms = if self.lag_records() == 0 { 0 } else { self.caught_up_at.map_or(u64::MAX, age_ms) };
         let problem = self.main_problem();
+        // The time at the gate counts only once the gate reports a problem.
+        let wait = self.waiting.get(now).filter(|wait| wait.on != WaitingOn::Schema || self.problem.is_some());
         ReplicaReport {
             partition,
             role: self.role,
@@ -232,7 +224,9 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             input_lag_records: self.input_lag_records,
             digest_equal: self.digest_equal,
             loop_age_ms: ms(self.loop_age()),
-            waiting_ms: ms(self.waiting()),
+            waiting_ms: wait.map_or(0, |wait| wait.own_ms),
+            waiting_on: wait.map(|wait| wait.on),
+            inherited_ms: wait.map_or(0, |wait| wait.for_ms - wait.own_ms),
             waited_ms: ms(self.activity.waited.get(now)),
             unreadable_ms: ms(self.input.unreadable_for()),
             next_input: self.progress.as_ref().map(|progress| progress.next_input_offset),

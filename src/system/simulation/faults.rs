@@ -16,10 +16,22 @@ pub enum Fault {
         host: HostId,
         without_disk: bool,
     },
+    /// The task that runs after this many polls panics.
+    Panic(HostId, u64),
     /// SIGSTOP and SIGCONT.
     Frozen(HostId, bool),
     /// Drops all messages in one direction between two hosts.
     Cut(Cut, bool),
+    /// Sets the fixed delay of one direction between two hosts.
+    SlowLink(Cut, Duration),
+    /// One host dials an old address of another.
+    StaleAddress(Cut, bool),
+    /// Sets or clears the fault on a host's path to Kafka.
+    KafkaPath(HostId, Option<PathFault>),
+    /// Sets the time that a broker needs for each request. Other requests queue meanwhile.
+    ServiceTime(Duration),
+    /// Sets the pause that a quota imposes on a host for each produce request.
+    Quota(Duration),
     /// Sets the maximum network delay.
     Delay(Duration),
     /// Sets the offset of a wall clock, in milliseconds.
@@ -37,7 +49,7 @@ pub enum Fault {
     InputHeld(bool),
     /// Kafka expires all idle transactional ids.
     IdsExpired,
-    /// Sets the duration of each disk sync on a host.
+    /// Sets the duration of each disk sync on a host. With `Duration::MAX`, the disk hangs.
     SlowDisk(HostId, Duration),
     /// One topic fails for all hosts, while the rest of Kafka works.
     Topic(TopicFault, bool),
@@ -54,6 +66,23 @@ impl Fault {
         let offset_ms = dice.pick(&[-86_400_000, -20_000, 3_000, 20_000, 3_300_000, 3_300_000]);
         Self::DeviceClock { offset_ms, records: dice.pick(&[1, 1, 200]) }
     }
+}
+
+/// Which requests of one host are lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PathFault {
+    /// All requests to the broker with this number.
+    Broker(u32),
+    /// Requests that exceed one packet, as with a wrong MTU.
+    LargeRequests,
+    /// Only produce requests, so that no probe finds the fault.
+    Produce,
+    Fetch,
+}
+
+impl PathFault {
+    pub const ALL: [Self; 6] =
+        [Self::Broker(0), Self::Broker(1), Self::Broker(2), Self::LargeRequests, Self::Produce, Self::Fetch];
 }
 
 /// How a topic fails. Fetches of a *denied* topic get an error, and those of a *silent* topic get nothing.
@@ -81,6 +110,7 @@ impl TopicFault {
 #[derive(Debug, Clone, Copy)]
 enum Kind {
     Crash,
+    Panic,
     Freeze,
     FreezeAll,
     CutOneWay,
@@ -89,6 +119,10 @@ enum Kind {
     Delay,
     Clock,
     SlowDisk,
+    SlowLink,
+    StaleAddress,
+    KafkaPath,
+    KafkaLoad,
     KafkaCut,
     KafkaSilent,
     KafkaStall,
@@ -101,8 +135,9 @@ enum Kind {
 }
 
 /// Each kind of fault, and its weight.
-const KINDS: [(Kind, usize); 18] = [
+const KINDS: [(Kind, usize); 23] = [
     (Kind::Crash, 5),
+    (Kind::Panic, 1),
     (Kind::Freeze, 2),
     (Kind::FreezeAll, 1),
     (Kind::CutOneWay, 1),
@@ -111,6 +146,10 @@ const KINDS: [(Kind, usize); 18] = [
     (Kind::Delay, 1),
     (Kind::Clock, 1),
     (Kind::SlowDisk, 1),
+    (Kind::SlowLink, 1),
+    (Kind::StaleAddress, 1),
+    (Kind::KafkaPath, 1),
+    (Kind::KafkaLoad, 1),
     (Kind::KafkaCut, 2),
     (Kind::KafkaSilent, 1),
     (Kind::KafkaStall, 2),
@@ -208,6 +247,7 @@ impl FaultSchedule {
                 *disk_lost |= without_disk;
                 (vec![Fault::Crash(host, how)], vec![Fault::Start { host, without_disk }])
             }
+            Kind::Panic => (vec![Fault::Panic(host, dice.below(100))], Vec::new()),
             Kind::Freeze => pair(Fault::Frozen),
             Kind::FreezeAll => {
                 let all = |is_frozen| (0..self.hosts).map(|host| Fault::Frozen(HostId(host), is_frozen)).collect();
@@ -229,7 +269,23 @@ impl FaultSchedule {
             }
             Kind::SlowDisk => {
                 let slow = dice.time(Duration::from_millis(2), Duration::from_millis(400));
-                (vec![Fault::SlowDisk(host, slow)], vec![Fault::SlowDisk(host, Duration::ZERO)])
+                (
+                    vec![Fault::SlowDisk(host, dice.pick(&[slow, slow, Duration::MAX]))],
+                    vec![Fault::SlowDisk(host, Duration::ZERO)],
+                )
+            }
+            Kind::SlowLink => {
+                let latency = dice.time(Duration::from_millis(10), Duration::from_millis(300));
+                (vec![Fault::SlowLink(there, latency)], vec![Fault::SlowLink(there, Duration::ZERO)])
+            }
+            Kind::StaleAddress => (vec![Fault::StaleAddress(there, true)], vec![Fault::StaleAddress(there, false)]),
+            Kind::KafkaPath => {
+                (vec![Fault::KafkaPath(host, Some(dice.pick(&PathFault::ALL)))], vec![Fault::KafkaPath(host, None)])
+            }
+            Kind::KafkaLoad => {
+                let time = dice.time(Duration::from_millis(1), Duration::from_millis(20));
+                let ends = vec![Fault::ServiceTime(Duration::ZERO), Fault::Quota(Duration::ZERO)];
+                (vec![dice.pick(&[Fault::ServiceTime(time), Fault::Quota(10 * time)])], ends)
             }
             Kind::KafkaCut => pair(Fault::KafkaCut),
             Kind::KafkaStall => pair(Fault::KafkaStall),

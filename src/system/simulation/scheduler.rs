@@ -24,6 +24,8 @@ use self::timers::Timers;
 use super::{Number, interpose};
 
 const STEP: Duration = Duration::from_millis(1);
+/// How soon a waiting sync notices that the disk has recovered.
+const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const STACK_BYTES: usize = 1 << 20;
 /// A thread that is being joined is considered stuck after it has been resumed this many times.
 const JOIN_TURNS_MAX: usize = 100_000;
@@ -60,6 +62,8 @@ pub(super) struct Shared {
 struct Host {
     wall_offset_ms: i64,
     disk_delay: Duration,
+    /// After this many polls of its tasks, the next one panics.
+    polls_until_panic: Option<u64>,
     is_running: bool,
     is_frozen: bool,
     /// The process has killed itself and is no longer scheduled.
@@ -167,12 +171,13 @@ pub(super) fn unpark(number: Number) {
 
 /// Sleeps for the disk delay of the running host. Async tasks skip the delay, because they would block the whole host.
 pub(super) fn wait_for_disk() {
-    let delay = with(|shared| {
-        let host = shared.current.and_then(|HostId(index)| shared.hosts.get(index));
-        host.map_or(Duration::ZERO, |host| host.disk_delay)
-    });
-    if YIELDER.get().is_some() && !delay.is_zero() {
-        pause(delay);
+    let begin = with(|shared| shared.now);
+    let remaining = |shared: &mut Shared| {
+        let delay = shared.hosts.get(shared.current?.0)?.disk_delay;
+        delay.checked_sub(shared.now - begin).filter(|time| !time.is_zero())
+    };
+    while let Some(time) = YIELDER.get().and_then(|_| with(remaining)) {
+        pause(time.min(DISK_CHECK_INTERVAL));
     }
 }
 
@@ -253,6 +258,17 @@ pub fn kill_here() {
     });
     if YIELDER.get().is_some() {
         suspend(Duration::MAX);
+    }
+}
+
+/// Unwinds the calling task if [`Simulation::panic_after`] has chosen it. This skips the panic hook, which would fail the seed.
+pub(crate) fn panic_if_due() {
+    let count_down = |shared: &mut Shared| {
+        let polls = &mut shared.hosts.get_mut(shared.current?.0)?.polls_until_panic;
+        mem::replace(polls, (*polls)?.checked_sub(1))
+    };
+    if interpose::is_running() && with(count_down) == Some(0) {
+        std::panic::resume_unwind(Box::new("an injected panic"));
     }
 }
 
@@ -410,8 +426,22 @@ impl Simulation {
         });
     }
 
+    /// Makes the task panic that runs after this many polls on the host.
+    pub fn panic_after(&mut self, host: HostId, polls: u64) {
+        with(|shared| shared.hosts[host.0].polls_until_panic = Some(polls));
+    }
+
     pub fn set_cut(&mut self, cut: Cut, is_cut: bool) {
         with(|shared| shared.network.set_cut(cut, is_cut));
+    }
+
+    pub fn set_latency(&mut self, link: Cut, latency: Duration) {
+        with(|shared| shared.network.latencies.insert(link, latency));
+    }
+
+    /// While an address is stale, new connections over the link fail. Open ones keep working.
+    pub fn set_stale(&mut self, link: Cut, is_stale: bool) {
+        with(|shared| if is_stale { shared.network.stale.insert(link) } else { shared.network.stale.remove(&link) });
     }
 
     pub fn set_delay_max(&mut self, delay: Duration) {

@@ -126,6 +126,7 @@ catalogue! {
     NODES = "nodes", GaugeSum, Leader, ["state": ["live", "suspect", "dead", "draining", "removed"]], "Nodes by state; a node that never started counts as dead.";
     PARTITIONS = "partitions", GaugeSum, Leader, ["state": ["active", "promoting", "no_active"]], "Partitions by state.";
     UNAVAILABLE_PARTITIONS = "unavailable_partitions", Gauge, Leader, [], "Partitions that are not being processed: no active, no commits, or no Kafka.";
+    LONGEST_WAIT = "longest_wait_seconds", Gauge, Leader, ["on": ["input", "commit", "quota", "schema", "reseed"]], "The longest current wait of any partition, by what its active waits for. A failover that does not help does not reset it.";
     PROMOTABLE_STANDBYS = "promotable_standbys", Gauge, Leader, ["partition": ANY], "Standbys that have caught up and could take over now.";
     PARTITION_INPUT = "partition_input_info", Gauge, Leader, ["partition": ANY, "topic": ANY, "topic_partition": ANY], "What each partition reads, in a cluster with several input topics. Always 1.";
     SILENT_INPUTS = "silent_inputs", Gauge, Leader, [], "Input topics that had steady traffic and now get no record. Always 0 without timeouts.";
@@ -219,6 +220,9 @@ catalogue! {
     PEER_LAST_HEARD = "peer_last_heard_timestamp_seconds", Gauge, Node, ["peer": ANY], "When this node last heard from the peer.";
     PEER_REJECTED = "peer_rejected_total", Counter, Node, ["reason": ["cluster_id", "cluster_name", "store_uuid", "tombstoned", "slot", "myself", "version", "protocol", "magic", "tls"]], "Refused connections of peers, on either side.";
     RUNTIME_TICK_AGE = "runtime_tick_age_seconds", Gauge, Node, [], "Time since the async runtime last ticked.";
+    CERTIFICATE_EXPIRY = "certificate_expiry_timestamp_seconds", Gauge, Node, ["purpose": ANY], "When the certificate chain for peers, http or kafka expires. Absent without a certificate.";
+    CERTIFICATE_PROBLEMS = "certificate_problems", Gauge, Node, [], "Certificates of this node that expire soon, have expired or cannot be read.";
+    LOG_LINES_DROPPED = "log_lines_dropped_total", Counter, Node, [], "Log lines that were dropped because standard error was closed or not read.";
     HTTP_REQUESTS = "http_requests_total", Counter, Node, ["route": ANY, "code": ANY], "Completed HTTP requests.";
     HTTP_REQUEST_SECONDS = "http_request_seconds", Histogram(HTTP_BOUNDS_S), Node, ["route": ANY, "code": ANY], "Duration of HTTP requests.";
 }

@@ -53,8 +53,14 @@ impl World {
                 }
                 self.start(host);
             }
+            Fault::Panic(host, polls) => self.simulation.panic_after(host, polls),
             Fault::Frozen(host, frozen) => self.simulation.set_frozen(host, frozen),
             Fault::Cut(cut, is_cut) => self.simulation.set_cut(cut, is_cut),
+            Fault::SlowLink(link, latency) => self.simulation.set_latency(link, latency),
+            Fault::StaleAddress(link, is_stale) => self.simulation.set_stale(link, is_stale),
+            Fault::KafkaPath(host, fault) => drop(weather.paths.insert(host, fault)),
+            Fault::ServiceTime(time) => weather.service_time = time,
+            Fault::Quota(pause) => weather.quota_pause = pause,
             Fault::Delay(most) => self.simulation.set_delay_max(most),
             Fault::Clock(host, offset_ms) => self.simulation.set_wall_offset_ms(host, offset_ms),
             Fault::SlowDisk(host, delay) => self.simulation.set_disk_delay(host, delay),

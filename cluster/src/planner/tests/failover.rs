@@ -180,6 +180,35 @@ fn failovers_that_repeat_are_held_back_longer_and_longer() {
     assert_eq!(orders(&world.plan()).len(), 1, "old ones are forgotten");
 }
 
+#[test]
+fn false_failovers_do_not_delay_the_response_to_a_proven_death() {
+    let mut world = World::settled(3, 1, 2);
+    for _ in 0..6 {
+        let paused = NodeId(world.active(0));
+        let before = world.nodes[&paused].clone();
+        world.pass(world.settings.antiflap_max);
+        world.die(paused.0, Cause::Silent);
+        world.settle();
+        world.nodes.insert(paused, before);
+        world.follow();
+    }
+    world.die(world.active(0), Cause::Silent);
+    assert_eq!(world.plan().withheld[0].reason, WithheldReason::Antiflap);
+    world.die(world.active(0), Cause::ProcessDead);
+    assert_eq!(orders(&world.plan()).len(), 1);
+}
+
+#[test]
+fn the_timeout_of_a_promotion_runs_to_its_first_commit() {
+    let mut world = World::settled(3, 1, 2);
+    world.die(world.active(0), Cause::ProcessDead);
+    world.commit(world.plan());
+    world.pass(world.settings.promote_timeout);
+    assert!(orders(&world.plan()).is_empty(), "only the outcome is late");
+    world.replica(world.active(0), 0).awaits_first_commit = true;
+    assert_eq!(orders(&world.plan())[0].reason, Reason::PromotionFailed);
+}
+
 /// Found by the simulation: a leader whose clock was an hour ahead had ordered the earlier failovers.
 #[test]
 fn future_timestamps_do_not_extend_the_backoff() {

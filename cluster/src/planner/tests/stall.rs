@@ -1,12 +1,17 @@
+use hotspare_types::WaitingOn;
+
 use super::*;
+use crate::paths::Paths;
 
 /// Returns a cluster whose nodes all reach Kafka, and the active of partition 0.
 fn healthy(partitions: u32) -> (World, u64) {
     let mut world = World::settled(3, partitions, 1);
     for sim in world.nodes.values_mut() {
         (sim.report.kafka_age_ms, sim.report.kafka_heard_ms, sim.report.kafka_gap_ms) = (10, 60_000, 260);
+        sim.report.paths = Some(Paths::default());
         for replica in &mut sim.report.replicas {
-            (replica.commit_age_ms, replica.waited_ms) = (Some(20), 120);
+            replica.commit_age_ms = Some(20);
+            replica.waited_ms = if replica.role == Role::Active { 120 } else { 0 };
         }
     }
     let active = world.active(0);
@@ -46,8 +51,9 @@ fn waiting_input_is_a_stall_only_if_other_actives_commit() {
     assert_eq!(order.reason, Reason::Stalled);
     assert_eq!(
         seen(&order),
-        [format!("n{active} input_waits 3500 ms"), format!("n{other} partition 1 commits within 120 ms")]
+        [format!("n{active} input_waits 3500 ms on commit"), format!("n{} kafka_answers", order.target)]
     );
+    assert_eq!(order.waited_ms, Some(3_500));
     for (node, partition) in [(active, 0), (other, 1)] {
         world.replica(node, partition).commit_age_ms = Some(3_500);
         world.replica(node, partition).waiting_ms = 3_500;
@@ -55,21 +61,83 @@ fn waiting_input_is_a_stall_only_if_other_actives_commit() {
     assert_eq!(world.plan().commands, [], "nobody commits: to move an active would help nobody");
 }
 
+/// Replaces the active of partition 0 for a stall that no probe explains.
+fn stall(world: &mut World) {
+    let active = world.active(0);
+    world.replica(active, 0).waiting_ms = 3_500;
+    world.commit(world.plan());
+    world.replica(active, 0).waiting_ms = 0;
+    world.confirm_all();
+    assert_ne!(world.active(0), active);
+}
+
+fn paths(world: &mut World, node: u64) -> &mut Paths {
+    world.nodes.get_mut(&NodeId(node)).unwrap().report.paths.as_mut().unwrap()
+}
+
+fn break_path(world: &mut World, node: u64, for_ms: u64) {
+    let broken = vec![BrokenPath { error: "no route".into(), for_ms, partitions: vec![PartitionId(0)] }];
+    *paths(world, node) = Paths { age_ms: 0, unproven: vec![PartitionId(0)], broken };
+}
+
 #[test]
 fn a_failover_that_has_not_ended_a_stall_is_repeated_only_after_a_minute() {
-    let is_successor_replaced = |tenure_ms, waiting_ms| {
-        let (mut world, active) = healthy(2);
-        world.replica(active, 0).waiting_ms = 3_500;
-        world.commit(world.plan());
-        world.replica(active, 0).waiting_ms = 0;
-        world.confirm_all();
+    let is_successor_replaced = |tenure_ms, inherited_ms| {
+        let (mut world, _) = healthy(2);
+        stall(&mut world);
         world.pass(Duration::from_millis(tenure_ms));
-        world.replica(world.active(0), 0).waiting_ms = waiting_ms;
+        let replica = world.replica(world.active(0), 0);
+        replica.waiting_ms = tenure_ms;
+        replica.inherited_ms = inherited_ms;
         failover_of(&world, 0).is_some_and(|order| order.reason == Reason::Stalled)
     };
-    assert!(!is_successor_replaced(60_000, 59_000));
-    assert!(is_successor_replaced(61_000, 60_000));
-    assert!(is_successor_replaced(30_000, 6_000), "it has committed input, so this is a new stall");
+    assert!(!is_successor_replaced(59_999, 3_500));
+    assert!(is_successor_replaced(60_000, 3_500));
+    assert!(is_successor_replaced(6_000, 0), "it has committed input, so this is a new stall");
+}
+
+#[test]
+fn a_node_that_has_stalled_gets_no_partition_back_for_a_growing_time() {
+    let (mut world, active) = healthy(3);
+    world.settings.rebalance_after = Duration::ZERO;
+    for probation_s in [60, 120, 240] {
+        stall(&mut world);
+        world.pass(Duration::from_secs(probation_s - 1));
+        world.settle();
+        assert_eq!(world.state.actives_on(NodeId(active)).count(), 0, "before {probation_s} s");
+        world.pass(Duration::from_secs(1));
+        world.settle();
+        assert_eq!(world.active(0), active, "after {probation_s} s");
+    }
+}
+
+#[test]
+fn an_active_with_a_broken_path_is_replaced_only_by_a_standby_with_a_fresh_proof() {
+    let (mut world, active) = healthy(3);
+    let standby = world.entry(0).standbys[0].0;
+    world.replica(active, 0).waiting_ms = 3_000;
+    break_path(&mut world, active, 2_000);
+    break_path(&mut world, standby, 2_000);
+    assert_eq!(failover_of(&world, 0), None, "the broker is at fault");
+    *paths(&mut world, standby) = Paths { age_ms: 2_500, ..Paths::default() };
+    assert_eq!(failover_of(&world, 0), None, "the proof may be older than the fault");
+    paths(&mut world, standby).age_ms = 500;
+    stall(&mut world);
+    assert_eq!(world.state.history.events.back().unwrap().cause(), "cut_off_from_kafka");
+    world.pass(Duration::from_secs(3_600));
+    world.settle();
+    assert_eq!(world.state.actives_on(NodeId(active)).count(), 0, "its path is still broken");
+}
+
+#[test]
+fn a_standby_whose_path_stays_broken_gets_a_substitute() {
+    let (mut world, _) = healthy(1);
+    let standby = world.entry(0).standbys[0];
+    for (for_ms, has_substitute) in [(9_999, false), (10_000, true)] {
+        break_path(&mut world, standby.0, for_ms);
+        world.settle();
+        assert_eq!(world.entry(0).standbys.iter().any(|other| *other != standby), has_substitute);
+    }
 }
 
 #[test]
@@ -90,7 +158,7 @@ fn a_quota_or_a_queue_on_its_node_is_no_stall() {
     assert_eq!(failover_of(&world, 0), None, "its node is slow, but commits");
     world.replica(active, 0).waiting_ms = 6_000;
     assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled);
-    world.nodes.get_mut(&NodeId(active)).unwrap().report.kafka_problem_code = Some(Problem::KafkaThrottled);
+    world.replica(active, 0).waiting_on = Some(WaitingOn::Quota);
     assert_eq!(failover_of(&world, 0), None, "a successor has the same quota");
 }
 
@@ -144,9 +212,9 @@ fn idle_partitions_are_not_a_baseline() {
     let (mut world, active) = healthy(2);
     let other = world.active(1);
     (world.replica(other, 1).commit_age_ms, world.replica(other, 1).waited_ms) = (Some(60_000), 0);
-    world.replica(active, 0).waiting_ms = 4_999;
+    world.replica(active, 0).waiting_ms = 3_119;
     assert_eq!(failover_of(&world, 0), None);
-    world.replica(active, 0).waiting_ms = 5_000;
+    world.replica(active, 0).waiting_ms = 3_120;
     assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled);
 }
 
@@ -171,15 +239,16 @@ fn fenced_actives_count_towards_the_baseline() {
     let other = world.active(1);
     world.replica(active, 0).waiting_ms = 13_000;
     world.replica(other, 1).role = Role::Fenced;
+    world.replica(other, 1).waiting_ms = 12_000;
     assert_eq!(failover_of(&world, 0), None, "commits take longer than transactions may");
 }
 
 #[test]
-fn the_only_partition_waits_longer_before_its_active_is_taken_for_stalled() {
+fn the_only_partition_is_compared_with_the_response_times_of_kafka() {
     let (mut world, active) = healthy(1);
-    world.replica(active, 0).waiting_ms = 4_999;
+    world.replica(active, 0).waiting_ms = 3_119;
     assert_eq!(failover_of(&world, 0), None);
-    world.replica(active, 0).waiting_ms = 5_000;
+    world.replica(active, 0).waiting_ms = 3_120;
     let order = failover_of(&world, 0).unwrap();
     assert_eq!(seen(&order).len(), 2, "its own word, and a standby's that hears Kafka: {:?}", seen(&order));
     for sim in world.nodes.values_mut() {

@@ -365,6 +365,14 @@ groups:
         annotations:
           summary: '{{ $labels.slot }} of {{ $labels.cluster }} cannot write its Raft log and does not vote.'
           runbook_url: http://localhost:7401/runbooks#hotspareraftstopped
+      - alert: HotspareCertificateExpiring
+        expr: |
+          max by (cluster, slot) (hotspare_certificate_problems) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A certificate of {{ $labels.slot }} in {{ $labels.cluster }} expires soon or is unusable.'
+          runbook_url: http://localhost:7401/runbooks#hotsparecertificateexpiring
       - alert: HotspareConfigMismatch
         expr: |
           max by (cluster) (hotspare_config_mismatch) > 0

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hotspare_system::services::spawn_thread;
 use hotspare_system::sync::Mutex;
 use hotspare_system::tls::provider;
 use serde_json::Value;
@@ -49,8 +50,7 @@ pub(super) fn token(properties: &Properties) -> Result<Token, SettingError> {
     let token = cached().unwrap_or_else(|| renew(&key, properties))?;
     if let Some(cached) = CACHE.lock().get_mut(&key).filter(|cached| !cached.has_thread) {
         let (key, properties) = (key.clone(), properties.clone());
-        let thread = std::thread::Builder::new().name("kafka-token".to_owned());
-        cached.has_thread = thread.spawn(move || keep_renewing(&key, &properties)).is_ok();
+        cached.has_thread = spawn_thread("kafka-token", move || keep_renewing(&key, &properties)).is_ok();
     }
     Ok(token)
 }

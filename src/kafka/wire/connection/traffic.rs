@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
+use hotspare_system::services::spawn_io;
 use hotspare_system::task;
 use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
@@ -72,7 +73,7 @@ impl Shared {
     pub(super) fn run(self: &Arc<Self>, work: impl Future<Output = Result<(), RequestError>> + Send + 'static) {
         let (this, mut queue) = (Arc::clone(self), self.queue.lock());
         if queue.error.is_none() {
-            let task = task::io().spawn(async move { work.await.map_err(|error| this.close(error)) });
+            let task = spawn_io(async move { work.await.map_err(|error| this.close(error)) });
             queue.tasks.push(task.abort_handle());
         }
     }

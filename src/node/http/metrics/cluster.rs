@@ -6,9 +6,9 @@ use std::time::Duration;
 use hotspare_api::document::{PartitionState, PredictedDoc};
 use hotspare_api::status::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
 use hotspare_cluster::{LastChange, Liveness, Operation, OutageKind, View, can_stop, unavailable_for_ms};
-use hotspare_types::Problem;
 use hotspare_types::metrics::catalogue::{FAILOVER_REASONS, SWITCHOVER_REASONS};
 use hotspare_types::metrics::{Histogram, Metric, catalogue as all};
+use hotspare_types::{Problem, WaitingOn};
 
 use super::family::{Page, combinations};
 use super::{ScrapeInput, count, flag, number, seconds};
@@ -121,6 +121,14 @@ pub(super) fn planner(page: &mut Page, facts: &ScrapeInput<'_>) {
     page.one(&all::UNDER_REPLICATED, Some(count(too_few)));
     let silent = status.findings.iter().filter(|finding| finding.code == Some(Problem::InputSilent));
     page.one(&all::SILENT_INPUTS, Some(count(silent.count())));
+    let live = status.nodes.iter().filter(|node| node.state == Liveness::Live);
+    let waits: Vec<_> = live.flat_map(|node| &node.replicas).filter_map(|replica| replica.waiting).collect();
+    page.fill(&all::LONGEST_WAIT, |series| {
+        for on in [WaitingOn::Input, WaitingOn::Commit, WaitingOn::Quota, WaitingOn::Schema, WaitingOn::Reseed] {
+            let longest_ms = waits.iter().filter(|wait| wait.on == on).map(|wait| wait.for_ms).max();
+            series.add(&[on.name()], number(longest_ms.unwrap_or(0)) / 1000.0);
+        }
+    });
     page.one(&all::FAILURE_TOLERANCE, status.tolerance.map(f64::from));
     page.fill(&all::FAILOVER_PREDICTED, |series| {
         let Some(predicted) = &status.predicted_ms else { return };

@@ -1,6 +1,7 @@
 //! Metrics of this process, its configuration and its Kafka clients.
 
 use hotspare_cluster::Liveness;
+use hotspare_system::log_sink::LogSink;
 use hotspare_types::invariants;
 use hotspare_types::metrics::catalogue as all;
 use prometheus::proto::MetricFamily;
@@ -12,6 +13,7 @@ pub(super) fn export(page: &mut Page, facts: &ScrapeInput<'_>) {
     identity(page, facts);
     page.one(&all::KAFKA_LAST_CONTACT, Some(facts.timestamp(facts.kafka_age)));
     page.one(&all::RUNTIME_TICK_AGE, Some(facts.tick_age.as_secs_f64()));
+    page.one(&all::LOG_LINES_DROPPED, Some(number(LogSink::dropped_lines())));
     page.one(&all::STATE_BYTES_LIMIT, Some(number(facts.settings.state_bytes_max)));
     page.one(&all::DEVICES_ON_TWO_PARTITIONS, Some(count(facts.devices_split)));
     page.fill(&all::INVARIANT_VIOLATIONS, |series| {
@@ -32,6 +34,8 @@ pub(super) fn export(page: &mut Page, facts: &ScrapeInput<'_>) {
         &all::KAFKA_RTT,
         &all::INCIDENTS,
         &all::TOPIC_SETTING_WRONG,
+        &all::CERTIFICATE_EXPIRY,
+        &all::CERTIFICATE_PROBLEMS,
         &all::HTTP_REQUESTS,
         &all::HTTP_REQUEST_SECONDS,
     ] {

@@ -5,14 +5,14 @@ use hotspare_api::status::status;
 use hotspare_cluster::{Incident, NodeView, PartitionView, Pause, Statistics, Totals, View};
 use hotspare_types::invariants::Invariant;
 use hotspare_types::metrics::catalogue::{
-    ALL, CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END,
-    FAILOVER_REASONS, FENCED, HTTP_REQUEST_SECONDS, HTTP_REQUESTS, KAFKA_ERRORS, KAFKA_RTT, RESTORE_SECONDS,
-    TOPIC_SETTING_WRONG,
+    ALL, CERTIFICATE_EXPIRY, CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS,
+    END_TO_END, FAILOVER_REASONS, FENCED, HTTP_REQUEST_SECONDS, HTTP_REQUESTS, KAFKA_ERRORS, KAFKA_RTT,
+    RESTORE_SECONDS, TOPIC_SETTING_WRONG,
 };
 use hotspare_types::metrics::{
     Histogram, Kind, Meters, SERIES_FIXED, SERIES_OF_PARTITION, SERIES_OF_PEER, SERIES_OF_ROUTE_AND_CODE,
 };
-use hotspare_types::{IncidentKind, NodeId, OperationId, PartitionId, Role, Slot, WallTime};
+use hotspare_types::{IncidentKind, NodeId, OperationId, PartitionId, Role, Slot, WaitingOn, WallTime};
 
 use super::{ScrapeInput, text};
 use crate::http::fixture::{NOW, healthy_view, incidents, options, replicas, snapshot, view};
@@ -89,6 +89,7 @@ fn see_everything(scene: &mut Scene) {
     scene.view.refused_connections.insert("cluster_id".to_owned(), 1);
     scene.view.meters.peer_rtt.entry("hotspare-0".to_owned()).or_default().observe(&[1.0], 0.1);
     scene.meters.set(&TOPIC_SETTING_WRONG, &["t", "exists"], 0.0);
+    scene.meters.replace(&CERTIFICATE_EXPIRY, [("peers", 2e9), ("http", 2e9), ("kafka", 2e9)].into_iter());
     scene.meters.replace(&KAFKA_RTT, [("1", 0.0004)].into_iter());
     scene.view.partitions[0].pause = Some(pause(NOW.0 + 60_000));
     scene.view.recent_incidents = incidents();
@@ -477,6 +478,21 @@ fn the_number_of_series_is_bounded_as_the_docs_say() {
     assert!(fixed + 64 * partition + 2 * node + 25 * 10 * SERIES_OF_ROUTE_AND_CODE < 10_000);
     let http = scrape(see_everything).into_iter().filter(|line| line.contains("hotspare_http_request")).count();
     assert_eq!(http, SERIES_OF_ROUTE_AND_CODE, "of one route and code");
+}
+
+#[test]
+fn the_longest_wait_includes_earlier_tenures() {
+    let lines = scrape(|scene| {
+        scene.view = healthy_view();
+        see_everything(scene);
+        let active = &mut scene.view.nodes[0].report.as_mut().unwrap().replicas[0];
+        active.waiting_on = Some(WaitingOn::Input);
+        active.waiting_ms = 1_500;
+        active.inherited_ms = 3_000;
+    });
+    for sample in [r#"{on="input"} 4.5"#, r#"{on="commit"} 0"#] {
+        assert!(lines.contains(&format!("hotspare_longest_wait_seconds{sample}")), "{lines:?}");
+    }
 }
 
 #[test]

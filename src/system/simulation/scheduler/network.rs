@@ -104,6 +104,9 @@ pub(crate) struct Network {
     names: Vec<String>,
     powered: BTreeSet<HostId>,
     cuts: BTreeSet<Cut>,
+    pub(crate) stale: BTreeSet<Cut>,
+    /// The fixed delay of each slow link, in addition to a random one of up to `delay_max`.
+    pub(crate) latencies: BTreeMap<Cut, Duration>,
     pub(crate) delay_max: Duration,
     ends: BTreeMap<SocketId, Socket>,
     connections_made: Number,
@@ -118,6 +121,8 @@ impl Network {
             names: names.iter().map(|name| (*name).to_owned()).collect(),
             powered: BTreeSet::new(),
             cuts: BTreeSet::new(),
+            stale: BTreeSet::new(),
+            latencies: BTreeMap::new(),
             delay_max: Duration::from_millis(1),
             ends: BTreeMap::new(),
             connections_made: 0,
@@ -179,7 +184,8 @@ impl Network {
         if let Segment::Data(bytes) = &segment {
             end.bytes_on_the_way += bytes.len();
         }
-        end.on_the_way.push_back((arrives_at.max(after), segment));
+        let latency = self.latencies.get(&Cut { from: end.peer, to: end.host }).copied().unwrap_or_default();
+        end.on_the_way.push_back(((arrives_at + latency).max(after), segment));
     }
 
     /// Delivers the segments that are due.
@@ -311,9 +317,11 @@ impl Shared {
         let from = self.current?;
         let name = address.rsplit_once(':').map_or(address, |(name, _)| name);
         let to = HostId(self.network.names.iter().position(|known| known == name)?);
-        let arrives_at = self.delay();
+        let links = [Cut { from, to }, Cut { from: to, to: from }];
+        let arrives_at = self.delay() + links.iter().filter_map(|link| self.network.latencies.get(link)).sum();
         // A lost SYN is not retransmitted, because the caller times out first.
-        let passes = self.network.passes(from, to) && self.network.passes(to, from);
+        let passes =
+            self.network.passes(from, to) && self.network.passes(to, from) && !self.network.stale.contains(&links[0]);
         let arrives_at = if passes { arrives_at } else { Duration::MAX };
         self.network.dials_made += 1;
         let number = self.network.dials_made;

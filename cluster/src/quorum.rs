@@ -1,0 +1,76 @@
+//! Decides from the nodes' reports which of them could form a quorum. The status, `can-stop` and readiness share it. Pure.
+
+use hotspare_types::NodeId;
+
+use crate::view::{Liveness, NodeView, View};
+
+/// A voter that lags by more log entries does not count towards a quorum.
+const RAFT_LAG_ENTRIES_MAX: u64 = 1_000;
+
+/// Whether either node reports that it has no contact with the other.
+#[must_use]
+pub fn are_cut_off(one: &NodeView, other: &NodeView) -> bool {
+    either_lists(one, other, |node| node.report.as_ref().map(|report| &report.unheard))
+}
+
+fn are_too_distant(one: &NodeView, other: &NodeView) -> bool {
+    either_lists(one, other, |node| node.report.as_ref().map(|report| &report.too_distant))
+}
+
+fn either_lists(one: &NodeView, other: &NodeView, list: fn(&NodeView) -> Option<&Vec<NodeId>>) -> bool {
+    let lists = |by: &NodeView, of: &NodeView| {
+        by.state == Liveness::Live && list(by).is_some_and(|ids| ids.contains(&of.node_id))
+    };
+    lists(one, other) || lists(other, one)
+}
+
+/// Drops the node with the most bad links until none is left. The highest id breaks ties, so that all nodes agree.
+fn without_bad_links(mut nodes: Vec<&NodeView>, is_bad: impl Fn(&NodeView, &NodeView) -> bool) -> Vec<&NodeView> {
+    loop {
+        let counts = nodes.iter().map(|node| (nodes.iter().filter(|other| is_bad(node, other)).count(), node.node_id));
+        let Some((1.., worst)) = counts.max() else { return nodes };
+        nodes.retain(|node| node.node_id != worst);
+    }
+}
+
+/// The live voters among `nodes`, each with the reason why it does not count towards a quorum of those nodes, if any.
+pub fn judge_voters<'a>(
+    view: &View,
+    nodes: impl Iterator<Item = &'a NodeView>,
+) -> Vec<(&'a NodeView, Option<&'static str>)> {
+    let voters: Vec<_> = nodes.filter(|node| node.voter && node.state == Liveness::Live).collect();
+    let own_obstacle = |node: &NodeView| match node.last_log_index {
+        _ if node.report.is_none() => Some("has sent no heartbeat"),
+        _ if node.raft_stopped() => Some("cannot write the Raft log"),
+        Some(last) if Some(last.saturating_add(RAFT_LAG_ENTRIES_MAX)) < view.committed_index => {
+            Some("lacks the Raft log")
+        }
+        _ => None,
+    };
+    let working = voters.iter().copied().filter(|node| own_obstacle(node).is_none()).collect();
+    let linked = without_bad_links(working, |one, other| are_cut_off(one, other) || are_too_distant(one, other));
+    let link_obstacle = |node: &NodeView| {
+        linked.iter().all(|it| it.node_id != node.node_id).then_some("has a bad link to another voter")
+    };
+    voters.into_iter().map(|node| (node, own_obstacle(node).or_else(|| link_obstacle(node)))).collect()
+}
+
+/// This node's contact with the members that may be running.
+pub struct Contact<'a> {
+    /// The first member without contact in both directions.
+    pub missing: Option<&'a NodeView>,
+    /// Whether this node is the one to do without, rather than that member.
+    pub is_odd_one_out: bool,
+}
+
+impl<'a> Contact<'a> {
+    #[must_use]
+    pub fn of(view: &'a View) -> Self {
+        let running: Vec<_> =
+            view.nodes.iter().filter(|it| !matches!(it.state, Liveness::Dead | Liveness::Stopped)).collect();
+        let this = running.iter().find(|node| node.node_id == view.node_id);
+        let missing = running.iter().copied().find(|other| this.is_some_and(|this| are_cut_off(this, other)));
+        let is_dropped = || without_bad_links(running, are_cut_off).iter().all(|node| node.node_id != view.node_id);
+        Self { missing, is_odd_one_out: missing.is_some() && is_dropped() }
+    }
+}
