@@ -56,12 +56,13 @@ impl Mistake {
     /// A seed whose faults reveal the mistake. The search tries it first, which usually saves the others.
     pub fn likely_seed(self) -> Option<u64> {
         match self {
-            Self::StateBeforeOutputs | Self::DeviceClocksTrusted => Some(8),
-            Self::PauseForgotten => Some(16),
+            Self::NoFencing => Some(6),
+            Self::UndoForgotten => Some(7),
+            Self::StateBeforeOutputs | Self::DeviceClocksTrusted | Self::RefusedKept => Some(8),
+            Self::NotCaughtUp => Some(11),
+            Self::EpochKept => Some(25),
             Self::OutageUnnoticed => Some(26),
             Self::SilenceAssumed => Some(31),
-            Self::NotCaughtUp => Some(33),
-            Self::EpochKept => Some(51),
             _ => None,
         }
     }
