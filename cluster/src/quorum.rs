@@ -59,7 +59,7 @@ pub fn judge_voters<'a>(
 pub struct Contact<'a> {
     /// The first member without contact in both directions.
     pub missing: Option<&'a NodeView>,
-    /// Whether this node is the one to do without, rather than that member.
+    /// Whether this node, rather than that member, is excluded from the quorum.
     pub is_odd_one_out: bool,
 }
 

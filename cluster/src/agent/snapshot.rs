@@ -1,4 +1,4 @@
-//! What the core knows. It publishes a copy after every event, and all other tasks read that copy.
+//! The core's state. The core publishes a copy after every event, and all other tasks read that copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

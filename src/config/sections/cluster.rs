@@ -116,7 +116,7 @@ section! {
         /// worker thread does not count.
         pub stuck_after: Timespan = Timespan::from_secs(1),
         /// An active is replaced if it gets no response from Kafka for this long while a standby does, or if it waits three times
-        /// as long for a broker that a standby reaches. Also the timeout of the probes that show this.
+        /// as long for a broker that a standby reaches. A probe of a broker times out after twice this time.
         pub stalled_after: Timespan = Timespan::from_secs(1),
         /// `true` disables automatic failovers and moves. The history and the log show what hotspare would have done.
         /// Useful at the start of a pilot.

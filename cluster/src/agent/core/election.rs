@@ -26,7 +26,8 @@ impl Elections {
         Conduct { may_campaign: may_campaign(known, cx), is_quiet }
     }
 
-    /// A leader without a quorum must not keep renewing its lease at the followers that still hear it. It is quiet and sends in turn.
+    /// A leader without a quorum must not keep renewing its lease at the followers that still hear it. It pauses its heartbeats
+    /// in every other `raft.quorum_loss_probe_interval`.
     fn lets_others_elect(&mut self, cx: &Context<'_>) -> bool {
         if self.led.0 != cx.raft.term {
             self.led = (cx.raft.term, cx.now);
