@@ -29,7 +29,7 @@ pub fn can_stop(view: &View, slots: &[Slot]) -> Result<Vec<String>, String> {
         objections.push("no raft leader is known here, so no partition could be handed over".to_owned());
     }
     // A stopped node could not start again, or not connect to the node that has the certificate.
-    let reports = view.nodes.iter().filter(|node| node.state == Liveness::Live).filter_map(|node| node.report.as_ref());
+    let reports = view.live_reports();
     let unusable = reports.flat_map(|report| &report.warnings).filter(|it| it.code == Problem::CertificateUnusable);
     objections.extend(unusable.map(|warning| warning.text.clone()));
     for partition in &view.partitions {

@@ -135,8 +135,8 @@ pub fn takeover_obstacle(view: &View, partition: &PartitionView, node: &NodeView
 /// Why this node, unlike others, cannot be relied on to commit.
 #[must_use]
 pub fn kafka_obstacle(view: &View, node: &NodeView) -> Option<String> {
-    let (slot, live) = (&node.slot, view.nodes.iter().filter(|node| node.state == Liveness::Live));
-    if let Some(path) = node.report.as_ref()?.own_broken_path(&live.filter_map(|node| node.report.as_ref())) {
+    let slot = &node.slot;
+    if let Some(path) = node.report.as_ref()?.own_broken_path(&view.live_reports()) {
         return Some(format!(
             "{slot} has had a bad path to Kafka for {} s, unlike other nodes: {}. Repair: check its routes, firewall and MTU",
             path.for_ms / 1000,
@@ -201,8 +201,7 @@ fn replica_on(node: &NodeView, partition: PartitionId) -> Option<&ReplicaReport>
 /// The live node that is reseeding the changelog of a partition, if any.
 #[must_use]
 pub fn reseeding_node<'a>(view: &'a View, partition: &PartitionView) -> Option<&'a NodeView> {
-    let active =
-        view.nodes.iter().find(|node| Some(node.node_id) == partition.active && node.state == Liveness::Live)?;
+    let active = view.node(partition.active?).filter(|node| node.state == Liveness::Live)?;
     replica_on(active, partition.partition)?.reseeding.then_some(active)
 }
 
@@ -271,7 +270,7 @@ pub fn active_wait(view: &View, partition: &PartitionView) -> Option<Wait> {
 /// If the partition is not being processed, returns for at least how long. The result is 0 if the reports do not show that.
 #[must_use]
 pub fn unavailable_for_ms(view: &View, partition: &PartitionView) -> Option<u64> {
-    let active = view.nodes.iter().find(|node| Some(node.node_id) == partition.active);
+    let active = partition.active.and_then(|id| view.node(id));
     let waiting_ms = || active_wait(view, partition).map(|wait| wait.for_ms);
     match (KafkaOutage::of(view), partition_state(view, partition), input_stall(view, partition)) {
         (Some(KafkaOutage::Ongoing { for_ms }), ..)

@@ -1,7 +1,7 @@
 //! Recognises an outage of Kafka itself from the reports of the live nodes. Pure: the planner and the status share it.
 
 use crate::report::NodeReport;
-use crate::view::{Liveness, View};
+use crate::view::View;
 
 /// A node has lost Kafka after this long without a response.
 const SILENCE_MS: u64 = 3_000;
@@ -33,8 +33,7 @@ impl KafkaOutage {
 
     #[must_use]
     pub fn of(view: &View) -> Option<Self> {
-        let live = view.nodes.iter().filter(|node| node.state == Liveness::Live);
-        Self::from_reports(live.filter_map(|node| node.report.as_ref()), view.voters.len())
+        Self::from_reports(view.live_reports(), view.voters.len())
     }
 
     #[must_use]

@@ -94,11 +94,18 @@ impl View {
         self.nodes.iter().find(|node| node.node_id == id)
     }
 
+    pub fn live_nodes(&self) -> impl Iterator<Item = &NodeView> + Clone {
+        self.nodes.iter().filter(|node| node.state == Liveness::Live)
+    }
+
+    pub(crate) fn live_reports(&self) -> impl Iterator<Item = &NodeReport> + Clone {
+        self.live_nodes().filter_map(|node| node.report.as_ref())
+    }
+
     /// With several input topics: the longest numbering that a live node proposes, if it adds to the cluster's.
     #[must_use]
     pub fn proposed_inputs(&self) -> &[InputPartition] {
-        let reports =
-            self.nodes.iter().filter(|node| node.state == Liveness::Live).filter_map(|node| node.report.as_ref());
+        let reports = self.live_reports();
         let is_recorded = self.partitions.iter().all(|partition| partition.input.is_some());
         let adds = |inputs: &&[InputPartition]| inputs.len() + usize::from(!is_recorded) > self.partitions.len();
         reports
@@ -260,7 +267,7 @@ impl View {
 
     /// The last reports of the replicas on live nodes.
     pub fn live_replicas(&self) -> impl Iterator<Item = &hotspare_types::ReplicaReport> {
-        let live = self.nodes.iter().filter(|node| node.state == Liveness::Live);
+        let live = self.live_nodes();
         live.filter_map(|node| node.report.as_ref()).flat_map(|report| &report.replicas)
     }
 }

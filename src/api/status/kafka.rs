@@ -1,6 +1,6 @@
 //! Reports trouble with Kafka once: for each affected node, or for the whole cluster.
 
-use hotspare_cluster::{KafkaOutage, Liveness, NodeView, View, kafka_obstacle, unavailable_for_ms};
+use hotspare_cluster::{KafkaOutage, NodeView, View, kafka_obstacle, unavailable_for_ms};
 use hotspare_types::Problem;
 
 use crate::document::{Finding, HealthState};
@@ -35,13 +35,13 @@ const BLOCKED: [Problem; 11] = [
 
 /// Adds the Kafka problems. During an outage of Kafka, one finding replaces all of its consequences.
 pub(super) fn report(view: &View, findings: &mut Vec<Finding>) {
-    let live = || view.nodes.iter().filter(|node| node.state == Liveness::Live);
-    findings.extend(live().filter_map(node_finding));
-    let connected = live().filter(|node| node.report.as_ref().is_some_and(|report| report.kafka_ok));
+    findings.extend(view.live_nodes().filter_map(node_finding));
+    let connected = view.live_nodes().filter(|node| node.report.as_ref().is_some_and(|report| report.kafka_ok));
     findings.extend(connected.filter_map(|node| path_finding(view, node)));
     let Some(outage) = KafkaOutage::of(view) else { return };
     let text = if let KafkaOutage::Ongoing { for_ms } = outage {
-        let error = live().find_map(|node| node.report.as_ref()?.kafka_problem.as_deref()).unwrap_or("no response");
+        let error =
+            view.live_nodes().find_map(|node| node.report.as_ref()?.kafka_problem.as_deref()).unwrap_or("no response");
         let repair = if error.contains("Repair:") { "" } else { ". Repair: check the brokers and the network" };
         format!(
             "no node has reached Kafka for {} s, so all partitions are stalled until it is back: {}{repair}",

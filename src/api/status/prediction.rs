@@ -62,8 +62,7 @@ pub fn predict(view: &View, partitions: &[PartitionDoc], settings: &SettingsDoc)
     let after_silence = history.silent.map_or(promotion, |typical| typical.total_ms - typical.detect_ms);
     let silent = |partition: &PartitionDoc| {
         let active = partition.active.as_ref().map(|active| active.node_id);
-        let timeout_ms =
-            view.nodes.iter().find(|node| Some(node.node_id) == active).and_then(|node| node.suspect_after_ms);
+        let timeout_ms = active.and_then(|id| view.node(id)?.suspect_after_ms);
         let timeout_ms = timeout_ms.and_then(|ms| u32::try_from(ms).ok()).map_or(settings.suspect_after_ms, f64::from);
         silence_ms(timeout_ms, settings.heartbeat_interval_ms) + after_silence
     };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_cluster::{Liveness, ReadingCounts, RecentReadings, View};
+use hotspare_cluster::{ReadingCounts, RecentReadings, View};
 use hotspare_types::rejection::repair;
 use hotspare_types::{InputSilence, WallTime};
 
@@ -12,7 +12,7 @@ use crate::document::{IdleLossesDoc, ReadingsDoc, RefusalsDoc, RefusingDoc};
 #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]
 pub(super) fn readings(view: &View) -> Option<ReadingsDoc> {
     let (mut document, mut all, mut reporters) = (ReadingsDoc::default(), RecentReadings::default(), Vec::new());
-    for node in view.nodes.iter().filter(|node| node.state == Liveness::Live) {
+    for node in view.live_nodes() {
         let Some(recent) = node.report.as_ref().and_then(|report| report.readings.as_ref()) else { continue };
         let per_s = |count: u64| count as f64 * 1000.0 / recent.period_ms.max(1) as f64;
         document.counted_per_s += per_s(recent.current.counted);

@@ -26,7 +26,7 @@ pub const LOSSES_SHOWN_MAX: usize = 10;
 #[must_use]
 pub fn has_quorum(view: &View) -> bool {
     let is_gone = |leader| {
-        let node = view.nodes.iter().find(|node| node.node_id == leader);
+        let node = view.node(leader);
         node.is_some_and(|node| matches!(node.state, Liveness::Dead | Liveness::Stopped) || node.raft_stopped())
     };
     match view.leader {
@@ -91,7 +91,7 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     other_settings(&snapshot.view, &mut findings);
     replicas(document, snapshot, &mut findings);
     findings.extend(snapshot.view.problems.iter().map(|problem| Finding::new(problem.code, problem.text.clone())));
-    let live = snapshot.view.nodes.iter().filter(|node| node.state == Liveness::Live);
+    let live = snapshot.view.live_nodes();
     let warnings = live.filter_map(|node| node.report.as_ref()).flat_map(|report| &report.warnings);
     findings.extend(warnings.map(|warning| Finding::new(warning.code, warning.text.clone())));
     losses(&snapshot.view, &mut findings);
@@ -359,7 +359,7 @@ fn nodes(document: &StatusDoc, findings: &mut Vec<Finding>) {
 
 /// Names the pairs of nodes that this node hears, but that have no contact with each other.
 fn peer_links(view: &View, findings: &mut Vec<Finding>) {
-    let live: Vec<_> = view.nodes.iter().filter(|node| node.state == Liveness::Live).collect();
+    let live: Vec<_> = view.live_nodes().collect();
     for (index, one) in live.iter().enumerate() {
         for other in live[..index].iter().filter(|other| are_cut_off(one, other)) {
             let text = format!(
@@ -374,7 +374,7 @@ fn peer_links(view: &View, findings: &mut Vec<Finding>) {
 /// Names the nodes whose files differ from the cluster's settings. Applying a file that `config apply` has replaced would undo that.
 fn other_settings(view: &View, findings: &mut Vec<Finding>) {
     let mut slots: BTreeMap<bool, Vec<&str>> = BTreeMap::new();
-    for node in view.nodes.iter().filter(|node| node.state == Liveness::Live) {
+    for node in view.live_nodes() {
         let Some(report) = node.report.as_ref().filter(|report| report.settings_differ) else { continue };
         let is_replaced =
             report.configured_hash.is_some_and(|hash| view.replaced_settings.contains(&format!("{hash:016x}")));

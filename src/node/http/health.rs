@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use hotspare_api::health::ProbeFacts;
-use hotspare_cluster::{Contact, Liveness, View, kafka_obstacle};
+use hotspare_cluster::{Contact, View, kafka_obstacle};
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_types::{PartitionId, ProblemReport};
 
@@ -204,7 +204,7 @@ impl Health {
 }
 
 fn is_kafka_lost_by_all(view: &View) -> bool {
-    let mut live = view.nodes.iter().filter(|node| node.state == Liveness::Live).peekable();
+    let mut live = view.live_nodes().peekable();
     live.peek().is_some() && live.all(|node| node.report.as_ref().is_some_and(|report| !report.kafka_ok))
 }
 

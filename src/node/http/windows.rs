@@ -221,7 +221,7 @@ fn partition_windows(
 /// For each missing partition, finds the HTTP address of its active, or else of a standby.
 fn elsewhere(view: &View, missing: &[(PartitionId, QueryError)], only_active: bool) -> Vec<String> {
     let address = |id: &NodeId| {
-        let node = view.nodes.iter().find(|node| node.node_id == *id && *id != view.node_id)?;
+        let node = view.node(*id).filter(|node| node.node_id != view.node_id)?;
         node.report.as_ref().filter(|_| node.state == Liveness::Live)?.http_address.clone()
     };
     let holders = |partition: &PartitionView| {

@@ -60,7 +60,7 @@ fn identity(page: &mut Page, facts: &ScrapeInput<'_>) {
         node.state == Liveness::Live && (has_other_rules || (reported != 0 && reported != settings.config_hash))
     };
     page.one(&all::CONFIG_MISMATCH, Some(flag(view.nodes.iter().any(differs))));
-    let own = view.nodes.iter().find(|node| node.node_id == view.node_id);
+    let own = view.node(view.node_id);
     page.one(&all::NODE_DRAINING, Some(flag(own.is_some_and(|node| node.draining))));
     page.one(&all::NODE_NOFAILOVER, Some(flag(settings.nofailover)));
 }
