@@ -106,11 +106,15 @@ fn a_full_disk_stops_checkpoints_and_raft_there_and_nothing_else() {
     });
     wait_followed(&mut cluster, &mut workload);
 
+    let (probe, log) = (data.join("raft/probe").display().to_string(), data.join("raft/log").display().to_string());
+    cluster.wait_until("the probe of the idle Raft log fails", WITHIN, |cluster| {
+        problems(cluster, VICTIM).contains(&probe).then_some(())
+    });
     // Failovers append to the Raft log until the victim's last page is full. Raft then stops on the victim, and the
     // other nodes continue.
     let said = cluster.wait_until("the victim says that raft has stopped there", WITHIN, |cluster| {
         let said = problems(cluster, VICTIM);
-        if said.contains("raft has stopped") {
+        if said.contains(&log) {
             return Some(said);
         }
         let active = cluster.active_of(0)?;
@@ -119,7 +123,7 @@ fn a_full_disk_stops_checkpoints_and_raft_there_and_nothing_else() {
         std::thread::sleep(Duration::from_millis(500));
         None
     });
-    for part in [&*data.join("raft/log").display().to_string(), "No space left", "resumes by itself"] {
+    for part in ["raft has stopped", "No space left", "resumes by itself"] {
         assert!(said.contains(part), "{part}: {said}");
     }
     assert_eq!(cluster.nodes[VICTIM].metric("hotspare_raft_stopped", ""), Some(1.0));

@@ -87,6 +87,9 @@ impl Disk {
     pub fn repaired(mut self) -> Result<Disk, String> {
         self.unmount();
         let image = self.image.clone().ok_or("only a file can be repaired")?;
+        // Another mount namespace may still hold the broken file system, and `mount` would reuse its loop device for the same file.
+        let copy = image.with_extension("copy");
+        std::fs::copy(&image, &copy).and_then(|_| std::fs::rename(&copy, &image)).map_err(|error| error.to_string())?;
         // Exit code 1 means that e2fsck corrected errors.
         let checked = Command::new("e2fsck").arg("-fy").arg(&image).output().map_err(|error| error.to_string())?;
         if checked.status.code().is_none_or(|code| code > 1) {
