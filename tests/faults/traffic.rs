@@ -141,9 +141,7 @@ fn many_partitions_share_connections_and_commits_wait_for_outputs_and_actives_sp
         "{} commits in {seconds} s",
         count(ApiKey::EndTxn)
     );
-    // A node makes three lookups a second for its replicas, and one every two seconds for its probe.
-    let lookups_max = 3 * (seconds + 1) + (seconds + 1).div_ceil(2);
-    assert!(count(ApiKey::ListOffsets) <= 3 * lookups_max, "{} in {seconds} s", count(ApiKey::ListOffsets));
+    assert!(count(ApiKey::ListOffsets) <= 3 * 3 * (seconds + 1), "{} in {seconds} s", count(ApiKey::ListOffsets));
     assert!(traffic.open_connections <= 3 * 16, "{} connections", traffic.open_connections);
     drop(traffic);
 

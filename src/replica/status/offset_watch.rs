@@ -20,6 +20,8 @@ pub(crate) struct Watched {
     pub(crate) wanted: Wanted,
     /// The ends that were wanted in the previous round. Their transaction markers have had time to arrive since.
     earlier_ends: Vec<(Topic, Offset)>,
+    /// The high watermark of the input. It only adds open transactions to the lag, so every second round looks it up.
+    input_end: Option<Offset>,
     /// The replica takes this.
     pub(crate) found: Found,
 }
@@ -45,15 +47,15 @@ pub(crate) struct Found {
 }
 
 pub(crate) async fn run<M: StateMachine>(log: Weak<dyn Log>, statuses: Statuses<M>) {
-    loop {
+    for with_input_ends in [true, false].into_iter().cycle() {
         task::sleep(CHECK_INTERVAL).await;
         let Some(log) = log.upgrade() else { return };
         let round: Vec<_> = statuses.0.replicas.lock().values().cloned().collect();
-        check(&*log, &round).await;
+        check(&*log, &round, with_input_ends).await;
     }
 }
 
-async fn check<M: StateMachine>(log: &dyn Log, round: &[Arc<Published<M>>]) {
+async fn check<M: StateMachine>(log: &dyn Log, round: &[Arc<Published<M>>], with_input_ends: bool) {
     let (mut stable, mut actives, mut wanted) = (Vec::new(), Vec::new(), Vec::new());
     for Published { partition, watched, .. } in round.iter().map(Arc::as_ref) {
         let mut watched = watched.lock();
@@ -70,17 +72,22 @@ async fn check<M: StateMachine>(log: &dyn Log, round: &[Arc<Published<M>>]) {
         wanted.push(now);
     }
     let stable = look_up(log, stable, OffsetSpec::Stable).await;
-    let input_ends = look_up(log, actives.iter().map(|it| (Topic::Input, *it)).collect(), OffsetSpec::End).await;
+    let inputs = actives.iter().filter(|_| with_input_ends).map(|it| (Topic::Input, *it));
+    let input_ends = look_up(log, inputs.collect(), OffsetSpec::End).await;
     let starts = look_up(log, actives.iter().map(|it| (Topic::Changelog, *it)).collect(), OffsetSpec::Start).await;
     for (replica, wanted) in round.iter().zip(wanted) {
         let of = |offsets: &Offsets, topic| offsets.get(&(topic, replica.partition)).copied();
-        let found = &mut replica.watched.lock().found;
+        let Watched { found, input_end, .. } = &mut *replica.watched.lock();
+        if with_input_ends {
+            *input_end = of(&input_ends, Topic::Input);
+        }
         found.changelog_end = of(&stable, Topic::Changelog);
         if let Wanted::Commit { ends, changelog_start } = wanted {
             let is_short = ends.iter().any(|(topic, end)| of(&stable, *topic).is_some_and(|stable| stable < *end));
             let is_trimmed = of(&starts, Topic::Changelog) > Some(changelog_start);
             found.is_suspicious |= is_short || is_trimmed;
-            found.input_ends = of(&stable, Topic::Input).zip(of(&input_ends, Topic::Input));
+            found.input_ends =
+                of(&stable, Topic::Input).map(|stable| (stable, input_end.unwrap_or(stable).max(stable)));
         }
     }
 }
