@@ -10,7 +10,7 @@ pub use meters::{Meters, MetricValues};
 
 /// The maximum number of series that do not depend on cluster size. Excludes `process_*` and HTTP series, and counts
 /// one broker and one topic setting.
-pub const SERIES_FIXED: usize = 846;
+pub const SERIES_FIXED: usize = 847;
 /// Additional series per replica (on the Raft leader, per partition).
 pub const SERIES_OF_PARTITION: usize = 74;
 /// Additional series per peer.

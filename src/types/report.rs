@@ -129,6 +129,8 @@ pub enum WaitingOn {
     Commit,
     /// The end of the throttling that a Kafka quota imposes.
     Quota,
+    /// A higher size limit of a topic, which rejects a record.
+    SizeLimit,
     /// The schema registry.
     Schema,
     /// The rewrite of the changelog.
@@ -139,6 +141,9 @@ pub enum WaitingOn {
 }
 
 impl WaitingOn {
+    /// The values that this version reports.
+    pub const KNOWN: [Self; 6] = [Self::Input, Self::Commit, Self::Quota, Self::SizeLimit, Self::Schema, Self::Reseed];
+
     /// The name in JSON and metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -146,13 +151,14 @@ impl WaitingOn {
             Self::Input => "input",
             Self::Commit => "commit",
             Self::Quota => "quota",
+            Self::SizeLimit => "size_limit",
             Self::Schema => "schema",
             Self::Reseed => "reseed",
             Self::Other => "other",
         }
     }
 
-    /// Whether another node might not have to wait. All nodes share a quota and the registry, and a reseed would start over.
+    /// Whether another node might not have to wait. All nodes share quotas, limits and the registry, and a reseed would start over.
     #[must_use]
     pub fn depends_on_node(self) -> bool {
         matches!(self, Self::Input | Self::Commit)

@@ -73,7 +73,12 @@ fn an_output_topic_that_takes_no_record_is_an_outage_by_name_and_no_pass() {
     let output = cluster.output_topic();
     let take = |bytes| admin.set(&output, &[("max.message.bytes", bytes)]).expect("it is set");
     take("150");
-    cluster.broker.produce(&cluster.topic, &workload.chunk(300));
+    // The broker applies the limit some time after the controller has accepted it.
+    cluster.wait_until("the active waits for the limit", WITHIN, |cluster| {
+        cluster.broker.produce(&cluster.topic, &workload.chunk(300));
+        let nodes = cluster.nodes[0].status()?["nodes"].take();
+        nodes.as_array()?.iter().any(|node| node["replicas"][0]["waiting"]["on"] == "size_limit").then_some(())
+    });
     wait_named(&mut cluster, "outage", &["partition 0 is stalled", "exceeds the size limit of the output topic"]);
     let (code, said) = run(&cluster, &["verify"]);
     assert!(

@@ -124,7 +124,7 @@ pub(super) fn planner(page: &mut Page, facts: &ScrapeInput<'_>) {
     let live = status.nodes.iter().filter(|node| node.state == Liveness::Live);
     let waits: Vec<_> = live.flat_map(|node| &node.replicas).filter_map(|replica| replica.waiting).collect();
     page.fill(&all::LONGEST_WAIT, |series| {
-        for on in [WaitingOn::Input, WaitingOn::Commit, WaitingOn::Quota, WaitingOn::Schema, WaitingOn::Reseed] {
+        for on in WaitingOn::KNOWN {
             let longest_ms = waits.iter().filter(|wait| wait.on == on).map(|wait| wait.for_ms).max();
             series.add(&[on.name()], number(longest_ms.unwrap_or(0)) / 1000.0);
         }
