@@ -6,11 +6,14 @@ mod operations;
 mod placement;
 mod stall;
 
-use hotspare_types::{FORMAT_LEVEL, Offset, ReplicaReport, Slot};
+use std::collections::BTreeSet;
+
+use hotspare_types::{FORMAT_LEVEL, Offset, ReplicaReport, Slot, WallTime};
 
 use crate::history::{CandidateReason, EventResult};
 use crate::operation::{OperationError, OperationKind, OperationRequest, OperationState, PartitionSelector, StepState};
-use crate::report::{PromotionOutcome, PromotionResult};
+use crate::probation::Probation;
+use crate::report::{NodeReport, PromotionOutcome, PromotionResult};
 use crate::state::NewNode;
 
 /// A simulated cluster of nodes 1, 2, and so on. Node 1 is the Raft leader.

@@ -1,7 +1,7 @@
 use hotspare_types::WaitingOn;
 
 use super::*;
-use crate::paths::Paths;
+use crate::paths::{BrokenPath, Paths};
 
 /// Returns a cluster whose nodes all reach Kafka, and the active of partition 0.
 fn healthy(partitions: u32) -> (World, u64) {
@@ -138,6 +138,15 @@ fn a_standby_whose_path_stays_broken_gets_a_substitute() {
         world.settle();
         assert_eq!(world.entry(0).standbys.iter().any(|other| *other != standby), has_substitute);
     }
+}
+
+#[test]
+fn an_active_whose_record_exceeds_a_size_limit_is_not_replaced() {
+    let (mut world, active) = healthy(2);
+    world.replica(active, 0).waiting_ms = 60_000;
+    assert!(failover_of(&world, 0).is_some());
+    world.replica(active, 0).waiting_on = Some(WaitingOn::SizeLimit);
+    assert_eq!(failover_of(&world, 0), None);
 }
 
 #[test]

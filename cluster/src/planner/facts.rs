@@ -1,0 +1,130 @@
+//! The planner's input: what the Raft leader observes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use hotspare_types::{Epoch, NodeId, PartitionId, Wait, WallTime};
+
+use crate::detector::{Moment, Verdict};
+use crate::health;
+use crate::kafka_outage::KafkaOutage;
+use crate::paths::BrokenPath;
+use crate::probation::Probation;
+use crate::report::NodeReport;
+use crate::state::Partition;
+use crate::view::Liveness;
+
+/// The leader's current observations of the cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct Facts<'a> {
+    pub(crate) now: Moment,
+    pub(crate) wall: WallTime,
+    /// The id of this node, the Raft leader.
+    pub(crate) me: NodeId,
+    pub(crate) leader_since: Moment,
+    /// When a node last appeared or failed.
+    pub(crate) calm_since: Moment,
+    pub(crate) partitions_of_input: Option<u32>,
+    /// See [`NodeReport::proposed_inputs`].
+    pub(crate) proposed_inputs: &'a [hotspare_types::InputPartition],
+    pub(crate) standbys: u32,
+    /// Members of the Raft group that vote.
+    pub(crate) voters: BTreeSet<NodeId>,
+    pub(crate) promote_retry_after: Duration,
+    /// `failover.stuck_after`: how long an active's loop may make no progress.
+    pub(crate) stuck_after: Duration,
+    /// `failover.stalled_after`: how long an active's node may be cut off from Kafka while a standby is not.
+    pub(crate) stalled_after: Duration,
+    pub(crate) nodes: BTreeMap<NodeId, NodeFacts<'a>>,
+    /// By incarnation.
+    pub(crate) probations: BTreeMap<u64, Probation>,
+    /// When this leader first saw the newest promotion order of each partition.
+    pub(crate) ordered_at: &'a BTreeMap<PartitionId, (Epoch, Moment)>,
+    /// Since when each partition's needed change of active has been blocked.
+    pub(crate) withheld_since: &'a BTreeMap<PartitionId, Moment>,
+}
+
+impl Facts<'_> {
+    /// What the replica that was ordered to be active waits for.
+    pub(super) fn wait(&self, partition: PartitionId, entry: &Partition) -> Option<Wait> {
+        self.nodes.get(&entry.active?)?.report?.replica(partition)?.wait()
+    }
+
+    /// Whether another node would have the same wait as the active.
+    pub(super) fn has_shared_wait(&self, partition: PartitionId, entry: &Partition) -> bool {
+        self.wait(partition, entry).is_some_and(|wait| !wait.on.depends_on_node())
+    }
+
+    pub(super) fn live_reports(&self) -> impl Iterator<Item = &NodeReport> + Clone {
+        self.nodes.values().filter(|node| node.liveness == Liveness::Live).filter_map(|node| node.report)
+    }
+
+    pub(super) fn broken_path(&self, node: NodeId, partition: PartitionId) -> Option<&BrokenPath> {
+        self.nodes.get(&node)?.report?.broken_path(partition)
+    }
+
+    pub(super) fn is_warm(&self, partition: PartitionId, node: NodeId) -> bool {
+        let replica = self.nodes.get(&node).and_then(|node| node.report?.replica(partition));
+        replica.is_some_and(health::is_warm) && self.broken_path(node, partition).is_none()
+    }
+
+    pub(super) fn is_on_probation(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).and_then(|node| node.incarnation).is_some_and(|it| self.probations.contains_key(&it))
+    }
+
+    pub(super) fn kafka_outage(&self) -> Option<KafkaOutage> {
+        KafkaOutage::from_reports(self.live_reports(), self.voters.len())
+    }
+
+    pub(super) fn is_kafka_down(&self) -> bool {
+        self.kafka_outage().is_some_and(KafkaOutage::is_ongoing)
+    }
+
+    pub(super) fn is_preferred(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|seen| seen.preferred)
+    }
+}
+
+/// What the leader knows of one node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodeFacts<'a> {
+    pub(crate) liveness: Liveness,
+    /// The incarnation (random process id) of the node's latest known process.
+    pub(crate) incarnation: Option<u64>,
+    pub(crate) report: Option<&'a NodeReport>,
+    pub(crate) replicas_here: bool,
+    pub(crate) nofailover: bool,
+    /// Whether the node is preferred for actives.
+    pub(crate) preferred: bool,
+    pub(crate) version: String,
+    /// Time since the node's last message, if there was one.
+    pub(crate) last_heard_ms: Option<u64>,
+    /// The length of a pause from which the node has just resumed. The waits in its report may still include it.
+    pub(crate) recent_pause: Duration,
+    pub(crate) address: String,
+    pub(crate) zone: String,
+    /// The highest format level that the node supports. See [`hotspare_types::FORMAT_LEVEL`].
+    pub(crate) format_level: u32,
+    /// The failure detector's verdicts on the node's current and previous processes.
+    pub(crate) verdicts: Vec<&'a Verdict>,
+}
+
+impl NodeFacts<'_> {
+    /// Whether the node has reported that it holds no replicas. A node can be live before its first heartbeat arrives.
+    pub(super) fn is_witness(&self) -> bool {
+        self.liveness == Liveness::Live && self.report.is_some() && !self.replicas_here
+    }
+
+    /// Time since Kafka last responded to the node, if known.
+    pub(super) fn kafka_age(&self) -> Option<Duration> {
+        self.report.map(|report| Duration::from_millis(report.kafka_age_ms))
+    }
+
+    /// Whether Kafka has been responding to the node for at least `stalled_after`. The delay matters because nodes
+    /// reconnect at different times after an outage.
+    pub(super) fn reaches_kafka(&self, stalled_after: Duration) -> bool {
+        let heard = self.report.map_or(Duration::ZERO, |report| Duration::from_millis(report.kafka_heard_ms));
+        let answers = self.kafka_age().is_some_and(|age| age <= stalled_after / 2);
+        self.liveness == Liveness::Live && answers && heard >= stalled_after
+    }
+}
