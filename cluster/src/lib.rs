@@ -56,6 +56,7 @@ pub use operation::{
 pub use options::{Options, Settings};
 pub use paths::{BrokenPath, Paths};
 pub use quorum::{Contact, are_cut_off, judge_voters};
+pub use raft::is_raft_panic;
 pub use readings::{READINGS_SAMPLE_MIN, ReadingCounts, RecentReadings, RefusingPartitions};
 pub use recover::{RecoverError, RecoveryResult, Survivor};
 pub use report::{HandoverMessage, HandoverStep, NodeReport, PromotionOutcome, PromotionResult, Replicas};

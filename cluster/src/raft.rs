@@ -136,6 +136,12 @@ pub(crate) fn create_log(data_dir: &Path) -> io::Result<()> {
     log_file::open(&folder.join("log"), Duration::MAX).map(drop)
 }
 
+/// Whether a panic happened in openraft. It starts its own tasks, so `services` does not see them end.
+#[must_use]
+pub fn is_raft_panic(panic: &std::panic::PanicHookInfo<'_>) -> bool {
+    panic.location().is_some_and(|at| at.file().contains("/openraft"))
+}
+
 /// Rewrites the Raft log to a new file before a restart after a storage error. Fails while the disk is full or read-only.
 ///
 /// After a failed fsync, the page cache may hold bytes that never reach the disk. The rewrite makes everything that Raft reads
@@ -189,6 +195,7 @@ impl Group {
 
     /// Starts a write that proves the disk, if it has been idle. The status shows the result.
     pub(crate) fn probe_disk(&self) {
+        fail::fail_point!("disk_not_probed", |_| ());
         if let Some(file) = self.file.upgrade() {
             file.probe();
         }

@@ -61,8 +61,8 @@ fn log_panics() {
         let backtrace = Some(Backtrace::capture()).filter(|it| it.status() == BacktraceStatus::Captured);
         let thread = std::thread::current();
         tracing::error!(thread = thread.name(), backtrace = backtrace.map(tracing::field::display), "{panic}");
-        // The main thread is no service, and openraft starts its tasks itself.
-        if thread.name() == Some("main") || panic.location().is_some_and(|at| at.file().contains("/openraft")) {
+        // All other tasks and threads are services, which end the process themselves.
+        if thread.name() == Some("main") || hotspare_cluster::is_raft_panic(panic) {
             exit(&format!("internal error: {panic}"));
         }
     }));

@@ -9,7 +9,7 @@ use hotspare_system::simulation::faults::Dice;
 
 use crate::kafka::BEGIN_MS;
 use crate::operators::TOKEN;
-use crate::world::{NAMES, Shape, VOTERS};
+use crate::world::{NAMES, Shape, Trial, VOTERS};
 use hotspare_devices::messy::Messy;
 
 /// The hosts' addresses, in the order of their names.
@@ -47,6 +47,14 @@ const ALARMS: [&str; 5] = [
     "[[alarm]]\nname = 'sparse'\nraise = 'window.count < 3'\n",
 ];
 
+/// Hourly windows with final outputs, so that most commits have nothing for a consumer.
+pub const DEFAULT_WINDOWS: &str = "[input]\ntopic = \"t\"\n[window]\nsize = \"1h\"\n";
+
+/// These seeds also have the default commit interval.
+pub fn has_default_windows(shape: Shape, seed: u64) -> bool {
+    shape.trial == Trial::GrayFailure && seed % 4 == 3
+}
+
 /// Records for one seed.
 pub enum Input {
     /// Mostly valid readings from three devices per partition, which open and close many windows.
@@ -59,7 +67,7 @@ impl Input {
     pub fn new(seed: u64, shape: Shape) -> Self {
         match seed % 4 {
             // The messy generator supports only two partitions.
-            _ if shape != Shape::USUAL => Self::Plain(Dice::new(seed, 2), shape.partitions),
+            _ if shape.trial != Trial::Storm => Self::Plain(Dice::new(seed, 2), shape.partitions),
             0 | 1 => Self::Plain(Dice::new(seed, 2), shape.partitions),
             2 => Self::Messy(Messy::new("json", seed)),
             _ => Self::Messy(Messy::new(["influx", "senml"][usize::from(seed % 8 > 3)], seed)),
@@ -196,7 +204,7 @@ pub fn config(shape: Shape, slot: &str, folder: &Path, semantics: &str, seed: u6
     ];
     sets.extend((seed % 4 != 3).then(|| "active.commit_interval=\"30ms\"".to_owned()));
     sets.extend((seed % 5 == 4).then(|| "failover.suspect_after=\"800ms\"".to_owned()));
-    if shape == Shape::EVEN {
+    if shape.trial == Trial::GrayFailure {
         sets.retain(|set| !set.starts_with("failover."));
         sets.push("planner.rebalance_after=\"8s\"".to_owned());
     }

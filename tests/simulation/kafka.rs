@@ -17,7 +17,7 @@ use hotspare_system::simulation::faults::{Dice, PathFault, TopicFault};
 use hotspare_system::sync::Mutex;
 use hotspare_types::{Offset, PartitionId};
 
-use crate::world::Shape;
+use crate::world::{Shape, Trial};
 
 /// 2026-01-01, where the simulated clocks begin.
 pub const BEGIN_MS: i64 = 1_767_225_600_000;
@@ -163,7 +163,7 @@ impl NodeLog {
         shape: Shape,
     ) -> Self {
         let mut options = options(owner, config);
-        if shape == Shape::EVEN {
+        if shape.trial == Trial::GrayFailure {
             options.transaction_timeout = config.kafka_options().transaction_timeout;
             options.operation_timeout = config.kafka_options().operation_timeout;
         }

@@ -35,7 +35,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let mistake = arguments.bug.as_deref().map(|name| Mistake::from_str(name, true).expect("a mistake"));
     let failpoint = failpoints::all().find(|point| arguments.scenario.as_deref() == Some(point));
-    let (shape, scenario) = match arguments.scenario.as_deref() {
+    let (shape, scenario) = match arguments.scenario.as_deref().or(mistake.and_then(Mistake::scenario)) {
         None => (Shape::USUAL, None),
         Some("availability") => (Shape::EVEN, None),
         Some("medium") => (Shape::MEDIUM, None),

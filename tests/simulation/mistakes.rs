@@ -50,21 +50,34 @@ pub enum Mistake {
     DeviceClocksTrusted,
     /// A writer keeps its epoch after an unanswered request.
     EpochKept,
+    /// An active that waits for Kafka is not replaced.
+    StallIgnored,
+    /// An idle disk is assumed to work.
+    DiskNotProbed,
+    /// The backoff for false failovers also delays the failover after a proven death.
+    ProofIgnored,
 }
 
 impl Mistake {
     /// A seed whose faults reveal the mistake. The search tries it first, which usually saves the others.
     pub fn likely_seed(self) -> Option<u64> {
         match self {
-            Self::NoFencing => Some(6),
+            Self::NoFencing | Self::ProofIgnored => Some(6),
+            Self::DiskNotProbed => Some(1),
+            Self::StallIgnored => Some(9),
             Self::UndoForgotten => Some(7),
             Self::StateBeforeOutputs | Self::DeviceClocksTrusted | Self::RefusedKept => Some(8),
             Self::NotCaughtUp => Some(11),
-            Self::EpochKept => Some(25),
+            Self::EpochKept => Some(37),
             Self::OutageUnnoticed => Some(26),
             Self::SilenceAssumed => Some(31),
             _ => None,
         }
+    }
+
+    /// The scenario that reveals the mistake, unless a storm does.
+    pub fn scenario(self) -> Option<&'static str> {
+        matches!(self, Self::StallIgnored | Self::DiskNotProbed | Self::ProofIgnored).then_some("availability")
     }
 
     /// Enables the bug's failpoint, if it has one.
@@ -74,6 +87,9 @@ impl Mistake {
             Self::RefusedKept => "stand_by_without_taking_back",
             Self::PauseForgotten => "pause_forgotten",
             Self::CheckpointBeforeCommit => "checkpoint_before_commit",
+            Self::StallIgnored => "stall_ignored",
+            Self::DiskNotProbed => "disk_not_probed",
+            Self::ProofIgnored => "proof_ignored",
             _ => return,
         };
         fail::cfg(point, "return").expect("a valid action");

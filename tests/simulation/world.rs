@@ -48,21 +48,31 @@ const LOOK_EVERY: u128 = 5;
 const LEDGER_EVERY: u128 = 200;
 const TIDY_EVERY: u128 = 500;
 
-/// How large the cluster is.
+/// What happens to the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Trial {
+    Storm,
+    /// One lasting fault, with the default timeouts.
+    GrayFailure,
+    LostNode,
+}
+
+/// How large the cluster is, and what happens to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shape {
     pub nodes: usize,
     pub partitions: u32,
+    pub trial: Trial,
 }
 
 impl Shape {
-    pub const USUAL: Self = Self { nodes: 3, partitions: 2 };
-    /// One active on each node, with default timeouts. These seeds check availability.
-    pub const EVEN: Self = Self { nodes: 3, partitions: 3 };
+    pub const USUAL: Self = Self { nodes: 3, partitions: 2, trial: Trial::Storm };
+    /// One active on each node.
+    pub const EVEN: Self = Self { nodes: 3, partitions: 3, trial: Trial::GrayFailure };
     /// The cluster size for the scenario that loses a node with many actives.
-    pub const LARGE: Self = Self { nodes: 12, partitions: 96 };
+    pub const LARGE: Self = Self { nodes: 12, partitions: 96, trial: Trial::LostNode };
     /// The same scenario at a fraction of the cost.
-    pub const MEDIUM: Self = Self { nodes: 6, partitions: 24 };
+    pub const MEDIUM: Self = Self { nodes: 6, partitions: 24, trial: Trial::LostNode };
 
     fn hosts(self) -> impl Iterator<Item = HostId> {
         (0..self.nodes).map(HostId)
@@ -111,20 +121,25 @@ impl World {
         let simulation = Simulation::new(seed, &input::ADDRESSES[..shape.nodes]);
         mistake.inspect(|mistake| mistake.arm());
         let mut input = Input::new(seed, shape);
-        let oracle = Oracle::of_seed(seed, shape.partitions).filter(|_| shape == Shape::USUAL);
-        let semantics = oracle.as_ref().map_or_else(|| input.semantics(seed), Oracle::semantics);
+        let oracle = Oracle::of_seed(seed, shape.partitions).filter(|_| shape.trial == Trial::Storm);
+        let semantics = match &oracle {
+            Some(oracle) => oracle.semantics(),
+            None if input::has_default_windows(shape, seed) => input::DEFAULT_WINDOWS.to_owned(),
+            None => input.semantics(seed),
+        };
         // After a retirement, no device goes offline and no empty window is published, as the ledger would expect.
         let needs_silence = oracle.as_ref().is_some_and(Oracle::needs_silence);
         let retired_at = oracle.as_ref().map(|_| FEED_END + Duration::from_millis(200));
-        let mut inputs = Inputs::of_seed(seed, &semantics, shape == Shape::USUAL && scenario.is_none(), retired_at);
+        let mut inputs =
+            Inputs::of_seed(seed, &semantics, shape.trial == Trial::Storm && scenario.is_none(), retired_at);
         if needs_silence && inputs.retires(1) {
             inputs = Inputs::of_seed(seed, &semantics, false, None);
         }
         let semantics = inputs.toml(&semantics);
         // If replicas hold the only copies of the state, two faults must not destroy all of them.
         let needs_two = shape.nodes > VOTERS || scenario.is_some_and(Scenario::destroys_records);
-        let standbys =
-            if needs_two { 2 } else { Dice::new(seed, 10).pick(&[1, if shape == Shape::EVEN { 1 } else { 2 }, 2]) };
+        let choices = if shape.trial == Trial::GrayFailure { [1, 1, 2] } else { [1, 2, 2] };
+        let standbys = if needs_two { 2 } else { Dice::new(seed, 10).pick(&choices) };
         tracing::info!(semantics, standbys, ?inputs);
         let names = &NAMES[..shape.nodes];
         let config = |name: &&str| Arc::new(input::config(shape, name, folder.path(), &semantics, seed, standbys));
@@ -157,10 +172,10 @@ impl World {
     /// With a failpoint, the seed takes the tour that leads there instead of a storm.
     pub fn run(mut self, failpoint: Option<&'static str>) -> SeedResult {
         self.shape.hosts().for_each(|host| self.start(host));
-        match self.shape {
-            Shape::USUAL => self.storm(failpoint),
-            Shape::EVEN => self.check_availability(),
-            _ => self.lose_a_node(),
+        match self.shape.trial {
+            Trial::Storm => self.storm(failpoint),
+            Trial::GrayFailure => self.check_availability(),
+            Trial::LostNode => self.lose_a_node(),
         }
         self.calm(self.simulation.now() + BACK_WITHIN);
         if let Some(host) = self.copied {

@@ -73,6 +73,7 @@ impl Active<'_> {
         if waited < self.facts.stalled_after * SLOWER_FACTOR {
             return None;
         }
+        fail::fail_point!("stall_ignored", |_| None);
         let is_proven =
             |standby: &NodeReport| standby.has_proven_path(self.partition, ms(waited - self.facts.stalled_after));
         let what = format!("{} ms on {}", wait.for_ms, wait.on.name());

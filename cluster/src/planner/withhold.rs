@@ -161,7 +161,7 @@ fn antiflap(
     let entry = state.partitions.get(&partition).filter(|_| trigger.kind == EventKind::Failover)?;
     let Backoff { pause, remaining, .. } = match trigger.reason {
         Reason::ProcessDead | Reason::Silent | Reason::Stuck | Reason::Stalled => {
-            let backoff = failover_backoff(state, partition, entry, facts.wall, settings, trigger.proved);
+            let backoff = failover_backoff(state, partition, entry, facts.wall, settings, is_proved(trigger));
             // A stuck active may have met input that would hang its successor too.
             let may_flap = matches!(trigger.reason, Reason::Silent | Reason::Stalled);
             let hold_max = if may_flap { FLAP_MAX.max(settings.antiflap_base) } else { Duration::MAX };
@@ -173,6 +173,11 @@ fn antiflap(
     // The previous failover's timestamp may come from a clock that was ahead, so cap the wait at the backoff.
     let waited = facts.withheld_since.get(&partition).map_or(Duration::ZERO, |since| facts.now.saturating_sub(*since));
     remaining.map(|left| left.min(pause.saturating_sub(waited))).filter(|left| !left.is_zero())
+}
+
+fn is_proved(trigger: &Trigger) -> bool {
+    fail::fail_point!("proof_ignored", |_| false);
+    trigger.proved
 }
 
 /// The number of consecutive promotion retries before the backoff starts.

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use hotspare_api::health::{Probe, checks};
 use hotspare_cluster::{EventKind, EventResult, HistoryEvent};
 use hotspare_node::http::ReadyLimits;
+use hotspare_replica::pacer::QUIET_INTERVAL;
 use hotspare_system::simulation::faults::Fault;
 use hotspare_system::simulation::{Crash, HostId};
 use hotspare_types::{PartitionId, Role};
@@ -17,6 +18,7 @@ use hotspare_types::{PartitionId, Role};
 use super::{NAMES, STORM_BEGIN, TIDY_EVERY, World, is_time};
 use crate::checks::status_of;
 use crate::gray_failures::{GrayFailure, STALL_MAX};
+use crate::input::has_default_windows;
 
 /// The status, `can-stop` and readiness must reflect a new fault within this time.
 const NOTICED_WITHIN: Duration = Duration::from_secs(10);
@@ -42,7 +44,10 @@ impl World {
     }
 
     fn endure(&mut self, failure: &GrayFailure) -> Result<(), String> {
-        let watch = &mut StallWatch { stall_max: failure.stall_max, advanced: BTreeMap::new() };
+        // The bounds count from when a commit is due.
+        let not_due = if has_default_windows(self.shape, self.seed) { QUIET_INTERVAL } else { Duration::ZERO };
+        let stall_max = failure.stall_max.saturating_add(not_due).min(failure.stall_max.max(STALL_MAX));
+        let watch = &mut StallWatch { stall_max, advanced: BTreeMap::new() };
         let begin = self.dice.time(STORM_BEGIN, STORM_BEGIN + Duration::from_secs(2));
         self.pass(begin, watch)?;
         let term = self.term();
