@@ -260,7 +260,7 @@ fn a_drill_on_monthly_windows_fails_slow_detection_by_the_objective_of_the_clust
     );
     let (code, printed) =
         Drill::start(&cluster, &["kill", "--dry-run", "--set", "cluster.name=other"]).end(&mut cluster);
-    assert!(code == 3 && printed.contains("pass the configuration of a node"), "{code} {printed}");
+    assert!(code == 3 && printed.contains("this command is for cluster \"other\""), "{code} {printed}");
     let notes = cluster.wait_until("a dry run without a token is allowed", WITHIN, |cluster| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
         command.args(["drill", "run", "kill", "--dry-run", "--config"]).arg(&cluster.nodes[0].config);

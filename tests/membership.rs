@@ -107,7 +107,7 @@ fn from_three_nodes_to_five_and_back_nothing_is_lost_and_a_removed_volume_comes_
         let answer = cluster.nodes[4].http_get("/readyz?verbose").ok()?;
         answer.body.contains("[-]not_removed").then_some(answer)
     });
-    assert!(ready.status == 503 && ready.body.contains("join --discard-state"), "{}", ready.body);
+    assert!(ready.status == 503 && ready.body.contains("join --yes"), "{}", ready.body);
     assert_eq!(cluster.nodes[4].http_get("/livez").expect("it answers").status, 200, "it is alive");
     cluster.nodes[4].sigterm();
     cluster.nodes[4].wait_exit_code(0, WITHIN);

@@ -6,4 +6,5 @@ mod expressions;
 mod latency;
 mod prometheus;
 mod scrape;
+mod tiles;
 mod values;

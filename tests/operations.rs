@@ -3,6 +3,7 @@
 mod alarms;
 mod dead_letters;
 mod input;
+mod one_address;
 mod past;
 mod rules;
 mod settings;

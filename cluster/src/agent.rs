@@ -9,14 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_types::{CheckpointChunk, ChunkRequest, Epoch, EventId, NodeId, OperationId, PartitionId, Slot};
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{broadcast, mpsc, watch};
 
 use crate::assignment::Assignments;
+use crate::compat::DOWNTIME_REPORTS_SINCE;
+use crate::detector::ms;
 use crate::drill::Fault;
 use crate::history::{HistoryEvent, Incident, Standstill, Stop};
 use crate::identity::{self, Identity, IdentityError};
 use crate::operation::{Operation, OperationError, OperationRequest, OperationResponse, Task, TokenHash};
 use crate::options::Options;
+use crate::query::{IncomingQuery, PeerQuery, PeerQueryResult};
 use crate::report::{HandoverMessage, PromotionOutcome, Replicas};
 use crate::state::Command;
 use crate::transport::{Heartbeat, Notice, Report, Request, Response, net};
@@ -41,7 +44,7 @@ mod status;
 mod storage;
 
 use messages::Event;
-use node::Node;
+use node::{FORWARDED_QUERIES_MAX, Node};
 pub use storage::JoinError;
 use storage::Storage;
 
@@ -172,6 +175,13 @@ impl Cluster {
         self.report(Report::Outcome(outcome));
     }
 
+    /// Reports that an active has read its input to the end, `took` after a promotion or a standstill.
+    pub fn report_caught_up(&self, partition: PartitionId, epoch: Epoch, took: Duration) {
+        if self.format_level() >= DOWNTIME_REPORTS_SINCE {
+            self.report(Report::CaughtUp { partition, epoch, took_ms: ms(took) });
+        }
+    }
+
     /// Reports that the changelog already contains the assigned epoch or a higher one. The planner then assigns an epoch above
     /// `seen`.
     pub fn report_epoch_seen(&self, partition: PartitionId, seen: Epoch) {
@@ -222,6 +232,19 @@ impl Cluster {
         token: Option<TokenHash>,
     ) -> Result<u64, String> {
         forwarding::inject(&self.node, slot, drill, fault, token).await
+    }
+
+    /// Forwards a query to a peer. The caller limits the time.
+    pub async fn query(&self, slot: &Slot, query: PeerQuery) -> PeerQueryResult {
+        forwarding::query(&self.node, slot, query).await
+    }
+
+    /// Starts accepting the queries of peers. They are refused while the queue is full.
+    #[must_use]
+    pub fn queries(&self) -> mpsc::Receiver<IncomingQuery> {
+        let (sender, queries) = mpsc::channel(FORWARDED_QUERIES_MAX);
+        self.node.queries.send_replace(Some(sender));
+        queries
     }
 
     /// All retained operations, oldest first.

@@ -3,6 +3,7 @@
 use hotspare_types::{PartitionId, Problem, ReplicaReport, Role, Slot};
 
 use crate::health::takeover_obstacle;
+use crate::kafka_outage::KafkaOutage;
 use crate::quorum::judge_voters;
 use crate::view::{Liveness, NodeView, PartitionView, View};
 
@@ -27,6 +28,9 @@ pub fn can_stop(view: &View, slots: &[Slot]) -> Result<Vec<String>, String> {
     }
     if view.leader.is_none() {
         objections.push("no raft leader is known here, so no partition could be handed over".to_owned());
+    }
+    if KafkaOutage::of(view).is_some_and(KafkaOutage::is_ongoing) {
+        objections.push("no node reaches Kafka, so no partition could be handed over".to_owned());
     }
     // A stopped node could not start again, or not connect to the node that has the certificate.
     let reports = view.live_reports();

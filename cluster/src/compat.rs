@@ -1,5 +1,11 @@
 //! Format levels and version compatibility, which make rolling upgrades and rollbacks safe.
 
+/// The first format level at which every node reports the standstills of its actives, and when they have caught up with the input.
+pub(crate) const DOWNTIME_REPORTS_SINCE: u32 = 7;
+
+/// The first format level whose versions serve the queries of their peers.
+pub(crate) const QUERIES_SINCE: u32 = 7;
+
 /// The first format level at which a leader takes several reports in one request.
 pub(crate) const REPORTS_SINCE: u32 = 6;
 

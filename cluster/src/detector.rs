@@ -4,7 +4,7 @@
 //! node confirms the silence, or if a new process appears in its slot. A goodbye is not a failure. Silence does not
 //! count while this node itself is stalled.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use hotspare_types::Slot;
@@ -116,9 +116,12 @@ struct Peer {
     timeout: SilenceTimeout,
     pause: Pause,
     status: Status,
-    /// Why and when the previous process in this slot was declared gone.
-    previous_verdict: Option<Verdict>,
+    /// Why and when the earlier processes in this slot were declared gone, newest first.
+    earlier_verdicts: VecDeque<Verdict>,
 }
+
+/// A node may restart many times before a quorum can replace its actives, whose downtime began with the first death.
+const EARLIER_VERDICTS_MAX: usize = 64;
 
 /// The most recent long gap in a peer's messages or in this node's ticks.
 #[derive(Clone, Copy, Debug, Default)]
@@ -166,7 +169,7 @@ impl Detector {
             timeout: SilenceTimeout::new(now),
             pause: Pause::default(),
             status: Status::Unknown,
-            previous_verdict: None,
+            earlier_verdicts: VecDeque::new(),
         };
         self.peers.insert(slot.clone(), peer);
     }
@@ -215,7 +218,7 @@ impl Detector {
         let mut falsely_deposed = false;
         let mut back = new_process;
         match &peer.status {
-            Status::Gone(verdict) if new_process => peer.previous_verdict = Some(verdict.clone()),
+            Status::Gone(verdict) if new_process => peer.earlier_verdicts.push_front(verdict.clone()),
             Status::Gone(verdict) if verdict.cause == Cause::Stopped && !handshake => {
                 return findings;
             }
@@ -231,13 +234,14 @@ impl Detector {
                 }
                 evidence.push(evidence_of(&me, "new_incarnation", last_sign, now));
                 let cause = Cause::ProcessDead;
-                peer.previous_verdict =
-                    Some(Verdict { incarnation: peer.incarnation, cause, last_sign, at: now, evidence });
+                let verdict = Verdict { incarnation: peer.incarnation, cause, last_sign, at: now, evidence };
+                peer.earlier_verdicts.push_front(verdict);
                 findings.push(Finding::Gone(slot.clone()));
             }
             Status::Suspect { refuted: false, .. } => self.suspicions.cleared += 1,
             _ => {}
         }
+        peer.earlier_verdicts.truncate(EARLIER_VERDICTS_MAX);
         let gap = now.saturating_sub(peer.last_heard);
         if falsely_deposed {
             peer.timeout.record_false_positive(gap, now);
@@ -280,7 +284,7 @@ impl Detector {
             return Vec::new();
         }
         let evidence = vec![
-            evidence_of(&me, "connection_reset", reset_at, reset_at),
+            evidence_of(&me, Symptom::ConnectionReset.as_ref(), reset_at, reset_at),
             evidence_of(&me, "reconnect_refused", reset_at, now),
         ];
         let (incarnation, cause) = (peer.incarnation, Cause::ProcessDead);
@@ -297,7 +301,7 @@ impl Detector {
         if peer.incarnation != incarnation || matches!(peer.status, Status::Gone(_)) {
             return Vec::new();
         }
-        let evidence = vec![evidence_of(&me, "goodbye", now, now)];
+        let evidence = vec![evidence_of(&me, Symptom::Goodbye.as_ref(), now, now)];
         peer.status = Status::Gone(Verdict { incarnation, cause: Cause::Stopped, last_sign: now, at: now, evidence });
         peer.reset_at = None;
         vec![Finding::Gone(slot.clone())]
@@ -393,7 +397,7 @@ impl Detector {
         self.peers.get(slot).map(|p| p.incarnation).filter(|i| *i != 0)
     }
 
-    /// Why and when the slot's current or previous process was declared gone. Incarnation 0 selects the current one.
+    /// Why and when a process in the slot was declared gone. Incarnation 0 selects the current one.
     pub(crate) fn verdict(&self, slot: &Slot, incarnation: u64) -> Option<&Verdict> {
         let peer = self.peers.get(slot)?;
         let present = match &peer.status {
@@ -401,7 +405,7 @@ impl Detector {
             _ => None,
         };
         let of = |v: &&Verdict| v.incarnation == incarnation;
-        present.filter(|v| incarnation == 0 || of(v)).or_else(|| peer.previous_verdict.as_ref().filter(of))
+        present.filter(|v| incarnation == 0 || of(v)).or_else(|| peer.earlier_verdicts.iter().find(of))
     }
 
     /// This node's view of a peer, for another node that suspects it.

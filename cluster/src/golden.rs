@@ -168,6 +168,7 @@ fn outcome() -> PromotionOutcome {
         records_caught_up: 212,
         readings_replayed: 940,
         pause_ms: Some(24.5),
+        since_commit_ms: None,
     }
 }
 
@@ -225,6 +226,7 @@ fn request(kind: OperationKind) -> OperationRequest {
         reason: "rack 4".into(),
         request_id: Some("r1".into()),
         dry_run: false,
+        changes: Vec::new(),
     }
 }
 
@@ -274,6 +276,7 @@ fn commands() -> Vec<Command> {
         Command::EpochSeen { partition: P, seen: Epoch(44) },
         Command::Fenced { partition: P, node: NodeId(3), epoch: Epoch(43) },
         Command::FalsePositive { node: NodeId(3), incarnation: 77 },
+        Command::CaughtUp { partition: P, epoch: Epoch(43), resumed_at: AT, took_ms: 120 },
         Command::Note { seq: 118, text: "rack power".into(), incident: None, standstill: None },
         Command::Note {
             standstill: None,
@@ -319,12 +322,23 @@ fn requests() -> Vec<Request> {
     };
     let inject = |token| Request::Inject { drill: OperationId(812), fault: Fault::Freeze { for_ms: 5_000 }, token };
     let token = Some(TokenHash([7; 32]));
+    let standstill =
+        Report::Standstill { cause: crate::StandstillCause::NoProgress, partitions: vec![(P, Epoch(43), 2_500)] };
     let message =
         ChunkRequest { partition: P, file: Some("00000000000000000007-9.ckpt".into()), at: 262_144, bytes_max: 9 };
     vec![
         Request::Propose(Batch { commands: vec![Command::CreatePartitions { count: 12, inputs: Vec::new() }] }),
         Request::Outcome(outcome()),
         Request::Reports(vec![AgedReport { report: Report::Outcome(outcome()), age_ms: 12.5 }]),
+        Request::Reports(vec![
+            AgedReport { report: Report::CaughtUp { partition: P, epoch: Epoch(43), took_ms: 120 }, age_ms: 1.5 },
+            AgedReport { report: standstill, age_ms: 250.0 },
+            AgedReport {
+                report: Report::Outcome(PromotionOutcome { since_commit_ms: Some(80.5), ..outcome() }),
+                age_ms: 1.5,
+            },
+        ]),
+        Request::Query(crate::PeerQuery { target: "/v1/alarms?device=a".into(), partitions: vec![P], token }),
         Request::ViewOf(slot()),
         Request::Proof { slot: slot(), incarnation: 77 },
         Request::Form { cluster_id: "7f3c".into(), members: vec![(NodeId(1), slot())] },
@@ -359,6 +373,7 @@ fn responses() -> Vec<Response> {
         Response::Operation(Err(OperationError::NoLeader)),
         Response::Operation(Err(OperationError::Refused(Box::new(refused)))),
         Response::Chunk(Some(chunk)),
+        Response::Query(Ok("[]".into())),
         Response::Injected(Ok(100)),
         Response::Injected(Err("why".into())),
     ]
@@ -373,7 +388,7 @@ fn the_state_survives_its_own_commands_of_every_kind() {
         let name = serde_json::to_value(&command).unwrap()["do"].as_str().unwrap().to_owned();
         applied.insert(name, state.apply(index, command, 100));
     }
-    assert_eq!(applied.len(), 18, "{:?}", applied.keys());
+    assert_eq!(applied.len(), 19, "{:?}", applied.keys());
     let json = serde_json::to_string(&state).unwrap();
     assert_eq!(serde_json::from_str::<crate::state::State>(&json).unwrap(), state);
 }

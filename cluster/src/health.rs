@@ -1,7 +1,7 @@
 //! Decides from node reports whether a replica can take over and whether a partition is making progress. The planner,
 //! preflight checks, `can-stop`, status and metrics all use these pure functions.
 
-use hotspare_types::{Offset, PartitionId, ProblemReport, ReplicaReport, Role, Wait, WaitingOn};
+use hotspare_types::{Epoch, Offset, PartitionId, ProblemReport, ReplicaReport, Role, Wait, WaitingOn};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -14,12 +14,14 @@ use crate::view::{Liveness, NodeView, PartitionView, View};
 
 /// The maximum lag of a standby that can take over in a planned change.
 pub(crate) const WARM_LAG_MS_MAX: i64 = 1_000;
-/// Input that waits this long without a commit counts as an outage. A Kafka leader election takes less time.
-pub(crate) const STANDSTILL_MS: u64 = 10_000;
+/// Input that waits this long without a commit is an outage in the status. A Kafka leader election takes less time.
+const STANDSTILL_MS: u64 = 10_000;
 /// An active whose loop has not turned for this long is an outage. Kafka calls do not count, so the limit is lower.
 const STUCK_MS: u64 = 3_000;
 /// Replaces these limits after a failover or a Kafka outage, when the partition has yet to show that it works.
 const RELAPSE_MS: u64 = 1_000;
+/// After this much silence, the last report of a node no longer shows what its replicas do.
+const REPORT_AGE_MS_MAX: u64 = 1_000;
 
 /// The facts that decide whether a node can take over a partition.
 #[derive(Clone, Copy, Debug)]
@@ -161,25 +163,26 @@ pub enum PartitionState {
     Promoting,
     /// No node is processing the partition.
     NoActive,
-    /// This process has no report from the active yet.
+    /// This process has no current report from the active.
     Unknown,
 }
 
 #[must_use]
 pub fn partition_state(view: &View, partition: &PartitionView) -> PartitionState {
-    let find = |id| view.node(id);
-    // During a switchover, the old active keeps working until its successor is ready.
-    let old = partition.handover_from.and_then(find);
-    if old.is_some_and(|old| state_on(old, partition) == PartitionState::Active) {
-        return PartitionState::Active;
-    }
-    partition.active.and_then(find).map_or(PartitionState::NoActive, |node| state_on(node, partition))
+    working_node(view, partition).map_or(PartitionState::NoActive, |node| state_on(node, partition))
 }
 
-/// Treats a suspect node as live, because its active keeps working until it is fenced.
+/// The node that is meant to process a partition now. During a switchover, the old active works until its successor is ready.
+pub(crate) fn working_node<'a>(view: &'a View, partition: &PartitionView) -> Option<&'a NodeView> {
+    let old = partition.handover_from.and_then(|id| view.node(id));
+    old.filter(|old| state_on(old, partition) == PartitionState::Active).or_else(|| view.node(partition.active?))
+}
+
+/// Treats a suspect node as live for a while, because its active keeps working until it is fenced.
 fn state_on(node: &NodeView, partition: &PartitionView) -> PartitionState {
     match node.state {
         Liveness::Unknown => PartitionState::Unknown,
+        Liveness::Suspect if node.last_heard_ms >= Some(STUCK_MS) => PartitionState::Unknown,
         Liveness::Dead | Liveness::Stopped => PartitionState::NoActive,
         Liveness::Live | Liveness::Suspect => match replica_on(node, partition.partition) {
             None => PartitionState::Unknown,
@@ -282,4 +285,38 @@ pub fn unavailable_for_ms(view: &View, partition: &PartitionView) -> Option<u64>
         (Some(KafkaOutage::Recovering), ..) => waiting_ms().filter(|ms| *ms >= RELAPSE_MS),
         (None, ..) => None,
     }
+}
+
+pub(crate) fn is_silent(node: &NodeView) -> bool {
+    node.state != Liveness::Live || node.last_heard_ms.is_none_or(|ms| ms >= REPORT_AGE_MS_MAX)
+}
+
+/// Shorter waits are part of normal work. Longer ones that follow each other add up to an outage.
+const USUAL_WAIT_MS_MAX: u64 = 500;
+
+/// Like [`unavailable_for_ms`], for the history. It includes the waits that are too short to alarm anybody, and leaves out the
+/// time before a partition's first commit.
+pub(crate) fn downtime_ms(view: &View, partition: &PartitionView) -> Option<u64> {
+    if partition.epoch <= Epoch(1) && !partition.confirmed {
+        return None;
+    }
+    let Some(node) = working_node(view, partition) else { return Some(0) };
+    if is_silent(node) {
+        // An active that is cut off from its peers keeps committing, and its standbys see that.
+        let standbys = view.live_nodes().filter(|it| it.node_id != node.node_id);
+        let commit_age_ms = standbys.filter_map(|it| replica_on(it, partition.partition)?.commit_age_ms).min();
+        return match commit_age_ms {
+            Some(age_ms) if node.last_heard_ms.is_none_or(|ms| age_ms + REPORT_AGE_MS_MAX / 2 < ms) => {
+                Some(age_ms).filter(|ms| *ms >= Wait::OUTAGE_MS)
+            }
+            _ => Some(node.last_heard_ms.unwrap_or(0)),
+        };
+    }
+    let replica = replica_on(node, partition.partition);
+    // The loop of a standby also stands still while the changelog is unreadable, which does not stop the active.
+    let loop_age_ms = replica.filter(|it| it.role == Role::Active).map(|it| it.loop_age_ms);
+    let waiting_ms = replica.and_then(ReplicaReport::wait).map(|wait| wait.for_ms).max(loop_age_ms);
+    let waiting_ms = waiting_ms.filter(|ms| *ms >= USUAL_WAIT_MS_MAX);
+    let without_active = (state_on(node, partition) != PartitionState::Active).then_some(0);
+    waiting_ms.max(without_active).max(unavailable_for_ms(view, partition))
 }

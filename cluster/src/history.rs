@@ -6,6 +6,7 @@ use hotspare_types::metrics::TOTAL_BOUNDS_S;
 use hotspare_types::{Epoch, NodeId, PartitionId, WallTime, invariants};
 use serde::{Deserialize, Serialize};
 
+mod downtime;
 mod event;
 mod incident;
 mod outage;
@@ -78,6 +79,19 @@ impl History {
         self.events.iter().rev().filter(is_attempt).take_while(|event| event.result != EventResult::Success)
     }
 
+    /// When the last successful promotion of a partition made its first commit.
+    pub(crate) fn resumed_at(&self, partition: PartitionId) -> Option<WallTime> {
+        let mut events = self.events.iter().rev();
+        events.find(|e| e.partition == partition && e.result == EventResult::Success)?.resumed_at
+    }
+
+    /// The promotion that followed the one of this epoch.
+    pub(crate) fn successor(&self, partition: PartitionId, epoch: Epoch) -> Option<&HistoryEvent> {
+        let promotions =
+            self.events.iter().rev().filter(|e| e.partition == partition && e.result != EventResult::Withheld);
+        promotions.take_while(|event| event.epoch > epoch).last()
+    }
+
     /// The failovers that declared this process dead and are not yet marked as false positives.
     pub(crate) fn falsely_deposed(&self, node: NodeId, incarnation: u64) -> impl Iterator<Item = &HistoryEvent> {
         self.events.iter().filter(move |event| {
@@ -103,6 +117,14 @@ impl History {
         if overlap_ms > 0 {
             *self.totals.overlap_ms.entry(kind.to_owned()).or_default() += overlap_ms;
         }
+    }
+
+    /// Notes how long a partition took to catch up with its input, at the promotion or the standstill that ended at `resumed_at`.
+    pub(crate) fn record_catch_up(&mut self, partition: PartitionId, epoch: Epoch, resumed_at: WallTime, took_ms: u64) {
+        if let Some(event) = self.find_mut(partition, epoch).filter(|event| event.result == EventResult::Success) {
+            event.input_catch_up_ms.get_or_insert(took_ms);
+        }
+        self.standstills.record_catch_up(partition, resumed_at, took_ms);
     }
 
     /// Adds a finished event to the counters.

@@ -211,6 +211,9 @@ pub struct OperationRequest {
     pub request_id: Option<String>,
     /// Checks the request without starting the operation.
     pub dry_run: bool,
+    /// See [`Operation::changes`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<String>,
 }
 
 /// The SHA-256 hash of an operator's token. Peers forward the hash, while the HTTP API requires the token itself.
@@ -371,6 +374,9 @@ pub struct Operation {
     /// When the lease of a drill expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<WallTime>,
+    /// For `configure`, each changed setting with its old and its new value. Empty before format level 7.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<String>,
     /// One step for each affected partition.
     pub steps: Vec<Step>,
 }
@@ -457,8 +463,14 @@ mod tests {
     fn an_operation_survives_its_encoding() {
         let kind =
             OperationKind::Switchover { which: PartitionSelector::Node(Slot("a".into())), to: None, allow_cold: false };
-        let request =
-            OperationRequest { kind, by: "alice".into(), reason: "rack 4".into(), request_id: None, dry_run: true };
+        let request = OperationRequest {
+            kind,
+            by: "alice".into(),
+            reason: "rack 4".into(),
+            request_id: None,
+            dry_run: true,
+            changes: Vec::new(),
+        };
         let json = serde_json::to_value(&request).unwrap();
         assert_eq!((&json["kind"], &json["which"]["node"]), (&"switchover".into(), &"a".into()));
         assert_eq!(serde_json::from_value::<OperationRequest>(json).unwrap(), request);

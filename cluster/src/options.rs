@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_types::Slot;
+use hotspare_types::metrics::Meters;
 
 use crate::tls::PeerTls;
 
@@ -42,6 +43,7 @@ pub struct Options {
     pub version: String,
     /// The highest supported format level. Only tests use a value other than [`FORMAT_LEVEL`](hotspare_types::FORMAT_LEVEL).
     pub format_level: u32,
+    pub meters: Meters,
 }
 
 /// Timeouts and limits of the control plane.

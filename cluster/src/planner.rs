@@ -266,11 +266,12 @@ fn find_trigger(
         let known = seen.verdicts.iter().find(|v| v.incarnation == incarnation || incarnation == 0);
         known.map(|v| (*v).clone())
     };
+    let planned = seen.shut_down.contains(&entry.active_incarnation).then_some(Reason::Shutdown);
     match seen.liveness {
         Liveness::Dead | Liveness::Stopped => {
             let verdict = verdict(entry.active_incarnation).or_else(|| verdict(0));
             let silent = verdict.as_ref().is_some_and(|v| v.cause == Cause::Silent);
-            let reason = if silent { Reason::Silent } else { Reason::ProcessDead };
+            let reason = planned.unwrap_or(if silent { Reason::Silent } else { Reason::ProcessDead });
             let last_sign = verdict.as_ref().filter(|_| silent).map(|verdict| verdict.last_sign);
             let evidence = last_sign.map(|at| stall::still_commits(facts, state, partition, entry, at, settings));
             let evidence = evidence.unwrap_or_default();
@@ -288,7 +289,7 @@ fn find_trigger(
             verdict,
             proved: true,
             evidence,
-            ..Trigger::new(EventKind::Failover, Reason::ProcessDead)
+            ..Trigger::new(EventKind::Failover, planned.unwrap_or(Reason::ProcessDead))
         });
     }
     if entry.floor >= entry.epoch || entry.stage == Stage::Superseded {
@@ -377,11 +378,13 @@ fn timing(facts: &Facts<'_>, partition: PartitionId, trigger: &Trigger) -> (Vec<
     let held = facts.withheld_since.get(&partition).map_or(0.0, |since| ms_between(*since, facts.now));
     let Some(verdict) = &trigger.verdict else {
         let last_sign = trigger.last_sign.unwrap_or(facts.now);
-        let detect = ms_between(last_sign, facts.now);
+        let detect = (ms_between(last_sign, facts.now) - held).max(0.0);
         return (trigger.evidence.clone(), Phases { detect, held, ..Phases::default() }, last_sign);
     };
     let detect = ms_between(verdict.last_sign, verdict.at);
     let elect = ms_between(verdict.at, facts.leader_since);
+    // A leader without a quorum withholds the failover, and is then elected again.
+    let held = held.min(ms_between(verdict.at.max(facts.leader_since), facts.now));
     let evidence = verdict.evidence.iter().chain(&trigger.evidence).cloned().collect();
     (evidence, Phases { detect, held, elect, ..Phases::default() }, verdict.last_sign)
 }

@@ -1,4 +1,5 @@
-//! Decides from the nodes' reports which of them could form a quorum. The status, `can-stop` and readiness share it. Pure.
+//! Decides from the nodes' reports whether there is a quorum, and which of them could form one.
+//! The status, `can-stop` and readiness share it. Pure.
 
 use hotspare_types::NodeId;
 
@@ -6,6 +7,33 @@ use crate::view::{Liveness, NodeView, View};
 
 /// A voter that lags by more log entries does not count towards a quorum.
 const RAFT_LAG_ENTRIES_MAX: u64 = 1_000;
+
+/// A leader that has not heard from a quorum for this long may have lost it.
+const QUORUM_AGE_MS_MAX: u64 = 1000;
+
+/// Whether a quorum is known to exist. The leader needs a recent response from a quorum. A follower must hear a leader that hears
+/// a quorum, because Raft keeps naming the last leader when no election can succeed.
+#[must_use]
+pub fn has_quorum(view: &View) -> bool {
+    let hears_quorum = |leader: &NodeView| {
+        let unheard = leader.report.iter().flat_map(|report| &report.unheard).filter(|id| view.voters.contains(id));
+        leader.state == Liveness::Live && !leader.raft_stopped() && 2 * unheard.count() < view.voters.len()
+    };
+    match view.leader {
+        None => false,
+        Some(_) if is_majority_stopped(view) => false,
+        Some(_) if view.is_leader => view.quorum_age_ms.is_some_and(|age| age < QUORUM_AGE_MS_MAX),
+        Some(leader) => view.node(leader).is_some_and(hears_quorum),
+    }
+}
+
+/// Whether Raft has stopped on so many voters that the remaining live voters cannot form a quorum.
+#[must_use]
+pub fn is_majority_stopped(view: &View) -> bool {
+    let live = view.nodes.iter().filter(|node| node.voter && !matches!(node.state, Liveness::Dead | Liveness::Stopped));
+    let (stopped, running): (Vec<_>, Vec<_>) = live.partition(|node| node.raft_stopped());
+    !stopped.is_empty() && running.len() <= view.voters.len() / 2
+}
 
 /// Whether either node reports that it has no contact with the other.
 #[must_use]

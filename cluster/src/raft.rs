@@ -17,7 +17,7 @@ use openraft::storage::Snapshot;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{ChangeMembers, Instant, Raft, ServerState, SnapshotPolicy};
 
-use crate::options::Settings;
+use crate::options::{Options, Settings};
 use crate::state::Batch;
 
 mod backoff;
@@ -158,14 +158,14 @@ impl Group {
     /// Opens the log and snapshot in `data_dir` and starts Raft.
     pub(crate) async fn start(
         me: NodeId,
-        cluster_name: &str,
-        data_dir: &Path,
-        settings: &Settings,
+        options: &Options,
         transport: Arc<dyn RaftTransport>,
         replicated: Arc<SharedState>,
     ) -> Result<Self, String> {
+        let Options { cluster_name, data_dir, settings, meters, .. } = options;
         let folder = data_dir.join("raft");
         let mut log = Log::open(&folder.join("log"), settings.fsync_warn).map_err(|e| e.to_string())?;
+        log.file.disk.record_in(meters.clone());
         let machine = StateMachine::open(&folder.join("snapshot"), replicated).map_err(|e| e.to_string())?;
         let config = config(cluster_name, settings).validate().map_err(|e| e.to_string())?;
         let backoff = Arc::new(Mutex::new(ElectionBackoff::new(settings.raft_election_timeout_max)));

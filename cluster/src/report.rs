@@ -185,6 +185,9 @@ pub struct PromotionOutcome {
     /// Switchover only: from the old active's last read to the successor's first commit.
     #[serde(default)]
     pub pause_ms: Option<f64>,
+    /// An upper bound of the time from the last commit of input to the successor's first. Absent before format level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since_commit_ms: Option<f64>,
 }
 
 impl PromotionOutcome {
@@ -192,7 +195,16 @@ impl PromotionOutcome {
     #[must_use]
     pub fn new(partition: PartitionId, epoch: Epoch, result: PromotionResult) -> Self {
         let phases_ms = PromotionPhases::default();
-        Self { partition, epoch, result, phases_ms, records_caught_up: 0, readings_replayed: 0, pause_ms: None }
+        Self {
+            partition,
+            epoch,
+            result,
+            phases_ms,
+            records_caught_up: 0,
+            readings_replayed: 0,
+            pause_ms: None,
+            since_commit_ms: None,
+        }
     }
 }
 

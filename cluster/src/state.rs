@@ -228,6 +228,10 @@ impl State {
                 _ => ignored("another tenure was ordered since"),
             },
             Command::FalsePositive { node, incarnation } => self.record_false_positive(node, incarnation),
+            Command::CaughtUp { partition, epoch, resumed_at, took_ms } => {
+                self.history.record_catch_up(partition, epoch, resumed_at, took_ms);
+                Vec::new()
+            }
             Command::Note { incident: Some(incident), .. } => {
                 self.history.incidents.insert(incident);
                 Vec::new()

@@ -12,7 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use hotspare_system::sync::{Mutex, MutexGuard};
-use hotspare_types::metrics::{Histogram, SHORT_BOUNDS_S};
+use hotspare_types::metrics::Meters;
+use hotspare_types::metrics::catalogue::PEER_RTT;
 use hotspare_types::{NodeId, Slot};
 use tokio::sync::{mpsc, oneshot};
 
@@ -29,7 +30,7 @@ mod probe;
 mod round_trip;
 mod server;
 
-pub(crate) use dialer::{accepts_connections, dial_forever};
+pub(crate) use dialer::{accepts_connections, dial_forever, request_once};
 use frame::{Frame, Kind};
 pub(crate) use handshake::{Hello, MAGIC, MemberRecord, PROTOCOLS, Refusal, RefusalReason, check};
 pub(crate) use message::{AgedReport, Heartbeat, LastRun, Notice, Report, Request, Response, Restart};
@@ -135,20 +136,19 @@ impl Link {
 }
 
 /// All outgoing connections, by peer slot.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Links {
     links: Mutex<BTreeMap<Slot, Arc<Link>>>,
-    round_trips: Mutex<BTreeMap<String, Histogram>>,
+    meters: Meters,
 }
 
 impl Links {
-    fn links(&self) -> MutexGuard<'_, BTreeMap<Slot, Arc<Link>>> {
-        self.links.lock()
+    pub(crate) fn new(meters: Meters) -> Self {
+        Self { links: Mutex::default(), meters }
     }
 
-    /// Request round-trip times by peer slot.
-    pub(crate) fn round_trips(&self) -> BTreeMap<String, Histogram> {
-        self.round_trips.lock().clone()
+    fn links(&self) -> MutexGuard<'_, BTreeMap<Slot, Arc<Link>>> {
+        self.links.lock()
     }
 
     /// The network's round-trip time to a peer, or `None` without a connection.
@@ -164,8 +164,7 @@ impl Links {
     ) -> Result<Frame, RequestError> {
         let begin = Instant::now();
         let response = link.request(build, within).await?;
-        let mut round_trips = self.round_trips.lock();
-        round_trips.entry(link.slot.0.clone()).or_default().observe(SHORT_BOUNDS_S, begin.elapsed().as_secs_f64());
+        self.meters.time(&PEER_RTT, &[&link.slot.0], begin.elapsed());
         Ok(response)
     }
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_types::metrics::Histogram;
 use hotspare_types::{Epoch, InputPartition, NodeId, Offset, PartitionId, ProblemReport, Slot, WallTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -85,7 +84,6 @@ pub struct View {
     pub totals: Totals,
     /// Statistics of the retained history, a fraction of a second old.
     pub statistics: Statistics,
-    pub meters: ControlPlaneMetrics,
 }
 
 impl View {
@@ -114,24 +112,6 @@ impl View {
             .filter(adds)
             .unwrap_or_default()
     }
-}
-
-/// Control plane metrics since the start of this process. The histograms use `SHORT_BOUNDS_S`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct ControlPlaneMetrics {
-    /// Fsync latency of the Raft log.
-    pub raft_fsync: Histogram,
-    /// Commit latency of the proposals that this node made as leader.
-    pub raft_commit: Histogram,
-    /// Request round-trip times by peer slot.
-    pub peer_rtt: BTreeMap<String, Histogram>,
-    /// How often another node became the Raft leader.
-    pub leader_changes: u64,
-    /// The elections that this node started, by `cause/result`. The cause is `timeout`, `proof` (the leader is proven dead) or
-    /// `transfer`. The result is `won` or `lost`.
-    pub elections: BTreeMap<String, u64>,
-    /// The number of actives that died while there was no quorum to replace them.
-    pub blocked_no_quorum: u64,
 }
 
 /// A node's state according to the local failure detector.
@@ -204,6 +184,12 @@ pub struct NodeView {
 }
 
 impl NodeView {
+    /// Whether the node's version serves the queries that its peers forward.
+    #[must_use]
+    pub fn serves_queries(&self) -> bool {
+        self.format_level >= Some(crate::compat::QUERIES_SINCE)
+    }
+
     /// Whether the node cannot reach a broker that the active of this partition needs.
     #[must_use]
     pub fn has_broken_path(&self, partition: PartitionId) -> bool {

@@ -74,6 +74,7 @@ impl ClusterSpec {
                 is_suspect_after_adaptive: self.suspect_after.is_none(),
                 ..Settings::default()
             },
+            meters: Default::default(),
             replicas_here: true,
             tls: None,
             nofailover: false,
@@ -197,6 +198,7 @@ async fn drive(cluster: Cluster, replicas: Arc<FakeReplicas>) {
                 records_caught_up: 1,
                 readings_replayed: 2,
                 pause_ms: None,
+                since_commit_ms: None,
             });
         }
         if assignments.changed().await.is_err() {

@@ -34,8 +34,14 @@ fn voters(node: &Node) -> BTreeSet<NodeId> {
 }
 
 async fn submit(node: &Node, kind: OperationKind) -> Result<(), String> {
-    let request =
-        OperationRequest { kind, by: "alice".into(), reason: "test".into(), request_id: None, dry_run: false };
+    let request = OperationRequest {
+        kind,
+        by: "alice".into(),
+        reason: "test".into(),
+        request_id: None,
+        dry_run: false,
+        changes: Vec::new(),
+    };
     let id = match node.cluster.submit(request, Some(ALICE)).await {
         Ok(OperationResponse::Begun(id)) => id,
         Ok(other) => panic!("{other:?}"),
@@ -71,8 +77,7 @@ async fn voters_grow_and_shrink_and_a_removed_node_rejoins_only_on_request() {
         wait("it is out, and knows", || {
             let view = nodes[0].view();
             let out = view.tombstones.contains(&id) && view.nodes.len() == left && voters(&nodes[0]).len() == left;
-            (out && gone.view().removed && gone.view().problems.iter().any(|p| p.text.contains("--discard-state")))
-                .then_some(())
+            (out && gone.view().removed && gone.view().problems.iter().any(|p| p.text.contains("--yes"))).then_some(())
         })
         .await;
         let assignments = gone.cluster.assignments();

@@ -5,7 +5,14 @@ use hotspare_cluster::{OperationError, OperationKind, OperationRequest, Operatio
 
 fn pause(dry_run: bool) -> OperationRequest {
     let kind = OperationKind::Pause { partition: None, for_ms: 60_000 };
-    OperationRequest { kind, by: "whoever".into(), reason: "test".into(), request_id: None, dry_run }
+    OperationRequest {
+        kind,
+        by: "whoever".into(),
+        reason: "test".into(),
+        request_id: None,
+        dry_run,
+        changes: Vec::new(),
+    }
 }
 
 /// Starts three nodes at this format level. The first node returned is a follower.

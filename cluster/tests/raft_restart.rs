@@ -8,8 +8,14 @@ use hotspare_cluster::{OperationKind, OperationRequest};
 
 async fn pause(node: &Node) -> bool {
     let kind = OperationKind::Pause { partition: None, for_ms: 600_000 };
-    let request =
-        OperationRequest { kind, by: "alice".into(), reason: "test".into(), request_id: None, dry_run: false };
+    let request = OperationRequest {
+        kind,
+        by: "alice".into(),
+        reason: "test".into(),
+        request_id: None,
+        dry_run: false,
+        changes: Vec::new(),
+    };
     node.cluster.submit(request, Some(ALICE)).await.is_ok()
 }
 

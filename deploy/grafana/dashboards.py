@@ -13,9 +13,14 @@ from grafana_foundation_sdk.models import common as types
 from grafana_foundation_sdk.models.dashboard import (
     Dashboard,
     DashboardLinkType,
+    DashboardSpecialValueMapOptions,
     DataSourceRef,
+    SpecialValueMap,
+    SpecialValueMatch,
     Threshold,
     ThresholdsMode,
+    ValueMap,
+    ValueMappingResult,
     VariableOption,
     VariableRefresh,
 )
@@ -26,6 +31,9 @@ CS = C + ',slot=~"$slot"'
 ALL = VariableOption(text=["All"], value=["$__all"])
 # The objective of each sort of failure is a line. "killed" applies to process_dead, "stalled" to stalled, "silent" to the others.
 OBJECTIVES = (f'max by (failure) (cluster_failure:hotspare_failover_objective_seconds:max{{{C}}})', "objective: {{failure}}")
+# 1 for each cluster whose Raft leader is scraped and has a quorum. Only that node reports the state of the whole cluster.
+LED = f"max by (cluster) (hotspare_raft_is_leader{{{C}}} * hotspare_raft_has_leader{{{C}}}) == 1"
+KNOWN = f"max by (cluster) (last_over_time(hotspare_raft_has_leader{{{C}}}[1d]))"
 # A drill ran between two points of a graph, however far apart they are.
 DRILLED = f'min_over_time(cluster:hotspare_drill_age_seconds:min{{{C}}}[$__rate_interval]) < 60'
 
@@ -49,10 +57,15 @@ def put(panel, title, width, height, text, *targets):
     return panel
 
 
-def tile(title, text, expr, unit="none", steps=((None, "green"),), width=4, legend=""):
-    reduce = common.ReduceDataOptions().calcs(["lastNotNull"])
-    panel = stat.Panel().unit(unit).thresholds(thresholds(*steps)).reduce_options(reduce)
-    return put(panel, title, width, 4, text, query(expr, legend))
+def tile(title, text, expr, unit="none", steps=((None, "text"),), width=4, legend="", may_be_none=False):
+    """The present value for each cluster. It is unknown, and red, unless Prometheus reaches a Raft leader with a quorum."""
+    if may_be_none:
+        expr = f"{expr} or on (cluster) -({LED})"
+    reduce = common.ReduceDataOptions().calcs(["last"])
+    unknown = DashboardSpecialValueMapOptions(SpecialValueMatch.NULL_AND_NAN, ValueMappingResult(text="unknown", color="red"))
+    mappings = [SpecialValueMap(unknown), *([ValueMap({"-1": ValueMappingResult(text="none", color="text")})] if may_be_none else [])]
+    panel = stat.Panel().unit(unit).thresholds(thresholds(*steps)).reduce_options(reduce).mappings(mappings).no_value("unknown")
+    return put(panel, title, width, 4, text, query(f"({expr}) and on (cluster) {LED} or on (cluster) {KNOWN} * NaN", legend, instant=True))
 
 
 def predicted(title: str, scenario: str) -> stat.Panel:
@@ -135,8 +148,8 @@ def overview():
         .with_panel(tile("Nodes not live", "Dead or suspect.", f'sum by (cluster) (hotspare_nodes{{{C},state=~"dead|suspect"}})', steps=((None, "green"), (1, "orange"))))
         .with_panel(tile("Survives failures", "How many nodes may die, whichever they are.", f'max by (cluster) (hotspare_failure_tolerance{{{C}}})', steps=((None, "red"), (1, "green"))))
         .with_panel(tile("Fewest promotable standbys", "Of all partitions.", f'min by (cluster) (hotspare_promotable_standbys{{{C}}})', steps=((None, "red"), (1, "green"))))
-        .with_panel(tile("Last failover took", "Until its slowest partition worked again.", f'max by (cluster) (hotspare_failover_last_duration_seconds{{{C},kind="failover"}})', "s"))
-        .with_panel(tile("Last failover", "Since it began.", f'time() - max by (cluster) (hotspare_failover_last_timestamp_seconds{{{C},kind="failover"}})', "s"))
+        .with_panel(tile("Last failover took", "Until its slowest partition worked again.", f'max by (cluster) (hotspare_failover_last_duration_seconds{{{C},kind="failover"}})', "s", may_be_none=True))
+        .with_panel(tile("Last failover", "Since it began.", f'time() - max by (cluster) (hotspare_failover_last_timestamp_seconds{{{C},kind="failover"}})', "s", may_be_none=True))
         .with_panel(predicted("A death, against its objective", "killed"))
         .with_panel(predicted("Silence, against its objective", "silent"))
         .with_panel(tile("A switchover would take", "Predicted pause, of the worst partition.", f'max by (cluster) (hotspare_failover_predicted_seconds{{{C},scenario="switchover"}})', "s"))
@@ -144,8 +157,9 @@ def overview():
         .with_panel(tile("Automatic failover paused", "1 while the cluster or a partition is.", f'max by (cluster) (hotspare_paused{{{C}}})', steps=((None, "green"), (1, "orange"))))
         .with_panel(tile("The pause ends in", "0 without a pause.", f'max by (cluster) (hotspare_pause_end_timestamp_seconds{{{C}}}) - time() or max by (cluster) (hotspare_paused{{{C}}})', "s"))
         .with_panel(tile("Failovers behind the predictions", "With 0, the predictions use built-in times.", f'max by (cluster) (hotspare_failover_prediction_samples{{{C}}})', steps=((None, "orange"), (1, "green"))))
-        .with_panel(tile("Last outage of each kind", "As in hotspare history.", f'max by (cluster, kind, cause) (hotspare_outage_last_seconds{{{C}}})', "s", width=10, legend="{{kind}}: {{cause}}"))
-        .with_panel(tile("Partition-time lost", "Since the cluster was formed.", f'max by (cluster, kind) (hotspare_unavailable_seconds_total{{{C}}})', "s", width=10, legend="{{kind}}"))
+        .with_panel(tile("Last outage of each kind", "As in hotspare history.", f'max by (cluster, kind, cause) (hotspare_outage_last_seconds{{{C}}})', "s", width=8, legend="{{kind}}: {{cause}}", may_be_none=True))
+        .with_panel(tile("Input caught up after", "From the start of the last outage of each kind.", f'max by (cluster, kind) (hotspare_outage_last_caught_up_seconds{{{C}}})', "s", width=6, legend="{{kind}}", may_be_none=True))
+        .with_panel(tile("Partition-time lost", "Since the cluster was formed.", f'max by (cluster, kind) (hotspare_unavailable_seconds_total{{{C}}})', "s", width=6, legend="{{kind}}"))
         .with_panel(roles)
         .with_panel(durations)
         .with_panel(objectives)
@@ -217,9 +231,9 @@ def drills() -> db.Dashboard:
     ended = f"max by (cluster, scenario, verdict) (hotspare_drills_total{{{C}}})"
     return (
         board("hotspare-drills", "hotspare: Drills", "now-30d")
-        .with_panel(tile("Last drill", "Since it ended. An alert tells of 35 days.", f"time() - max by (cluster) (hotspare_drill_last_timestamp_seconds{{{C}}})", "s", ((None, "green"), (35 * 86400, "orange"))))
-        .with_panel(tile("Last drill of each scenario", "Since it ended.", f"time() - max by (cluster, scenario) (hotspare_drill_last_timestamp_seconds{{{C}}})", "s", width=12, legend="{{scenario}}"))
-        .with_panel(tile("Verdicts", "Of all drills so far.", f"sum by (verdict) ({ended})", width=8, legend="{{verdict}}"))
+        .with_panel(tile("Last drill", "Since it ended. An alert tells of 35 days.", f"time() - max by (cluster) (hotspare_drill_last_timestamp_seconds{{{C}}})", "s", ((None, "green"), (35 * 86400, "orange")), may_be_none=True))
+        .with_panel(tile("Last drill of each scenario", "Since it ended.", f"time() - max by (cluster, scenario) (hotspare_drill_last_timestamp_seconds{{{C}}})", "s", width=12, legend="{{scenario}}", may_be_none=True))
+        .with_panel(tile("Verdicts", "Of all drills so far.", f"sum by (cluster, verdict) ({ended})", width=8, legend="{{verdict}}", may_be_none=True))
         .with_panel(lines("Drills by scenario and verdict", "All so far. A step is a drill that ended.", (ended, "{{scenario}}: {{verdict}}")))
         .with_panel(
             lines("Slowest failover of drills against objectives", "By reason, of 15 minutes. The objective of cut-kafka is 'stalled'.", (slowest, "{{reason}}"), OBJECTIVES, unit="s")

@@ -442,6 +442,23 @@ tests:
       - {series: 'hotspare_raft_has_leader{cluster="a",slot="s2"}', values: '1+0x19'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareNoQuorum",alertstate="firing"}', eval_time: 100s}
+  - name: 'HotspareLeaderNotScraped fires when only followers with a leader are scraped'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s1"}', values: '0x30'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s1"}', values: '1x30'}
+      - {series: 'hotspare_raft_is_leader{cluster="a",slot="s2"}', values: '1x9 stale'}
+      - {series: 'hotspare_raft_is_leader{cluster="b",slot="s1"}', values: '0x30'}
+      - {series: 'hotspare_raft_has_leader{cluster="b",slot="s1"}', values: '0x30'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareLeaderNotScraped",alertstate="firing"}', eval_time: 200s}
+      - {expr: 'ALERTS{alertname="HotspareLeaderNotScraped",alertstate="firing"}', eval_time: 240s, exp_samples: [{labels: 'ALERTS{alertname="HotspareLeaderNotScraped",alertstate="firing",cluster="a",severity="critical"}', value: 1}]}
+  - name: 'HotspareUnplannedFailover does not fire for nodes that were shut down'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_failovers_total{cluster="a",slot="s1",kind="failover",reason="shutdown",result="success"}', values: '0x3 2x9'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 100s}
   - name: 'HotspareRaftLeaderChanges fires at four'
     interval: 10s
     input_series:

@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
 
 use crate::Exit;
+use crate::openapi::CLUSTER_HEADER;
 use crate::responses::{ErrorDoc, WindowsDoc};
 
 pub const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -48,9 +49,24 @@ pub struct ClientArgs {
     /// PEM file of the certificate authority that signed the nodes' certificates. Required for https.
     #[arg(long, value_name = "FILE", env = "HOTSPARE_CA")]
     pub ca: Option<PathBuf>,
+    /// Refuse to change any other cluster than this one [default: cluster.name of the configuration, if there is one].
+    #[arg(id = "expected_cluster", long = "cluster", value_name = "NAME", hide_default_value = true)]
+    pub cluster: Option<String>,
     /// Output format.
     #[arg(short = 'o', long = "output", value_enum, default_value_t = Format::Table)]
     pub format: Format,
+}
+
+impl ClientArgs {
+    /// The reason to change nothing, if the cluster that has responded is not the one that the user means.
+    #[must_use]
+    pub fn wrong_cluster(&self, found: &str) -> Option<String> {
+        let meant = self.cluster.as_ref().filter(|meant| *meant != found)?;
+        Some(format!(
+            "this command is for cluster {meant:?}, but the node belongs to {found:?}; nothing was changed. Repair: correct \
+             --server or the port forward, or name the right cluster with --config or --cluster"
+        ))
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -114,6 +130,7 @@ pub struct Client {
     servers: Vec<String>,
     token_file: Option<PathBuf>,
     ca: Option<PathBuf>,
+    cluster: Option<String>,
     timeout: Duration,
 }
 
@@ -129,7 +146,7 @@ impl Client {
         let servers = args.servers.iter().map(|server| server.trim().trim_end_matches('/').to_owned()).collect();
         let timeout = args.timeout.get().max(Duration::from_millis(1));
         let (token_file, ca) = (args.token_file.clone(), args.ca.clone());
-        Self { agent: OnceLock::new(), servers, token_file, ca, timeout }
+        Self { agent: OnceLock::new(), servers, token_file, ca, cluster: args.cluster.clone(), timeout }
     }
 
     fn agent(&self) -> Result<&ureq::Agent, ClientError> {
@@ -249,6 +266,7 @@ impl Client {
             Method::Post { body, request_id } => {
                 let post = agent.post(url).header("content-type", "application/json");
                 let post = post.header("idempotency-key", request_id);
+                let post = self.cluster.iter().fold(post, |post, name| post.header(CLUSTER_HEADER, name));
                 match bearer {
                     Some(bearer) => post.header("authorization", bearer).send(body),
                     None => post.send(body),
@@ -265,7 +283,7 @@ impl Client {
     }
 }
 
-/// Queries one node for windows, then the nodes that hold the partitions missing from its response.
+/// Queries one node for windows, then the nodes of older versions that hold the partitions missing from its response.
 pub fn get_windows(args: &ClientArgs, path: &str) -> Result<WindowsDoc, ClientError> {
     let ask = |servers| Client::new(&ClientArgs { servers, ..args.clone() }).get(path)?.document::<WindowsDoc>();
     // A node that can serve no partition at all responds with an error.
@@ -328,6 +346,7 @@ mod tests {
             timeout: Timespan::from_ms(timeout_ms),
             token_file: None,
             ca: None,
+            cluster: None,
             format: Format::Table,
         }
     }

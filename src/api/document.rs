@@ -70,12 +70,18 @@ pub struct StatusDoc {
     /// The newest outage of each kind, newest first.
     #[serde(default)]
     pub last_outages: Vec<Outage>,
+    /// The outage that goes on now, if one is known.
+    #[serde(default)]
+    pub ongoing_outage: Option<OngoingOutage>,
     /// What happened to recent readings; null if no node reports it.
     #[serde(default)]
     pub readings: Option<ReadingsDoc>,
     /// The number of open alarms; null without an `[[alarm]]`.
     #[serde(default)]
     pub open_alarms: Option<u64>,
+    /// The partitions that are not known to process their input. Their windows and alarms may be out of date.
+    #[serde(default)]
+    pub outdated_partitions: Vec<PartitionId>,
     /// Settings of the responding node.
     #[serde(default)]
     pub settings: SettingsDoc,
@@ -133,6 +139,16 @@ pub struct StatusDoc {
     pub raft_fsync_us_max: u64,
     /// Details of the responding node's replicas.
     pub local: Vec<LocalReplica>,
+}
+
+/// Partitions that process nothing now.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OngoingOutage {
+    /// The first partition has stopped at this time, or earlier.
+    pub at: WallTime,
+    /// The time since then, in milliseconds.
+    pub duration_ms: u64,
+    pub partitions: Vec<PartitionId>,
 }
 
 /// A current problem.
@@ -237,6 +253,9 @@ pub struct SettingsDoc {
     pub objective_silent_ms: f64,
     /// `active.commit_interval`, in milliseconds; null if not reported.
     pub commit_interval_ms: Option<f64>,
+    /// Whether actives commit less often while they have nothing to publish.
+    #[serde(default)]
+    pub is_commit_interval_flexible: bool,
     /// `failover.stalled_after`, in milliseconds; null if not reported.
     pub stalled_after_ms: Option<f64>,
     /// `node.shutdown_timeout`, in milliseconds; null if not reported.

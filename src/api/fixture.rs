@@ -20,6 +20,7 @@ pub const SETTINGS: SettingsDoc = SettingsDoc {
     objective_ms: 250.0,
     objective_silent_ms: 600.0,
     commit_interval_ms: Some(100.0),
+    is_commit_interval_flexible: false,
     stalled_after_ms: Some(5000.0),
     shutdown_timeout_ms: Some(30_000.0),
 };
@@ -206,6 +207,8 @@ pub fn events() -> Vec<HistoryEvent> {
         phases_ms: Phases::default(),
         total_ms: Some(20.0),
         pause_ms: None,
+        resumed_at: None,
+        input_catch_up_ms: None,
         records_caught_up: 0,
         readings_replayed: 0,
         passed_over: Vec::new(),

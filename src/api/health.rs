@@ -105,10 +105,7 @@ pub fn checks(probe: Probe, facts: &ProbeFacts) -> Vec<Check> {
                 "not_removed",
                 Problem::NodeRemoved,
                 !facts.removed,
-                format!(
-                    "id {} was removed from the cluster; to rejoin, run hotspare join --discard-state",
-                    facts.node_id
-                ),
+                format!("id {} was removed from the cluster; to rejoin, run hotspare join --yes", facts.node_id),
             ),
             kafka(facts),
             check(

@@ -9,7 +9,8 @@ use crate::document::{PartitionDoc, StatusDoc};
 use crate::operations::{AcceptedResponse, Inject, InjectResponse, Join, JoinResponse, ROUTES, Route, TokenRole};
 use crate::request::inline_schema;
 use crate::responses::{
-    AlarmsDoc, CanStopDoc, ErrorDoc, HistoryDoc, HistoryEntry, NodeList, OperationList, PartitionList, WindowsDoc,
+    AlarmsDoc, CanStopDoc, ErrorDoc, HistoryDoc, HistoryEntry, NodeList, OperationList, PartitionList, RecordsDoc,
+    WindowsDoc,
 };
 
 /// The name, JSON type and description of a query parameter.
@@ -50,6 +51,15 @@ pub const ALARMS: &[Parameter] = &[
     ("cursor", "string", "The `next` value of the previous page."),
 ];
 
+pub const RECORDS: &[Parameter] = &[
+    ("device", "string", "Only this device."),
+    ("since_ms", "integer", "Start with the records published at this Unix time in milliseconds. Default: now."),
+    ("cursor", "string", "The `next` value of the previous response. Overrides `since_ms`."),
+    ("wait", "string", "Wait up to this long for the first record, such as `5s`."),
+];
+
+/// The header with which a changing request names its cluster.
+pub const CLUSTER_HEADER: &str = "Hotspare-Cluster";
 const PREFLIGHT_PATH: &str = "/v1/preflight/{action}";
 
 fn content<T: JsonSchema>(schemas: &mut SchemaGenerator) -> Value {
@@ -76,8 +86,10 @@ fn get_routes(schemas: &mut SchemaGenerator) -> Vec<(&'static str, &'static [Par
         ("/v1/partitions/{partition}", &[], content::<PartitionDoc>(schemas), "One partition."),
         ("/v1/history", HISTORY, content::<HistoryDoc<HistoryEntry>>(schemas), "Outages, promotions and incidents."),
         ("/v1/events", &[], media("text/event-stream"), "Changes as server-sent events. Honors Last-Event-ID."),
-        ("/v1/windows", WINDOWS, content::<WindowsDoc>(schemas), "Open windows from this node's replicas."),
-        ("/v1/alarms", ALARMS, content::<AlarmsDoc>(schemas), "Open alarms from this node's replicas."),
+        ("/v1/windows", WINDOWS, content::<WindowsDoc>(schemas), "The open windows of the cluster."),
+        ("/v1/alarms", ALARMS, content::<AlarmsDoc>(schemas), "The open alarms of the cluster."),
+        ("/v1/outputs", RECORDS, content::<RecordsDoc>(schemas), "A long poll of the published windows."),
+        ("/v1/alarm-events", RECORDS, content::<RecordsDoc>(schemas), "A long poll of the alarm events."),
         ("/v1/operations", &[], content::<OperationList>(schemas), "Recent operations, newest first."),
         ("/v1/operations/{id}", WAIT, content::<Operation>(schemas), "One operation."),
         ("/v1/can-stop/{slot}", &[], content::<CanStopDoc>(schemas), "Whether these comma-separated nodes can stop."),
@@ -108,6 +120,7 @@ fn post(role: TokenRole, body: &Value, content: &Value) -> Value {
     json!({
         "summary": body["description"].as_str().and_then(|text| text.lines().next()),
         "security": [{"token": [role.to_string()]}],
+        "parameters": [{"$ref": "#/components/parameters/Cluster"}],
         "requestBody": {"required": true, "content": {"application/json": {"schema": body}}},
         "responses": responses("202", "Accepted.", content),
     })
@@ -118,7 +131,8 @@ fn post_operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
     body["description"] = (route.schema)()["description"].take();
     body["additionalProperties"] = json!(false);
     let mut post = post(route.role, &body, &content::<AcceptedResponse>(schemas));
-    post["parameters"] = json!([{"$ref": "#/components/parameters/IdempotencyKey"}]);
+    post["parameters"] =
+        json!([{"$ref": "#/components/parameters/Cluster"}, {"$ref": "#/components/parameters/IdempotencyKey"}]);
     post["responses"]["200"] =
         json!({"description": "The dry run succeeded.", "content": content::<Preflight>(schemas)});
     if route.needs_reason {
@@ -156,6 +170,11 @@ pub fn document() -> Value {
                 "in": "header",
                 "description": "Requests with the same key start only one operation.",
                 "schema": {"type": "string", "minLength": 1, "maxLength": 200},
+            }, "Cluster": {
+                "name": CLUSTER_HEADER,
+                "in": "header",
+                "description": "The name of the cluster that the request is meant for. Any other cluster refuses it.",
+                "schema": {"type": "string"},
             }},
         },
     })

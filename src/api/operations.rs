@@ -487,7 +487,7 @@ pub struct InjectResponse {
 #[serde(default, deny_unknown_fields)]
 pub struct Join {
     /// Confirm that the node's old state is no longer needed.
-    #[arg(long)]
+    #[arg(long = "yes", alias = "discard-state")]
     pub discard_state: bool,
 }
 

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::document::{Check, NodeDoc, PartitionDoc};
+use crate::document::{Check, NodeDoc, OngoingOutage, PartitionDoc};
 
 /// An error response (RFC 9457).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -44,6 +44,9 @@ pub struct PartitionList {
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct OperationList {
+    /// Whether the responding node knows of a Raft quorum. Without one, the list may be out of date.
+    #[serde(default)]
+    pub has_quorum: Option<bool>,
     pub operations: Vec<Operation>,
 }
 
@@ -56,6 +59,12 @@ pub struct CanStopDoc {
 /// A page of the history, newest first.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct HistoryDoc<E = HistoryEvent> {
+    /// Whether the responding node knows of a Raft quorum. Without one, the history may be out of date.
+    #[serde(default)]
+    pub has_quorum: Option<bool>,
+    /// The outage that goes on now. `outages` may hold its first part.
+    #[serde(default)]
+    pub ongoing_outage: Option<OngoingOutage>,
     pub events: Vec<E>,
     /// The incidents of the history; empty on all pages but the first.
     #[serde(default)]
@@ -115,9 +124,9 @@ pub struct WindowDoc {
 pub struct WindowsDoc {
     /// Whether all requested partitions are included.
     pub complete: bool,
-    /// The requested partitions that this node could not serve.
+    /// The requested partitions that no replica could serve.
     pub missing: Vec<PartitionId>,
-    /// HTTP addresses of nodes that hold the missing partitions.
+    /// HTTP addresses of nodes that hold missing partitions, but whose version serves no forwarded query.
     pub elsewhere: Vec<String>,
     /// The `cursor` of the next page, or null on the last page.
     pub next: Option<String>,
@@ -169,21 +178,59 @@ pub struct AlarmDoc {
 pub struct AlarmsDoc {
     /// Whether all requested partitions are included.
     pub complete: bool,
-    /// The requested partitions that this node could not serve.
+    /// The requested partitions that no replica could serve.
     pub missing: Vec<PartitionId>,
-    /// HTTP addresses of nodes that hold the missing partitions.
+    /// HTTP addresses of nodes that hold missing partitions, but whose version serves no forwarded query.
     pub elsewhere: Vec<String>,
     /// The `cursor` of the next page, or null on the last page.
     pub next: Option<String>,
+    /// The page includes everything that was committed at least this many milliseconds ago.
+    #[serde(default)]
+    pub age_ms: Option<u64>,
     /// The `raised` event of each open alarm.
     #[schemars(with = "Vec<AlarmDoc>")]
     pub alarms: Vec<Box<RawValue>>,
 }
 
+/// The response of `/v1/outputs` and `/v1/alarm-events`.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RecordsDoc {
+    /// Committed records, in order for each device.
+    pub records: Vec<RecordDoc>,
+    /// The `cursor` of the next request, which may go to any node.
+    pub next: String,
+    /// Whether all partitions were read to their end.
+    pub is_at_end: bool,
+}
+
+/// A record of the output topic or the alarm topic.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RecordDoc {
+    pub device: String,
+    /// The record as it was published: a JSON object, or a string in the `influx` format.
+    #[schemars(with = "serde_json::Value")]
+    pub value: Box<RawValue>,
+}
+
+impl RecordDoc {
+    #[must_use]
+    pub fn new(key: &[u8], value: &[u8]) -> Self {
+        let quoted = || serde_json::value::to_raw_value(&String::from_utf8_lossy(value)).unwrap_or_default();
+        let value = serde_json::from_slice(value).unwrap_or_else(|_| quoted());
+        Self { device: String::from_utf8_lossy(key).into_owned(), value }
+    }
+
+    /// The text that was published.
+    #[must_use]
+    pub fn text(&self) -> String {
+        serde_json::from_str(self.value.get()).unwrap_or_else(|_| self.value.get().to_owned())
+    }
+}
+
 /// The commit that a query result reflects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AsOf {
-    /// The responding node.
+    /// The node of the queried replica.
     pub slot: Slot,
     /// The role of the queried replica.
     pub role: Role,

@@ -11,12 +11,16 @@ mod tests;
 use std::time::Duration;
 
 use hotspare_cluster::{
-    CandidateReason, KafkaOutage, Liveness, NodeView, PartitionView, View, can_stop, partition_state, takeover_obstacle,
+    CandidateReason, KafkaOutage, Liveness, NodeView, PartitionView, View, can_stop, has_quorum, is_majority_stopped,
+    partition_state, takeover_obstacle, unavailable_for_ms,
 };
 use hotspare_types::{NodeId, PartitionId, ReplicaReport, Role, Slot, WallTime};
-pub use verdict::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
+pub use verdict::{LOSSES_SHOWN_MAX, recent_losses};
 
-use crate::document::{LocalReplica, Member, NodeDoc, PartitionDoc, ReplicaDoc, SettingsDoc, StandbyDoc, StatusDoc};
+use crate::document::{
+    LocalReplica, Member, NodeDoc, OngoingOutage, PartitionDoc, PartitionState, ReplicaDoc, SettingsDoc, StandbyDoc,
+    StatusDoc,
+};
 
 /// The input from which a status is computed.
 #[derive(Clone, Debug, Default)]
@@ -48,6 +52,9 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         view.partitions.iter().map(|partition| partition_doc(partition, snapshot)).collect();
     let mut last_outages: Vec<_> = view.statistics.last.values().cloned().collect();
     last_outages.sort_by_key(|outage| std::cmp::Reverse(outage.until));
+    let is_outdated = |partition: &&PartitionView| {
+        partition_state(view, partition) != PartitionState::Active || unavailable_for_ms(view, partition).is_some()
+    };
     let mut document = StatusDoc {
         cluster: view.cluster.clone(),
         cluster_id: view.cluster_id.clone(),
@@ -60,10 +67,12 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         // Without Kafka no standby can take over.
         tolerance: verdict::tolerance(view, &partitions).filter(|_| !is_kafka_down(view)),
         predicted_ms: prediction::predict(view, &partitions, &snapshot.settings)
-            .filter(|_| !verdict::is_majority_stopped(view) && !is_kafka_down(view)),
+            .filter(|_| !is_majority_stopped(view) && !is_kafka_down(view)),
         last_outages,
+        ongoing_outage: ongoing_outage(view, snapshot.at),
         readings: readings::readings(view),
         open_alarms: readings::open_alarms(view),
+        outdated_partitions: view.partitions.iter().filter(is_outdated).map(|it| it.partition).collect(),
         settings: snapshot.settings,
         has_quorum: has_quorum(view),
         leader: view.leader.map(|id| member(view, id)),
@@ -94,7 +103,16 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
     document
 }
 
-fn is_kafka_down(view: &View) -> bool {
+#[must_use]
+pub fn ongoing_outage(view: &View, now: WallTime) -> Option<OngoingOutage> {
+    let stopped = view.partitions.iter().filter_map(|it| Some((it.partition, unavailable_for_ms(view, it)?)));
+    let (partitions, durations_ms): (Vec<_>, Vec<_>) = stopped.unzip();
+    let duration_ms = durations_ms.into_iter().max()?;
+    Some(OngoingOutage { at: WallTime(now.0.saturating_sub_unsigned(duration_ms)), duration_ms, partitions })
+}
+
+#[must_use]
+pub fn is_kafka_down(view: &View) -> bool {
     KafkaOutage::of(view).is_some_and(KafkaOutage::is_ongoing)
 }
 
@@ -198,7 +216,9 @@ fn partition_doc(partition: &PartitionView, snapshot: &Snapshot) -> PartitionDoc
         since: partition.since,
         commit: report.map(|(_, replica)| replica.commit),
         commit_age_ms: report.and_then(|(node, replica)| commit_age_ms(replica, node)),
-        input_lag_records: report.and_then(|(_, replica)| replica.input_lag_records).filter(|_| !is_kafka_down(view)),
+        input_lag_records: report
+            .filter(|(node, _)| !is_down(node) && !is_kafka_down(view))
+            .and_then(|(_, replica)| replica.input_lag_records),
         promotable: standbys.iter().filter(|standby| standby.promotable).count().try_into().unwrap_or(u32::MAX),
         pause: partition.pause.clone(),
         failovers_recent: partition.failovers_recent,

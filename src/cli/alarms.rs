@@ -5,26 +5,29 @@ use std::io::Write;
 use std::time::Duration;
 
 use hotspare_api::Exit;
-use hotspare_api::client::{Client, ClientArgs, ClientError, Format};
+use hotspare_api::client::{Client, ClientArgs, ClientError, Format, error_doc};
 use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::{AlarmDoc, AlarmsDoc};
 use hotspare_config::Config;
-use hotspare_kafka::{Event, Topic};
+use hotspare_kafka::Topic;
+use hotspare_types::units::age;
 use hotspare_types::{PartitionId, WallTime};
 
 use crate::failure::{CommandResult, Failure};
-use crate::table::{Align, list, table};
-use crate::tail::{RETRY_DELAY, Start, Tail};
+use crate::table::{Align, list, outdated, table};
+use crate::tail::{KafkaTail, NodeTail, RETRY_DELAY, Start, Tail};
 
 /// How far the list of open alarms may be behind the topic.
 const AGE_MAX: Duration = Duration::from_secs(1);
+/// The `max_age` that accepts the last known state.
+const ANY_AGE: Duration = Duration::from_hours(365 * 24);
 const COLUMNS: [&str; 7] = ["TIME", "STATE", "ALARM", "DEVICE", "METRIC", "VALUE", "REASON"];
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct AlarmsArgs {
     #[command(flatten)]
     pub client: ClientArgs,
-    /// After the open alarms, print each new event until Ctrl-C. Reads the alarm topic, and so needs the configuration.
+    /// After the open alarms, print each new event until Ctrl-C. Reads Kafka if there is a configuration, else asks a node.
     #[arg(short, long)]
     pub follow: bool,
     /// Show only the rule of this name.
@@ -38,7 +41,17 @@ pub(crate) struct AlarmsArgs {
 /// An event, and its text.
 type Alarm = (AlarmDoc, String);
 
-/// `config` is given with `--follow`.
+/// The open alarms, as far as they are known.
+#[derive(Default)]
+struct AlarmList {
+    open: Vec<Alarm>,
+    missing: Vec<PartitionId>,
+    /// Nodes of older versions that hold missing partitions.
+    elsewhere: Vec<String>,
+    age_ms: u64,
+}
+
+/// `config` is given with `--follow`, if there is one.
 pub(crate) fn run(
     args: &AlarmsArgs,
     config: Option<&Config>,
@@ -46,57 +59,90 @@ pub(crate) fn run(
     err: &mut dyn Write,
 ) -> CommandResult {
     let status: StatusDoc = Client::new(&args.client).get("/v1/status")?.document()?;
-    if status.open_alarms.is_none() {
+    if status.open_alarms.is_none() && status.outdated_partitions.len() < status.partitions.len() {
         writeln!(err, "the cluster reports no alarm rule. To add one, see docs/guide/alarms.md")?;
         return Ok(Exit::Error);
     }
     // Find the end of the topic first, so that no event falls between the list and the stream.
-    let reader = config.map(open_topic).transpose()?;
-    if reader.is_some() {
+    let config = config.filter(|config| config.cluster.name == status.cluster);
+    let tail = args.follow.then(|| open_topic(args, config)).transpose()?;
+    if tail.is_some() {
         std::thread::sleep(AGE_MAX);
     }
-    let (mut open, mut missing, mut failure) = (Vec::new(), Vec::new(), String::new());
-    for partition in status.partitions.iter().map(|it| it.partition) {
-        let holders = status.nodes.iter().filter_map(|node| node.http_address.clone());
-        let others = holders.map(|server| ClientArgs { servers: vec![server], ..args.client.clone() });
-        let ask = |it| open_alarms(args, &it, partition).map_err(|error| failure = error.to_string()).ok();
-        match [args.client.clone()].into_iter().chain(others).find_map(ask) {
-            Some(alarms) => open.extend(alarms),
-            None => missing.push(partition),
-        }
+    let mut found = open_alarms(args, &status, AGE_MAX)?;
+    let is_current = found.missing.is_empty();
+    if !is_current {
+        found = open_alarms(args, &status, ANY_AGE)?;
     }
+    let doubts = doubts(&found, is_current, &status);
+    doubts.iter().try_for_each(|doubt| writeln!(err, "warning: {doubt}; `hotspare status` says why"))?;
+    let mut open = found.open;
     open.sort_by(|(a, _), (b, _)| (a.time_ms, &a.alarm, &a.device).cmp(&(b.time_ms, &b.alarm, &b.device)));
     match args.client.format {
         Format::Json => open.iter().try_for_each(|(_, text)| writeln!(out, "{text}"))?,
-        _ if open.is_empty() => writeln!(err, "no open alarm")?,
+        _ if open.is_empty() && doubts.is_empty() => writeln!(err, "no open alarm")?,
+        _ if open.is_empty() => writeln!(err, "it is not known whether an alarm is open")?,
         _ => {
             let rows: Vec<_> = open.iter().map(|(alarm, _)| row(alarm)).collect();
             out.write_all(table(&COLUMNS.map(|title| (title, Align::Left)), &rows).as_bytes())?;
         }
     }
-    if !missing.is_empty() {
-        writeln!(err, "no node responded for partition {}: {failure}", list(&missing))?;
+    if !is_current {
         return Ok(Exit::Error);
     }
     let ids = open.into_iter().map(|(alarm, _)| alarm.id).collect();
-    reader.map_or(Ok(Exit::Done), |reader| follow(args, reader, ids, out, err))
+    tail.map_or(Ok(Exit::Done), |tail| follow(args, tail, ids, out, err))
 }
 
-fn open_alarms(args: &AlarmsArgs, client: &ClientArgs, partition: PartitionId) -> Result<Vec<Alarm>, ClientError> {
-    let (client, mut alarms, mut cursor) = (Client::new(client), Vec::new(), None);
-    loop {
-        let mut query = form_urlencoded::Serializer::new(String::new());
-        for (name, value) in [("alarm", &args.alarm), ("device", &args.device), ("cursor", &cursor)] {
-            query.extend_pairs(value.iter().map(|value| (name, value)));
+/// The reasons why the list may not show the present.
+fn doubts(found: &AlarmList, is_current: bool, status: &StatusDoc) -> Vec<String> {
+    let mut doubts = Vec::new();
+    if !found.missing.is_empty() {
+        doubts.push(format!("this list is incomplete: no node responded for partition {}", list(&found.missing)));
+    }
+    if !is_current && found.missing.len() < status.partitions.len() {
+        doubts.push(format!("this is the last known state, up to {} old", age(found.age_ms)));
+    }
+    if is_current {
+        doubts.extend(outdated(&status.outdated_partitions));
+    }
+    doubts
+}
+
+fn open_alarms(args: &AlarmsArgs, status: &StatusDoc, max_age: Duration) -> Result<AlarmList, ClientError> {
+    let mut query = form_urlencoded::Serializer::new("/v1/alarms?".to_owned());
+    for (name, value) in [("alarm", &args.alarm), ("device", &args.device)] {
+        query.extend_pairs(value.iter().map(|value| (name, value)));
+    }
+    let path = query.append_pair("max_age", &format!("{}ms", max_age.as_millis())).finish().replace("?&", "?");
+    let mut found = match read_pages(&args.client, &path) {
+        Err(ClientError::Refused { status: 503, body, .. }) => {
+            let missing = status.partitions.iter().map(|it| it.partition).collect();
+            AlarmList { missing, elsewhere: error_doc(&body).elsewhere, ..AlarmList::default() }
         }
-        let path = format!("/v1/alarms?partition={partition}&max_age={}ms&{}", AGE_MAX.as_millis(), query.finish());
-        let page: AlarmsDoc = client.get(path.trim_end_matches('&'))?.document()?;
-        alarms.extend(page.alarms.iter().filter_map(|text| parse(text.get().as_bytes())));
-        cursor = page.next;
-        if cursor.is_none() {
-            return Ok(alarms);
+        result => result?,
+    };
+    let holders = ClientArgs { servers: found.elsewhere.clone(), ..args.client.clone() };
+    for partition in std::mem::take(&mut found.missing) {
+        match read_pages(&holders, &format!("{path}&partition={partition}")) {
+            Ok(more) => found.open.extend(more.open),
+            Err(_) => found.missing.push(partition),
         }
     }
+    Ok(found)
+}
+
+fn read_pages(client: &ClientArgs, path: &str) -> Result<AlarmList, ClientError> {
+    let (client, mut found, mut next) = (Client::new(client), AlarmList::default(), Some(path.to_owned()));
+    while let Some(current) = next {
+        let page: AlarmsDoc = client.get(&current)?.document()?;
+        found.open.extend(page.alarms.iter().filter_map(|text| parse(text.get().as_bytes())));
+        found.missing.extend(page.missing);
+        found.elsewhere.extend(page.elsewhere);
+        found.age_ms = found.age_ms.max(page.age_ms.unwrap_or(0));
+        next = page.next.map(|cursor| format!("{path}&cursor={cursor}"));
+    }
+    Ok(found)
 }
 
 fn parse(text: &[u8]) -> Option<Alarm> {
@@ -110,17 +156,22 @@ fn row(alarm: &AlarmDoc) -> Vec<String> {
     cells.map(|cell| cell.map_or("-", String::as_str).to_owned()).into()
 }
 
-/// Opens all partitions of the alarm topic at their end.
-fn open_topic(config: &Config) -> Result<Tail, Failure> {
-    let missing =
-        || format!("topic \"{}\" does not exist. Repair: use the cluster's configuration", config.topics.alarms);
-    Tail::open(config, Topic::Alarms, Start::Latest)?.ok_or_else(|| Failure::other(missing()))
+/// Opens the alarm topic at its end. Kafka comes first, because that stream outlasts any node.
+fn open_topic(args: &AlarmsArgs, config: Option<&Config>) -> Result<Box<dyn Tail>, Failure> {
+    let kafka = config.map(|config| KafkaTail::open(config, Topic::Alarms, Start::Latest)).transpose();
+    if let Ok(Some(Some(tail))) = kafka {
+        return Ok(Box::new(tail));
+    }
+    match NodeTail::open(&args.client, Topic::Alarms, Start::Latest) {
+        Ok(tail) => Ok(Box::new(tail)),
+        Err(error) => Err(kafka.err().map_or_else(|| error.into(), Failure::from)),
+    }
 }
 
 /// Prints the events that change the set of open alarms. The first few may already be part of the list.
 fn follow(
     args: &AlarmsArgs,
-    mut reader: Tail,
+    mut tail: Box<dyn Tail>,
     mut open: BTreeSet<String>,
     out: &mut dyn Write,
     err: &mut dyn Write,
@@ -129,11 +180,7 @@ fn follow(
     loop {
         out.flush()?;
         let mut events = Vec::new();
-        let polled = reader.poll(|event| {
-            if let Event::Record(_, record) = event {
-                events.extend(record.value.and_then(parse));
-            }
-        });
+        let polled = tail.poll(&mut |_, value| events.extend(parse(value)));
         events.retain(|(event, _)| is_wanted(&args.alarm, &event.alarm) && is_wanted(&args.device, &event.device));
         for (event, text) in events {
             let is_news = if event.state == "raised" { open.insert(event.id.clone()) } else { open.remove(&event.id) };
@@ -141,8 +188,8 @@ fn follow(
                 writeln!(out, "{}", if args.client.format == Format::Json { text } else { row(&event).join("  ") })?;
             }
         }
-        if let Err(error) = polled {
-            writeln!(err, "{error}")?;
+        if let Err(failure) = polled {
+            failure.print(out, err);
             std::thread::sleep(RETRY_DELAY);
         }
     }

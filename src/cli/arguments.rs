@@ -16,6 +16,9 @@ use crate::state::StateCommand;
 pub(crate) struct Arguments {
     #[command(subcommand)]
     pub command: Command,
+    /// Whether the command line has `--server`.
+    #[arg(skip)]
+    pub names_server: bool,
 }
 
 #[derive(Subcommand)]
@@ -47,7 +50,7 @@ pub(crate) enum Command {
     },
     /// Send synthetic readings, or readings from a file, to the input topic.
     Generate(crate::generate::GenerateArgs),
-    /// Print the published windows, one per line.
+    /// Print the published windows, one per line. Reads Kafka, or asks a node if --server is given.
     Outputs {
         #[command(flatten)]
         config: ConfigArguments,
@@ -170,6 +173,9 @@ pub(crate) enum ConfigCommand {
         config: ConfigArguments,
         #[command(flatten)]
         common: OperationArgs,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
     },
 }
 

@@ -1,6 +1,6 @@
 //! The flags that name a configuration.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use hotspare_api::Exit;
 use hotspare_config::Config;
@@ -19,6 +19,11 @@ pub(crate) struct ConfigArguments {
 }
 
 impl ConfigArguments {
+    /// Whether the user has named no file, and the default one does not exist.
+    pub(crate) fn is_absent(&self) -> bool {
+        self.config == Path::new(hotspare_config::DEFAULT_PATH) && !self.config.exists()
+    }
+
     pub(crate) fn load(&self) -> Result<Config, Failure> {
         librdkafka::load_config(&self.config, &self.sets).map_err(|errors| Failure::new(Exit::Usage, errors))
     }

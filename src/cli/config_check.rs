@@ -85,6 +85,7 @@ fn promotion(args: &CheckArgs, config: &Config) -> Result<Promotion, ClientError
     let planned = args.fleet.partitions.map(|partitions| partitions.div_ceil(nodes));
     let Some(server) = &args.live else { return Ok(built_in(planned.unwrap_or(1))) };
     let client = Client::new(&ClientArgs {
+        cluster: None,
         servers: vec![server.clone()],
         timeout: Timespan::from_secs(10),
         token_file: args.token_file.clone(),

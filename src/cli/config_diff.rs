@@ -61,11 +61,13 @@ pub(crate) fn apply(
 ) -> CommandResult {
     let outdated = read_settings(config)?.outdated()?;
     let Some(cluster) = outdated.first() else {
+        writeln!(err, "cluster {}", config.cluster.name)?;
         writeln!(out, "nothing to change: the cluster has these settings")?;
         return Ok(Exit::Done);
     };
     out.write_all(render(&differences(cluster, config.semantics())).as_bytes())?;
     let request = plan_apply(config, &outdated)?;
+    let args = &args.for_cluster(err)?;
     if let Some(Operation { id, by, at, .. }) = replacement(config, args) {
         writeln!(
             err,

@@ -22,7 +22,7 @@ use serde_json::json;
 use crate::config_arguments::ConfigArguments;
 use crate::failure::{CommandResult, Failure};
 use crate::signals::run_until_stopped;
-use crate::table::{Align, table};
+use crate::table::{Align, quorum_warning, table};
 
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum DrillCommand {
@@ -116,7 +116,7 @@ fn without_effect(args: &RunArgs, sets: &[String]) -> Vec<String> {
 }
 
 fn list(client: &ClientArgs, out: &mut dyn Write) -> CommandResult {
-    let OperationList { operations } = Client::new(client).get("/v1/operations")?.document()?;
+    let OperationList { has_quorum, operations } = Client::new(client).get("/v1/operations")?.document()?;
     let drills = operations.iter().filter_map(|operation| match &operation.kind {
         OperationKind::Drill { scenarios, .. } => {
             Some((operation, scenarios, operation.drill_verdict().map_or("running", Verdict::name)))
@@ -129,7 +129,7 @@ fn list(client: &ClientArgs, out: &mut dyn Write) -> CommandResult {
             entry["verdict"] = json!(verdict);
             entry
         };
-        writeln!(out, "{}", json!({ "drills": drills.map(entry).collect::<Vec<_>>() }))?;
+        writeln!(out, "{}", json!({ "has_quorum": has_quorum, "drills": drills.map(entry).collect::<Vec<_>>() }))?;
         return Ok(Exit::Done);
     }
     let rows: Vec<_> = drills
@@ -146,6 +146,7 @@ fn list(client: &ClientArgs, out: &mut dyn Write) -> CommandResult {
         })
         .collect();
     let columns = ["DRILL", "BEGAN", "BY", "SCENARIOS", "VERDICT", "RESULT"].map(|title| (title, Align::Left));
+    out.write_all(quorum_warning(has_quorum).as_bytes())?;
     out.write_all(if rows.is_empty() { "no drills\n".to_owned() } else { table(&columns, &rows) }.as_bytes())?;
     Ok(Exit::Done)
 }

@@ -17,12 +17,12 @@ const GROUPS: [(&str, &[&str]); 7] = [
 /// Each line appears in the help of the command that it runs, and of that command's parent.
 const EXAMPLES: &str = "\
 hotspare config init --kafka localhost:9092 --topic readings --cluster plant
-hotspare config init --from sample.jsonl --topic readings
+hotspare config init --sample sample.jsonl --topic readings
 hotspare config show --config hotspare.toml
 hotspare config check --config hotspare.toml
 hotspare config diff --config hotspare.toml
 hotspare config apply --config hotspare.toml --token-file admin.token
-hotspare try --config hotspare.toml --explain sample.jsonl
+hotspare try --explain sample.jsonl
 hotspare topics check --config hotspare.toml
 hotspare topics create --config hotspare.toml --dry-run
 hotspare topics repair plant-changelog --config hotspare.toml
@@ -32,7 +32,8 @@ hotspare completions bash
 hotspare status -w
 hotspare status --check --server http://node-1:7401,http://node-2:7401
 hotspare outputs --config hotspare.toml --follow
-hotspare outputs --device meter-17 -n 10
+hotspare outputs --device meter-17 --since 2h -n 10
+hotspare outputs --server http://node-1:7401 --follow
 hotspare windows meter-17 --metric energy
 hotspare alarms --device freezer-7
 hotspare alarms --follow --config hotspare.toml -o json
@@ -60,11 +61,11 @@ hotspare upgrade finalize --token-file admin.token
 hotspare adopt-partitions --config hotspare.toml --token-file admin.token
 hotspare remove node-4 --reason retired --token-file admin.token
 hotspare replace node-2 --reason disk-lost --token-file oncall.token
-hotspare join --discard-state --server http://node-4:7401 --token-file admin.token
+hotspare join --yes --server http://node-4:7401 --token-file admin.token
 hotspare state export backup --config hotspare.toml
 hotspare state inspect backup
 hotspare state import backup --config new.toml
-hotspare recompute --config corrected.toml --from 2026-03-01T06:00Z --to 2026-03-01T12:00Z --file corrected.jsonl
+hotspare recompute --config corrected.toml --since 2026-03-01T06:00Z --until 2026-03-01T12:00Z --out corrected.jsonl
 hotspare reset-device meter-7 --token-file admin.token
 hotspare reset-log-time --token-file admin.token
 hotspare restart-input --all --from start --token-file oncall.token

@@ -7,16 +7,17 @@ use std::time::Duration;
 
 use clap::ValueEnum as _;
 use hotspare_api::client::{Client, ClientArgs, Reply};
-use hotspare_api::document::StatusDoc;
+use hotspare_api::document::{OngoingOutage, StatusDoc};
 use hotspare_api::responses::HistoryDoc;
 use hotspare_api::{Exit, time};
 use hotspare_cluster::{CandidateReason, HistoryEvent, Incident, Operation, Outage, OutageKind, Phases, Standstill};
-use hotspare_types::WallTime;
+use hotspare_types::units::age;
+use hotspare_types::{PartitionId, WallTime};
 use hotspare_validation::html;
 use serde_json::Value;
 
 use crate::failure::{CommandResult, Failure};
-use crate::table::{json_name, list, print_reply};
+use crate::table::{json_name, list, print_reply, quorum_warning};
 
 const EVENTS_DEFAULT: u32 = 20;
 const EVENTS_PER_PAGE: u32 = 1000;
@@ -54,12 +55,12 @@ pub(crate) struct HistoryArgs {
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     pub since: Option<WallTime>,
     /// Number of events to show, newest first [default: 20, or 1000 with --since].
-    #[arg(short, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=1000))]
-    pub n: Option<u32>,
+    #[arg(short = 'n', long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub limit: Option<u32>,
     /// Write the recovery times of the whole history to this HTML file.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["n", "verbose"])]
+    #[arg(long = "out", alias = "report", value_name = "FILE", conflicts_with_all = ["limit", "verbose"])]
     pub report: Option<PathBuf>,
-    /// Also show the evidence, the phases, and the candidates that were not chosen.
+    /// Also show the evidence, the phases, the candidates that were not chosen, and each changed setting.
     #[arg(short, long)]
     pub verbose: bool,
 }
@@ -79,17 +80,37 @@ fn standstill_line(standstill: &Standstill) -> String {
 /// For example `244 ms  failover  hotspare-1: process_dead  partition 0, 1`.
 pub(crate) fn describe_outage(outage: &Outage) -> String {
     let Outage { duration_ms: ms, cause, .. } = outage;
-    let took = if *ms < 10_000.0 { format!("{ms:.0} ms") } else { format!("{:.0} s", ms / 1000.0) };
     let node = outage.node.as_ref().map(|node| format!("{node}: ")).unwrap_or_default();
-    let partitions = match Vec::from_iter(&outage.partitions) {
-        few if few.len() <= PARTITIONS_LISTED => format!("partition {}", list(&few)),
-        many => format!("{} partitions", many.len()),
-    };
-    format!("{took}  {}  {node}{cause}  {partitions}{}", outage.kind.name(), if outage.drill { "  drill" } else { "" })
+    let partitions = describe_partitions(&Vec::from_iter(outage.partitions.iter().copied()));
+    let caught_up = outage.caught_up_ms.map(|ms| format!("  input caught up after {}", took(ms))).unwrap_or_default();
+    let drill = if outage.drill { "  drill" } else { "" };
+    format!("{}  {}  {node}{cause}  {partitions}{caught_up}{drill}", took(*ms), outage.kind.name())
 }
 
-fn operation_line(Operation { id, kind, by, reason, state, .. }: &Operation) -> String {
-    format!("operation   {id}  {}  by {by}  {}  {reason}", kind.name(), json_name(state)).trim_end().to_owned()
+/// For example `nothing is processed on partition 0, 1, for 12s so far`.
+pub(crate) fn describe_ongoing(outage: &OngoingOutage) -> String {
+    format!(
+        "nothing is processed on {}, for {} so far",
+        describe_partitions(&outage.partitions),
+        age(outage.duration_ms)
+    )
+}
+
+fn took(ms: f64) -> String {
+    if ms < 10_000.0 { format!("{ms:.0} ms") } else { format!("{:.0} s", ms / 1000.0) }
+}
+
+fn describe_partitions(partitions: &[PartitionId]) -> String {
+    match partitions.len() {
+        ..=PARTITIONS_LISTED => format!("partition {}", list(partitions)),
+        count => format!("{count} partitions"),
+    }
+}
+
+fn operation_lines(Operation { id, kind, by, reason, state, changes, .. }: &Operation, verbose: bool) -> String {
+    let line = format!("operation   {id}  {}  by {by}  {}  {reason}", kind.name(), json_name(state));
+    let changes = changes.iter().filter(|_| verbose).map(|change| format!("\n       {change}"));
+    line.trim_end().to_owned() + &changes.collect::<String>()
 }
 
 /// Merges the lists of a page into one, newest first.
@@ -101,11 +122,16 @@ fn render_page(page: &HistoryDoc, verbose: bool) -> String {
     });
     // The event of a single switchover says it all.
     let adds = |it: &&Outage| events.is_empty() || it.kind != OutageKind::Switchover || it.events.len() > 1;
-    let outages = page.outages.iter().filter(adds).map(|it| (it.at, format!("outage      {}", describe_outage(it))));
+    let is_over = |it: &&Outage| {
+        page.ongoing_outage.as_ref().is_none_or(|ongoing| it.kind != OutageKind::Standstill || it.until <= ongoing.at)
+    };
+    let outages = page.outages.iter().filter(adds).filter(is_over).map(|it| (it.at, describe_outage(it)));
+    let ongoing = page.ongoing_outage.iter().map(|it| (it.at, format!("ongoing: {}", describe_ongoing(it))));
+    let outages = ongoing.chain(outages).map(|(at, text)| (at, format!("outage      {text}")));
     // Older nodes know no outages.
     let standstills =
         page.standstills.iter().filter(|_| page.outages.is_empty()).map(|it| (it.at, standstill_line(it)));
-    let operations = page.operations.iter().map(|it| (it.at, operation_line(it)));
+    let operations = page.operations.iter().map(|it| (it.at, operation_lines(it, verbose)));
     let mut lines: Vec<_> = incidents.chain(outages).chain(standstills).chain(operations).collect();
     lines.sort_by_key(|(at, _)| std::cmp::Reverse(*at));
     for (at, line) in &lines {
@@ -122,9 +148,11 @@ pub(crate) fn run(args: &HistoryArgs, out: &mut dyn Write) -> CommandResult {
     if let Some(file) = &args.report {
         return report(args, file, out);
     }
-    let limit = args.n.unwrap_or(if args.since.is_some() { EVENTS_PER_PAGE } else { EVENTS_DEFAULT });
+    let limit = args.limit.unwrap_or(if args.since.is_some() { EVENTS_PER_PAGE } else { EVENTS_DEFAULT });
     let reply = get(args, &path(args, limit))?;
-    print_reply(&reply, args.client.format, out, |page| render_page(page, args.verbose))
+    print_reply(&reply, args.client.format, out, |page: &HistoryDoc| {
+        quorum_warning(page.has_quorum) + &render_page(page, args.verbose)
+    })
 }
 
 /// Requests a page, and applies `--since` to each of its lists.
@@ -229,6 +257,9 @@ fn details(text: &mut String, event: &HistoryEvent) {
         "caught up",
         format!("{} changelog records, {} input records read again", event.records_caught_up, event.readings_replayed),
     );
+    if let Some(ms) = event.input_catch_up_ms {
+        detail("input caught up", format!("{ms}ms after the first commit"));
+    }
     if !event.passed_over.is_empty() {
         let one = |p: &hotspare_cluster::RejectedCandidate| format!("{} {}", p.slot, candidate(&p.reason));
         detail("passed over", event.passed_over.iter().map(one).collect::<Vec<_>>().join(", "));
@@ -292,7 +323,9 @@ mod tests {
     fn incidents_and_events_are_merged_by_time() {
         let at = |ms| hotspare_types::WallTime(event().at.0 + ms);
         let incident = Incident { at: at(1), ..hotspare_api::fixture::incidents().remove(0) };
-        let history = HistoryDoc {
+        let mut history = HistoryDoc {
+            has_quorum: Some(true),
+            ongoing_outage: None,
             events: vec![HistoryEvent { seq: 119, at: at(2), ..event() }, event()],
             incidents: vec![incident],
             standstills: Vec::new(),
@@ -303,6 +336,13 @@ mod tests {
         assert_eq!(text.lines().map(|line| line[..5].trim()).collect::<Vec<_>>(), ["119", "-", "118", "-"]);
         assert!(text.ends_with("outage      46 ms  failover  hotspare-1: process_dead  partition 3\n"), "{text}");
         assert!(text.contains("incident    partition 1  hotspare-0  changelog_reseeded  window 14:00"), "{text}");
+        history.ongoing_outage =
+            Some(OngoingOutage { at: at(3), duration_ms: 12_000, partitions: vec![PartitionId(1)] });
+        let text = render_page(&history, false);
+        assert!(
+            text.lines().next().unwrap().ends_with("nothing is processed on partition 1, for 12s so far"),
+            "{text}"
+        );
     }
 
     #[test]

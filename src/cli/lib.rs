@@ -42,7 +42,7 @@ use hotspare_api::Exit;
 use hotspare_types::FORMAT_LEVEL;
 use tokio::runtime::Runtime;
 
-use crate::arguments::{Command, ConfigCommand};
+use crate::arguments::{Arguments, Command, ConfigCommand};
 use crate::failure::{CommandResult, Failure};
 use crate::printable::Printable;
 use crate::state::StateCommand;
@@ -54,13 +54,13 @@ pub fn main(commit: &'static str) -> ExitCode {
     let version = format!("{} (commit {commit}, format level {FORMAT_LEVEL})", env!("CARGO_PKG_VERSION"));
     let parser = parser::parser().version(&*version.leak());
     let (out, err) = (&mut Printable(io::stdout()), &mut Printable(io::stderr()));
-    let result = parser::parse(parser.clone()).and_then(|arguments| run(arguments.command, parser, out, err));
+    let result = parser::parse(parser.clone()).and_then(|arguments| run(arguments, parser, out, err));
     let exit = result.unwrap_or_else(|failure| failure.print(out, err));
     ExitCode::from(exit as u8)
 }
 
-fn run(command: Command, mut parser: clap::Command, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
-    match command {
+fn run(arguments: Arguments, mut parser: clap::Command, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
+    match arguments.command {
         // Return only an exit code, because the node has already logged any error.
         Command::Node(config) => Ok(hotspare_node::run_process(config.load()?).map_or(Exit::Error, |()| Exit::Done)),
         Command::Local { config, command } => block_on(local::run(command, &config, out)),
@@ -70,23 +70,32 @@ fn run(command: Command, mut parser: clap::Command, out: &mut dyn Write, err: &m
             ConfigCommand::Check { config, command } => config_check::run(&command, &config.load()?, out),
             ConfigCommand::Show(config) => config_diff::show(&config.load()?, out, err),
             ConfigCommand::Diff(config) => config_diff::run(&config.load()?, out),
-            ConfigCommand::Apply { config, common } => config_diff::apply(&config.load()?, &common, out, err, confirm),
+            ConfigCommand::Apply { config, common, yes } => {
+                config_diff::apply(&config.load()?, &common, out, err, |question| yes || confirm(question))
+            }
         },
         Command::Windows(args) => windows::run(&args, out, err),
-        Command::Alarms { config, command } => {
-            alarms::run(&command, command.follow.then(|| config.load()).transpose()?.as_ref(), out, err)
-        }
+        Command::Alarms { config, command } => alarms::run(
+            &command,
+            (command.follow && !config.is_absent()).then(|| config.load()).transpose()?.as_ref(),
+            out,
+            err,
+        ),
         Command::Status(args) => status::run(&args, out, err),
         Command::Members(args) => members::run(&args, out),
         Command::History(args) => history::run(&args, out),
         Command::Upgrade { command } => upgrade::run(&command, out, err),
         Command::Operate(command) => operate::run(&command, out, err),
-        Command::Join { request, client } => operate::join(request, &client, out),
+        Command::Join { request, client } => operate::join(request, &client, out, err),
         Command::CanStop { slots, client } => operate::can_stop(&slots, &client, out),
-        Command::AdoptPartitions { config, common } => topics::adopt(&config.load()?, &common, out, err),
+        Command::AdoptPartitions { config, common } => {
+            topics::adopt(&config.load()?, &common.for_cluster(err)?, out, err)
+        }
         Command::Topics { config, command } => topics::run(&command, &config.load()?, out, &confirm),
         Command::DeadLetters { config, command } => dead_letters::run(command, &config.load()?, out),
-        Command::Outputs { config, command } => outputs::run(&command, &config.load()?, out, err),
+        Command::Outputs { config, command } => {
+            outputs::run(&command, (!arguments.names_server).then(|| config.load()).transpose()?.as_ref(), out, err)
+        }
         Command::State { config, command } => match command {
             StateCommand::Inspect { path } => state::inspect(&path, out),
             StateCommand::Kafka(command) => state::run(&command, &config.load()?, out, confirm),

@@ -7,7 +7,7 @@ use hotspare_api::document::{NodeDoc, StatusDoc};
 use hotspare_types::units::age;
 
 use crate::failure::CommandResult;
-use crate::table::{Align, or_unknown, print_reply, table};
+use crate::table::{Align, or_unknown, print_reply, quorum_warning, table};
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct MembersArgs {
@@ -20,7 +20,9 @@ pub(crate) struct MembersArgs {
 
 pub(crate) fn run(args: &MembersArgs, out: &mut dyn Write) -> CommandResult {
     let reply = Client::new(&args.client).get("/v1/status")?;
-    print_reply(&reply, args.client.format, out, |status| render(status, args.all))
+    print_reply(&reply, args.client.format, out, |status: &StatusDoc| {
+        quorum_warning(Some(status.has_quorum)) + &render(status, args.all)
+    })
 }
 
 #[must_use]

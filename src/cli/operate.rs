@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::Exit;
 use hotspare_api::client::{Client, ClientArgs, ClientError, Format, RETRY_DELAY, error_doc};
+use hotspare_api::document::StatusDoc;
 use hotspare_api::operations::{AcceptedResponse, Command, Join, JoinResponse, Request};
 use hotspare_cluster::{
     Candidate, Operation, OperationKind, OperationState, PartitionPreflight, Preflight, Step, StepState,
@@ -44,6 +45,11 @@ impl OperationArgs {
         Self { request_id: self.request_id.as_ref().map(|id| format!("{id}-2")), ..self.clone() }
     }
 
+    /// Prints the name of the cluster, and refuses another one than the user means. Call it before changing anything.
+    pub(crate) fn for_cluster(&self, err: &mut dyn Write) -> Result<Self, Failure> {
+        Ok(Self { client: check_cluster(&self.client, err)?, ..self.clone() })
+    }
+
     pub(crate) fn submit<R: Request>(&self, request: &R, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
         self.post(R::PATH, &request.body(&self.reason, self.dry_run), out, err)
     }
@@ -66,11 +72,29 @@ impl OperationArgs {
     }
 }
 
+/// Nodes check the cluster's name too, but older versions do not. Returns the arguments with the node that has responded first.
+fn check_cluster(args: &ClientArgs, err: &mut dyn Write) -> Result<ClientArgs, Failure> {
+    let reply = match Client::new(args).get("/v1/status") {
+        Err(error @ ClientError::Unreachable(_)) => return Err(error.into()),
+        // The request itself will say what is wrong, and name the role that it needs.
+        Err(_) => return Ok(args.clone()),
+        Ok(reply) => reply,
+    };
+    let StatusDoc { cluster, .. } = reply.document()?;
+    if let Some(wrong) = args.wrong_cluster(&cluster) {
+        return Err(Failure::Refused(wrong));
+    }
+    writeln!(err, "cluster {cluster}, through {}", reply.server)?;
+    let mut servers = args.servers.clone();
+    servers.sort_by_key(|server| server.trim().trim_end_matches('/') != reply.server);
+    Ok(ClientArgs { servers, cluster: Some(cluster), ..args.clone() })
+}
+
 pub(crate) fn run(command: &Command<OperationArgs>, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
     if matches!(command, Command::RestartInput { .. }) {
         writeln!(err, "{}", hotspare_replica::amendment::MIRROR_WARNING)?;
     }
-    let args = command.flags();
+    let args = command.flags().for_cluster(err)?;
     if let Command::ResetDevice { request, .. } = command {
         crate::windows::warn_if_unknown(&args.client, &request.device, err)?;
     }
@@ -78,11 +102,15 @@ pub(crate) fn run(command: &Command<OperationArgs>, out: &mut dyn Write, err: &m
     args.post(path, &body, out, err)
 }
 
-pub(crate) fn join(request: Join, args: &ClientArgs, out: &mut dyn Write) -> CommandResult {
+pub(crate) fn join(request: Join, args: &ClientArgs, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
     if args.servers.len() != 1 {
         return Err(Failure::new(Exit::Usage, "join needs exactly one --server: the removed node"));
     }
-    match Client::new(args).post(Join::PATH, &json!(request).to_string(), &uuid::Uuid::new_v4().to_string()) {
+    match Client::new(&check_cluster(args, err)?).post(
+        Join::PATH,
+        &json!(request).to_string(),
+        &uuid::Uuid::new_v4().to_string(),
+    ) {
         Ok(reply) => print_reply(&reply, args.format, out, |JoinResponse { aside }| {
             format!("{} joins under a new id; its old identity is in {aside}\n", reply.server)
         }),

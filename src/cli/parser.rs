@@ -17,14 +17,18 @@ use crate::{help, hints};
 /// The configuration file if none is named and [`DEFAULT_PATH`] does not exist.
 const LOCAL_PATH: &str = "hotspare.toml";
 
+fn default_path() -> &'static str {
+    if !Path::new(DEFAULT_PATH).exists() && Path::new(LOCAL_PATH).exists() { LOCAL_PATH } else { DEFAULT_PATH }
+}
+
 pub(crate) fn parser() -> Command {
     let config = Arg::new("config").long("config").global(true).value_parser(value_parser!(PathBuf));
-    let root = Arguments::command().arg(config.help("The configuration file. It also sets the default of --server"));
-    let is_local = !Path::new(DEFAULT_PATH).exists() && Path::new(LOCAL_PATH).exists();
+    let root = Arguments::command()
+        .arg(config.help("The configuration file. It also sets the defaults of --server and --cluster"));
     let root = change_argument(root, "config", &|config| {
         let has_default = !config.get_default_values().is_empty();
         let config = config.short('c').env("HOTSPARE_CONFIG").value_name("FILE");
-        if has_default && is_local { config.default_value(LOCAL_PATH) } else { config }
+        if has_default { config.default_value(default_path()) } else { config }
     });
     help::with_groups_and_examples(root.mut_subcommands(require_reason))
 }
@@ -59,24 +63,47 @@ pub(crate) fn parse(parser: Command) -> Result<Arguments, Failure> {
             None => error.exit(),
         }
     })?;
-    if let Some(config) = config_for_server(&matches) {
-        let server: &str = server_of(&config.load()?).leak();
-        matches = change_argument(parser, "servers", &|servers| servers.default_value(server)).get_matches();
+    let names_server = is_client(&matches) && source(&matches, "servers") == Some(ValueSource::CommandLine);
+    if is_client(&matches) {
+        let server = config_for_server(&matches).map(|config| config.load()).transpose()?.as_ref().map(server_of);
+        // A file that is not needed otherwise may be unreadable for this user.
+        let cluster = config_of(&matches).load().ok().map(|config| config.cluster.name.clone());
+        let defaults = [("servers", server), ("expected_cluster", cluster)].into_iter();
+        let defaults = defaults.filter_map(|(id, value)| Some((id, &*value?.leak())));
+        let with_default =
+            |parser, (id, value): (_, &'static str)| change_argument(parser, id, &|it| it.default_value(value));
+        matches = defaults.fold(parser, with_default).get_matches();
     }
-    Ok(Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()))
+    Ok(Arguments { names_server, ..Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) })
+}
+
+fn innermost(matches: &ArgMatches) -> &ArgMatches {
+    matches.subcommand().map_or(matches, |(_, inner)| innermost(inner))
+}
+
+fn source(matches: &ArgMatches, id: &str) -> Option<ValueSource> {
+    innermost(matches).value_source(id)
+}
+
+/// Whether the command talks to a node.
+fn is_client(matches: &ArgMatches) -> bool {
+    innermost(matches).try_contains_id("servers").unwrap_or(false)
+}
+
+/// The configuration that the user has named, or else the default one.
+fn config_of(matches: &ArgMatches) -> ConfigArguments {
+    let matches = innermost(matches);
+    let sets = matches.try_get_many::<String>("sets").ok().flatten().into_iter().flatten().cloned().collect();
+    ConfigArguments {
+        config: matches.get_one::<PathBuf>("config").cloned().unwrap_or_else(|| default_path().into()),
+        sets,
+    }
 }
 
 /// The configuration, if the command needs a node and the user has named a file but no server.
-fn config_for_server(mut matches: &ArgMatches) -> Option<ConfigArguments> {
-    while let Some((_, inner)) = matches.subcommand() {
-        matches = inner;
-    }
-    let is_default = |id| matches.value_source(id) == Some(ValueSource::DefaultValue);
-    if !matches.try_contains_id("servers").unwrap_or(false) || !is_default("servers") || is_default("config") {
-        return None;
-    }
-    let sets = matches.try_get_many::<String>("sets").ok().flatten().into_iter().flatten().cloned().collect();
-    Some(ConfigArguments { config: matches.get_one::<PathBuf>("config")?.clone(), sets })
+fn config_for_server(matches: &ArgMatches) -> Option<ConfigArguments> {
+    let is_given = |id| source(matches, id).is_some_and(|source| source != ValueSource::DefaultValue);
+    (is_client(matches) && !is_given("servers") && is_given("config")).then(|| config_of(matches))
 }
 
 /// The URL of the node that runs with this configuration on this machine.

@@ -55,9 +55,6 @@ pub(crate) async fn run(args: RecoverArgs, config: &Config, out: &mut dyn Write)
     let (old, new) = (result.cluster_id_before, result.cluster_id);
     writeln!(out, "done      cluster id {old} → {new}; the old files are in {}", result.aside.display())?;
     warnings.iter().try_for_each(|warning| writeln!(out, "{warning}"))?;
-    writeln!(
-        out,
-        "Start this node. Empty disks join automatically. Other survivors need hotspare join --discard-state."
-    )?;
+    writeln!(out, "Start this node. Empty disks join automatically. Other survivors need hotspare join --yes.")?;
     Ok(Exit::Done)
 }

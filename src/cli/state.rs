@@ -16,6 +16,7 @@ use hotspare_types::{Offset, PartitionId, WallTime};
 use hotspare_windows::changelog::Counters;
 
 use crate::failure::{CommandResult, Failure};
+use crate::table::list;
 
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum StateCommand {
@@ -117,7 +118,7 @@ pub(crate) fn run(
     let (plan, confirm, question) = match command {
         KafkaCommand::Export { folder } => {
             backup::export(&log, config, folder)?;
-            return inspect(folder, out);
+            return summarize(folder, out);
         }
         KafkaCommand::Import(args) => (
             backup::plan_import(&log, config, &args.folder, &resume_at(args, config)?)?,
@@ -182,6 +183,35 @@ fn resume_at(args: &ImportArgs, config: &Config) -> Result<ResumeAt, BackupError
     })
 }
 
+/// Verifies a new backup, and describes it in one line.
+fn summarize(folder: &Path, out: &mut dyn Write) -> CommandResult {
+    let manifest = Manifest::read(folder)?;
+    let files = manifest.open_files(folder)?;
+    let mut entries = 0;
+    for file in &files {
+        entries += file.progress::<Counters>().map_err(BackupError::Damaged)?.entries;
+    }
+    let (count, bytes) = (files.len(), files.iter().map(|file| file.bytes).sum::<u64>());
+    let (cluster, folder) = (&manifest.cluster, folder.display());
+    writeln!(out, "backup of cluster \"{cluster}\" in {folder}: {count} partitions, {entries} entries, {bytes} bytes")?;
+    note_missing_fingerprints(&manifest, out)?;
+    writeln!(out, "all checksums and digests are correct; `hotspare state inspect {folder}` shows each partition")?;
+    Ok(Exit::Done)
+}
+
+fn note_missing_fingerprints(manifest: &Manifest, out: &mut dyn Write) -> std::io::Result<()> {
+    let partitions = Vec::from_iter(manifest.without_fingerprint());
+    if partitions.is_empty() {
+        return Ok(());
+    }
+    writeln!(
+        out,
+        "note: the input topic held no consumed record of partition {} at export; an import for another topic may need \
+         --offsets",
+        list(&partitions)
+    )
+}
+
 pub(crate) fn inspect(path: &Path, out: &mut dyn Write) -> CommandResult {
     if path.is_file() {
         let file = CheckpointFile::open(path).map_err(BackupError::Damaged)?;
@@ -203,13 +233,7 @@ pub(crate) fn inspect(path: &Path, out: &mut dyn Write) -> CommandResult {
         "backup of cluster \"{cluster}\" with input topic \"{input_topic}\", of {}",
         WallTime(*created_at_ms)
     )?;
-    for partition in manifest.without_fingerprint() {
-        writeln!(
-            out,
-            "note: the input topic held no consumed record of partition {partition} at export; an import for another \
-             topic may need --offsets"
-        )?;
-    }
+    note_missing_fingerprints(&manifest, out)?;
     show_files(&files, out)
 }
 

@@ -5,6 +5,7 @@ use std::io::Write;
 
 use hotspare_api::Exit;
 use hotspare_api::client::{Format, Reply};
+use hotspare_types::PartitionId;
 use serde::de::DeserializeOwned;
 
 use crate::failure::CommandResult;
@@ -24,6 +25,19 @@ pub(crate) fn print_reply<T: DeserializeOwned>(
         Format::Table => out.write_all(render(&document).as_bytes())?,
     }
     Ok(Exit::Done)
+}
+
+/// Says that these partitions, if there are any, may not have their newest readings.
+pub(crate) fn outdated(partitions: &[PartitionId]) -> Option<String> {
+    let text = format!("this may be out of date: partition {} is not known to process its input", list(partitions));
+    (!partitions.is_empty()).then_some(text)
+}
+
+/// The first line of a result that comes from the Raft log of a node without a quorum; otherwise nothing.
+pub(crate) fn quorum_warning(has_quorum: Option<bool>) -> String {
+    let text =
+        "warning: this node knows of no quorum, so what follows may be out of date; `hotspare status` says more\n";
+    if has_quorum == Some(false) { text.to_owned() } else { String::new() }
 }
 
 pub(crate) fn list(items: &[impl Display]) -> String {

@@ -49,6 +49,9 @@ pub(crate) enum TopicsCommand {
     Repair {
         /// The topic.
         name: String,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -93,7 +96,7 @@ pub(crate) fn run(
             Ok(report(&ready.wanted, &ready.found, &ready.problems, out)?)
         }
         TopicsCommand::Create { dry_run } => run_create(config, *dry_run, out),
-        TopicsCommand::Repair { name } => run_repair(config, name, out, confirm),
+        TopicsCommand::Repair { name, yes } => run_repair(config, name, out, &|question| *yes || confirm(question)),
         TopicsCommand::TakeOver { cluster_id, common } => {
             run_amend(config, Goal::TakeOver { cluster_id }, common, out, confirm)
         }

@@ -11,7 +11,7 @@ use crate::failure::{CommandResult, Failure};
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct TryArgs {
     /// The configuration file. Only [input], [window], [output], [[alarm]], [kafka] and [schema_registry] are used.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", default_value = hotspare_config::DEFAULT_PATH)]
     config: PathBuf,
     /// Show the outcome of each reading and the reason for it.
     ///
@@ -32,7 +32,14 @@ pub(crate) struct TryArgs {
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
     /// How many of the topic's newest records to read.
-    #[arg(long, value_name = "N", default_value_t = 1000, conflicts_with = "records")]
+    #[arg(
+        short = 'n',
+        long = "limit",
+        alias = "max-records",
+        value_name = "COUNT",
+        default_value_t = 1000,
+        conflicts_with = "records"
+    )]
     max_records: u32,
 }
 

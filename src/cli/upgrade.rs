@@ -10,7 +10,7 @@ use hotspare_api::upgrade::next_step;
 
 use crate::failure::CommandResult;
 use crate::operate::OperationArgs;
-use crate::table::{Align, or_unknown, print_reply, table};
+use crate::table::{Align, or_unknown, print_reply, quorum_warning, table};
 
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum UpgradeCommand {
@@ -30,9 +30,11 @@ pub(crate) enum UpgradeCommand {
 
 pub(crate) fn run(command: &UpgradeCommand, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
     match command {
-        UpgradeCommand::Finalize { request, common } => common.submit(request, out, err),
+        UpgradeCommand::Finalize { request, common } => common.for_cluster(err)?.submit(request, out, err),
         UpgradeCommand::Status { client } => {
-            print_reply(&Client::new(client).get("/v1/status")?, client.format, out, render)
+            print_reply(&Client::new(client).get("/v1/status")?, client.format, out, |status: &StatusDoc| {
+                quorum_warning(Some(status.has_quorum)) + &render(status)
+            })
         }
     }
 }

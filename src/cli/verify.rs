@@ -48,10 +48,10 @@ pub(crate) struct VerifyArgs {
     #[arg(long, value_name = "P")]
     pub partition: Vec<u32>,
     /// Compare only windows with input from this offset on. The computation still begins at the start.
-    #[arg(long, value_name = "start|OFFSET", default_value = "start", value_parser = from)]
+    #[arg(long = "from-offset", alias = "from", value_name = "start|OFFSET", default_value = "start", value_parser = from)]
     pub from: Bound,
     /// Compare only windows with input before this offset. The changelog is then not compared.
-    #[arg(long, value_name = "now|OFFSET", default_value = "now", value_parser = to)]
+    #[arg(long = "to-offset", alias = "to", value_name = "now|OFFSET", default_value = "now", value_parser = to)]
     pub to: Bound,
     /// Check only the period since this time, or since a duration before now such as 1h. The starting state comes from the
     /// changelog, so compaction limits how far back the check can go.

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use hotspare_api::Exit;
-use hotspare_api::client::{ClientArgs, ClientError, Format, get_windows};
+use hotspare_api::client::{Client, ClientArgs, ClientError, Format, get_windows};
+use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::{WindowDoc, WindowsDoc};
 use hotspare_types::WallTime;
 use hotspare_types::units::{Timespan, age};
 
 use crate::failure::{CommandResult, Failure};
-use crate::table::{Align, list, or_unknown, table};
+use crate::table::{Align, list, or_unknown, outdated, table};
 
 const SIMILAR_SHOWN: usize = 3;
 
@@ -30,16 +31,24 @@ pub(crate) struct WindowsArgs {
 
 pub(crate) fn run(args: &WindowsArgs, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
     let found = find(args)?;
+    let mut outdated_partitions =
+        Client::new(&args.client).get("/v1/status")?.document::<StatusDoc>()?.outdated_partitions;
+    let homes: Vec<_> = found.partitions.iter().filter(|it| !it.windows.is_empty()).map(|it| it.partition).collect();
+    outdated_partitions.retain(|partition| homes.is_empty() || homes.contains(partition));
+    let doubt = match found.complete {
+        true => outdated(&outdated_partitions),
+        false => Some(format!("this may be incomplete: partition {} did not respond", list(&found.missing))),
+    };
+    doubt.iter().try_for_each(|doubt| writeln!(err, "warning: {doubt}; `hotspare status` says why"))?;
     if args.client.format == Format::Json {
         writeln!(out, "{}", serde_json::to_string(&found).map_err(Failure::other)?)?;
     } else {
         out.write_all(render(&found).map_err(Failure::other)?.as_bytes())?;
     }
     if !found.complete {
-        writeln!(err, "partition {} did not respond; `hotspare status` says why", list(&found.missing))?;
         return Ok(Exit::Error);
     }
-    if found.partitions.iter().all(|partition| partition.windows.is_empty()) {
+    if homes.is_empty() {
         let similar = similar_devices(&args.client, &args.device);
         writeln!(err, "{:?} has no open window. `hotspare outputs` prints closed windows{similar}", args.device)?;
     }

@@ -52,6 +52,8 @@ const WITHOUT_EFFECT: [&str; 7] = [
 #[derive(Clone, Debug)]
 pub struct Config {
     path: Option<PathBuf>,
+    /// The `--set` flags.
+    sets: Vec<String>,
     sections: Sections,
     semantics: Arc<Semantics>,
     effective_settings: Vec<EffectiveSetting>,
@@ -80,6 +82,17 @@ impl Config {
     #[must_use]
     pub fn semantics(&self) -> &Arc<Semantics> {
         &self.semantics
+    }
+
+    /// The configuration file, if there is one.
+    #[must_use]
+    pub fn path(&self) -> Option<&Path> {
+        self.path.as_deref()
+    }
+
+    /// Loads the same file again, with the same flags and the environment of the process.
+    pub fn reload(&self) -> Result<Self, ConfigErrors> {
+        load(self.path(), std::env::vars(), &self.sets)
     }
 
     /// A copy with different compiled `[input]`, `[window]` and `[output]` settings.
@@ -288,7 +301,13 @@ fn load_text(
         Ok(semantics) if errors.is_empty() => {
             let settings = list_settings(&sections, &sources);
             let path = path.map(Path::to_owned);
-            Ok(Config { path, sections, semantics: Arc::new(semantics), effective_settings: settings })
+            Ok(Config {
+                path,
+                sets: sets.to_vec(),
+                sections,
+                semantics: Arc::new(semantics),
+                effective_settings: settings,
+            })
         }
         _ => Err(errors),
     }

@@ -17,6 +17,7 @@ mod permits;
 mod probes;
 mod query;
 mod readiness;
+mod records;
 mod routes;
 mod runbooks;
 mod snapshot;
@@ -39,8 +40,8 @@ pub(crate) use auth::Auth;
 use futures_util::future::BoxFuture;
 pub use health::Health;
 use hotspare_cluster::{
-    Cluster, Fault, HistoryEvent, Incident, JoinError, Operation, OperationError, OperationRequest, OperationResponse,
-    Standstill, TokenHash, View,
+    Cluster, Fault, HistoryEvent, Incident, IncomingQuery, JoinError, Operation, OperationError, OperationRequest,
+    OperationResponse, PeerQuery, PeerQueryResult, Standstill, TokenHash, View,
 };
 use hotspare_config::Config;
 use hotspare_config::sections::HttpSection;
@@ -48,6 +49,7 @@ use hotspare_kafka::Log;
 use hotspare_replica::queries::QueryError;
 use hotspare_types::metrics::Meters;
 use hotspare_types::{OperationId, PartitionId, Slot};
+use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{Query, Store};
 pub use options::ServerOptions;
 pub(crate) use options::advertised_url;
@@ -55,10 +57,11 @@ pub use readiness::ReadyLimits;
 use serde_json::value::RawValue;
 pub use tls::HttpTls;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 use crate::closed_windows::closed_windows;
 use crate::devices::{Devices, SplitDevice};
+use crate::recorded_settings::recorded_settings;
 use crate::replication::{QueryResponse, ReplicaStatus, Statuses};
 
 /// The Git commit of this build, for the metric `build_info`. The binary sets it at startup.
@@ -68,6 +71,9 @@ pub static COMMIT: std::sync::OnceLock<&str> = std::sync::OnceLock::new();
 const OBSERVE_EVERY: Duration = Duration::from_secs(1);
 /// How long a shutdown waits for open requests.
 const DRAIN_TIME: Duration = Duration::from_secs(2);
+
+/// How long a change of settings waits for Kafka, to record what it changes.
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub type SubmitFuture<'a> = BoxFuture<'a, Result<OperationResponse, OperationError>>;
 pub type InjectFuture<'a> = BoxFuture<'a, Result<u64, String>>;
@@ -97,6 +103,14 @@ pub trait Source: Send + Sync + 'static {
     fn inject(&self, slot: Slot, drill: OperationId, fault: Fault, token: Option<TokenHash>) -> InjectFuture<'_>;
     /// Queries a local replica for open windows. Fails if the replica's state is staler than `max_age`.
     fn windows(&self, partition: PartitionId, query: Query, max_age: Duration) -> QueryFuture<'_>;
+    /// Sends a query to a peer, for that node's replicas.
+    fn forward(&self, slot: Slot, query: PeerQuery) -> BoxFuture<'_, PeerQueryResult>;
+    /// Starts receiving the queries that peers forward.
+    fn peer_queries(&self) -> mpsc::Receiver<IncomingQuery>;
+    /// Access to the topics, unless Kafka is known to be unreachable.
+    fn log(&self) -> Option<Arc<dyn Log>>;
+    /// The cluster's settings, if the changelog can be read.
+    fn settings(&self) -> BoxFuture<'_, Option<Arc<Semantics>>>;
     /// The last `count` closed windows of each series of a device. Empty if the output topic cannot be read.
     fn closed(&self, partition: PartitionId, device: String, metric: Option<String>, count: usize) -> ClosedFuture<'_>;
     /// Rejoins the cluster after this node was removed. Returns the folder that its old state was moved to.
@@ -161,11 +175,29 @@ impl Source for App {
 
     fn windows(&self, partition: PartitionId, query: Query, max_age: Duration) -> QueryFuture<'_> {
         let read = move |store: &Store| store.find_open(&query).map_err(|_| QueryError::OtherState);
-        Box::pin(self.statuses.query(Arc::clone(&self.log), partition, read, max_age))
+        Box::pin(self.statuses.query(self.log(), partition, read, max_age))
+    }
+
+    fn forward(&self, slot: Slot, query: PeerQuery) -> BoxFuture<'_, PeerQueryResult> {
+        Box::pin(async move { self.cluster.query(&slot, query).await })
+    }
+
+    fn peer_queries(&self) -> mpsc::Receiver<IncomingQuery> {
+        self.cluster.queries()
+    }
+
+    fn log(&self) -> Option<Arc<dyn Log>> {
+        (!self.health.is_kafka_silent()).then(|| Arc::clone(&self.log))
+    }
+
+    fn settings(&self) -> BoxFuture<'_, Option<Arc<Semantics>>> {
+        let (log, config) = (self.log(), Arc::clone(&self.config));
+        let read = tokio::task::spawn_blocking(move || recorded_settings(&*log?, &config, PartitionId(0)).ok());
+        Box::pin(async { tokio::time::timeout(SETTINGS_TIMEOUT, read).await.ok()?.ok()? })
     }
 
     fn closed(&self, partition: PartitionId, device: String, metric: Option<String>, count: usize) -> ClosedFuture<'_> {
-        let log = Arc::clone(&self.log);
+        let Some(log) = self.log() else { return Box::pin(async { Vec::new() }) };
         let read = move || closed_windows(&*log, partition, &device, metric.as_deref(), count);
         Box::pin(async {
             match tokio::task::spawn_blocking(read).await {
@@ -299,6 +331,7 @@ pub async fn run_source(
         }
         () = observer => {}
         () = events::publish(&shared) => {}
+        () = windows::serve_peers(&shared) => {}
         () = drained => {}
     }
 }

@@ -14,7 +14,8 @@ use hotspare_types::{InputPartition, PartitionId, Problem, ProblemReport};
 use hotspare_windows::settings::Semantics;
 
 use crate::maintenance::MaintenanceError;
-use crate::maintenance::adoption::{self, known_inputs, recorded_settings};
+use crate::maintenance::adoption::{self, known_inputs};
+use crate::recorded_settings::recorded_settings;
 use crate::replication::Statuses;
 
 const TICK: Duration = Duration::from_millis(250);
@@ -97,8 +98,10 @@ impl InputWatch {
         plan.repairs.iter().try_for_each(|repair| crate::topics::repair(&self.config, repair))?;
         let kind = OperationKind::AdoptPartitions { count: plan.count, inputs: plan.inputs };
         let (by, reason) = (view.slot.clone(), "input.adopt_automatically".to_owned());
-        let (cluster, request) =
-            (self.cluster.clone(), OperationRequest { kind, by, reason, request_id: None, dry_run: false });
+        let (cluster, request) = (
+            self.cluster.clone(),
+            OperationRequest { kind, by, reason, request_id: None, dry_run: false, changes: Vec::new() },
+        );
         // A refused request is repeated after the next look.
         let _context = self.runtime.enter();
         services::spawn("adoption", async move {
@@ -154,9 +157,10 @@ fn run(watch: &Weak<InputWatch>, mut settings: Arc<Semantics>) {
     }
 }
 
-/// Gives the configuration the cluster's settings if these have several topics, because the file may not know of them.
+/// Gives the configuration the cluster's settings if these have further topics, because the file may not know of them.
 pub(crate) fn follow_cluster_inputs(log: &dyn Log, config: &mut Config) {
-    if let Some(settings) = recorded_settings(log, config, PartitionId(0)).ok().filter(|it| it.has_several_topics()) {
+    let has_further_topics = |settings: &Arc<Semantics>| settings.has_several_topics() || settings.has_alarm_rules();
+    if let Some(settings) = recorded_settings(log, config, PartitionId(0)).ok().filter(has_further_topics) {
         *config = config.with_semantics(settings);
     }
 }

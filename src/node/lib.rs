@@ -4,6 +4,7 @@ pub mod backup;
 mod capacity;
 pub mod certificates;
 mod closed_windows;
+mod config_watch;
 pub mod devices;
 mod faults;
 mod folder;
@@ -18,6 +19,7 @@ mod path_watch;
 mod peers;
 mod process;
 mod reading_watch;
+mod recorded_settings;
 pub mod replication;
 mod supervisor;
 pub mod topics;
@@ -89,7 +91,6 @@ struct Reporter {
     inputs: SharedFindings,
     readings: Arc<Mutex<RecentReadings>>,
     health: Arc<Health>,
-    semantics_hash: u64,
     config_hash: u64,
     checkpoint_server: CheckpointServer,
     drill: DrillSection,
@@ -113,7 +114,8 @@ impl Replicas for Reporter {
             let waits = replicas.iter_mut().filter_map(|replica| replica.waiting_on.as_mut());
             waits.filter(|on| on.depends_on_node()).for_each(|on| *on = WaitingOn::Quota);
         }
-        let settings_differ = in_force.iter().any(|hash| *hash != self.semantics_hash);
+        let configured_hash = self.health.configured_hash();
+        let settings_differ = in_force.iter().any(|hash| *hash != configured_hash);
         let inputs = self.inputs.lock().clone();
         let inputs =
             inputs.unwrap_or_else(|| InputFindings { partitions: self.watch.partitions(), ..InputFindings::default() });
@@ -133,10 +135,10 @@ impl Replicas for Reporter {
             kafka_gap_ms: self.watch.gap_ms(),
             replicas,
             stopping: self.health.is_stopping(),
-            semantics_hash: in_force.first().copied().unwrap_or(self.semantics_hash),
+            semantics_hash: in_force.first().copied().unwrap_or(configured_hash),
             rules: hotspare_windows::settings::program_rules(),
             settings_differ,
-            configured_hash: settings_differ.then_some(self.semantics_hash),
+            configured_hash: settings_differ.then_some(configured_hash),
             config_hash: self.config_hash,
             kafka_problem_code: kafka_problem.as_ref().map(|problem| problem.code),
             kafka_problem: kafka_problem.map(|problem| problem.text),
@@ -216,6 +218,7 @@ async fn run(config: Config) -> Result<(), NodeError> {
     let meters = parts.context.statuses.meters().clone();
     let certificates = certificates::Watch::new(&config, tls, http_tls, Arc::clone(&health), meters);
     services::spawn("certificates", certificates.run(hangup));
+    config_watch::start(Arc::clone(&config), Arc::clone(&health))?;
     services::spawn("liveness", record_runtime_ticks(Arc::clone(&health), http_ended));
     health.set_started();
     tracing::info!(slot = config.node.slot, version = env!("CARGO_PKG_VERSION"), "node started");
@@ -240,6 +243,7 @@ async fn start_control_plane(
     let (statuses, devices) = (Statuses::default(), devices::Devices::default());
     let findings: SharedFindings =
         Arc::new(Mutex::new(config.semantics().has_several_topics().then(InputFindings::default)));
+    health.set_configured_hash(config.semantics().settings_hash());
     let reporter = Reporter {
         slot: config.node.slot.to_string(),
         statuses: statuses.clone(),
@@ -258,14 +262,14 @@ async fn start_control_plane(
         ),
         inputs: Arc::clone(&findings),
         health: Arc::clone(health),
-        semantics_hash: config.semantics().settings_hash(),
         config_hash: config.cluster_wide_hash(),
         checkpoint_server: options::checkpoint_server(config),
         drill: config.drill.clone(),
         http_address: http::advertised_url(config),
         auth: Auth::new(&config.auth.tokens_file, config.auth.failures_per_s_max),
     };
-    let cluster = Cluster::start(options::cluster(config, version_override, tls), Arc::new(reporter)).await?;
+    let options = options::cluster(config, version_override, tls, statuses.meters().clone());
+    let cluster = Cluster::start(options, Arc::new(reporter)).await?;
     let input_watch = InputWatch {
         config: config.clone(),
         log: Arc::clone(&log),

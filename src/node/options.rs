@@ -13,6 +13,7 @@ use hotspare_replica::control::{PartitionEvent, StartPosition};
 use hotspare_replica::scheduler::Scheduler;
 use hotspare_system::failpoints::VersionOverride;
 use hotspare_system::task::block_on;
+use hotspare_types::metrics::Meters;
 use hotspare_types::{FORMAT_LEVEL, PartitionId, Slot};
 use hotspare_windows::settings::InputStart;
 use hotspare_windows::store::{Backing, Store};
@@ -24,7 +25,12 @@ use crate::replication::Statuses;
 /// The typical size of a changelog record, used to convert `checkpoint.changelog_bytes` into a record count.
 const CHANGELOG_RECORD_BYTES: u64 = 128;
 
-pub(super) fn cluster(config: &Config, version_override: &VersionOverride, tls: Option<Arc<PeerTls>>) -> Options {
+pub(super) fn cluster(
+    config: &Config,
+    version_override: &VersionOverride,
+    tls: Option<Arc<PeerTls>>,
+    meters: Meters,
+) -> Options {
     let (failover, raft, planner) = (&config.failover, &config.raft, &config.planner);
     let settings = Settings {
         heartbeat_interval: failover.heartbeat_interval.get(),
@@ -75,6 +81,7 @@ pub(super) fn cluster(config: &Config, version_override: &VersionOverride, tls: 
         tls,
         version: version_override.version.clone().unwrap_or_else(|| env!("CARGO_PKG_VERSION").to_owned()),
         format_level: version_override.format_level.unwrap_or(FORMAT_LEVEL),
+        meters,
     }
 }
 

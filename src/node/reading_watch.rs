@@ -25,7 +25,7 @@ pub(super) fn start(statuses: Statuses) -> Arc<Mutex<RecentReadings>> {
     let latest = Arc::new(Mutex::new(RecentReadings::default()));
     let shared = Arc::downgrade(&latest);
     services::spawn("reading-watch", async move {
-        let (mut sampler, mut warned_at) = (Sampler::new(Instant::now()), None::<Instant>);
+        let (mut sampler, mut warned_at) = (Sampler::default(), None::<Instant>);
         loop {
             tokio::time::sleep(SAMPLE_EVERY).await;
             let Some(latest) = shared.upgrade() else { return };
@@ -47,8 +47,10 @@ pub(super) fn start(statuses: Statuses) -> Arc<Mutex<RecentReadings>> {
 }
 
 /// Samples standbys too, so that the figures survive a failover.
+#[derive(Default)]
 struct Sampler {
-    started_at: Instant,
+    /// When the counters of a replica were first known. The time before says nothing about the rates.
+    started_at: Option<Instant>,
     partitions: BTreeMap<PartitionId, PartitionSamples>,
 }
 
@@ -60,29 +62,31 @@ struct PartitionSamples {
 }
 
 impl Sampler {
-    fn new(started_at: Instant) -> Self {
-        Self { started_at, partitions: BTreeMap::new() }
-    }
-
     /// Returns the recent readings of this node's actives.
     fn sample(&mut self, replicas: &BTreeMap<PartitionId, ReplicaStatus>, now: Instant) -> RecentReadings {
         for (partition, samples) in &mut self.partitions {
             samples.previous.take_if(|_| !replicas.contains_key(partition));
         }
-        let period_ms = (now - self.started_at).min(PERIOD).as_millis().try_into().unwrap_or(u64::MAX);
-        let mut recent = RecentReadings { period_ms, ..RecentReadings::default() };
+        let mut recent = RecentReadings::default();
         for (partition, status) in replicas.iter().filter(|(_, status)| status.role != Role::Restoring) {
+            let Some(progress) = &status.progress else { continue };
             let is_active = matches!(status.role, Role::Active | Role::Promoting);
             // The first active of a partition may have consumed a whole backlog before the first sample.
-            let previous = (is_active && status.epoch == Epoch(1)).then(Counters::default);
+            let previous = (status.role == Role::Active && status.epoch == Epoch(1)).then(Counters::default);
+            self.started_at.get_or_insert(if previous.is_some() {
+                now.checked_sub(SAMPLE_EVERY).unwrap_or(now)
+            } else {
+                now
+            });
             let samples =
                 self.partitions.entry(*partition).or_insert(PartitionSamples { previous, increases: VecDeque::new() });
-            samples.record(status.progress.as_ref().map(|progress| progress.counters.clone()).unwrap_or_default(), now);
+            samples.record(progress.counters.clone(), now);
             if is_active {
                 recent.add(&samples.recent(*partition, now));
             }
         }
-        recent
+        let period = self.started_at.map_or(Duration::ZERO, |at| (now - at).min(PERIOD));
+        RecentReadings { period_ms: period.as_millis().try_into().unwrap_or(u64::MAX), ..recent }
     }
 }
 
@@ -125,7 +129,9 @@ fn increase(from: &Counters, to: &Counters) -> ReadingCounts {
 
 #[cfg(test)]
 mod tests {
+    use hotspare_types::Offset;
     use hotspare_types::rejection::GENERIC_REPAIR;
+    use hotspare_windows::changelog::Progress;
 
     use super::*;
 
@@ -134,6 +140,32 @@ mod tests {
         for reason in Reason::ALL {
             assert_ne!(repair(reason.name()), GENERIC_REPAIR, "{reason}");
         }
+    }
+
+    #[test]
+    fn after_a_restart_neither_the_restore_nor_the_restored_counters_affect_the_rate() {
+        let (start, mut sampler) = (Instant::now(), Sampler::default());
+        let mut sample = |seconds, role, counted: Option<u64>| {
+            let progress = counted.map(|counted| Progress {
+                format: 1,
+                epoch: Epoch(1),
+                commit: seconds,
+                next_input_offset: Offset(0),
+                log_time_ms: 0,
+                counters: Counters { counted, ..Counters::default() },
+                digest: 0,
+                entries: 0,
+                semantics_hash: 0,
+            });
+            let epoch = Epoch(if role == Role::Active { 2 } else { 1 });
+            let status = ReplicaStatus { role, epoch, progress, ..ReplicaStatus::default() };
+            let recent = sampler.sample(&[(PartitionId(0), status)].into(), start + Duration::from_secs(seconds));
+            (recent.current.counted, recent.period_ms)
+        };
+        assert_eq!(sample(0, Role::Restoring, None), (0, 0));
+        assert_eq!(sample(19, Role::Promoting, None), (0, 0));
+        assert_eq!(sample(20, Role::Promoting, Some(1_000_000)), (0, 0));
+        assert_eq!(sample(22, Role::Active, Some(1_000_200)), (200, 2_000));
     }
 
     #[test]

@@ -124,8 +124,6 @@ impl Supervisor {
 
     fn look_out(&mut self) {
         let view = self.cluster.view();
-        let is_drill_running = view.operations.iter().any(|it| matches!(it.kind, OperationKind::Drill { .. }));
-        self.context.scheduler.set_drill_running(is_drill_running);
         let dead = view.nodes.iter().filter(|node| node.state != Liveness::Live).map(|node| node.node_id).collect();
         let confirmed = view.partitions.iter().filter(|it| it.confirmed).map(|it| (it.partition, it.epoch)).collect();
         self.outlook = Outlook { dead, confirmed, allows_new_rules: all_nodes_know_rules(&view) };

@@ -1,5 +1,6 @@
 //! One tenure of an active: fence, catch up, then process input and commit.
 
+mod catch_up;
 mod clock;
 mod committing;
 mod contact;
@@ -14,6 +15,7 @@ mod tasks;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use catch_up::CatchUp;
 use clock::InputClock;
 use committing::CommitOutcome;
 use contact::Contact;
@@ -112,6 +114,7 @@ struct ActiveLoop<M: StateMachine> {
     clock: InputClock,
     contact: Contact,
     position: ReadPosition,
+    catch_up: CatchUp,
     /// The last operation whose task this tenure has run.
     done: Option<OperationId>,
     /// The operation whose task waits for the end of the input, because it retires the topic.
@@ -195,6 +198,7 @@ impl<M: StateMachine> ActiveLoop<M> {
             fail_point!("active_turn");
             self.run_task().await?;
             self.step(self.poll_timeout(), false).await?;
+            self.report_catch_up();
             self.tenure.context.scheduler.yield_now().await;
         }
     }
@@ -215,6 +219,7 @@ impl<M: StateMachine> ActiveLoop<M> {
     async fn first_commit(&mut self, promotion: Promotion) -> Result<(), TenureEnd> {
         let Promotion { mut stats, turn, caught_up_at, predecessor, restarted, .. } = promotion;
         let (partition, epoch) = (self.tenure.partition, self.tenure.epoch());
+        let before_commit_at = self.tenure.status.update(|status| status.before_commit_at);
         // The first records get their arrival time from the wall clock, unless a commit has shown the broker's clock.
         let (replica, wall_ms) = (&self.owned.replica, hotspare_system::wall_clock_ms());
         if replica.state().clock().is_used && !clock::is_wall_clock_confirmed(wall_ms, replica.followed_commit_ms) {
@@ -238,7 +243,10 @@ impl<M: StateMachine> ActiveLoop<M> {
         stats.phases.first_output = millis(caught_up_at.elapsed());
         stats.readings_replayed = readings;
         stats.pause = predecessor.map(|it| it.stopped_at.elapsed());
+        stats.since_commit = before_commit_at.map(|at| at.elapsed());
         self.tenure.report(TenureEvent::Started(stats));
+        self.catch_up.promoted(Instant::now());
+        self.report_catch_up();
         tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, readings, "active");
         Ok(())
     }
@@ -285,6 +293,14 @@ impl<M: StateMachine> ActiveLoop<M> {
         }
         self.take_checkpoint();
         Ok(0)
+    }
+
+    fn report_catch_up(&mut self) {
+        let now = Instant::now();
+        let wait = self.tenure.status.update(|status| status.waiting.get(now));
+        if let Some(took) = self.catch_up.observe(wait, self.position != ReadPosition::Unread, now) {
+            self.tenure.report(TenureEvent::CaughtUp(took));
+        }
     }
 
     fn seek(&mut self, to: Offset) -> Result<(), TenureEnd> {

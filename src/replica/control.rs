@@ -159,6 +159,8 @@ pub struct PromotionStats {
     pub readings_replayed: u64,
     /// In a switchover, the time since the old active stopped reading.
     pub pause: Option<Duration>,
+    /// An upper bound of the time since the last commit of input.
+    pub since_commit: Option<Duration>,
 }
 
 /// Events that a running tenure reports to its node.
@@ -170,6 +172,8 @@ pub enum TenureEvent {
     Ready,
     /// The first transaction is committed.
     Started(PromotionStats),
+    /// The active has read the input to its end, this long after its promotion or after an outage.
+    CaughtUp(Duration),
     /// The active has finished on request and no longer reads or writes.
     Finished(HandoverResult),
     /// A task has ended, with a description of the result or the reason for refusal.

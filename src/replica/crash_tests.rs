@@ -116,8 +116,11 @@ fn a_restore_from_an_old_checkpoint_changes_no_result() {
 
         second.restore();
         assert_eq!(run_last_round(&kafka, &second, 2), *CLEAN_RUN, "seed {seed}");
-        let meters = format!("{:?}", second.statuses.meters().snapshot());
-        assert!(meters.contains("\"checkpoint\""), "seed {seed}: the checkpoint was not used: {meters}");
+        let families = second.statuses.meters().gather();
+        let restores = families.iter().filter(|it| it.name() == "restore_seconds").flat_map(|it| it.get_metric());
+        let used = restores.filter(|series| series.get_histogram().get_sample_count() > 0);
+        let sources: Vec<_> = used.flat_map(|series| series.get_label()).map(|label| label.value()).collect();
+        assert!(sources.contains(&"checkpoint"), "seed {seed}: the checkpoint was not used: {sources:?}");
         reconnect_and_stop(&first, deposed);
     }
 }

@@ -75,8 +75,6 @@ pub(crate) struct Pacer {
     queueing: Duration,
     /// The budget, and when it was last needed.
     budget: Option<(usize, Instant)>,
-    /// A drill times the commits of planned moves, so no batch waits for outputs while one runs.
-    pub(crate) is_drill_running: bool,
 }
 
 /// The properties of an open batch that decide how long it may wait.
@@ -133,13 +131,13 @@ impl Pacer {
     /// The time between two commits of an active.
     pub(crate) fn interval(&self, base: Duration, batch: BatchKind, now: Instant) -> Duration {
         let usual = match batch {
-            BatchKind::Quiet if !self.is_drill_running => {
+            BatchKind::Quiet => {
                 let excess = (self.committing.difference(&self.promoting).count() + self.promoting.len())
                     .saturating_sub(IN_FLIGHT_USUAL);
                 (QUIET_INTERVAL * u32::try_from(1 + excess).unwrap_or(u32::MAX)).min(QUIET_INTERVAL_MAX)
             }
             BatchKind::Backlog => base * BACKLOG_FACTOR,
-            BatchKind::Quiet | BatchKind::Usual => base,
+            BatchKind::Usual => base,
         };
         let interval = usual.max(self.slowdown().min(self.slowdown_max()));
         let is_recent = self.promoted_at.is_some_and(|at| now.saturating_duration_since(at) < GIVE_WAY_MAX);
@@ -264,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quiet_batch_waits_longer_under_load_and_not_at_all_during_a_drill() {
+    fn a_quiet_batch_waits_longer_under_load() {
         let (mut pacer, now) = (Pacer::default(), Instant::now());
         let seconds = [0, 3, 5, 100].map(|in_flight| {
             pacer.committing = (0..in_flight).map(PartitionId).collect();
@@ -274,8 +272,6 @@ mod tests {
         // A promotion in its first commit counts once.
         [pacer.committing, pacer.promoting] = [0..3, 2..4].map(|partitions| partitions.map(PartitionId).collect());
         assert_eq!(pacer.interval(BASE, BatchKind::Quiet, now).as_secs(), 6);
-        pacer.is_drill_running = true;
-        assert_eq!(pacer.interval(BASE, BatchKind::Quiet, now), BASE);
     }
 
     #[test]

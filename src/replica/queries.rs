@@ -52,7 +52,9 @@ pub struct QueryResponse<T> {
     pub age: Duration,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Peers send it to each other in response to a forwarded query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum QueryError {
     /// This node has no active or standby replica of the partition.
     NotHere,

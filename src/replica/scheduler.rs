@@ -51,10 +51,6 @@ impl Default for Scheduler {
 }
 
 impl Scheduler {
-    pub fn set_drill_running(&self, is_running: bool) {
-        self.pacer().is_drill_running = is_running;
-    }
-
     pub(crate) fn pacer(&self) -> MutexGuard<'_, Pacer> {
         self.pacer.lock()
     }

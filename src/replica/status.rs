@@ -130,10 +130,10 @@ impl<M: StateMachine> Statuses<M> {
     }
 
     /// Queries this node's replica of a partition. If the replica was not caught up within `max_age`, first checks the end
-    /// of the changelog in Kafka.
+    /// of the changelog in `log`. There is no log while Kafka is known to be unreachable.
     pub async fn query<T: Send + 'static>(
         &self,
-        log: Arc<dyn Log>,
+        log: Option<Arc<dyn Log>>,
         partition: PartitionId,
         read: impl FnOnce(&M) -> Result<T, QueryError> + Send + 'static,
         max_age: Duration,
@@ -143,6 +143,7 @@ impl<M: StateMachine> Statuses<M> {
         let (applied, mut caught_up_at) = replica.update(|it| (it.applied, it.caught_up_at));
         let now = Instant::now();
         if caught_up_at.is_none_or(|at| at.elapsed() > max_age)
+            && let Some(log) = log
             && matches!(
                 timeout(TAIL_TIMEOUT, replica.queries.is_caught_up(&*log, partition, applied)).await,
                 Ok(Ok(true))

@@ -1,16 +1,16 @@
-//! The metric catalogue and the registry in which threads record values.
+//! The metric catalogue and the `prometheus` registry in which threads record values.
 
 pub mod catalogue;
 mod histogram;
 mod meters;
 
 pub use catalogue::{Kind, Label, Metric, Source};
-pub use histogram::{Histogram, PHASE_BOUNDS_S, SHORT_BOUNDS_S, TOTAL_BOUNDS_S};
-pub use meters::{Meters, MetricValues};
+pub use histogram::{Histogram, PHASE_BOUNDS_S, TOTAL_BOUNDS_S};
+pub use meters::Meters;
 
 /// The maximum number of series that do not depend on cluster size. Excludes `process_*` and HTTP series, and counts
 /// one broker and one topic setting.
-pub const SERIES_FIXED: usize = 847;
+pub const SERIES_FIXED: usize = 874;
 /// Additional series per replica (on the Raft leader, per partition).
 pub const SERIES_OF_PARTITION: usize = 74;
 /// Additional series per peer.

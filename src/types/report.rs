@@ -111,6 +111,8 @@ pub struct Wait {
 impl Wait {
     /// The input counts as unreadable once a response is this late. A Kafka leader election takes less time.
     pub const UNREADABLE_MS: u64 = 9_000;
+    /// A wait of this length is an outage in the history, even if no failover ends it.
+    pub const OUTAGE_MS: u64 = 2_000;
 
     /// Whether a new tenure has not ended the wait.
     #[must_use]

@@ -84,7 +84,7 @@ pub struct Report {
     pub rejected: u64,
 }
 
-const REPAIR: &str = "Repair: choose a later --from, or accept windows that may lack readings with --allow-partial";
+const REPAIR: &str = "Repair: choose a later --since, or accept windows that may lack readings with --allow-partial";
 
 #[derive(Debug, thiserror::Error)]
 pub enum RecomputeError {

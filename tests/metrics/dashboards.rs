@@ -1,5 +1,5 @@
 //! After known faults, the history agrees with an outside observer. The status, a drill and the dashboards' queries on a real
-//! Prometheus return the figures of the history.
+//! Prometheus return the figures of the history, and no tile hides an outage.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -13,6 +13,7 @@ use hotspare_types::WallTime;
 use serde_json::Value;
 
 use super::prometheus::{Prometheus, panels};
+use super::tiles::{wait_for_healthy_tiles, wait_for_tiles, wait_for_unknown_tiles};
 use crate::drill::{Drill, TOKEN};
 
 /// The default windows and outputs, and a `stalled_after` that the Kafka outage can reach.
@@ -39,7 +40,7 @@ fn unix_s(time: &Value) -> f64 {
 fn panel(title: &str) -> String {
     let (_, query) =
         panels().into_iter().find(|(found, _)| found == title).unwrap_or_else(|| panic!("no panel {title}"));
-    query.replace("$cluster", ".*").replace("$slot", ".*")
+    format!("({})", query.replace("$cluster", ".*").replace("$slot", ".*"))
 }
 
 fn wait_status(cluster: &mut TestCluster<'_>, what: &str, check: impl Fn(&Value) -> bool) -> Value {
@@ -107,7 +108,7 @@ fn gather_actives(cluster: &mut TestCluster<'_>) {
 }
 
 /// Ends all nodes, and starts them again a while later.
-fn restart_all(cluster: &mut TestCluster<'_>, end: fn(&mut Node)) -> Duration {
+fn restart_all(cluster: &mut TestCluster<'_>, prometheus: &Prometheus, end: fn(&mut Node)) -> Duration {
     const DOWN: Duration = Duration::from_secs(3);
     // Nodes that are frozen cannot react to each other's end.
     cluster.nodes.iter_mut().for_each(Node::sigstop);
@@ -119,12 +120,13 @@ fn restart_all(cluster: &mut TestCluster<'_>, end: fn(&mut Node)) -> Duration {
         (!cluster.nodes.iter_mut().any(|it| it.is_running())).then_some(())
     });
     std::thread::sleep(DOWN);
+    wait_for_unknown_tiles(prometheus);
     cluster.nodes.iter_mut().for_each(Node::start);
     DOWN
 }
 
 /// Stops the broker, which must be one problem, no failover, and a standstill of both partitions.
-fn interrupt_kafka(cluster: &mut TestCluster<'_>) -> Duration {
+fn interrupt_kafka(cluster: &mut TestCluster<'_>, prometheus: &Prometheus) -> Duration {
     let events = cluster.history().len();
     cluster.broker.kill9();
     let stopped = wait_status(cluster, "all nodes respond", |_| true);
@@ -132,6 +134,16 @@ fn interrupt_kafka(cluster: &mut TestCluster<'_>) -> Duration {
         let is_only = status["findings"][0]["code"] == "kafka_unreachable" && status["findings"][1].is_null();
         is_only && status["health"] == "outage" && status["standstill_ms_total"] != stopped["standstill_ms_total"]
     });
+    let red = [
+        ("Partitions not working", "red 2"),
+        ("Survives failures", "red"),
+        ("Fewest promotable standbys", "red"),
+        ("A death, against its objective", "red"),
+        ("Silence, against its objective", "red"),
+        ("Nodes that may be stopped now", "red 0"),
+    ];
+    wait_for_tiles(prometheus, &red, |_| true);
+    assert_eq!(down["ongoing_outage"]["partitions"], serde_json::json!([0, 1]));
     cluster.broker.start_again();
     wait_status(cluster, "the whole outage is counted", |status| {
         let lost_s = number(&status["standstill_ms_total"]) / 1000.0;
@@ -139,6 +151,31 @@ fn interrupt_kafka(cluster: &mut TestCluster<'_>) -> Duration {
     });
     assert_eq!(cluster.history()[events..], [] as [Value; 0]);
     Duration::from_secs_f64(unix_s(&down["at"]) - unix_s(&stopped["at"]))
+}
+
+/// Kills one node and then another, once beside the Raft leader and once with it.
+fn lose_quorum(cluster: &mut TestCluster<'_>, prometheus: &Prometheus) {
+    for spares_leader in [true, false] {
+        wait_status(cluster, "the cluster is healthy", |status| status["health"] == "ok");
+        wait_for_healthy_tiles(prometheus);
+        let leader = cluster.wait_until("there is a leader", WITHIN, |cluster| cluster.raft_leader());
+        let victims = [(leader + 1) % 3, if spares_leader { (leader + 2) % 3 } else { leader }];
+        cluster.nodes[victims[0]].kill9();
+        let expected =
+            [("Nodes not live", "orange 1"), ("Survives failures", "red 0"), ("Partitions not working", "green 0")];
+        wait_for_tiles(prometheus, &expected, |shown| !shown.contains("unknown"));
+        cluster.nodes[victims[1]].kill9();
+        wait_for_unknown_tiles(prometheus);
+        cluster.wait_until("the alert begins", WITHIN, |_| prometheus.alerts("ALERTS").take("HotspareNoQuorum"));
+        let survivor = &cluster.nodes[3 - victims[0] - victims[1]].http;
+        for arguments in [&["history"][..], &["members"], &["upgrade", "status"], &["drill", "list"]] {
+            let output =
+                Command::new(env!("CARGO_BIN_EXE_hotspare")).args(arguments).args(["--server", survivor]).output();
+            let printed = output.expect("the command runs").stdout;
+            assert!(printed.starts_with(b"warning: this node knows of no quorum"), "{arguments:?}");
+        }
+        victims.into_iter().for_each(|victim| cluster.nodes[victim].start());
+    }
 }
 
 /// Lists the queries whose results differ from the history.
@@ -151,6 +188,7 @@ fn differences(cluster: &TestCluster<'_>, prometheus: &Prometheus) -> Vec<String
     };
     let (slowest_s, lost_s) =
         (seconds(failover, "duration_ms"), outages.iter().map(|it| seconds(it, "unavailable_ms")).sum());
+    let caught_up_s = failover["caught_up_ms"].as_f64().unwrap_or(f64::NAN) / 1000.0;
     let stop = outages.iter().find(|outage| outage["kind"] == "standstill").expect("a standstill");
     let promotions = events.iter().filter(|event| event["kind"] != "initial" && event["result"] != "withheld");
     let age_s = format!("(min(timestamp(hotspare_availability_ratio)) - {})", unix_s(&events[0]["at"]));
@@ -165,6 +203,15 @@ fn differences(cluster: &TestCluster<'_>, prometheus: &Prometheus) -> Vec<String
             seconds(stop, "duration_ms"),
             1e-6,
         ),
+        (
+            format!(
+                "{} and on (kind) hotspare_outage_last_seconds{{kind=\"failover\"}}",
+                panel("Input caught up after")
+            ),
+            caught_up_s,
+            1e-6,
+        ),
+        ("max(hotspare_outage_last_caught_up_seconds{kind=\"failover\"})".to_owned(), caught_up_s, 1e-6),
         (format!("sum({})", panel("Failovers and switchovers in the last hour")), promotions.map(|_| 1.0).sum(), 0.0),
         (format!("{} * 60", panel("A death, against its objective")), slowest_s, 0.05),
         (format!("sum({})", panel("Partition-time lost")), lost_s, 1e-4),
@@ -212,6 +259,7 @@ fn all_surfaces_show_the_outages_of_a_kill_a_kafka_outage_and_stopped_nodes() {
         .start();
     std::fs::write(cluster.dir().join("token"), TOKEN).expect("a file");
     let prometheus = Prometheus::start(&cluster);
+    wait_for_healthy_tiles(&prometheus);
     gather_actives(&mut cluster);
     let mut sample = Value::Null;
     let killed = observe(&mut cluster, "process_dead", |cluster| {
@@ -226,11 +274,13 @@ fn all_surfaces_show_the_outages_of_a_kill_a_kafka_outage_and_stopped_nodes() {
         number(&killed["duration_ms"]) <= number(&sample["observed_ms"]) + LAST_SIGN.as_secs_f64() * 1000.0,
         "{sample}"
     );
-    observe(&mut cluster, "kafka_unreachable", interrupt_kafka);
+    observe(&mut cluster, "kafka_unreachable", |cluster| interrupt_kafka(cluster, &prometheus));
     assert!(!prometheus.alerts("ALERTS").contains("HotspareFailoverFailed"));
-    observe(&mut cluster, "nodes_down", |cluster| restart_all(cluster, Node::kill9));
-    observe(&mut cluster, "planned_stop", |cluster| restart_all(cluster, Node::sigterm));
+    observe(&mut cluster, "nodes_down", |cluster| restart_all(cluster, &prometheus, Node::kill9));
+    observe(&mut cluster, "planned_stop", |cluster| restart_all(cluster, &prometheus, Node::sigterm));
     let compare = || differences(&cluster, &prometheus);
     wait_until_or_explain("the panels agree", WITHIN, || compare().is_empty().then_some(()), || compare().join("\n"));
+    lose_quorum(&mut cluster, &prometheus);
+    wait_for_healthy_tiles(&prometheus);
     refused_input_degrades_the_cluster(&mut cluster);
 }

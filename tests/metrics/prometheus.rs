@@ -178,18 +178,18 @@ fn kills_fire_the_alerts_that_they_should_and_every_expression_gives_data() {
     assert_eq!(found.iter().map(String::as_str).collect::<BTreeSet<_>>(), wanted);
     let unplanned = rule_expressions(&read("prometheus/hotspare.yml"));
     let unplanned =
-        unplanned.iter().find(|text| text.contains("reason!=\"operator\"")).expect("the alert's expression");
+        unplanned.iter().find(|text| text.contains("reason!~\"operator|shutdown\"")).expect("the alert's expression");
     assert!(!prometheus.query(unplanned, 0.0).is_empty());
     assert!(prometheus.query(unplanned, 660.0).is_empty(), "it resolves ten minutes later");
     every_expression_gives_data(&prometheus, &cluster, &mut workload);
     history_gives_a_report(&cluster);
 }
 
-/// `hotspare history --report`, from the same cluster.
+/// `hotspare history --out`, from the same cluster.
 fn history_gives_a_report(cluster: &TestCluster<'_>) {
     let file = cluster.dir().join("report.html");
     let run = Command::new(env!("CARGO_BIN_EXE_hotspare"))
-        .args(["history", "--server", &format!("http://{}", cluster.nodes[0].http), "--report"])
+        .args(["history", "--server", &format!("http://{}", cluster.nodes[0].http), "--out"])
         .arg(&file)
         .output()
         .expect("the program runs");

@@ -103,6 +103,38 @@ fn settings_change_at_one_offset_and_an_independent_computation_gives_the_same()
     }
 }
 
+#[test]
+fn nodes_notice_their_changed_file_and_no_other_cluster_is_changed() {
+    let tokens = Tokens::new();
+    let mut cluster = tokens.plan(Broker::shared(), 3, 1).start();
+    let tables = format!("{INPUT}[window]\nsize = \"10s\"\ngrace = \"7s\"\n");
+    let wait_for_health = |cluster: &mut TestCluster<'_>, health: &str| {
+        cluster.wait_until(health, WITHIN, |it| it.nodes[0].status().filter(|status| status["health"] == health));
+    };
+    wait_for_health(&mut cluster, "ok");
+    let file = changed(&cluster, 0, &tables);
+    for arguments in [
+        &["config", "apply", "--cluster", "staging", "--config", file.to_str().unwrap()][..],
+        &["pause", "--for", "1s", "--reason", "test", "--cluster", "staging"],
+        &["adopt-partitions", "--config", file.to_str().unwrap(), "--set", "cluster.name=staging"],
+    ] {
+        let (code, out, _) = tokens.run(&cluster, "root", arguments);
+        assert!(
+            code == 3 && out.contains(&format!("\"staging\", but the node belongs to \"{}\"", cluster.name)),
+            "{out}"
+        );
+    }
+    let (code, said) = apply(&tokens, &cluster, &tables);
+    assert!(code == 0 && said.contains(&format!("cluster {}, through", cluster.name)), "{said}");
+    wait_for_health(&mut cluster, "degraded");
+    for node in 0..3 {
+        std::fs::rename(changed(&cluster, node, &tables), &cluster.nodes[node].config).unwrap();
+    }
+    wait_for_health(&mut cluster, "ok");
+    let history = tokens.ok(&cluster, 0, &["history", "-v", "--kind", "operation"]);
+    assert!(history.lines().count() == 2 && history.ends_with("window.grace: \"5s\" → \"7s\"\n"), "{history}");
+}
+
 /// Waits until the newest commit of each partition names these settings.
 fn wait_applied(cluster: &mut TestCluster<'_>, tables: &str) {
     let file = changed(cluster, 0, tables);

@@ -377,7 +377,7 @@ const scenarios = [
       await harness("kill 1");
       const page = await open();
       await page.goto(address(2));
-      await page.getByText("hears 1 of 3 voters: hotspare-2. Actives go on working.").waitFor();
+      await page.getByText("hears 1 of 3 voters: hotspare-2. The actives of these nodes go on working.").waitFor();
       assert.equal(await page.getByRole("button", { name: "Switch over… partition 0" }).isDisabled(), true);
       await accessible(page, "without a quorum");
       await close(page);

@@ -16,6 +16,7 @@ use hotspare_validation::verify;
 use hotspare_windows::changelog::Progress;
 
 use crate::accidents::Scenario;
+use crate::observer::{Observer, Sample};
 use crate::topics::Inputs;
 use crate::world::{Nodes, Seen, Shape, VOTERS};
 
@@ -45,6 +46,7 @@ pub struct Checks {
     /// The fault that keeps the cluster from working, and its start. Any other event clears it, because a new active needs time to
     /// notice the fault.
     pub outage: Option<(Fault, Duration)>,
+    pub observer: Observer,
 }
 
 fn running(nodes: &Nodes) -> Vec<Seen> {
@@ -73,11 +75,12 @@ impl Checks {
             commits,
             consumed: BTreeMap::new(),
             outage: None,
+            observer: Observer::default(),
         }
     }
 
     /// Checks the invariants that must always hold.
-    pub fn look(&mut self, nodes: &Nodes, kafka: &Kafka, config: &Config) {
+    pub fn look(&mut self, nodes: &Nodes, kafka: &Kafka, config: &Config, now: Duration) {
         // A replica that is restored from a damaged changelog is divergent until the reseed.
         let may_lack_entries = self.scenario.is_some_and(Scenario::destroys_records);
         for node in running(nodes) {
@@ -96,7 +99,28 @@ impl Checks {
         }
         for partition in 0..self.shape.partitions {
             self.look_at_commits(partition, kafka, config);
+            if let Some((epoch, &next_input)) =
+                self.committed_epoch(PartitionId(partition)).zip(self.consumed.get(&partition))
+            {
+                // When Kafka loses a marker, it has confirmed a commit that it never shows. The active waits for nothing.
+                let has_input = kafka.markers_lost() == 0
+                    && (self.observer.is_waiting(PartitionId(partition), next_input)
+                        || self.has_input(kafka, partition, next_input));
+                self.observer.record(
+                    PartitionId(partition),
+                    Sample { epoch, next_input, has_input },
+                    now.as_millis().try_into().expect("a short simulation"),
+                );
+            }
         }
+    }
+
+    /// Whether there is input from this offset on. Aborted records and control records need no commit.
+    fn has_input(&self, kafka: &Kafka, partition: u32, from: i64) -> bool {
+        let (topic, number) = self.inputs.of(partition);
+        let fetched = kafka.fetch(topic, number, from, Isolation::Committed, usize::MAX);
+        !self.inputs.retires(partition)
+            && fetched.is_ok_and(|(found, _)| found.iter().any(|entry| entry.data().is_some()))
     }
 
     /// Checks that no node calls the cluster healthy during a long outage.
@@ -211,12 +235,7 @@ impl Checks {
                     return Err(format!("a transaction in {topic}/{number} has no marker"));
                 }
             }
-            // Aborted records and control records need no commit.
-            let has_records = |from| {
-                let found = kafka.fetch(input, input_number, from, Isolation::Committed, usize::MAX);
-                !self.inputs.retires(number)
-                    && found.is_ok_and(|(found, _)| found.iter().any(|entry| entry.data().is_some()))
-            };
+            let has_records = |from| self.has_input(kafka, number, from);
             let replicas: Vec<_> = all.iter().filter_map(|all| all.get(&partition)).collect();
             let shown = || {
                 let replicas =
@@ -244,19 +263,18 @@ impl Checks {
     /// false alarm.
     pub fn counters(&mut self, node: &Seen) {
         let slot = node.cluster.identity().slot;
-        let counted = node.statuses.meters().snapshot().values;
-        let refused = counted.get(CHECKPOINTS_DISCARDED.name).into_iter().flatten();
-        if refused.flat_map(|(reasons, _)| reasons).any(|reason| reason == "checksum") {
+        let counted = |metric| Vec::from_iter(node.statuses.meters().counted(metric).into_keys().flatten());
+        if counted(&CHECKPOINTS_DISCARDED).iter().any(|reason| reason == "checksum") {
             self.failures.push(format!("a checkpoint on {slot} does not hold the state that it names"));
         }
-        for kind in counted.get(INCIDENTS.name).into_iter().flatten().flat_map(|(kinds, _)| kinds) {
+        for kind in counted(&INCIDENTS) {
             let is_expected = self.scenario.is_some() || kind == IncidentKind::DeviceReset.name();
             if !is_expected || kind == IncidentKind::OutputsLost.name() {
                 self.failures.push(format!("{slot} has reported the incident {kind}"));
             }
         }
-        if let Some(failures) = counted.get(CHECKPOINT_FAILURES.name) {
-            self.failures.push(format!("a checkpoint on {slot} failed: {failures:?}"));
+        for stage in counted(&CHECKPOINT_FAILURES) {
+            self.failures.push(format!("a checkpoint on {slot} failed: {stage}"));
         }
     }
 

@@ -9,6 +9,7 @@ mod gray_failures;
 mod input;
 mod kafka;
 mod mistakes;
+mod observer;
 mod operators;
 mod oracle;
 mod overrides;

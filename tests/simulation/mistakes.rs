@@ -56,6 +56,10 @@ pub enum Mistake {
     DiskNotProbed,
     /// The backoff for false failovers also delays the failover after a proven death.
     ProofIgnored,
+    /// Each report of a lasting standstill adds its whole duration.
+    DowntimeCountedTwice,
+    /// Only promotions are recorded as downtime.
+    StandstillUnrecorded,
 }
 
 impl Mistake {
@@ -64,6 +68,7 @@ impl Mistake {
         match self {
             Self::NoFencing | Self::ProofIgnored => Some(6),
             Self::DiskNotProbed => Some(1),
+            Self::DowntimeCountedTwice | Self::StandstillUnrecorded => Some(3),
             Self::StallIgnored => Some(9),
             Self::UndoForgotten => Some(7),
             Self::StateBeforeOutputs | Self::DeviceClocksTrusted | Self::RefusedKept => Some(8),
@@ -90,6 +95,8 @@ impl Mistake {
             Self::StallIgnored => "stall_ignored",
             Self::DiskNotProbed => "disk_not_probed",
             Self::ProofIgnored => "proof_ignored",
+            Self::DowntimeCountedTwice => "downtime_counted_twice",
+            Self::StandstillUnrecorded => "standstill_unrecorded",
             _ => return,
         };
         fail::cfg(point, "return").expect("a valid action");

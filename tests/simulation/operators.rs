@@ -156,7 +156,14 @@ pub fn token_hash() -> TokenHash {
 }
 
 pub fn request(kind: OperationKind) -> OperationRequest {
-    OperationRequest { kind, by: "alice".to_owned(), reason: "simulated".to_owned(), request_id: None, dry_run: false }
+    OperationRequest {
+        kind,
+        by: "alice".to_owned(),
+        reason: "simulated".to_owned(),
+        request_id: None,
+        dry_run: false,
+        changes: Vec::new(),
+    }
 }
 
 /// The operations that end all remaining pauses and drains.

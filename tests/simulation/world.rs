@@ -14,6 +14,7 @@ use hotspare_kafka::Log;
 use hotspare_kafka::model::Kafka;
 use hotspare_node::http::Health;
 use hotspare_node::replication::Statuses;
+use hotspare_replica::pacer::QUIET_INTERVAL;
 use hotspare_system::simulation::faults::{Dice, Fault};
 use hotspare_system::simulation::seeds::SeedResult;
 use hotspare_system::simulation::{Crash, HostId, Simulation};
@@ -43,6 +44,8 @@ pub const STORM_END: Duration = Duration::from_secs(13);
 const BACK_WITHIN: Duration = Duration::from_secs(15);
 /// The time within which an active's periodic check detects a loss that no later write reveals.
 const LOSS_FOUND_WITHIN: Duration = Duration::from_millis(2_500);
+/// An outage is in the history this long after its end.
+const REPORTED_WITHIN: Duration = Duration::from_secs(2);
 /// The interval between invariant checks, in milliseconds.
 const LOOK_EVERY: u128 = 5;
 const LEDGER_EVERY: u128 = 200;
@@ -183,6 +186,7 @@ impl World {
             self.calm(self.simulation.now() + BACK_WITHIN);
         }
         self.await_silence();
+        self.check_downtime();
         if failpoint.is_some() && !failpoints::is_reached() {
             self.checks.failures.push(failpoints::NOT_REACHED.to_owned());
         }
@@ -301,6 +305,23 @@ impl World {
         }
     }
 
+    /// P18: the history agrees with the observer, once the last reports have arrived.
+    fn check_downtime(&mut self) {
+        let config = &self.configs[0];
+        let interval =
+            if config.is_commit_interval_flexible() { QUIET_INTERVAL } else { config.active.commit_interval.get() };
+        let (interval_ms, end) =
+            (interval.as_millis().try_into().expect("short"), self.simulation.now() + REPORTED_WITHIN);
+        while self.checks.failures.is_empty() {
+            let Some(seen) = self.shape.hosts().find_map(|host| self.seen(host)) else { return };
+            match self.checks.observer.check(&seen.cluster, interval_ms) {
+                Ok(()) => return,
+                Err(error) if self.simulation.now() >= end => self.checks.failures.push(error),
+                Err(_) => (0..TIDY_EVERY).for_each(|_| self.go_on()),
+            }
+        }
+    }
+
     /// Returns whether the ledger could judge all partitions.
     fn compare_ledger(&mut self, stage: impl Fn(&Checks, u32) -> Stage) -> Result<bool, String> {
         let Some(oracle) = &mut self.producers.oracle else { return Ok(true) };
@@ -331,7 +352,7 @@ impl World {
         let now = self.simulation.now();
         if is_time(now, LOOK_EVERY) {
             let kafka = self.kafka.lock();
-            self.checks.look(&self.nodes, &kafka, &self.configs[0]);
+            self.checks.look(&self.nodes, &kafka, &self.configs[0], now);
         }
         // While Kafka loses records, outputs and state may differ until the repair.
         if is_time(now, LEDGER_EVERY) && self.scenario.is_none() {

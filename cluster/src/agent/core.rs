@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use hotspare_types::metrics::catalogue::RAFT_COMMIT;
 use hotspare_types::{NodeId, Slot};
 
 use self::election::Elections;
@@ -76,7 +77,7 @@ impl Core {
 
     pub(crate) fn handle(&mut self, event: Event, cx: &Context<'_>) -> Vec<Action> {
         self.apply(event, cx);
-        self.election_tracker.observe(&cx.raft, &mut self.known.meters);
+        self.election_tracker.observe(&cx.raft, &cx.options.meters);
         self.leader.step(&mut self.known, cx, &mut self.actions);
         self.actions.push(Action::SetConduct(self.elections.conduct(&self.known, cx)));
         std::mem::take(&mut self.actions)
@@ -103,7 +104,10 @@ impl Core {
                 }
             }
             Event::Refused(reason) => *self.known.refusals.entry(reason.as_ref().to_owned()).or_default() += 1,
-            Event::Proposed { took, at } => self.leader.on_proposal_done(&mut self.known, took, at),
+            Event::Proposed { took, at } => {
+                took.inspect(|took| cx.options.meters.time(&RAFT_COMMIT, &[], *took));
+                self.leader.on_proposal_done(&mut self.known, took.is_some(), at);
+            }
             Event::MembersChanged => self.leader.on_membership_change_done(),
             Event::BootstrapEnded => self.bootstrap_at = Some(cx.now + BOOTSTRAP_INTERVAL),
             Event::IncidentProposed(recorded) => {
@@ -263,6 +267,6 @@ impl Core {
         if verdict.cause == Cause::ProcessDead {
             self.actions.extend(self.elections.on_death(&self.known, cx, slot, verdict.incarnation));
         }
-        count_blocked(&mut self.known, cx, slot);
+        count_blocked(&self.known, cx, slot);
     }
 }

@@ -1,4 +1,4 @@
-//! Forwards operator requests to the node that must handle them.
+//! Forwards operator requests and queries to the node that must handle them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,9 +7,11 @@ use hotspare_types::{OperationId, Slot};
 
 use super::handler;
 use super::node::Node;
+use crate::compat::QUERIES_SINCE;
 use crate::drill::Fault;
 use crate::operation::{ForwardedRequest, OperationError, OperationRequest, OperationResponse, TokenHash};
-use crate::transport::{Request, Response};
+use crate::query::{PeerQuery, PeerQueryResult};
+use crate::transport::{Request, Response, request_once};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a request waits for a leader to be elected.
@@ -49,6 +51,21 @@ pub(crate) async fn inject(
     match node.links.request(slot, &Request::Inject { drill, fault, token }, RESPONSE_TIMEOUT).await {
         Ok(Response::Injected(response)) => response,
         Ok(other) => Err(format!("{slot} answered {other:?}")),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Sends a query on a connection of its own, so that a large response delays no heartbeat and no Raft message.
+pub(crate) async fn query(node: &Arc<Node>, slot: &Slot, query: PeerQuery) -> PeerQueryResult {
+    let peer = node.snapshot().peers.get(slot).cloned().ok_or("there is no heartbeat from this node")?;
+    if peer.heartbeat.format_level < QUERIES_SINCE {
+        return Err("its version does not serve forwarded queries".to_owned());
+    }
+    let _permit = node.forwarded_queries.acquire().await;
+    let (handler, request) = (handler::Server(Arc::clone(node)), Request::Query(query));
+    match request_once(&peer.heartbeat.address, slot, &handler, &node.transport_options(), &request).await {
+        Ok(Response::Query(response)) => response,
+        Ok(other) => Err(format!("unexpected response {other:?}")),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -16,6 +16,7 @@ use crate::compat;
 use crate::detector::{Cause, Observation};
 use crate::drill::Fault;
 use crate::operation::{ForwardedRequest, OperationError, OperationRequest, OperationResponse, TokenHash};
+use crate::query::{IncomingQuery, PeerQuery, PeerQueryResult};
 use crate::raft::ProposeError;
 use crate::state::{Batch, Command, NewNode};
 use crate::transport::{
@@ -102,6 +103,7 @@ impl Handler for Server {
                 let known = authorize(node, &from.slot, token, "inject");
                 Response::Injected(known.and_then(|_| inject(node, drill, &fault)))
             }
+            Request::Query(query) => Response::Query(serve_query(node, query).await),
         }
     }
 
@@ -141,6 +143,21 @@ async fn checkpoint_chunk(node: &Node, request: ChunkRequest) -> Response {
     }
 }
 
+async fn serve_query(node: &Node, query: PeerQuery) -> PeerQueryResult {
+    let (respond, response) = oneshot::channel();
+    let _ = node.queries.borrow().as_ref().map(|queue| queue.try_send(IncomingQuery { query, respond }));
+    let body = response.await.map_err(|_| "the node is busy, or is starting or stopping".to_owned())??;
+    // The frame escapes the quotes in the body, which at most doubles its size.
+    let bytes_max = node.options.settings.frame_bytes_max / 2;
+    if body.len() >= bytes_max {
+        return Err(format!(
+            "the response has {} bytes, more than half of peers.frame_bytes_max; lower \"limit\"",
+            body.len()
+        ));
+    }
+    Ok(body)
+}
+
 /// Injects a fault into this node if the given drill is running.
 pub(crate) fn inject(node: &Node, drill: OperationId, fault: &Fault) -> Result<u64, String> {
     let running = node.replicated.read().running_drill().map(|drill| drill.id);
@@ -166,11 +183,8 @@ pub(crate) async fn commit_reports(node: &Node, reports: Vec<AgedReport>) -> Res
         node.propose(Vec::new()).await?;
     }
     let commands = node.look(|known, cx| {
-        let commands = reports.into_iter().flat_map(|AgedReport { report, age_ms }| match report {
-            Report::Outcome(outcome) => {
-                outcome::commands(known, cx, outcome, Duration::try_from_secs_f64(age_ms / 1000.0).unwrap_or_default())
-            }
-            Report::Command(command) => vec![command],
+        let commands = reports.into_iter().flat_map(|AgedReport { report, age_ms }| {
+            outcome::commands(known, cx, report, Duration::try_from_secs_f64(age_ms / 1000.0).unwrap_or_default())
         });
         commands.collect()
     });

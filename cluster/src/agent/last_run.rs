@@ -8,11 +8,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hotspare_types::{Role, WallTime};
+use hotspare_types::{Role, Slot, WallTime};
 
 use super::node::Node;
 use super::snapshot::{Context, Snapshot};
-use crate::history::{HistoryEvent, Stop};
+use crate::history::Stop;
 use crate::transport::{LastRun, Restart};
 
 const FILE: &str = "last-run";
@@ -50,21 +50,29 @@ pub(super) async fn note(node: Arc<Node>, stop: Stop) {
     let _ = hotspare_system::spawn_blocking(write).await;
 }
 
-/// The end of the process that a promotion replaces, by this node's clock, unless this node has seen that end itself.
-pub(super) fn unseen_end(known: &Snapshot, cx: &Context<'_>, event: &HistoryEvent) -> Option<LastRun> {
-    let (slot, incarnation) = (&event.from.as_ref()?.slot, event.from_incarnation);
+/// The end of a process by this node's clock, unless this node has seen that end itself.
+pub(super) fn unseen_end(known: &Snapshot, cx: &Context<'_>, slot: &Slot, incarnation: u64) -> Option<LastRun> {
     if known.detector.verdict(slot, incarnation).is_some() {
         return None;
     }
+    match restarts(known, cx).find(|(heard, _)| *heard == slot) {
+        Some((_, restart)) => Some(restart?.previous).filter(|run| run.incarnation == incarnation),
+        None => common_end(&restarts(known, cx).map(|(_, restart)| restart).collect::<Option<Vec<_>>>()?),
+    }
+}
+
+/// Whether every process that this node knows has started after this run ended.
+pub(super) fn were_all_down(known: &Snapshot, cx: &Context<'_>, run: &LastRun) -> bool {
+    restarts(known, cx).all(|(_, restart)| restart.is_some_and(|restart| restart.at >= run.until))
+}
+
+/// How the process of each node started, by this node's clock.
+fn restarts<'a>(known: &'a Snapshot, cx: &'a Context<'_>) -> impl Iterator<Item = (&'a Slot, Option<Restart>)> {
     let others = known
         .peers
         .iter()
         .map(|(slot, it)| (slot, it.heartbeat.restart.map(|run| run.earlier_by(it.clock_ahead_ms.unwrap_or(0)))));
-    let restarts: Vec<_> = others.chain([(&cx.options.slot, cx.restart)]).collect();
-    match restarts.iter().find(|(heard, _)| *heard == slot) {
-        Some((_, restart)) => Some((*restart)?.previous).filter(|run| run.incarnation == incarnation),
-        None => common_end(&restarts.into_iter().map(|(_, restart)| restart).collect::<Option<Vec<_>>>()?),
-    }
+    others.chain([(&cx.options.slot, cx.restart)])
 }
 
 /// The end of the node that ran longest, if all of them were down at the same time. It stands for a node that has not come back.

@@ -1,11 +1,11 @@
 //! The handle through which the agent's tasks reach the owners of its state: the core, the storage and Raft.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use hotspare_system::services::TaskGroup;
 use hotspare_types::{NodeId, Slot, WallTime};
-use tokio::sync::{broadcast, mpsc, watch};
+use tokio::sync::{Semaphore, broadcast, mpsc, watch};
 
 use super::messages::Event;
 use super::snapshot::{Context, Snapshot};
@@ -13,15 +13,17 @@ use super::storage::{Storage, StorageHandle};
 use crate::detector::Moment;
 use crate::identity::Identity;
 use crate::options::Options;
+use crate::query::IncomingQuery;
 use crate::raft::{ApplyResult, Group, ProposeError, RaftStatus, SharedState};
 use crate::report::{HandoverMessage, Replicas};
 use crate::state::{Batch, Command};
-use crate::transport::{Links, Restart};
+use crate::transport::{Links, Restart, TransportOptions};
 
 /// Capacity of the queue of incoming switchover messages. Excess messages are dropped, and their senders retry.
 const HANDOVERS_MAX: usize = 1024;
 /// Capacity of the core's queue of events from peers.
 const PEER_EVENTS_MAX: usize = 4096;
+pub(crate) const FORWARDED_QUERIES_MAX: usize = 16;
 
 pub(crate) struct Node {
     pub(crate) options: Arc<Options>,
@@ -33,6 +35,10 @@ pub(crate) struct Node {
     pub(crate) tasks: TaskGroup,
     /// Forwards incoming handover messages to the data plane.
     pub(crate) handovers: broadcast::Sender<(NodeId, HandoverMessage)>,
+    /// The queue for the queries of peers, once the data plane serves them.
+    pub(crate) queries: watch::Sender<Option<mpsc::Sender<IncomingQuery>>>,
+    /// Limits the connections for forwarded queries, so that a peer always has room for those of heartbeats.
+    pub(crate) forwarded_queries: Semaphore,
     pub(crate) snapshots: watch::Receiver<Arc<Snapshot>>,
     pub(crate) from_peers: mpsc::Sender<Event>,
     /// These events end an action or come from a replica, which bounds their number.
@@ -67,6 +73,8 @@ impl Node {
             storage: storage.start(),
             tasks: TaskGroup::default(),
             handovers: broadcast::Sender::new(HANDOVERS_MAX),
+            queries: watch::Sender::default(),
+            forwarded_queries: Semaphore::new(FORWARDED_QUERIES_MAX),
             snapshots,
             from_peers,
             local,
@@ -125,6 +133,16 @@ impl Node {
 
     pub(crate) fn group(&self) -> Option<Group> {
         self.storage.current().group.clone()
+    }
+
+    pub(crate) fn transport_options(&self) -> TransportOptions {
+        let settings = &self.options.settings;
+        TransportOptions {
+            probe_timeout: settings.probe_timeout,
+            frame_bytes_max: settings.frame_bytes_max,
+            idle_max: (settings.suspect_after * 4).max(Duration::from_secs(1)),
+            tls: self.options.tls.clone(),
+        }
     }
 
     pub(crate) fn raft_status(&self) -> RaftStatus {

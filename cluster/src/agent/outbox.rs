@@ -81,7 +81,7 @@ fn is_obsolete(node: &Node, report: &Report) -> bool {
         Report::Command(Command::TaskEnded { operation, partition, .. }) => {
             state.operations.get(*operation).is_none_or(|operation| !operation.awaits(*partition))
         }
-        Report::Command(_) => false,
+        Report::Command(_) | Report::Standstill { .. } | Report::CaughtUp { .. } => false,
     }
 }
 
@@ -90,12 +90,17 @@ pub(super) async fn send_command(node: &Node, command: Command) -> bool {
     send(node, vec![AgedReport { report: Report::Command(command), age_ms: 0.0 }]).await
 }
 
+/// Returns whether this node, as the leader, committed the reports.
+pub(super) async fn commit_here(node: &Node, reports: Vec<AgedReport>) -> bool {
+    // A proposal does not end while the disk hangs, even if another node has become the leader.
+    matches!(tokio::time::timeout(COMMIT_TIMEOUT, commit_reports(node, reports)).await, Ok(Ok(())))
+}
+
 /// Returns whether the leader committed the reports.
 async fn send(node: &Node, reports: Vec<AgedReport>) -> bool {
     let status = node.raft_status();
     if status.is_leader {
-        // A proposal does not end while the disk hangs, even if another node has become the leader.
-        return matches!(tokio::time::timeout(COMMIT_TIMEOUT, commit_reports(node, reports)).await, Ok(Ok(())));
+        return commit_here(node, reports).await;
     }
     let Some(mut slot) = status.leader.and_then(|id| node.slot_of(id)) else {
         return false;

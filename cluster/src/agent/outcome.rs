@@ -1,50 +1,105 @@
-//! Times a promotion for the history, on the Raft leader.
+//! Turns the reports of promotions and standstills into commands for the history, on the Raft leader.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
+
+use hotspare_types::{Epoch, PartitionId, Wait, WallTime};
 
 use super::last_run;
 use super::snapshot::{Context, Snapshot};
 use crate::compat::STANDSTILLS_SINCE;
 use crate::detector::{Moment, ms, ms_between};
-use crate::history::{EventKind, HistoryEvent, Phases, StandstillCause, StandstillReport};
+use crate::history::{EventKind, HistoryEvent, Phases, Reason, StandstillCause, StandstillReport};
 use crate::report::{PromotionOutcome, PromotionResult};
 use crate::state::{Command, State, Timing};
+use crate::transport::Report;
 
-/// The commands that record a promotion that ended `age` ago, and the time without nodes that it ended, if any.
-pub(super) fn commands(known: &Snapshot, cx: &Context<'_>, outcome: PromotionOutcome, age: Duration) -> Vec<Command> {
+/// The commands for a report that was made `age` ago.
+pub(super) fn commands(known: &Snapshot, cx: &Context<'_>, report: Report, age: Duration) -> Vec<Command> {
+    let at = cx.wall.before(ms(age));
+    match report {
+        Report::Command(command) => vec![command],
+        Report::Outcome(outcome) => promotion(known, cx, outcome, age),
+        Report::Standstill { cause, partitions } => standstill(cx.state, at, cause, &partitions),
+        Report::CaughtUp { partition, epoch, took_ms } => {
+            vec![Command::CaughtUp { partition, epoch, resumed_at: at.before(took_ms), took_ms }]
+        }
+    }
+}
+
+/// A deposed active does not know how its partitions fared, so its report counts only until the successor's order.
+fn standstill(
+    state: &State,
+    at: WallTime,
+    cause: StandstillCause,
+    stalls: &[(PartitionId, Epoch, u64)],
+) -> Vec<Command> {
+    let mut by_end = BTreeMap::<_, Vec<_>>::new();
+    for &(partition, epoch, for_ms) in stalls {
+        let is_current = state.partitions.get(&partition).is_some_and(|entry| entry.epoch <= epoch);
+        let deposed_at = || state.history.successor(partition, epoch).map(|event| event.at.min(at));
+        let Some(until) = is_current.then_some(at).or_else(deposed_at) else { continue };
+        let for_ms = for_ms.saturating_sub(at.ms_since(until));
+        if for_ms >= Wait::OUTAGE_MS {
+            by_end.entry(until).or_default().push((partition, for_ms));
+        }
+    }
+    let reports = by_end.into_iter().map(|(at, partitions)| StandstillReport { at, cause, stop: None, partitions });
+    reports.filter_map(|report| note(state, report)).collect()
+}
+
+/// The commands that record a promotion, and the time without nodes that it ended, if any.
+fn promotion(known: &Snapshot, cx: &Context<'_>, outcome: PromotionOutcome, age: Duration) -> Vec<Command> {
     let (partition, at) = (outcome.partition, cx.wall.before(ms(age)));
-    let attempts: Vec<_> = cx.state.history.unfinished(partition, outcome.epoch).cloned().collect();
-    let is_success = outcome.result == PromotionResult::Ok;
-    let run = attempts.iter().filter(|_| is_success).find_map(|event| last_run::unseen_end(known, cx, event));
-    let stop = run.and_then(|run| {
+    let attempts: Vec<_> = cx.state.history.unfinished(partition, outcome.epoch).collect();
+    let Some((event, earlier)) = attempts.split_first() else {
+        return vec![Command::Outcome { outcome, timing: None, at }];
+    };
+    let unseen_end = |it: &HistoryEvent| last_run::unseen_end(known, cx, &it.from.as_ref()?.slot, it.from_incarnation);
+    let stop = attempts.iter().find_map(|it| unseen_end(it)).filter(|run| last_run::were_all_down(known, cx, run));
+    let Timing { mut phases_ms, mut total_ms } = timing(known, event, &outcome, cx.now.saturating_sub(age), at);
+    // The partition has been down since the first of several failovers, unless the standstill covers that time.
+    let first = earlier.iter().take_while(|it| it.kind == EventKind::Failover).last().unwrap_or(event);
+    let noted_end = unseen_end(first).filter(|_| !first.saw_the_end()).map(|run| run.until);
+    if stop.is_none() && (first.seq != event.seq || noted_end.is_some()) {
+        let since = noted_end.map_or(first.stopped_at(), |end| end.min(first.stopped_at()));
+        let earlier_ms = (Duration::from_millis(at.ms_since(since)).as_secs_f64() * 1000.0 - total_ms).max(0.0);
+        phases_ms.held += earlier_ms;
+        total_ms += earlier_ms;
+    }
+    // A node may have lost Kafka before it became the active.
+    let resumed_at = cx.state.history.resumed_at(partition).filter(|it| first.reason == Reason::Stalled && *it < at);
+    if let Some(resumed_at) = resumed_at {
+        total_ms = total_ms.min(Duration::from_millis(at.ms_since(resumed_at)).as_secs_f64() * 1000.0);
+    }
+    // An active that is cut off from its peers keeps committing until it is fenced, and the clocks of two leaders may differ.
+    if let Some(since_commit_ms) = outcome.since_commit_ms {
+        total_ms = total_ms.min(since_commit_ms);
+    }
+    let timing = Some(Timing { phases_ms, total_ms: outcome.pause_ms.unwrap_or(total_ms) });
+    let stop = stop.filter(|_| outcome.result == PromotionResult::Ok).and_then(|run| {
         let partitions = vec![(partition, at.ms_since(run.until))];
         note(cx.state, StandstillReport { at, cause: StandstillCause::NoProgress, stop: Some(run.stop), partitions })
-    });
-    let timing = attempts.split_first().map(|(event, earlier)| {
-        let Timing { mut phases_ms, total_ms } = timing(known, event, &outcome, cx.now.saturating_sub(age));
-        // The partition has been down since the first of several failovers, unless the standstill covers that time.
-        let first = earlier.iter().take_while(|it| it.kind == EventKind::Failover).last().filter(|_| run.is_none());
-        let earlier_ms = first.map_or(0, |first| event.stopped_at().ms_since(first.stopped_at()));
-        let earlier_ms = Duration::from_millis(earlier_ms).as_secs_f64() * 1000.0;
-        phases_ms.held += earlier_ms;
-        Timing { phases_ms, total_ms: outcome.pause_ms.unwrap_or(total_ms + earlier_ms) }
     });
     stop.into_iter().chain([Command::Outcome { outcome, timing, at }]).collect()
 }
 
 /// The command that records a standstill. There is none while an older program would drop it from its copy of the Raft log.
-pub(super) fn note(state: &State, report: StandstillReport) -> Option<Command> {
+fn note(state: &State, report: StandstillReport) -> Option<Command> {
     let is_supported = state.nodes.values().all(|it| it.format_level >= STANDSTILLS_SINCE);
     // No event has the number 0, so an older program ignores this note after a rollback.
-    is_supported.then(|| Command::Note { seq: 0, text: String::new(), incident: None, standstill: Some(report) })
+    let is_wanted = is_supported && !report.partitions.is_empty();
+    is_wanted.then(|| Command::Note { seq: 0, text: String::new(), incident: None, standstill: Some(report) })
 }
 
-/// The durations by this node's clock if it gave the order, otherwise the sum of the phases.
-fn timing(known: &Snapshot, event: &HistoryEvent, outcome: &PromotionOutcome, ended: Moment) -> Timing {
+/// The durations by this node's clock if it gave the order, otherwise by the wall clocks of both leaders.
+fn timing(known: &Snapshot, event: &HistoryEvent, outcome: &PromotionOutcome, ended: Moment, at: WallTime) -> Timing {
     let Some(start) = known.order_timings.get(&outcome.partition).filter(|it| it.epoch == outcome.epoch) else {
         let promotion = outcome.phases_ms;
-        let total_ms = event.phases_ms.until_decision() + promotion.fence + promotion.catch_up + promotion.first_output;
-        return Timing { phases_ms: event.phases_ms, total_ms };
+        let promotion_ms = promotion.fence + promotion.catch_up + promotion.first_output;
+        let decide = (Duration::from_millis(at.ms_since(event.at)).as_secs_f64() * 1000.0 - promotion_ms).max(0.0);
+        let total_ms = event.phases_ms.until_decision() + decide + promotion_ms;
+        return Timing { phases_ms: Phases { decide, ..event.phases_ms }, total_ms };
     };
     let decide = ms_between(start.last_sign, start.committed.unwrap_or(ended)) - start.phases_ms.until_decision();
     Timing {

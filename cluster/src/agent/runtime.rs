@@ -31,13 +31,7 @@ struct Runtime {
 
 /// Starts the tasks that run until the agent stops.
 pub(super) fn start(node: &Arc<Node>, ends: CoreEnds, listener: net::Listener) {
-    let settings = &node.options.settings;
-    let transport = TransportOptions {
-        probe_timeout: settings.probe_timeout,
-        frame_bytes_max: settings.frame_bytes_max,
-        idle_max: (settings.suspect_after * 4).max(Duration::from_secs(1)),
-        tls: node.options.tls.clone(),
-    };
+    let transport = node.transport_options();
     let (outbox, reports) = mpsc::unbounded_channel();
     node.tasks.spawn("peer-listener", serve_forever(listener, Arc::new(Server(node.clone())), transport.clone()));
     node.tasks.spawn("agent", Runtime { node: node.clone(), transport, outbox }.run(ends));

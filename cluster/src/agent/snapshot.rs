@@ -15,7 +15,7 @@ use crate::raft::RaftStatus;
 use crate::report::Replicas;
 use crate::state::State;
 use crate::transport::{Heartbeat, Links, Restart};
-use crate::view::{ControlPlaneMetrics, Liveness};
+use crate::view::Liveness;
 
 /// What the core reads but does not own, at one moment.
 pub(crate) struct Context<'a> {
@@ -100,7 +100,6 @@ pub(crate) struct Snapshot {
     pub(crate) refusals: BTreeMap<String, u64>,
     /// The local actives that Kafka has fenced.
     pub(crate) fenced: Arc<BTreeMap<PartitionId, Epoch>>,
-    pub(crate) meters: Arc<ControlPlaneMetrics>,
 }
 
 impl Snapshot {
@@ -116,7 +115,6 @@ impl Snapshot {
             pending_incidents: Arc::default(),
             refusals: BTreeMap::new(),
             fenced: Arc::default(),
-            meters: Arc::default(),
         }
     }
 

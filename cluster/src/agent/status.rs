@@ -21,10 +21,8 @@ use crate::view::{Liveness, NodeView, PartitionView, View, WithheldView};
 pub(crate) fn view(node: &Node) -> View {
     let stored = node.storage.current();
     let mut view = node.look(|known, cx| build(known, cx, stored.foreign.as_deref()));
-    view.meters.peer_rtt = node.links.round_trips();
     if let Some(group) = &stored.group {
         view.raft_fsync_us_max = group.disk().us_max();
-        view.meters.raft_fsync = group.disk().histogram();
     }
     view
 }
@@ -49,13 +47,13 @@ fn build(known: &Snapshot, cx: &Context<'_>, foreign: Option<&str>) -> View {
     if identity.removed {
         let text = format!(
             "node id {} was removed from the cluster, so this node does nothing. Repair: run hotspare join \
-             --discard-state on this node to rejoin under a new id",
+             --yes on this node to rejoin under a new id",
             identity.node_id
         );
         problems.push(Problem::NodeRemoved.report(text));
     } else if let Some(why) = foreign {
         let text = format!(
-            "peers refuse this node: {why}. To join their cluster and delete this node's state, run hotspare join --discard-state"
+            "peers refuse this node: {why}. To join their cluster and delete this node's state, run hotspare join --yes"
         );
         problems.push(Problem::IdentityRejected.report(text));
     }
@@ -120,7 +118,6 @@ fn build(known: &Snapshot, cx: &Context<'_>, foreign: Option<&str>) -> View {
         store_uuid: identity.store_uuid,
         totals: state.history.totals.clone(),
         statistics: (*known.statistics).clone(),
-        meters: (*known.meters).clone(),
     }
 }
 

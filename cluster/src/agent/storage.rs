@@ -126,8 +126,8 @@ impl Storage {
         let publisher = AssignmentPublisher::new(identity.node_id, incarnation);
         let this = Self {
             replicated: Arc::new(SharedState::new(publisher, options.settings.history_events_max)),
+            links: Arc::new(Links::new(options.meters.clone())),
             options: Arc::new(options),
-            links: Arc::default(),
             stored: watch::Sender::new(Arc::new(Stored { identity: identity.clone(), group: None, foreign: None })),
             _lock: lock,
         };
@@ -206,9 +206,7 @@ impl Storage {
 
     async fn start_raft(&self) -> Result<(), String> {
         let me = self.current().identity.node_id;
-        let Options { cluster_name, data_dir, settings, .. } = &*self.options;
-        let group =
-            Group::start(me, cluster_name, data_dir, settings, self.links.clone(), self.replicated.clone()).await?;
+        let group = Group::start(me, &self.options, self.links.clone(), self.replicated.clone()).await?;
         self.publish(|stored| stored.group = Some(group));
         Ok(())
     }

@@ -49,7 +49,7 @@ pub enum Reason {
     Operator,
     /// The node is being drained.
     Drain,
-    /// The node is shutting down.
+    /// The node is shutting down. In a failover, it has shut down without a successor.
     Shutdown,
     /// The planner moved the active to balance the load.
     Rebalance,
@@ -124,6 +124,9 @@ pub(crate) enum Symptom {
     StillCommits,
     /// Kafka does not respond to the reporting node.
     KafkaSilent,
+    ConnectionReset,
+    /// The process has announced its shutdown.
+    Goodbye,
 }
 
 impl Evidence {
@@ -247,6 +250,12 @@ pub struct HistoryEvent {
     /// Switchover only: from the old active's last read to the successor's first commit.
     #[serde(default)]
     pub pause_ms: Option<f64>,
+    /// When the new active first committed, by the leader's wall clock. Absent before format level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resumed_at: Option<WallTime>,
+    /// From the new active's first commit until it had read the input to its end. Absent until then, and before format level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input_catch_up_ms: Option<u64>,
     /// Changelog records that the new active applied during its promotion.
     pub records_caught_up: u64,
     /// Input records that were read again because the old active had not committed them.
@@ -300,12 +309,20 @@ impl HistoryEvent {
 
     /// When the partition stopped working.
     pub(crate) fn stopped_at(&self) -> WallTime {
+        if let Some((resumed_at, downtime_ms)) = self.resumed_at.zip(self.downtime_ms()) {
+            return resumed_at.before(super::whole_ms(downtime_ms));
+        }
         match self.kind {
             EventKind::Switchover => self.at.after(super::whole_ms(self.phases_ms.decide + self.phases_ms.prepare)),
             _ => {
                 self.at.before(super::whole_ms(self.phases_ms.until_decision().min(self.total_ms.unwrap_or(f64::MAX))))
             }
         }
+    }
+
+    /// Whether the leader that gave the order saw the old process end.
+    pub(crate) fn saw_the_end(&self) -> bool {
+        self.evidence.iter().any(|it| matches!(it.symptom(), Some(Symptom::ConnectionReset | Symptom::Goodbye)))
     }
 
     /// Refines [`HistoryEvent::reason`] using the evidence. A silent node is `frozen`, `cut_off_from_peers` or

@@ -44,6 +44,9 @@ pub struct Outage {
     pub until: WallTime,
     /// The downtime of the slowest partition, in milliseconds.
     pub duration_ms: f64,
+    /// From the start until the partitions had read their input to its end, in milliseconds. Null until one of them has.
+    #[serde(default)]
+    pub caught_up_ms: Option<f64>,
     pub kind: OutageKind,
     /// The `cause` of the events. For a standstill: `kafka_unreachable`, `no_progress`, `planned_stop` or `nodes_down`.
     pub cause: String,
@@ -97,6 +100,7 @@ impl Outage {
             at,
             until: at.after(super::whole_ms(duration_ms)),
             duration_ms,
+            caught_up_ms: event.input_catch_up_ms.map(|ms| duration_ms + float_ms(ms)),
             kind: if event.kind == EventKind::Switchover { OutageKind::Switchover } else { OutageKind::Failover },
             cause: event.cause().to_owned(),
             reason: Some(event.reason),
@@ -115,10 +119,12 @@ impl Outage {
             (None, StandstillCause::KafkaUnreachable) => "kafka_unreachable",
             (None, StandstillCause::NoProgress) => "no_progress",
         };
+        let duration_ms = float_ms(standstill.until.ms_since(standstill.at));
         Self {
             at: standstill.at,
             until: standstill.until,
-            duration_ms: float_ms(standstill.until.ms_since(standstill.at)),
+            duration_ms,
+            caught_up_ms: standstill.input_catch_up_ms.map(|ms| duration_ms + float_ms(ms)),
             kind: OutageKind::Standstill,
             cause: cause.to_owned(),
             reason: None,
@@ -149,8 +155,14 @@ impl Outage {
         if other.precedence() > self.precedence() {
             std::mem::swap(self, &mut other);
         }
+        // The parts are one period, so all times count from its start.
+        let at = self.at.min(other.at);
+        for part in [&mut *self, &mut other] {
+            part.caught_up_ms = part.caught_up_ms.map(|ms| ms + float_ms(part.at.ms_since(at)));
+        }
         self.add(other);
         self.duration_ms = self.duration_ms.max(float_ms(self.until.ms_since(self.at)));
+        self.caught_up_ms = self.caught_up_ms.map(|ms| ms.max(self.duration_ms));
     }
 
     fn add(&mut self, mut other: Self) {
@@ -158,6 +170,7 @@ impl Outage {
             self.duration_ms = other.duration_ms;
             std::mem::swap(&mut self.events, &mut other.events);
         }
+        self.caught_up_ms = self.caught_up_ms.into_iter().chain(other.caught_up_ms).reduce(f64::max);
         self.at = self.at.min(other.at);
         self.until = self.until.max(other.until);
         self.unavailable_ms += other.unavailable_ms;
@@ -210,7 +223,16 @@ mod tests {
     fn standstill(at_ms: i64, until_ms: i64, stop: Option<Stop>) -> Standstill {
         let (at, until, partitions) = (WallTime(at_ms), WallTime(until_ms), BTreeSet::from([0, 1].map(PartitionId)));
         let unavailable_ms = 2 * until.ms_since(at);
-        Standstill { at, until, cause: StandstillCause::NoProgress, stop, partitions, unavailable_ms, overlap_ms: 0 }
+        Standstill {
+            at,
+            until,
+            cause: StandstillCause::NoProgress,
+            stop,
+            partitions,
+            unavailable_ms,
+            overlap_ms: 0,
+            input_catch_up_ms: None,
+        }
     }
 
     fn summary(events: &[HistoryEvent], standstills: &[Standstill]) -> Vec<String> {
@@ -229,6 +251,18 @@ mod tests {
             event(3, 1, "silent", 9_000, 320.0),
         ];
         assert_eq!(summary(&freezes, &[]).len(), 3);
+    }
+
+    #[test]
+    fn the_time_until_the_input_is_caught_up_counts_from_the_start_of_the_outage() {
+        let caught_up = |seq, partition, at_ms, ms| HistoryEvent {
+            input_catch_up_ms: ms,
+            ..event(seq, partition, "process_dead", at_ms, 50.0)
+        };
+        let kill = [caught_up(1, 0, 9_000, Some(120)), caught_up(2, 1, 9_000, Some(0))];
+        assert_eq!(Outage::all(&kill, &[])[0].caught_up_ms, Some(170.0));
+        assert_eq!(Outage::all(&kill, &[standstill(1_000, 9_050, None)])[0].caught_up_ms, Some(8_170.0));
+        assert_eq!(Outage::all(&[caught_up(1, 0, 9_000, None)], &[])[0].caught_up_ms, None);
     }
 
     #[test]

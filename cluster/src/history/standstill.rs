@@ -6,9 +6,15 @@ use hotspare_types::{PartitionId, WallTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::downtime::{Downtime, Period, Uncounted};
+
 const STANDSTILLS_MAX: usize = 1_000;
 /// Reports with the same cause belong to one standstill unless this much time lies between them.
-const MERGE_WITHIN_MS: u64 = 10_000;
+const MERGE_WITHIN_MS: u64 = 500;
+/// A lasting standstill is reported every 2 s, so its partitions may resume this long after its recorded end.
+const END_REPORTED_WITHIN_MS: u64 = 3_000;
+/// Late reports belong to one of this many newest standstills.
+const RECENT: usize = 8;
 
 /// Why partitions stood still.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -46,9 +52,18 @@ pub struct Standstill {
     pub unavailable_ms: u64,
     /// The part of `unavailable_ms` that the `total_ms` of a failover or switchover also covers.
     pub overlap_ms: u64,
+    /// From the end until the slowest partition had read its input to the end. Absent until one has, and before format level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input_catch_up_ms: Option<u64>,
 }
 
-/// The Raft leader's report of the partitions that stand still.
+impl Standstill {
+    fn period(&self) -> Period {
+        Period { at: self.at, until: self.until }
+    }
+}
+
+/// A report of the partitions that stood still until `at`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StandstillReport {
     pub(crate) at: WallTime,
@@ -65,12 +80,21 @@ pub(crate) struct StandstillReport {
 pub(crate) struct Standstills {
     /// Newest last.
     pub(crate) list: VecDeque<Standstill>,
+    /// The end of each partition's last downtime. Versions before format level 7 keep only this.
     counted_until: BTreeMap<PartitionId, WallTime>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    counted: BTreeMap<PartitionId, Downtime>,
 }
 
 impl Standstills {
     pub(crate) fn is_empty(&self) -> bool {
         self.counted_until.is_empty()
+    }
+
+    fn count(&mut self, partition: PartitionId, period: Period) -> Uncounted {
+        let before = self.counted_until.get(&partition).copied();
+        self.counted_until.insert(partition, before.map_or(period.until, |before| before.max(period.until)));
+        self.counted.entry(partition).or_insert_with(|| before.map(Downtime::before).unwrap_or_default()).count(period)
     }
 
     /// The start of the oldest standstill, if older ones may have been dropped.
@@ -80,49 +104,64 @@ impl Standstills {
 
     /// Returns the partition-milliseconds that were not counted before.
     pub(super) fn record(&mut self, report: &StandstillReport) -> u64 {
+        fail::fail_point!("standstill_unrecorded", |_| 0);
         let StandstillReport { at: until, cause, stop, .. } = *report;
-        let mut new =
-            Standstill { at: until, until, cause, stop, partitions: BTreeSet::new(), unavailable_ms: 0, overlap_ms: 0 };
-        let mut overlap_ms = 0;
+        let (mut at, mut partitions, mut unavailable_ms) = (until, BTreeSet::new(), 0);
         for &(partition, for_ms) in &report.partitions {
-            if stop.is_some() {
-                // A stop is reported after its end, and so begins before what a slow restart has reported.
-                overlap_ms += self.record_promotion(partition, until, for_ms);
+            let uncounted = self.count(partition, Period::ending(until, for_ms));
+            if uncounted.ms > 0 {
+                at = at.min(uncounted.at);
+                unavailable_ms += uncounted.ms;
+                partitions.insert(partition);
             }
-            let counted = self.counted_until.insert(partition, until).filter(|_| stop.is_none());
-            let new_ms = counted.map_or(for_ms, |counted| for_ms.min(until.ms_since(counted)));
-            new.at = new.at.min(until.before(new_ms));
-            new.unavailable_ms += new_ms;
-            new.partitions.insert(partition);
         }
-        let added_ms = new.unavailable_ms;
-        match self.list.back_mut() {
-            Some(last) if (last.cause, last.stop) == (cause, stop) && new.at <= last.until.after(MERGE_WITHIN_MS) => {
-                (last.at, last.until) = (last.at.min(new.at), last.until.max(until));
-                last.unavailable_ms += added_ms;
-                last.partitions.append(&mut new.partitions);
+        let is_same = |it: &&mut Standstill| {
+            (it.cause, it.stop) == (cause, stop)
+                && at <= it.until.after(MERGE_WITHIN_MS)
+                && it.at <= until.after(MERGE_WITHIN_MS)
+        };
+        match self.list.iter_mut().rev().take(RECENT).find(is_same) {
+            _ if partitions.is_empty() => {}
+            Some(known) => {
+                known.at = known.at.min(at);
+                known.until = known.until.max(until);
+                known.unavailable_ms += unavailable_ms;
+                known.partitions.append(&mut partitions);
             }
-            _ => self.list.push_back(new),
+            None => {
+                let (overlap_ms, input_catch_up_ms) = (0, None);
+                let new =
+                    Standstill { at, until, cause, stop, partitions, unavailable_ms, overlap_ms, input_catch_up_ms };
+                self.list.push_back(new);
+            }
         }
         if self.list.len() > STANDSTILLS_MAX {
             self.list.pop_front();
         }
-        added_ms - overlap_ms
+        unavailable_ms
     }
 
-    /// Notes a promotion that ended at `end`. Returns how much of its duration standstills have already counted.
+    /// Counts a promotion that ended at `end`. Returns how much of its duration had been counted before.
     pub(super) fn record_promotion(&mut self, partition: PartitionId, end: WallTime, total_ms: u64) -> u64 {
-        let Some(counted) = self.counted_until.get_mut(&partition) else { return 0 };
-        let (start, counted) = (end.before(total_ms), std::mem::replace(counted, end).min(end));
-        let mut left_ms = counted.ms_since(start);
-        let mut overlap_ms = 0;
-        for standstill in self.list.iter_mut().filter(|standstill| standstill.partitions.contains(&partition)) {
+        let period = Period::ending(end, total_ms);
+        let overlap_ms = total_ms - self.count(partition, period).ms;
+        let mut left_ms = overlap_ms;
+        for standstill in self.list.iter_mut().rev().filter(|it| it.partitions.contains(&partition)) {
             let limit_ms = left_ms.min(standstill.unavailable_ms.saturating_sub(standstill.overlap_ms));
-            let shared_ms = standstill.until.min(counted).ms_since(standstill.at.max(start)).min(limit_ms);
+            let shared_ms = standstill.period().shared_ms(period).min(limit_ms);
             standstill.overlap_ms += shared_ms;
-            (overlap_ms, left_ms) = (overlap_ms + shared_ms, left_ms - shared_ms);
+            left_ms -= shared_ms;
         }
         overlap_ms
+    }
+
+    pub(super) fn record_catch_up(&mut self, partition: PartitionId, resumed_at: WallTime, took_ms: u64) {
+        let has_ended = |it: &&mut Standstill| {
+            it.partitions.contains(&partition) && (it.at..it.until.after(END_REPORTED_WITHIN_MS)).contains(&resumed_at)
+        };
+        if let Some(standstill) = self.list.iter_mut().rev().take(RECENT).find(has_ended) {
+            standstill.input_catch_up_ms = standstill.input_catch_up_ms.max(Some(took_ms));
+        }
     }
 }
 
@@ -145,6 +184,19 @@ mod tests {
         assert_eq!(periods, [(100_000, 236_000, 538_000), (893_000, 900_000, 7_000)]);
         let json = serde_json::to_string(&standstills).unwrap();
         assert_eq!(serde_json::from_str::<Standstills>(&json).unwrap(), standstills);
+    }
+
+    #[test]
+    fn a_late_report_counts_what_later_ones_left_out() {
+        let mut standstills = Standstills::default();
+        assert_eq!(standstills.record_promotion(PartitionId(0), WallTime(130_000), 10_000), 0);
+        assert_eq!([report(105, 1, 5), report(125, 1, 8)].map(|it| standstills.record(&it)), [5_000, 3_000]);
+    }
+
+    #[test]
+    fn the_state_of_an_older_version_still_prevents_double_counting() {
+        let stored = r#"{"list":[],"counted_until":{"0":"1970-01-01T00:01:45.000Z"}}"#;
+        assert_eq!(serde_json::from_str::<Standstills>(stored).unwrap().record(&report(107, 1, 7)), 2_000);
     }
 
     #[test]

@@ -107,6 +107,8 @@ pub(crate) struct NodeFacts<'a> {
     pub(crate) format_level: u32,
     /// The failure detector's verdicts on the node's current and previous processes.
     pub(crate) verdicts: Vec<&'a Verdict>,
+    /// The incarnations that have shut down gracefully without handing all their actives over.
+    pub(crate) shut_down: BTreeSet<u64>,
 }
 
 impl NodeFacts<'_> {

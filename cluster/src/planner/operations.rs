@@ -71,8 +71,14 @@ pub(super) fn expire_drill(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
         verdicts: scenarios.iter().map(|scenario| (scenario.clone(), Verdict::Unknown)).collect(),
         detail: "unknown: the drill's client stopped renewing its lease".to_owned(),
     };
-    let request =
-        OperationRequest { kind, by: drill.by.clone(), reason: String::new(), request_id: None, dry_run: false };
+    let request = OperationRequest {
+        kind,
+        by: drill.by.clone(),
+        reason: String::new(),
+        request_id: None,
+        dry_run: false,
+        changes: Vec::new(),
+    };
     plan.commands.push(Command::Begin { request: Box::new(request), steps: Vec::new(), at: facts.wall });
 }
 

@@ -101,6 +101,7 @@ impl World {
             }
             let facts = NodeFacts {
                 liveness: sim.liveness,
+                shut_down: Default::default(),
                 incarnation: Some(sim.incarnation),
                 report: Some(&sim.report),
                 replicas_here: !sim.witness,
@@ -303,7 +304,14 @@ fn reasons(passed: &[RejectedCandidate]) -> Vec<(u64, &'static str)> {
 }
 
 fn request(kind: OperationKind) -> OperationRequest {
-    OperationRequest { kind, by: "alice".into(), reason: "kernel".into(), request_id: None, dry_run: false }
+    OperationRequest {
+        kind,
+        by: "alice".into(),
+        reason: "kernel".into(),
+        request_id: None,
+        dry_run: false,
+        changes: Vec::new(),
+    }
 }
 
 /// An operator drains a node.

@@ -86,6 +86,8 @@ pub(super) fn record(
         phases_ms,
         total_ms: None,
         pause_ms: None,
+        resumed_at: None,
+        input_catch_up_ms: None,
         records_caught_up: 0,
         readings_replayed: 0,
         passed_over: withheld.candidates.clone(),

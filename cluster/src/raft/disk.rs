@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use hotspare_system::sync::Mutex;
-use hotspare_types::metrics::{Histogram, SHORT_BOUNDS_S};
+use hotspare_types::metrics::Meters;
+use hotspare_types::metrics::catalogue::RAFT_FSYNC;
 
 /// An idle disk gets a probe after this time.
 const PROBE_AFTER: Duration = Duration::from_millis(1_500);
@@ -29,7 +30,8 @@ struct Writes {
     /// The last fsyncs, newest first.
     recent: [Duration; 3],
     longest: Duration,
-    times: Histogram,
+    /// `None` for a log that no running node uses.
+    meters: Option<Meters>,
 }
 
 impl DiskWatch {
@@ -37,8 +39,8 @@ impl DiskWatch {
         u64::try_from(self.0.lock().longest.as_micros()).unwrap_or(u64::MAX)
     }
 
-    pub(crate) fn histogram(&self) -> Histogram {
-        self.0.lock().times.clone()
+    pub(super) fn record_in(&self, meters: Meters) {
+        self.0.lock().meters = Some(meters);
     }
 
     pub(super) fn begin_write(&self) {
@@ -56,7 +58,7 @@ impl DiskWatch {
         let mut writes = self.0.lock();
         writes.recent = [took, writes.recent[0], writes.recent[1]];
         writes.longest = writes.longest.max(took);
-        writes.times.observe(SHORT_BOUNDS_S, took.as_secs_f64());
+        writes.meters.iter().for_each(|meters| meters.time(&RAFT_FSYNC, &[], took));
     }
 
     pub(super) fn needs_probe(&self) -> bool {

@@ -110,6 +110,8 @@ pub(crate) enum Command {
     Fenced { partition: PartitionId, node: NodeId, epoch: Epoch },
     /// A process that was declared dead turned out to be alive.
     FalsePositive { node: NodeId, incarnation: u64 },
+    /// An active has read its input to the end, `took_ms` after an outage. All nodes must support format level 7.
+    CaughtUp { partition: PartitionId, epoch: Epoch, resumed_at: WallTime, took_ms: u64 },
     /// Attaches a note to a history event, or records an incident or a standstill.
     Note {
         seq: u64,

@@ -105,6 +105,7 @@ impl Operations {
             state: OperationState::Done,
             detail: Some(detail),
             until: None,
+            changes: Vec::new(),
             steps: Vec::new(),
         });
     }
@@ -178,7 +179,7 @@ impl State {
             pause_ms: None,
             detail: None,
         };
-        let OperationRequest { kind, by, reason, request_id, .. } = request;
+        let OperationRequest { kind, by, reason, request_id, changes, .. } = request;
         let operation = Operation {
             id,
             by,
@@ -189,6 +190,7 @@ impl State {
             state: OperationState::Running,
             detail: None,
             until: None,
+            changes,
             steps: steps.iter().map(step).collect(),
             kind: kind.clone(),
         };

@@ -50,6 +50,8 @@ impl State {
             phases_ms: order.phases_ms,
             total_ms: None,
             pause_ms: None,
+            resumed_at: None,
+            input_catch_up_ms: None,
             records_caught_up: 0,
             readings_replayed: 0,
             passed_over: order.passed_over,
@@ -174,6 +176,7 @@ impl State {
             }
         };
         event.total_ms = timing.map(|t| t.total_ms).filter(|_| event.result == EventResult::Success);
+        event.resumed_at = event.total_ms.and(Some(at));
         let result = event.result;
         let event = event.clone();
         if first {

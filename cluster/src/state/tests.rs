@@ -59,6 +59,7 @@ fn outcome(epoch: u64, result: PromotionResult) -> Command {
             records_caught_up: 4,
             readings_replayed: 5,
             pause_ms: Some(20.0),
+            since_commit_ms: None,
         },
         timing: Some(Timing { phases_ms: Phases { detect: 1.5, decide: 4.0, ..Phases::default() }, total_ms: 21.0 }),
         at: WallTime(9),

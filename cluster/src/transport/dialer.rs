@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::frame::{self, Frame, Kind, UnexpectedTls};
 use super::handshake::{Hello, Refusal, RefusalReason, Welcome};
-use super::{Handler, Link, Links, SEND_QUEUE_MAX, TransportOptions, net};
+use super::{Handler, Link, Links, Request, Response, SEND_QUEUE_MAX, TransportOptions, net};
 use crate::detector::Observation;
 use crate::tls::{PeerTls, handshake_failure, wrong_slot};
 
@@ -74,6 +74,23 @@ pub(crate) async fn dial_forever<H: Handler>(
             Attempt::Failed => RETRY_AFTER,
         };
         sleep(pause).await;
+    }
+}
+
+/// Sends one request on a new connection to the peer in `slot`. The caller limits the time.
+pub(crate) async fn request_once<H: Handler>(
+    address: &str,
+    slot: &Slot,
+    handler: &H,
+    limits: &TransportOptions,
+    request: &Request,
+) -> io::Result<Response> {
+    match attempt(address, handler, limits).await {
+        Attempt::Connected { theirs, mut reading, mut writing, .. } if theirs.slot == *slot => {
+            frame::write(&mut writing, &Frame::encode(Kind::Request, 1, request)?, limits.frame_bytes_max).await?;
+            frame::read(&mut reading, limits.frame_bytes_max).await?.decode()
+        }
+        _ => Err(io::Error::other(format!("cannot connect to {address}"))),
     }
 }
 

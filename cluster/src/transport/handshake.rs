@@ -149,7 +149,7 @@ pub(crate) fn check(ours: &Hello, theirs: &Hello, known: &MemberRecord) -> Resul
     }
     if known.tombstoned {
         let detail = format!(
-            "node id {} of {} was removed permanently; run hotspare join --discard-state on that node to rejoin under \
+            "node id {} of {} was removed permanently; run hotspare join --yes on that node to rejoin under \
              a new id",
             theirs.node_id, theirs.slot
         );

@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hotspare_types::{CheckpointChunk, ChunkRequest, NodeId, OperationId, PartitionId, Slot, WallTime};
+use hotspare_types::{CheckpointChunk, ChunkRequest, Epoch, NodeId, OperationId, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
 
 use crate::assignment::Assignment;
 use crate::detector::PeerView;
 use crate::drill::Fault;
-use crate::history::{Incident, Stop};
+use crate::history::{Incident, StandstillCause, Stop};
 use crate::operation::{ForwardedRequest, OperationError, OperationResponse, TokenHash};
+use crate::query::{PeerQuery, PeerQueryResult};
 use crate::report::{HandoverMessage, NodeReport, PromotionOutcome};
 use crate::state::{Batch, Command, NewNode};
 
@@ -100,13 +101,24 @@ pub(crate) struct LastRun {
 pub(crate) enum Report {
     Outcome(PromotionOutcome),
     Command(Command),
+    /// Partitions have stood still until now, each in this epoch and for so many milliseconds. Needs format level 7.
+    Standstill {
+        cause: StandstillCause,
+        partitions: Vec<(PartitionId, Epoch, u64)>,
+    },
+    /// An active has read its input to the end, `took_ms` after an outage. Needs format level 7.
+    CaughtUp {
+        partition: PartitionId,
+        epoch: Epoch,
+        took_ms: u64,
+    },
 }
 
 impl Report {
     /// Whether a node other than the leader may make this report.
     pub(crate) fn is_allowed(&self) -> bool {
         match self {
-            Self::Outcome(_) => true,
+            Self::Outcome(_) | Self::Standstill { .. } | Self::CaughtUp { .. } => true,
             Self::Command(command) => command.is_node_report(),
         }
     }
@@ -150,6 +162,8 @@ pub(crate) enum Request {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         token: Option<TokenHash>,
     },
+    /// Sent on a connection of its own. The receiver must support format level 7.
+    Query(PeerQuery),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -177,4 +191,5 @@ pub(crate) enum Response {
     Chunk(Option<CheckpointChunk>),
     /// The delay until the fault in milliseconds, or the reason for refusing it.
     Injected(Result<u64, String>),
+    Query(PeerQueryResult),
 }

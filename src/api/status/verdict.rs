@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use hotspare_cluster::{
-    Incident, InputStall, Liveness, PartitionView, Pause, View, active_wait, are_cut_off, input_stall, judge_voters,
-    partition_problem, partition_state, reseeding_node,
+    Incident, InputStall, Liveness, PartitionView, Pause, View, active_wait, are_cut_off, has_quorum, input_stall,
+    is_majority_stopped, judge_voters, partition_problem, partition_state, reseeding_node,
 };
 use hotspare_types::{IncidentKind, PartitionId, Problem, ProblemReport, Wait};
 
@@ -12,37 +12,11 @@ use super::{Snapshot, is_kafka_down, kafka, readings};
 use crate::document::{Finding, HealthState, NodeDoc, PartitionDoc, PartitionState, PredictedDoc, StatusDoc};
 use crate::health::KAFKA_AGE_MAX;
 
-/// A leader that has not heard from a quorum for this long may have lost it.
-const QUORUM_AGE_MS_MAX: u64 = 1000;
-
 /// A wall clock with a larger skew is reported as a problem.
 const CLOCK_SKEW_MS_MAX: i64 = 5_000;
 
 /// The status and the metrics list at most this many incidents in which output records were lost. The history has the rest.
 pub const LOSSES_SHOWN_MAX: usize = 10;
-
-/// Whether a quorum is known to exist. The leader needs a recent response from a quorum. A follower needs a live
-/// leader, because Raft keeps naming the last leader when no election can succeed.
-#[must_use]
-pub fn has_quorum(view: &View) -> bool {
-    let is_gone = |leader| {
-        let node = view.node(leader);
-        node.is_some_and(|node| matches!(node.state, Liveness::Dead | Liveness::Stopped) || node.raft_stopped())
-    };
-    match view.leader {
-        None => false,
-        Some(_) if is_majority_stopped(view) => false,
-        Some(_) if view.is_leader => view.quorum_age_ms.is_some_and(|age| age < QUORUM_AGE_MS_MAX),
-        Some(leader) => !is_gone(leader),
-    }
-}
-
-/// Whether Raft has stopped on so many voters that the remaining live voters cannot form a quorum.
-pub(super) fn is_majority_stopped(view: &View) -> bool {
-    let live = view.nodes.iter().filter(|node| node.voter && !matches!(node.state, Liveness::Dead | Liveness::Stopped));
-    let (stopped, running): (Vec<_>, Vec<_>) = live.partition(|node| node.raft_stopped());
-    !stopped.is_empty() && running.len() <= view.voters.len() / 2
-}
 
 /// Recent incidents in which outputs were lost, newest first.
 pub fn recent_losses(view: &View) -> impl Iterator<Item = &Incident> {
@@ -256,7 +230,7 @@ fn partitions(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Find
     }
     replica_problems(view, findings);
     if let Some(names) = list(partitions, |p| p.state == PartitionState::Unknown) {
-        let text = format!("no heartbeat yet from the active of {names}");
+        let text = format!("no recent heartbeat from the active of {names}");
         findings.push(Finding::new(Problem::ActiveUnknown, text));
     }
     if let Some(names) = list(partitions, |p| p.promotable == 0 && snapshot.settings.standbys > 0) {
@@ -382,8 +356,8 @@ fn other_settings(view: &View, findings: &mut Vec<Finding>) {
     }
     for (is_replaced, slots) in slots {
         let advice = if is_replaced {
-            "are older than the cluster's, which stay in effect. Repair: restart these nodes with the file that was applied; \
-             hotspare config show prints its settings"
+            "are older than the cluster's, which stay in effect. Repair: give these nodes the file that was applied, \
+             which needs no restart; hotspare config show prints its settings"
         } else {
             "differ from the cluster's, which stay in effect: hotspare config diff shows them, hotspare config apply \
              applies them"

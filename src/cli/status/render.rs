@@ -7,8 +7,8 @@ use hotspare_cluster::{Liveness, OutageKind};
 use hotspare_types::units::age;
 use hotspare_types::{NodeId, Role, WallTime};
 
-use crate::history::describe_outage;
-use crate::table::{Align, UNKNOWN, count, json_name, or_unknown, table};
+use crate::history::{describe_ongoing, describe_outage};
+use crate::table::{Align, UNKNOWN, count, json_name, or_unknown, outdated, table};
 
 /// The headline shows this many characters of the cluster id.
 const ID_CHARS: usize = 4;
@@ -17,8 +17,11 @@ const ID_CHARS: usize = 4;
 pub(crate) fn render(status: &StatusDoc) -> String {
     let mut text = headline(status);
     text.extend(status.readings.as_ref().map(readings));
-    text.extend(status.open_alarms.map(|open| format!("Open alarms: {open}\n")));
-    if let Some(outage) = status.last_outages.iter().find(|outage| outage.kind != OutageKind::Switchover) {
+    let doubt = outdated(&status.outdated_partitions).map(|doubt| format!(" ({doubt})")).unwrap_or_default();
+    text.extend(status.open_alarms.map(|open| format!("Open alarms{doubt}: {open}\n")));
+    if let Some(outage) = &status.ongoing_outage {
+        writeln!(text, "Outage now: {}", describe_ongoing(outage)).ok();
+    } else if let Some(outage) = status.last_outages.iter().find(|outage| outage.kind != OutageKind::Switchover) {
         writeln!(text, "Last outage, {} ago: {}", age(status.at.ms_since(outage.until)), describe_outage(outage)).ok();
     }
     if !status.nodes.is_empty() {
@@ -51,12 +54,12 @@ pub(crate) fn headline(status: &StatusDoc) -> String {
 fn readings(readings: &ReadingsDoc) -> String {
     let rate = |per_s: f64| if per_s > 0.0 && per_s < 10.0 { format!("{per_s:.2}") } else { format!("{per_s:.0}") };
     let mut text = format!(
-        "Readings a second, last minute: {} counted, {} late, {} rejected, {} skipped{}\n",
+        "Readings a second, last minute{}: {} counted, {} late, {} rejected, {} skipped\n",
+        if readings.complete { "" } else { " (some partitions do not report)" },
         rate(readings.counted_per_s),
         rate(readings.late_per_s),
         rate(readings.rejected_per_s),
         rate(readings.skipped_per_s),
-        if readings.complete { "" } else { " (some partitions do not report)" }
     );
     if let Some(losses) = readings.idle_losses.as_ref().filter(|losses| !losses.degraded) {
         writeln!(text, "{}", losses.text).ok();

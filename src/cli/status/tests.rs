@@ -70,6 +70,7 @@ fn command(document: &StatusDoc, change: impl FnOnce(&mut StatusArgs)) -> (Exit,
     let body = serde_json::to_string(document).unwrap();
     let mut args = StatusArgs {
         client: ClientArgs {
+            cluster: None,
             servers: vec![listener.local_addr().unwrap().to_string()],
             timeout: Timespan::from_secs(5),
             token_file: None,

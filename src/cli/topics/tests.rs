@@ -121,7 +121,7 @@ mod with_a_broker {
             assert!(out.contains(&text), "{out}");
             assert!(out.contains(&format!("\"{changelog}\" has 2 partitions; it must have 3")), "{out}");
         }
-        let repair = || TopicsCommand::Repair { name: changelog.clone() };
+        let repair = || TopicsCommand::Repair { name: changelog.clone(), yes: false };
         let (code, out, _) = run_command(repair(), &config, false);
         assert_eq!(code, Exit::Refused, "{out}");
         assert!(out.ends_with("refused: not confirmed; nothing was changed\n"), "{out}");
@@ -133,7 +133,8 @@ mod with_a_broker {
         let settings = &found.topics[&changelog].settings;
         assert_eq!(settings["retention.ms"], "123456789", "what is the topic's own is kept");
         assert_eq!(settings["segment.ms"], "60000");
-        let (code, out, _) = run_command(TopicsCommand::Repair { name: format!("{name}-in") }, &config, true);
+        let (code, out, _) =
+            run_command(TopicsCommand::Repair { name: format!("{name}-in"), yes: false }, &config, true);
         assert_eq!(code, Exit::Refused, "{out}");
     }
 

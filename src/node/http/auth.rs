@@ -73,7 +73,7 @@ impl Auth {
         known.map_err(|error| format!("{}. Repair: give all nodes the same auth.tokens_file", error.0.detail))
     }
 
-    fn check_hash(
+    pub(super) fn check_hash(
         &self,
         given: Option<TokenHash>,
         from: Option<IpAddr>,

@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 pub(super) use hotspare_api::fixture::*;
 use hotspare_cluster::{
-    Fault, HistoryEvent, Incident, JoinError, Operation, OperationError, OperationKind, OperationRequest,
-    OperationResponse, PartitionSelector, Preflight, Standstill, TokenHash, View,
+    Fault, HistoryEvent, Incident, IncomingQuery, JoinError, Operation, OperationError, OperationKind,
+    OperationRequest, OperationResponse, PartitionSelector, PeerQuery, PeerQueryResult, Preflight, Standstill,
+    TokenHash, View,
 };
+use hotspare_kafka::Log;
 use hotspare_readings::InputRecord;
 use hotspare_replica::machine::DigestChecks;
 use hotspare_replica::queries::QueryError;
@@ -20,6 +23,7 @@ use hotspare_windows::changelog::{Counters, Progress};
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{Query, StaleCursor, Store};
 use serde_json::value::RawValue;
+use tokio::sync::{mpsc, oneshot};
 
 use super::options::ReportedSettings;
 use super::{
@@ -153,14 +157,12 @@ pub(super) fn options() -> ServerOptions {
             state_bytes_max: 1 << 30,
             status: SETTINGS,
             config_hash: 0x77,
-            semantics_hash: 0xabcd,
         },
     }
 }
 
 /// A fake node behind the HTTP server, whose state a test can change.
 pub(super) struct Fake {
-    /// The state of partition 1.
     pub(super) store: Mutex<Store>,
     pub(super) view: Mutex<View>,
     pub(super) health: Health,
@@ -168,12 +170,18 @@ pub(super) struct Fake {
     pub(super) operations: Mutex<Vec<Operation>>,
     /// The operation requests received so far.
     pub(super) asked: Mutex<Vec<OperationRequest>>,
+    /// The partition that [`Self::store`] stands for.
+    pub(super) held: Mutex<PartitionId>,
+    /// Where this node receives the queries of its peers, and the node that all of its own go to.
+    pub(super) queries: Mutex<Option<mpsc::Sender<IncomingQuery>>>,
+    pub(super) peer: Mutex<Option<Arc<Fake>>>,
 }
 
 impl Default for Fake {
     fn default() -> Self {
-        let (view, health, meters, operations, asked) = Default::default();
-        Self { store: Mutex::new(store()), view, health, meters, operations, asked }
+        let (view, health, meters, operations, asked, queries, peer) = Default::default();
+        let (store, held) = (Mutex::new(store()), Mutex::new(PartitionId(1)));
+        Self { store, view, health, meters, operations, asked, held, queries, peer }
     }
 }
 
@@ -234,18 +242,40 @@ impl Source for Fake {
         Box::pin(async { answer })
     }
 
-    /// Only partition 1 has a local replica.
     fn windows(&self, partition: PartitionId, query: Query, max_age: Duration) -> QueryFuture<'_> {
         let age = Duration::from_millis(12);
-        let answer = match partition.0 {
-            1 if max_age < age => Err(QueryError::Stale(Some(age))),
-            1 => self.store.lock().find_open(&query).map_err(|StaleCursor| QueryError::OtherState).map(|found| {
+        let answer = match partition == *self.held.lock() {
+            true if max_age < age => Err(QueryError::Stale(Some(age))),
+            true => self.store.lock().find_open(&query).map_err(|StaleCursor| QueryError::OtherState).map(|found| {
                 let commit = Commit { epoch: Epoch(43), number: 1, next_input: Offset(3), ..Commit::default() };
                 QueryResponse { found, commit, role: Role::Active, lag_records: 0, age }
             }),
-            _ => Err(QueryError::NotHere),
+            false => Err(QueryError::NotHere),
         };
         Box::pin(async { answer })
+    }
+
+    fn forward(&self, _: Slot, query: PeerQuery) -> BoxFuture<'_, PeerQueryResult> {
+        let queries = self.peer.lock().as_ref().and_then(|peer| peer.queries.lock().clone());
+        Box::pin(async move {
+            let (respond, response) = oneshot::channel();
+            queries.ok_or("connection refused")?.send(IncomingQuery { query, respond }).await.unwrap();
+            response.await.unwrap()
+        })
+    }
+
+    fn peer_queries(&self) -> mpsc::Receiver<IncomingQuery> {
+        let (sender, queries) = mpsc::channel(1);
+        *self.queries.lock() = Some(sender);
+        queries
+    }
+
+    fn log(&self) -> Option<Arc<dyn Log>> {
+        None
+    }
+
+    fn settings(&self) -> BoxFuture<'_, Option<Arc<Semantics>>> {
+        Box::pin(async { Some(semantics()) })
     }
 
     fn closed(&self, _: PartitionId, device: String, metric: Option<String>, count: usize) -> ClosedFuture<'_> {

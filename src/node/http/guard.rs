@@ -10,6 +10,7 @@ use axum::extract::{ConnectInfo, MatchedPath, Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use hotspare_api::openapi::CLUSTER_HEADER;
 use hotspare_api::operations::TokenRole;
 use hotspare_types::metrics::catalogue::{HTTP_REQUEST_SECONDS, HTTP_REQUESTS};
 use tokio::time::timeout_at;
@@ -124,11 +125,21 @@ fn refusal(request: &Request, class: RequestClass, shared: &Shared) -> Option<Ht
         _ => options.read_open || page::is_page_path(request.uri().path()) || request.uri().path() == runbooks::PATH,
     };
     // POST handlers check the token themselves, because the required role depends on the request.
-    if open || !(request.method().is_safe()) {
+    if !request.method().is_safe() {
+        return wrong_cluster(request, &options.cluster);
+    }
+    if open {
         return None;
     }
     let from = request.extensions().get::<ConnectInfo<Caller>>().map(|ConnectInfo(caller)| caller.from);
     shared.auth.check(request.headers(), from, TokenRole::Read).err()
+}
+
+fn wrong_cluster(request: &Request, own: &str) -> Option<HttpError> {
+    let named = String::from_utf8_lossy(request.headers().get(CLUSTER_HEADER)?.as_bytes());
+    let detail =
+        format!("the request is for cluster {named:?}, but this node belongs to another one; nothing was changed");
+    (named != own).then(|| HttpError::new("wrong_cluster", StatusCode::CONFLICT, detail))
 }
 
 /// Turns `[::1]:7401` into `[::1]`.

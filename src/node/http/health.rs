@@ -14,6 +14,9 @@ use crate::replication::ReplicaStatus;
 /// A ready node stays ready for this long with a bad link to a peer or to Kafka.
 const BAD_LINK_GRACE: Duration = Duration::from_secs(3);
 
+/// A node hears from Kafka several times a second, so after this much silence a request does not wait for it.
+const KAFKA_SILENCE: Duration = Duration::from_secs(2);
+
 /// The process state behind the probes, updated by the node's components.
 #[derive(Debug)]
 pub struct Health(Mutex<ProcessState>);
@@ -26,6 +29,7 @@ struct ProcessState {
     stopping: bool,
     kafka_at: Option<Instant>,
     topics: Option<String>,
+    configured_hash: u64,
     leader_seen: bool,
     /// Whether the node has once been counted while it had contact with all running members.
     was_connected: bool,
@@ -62,6 +66,7 @@ impl Default for Health {
             stopping: false,
             kafka_at: None,
             topics: None,
+            configured_hash: 0,
             leader_seen: false,
             was_connected: false,
             peers: Obstacle::default(),
@@ -115,6 +120,21 @@ impl Health {
     pub fn kafka_contact_age(&self) -> Duration {
         let state = self.lock();
         state.kafka_at.unwrap_or(state.started_at).elapsed()
+    }
+
+    #[must_use]
+    pub fn is_kafka_silent(&self) -> bool {
+        self.kafka_contact_age() > KAFKA_SILENCE
+    }
+
+    /// The hash of `[input]`, `[window]`, `[output]` and `[[alarm]]` as they stand in the node's file now.
+    #[must_use]
+    pub fn configured_hash(&self) -> u64 {
+        self.lock().configured_hash
+    }
+
+    pub fn set_configured_hash(&self, hash: u64) {
+        self.lock().configured_hash = hash;
     }
 
     /// Time since the periodic liveness task last ran on the async runtime.

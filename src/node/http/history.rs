@@ -7,8 +7,9 @@ use axum::extract::State;
 use axum::http::Uri;
 use hotspare_api::openapi;
 use hotspare_api::responses::{HistoryDoc, HistoryEntry};
-use hotspare_cluster::{EventKind, OperationKind, Outage};
-use hotspare_types::PartitionId;
+use hotspare_api::status::ongoing_outage;
+use hotspare_cluster::{EventKind, OperationKind, Outage, has_quorum};
+use hotspare_types::{PartitionId, WallTime};
 
 use super::Shared;
 use super::error::HttpError;
@@ -64,7 +65,11 @@ pub(super) async fn history(
             && before.is_none_or(|before| event.seq < before)
     });
     let newest = events.into_iter().rev().take(limit);
+    let view = shared.source.view();
+    let ongoing = ongoing_outage(&view, WallTime(jiff::Timestamp::now().as_millisecond()));
     Ok(Json(HistoryDoc {
+        has_quorum: Some(has_quorum(&view)),
+        ongoing_outage: ongoing.filter(|ongoing| partition.is_none_or(|it| ongoing.partitions.contains(&it))),
         events: newest.map(HistoryEntry::from).collect(),
         incidents,
         standstills,

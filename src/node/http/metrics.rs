@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use hotspare_api::document::StatusDoc;
 use hotspare_cluster::View;
 use hotspare_types::PartitionId;
-use hotspare_types::metrics::MetricValues;
+use hotspare_types::metrics::Meters;
 use prometheus::TextEncoder;
 
 use crate::replication::ReplicaStatus;
@@ -28,12 +28,13 @@ pub(super) struct ScrapeInput<'a> {
     pub(super) status: &'a StatusDoc,
     /// This node's replicas.
     pub(super) replicas: &'a BTreeMap<PartitionId, ReplicaStatus>,
-    pub(super) tally: &'a MetricValues,
+    pub(super) meters: &'a Meters,
     /// Whether enough of the Raft log is applied to export the history's counters.
     pub(super) history_known: bool,
     /// Whether series carry the `partition` label.
     pub(super) per_partition: bool,
     pub(super) settings: &'a super::options::ReportedSettings,
+    pub(super) configured_hash: u64,
     /// Devices on more than one partition.
     pub(super) devices_split: usize,
     /// Time since a broker last responded, or since start-up if none has.
@@ -53,7 +54,7 @@ impl ScrapeInput<'_> {
 }
 
 pub(super) fn text(facts: &ScrapeInput<'_>) -> prometheus::Result<String> {
-    let mut page = family::Page::new(facts.cluster, facts.slot, facts.per_partition);
+    let mut page = family::Page::new(facts.cluster, facts.slot, facts.per_partition, facts.meters);
     node::export(&mut page, facts);
     cluster::raft(&mut page, facts);
     cluster::incidents(&mut page, facts.view);
@@ -63,11 +64,7 @@ pub(super) fn text(facts: &ScrapeInput<'_>) -> prometheus::Result<String> {
         cluster::statistics(&mut page, facts);
     }
     replicas::export(&mut page, facts);
-    let mut families = node::process();
-    page.add_common_labels(&mut families);
-    let mut text = TextEncoder::new().encode_to_string(&families)?;
-    page.write_to(&mut text);
-    Ok(text)
+    TextEncoder::new().encode_to_string(&page.into_families(node::process()))
 }
 
 #[expect(clippy::cast_precision_loss, reason = "Prometheus knows only doubles")]

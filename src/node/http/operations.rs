@@ -46,7 +46,17 @@ pub(super) async fn start(
     if request_id.as_ref().is_some_and(|id| id.is_empty() || id.len() > 200) {
         return Err(HttpError::bad_request("Idempotency-Key must have 1 to 200 visible characters"));
     }
-    submit(&shared, OperationRequest { by, request_id, ..request }, token_hash(&headers)).await
+    let changes = changed_settings(&shared, &request).await.unwrap_or_default();
+    submit(&shared, OperationRequest { by, request_id, changes, ..request }, token_hash(&headers)).await
+}
+
+/// Describes each setting that the request changes, for the history.
+async fn changed_settings(shared: &Shared, request: &OperationRequest) -> Option<Vec<String>> {
+    let OperationKind::Configure { settings, .. } = &request.kind else { return None };
+    let new = Semantics::from_json(settings.parse().ok()?).ok()?;
+    let value = |value: Option<String>| value.unwrap_or_else(|| "unset".to_owned());
+    let differences = shared.source.settings().await?.differences(&new).into_iter();
+    Some(differences.map(|it| format!("{}: {} → {}", it.key, value(it.one), value(it.other))).collect())
 }
 
 pub(super) async fn preflight(
@@ -73,7 +83,14 @@ fn resolve(shared: &Shared, route: &Route, body: Body) -> Result<OperationReques
         })?;
         *settings = compiled.settings_json().to_string();
     }
-    Ok(OperationRequest { kind, by: String::new(), reason: body.reason, request_id: None, dry_run: body.dry_run })
+    Ok(OperationRequest {
+        kind,
+        by: String::new(),
+        reason: body.reason,
+        request_id: None,
+        dry_run: body.dry_run,
+        changes: Vec::new(),
+    })
 }
 
 async fn submit(shared: &Shared, request: OperationRequest, token: Option<TokenHash>) -> Result<Response, HttpError> {
@@ -129,7 +146,8 @@ pub(super) async fn join(
 }
 
 pub(super) async fn list(State(shared): State<Arc<Shared>>) -> Json<OperationList> {
-    Json(OperationList { operations: shared.source.operations().into_iter().rev().collect() })
+    let has_quorum = Some(hotspare_cluster::has_quorum(&shared.source.view()));
+    Json(OperationList { has_quorum, operations: shared.source.operations().into_iter().rev().collect() })
 }
 
 /// Returns one operation. With `?wait=`, long-polls until the operation changes.

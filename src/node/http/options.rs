@@ -62,8 +62,6 @@ pub struct ReportedSettings {
     pub status: SettingsDoc,
     /// Hash of the settings that must be the same on all nodes.
     pub config_hash: u64,
-    /// Hash of the `[input]`, `[window]` and `[output]` settings.
-    pub semantics_hash: u64,
 }
 
 impl ServerOptions {
@@ -106,11 +104,11 @@ impl ServerOptions {
                     objective_ms: ms(failover.objective),
                     objective_silent_ms: ms(failover.objective_silent),
                     commit_interval_ms: Some(ms(config.active.commit_interval)),
+                    is_commit_interval_flexible: config.is_commit_interval_flexible(),
                     stalled_after_ms: Some(ms(failover.stalled_after)),
                     shutdown_timeout_ms: Some(ms(config.node.shutdown_timeout)),
                 },
                 config_hash: config.cluster_wide_hash(),
-                semantics_hash: config.semantics().settings_hash(),
             },
         }
     }

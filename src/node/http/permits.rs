@@ -35,7 +35,7 @@ impl RequestClass {
             "/metrics" => Self::Scrape,
             "/v1/operations/{id}" => Self::Wait,
             "/v1/windows" | "/v1/alarms" => Self::Query,
-            "/v1/events" => Self::Events,
+            "/v1/events" | "/v1/outputs" | "/v1/alarm-events" => Self::Events,
             _ if !method.is_safe() => Self::Operation,
             _ => Self::Other,
         }

@@ -16,7 +16,7 @@ use hotspare_types::PartitionId;
 use super::error::HttpError;
 use super::guard::guard;
 use super::snapshot::snapshot;
-use super::{Shared, events, history, metrics, operations, page, probes, runbooks, windows};
+use super::{Shared, events, history, metrics, operations, page, probes, records, runbooks, windows};
 
 static OPENAPI: LazyLock<serde_json::Value> = LazyLock::new(hotspare_api::openapi::document);
 
@@ -47,6 +47,8 @@ pub(super) fn all(with_page: bool) -> Routes {
         ("/v1/events", get(events::events)),
         ("/v1/windows", get(windows::windows)),
         ("/v1/alarms", get(windows::alarms)),
+        ("/v1/outputs", get(records::outputs)),
+        ("/v1/alarm-events", get(records::alarm_events)),
         ("/v1/operations", get(operations::list)),
         ("/v1/operations/{id}", get(operations::show)),
         ("/v1/can-stop/{slot}", get(operations::can_stop)),
@@ -123,10 +125,11 @@ async fn scrape(State(shared): State<Arc<Shared>>) -> Response {
         view: &snapshot.view,
         status: &status,
         replicas: &replicas,
-        tally: &source.meters().snapshot(),
+        meters: source.meters(),
         history_known: health.is_history_known(),
         per_partition: options.per_partition,
         settings: &options.reported,
+        configured_hash: health.configured_hash(),
         devices_split: snapshot.devices_split,
         kafka_age: health.kafka_contact_age(),
         tick_age: health.tick_age(),

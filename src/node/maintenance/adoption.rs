@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hotspare_config::Config;
 use hotspare_kafka::{Log, LogError, Topic};
-use hotspare_replica::last_commit::{effective_settings, read_inputs};
+use hotspare_replica::last_commit::read_inputs;
 use hotspare_system::task::block_on;
 use hotspare_types::state_machine::MachineSettings as _;
 use hotspare_types::{InputPartition, PartitionId};
@@ -12,6 +12,7 @@ use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 
 use super::{MaintenanceError, refuse};
+use crate::recorded_settings::recorded_settings;
 use crate::topics::{RepairPlan, Role, Severity, TopicsError, ensure};
 
 const NEEDS_IDLE_CLOSE: &str = "some devices will move to other partitions, and nothing would close the windows that they leave \
@@ -31,18 +32,6 @@ pub struct Adoption {
     pub repairs: Vec<RepairPlan>,
     /// Why topics or partitions are left out.
     pub notes: Vec<String>,
-}
-
-/// The settings in a partition's last commit, or else the configured ones.
-pub(crate) fn recorded_settings(
-    log: &dyn Log,
-    config: &Config,
-    partition: PartitionId,
-) -> Result<Arc<Semantics>, LogError> {
-    if log.partitions(Topic::Changelog)?.is_none() {
-        return Ok(Arc::clone(config.semantics()));
-    }
-    Ok(block_on(effective_settings::<Store>(log, config.semantics(), partition))?.1)
 }
 
 /// Completes what the cluster's state has recorded with what the changelog says.

@@ -25,7 +25,11 @@ impl Supervisor {
                     records_caught_up: stats.records_caught_up,
                     readings_replayed: stats.readings_replayed,
                     pause_ms: stats.pause.map(|pause| pause.as_secs_f64() * 1000.0),
+                    since_commit_ms: stats.since_commit.map(|time| time.as_secs_f64() * 1000.0),
                 })
+            }
+            PartitionEvent::Tenure(epoch, TenureEvent::CaughtUp(took)) => {
+                self.cluster.report_caught_up(partition, epoch, took);
             }
             PartitionEvent::Tenure(_, TenureEvent::Finished(left)) => self.on_active_stopped(partition, left),
             PartitionEvent::Tenure(_, TenureEvent::TaskEnded(operation, result)) => {

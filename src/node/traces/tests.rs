@@ -33,6 +33,8 @@ fn event() -> HistoryEvent {
         },
         total_ms: Some(40.0),
         pause_ms: None,
+        resumed_at: None,
+        input_catch_up_ms: None,
         records_caught_up: 1,
         readings_replayed: 2,
         passed_over: Vec::new(),

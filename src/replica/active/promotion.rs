@@ -268,6 +268,7 @@ impl<M: StateMachine> Tenure<M> {
             clock: InputClock::new(log_time_ms, now),
             contact: Contact::default(),
             position: ReadPosition::Unread,
+            catch_up: super::CatchUp::default(),
             done: None,
             retiring: None,
             has_checked_rules: false,

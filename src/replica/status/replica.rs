@@ -33,6 +33,8 @@ pub struct ReplicaStatus<C> {
     pub caught_up_at: Option<Instant>,
     /// When the last commit was applied or written.
     pub commit_at: Option<Instant>,
+    /// A time at which the last commit of input had not been made yet.
+    pub before_commit_at: Option<Instant>,
     /// The last progress record.
     pub progress: Option<Progress<C>>,
     /// The total number of input items consumed; one record can hold several. Counted separately, to check that the outcome
@@ -143,6 +145,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             self.progress = replica.progress().cloned();
             self.commit_at = Some(Instant::now());
             if summary.consumed > self.consumed {
+                self.before_commit_at = self.caught_up_at;
                 self.consumed_at = self.commit_at;
             }
             self.consumed = summary.consumed;

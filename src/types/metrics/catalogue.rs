@@ -3,7 +3,7 @@
 use Kind::{Counter, Gauge, GaugeSum, Histogram};
 use Source::{History, Leader, Node, Progress};
 
-use super::{PHASE_BOUNDS_S, SHORT_BOUNDS_S, TOTAL_BOUNDS_S};
+use super::{PHASE_BOUNDS_S, TOTAL_BOUNDS_S};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Kind {
@@ -48,6 +48,24 @@ pub struct Metric {
     pub help: &'static str,
 }
 
+impl Metric {
+    /// All combinations of label values; empty if any label has no fixed set of values.
+    #[must_use]
+    pub fn label_combinations(&self) -> Vec<Vec<&'static str>> {
+        self.labels.iter().fold(vec![Vec::new()], |before, label| {
+            let extended = |begin: &Vec<_>| Vec::from_iter(label.values.iter().map(|it| [&begin[..], &[*it]].concat()));
+            before.iter().flat_map(extended).collect()
+        })
+    }
+
+    /// The label values of a series in the order of the catalogue. The `prometheus` crate sorts labels by name.
+    #[must_use]
+    pub fn label_values(&self, series: &prometheus::proto::Metric) -> Vec<String> {
+        let value = |label: &Label| series.get_label().iter().find(|pair| pair.name() == label.name);
+        self.labels.iter().filter_map(value).map(|pair| pair.value().to_owned()).collect()
+    }
+}
+
 macro_rules! catalogue {
     ($($id:ident = $name:literal, $kind:expr, $source:ident, [$($label:literal: $values:expr),*], $help:literal;)*) => {
         $(
@@ -66,8 +84,8 @@ macro_rules! catalogue {
 }
 
 const KINDS: [&str; 2] = ["failover", "switchover"];
-pub const FAILOVER_REASONS: [&str; 7] =
-    ["process_dead", "silent", "stuck", "stalled", "operator", "promotion_failed", "epoch_jump"];
+pub const FAILOVER_REASONS: [&str; 8] =
+    ["process_dead", "silent", "stuck", "stalled", "operator", "promotion_failed", "epoch_jump", "shutdown"];
 pub const SWITCHOVER_REASONS: [&str; 4] = ["operator", "drain", "shutdown", "rebalance"];
 const REASONS: [&str; 10] = [
     "process_dead",
@@ -96,6 +114,7 @@ const INCIDENT_KINDS: [&str; 8] = [
     "log_time_reset",
 ];
 const ANY: [&str; 0] = [];
+const SHORT_BOUNDS_S: &[f64] = &[0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5];
 const COMMIT_BOUNDS_S: &[f64] = &[0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0];
 const ENTRY_BOUNDS: &[f64] = &[1.0, 10.0, 100.0, 1000.0, 10_000.0, 100_000.0];
 const DELAY_BOUNDS_S: &[f64] = &[0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 60.0, 600.0];
@@ -114,7 +133,8 @@ catalogue! {
     FAILOVER_LAST_DURATION = "failover_last_duration_seconds", Gauge, History, ["kind": KINDS], "Downtime of the slowest partition in the last failover or switchover.";
     FAILOVER_LAST_TIMESTAMP = "failover_last_timestamp_seconds", Gauge, History, ["kind": KINDS], "When that outage began.";
     OUTAGE_LAST = "outage_last_seconds", Gauge, History, ["kind": ["failover", "switchover", "standstill"], "cause": ANY], "Duration of the newest outage of each kind in the retained history.";
-    UNAVAILABLE = "unavailable_seconds_total", Counter, History, ["kind": ["failover", "switchover", "standstill"]], "Partition-seconds without a working active. Where a failover and a standstill overlap, the time counts as standstill.";
+    OUTAGE_LAST_CAUGHT_UP = "outage_last_caught_up_seconds", Gauge, History, ["kind": ["failover", "switchover", "standstill"]], "Time from the start of that outage until its partitions had caught up with the input. Absent while that is unknown.";
+    UNAVAILABLE = "unavailable_seconds_total", Counter, History, ["kind": ["failover", "switchover", "standstill"]], "Partition-seconds without a working active. Time in which a failover and a standstill overlap counts once.";
     AVAILABILITY = "availability_ratio", Gauge, History, [], "Fraction of the time without an outage, averaged over all partitions. Covers 30 days, or the retained history if that is shorter.";
     FAILOVER_RECENT = "failover_recent_seconds", Gauge, History, ["reason": FAILOVER_REASONS, "statistic": ["p50_30d", "p99_30d", "max_30d", "max_15m", "drill_max_15m"]], "Exact outage durations of the failovers in the retained history; max_15m excludes drills. Absent if there was no failover.";
     FAILOVERS_LAST_HOUR = "failovers_last_hour", Gauge, History, ["kind": KINDS, "reason": REASONS], "Finished failovers and switchovers of the last hour, counted per partition.";
@@ -127,7 +147,7 @@ catalogue! {
     PARTITIONS = "partitions", GaugeSum, Leader, ["state": ["active", "promoting", "no_active"]], "Partitions by state.";
     UNAVAILABLE_PARTITIONS = "unavailable_partitions", Gauge, Leader, [], "Partitions that are not being processed: no active, no commits, or no Kafka.";
     LONGEST_WAIT = "longest_wait_seconds", Gauge, Leader, ["on": ["input", "commit", "quota", "size_limit", "schema", "reseed"]], "The longest current wait of any partition, by what its active waits for. A failover that does not help does not reset it.";
-    PROMOTABLE_STANDBYS = "promotable_standbys", Gauge, Leader, ["partition": ANY], "Standbys that have caught up and could take over now.";
+    PROMOTABLE_STANDBYS = "promotable_standbys", Gauge, Leader, ["partition": ANY], "Standbys that have caught up and could take over now. Absent while no node reaches Kafka.";
     PARTITION_INPUT = "partition_input_info", Gauge, Leader, ["partition": ANY, "topic": ANY, "topic_partition": ANY], "What each partition reads, in a cluster with several input topics. Always 1.";
     SILENT_INPUTS = "silent_inputs", Gauge, Leader, [], "Input topics that had steady traffic and now get no record. Always 0 without timeouts.";
     UNDER_REPLICATED = "under_replicated_partitions", Gauge, Leader, [], "Partitions with fewer promotable standbys than configured.";
@@ -226,3 +246,30 @@ catalogue! {
     HTTP_REQUESTS = "http_requests_total", Counter, Node, ["route": ANY, "code": ANY], "Completed HTTP requests.";
     HTTP_REQUEST_SECONDS = "http_request_seconds", Histogram(HTTP_BOUNDS_S), Node, ["route": ANY, "code": ANY], "Duration of HTTP requests.";
 }
+
+/// The metrics that are recorded when something happens. A scrape derives all others from the node's state.
+pub const RECORDED: &[&Metric] = &[
+    &CERTIFICATE_EXPIRY,
+    &CERTIFICATE_PROBLEMS,
+    &CHECKPOINTS_DISCARDED,
+    &CHECKPOINT_FAILURES,
+    &CHECKPOINT_SECONDS,
+    &COMMITS,
+    &COMMIT_ENTRIES,
+    &COMMIT_SECONDS,
+    &END_TO_END,
+    &FAILOVERS_BLOCKED_NO_QUORUM,
+    &FENCED,
+    &HTTP_REQUESTS,
+    &HTTP_REQUEST_SECONDS,
+    &INCIDENTS,
+    &KAFKA_ERRORS,
+    &KAFKA_RTT,
+    &PEER_RTT,
+    &RAFT_COMMIT,
+    &RAFT_ELECTIONS,
+    &RAFT_FSYNC,
+    &RAFT_LEADER_CHANGES,
+    &RESTORE_SECONDS,
+    &TOPIC_SETTING_WRONG,
+];

@@ -1,5 +1,6 @@
-//! A histogram with fixed buckets, for metrics.
+//! The histograms of the replicated history. They are stored in the Raft state, which those of the `prometheus` crate cannot be.
 
+use prometheus::proto;
 use serde::{Deserialize, Serialize};
 
 /// Bucket bounds for the total duration of a failover, in seconds.
@@ -7,8 +8,6 @@ pub const TOTAL_BOUNDS_S: &[f64] =
     &[0.01, 0.02, 0.03, 0.05, 0.075, 0.1, 0.15, 0.25, 0.4, 0.6, 1.0, 2.5, 5.0, 10.0, 30.0];
 /// Bucket bounds for one phase of a failover, in seconds.
 pub const PHASE_BOUNDS_S: &[f64] = &[0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.6, 1.0, 5.0];
-/// Bucket bounds for fsyncs, commits and round trips, in seconds.
-pub const SHORT_BOUNDS_S: &[f64] = &[0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5];
 
 /// A histogram whose bucket bounds are passed to each call. It stores only integers, so replicated copies are
 /// identical.
@@ -48,13 +47,24 @@ impl Histogram {
         self.sum_millionths as f64 / 1e6
     }
 
-    /// Yields each bound with the number of values less than or equal to it.
-    pub fn cumulative<'a>(&'a self, bounds: &'a [f64]) -> impl Iterator<Item = (f64, u64)> + 'a {
+    /// The histogram as a series without labels.
+    #[must_use]
+    pub fn sample(&self, bounds: &[f64]) -> proto::Metric {
         let counts = self.counts.iter().copied().chain(std::iter::repeat(0));
-        bounds.iter().zip(counts).scan(0, |sum, (bound, count)| {
+        let buckets = bounds.iter().zip(counts).scan(0, |sum, (bound, count)| {
             *sum += count;
-            Some((*bound, *sum))
-        })
+            let mut bucket = proto::Bucket::default();
+            bucket.set_upper_bound(*bound);
+            bucket.set_cumulative_count(*sum);
+            Some(bucket)
+        });
+        let mut histogram = proto::Histogram::default();
+        histogram.set_bucket(buckets.collect());
+        histogram.set_sample_count(self.count());
+        histogram.set_sample_sum(self.sum());
+        let mut sample = proto::Metric::default();
+        sample.set_histogram(histogram);
+        sample
     }
 }
 
@@ -65,11 +75,17 @@ mod tests {
     #[test]
     fn upper_bounds_are_inclusive() {
         let (mut histogram, bounds) = (Histogram::default(), [0.1, 1.0]);
-        assert_eq!(histogram.cumulative(&bounds).collect::<Vec<_>>(), [(0.1, 0), (1.0, 0)]);
+        let buckets = |histogram: &Histogram| {
+            let sample = histogram.sample(&bounds);
+            Vec::from_iter(
+                sample.get_histogram().get_bucket().iter().map(|it| (it.upper_bound(), it.cumulative_count())),
+            )
+        };
+        assert_eq!(buckets(&histogram), [(0.1, 0), (1.0, 0)]);
         for value in [0.1, 0.101, 5.0] {
             histogram.observe(&bounds, value);
         }
-        assert_eq!(histogram.cumulative(&bounds).collect::<Vec<_>>(), [(0.1, 1), (1.0, 2)]);
+        assert_eq!(buckets(&histogram), [(0.1, 1), (1.0, 2)]);
         assert_eq!((histogram.count(), histogram.sum()), (3, 5.201));
     }
 }

@@ -204,7 +204,8 @@ impl<'a, T: Target> Drill<'a, T> {
         let HistoryDoc { mut events, mut standstills, .. } = self.history(1000)?;
         events.retain(|event| event.seq > last_seq);
         standstills.retain(|standstill| events.last().is_some_and(|first| standstill.until >= first.at));
-        let outages = Outage::all(&events, &standstills).into_iter().filter(|it| it.reason != Some(Reason::Rebalance));
+        let mut outages = Outage::all(&events, &standstills);
+        outages.retain(|it| it.reason != Some(Reason::Rebalance));
         let observed_ms = times_ms.values().copied().max_by(f64::total_cmp).filter(|_| is_complete);
         let sample = Sample {
             slot: victim.slot.0.clone(),
@@ -212,7 +213,8 @@ impl<'a, T: Target> Drill<'a, T> {
             at,
             time_ms: observed_ms,
             observed_ms,
-            outage_ms: outages.map(|outage| outage.duration_ms).max_by(f64::total_cmp),
+            outage_ms: outages.iter().map(|outage| outage.duration_ms).max_by(f64::total_cmp),
+            caught_up_ms: outages.iter().filter_map(|outage| outage.caught_up_ms).max_by(f64::total_cmp),
             times_ms,
             whole_ms: recovery.is_ok().then(|| ms(start.elapsed().saturating_sub(T::STABLE_FOR))),
             events,

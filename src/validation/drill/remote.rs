@@ -242,7 +242,10 @@ impl Drill<'_, RemoteCluster<'_>> {
             Ok(drill.refresh() && drill.history(1000).map(|history| events = history.events).is_ok())
         })?;
         let tracker = self.reader.tracker();
-        let silences = tracker.silences(Instant::now());
+        let silences = match self.target.settings.is_commit_interval_flexible {
+            true => tracker.takeover_silences(),
+            false => tracker.silences(Instant::now()),
+        };
         let seen = partitions.iter().filter(|id| !victim.epochs.contains_key(id) || tracker.outage(**id).is_some());
         let longest = |id: &PartitionId| {
             let pauses = tracker.takeovers(*id).iter().filter_map(|(epoch, gap)| {

@@ -27,6 +27,8 @@ pub struct Sample {
     pub observed_ms: Option<f64>,
     /// The outage according to the cluster's history.
     pub outage_ms: Option<f64>,
+    /// The time until the input was caught up, according to the cluster's history.
+    pub caught_up_ms: Option<f64>,
     /// The time that is compared with the objective. See `Sample::judge`.
     pub time_ms: Option<f64>,
     /// Time until the cluster regained its redundancy, or `None` if it did not.
@@ -49,7 +51,10 @@ impl Sample {
             (Some(time), Some(outage), Some(observed)) if time > outage => {
                 format!("{time:.0} ms; the history says {outage:.0} ms, but a reader waited {observed:.0} ms")
             }
-            (Some(time), ..) => format!("{time:.0} ms"),
+            (Some(time), ..) => match self.caught_up_ms.filter(|caught_up| *caught_up >= time * 1.5) {
+                Some(caught_up) => format!("{time:.0} ms; the input was caught up after {caught_up:.0} ms"),
+                None => format!("{time:.0} ms"),
+            },
             (None, ..) => "not seen".to_owned(),
         }
     }
@@ -167,21 +172,22 @@ impl Report {
         let early =
             self.ended_early.clone().map(|why| (if has_failed { Verdict::Fail } else { Verdict::Unknown }, why));
         let overall = [early, data].into_iter().flatten().min_by_key(|(verdict, _)| rank(*verdict));
+        let verdicts = overall.iter().map(|(verdict, _)| *verdict).chain(self.scenarios.iter().map(|it| it.verdict));
+        let Some(worst) = verdicts.min_by_key(|verdict| rank(*verdict)) else {
+            (self.verdict, self.detail) = (Verdict::Unknown, "nothing was done".to_owned());
+            return;
+        };
+        let of_all = match &overall {
+            Some((verdict, detail)) => (*verdict == worst).then(|| detail.clone()),
+            None => (worst == Verdict::Pass).then(|| "nothing lost, duplicated or wrong".to_owned()),
+        };
+        let culprits = self.scenarios.iter().filter(|result| result.verdict == worst);
+        let details = culprits.map(|result| format!("{}: {}", result.scenario.name(), result.detail));
+        (self.verdict, self.detail) = (worst, of_all.into_iter().chain(details).collect::<Vec<_>>().join(". "));
         if let Some((verdict, _)) = overall {
             for scenario in self.scenarios.iter_mut().filter(|scenario| rank(verdict) < rank(scenario.verdict)) {
                 scenario.verdict = verdict;
             }
-        }
-        let by_scenario = self
-            .scenarios
-            .iter()
-            .map(|result| (result.verdict, format!("{}: {}", result.scenario.name(), result.detail)));
-        let worst = overall.into_iter().chain(by_scenario).min_by_key(|(verdict, _)| rank(*verdict));
-        (self.verdict, self.detail) = worst.unwrap_or((Verdict::Unknown, "nothing was done".to_owned()));
-        if self.verdict == Verdict::Pass {
-            let all: Vec<String> =
-                self.scenarios.iter().map(|result| format!("{}: {}", result.scenario.name(), result.detail)).collect();
-            self.detail = format!("nothing lost, duplicated or wrong. {}", all.join(". "));
         }
     }
 
@@ -275,6 +281,7 @@ pub(super) mod tests {
             times_ms,
             observed_ms: time_ms,
             outage_ms: time_ms,
+            caught_up_ms: None,
             time_ms,
             whole_ms: Some(900.0),
             events,
@@ -376,6 +383,9 @@ pub(super) mod tests {
             "{}",
             slow.junit()
         );
+        slow.scenarios[1] = ScenarioReport::of(Scenario::Stop, Some(Duration::ZERO), 1, vec![sample(Some(30.0))]);
+        slow.judge(false);
+        assert!(slow.detail.starts_with("kill: 0 of 1") && slow.detail.contains(". stop: 0 of 1"), "{}", slow.detail);
         let mut early = report(0);
         early.ended_early = Some("interrupted".into());
         early.judge(false);

@@ -44,6 +44,9 @@ fn preflight(
     args: &ClientArgs,
     options: &Options,
 ) -> Result<StatusDoc, DrillError> {
+    if let Some(wrong) = args.wrong_cluster(&status.cluster) {
+        return Err(DrillError::Refused(vec![wrong]));
+    }
     if status.has_quorum && args.token_file.is_some() {
         Lease::check(args, options)?;
     }

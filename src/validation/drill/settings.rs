@@ -12,6 +12,7 @@ use super::ms;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClusterSettings {
     pub(super) commit_interval: Duration,
+    pub(super) is_commit_interval_flexible: bool,
     pub(super) suspect_after: Duration,
     pub(super) stalled_after: Duration,
     pub(super) objective: Duration,
@@ -28,6 +29,7 @@ impl ClusterSettings {
         };
         Self {
             commit_interval: choose(reported.commit_interval_ms, config.active.commit_interval),
+            is_commit_interval_flexible: reported.is_commit_interval_flexible,
             suspect_after: choose(Some(reported.suspect_after_ms), config.failover.suspect_after),
             stalled_after: choose(reported.stalled_after_ms, config.failover.stalled_after),
             objective: choose(Some(reported.objective_ms), config.failover.objective),

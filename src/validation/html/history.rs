@@ -1,4 +1,4 @@
-//! The report of `hotspare history --report`. Drill reports include the same charts.
+//! The report of `hotspare history --out`. Drill reports include the same charts.
 
 use std::collections::BTreeMap;
 use std::iter::once;

@@ -1,7 +1,7 @@
 //! `hotspare local`: three nodes that share a user's configuration file.
 
 use std::net::{SocketAddr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::{fs, io};
 
@@ -35,8 +35,8 @@ pub fn run(config: &Config, options: &Options, stop: &AtomicBool, print: &mut dy
     let dir = &options.dir;
     fs::create_dir_all(dir).map_err(|error| io::Error::other(format!("cannot create {}: {error}", dir.display())))?;
     let tokens = Tokens::in_folder(dir)?;
-    let http = [first, Port::try_reserve()?, Port::try_reserve()?];
-    let peers = [Port::try_reserve()?, Port::try_reserve()?, Port::try_reserve()?];
+    let [second, third, peers @ ..] = reserve_ports::<5>(&dir.join("ports"))?;
+    let http = [first, second, third];
     let shared = [
         format!("cluster.expected_slots={}", SLOTS.join(",")),
         format!("cluster.seeds={}", peers.each_ref().map(Port::address).join(",")),
@@ -65,4 +65,31 @@ pub fn run(config: &Config, options: &Options, stop: &AtomicBool, print: &mut dy
     let mut nodes = [0, 1, 2].map(node);
     let _prometheus = options.prometheus.then(|| start_with_shipped_rules(dir, &nodes, print)).transpose()?;
     supervise(&mut nodes, config, &tokens, stop, print)
+}
+
+/// Takes the ports of the last run where they are free, because bookmarks and Prometheus know a node by its address.
+fn reserve_ports<const N: usize>(file: &Path) -> io::Result<[Port; N]> {
+    let saved = fs::read_to_string(file).unwrap_or_default();
+    let mut saved = saved.split_whitespace().map(|number| Port::reserve_at(number.parse().ok()?));
+    let ports = (0..N).map(|_| saved.next().flatten().map_or_else(Port::try_reserve, Ok));
+    let ports = ports.collect::<io::Result<Vec<_>>>()?;
+    fs::write(file, ports.iter().map(|port| port.number.to_string() + "\n").collect::<String>())?;
+    ports.try_into().map_err(|_| io::Error::other("too few ports"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_are_kept_across_runs_unless_they_are_taken() {
+        let folder = tempfile::tempdir().unwrap();
+        let reserve = || reserve_ports::<2>(&folder.path().join("ports")).unwrap();
+        let first = reserve().map(|port| port.number);
+        let [taken, free] = reserve();
+        assert_eq!([taken.number, free.number], first);
+        drop(free);
+        let [new, kept] = reserve().map(|port| port.number);
+        assert!(new != first[0] && kept == first[1], "{new} {kept} after {first:?}");
+    }
 }

@@ -23,14 +23,16 @@ impl Port {
         Self { number, host: host.to_owned(), _lock: None }
     }
 
-    /// Reserves a free loopback port until the value is dropped.
+    /// Reserves this loopback port until the value is dropped, if it is free.
+    pub(crate) fn reserve_at(number: u16) -> Option<Self> {
+        let lock = UdpSocket::bind((LOOPBACK, number)).ok()?;
+        TcpListener::bind((LOOPBACK, number)).ok()?;
+        Some(Self { number, host: LOOPBACK.to_owned(), _lock: Some(lock) })
+    }
+
+    /// Reserves any free loopback port.
     pub(crate) fn try_reserve() -> io::Result<Self> {
-        let reserve = |number| {
-            let lock = UdpSocket::bind((LOOPBACK, number)).ok()?;
-            TcpListener::bind((LOOPBACK, number)).ok()?;
-            Some(Self { number, host: LOOPBACK.to_owned(), _lock: Some(lock) })
-        };
-        let port = (0..1000).find_map(|_| reserve(rand::random_range(PORTS)));
+        let port = (0..1000).find_map(|_| Self::reserve_at(rand::random_range(PORTS)));
         port.ok_or_else(|| io::Error::other(format!("{LOOPBACK} has no free port in {PORTS:?}")))
     }
 

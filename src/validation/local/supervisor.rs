@@ -51,7 +51,14 @@ impl Tokens {
 
 pub(crate) fn client_args(nodes: &[LocalNode]) -> ClientArgs {
     let servers = nodes.iter().map(|node| node.http.clone()).collect();
-    ClientArgs { servers, timeout: Timespan::from_ms(2000), token_file: None, ca: None, format: Format::Json }
+    ClientArgs {
+        servers,
+        timeout: Timespan::from_ms(2000),
+        token_file: None,
+        ca: None,
+        cluster: None,
+        format: Format::Json,
+    }
 }
 
 /// Starts the nodes, restarts those that exit, and shuts all down when `stop` is set. Fails if a node cannot start at all.

@@ -35,6 +35,8 @@ struct Arrivals {
     /// When a new writer first arrived in the current measurement.
     successor: Option<Instant>,
     takeovers: Vec<(Epoch, Duration)>,
+    /// The longest wait for a due commit that a new epoch has ended.
+    takeover_silence: Duration,
 }
 
 impl OutageTracker {
@@ -59,6 +61,8 @@ impl OutageTracker {
             && writer != Writer::Epoch(epoch)
         {
             arrivals.takeovers.push((epoch, now.saturating_duration_since(last.max(begin))));
+            let waited = arrivals.due_since.map(|since| now.saturating_duration_since(since.max(begin)));
+            arrivals.takeover_silence = arrivals.takeover_silence.max(waited.unwrap_or_default());
         }
         arrivals.committed_end = next_input;
         arrivals.arrive(now, Writer::Epoch(epoch), arrivals.input_end > next_input);
@@ -69,6 +73,7 @@ impl OutageTracker {
         self.begin = Some(at);
         for arrivals in self.partitions.values_mut() {
             (arrivals.silence, arrivals.successor, arrivals.takeovers) = (Duration::ZERO, None, Vec::new());
+            arrivals.takeover_silence = Duration::ZERO;
         }
     }
 
@@ -91,6 +96,11 @@ impl OutageTracker {
     #[must_use]
     pub fn silences(&self, now: Instant) -> BTreeMap<PartitionId, Duration> {
         self.partitions.iter().map(|(partition, arrivals)| (*partition, arrivals.longest_silence(now))).collect()
+    }
+
+    /// Like [`Self::silences`], but without the waits that an active may choose: it ends its tenure with a commit.
+    pub(crate) fn takeover_silences(&self) -> BTreeMap<PartitionId, Duration> {
+        self.partitions.iter().map(|(partition, arrivals)| (*partition, arrivals.takeover_silence)).collect()
     }
 
     /// The total number of commits or outputs received from a partition.
@@ -162,6 +172,9 @@ mod tests {
         tracker.commit(P, at(20_030), Epoch(2), Offset(7));
         assert_eq!(tracker.silences(at(20_040))[&P], ms(30));
         tracker.commit(P, at(20_530), Epoch(2), Offset(8));
-        assert_eq!(tracker.silences(at(60_000))[&P], ms(500));
+        assert_eq!((tracker.silences(at(60_000))[&P], tracker.takeover_silences()[&P]), (ms(500), ms(0)));
+        tracker.input(P, at(61_000), Offset(8));
+        tracker.commit(P, at(61_070), Epoch(3), Offset(9));
+        assert_eq!(tracker.takeover_silences()[&P], ms(70));
     }
 }

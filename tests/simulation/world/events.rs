@@ -35,12 +35,16 @@ impl World {
             Fault::DeviceClock { .. } => self.checks.outage,
             _ => None,
         };
+        self.checks.observer.note(fault);
         let weather = Arc::clone(&self.weather);
         let mut weather = weather.lock();
         match fault {
             Fault::Crash(host, how) => {
                 let seen = self.nodes[host.0].lock().take();
                 seen.iter().for_each(|seen| self.checks.counters(seen));
+                let mut survivors = self.shape.hosts().filter_map(|host| self.seen(host)).map(|it| it.cluster.view());
+                let has_leader = survivors.any(|view| view.is_leader && hotspare_cluster::has_quorum(&view));
+                self.checks.observer.forget_waits(has_leader);
                 self.simulation.crash(host, how);
                 // Killed simulated threads keep their files open, so release the lock as a real kernel would.
                 let _missing = std::fs::remove_file(self.disk(host).join("lock"));

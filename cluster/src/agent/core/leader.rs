@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hotspare_types::metrics::SHORT_BOUNDS_S;
 use hotspare_types::{Epoch, EventId, PartitionId};
 
 use crate::agent::heartbeat::heartbeat;
@@ -57,14 +56,13 @@ impl Leader {
         self.plan_at = self.plan_at.min(self.plan_at_earliest);
     }
 
-    pub(super) fn on_proposal_done(&mut self, known: &mut Snapshot, took: Option<Duration>, at: Moment) {
+    pub(super) fn on_proposal_done(&mut self, known: &mut Snapshot, is_committed: bool, at: Moment) {
         let ordered = self.proposing.take().unwrap_or_default();
-        let Some(took) = took else {
+        if !is_committed {
             self.plan_at = at + RETRY_AFTER;
             return;
-        };
+        }
         self.plan_at = at;
-        Arc::make_mut(&mut known.meters).raft_commit.observe(SHORT_BOUNDS_S, took.as_secs_f64());
         for partition in ordered {
             Arc::make_mut(&mut known.order_timings).entry(partition).and_modify(|timing| timing.committed = Some(at));
         }

@@ -1,12 +1,11 @@
 //! Records the control plane metrics of this process.
 
-use std::sync::Arc;
-
+use hotspare_types::metrics::Meters;
+use hotspare_types::metrics::catalogue::{FAILOVERS_BLOCKED_NO_QUORUM, RAFT_ELECTIONS, RAFT_LEADER_CHANGES};
 use hotspare_types::{NodeId, Slot};
 
 use crate::agent::snapshot::{Context, Snapshot};
 use crate::raft::RaftStatus;
-use crate::view::ControlPlaneMetrics;
 
 /// Derives election and leader change counts from successive Raft statuses.
 #[derive(Debug, Default)]
@@ -18,16 +17,16 @@ pub(crate) struct ElectionTracker {
 }
 
 impl ElectionTracker {
-    pub(crate) fn observe(&mut self, status: &RaftStatus, meters: &mut Arc<ControlPlaneMetrics>) {
+    pub(crate) fn observe(&mut self, status: &RaftStatus, meters: &Meters) {
         if let Some(leader) = status.leader {
             if self.leader.is_some_and(|before| before != leader) {
-                Arc::make_mut(meters).leader_changes += 1;
+                meters.count(&RAFT_LEADER_CHANGES, &[]);
             }
             self.leader = Some(leader);
         }
         let is_candidate = status.voted_for_me && status.term > self.candidate;
         if let Some(before) = self.open.filter(|_| is_candidate || status.term > self.candidate) {
-            *Arc::make_mut(meters).elections.entry(format!("{before}/lost")).or_default() += 1;
+            meters.count(&RAFT_ELECTIONS, &[before, "lost"]);
             self.open = None;
         }
         if is_candidate {
@@ -38,18 +37,18 @@ impl ElectionTracker {
             && status.term == self.candidate
             && let Some(won) = self.open.take()
         {
-            *Arc::make_mut(meters).elections.entry(format!("{won}/won")).or_default() += 1;
+            meters.count(&RAFT_ELECTIONS, &[won, "won"]);
         }
     }
 }
 
 /// Counts the partitions of a dead node that cannot fail over because there is no quorum.
-pub(crate) fn count_blocked(known: &mut Snapshot, cx: &Context<'_>, gone: &Slot) {
+pub(crate) fn count_blocked(known: &Snapshot, cx: &Context<'_>, gone: &Slot) {
     let is_voting = cx.raft.voters.contains(&cx.me()) && cx.raft.storage_problem().is_none();
     if known.working_voters(&cx.raft).count() + usize::from(is_voting) <= cx.raft.voters.len() / 2 {
         let holders = cx.state.nodes.iter().filter(|(_, node)| node.slot == *gone);
-        let actives = holders.flat_map(|(id, _)| cx.state.actives_on(*id)).count();
-        Arc::make_mut(&mut known.meters).blocked_no_quorum += actives as u64;
+        let actives = holders.flat_map(|(id, _)| cx.state.actives_on(*id));
+        actives.for_each(|_| cx.options.meters.count(&FAILOVERS_BLOCKED_NO_QUORUM, &[]));
     }
 }
 
@@ -59,7 +58,7 @@ mod tests {
 
     #[test]
     fn elections_are_counted_by_cause_and_result() {
-        let (mut elections, mut meters) = (ElectionTracker::default(), Arc::default());
+        let (mut elections, meters) = (ElectionTracker::default(), Meters::default());
         let mut look = |term, voted_for_me, leader: Option<u64>, cause| {
             let leader = leader.map(NodeId);
             let status = RaftStatus {
@@ -70,7 +69,7 @@ mod tests {
                 is_leader: leader == Some(NodeId(1)),
                 ..RaftStatus::default()
             };
-            elections.observe(&status, &mut meters);
+            elections.observe(&status, &meters);
         };
         look(1, false, Some(2), "timeout");
         look(2, true, None, "proof");
@@ -80,8 +79,9 @@ mod tests {
         look(4, true, None, "timeout");
         look(5, true, None, "timeout");
         look(6, false, Some(2), "unused");
-        assert_eq!(meters.leader_changes, 2);
-        let counted: Vec<_> = meters.elections.iter().map(|(key, count)| (key.as_str(), *count)).collect();
-        assert_eq!(counted, [("proof/won", 1), ("timeout/lost", 2)]);
+        let counted =
+            |metric| Vec::from_iter(meters.counted(metric).into_iter().map(|(it, count)| (it.join("/"), count)));
+        assert_eq!(counted(&RAFT_LEADER_CHANGES), [(String::new(), 2.0)]);
+        assert_eq!(counted(&RAFT_ELECTIONS), [("proof/won".to_owned(), 1.0), ("timeout/lost".to_owned(), 2.0)]);
     }
 }

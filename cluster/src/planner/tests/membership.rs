@@ -42,8 +42,14 @@ fn begin(world: &mut World, kind: OperationKind) -> Result<(), String> {
         OperationError::Refused(preflight) => preflight.detail,
         other => other.to_string(),
     };
-    let request =
-        OperationRequest { kind, by: "alice".into(), reason: String::new(), request_id: None, dry_run: false };
+    let request = OperationRequest {
+        kind,
+        by: "alice".into(),
+        reason: String::new(),
+        request_id: None,
+        dry_run: false,
+        changes: Vec::new(),
+    };
     world.submit(request).map(drop).map_err(refused)
 }
 

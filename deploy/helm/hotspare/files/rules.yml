@@ -131,7 +131,7 @@ groups:
           runbook_url: http://localhost:7401/runbooks#hotspareredundancyreduced
       - alert: HotspareUnplannedFailover
         expr: |
-          max by (cluster, reason) (increase(slot_kind_reason_result:hotspare_failovers:without_drills{kind="failover",reason!="operator"}[10m])) > 0
+          max by (cluster, reason) (increase(slot_kind_reason_result:hotspare_failovers:without_drills{kind="failover",reason!~"operator|shutdown"}[10m])) > 0
         labels: {severity: info}
         annotations:
           summary: An active of {{ $labels.cluster }} failed and was replaced ({{ $labels.reason }}).
@@ -282,6 +282,15 @@ groups:
         annotations:
           summary: No node of {{ $labels.cluster }} knows a Raft leader with a quorum.
           runbook_url: http://localhost:7401/runbooks#hotsparenoquorum
+      # Only the leader reports the state of nodes and partitions, so several other alerts cannot fire without it.
+      - alert: HotspareLeaderNotScraped
+        expr: |
+          max by (cluster) (hotspare_raft_is_leader) < 1 and max by (cluster) (hotspare_raft_has_leader) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus does not reach the Raft leader of {{ $labels.cluster }}, so the state of the cluster is unknown.
+          runbook_url: http://localhost:7401/runbooks#hotspareleadernotscraped
       - alert: HotspareRaftLeaderChanges
         expr: |
           max by (cluster) (increase(hotspare_raft_leader_changes_total[15m])) >= 4

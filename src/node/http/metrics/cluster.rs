@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hotspare_api::document::{PartitionState, PredictedDoc};
-use hotspare_api::status::{LOSSES_SHOWN_MAX, has_quorum, recent_losses};
-use hotspare_cluster::{LastChange, Liveness, Operation, OutageKind, View, can_stop, unavailable_for_ms};
+use hotspare_api::status::{LOSSES_SHOWN_MAX, is_kafka_down, recent_losses};
+use hotspare_cluster::{LastChange, Liveness, Operation, OutageKind, View, can_stop, has_quorum, unavailable_for_ms};
 use hotspare_types::metrics::catalogue::{FAILOVER_REASONS, SWITCHOVER_REASONS};
 use hotspare_types::metrics::{Histogram, Metric, catalogue as all};
 use hotspare_types::{Problem, WaitingOn};
 
-use super::family::{Page, combinations};
+use super::family::Page;
 use super::{ScrapeInput, count, flag, number, seconds};
 
 /// All valid pairs of event kind and reason, so that each series exists before its first event.
@@ -21,7 +21,7 @@ fn kinds_and_reasons() -> impl Iterator<Item = [&'static str; 2]> {
 
 /// Exports this node's Raft and peer metrics.
 pub(super) fn raft(page: &mut Page, facts: &ScrapeInput<'_>) {
-    let (view, meters) = (facts.view, &facts.view.meters);
+    let view = facts.view;
     page.one(&all::RAFT_IS_LEADER, Some(flag(view.is_leader)));
     page.one(&all::RAFT_HAS_LEADER, Some(flag(has_quorum(view))));
     page.one(&all::RAFT_STOPPED, Some(flag(view.raft_failed.is_some())));
@@ -30,14 +30,8 @@ pub(super) fn raft(page: &mut Page, facts: &ScrapeInput<'_>) {
     page.one(&all::RAFT_APPLIED_INDEX, view.applied_index.map(number));
     page.one(&all::RAFT_COMMITTED_INDEX, view.committed_index.map(number));
     page.one(&all::RAFT_QUORUM_ACK, view.quorum_age_ms.map(|age| facts.timestamp(Duration::from_millis(age))));
-    page.one(&all::RAFT_LEADER_CHANGES, Some(number(meters.leader_changes)));
-    page.one(&all::FAILOVERS_BLOCKED_NO_QUORUM, Some(number(meters.blocked_no_quorum)));
-    counted(page, &all::RAFT_ELECTIONS, &meters.elections);
     counted(page, &all::SUSPICIONS, &view.suspicions);
     counted(page, &all::PEER_REJECTED, &view.refused_connections);
-    page.histograms(&all::RAFT_FSYNC, [(Vec::new(), &meters.raft_fsync)].into_iter());
-    page.histograms(&all::RAFT_COMMIT, [(Vec::new(), &meters.raft_commit)].into_iter());
-    page.histograms(&all::PEER_RTT, meters.peer_rtt.iter().map(|(peer, times)| (vec![peer.clone()], times)));
     page.fill(&all::PEER_LAST_HEARD, |series| {
         for node in view.nodes.iter().filter(|node| node.node_id != view.node_id) {
             if let Some(age) = node.last_heard_ms {
@@ -105,7 +99,7 @@ pub(super) fn planner(page: &mut Page, facts: &ScrapeInput<'_>) {
         }
     });
     page.fill(&all::PROMOTABLE_STANDBYS, |series| {
-        for partition in &status.partitions {
+        for partition in status.partitions.iter().filter(|_| !is_kafka_down(view)) {
             series.add(&[&partition.partition.to_string()], f64::from(partition.promotable));
         }
     });
@@ -183,7 +177,7 @@ pub(super) fn history(page: &mut Page, view: &View) {
     counted(page, &all::FAILOVERS_WITHHELD, &totals.withheld);
     let pairs = kinds_and_reasons().map(|pair| pair.to_vec());
     histograms(page, &all::FAILOVER_DURATION, pairs.collect(), &totals.durations);
-    histograms(page, &all::FAILOVER_PHASE, combinations(all::FAILOVER_PHASE.labels), &totals.phases);
+    histograms(page, &all::FAILOVER_PHASE, all::FAILOVER_PHASE.label_combinations(), &totals.phases);
     last_outages(page, view);
     page.fill(&all::UNAVAILABLE, |series| {
         series.init_zeros();
@@ -210,6 +204,11 @@ fn last_outages(page: &mut Page, view: &View) {
     page.fill(&all::OUTAGE_LAST, |series| {
         statistics.last.values().for_each(|it| series.add(&[it.kind.name(), &it.cause], it.duration_ms / 1000.0));
     });
+    page.fill(&all::OUTAGE_LAST_CAUGHT_UP, |series| {
+        for (kind, ms) in statistics.last.iter().filter_map(|(kind, it)| Some((kind, it.caught_up_ms?))) {
+            series.add(&[kind.name()], ms / 1000.0);
+        }
+    });
 }
 
 /// Exports exact figures of the retained history, which Prometheus could only estimate from counters and buckets.
@@ -235,5 +234,5 @@ fn histograms(page: &mut Page, metric: &Metric, begin: Vec<Vec<&'static str>>, f
     // A partition's initial promotion does not count as a change of its active.
     let found = found.iter().filter(|(key, _)| !key.starts_with("initial"));
     shown.extend(found.map(|(key, histogram)| (key.split('/').map(str::to_owned).collect(), histogram)));
-    page.histograms(metric, shown.into_iter());
+    page.histograms(metric, shown);
 }

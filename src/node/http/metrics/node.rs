@@ -21,26 +21,6 @@ pub(super) fn export(page: &mut Page, facts: &ScrapeInput<'_>) {
             series.add(&[invariant.name()], number(count));
         }
     });
-    for metric in [
-        &all::RESTORE_SECONDS,
-        &all::CHECKPOINT_SECONDS,
-        &all::CHECKPOINT_FAILURES,
-        &all::CHECKPOINTS_DISCARDED,
-        &all::COMMITS,
-        &all::COMMIT_SECONDS,
-        &all::COMMIT_ENTRIES,
-        &all::END_TO_END,
-        &all::KAFKA_ERRORS,
-        &all::KAFKA_RTT,
-        &all::INCIDENTS,
-        &all::TOPIC_SETTING_WRONG,
-        &all::CERTIFICATE_EXPIRY,
-        &all::CERTIFICATE_PROBLEMS,
-        &all::HTTP_REQUESTS,
-        &all::HTTP_REQUEST_SECONDS,
-    ] {
-        page.add_recorded(metric, facts.tally);
-    }
 }
 
 fn identity(page: &mut Page, facts: &ScrapeInput<'_>) {
@@ -52,7 +32,7 @@ fn identity(page: &mut Page, facts: &ScrapeInput<'_>) {
     });
     let hex = |hash: u64| format!("{hash:016x}");
     page.fill(&all::CONFIG_INFO, |series| {
-        series.add(&[&hex(settings.config_hash), &hex(settings.semantics_hash)], 1.0);
+        series.add(&[&hex(settings.config_hash), &hex(facts.configured_hash)], 1.0);
     });
     let differs = |node: &hotspare_cluster::NodeView| {
         let reported = node.report.as_ref().map_or(0, |report| report.config_hash);

@@ -71,8 +71,8 @@ fn roles(page: &mut Page, facts: &ScrapeInput<'_>) {
                 series.add(&[&partition.to_string(), cause], 0.0);
             }
         }
-        for (labels, count) in facts.tally.values.get(all::FENCED.name).into_iter().flatten() {
-            series.add(&labels.iter().map(String::as_str).collect::<Vec<_>>(), *count);
+        for (labels, count) in facts.meters.counted(&all::FENCED) {
+            series.add(&labels.iter().map(String::as_str).collect::<Vec<_>>(), count);
         }
     });
 }

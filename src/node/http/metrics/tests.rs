@@ -6,11 +6,11 @@ use hotspare_cluster::{Incident, NodeView, PartitionView, Pause, Statistics, Tot
 use hotspare_types::invariants::Invariant;
 use hotspare_types::metrics::catalogue::{
     ALL, CERTIFICATE_EXPIRY, CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS,
-    END_TO_END, FAILOVER_REASONS, FENCED, HTTP_REQUEST_SECONDS, HTTP_REQUESTS, KAFKA_ERRORS, KAFKA_RTT,
-    RESTORE_SECONDS, TOPIC_SETTING_WRONG,
+    END_TO_END, FAILOVER_REASONS, FAILOVERS_BLOCKED_NO_QUORUM, FENCED, HTTP_REQUEST_SECONDS, HTTP_REQUESTS,
+    KAFKA_ERRORS, KAFKA_RTT, PEER_RTT, RAFT_ELECTIONS, RAFT_LEADER_CHANGES, RESTORE_SECONDS, TOPIC_SETTING_WRONG,
 };
 use hotspare_types::metrics::{
-    Histogram, Kind, Meters, SERIES_FIXED, SERIES_OF_PARTITION, SERIES_OF_PEER, SERIES_OF_ROUTE_AND_CODE,
+    Kind, Meters, SERIES_FIXED, SERIES_OF_PARTITION, SERIES_OF_PEER, SERIES_OF_ROUTE_AND_CODE,
 };
 use hotspare_types::{IncidentKind, NodeId, OperationId, PartitionId, Role, Slot, WaitingOn, WallTime};
 
@@ -48,10 +48,11 @@ fn lines(change: impl FnOnce(&mut Scene)) -> Vec<String> {
         view: &scene.view,
         status: &status(&snapshot),
         replicas: &scene.replicas,
-        tally: &scene.meters.snapshot(),
+        meters: &scene.meters,
         history_known: scene.history_known,
         per_partition: scene.per_partition,
         settings: &scene.settings,
+        configured_hash: 0xabcd,
         devices_split: 3,
         kafka_age: Duration::from_secs(2),
         tick_age: Duration::from_millis(50),
@@ -87,7 +88,7 @@ fn value(lines: &[String], begin: &str) -> f64 {
 fn see_everything(scene: &mut Scene) {
     (scene.view.is_leader, scene.view.leader, scene.view.quorum_age_ms) = (true, Some(NodeId(57)), Some(10));
     scene.view.refused_connections.insert("cluster_id".to_owned(), 1);
-    scene.view.meters.peer_rtt.entry("hotspare-0".to_owned()).or_default().observe(&[1.0], 0.1);
+    scene.meters.observe(&PEER_RTT, &["hotspare-0"], 0.1);
     scene.meters.set(&TOPIC_SETTING_WRONG, &["t", "exists"], 0.0);
     scene.meters.replace(&CERTIFICATE_EXPIRY, [("peers", 2e9), ("http", 2e9), ("kafka", 2e9)].into_iter());
     scene.meters.replace(&KAFKA_RTT, [("1", 0.0004)].into_iter());
@@ -137,6 +138,7 @@ fn every_metric_of_the_catalogue_is_exported_and_no_other_with_its_labels_and_va
     let lines = lines(|scene| {
         see_everything(scene);
         scene.view.partitions[0].input = Some(hotspare_types::InputPartition::new("pumps", 3));
+        scene.view.statistics.last.values_mut().for_each(|outage| outage.caught_up_ms = Some(900.0));
         let alarms = hotspare_types::state_machine::AlarmCount { rule: "high".into(), open: 2, failures: 1 };
         scene.replicas.values_mut().for_each(|replica| replica.alarms = vec![alarms.clone()]);
     });
@@ -229,9 +231,9 @@ fn unused_label_values_are_exported_as_zero() {
 fn what_a_node_counts_is_shown_by_its_labels() {
     let lines = scrape(|scene| {
         let Scene { view, meters, replicas, settings, .. } = scene;
-        view.meters.blocked_no_quorum = 3;
-        view.meters.leader_changes = 4;
-        view.meters.elections.insert("proof/won".to_owned(), 5);
+        (0..3).for_each(|_| meters.count(&FAILOVERS_BLOCKED_NO_QUORUM, &[]));
+        (0..4).for_each(|_| meters.count(&RAFT_LEADER_CHANGES, &[]));
+        (0..5).for_each(|_| meters.count(&RAFT_ELECTIONS, &["proof", "won"]));
         view.suspicions.insert("cleared".to_owned(), 6);
         view.refused_connections.insert("tombstoned".to_owned(), 7);
         view.nodes[2].draining = true;
@@ -462,8 +464,8 @@ fn series_of(partitions: u32, nodes: u64) -> usize {
             ..node.clone()
         });
         scene.view.nodes = others.chain([scene.view.nodes[2].clone()]).collect();
-        let peers = (0..nodes - 1).map(|number| format!("node-{number}"));
-        scene.view.meters.peer_rtt = peers.map(|peer| (peer, Histogram::default())).collect();
+        // `see_everything` has timed one peer.
+        (1..nodes - 1).for_each(|number| scene.meters.observe(&PEER_RTT, &[&format!("node-{number}")], 0.1));
     });
     lines.iter().filter(|line| !line.contains("hotspare_http_request")).count()
 }

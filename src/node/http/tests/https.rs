@@ -27,6 +27,7 @@ fn load(folder: &Path) -> Arc<HttpTls> {
 /// Requests `/livez` with the client of the command line.
 fn ask(server: String, ca: Option<&Path>) -> Result<String, String> {
     let client = Client::new(&ClientArgs {
+        cluster: None,
         servers: vec![server],
         timeout: Timespan::from_secs(10),
         token_file: None,

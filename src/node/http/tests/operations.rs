@@ -47,6 +47,17 @@ fn an_operation_reaches_the_leader_with_name_reason_and_request_id() {
 }
 
 #[test]
+fn a_request_for_another_cluster_changes_nothing() {
+    let (server, _tokens) = server();
+    for path in ["/v1/resume", "/v1/join"] {
+        let response = server.post(path, &(alice() + "Hotspare-Cluster: staging\r\n"), "{}");
+        assert_eq!((response.status, response.json()["type"].as_str()), (409, Some("wrong_cluster")), "{path}");
+    }
+    assert!(server.source.asked.lock().is_empty());
+    assert_eq!(server.post("/v1/resume", &(alice() + "Hotspare-Cluster: plant-a\r\n"), "{}").status, 202);
+}
+
+#[test]
 fn an_unauthorized_request_changes_nothing() {
     let (server, _tokens) = server();
     let json = "Content-Type: application/json\r\n";

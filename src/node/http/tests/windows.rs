@@ -1,11 +1,73 @@
+use std::sync::Arc;
+
+use hotspare_types::PartitionId;
 use serde_json::{Value, json};
 
-use super::super::fixture;
+use super::super::{ServerOptions, fixture};
 use super::Server;
 
-#[test]
-fn a_query_returns_windows_their_age_and_other_holders() {
+fn among_nodes_of_level(level: u32) -> Server {
     let server = Server::start(fixture::options());
+    server.source.view.lock().nodes.iter_mut().for_each(|node| node.format_level = Some(level));
+    server
+}
+
+fn among_older_nodes() -> Server {
+    among_nodes_of_level(6)
+}
+
+/// A node with partition 1, and its peer with partition 0.
+fn with_peer(options: ServerOptions) -> (Server, Server) {
+    let (server, peer) = (among_nodes_of_level(7), Server::start(ServerOptions { slot: "peer".to_owned(), ..options }));
+    *peer.source.held.lock() = PartitionId(0);
+    assert_eq!(peer.get("/livez").status, 200);
+    *server.source.peer.lock() = Some(Arc::clone(&peer.source));
+    (server, peer)
+}
+
+#[test]
+fn pages_continue_across_the_replicas_of_other_nodes() {
+    let (server, _peer) = with_peer(fixture::options());
+    let (mut path, mut found) = ("/v1/windows?metric=rpm".to_owned(), Vec::new());
+    loop {
+        let page = server.get(&path).json();
+        assert_eq!((&page["complete"], &page["elsewhere"]), (&json!(true), &json!([])), "{page}");
+        for part in page["partitions"].as_array().unwrap() {
+            let name = |window: &Value| format!("{} {}", part["as_of"]["slot"], window["device"]).replace('"', "");
+            found.extend(part["windows"].as_array().unwrap().iter().map(name));
+        }
+        let Value::String(next) = &page["next"] else { break };
+        path = format!("/v1/windows?metric=rpm&cursor={next}");
+    }
+    assert_eq!(found, ["peer a", "peer b", "peer c", "hotspare-2 a", "hotspare-2 b", "hotspare-2 c"]);
+}
+
+#[test]
+fn a_standby_is_asked_before_an_active_that_waits_for_kafka() {
+    let (server, peer) = with_peer(fixture::options());
+    *peer.source.held.lock() = PartitionId(1);
+    let responder = || server.get("/v1/windows?partition=1").json()["partitions"][0]["as_of"]["slot"].clone();
+    assert_eq!(responder(), "hotspare-2");
+    server.source.view.lock().nodes[2].report.as_mut().unwrap().replicas[1].waiting_ms = 600;
+    assert_eq!(responder(), "peer");
+}
+
+#[test]
+fn a_peer_applies_its_own_access_rules_and_limits() {
+    for (options, why) in [
+        (ServerOptions { read_open: false, ..fixture::options() }, "needs a token"),
+        (ServerOptions { queries_max: 0, ..fixture::options() }, "http.queries_max"),
+    ] {
+        let (server, _peer) = with_peer(options);
+        assert_eq!(server.get("/v1/alarms").json()["missing"], json!([0]));
+        let refusal = server.get("/v1/windows?partition=0");
+        assert!(refusal.status == 503 && refusal.body.contains(why), "{}", refusal.body);
+    }
+}
+
+#[test]
+fn a_query_returns_windows_their_age_and_holders_of_an_older_version() {
+    let server = among_older_nodes();
     let found = server.get("/v1/windows?device=b").json();
     let windows = found["partitions"][0]["windows"].as_array().unwrap();
     let names: Vec<_> = windows.iter().map(|it| (&it["device"], &it["metric"], &it["final"])).collect();
@@ -47,7 +109,7 @@ fn all_windows_come_in_pages() {
 
 #[test]
 fn a_failed_query_names_the_cause_and_another_node() {
-    let server = Server::start(fixture::options());
+    let server = among_older_nodes();
     for (query, status, kind, word) in [
         ("partition=1&max_age=5ms", 503, "stale", "12 ms old, and max_age is 5 ms"),
         ("partition=0", 503, "not_here", "ask http://hotspare-0:7401"),

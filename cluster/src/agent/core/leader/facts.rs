@@ -6,9 +6,11 @@ use hotspare_types::{Epoch, NodeId, PartitionId, Role, Slot, invariants};
 
 use super::Leader;
 use crate::agent::heartbeat::heartbeat;
+use crate::agent::last_run;
 use crate::agent::snapshot::{Context, Snapshot};
 use crate::compat;
-use crate::detector::ms;
+use crate::detector::{Cause, ms};
+use crate::history::Stop;
 use crate::planner::{Facts, NodeFacts};
 use crate::probation::Probation;
 use crate::state::State;
@@ -24,7 +26,8 @@ impl Leader {
             } else {
                 peer_facts(known, cx, *id, &node.slot)
             };
-            (*id, NodeFacts { recent_pause: known.detector.recent_pause(&node.slot, cx.now), ..facts })
+            let recent_pause = known.detector.recent_pause(&node.slot, cx.now);
+            (*id, NodeFacts { recent_pause, shut_down: shut_down(known, cx, *id, &node.slot), ..facts })
         });
         let nodes = nodes.collect();
         invariants::uphold(invariants::one_active_per_epoch(active_claims(&nodes)), None);
@@ -50,6 +53,17 @@ impl Leader {
             withheld_since: &known.findings.withheld_since,
         })
     }
+}
+
+/// The processes of a node that still have actives, but have shut down gracefully.
+fn shut_down(known: &Snapshot, cx: &Context<'_>, id: NodeId, slot: &Slot) -> BTreeSet<u64> {
+    let actives = cx.state.partitions.values().filter(|entry| entry.active == Some(id));
+    let mut incarnations: BTreeSet<_> = actives.map(|entry| entry.active_incarnation).collect();
+    incarnations.retain(|incarnation| match known.detector.verdict(slot, *incarnation) {
+        Some(verdict) => verdict.cause == Cause::Stopped,
+        None => last_run::unseen_end(known, cx, slot, *incarnation).is_some_and(|run| run.stop == Stop::Planned),
+    });
+    incarnations
 }
 
 /// The facts of a live node that its heartbeat gives.

@@ -31,7 +31,7 @@ const PAUSES = ["15m", "1h", "4h", "24h"];
 const LOOK_MS = 1000;
 const HEADS = ["Node", "Can it take over?", "Details"];
 
-/** @typedef {{ name: Name, on: string, usualMs: number | null, to: string, lasts: string, reason: string, preflight: Preflight | null, problem: string, isRefused: boolean, operation: Operation | null, sent: string, id: string }} Asked */
+/** @typedef {{ cluster: string, name: Name, on: string, usualMs: number | null, to: string, lasts: string, reason: string, preflight: Preflight | null, problem: string, isRefused: boolean, operation: Operation | null, sent: string, id: string }} Asked */
 
 /** @type {Asked | null} */
 let asked = null;
@@ -42,15 +42,17 @@ export const isActing = () => asked !== null;
 
 /**
  * Opens the dialog.
+ * @param {import("hotspare-api").StatusDoc} status
  * @param {Name} name
  * @param {string | number} on the partition, the slot, or the cluster
- * @param {number | null | undefined} [usualMs] the pause that the status predicts, for where there was no switchover yet
  */
-export function act(name, on, usualMs) {
+export function act(status, name, on) {
   asked = {
+    cluster: status.cluster,
     name,
     on: String(on),
-    usualMs: usualMs ?? null,
+    // For partitions that have had no switchover yet.
+    usualMs: status.predicted_ms?.switchover ?? null,
     to: "",
     lasts: "1h",
     reason: "",
@@ -128,8 +130,8 @@ function commands(act) {
     resume: "",
   }[act.name];
   const server = location.origin === "http://127.0.0.1:7401" ? "" : ` --server ${location.origin}`;
-  const curl = `curl -X POST ${location.origin}/v1/${act.name} -H 'Content-Type: application/json' -H "Authorization: Bearer $TOKEN" -d ${quoted(JSON.stringify(body(act)))}`;
-  return [`hotspare ${act.name}${on}${reason}${server} --token-file FILE`, curl];
+  const curl = `curl -X POST ${location.origin}/v1/${act.name} -H 'Content-Type: application/json' -H ${quoted(`Hotspare-Cluster: ${act.cluster}`)} -H "Authorization: Bearer $TOKEN" -d ${quoted(JSON.stringify(body(act)))}`;
+  return [`hotspare ${act.name}${on}${reason}${server} --cluster ${quoted(act.cluster)} --token-file FILE`, curl];
 }
 
 /**
@@ -168,7 +170,7 @@ async function submit(event) {
   [act.sent, act.problem] = ["Sending…", ""];
   show();
   try {
-    const { operation } = await insist(act, [503], () => post(`/v1/${act.name}`, body(act), act.id));
+    const { operation } = await insist(act, [503], () => post(act.cluster, `/v1/${act.name}`, body(act), act.id));
     do {
       act.sent = `${operation} goes on…`;
       // A node that is behind does not know it yet.

@@ -1,9 +1,10 @@
-// The open alarms of the partitions that this node holds.
+// The open alarms of the cluster.
 
-import { Problem, get } from "./api.js";
+import { FRESH_MS, Problem, query } from "./api.js";
+import { sign } from "./banner.js";
 import { h, row, table } from "./dom.js";
 import { pageAt } from "./feed.js";
-import { clock, listed, shown, whole } from "./text.js";
+import { clock, listed, shown, span, whole } from "./text.js";
 
 const HEADS = ["Alarm", "Device", "Metric", "Raised", "Value"];
 const SHOWN_MAX = 50;
@@ -15,7 +16,7 @@ const seen = { answer: null, problem: "" };
 
 export async function fetchAlarms() {
   try {
-    Object.assign(seen, { answer: await get(`/v1/alarms?limit=${FETCHED_MAX}&max_age=5s`), problem: "" });
+    Object.assign(seen, { answer: await query(`/v1/alarms?limit=${FETCHED_MAX}`), problem: "" });
   } catch (error) {
     // The banner reports a node that does not respond.
     if (error instanceof Problem) Object.assign(seen, { answer: null, problem: error.message });
@@ -23,14 +24,34 @@ export async function fetchAlarms() {
 }
 
 /**
+ * Whether the cluster has alarm rules, or no working partition can tell.
+ * @param {import("hotspare-api").StatusDoc} status
+ */
+export function mayHaveAlarms({ open_alarms: open, outdated_partitions: outdated, partitions }) {
+  return open !== null || outdated.length === partitions.length;
+}
+
+/** @param {...(string | import("./dom.js").Drawn)} text */
+const warning = (...text) => h("p", { class: "problem" }, sign("degraded"), h("span", null, ...text));
+
+/**
  * @param {import("hotspare-api").StatusDoc} status
  * @returns {import("./dom.js").Drawn[]}
  */
 export function alarms(status) {
   const { answer, problem } = seen;
-  if (!status.open_alarms) return [h("p", { class: "quiet" }, "No alarm is open.")];
+  const outdated = status.outdated_partitions;
+  const warnings =
+    outdated.length > 0
+      ? [warning(`This may be out of date: partition ${listed(outdated)} is not known to process its input.`)]
+      : [];
+  if (!status.open_alarms) {
+    const isKnown = status.open_alarms === 0 && outdated.length === 0;
+    const text = isKnown ? "No alarm is open." : "It is not known whether an alarm is open.";
+    return [...warnings, h("p", { class: "quiet" }, text)];
+  }
   const total = h("p", null, `${whole(status.open_alarms)} open. `, h("code", null, "hotspare alarms"), " lists all.");
-  if (!answer) return [total, h("p", { class: "quiet" }, shown(problem) || "Loading…")];
+  if (!answer) return [...warnings, total, h("p", { class: "quiet" }, shown(problem) || "Loading…")];
   const newest = answer.alarms.toSorted((a, b) => b.raised_ms - a.raised_ms).slice(0, SHOWN_MAX);
   const rows = newest.map((alarm) =>
     row(alarm.id, HEADS, [
@@ -45,6 +66,11 @@ export function alarms(status) {
     const [href, node] = [pageAt(address), status.nodes.find((node) => node.http_address === address)];
     return href ? [" ", h("a", { href }, shown(node?.slot ?? address))] : [];
   });
-  const others = h("p", { class: "quiet" }, `Other nodes have partition ${listed(answer.missing)}:`, ...links);
-  return [total, ...(rows.length > 0 ? [table("Open alarms", HEADS, rows)] : []), ...(answer.complete ? [] : [others])];
+  if (!answer.complete) {
+    const where = links.length > 0 ? " See also" : "";
+    warnings.push(warning(`This list is incomplete: it lacks partition ${listed(answer.missing)}.${where}`, ...links));
+  }
+  const ageMs = answer.age_ms ?? 0;
+  if (ageMs > FRESH_MS) warnings.push(warning(`This is the last known state, up to ${span(ageMs)} old.`));
+  return [...warnings, total, ...(rows.length > 0 ? [table("Open alarms", HEADS, rows)] : [])];
 }

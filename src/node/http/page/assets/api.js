@@ -16,6 +16,9 @@ export class Problem extends Error {
   }
 }
 
+/** The result of a query counts as current up to this age. */
+export const FRESH_MS = 5000;
+
 /** Known for as long as the page is open, and stored nowhere. */
 let token = "";
 
@@ -53,13 +56,29 @@ export async function get(path) {
 }
 
 /**
+ * A document from the replicas. If some of them are not up to date, as without Kafka, it has their last known state.
+ * @param {string} path with parameters, but without `max_age`
+ * @returns {Promise<any>}
+ */
+export async function query(path) {
+  try {
+    const answer = await get(`${path}&max_age=${FRESH_MS}ms`);
+    if (answer.complete) return answer;
+  } catch (error) {
+    if (!(error instanceof Problem)) throw error;
+  }
+  return get(`${path}&max_age=365d`);
+}
+
+/**
+ * @param {string} cluster any other cluster refuses the request
  * @param {string} path
  * @param {object} body
  * @param {string} id the same request, sent again, is done once
  * @returns {Promise<any>}
  */
-export async function post(path, body, id) {
-  const headers = { "Content-Type": "application/json", "Idempotency-Key": id };
+export async function post(cluster, path, body, id) {
+  const headers = { "Content-Type": "application/json", "Idempotency-Key": id, "Hotspare-Cluster": cluster };
   return (
     await ask(path, {
       method: "POST",

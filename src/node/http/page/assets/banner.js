@@ -93,7 +93,7 @@ export function verdict(state) {
 function withoutQuorum(status) {
   const voters = status.nodes.filter((node) => node.voter);
   const seen = voters.filter((node) => node.state === "live").map((node) => shown(node.slot));
-  return `${self(status)} hears ${seen.length} of ${counted(voters.length, "voter")}: ${seen.join(", ")}. Actives go on working. No failover and no change is possible until a quorum is back.`;
+  return `${self(status)} hears ${seen.length} of ${counted(voters.length, "voter")}: ${seen.join(", ")}. The actives of these nodes go on working. No failover and no change is possible until a quorum is back.`;
 }
 
 const self = (/** @type {Status} */ status) => shown(status.self.slot);
@@ -184,19 +184,15 @@ export function tiles(state) {
   const { status } = state;
   if (!status) return [];
   const { tolerance, partitions, predicted_ms: predicted, settings } = status;
-  const fewest = partitions.reduce(
-    (a, b) => (b.promotable < a.promotable ? b : a),
-    partitions[0] ?? { promotable: 0, partition: -1 },
-  );
-  const last = status.last_outages?.find((outage) => outage.kind !== "switchover");
+  const isLagKnown =
+    status.outdated_partitions.length === 0 || partitions.some((partition) => partition.input_lag_records);
   const waiting = partitions.reduce(
     (a, b) => ((b.input_lag_records ?? 0) > (a?.input_lag_records ?? 0) ? b : a),
     partitions[0],
   );
-  const { killed, silent } = predicted ?? { killed: null, silent: null };
+  const { killed, silent } = (status.has_quorum ? predicted : null) ?? { killed: null, silent: null };
   const slow =
-    predicted !== null &&
-    (killed === null || silent === null || killed > settings.objective_ms || silent > settings.objective_silent_ms);
+    killed === null || silent === null || killed > settings.objective_ms || silent > settings.objective_silent_ms;
   const measured = predicted?.measured_failovers;
   const source = measured ? `from ${counted(measured, "measured failover")}` : "from built-in times";
   const objectives = `at most ${took(settings.objective_ms)}, silent ${took(settings.objective_silent_ms)}`;
@@ -209,21 +205,14 @@ export function tiles(state) {
         : tolerance === 0
           ? "the next one may be an outage"
           : "whichever node it is",
-      tolerance === 0,
+      !tolerance,
     ),
-    tile(
-      "Ready to take over",
-      fewest.promotable > settings.standbys ? whole(fewest.promotable) : `${fewest.promotable} of ${settings.standbys}`,
-      fewest.promotable < settings.standbys
-        ? `standbys of partition ${fewest.partition}, the fewest`
-        : "standbys of every partition",
-      fewest.promotable < settings.standbys,
-    ),
+    standbysTile(status),
     tile(
       "Next failover",
       killed === null ? "not possible" : took(killed),
       killed === null
-        ? predicted
+        ? predicted && status.has_quorum
           ? "no standby could take over"
           : "until the problem above is solved"
         : slow
@@ -231,18 +220,41 @@ export function tiles(state) {
           : `${source}; ${took(silent)} if a node falls silent`,
       slow,
     ),
-    tile(
-      "Last outage",
-      last ? took(last.duration_ms) : "none",
-      last ? `${span(now(state) - Date.parse(last.until))} ago: ${cause(last)}` : "in the history that is kept",
-      missedObjective(last, settings) !== null,
-    ),
+    outageTile(status, now(state)),
     tile(
       "Input waiting",
-      whole(waiting?.input_lag_records ?? null),
+      whole(isLagKnown ? waiting?.input_lag_records : null),
       waiting?.input_lag_records ? `records of partition ${waiting.partition}, the most` : "records",
+      status.outdated_partitions.length > 0,
     ),
   ];
+}
+
+/** @param {Status} status */
+function standbysTile({ partitions, settings: { standbys }, has_quorum: hasQuorum }) {
+  const label = "Ready to take over";
+  const [fewest] = partitions.toSorted((a, b) => a.promotable - b.promotable);
+  if (!fewest || !hasQuorum) return tile(label, "none", "until the problem above is solved", true);
+  const count = fewest.promotable > standbys ? whole(fewest.promotable) : `${fewest.promotable} of ${standbys}`;
+  return fewest.promotable < standbys
+    ? tile(label, count, `standbys of partition ${fewest.partition}, the fewest`, true)
+    : tile(label, count, "standbys of every partition");
+}
+
+/**
+ * @param {Status} status
+ * @param {number} nowMs
+ */
+function outageTile({ ongoing_outage: ongoing, last_outages: outages, has_quorum: hasQuorum, settings }, nowMs) {
+  if (ongoing) {
+    const note = `so far; ${counted(ongoing.partitions.length, "partition")} down`;
+    return tile("Outage now", span(nowMs - Date.parse(ongoing.at)), note, true);
+  }
+  if (!hasQuorum) return tile("Last outage", "?", "nothing is recorded without a quorum", true);
+  const last = outages.find((outage) => outage.kind !== "switchover");
+  if (!last) return tile("Last outage", "none", "in the history that is kept");
+  const note = `${span(nowMs - Date.parse(last.until))} ago: ${cause(last)}`;
+  return tile("Last outage", took(last.duration_ms), note, missedObjective(last, settings) !== null);
 }
 
 /**
@@ -254,10 +266,15 @@ export function now(state) {
 }
 
 /**
- * All problems but the worst, which the banner tells, and what operators have asked for and goes on.
+ * All problems but the worst, which the banner tells, a failed drill, and what operators have asked for and goes on.
  * @param {Status} status
+ * @param {import("hotspare-api").Operation | undefined} drill the newest
  */
-export function others({ findings, operations }) {
+export function others({ findings, operations }, drill) {
+  const failure = drill?.detail?.match(/^fail: (.*)/s)?.[1];
+  const drills = failure
+    ? [h("li", null, sign("degraded"), h("span", null, h("b", null, "The last drill has failed. "), shown(failure)))]
+    : [];
   const problems = findings
     .slice(1)
     .map((finding) => h("li", null, sign(finding.health), h("span", null, sentence(finding.text)), runbook(finding)));
@@ -272,5 +289,5 @@ export function others({ findings, operations }) {
         h("span", null, `${id} goes on: ${words(kind)}, asked by ${shown(by)}`, why && `: ${why}`),
       );
     });
-  return [...problems, ...acts];
+  return [...problems, ...drills, ...acts];
 }

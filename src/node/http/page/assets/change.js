@@ -3,7 +3,7 @@
 import { now, sign } from "./banner.js";
 import { h, row, table } from "./dom.js";
 import { cause, missedObjective } from "./outages.js";
-import { clock, counted, quantile, shown, span, took, words } from "./text.js";
+import { clock, counted, listed, quantile, shown, span, took, words } from "./text.js";
 
 /**
  * @typedef {import("./feed.js").State} State
@@ -18,6 +18,8 @@ const OPTIONAL = ["held", "elect", "prepare", "last_commit"];
 const OF_FAILURES = ["detect"];
 /** What comes by itself after a failover, and is not what somebody wants to know who was woken up by it. */
 const QUIET = ["initial", "rebalance"];
+/** A shorter outage is probably a failover, whose phases say more. */
+const ONGOING_MIN_MS = 2000;
 /** So many earlier changes give the median. */
 const MEDIAN_OF = 100;
 
@@ -32,6 +34,8 @@ export const KINDS = {
  * @param {number | null} chosen the number of a change; null: the newest
  */
 export function lastChange(state, chosen) {
+  const ongoing = state.status?.ongoing_outage;
+  if (chosen === null && ongoing && ongoing.duration_ms >= ONGOING_MIN_MS) return standsStill(state, ongoing);
   const changes = [...state.changes.values()].sort((a, b) => b.seq - a.seq);
   if (!state.hasHistory) return [h("p", { class: "quiet" }, "Loading the history…")];
   const wanted =
@@ -79,11 +83,34 @@ export function lastChange(state, chosen) {
       { class: "quiet" },
       `${clock(change.at)}, ${span(now(state) - Date.parse(change.at))} ago. Cause: ${from && change.kind === "failover" ? `${from}: ` : ""}${cause(change)}.`,
       others > 0 && ` ${counted(others, "other partition")} moved too${chosen === null ? ", and no slower" : ""}.`,
+      caughtUp(outage),
       change.drill === true && " This was a drill.",
       change.false_positive && !change.drill && " The old process was alive: this failover was not necessary.",
     ),
     h("div", { class: "beside" }, waterfall(state, change, changes), evidence(change)),
   ];
+}
+
+/**
+ * @param {State} state
+ * @param {import("hotspare-api").OngoingOutage} outage
+ */
+function standsStill(state, { at, partitions }) {
+  const what = h(
+    "b",
+    null,
+    `${counted(partitions.length, "partition")} ${partitions.length === 1 ? "is" : "are"} down`,
+  );
+  const since = `, for ${span(now(state) - Date.parse(at))} so far.`;
+  return [
+    h("p", { class: "lead" }, sign("outage"), h("span", null, what, since)),
+    h("p", { class: "quiet" }, `Since ${clock(at)}: partition ${listed(partitions)}.`),
+  ];
+}
+
+/** @param {import("hotspare-api").Outage | undefined} outage */
+function caughtUp(outage) {
+  return typeof outage?.caught_up_ms === "number" && ` The input was caught up after ${took(outage.caught_up_ms)}.`;
 }
 
 /**
@@ -98,6 +125,7 @@ function stoodStill(state, outage) {
       "p",
       { class: "quiet" },
       `${clock(outage.at)}, ${span(now(state) - Date.parse(outage.at))} ago. Cause: ${cause(outage)}.`,
+      caughtUp(outage),
     ),
   ];
 }

@@ -1,6 +1,7 @@
-// "The hour so far" of a device: its open windows, as this node holds them.
+// "The hour so far" of a device: its open windows.
 
-import { Problem, Refused, get } from "./api.js";
+import { Problem, Refused, get, query } from "./api.js";
+import { sign } from "./banner.js";
 import { byId, draw, h, row, table } from "./dom.js";
 import { pageAt } from "./feed.js";
 import { placeWith } from "./place.js";
@@ -55,14 +56,14 @@ export async function lookUp(device, metric) {
   if (!device) return;
   const asked = new URLSearchParams({ device, ...(metric && { metric }) });
   try {
-    const answer = await get(`/v1/windows?${asked}`);
+    const answer = await query(`/v1/windows?${asked}`);
     if (device !== seen.device || metric !== seen.metric) return;
     Object.assign(seen, { answer, answeredAt: performance.now(), problem: "" });
     for (const window of windows(answer)) remember(window);
     const edge = windows(answer).map((window) => `${window.metric} ${window.window_start_ms}`);
     if (String(edge) === seen.edge) return;
     /** @type {Windows} */
-    const more = await get(`/v1/windows?${asked}&closed=${CLOSED}`);
+    const more = await query(`/v1/windows?${asked}&closed=${CLOSED}`);
     if (device !== seen.device || metric !== seen.metric) return;
     Object.assign(seen, { edge: String(edge), closed: more.partitions.flatMap((partition) => partition.closed ?? []) });
   } catch (error) {
@@ -118,10 +119,15 @@ export function device(status) {
   const found = windows(answer);
   if (found.length === 0) return [h("p", null, notFound(answer, status))];
   const metrics = [...new Set(found.map((window) => window.metric))];
-  return metrics.map((metric) => {
+  const figures = metrics.map((metric) => {
     const list = found.filter((window) => window.metric === metric);
     return series(metric, list, answer, status ? Date.parse(status.at) : Date.now());
   });
+  const outdated = answer.partitions.find(
+    (it) => it.windows.length > 0 && status?.outdated_partitions.includes(it.partition),
+  );
+  const warning = `This may be out of date: partition ${outdated?.partition} is not known to process its input.`;
+  return outdated ? [h("p", { class: "problem" }, sign("degraded"), warning), ...figures] : figures;
 }
 
 /**
@@ -135,11 +141,11 @@ function notFound({ complete, missing, elsewhere }, status) {
     return page ? [" ", h("a", { href: page + placeWith({}) }, shown(node?.slot ?? address))] : [];
   });
   const name = shown(seen.device) + (seen.metric && ` and ${shown(seen.metric)}`);
+  if (complete)
+    return [`There is no open window of ${name}. Is the name right? Closed windows are in the output topic.`];
   return [
-    `There is no open window of ${name} here. `,
-    complete
-      ? "Is the name right? Windows that are closed are in the output topic."
-      : `But this node cannot tell of partition ${listed(missing)}. ${links.length > 0 ? "Look also at" : ""}`,
+    `This is incomplete: partition ${listed(missing)} did not respond. The others have no open window of ${name}.`,
+    links.length > 0 && " See also",
     ...links,
   ];
 }

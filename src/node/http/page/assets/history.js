@@ -121,6 +121,7 @@ export function history(state, filter, choose, changed) {
     h(
       "p",
       { class: "quiet" },
+      state.status?.has_quorum === false && "This may be out of date: nothing is recorded without a quorum. ",
       `${times(outages, "failover")}; ${times(outages, "switchover")}; ${counted(wrong, "false positive")}${whole_history}.`,
     ),
     ...(outages.length > 0 ? [outageTable(outagesShown)] : []),

@@ -40,7 +40,7 @@ export function nodes(status) {
       h(
         "button",
         {
-          onclick: () => act(node.drain ? "undrain" : "drain", node.slot, status.predicted_ms?.switchover),
+          onclick: () => act(status, node.drain ? "undrain" : "drain", node.slot),
           disabled: !status.has_quorum,
         },
         node.drain ? "Undrain…" : "Drain…",

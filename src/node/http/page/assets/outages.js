@@ -75,7 +75,10 @@ export function outageTable(outages) {
       [words(outage.kind), outage.drill && h("small", null, "drill")],
       `${outage.node ? `${shown(outage.node)}: ` : ""}${cause(outage)}`,
       listed(outage.partitions),
-      took(outage.duration_ms),
+      [
+        took(outage.duration_ms),
+        outage.caught_up_ms !== null && h("small", null, `caught up: ${took(outage.caught_up_ms)}`),
+      ],
     ]),
   );
   return table("Outages", HEADS, rows);

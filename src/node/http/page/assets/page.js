@@ -1,7 +1,7 @@
 // Draws what is known, again and again.
 
 import { act, isActing } from "./actions.js";
-import { alarms, fetchAlarms } from "./alarms.js";
+import { alarms, fetchAlarms, mayHaveAlarms } from "./alarms.js";
 import { Refused, hasToken, setToken } from "./api.js";
 import { banner, origin, others, spoken, tiles, verdict } from "./banner.js";
 import { lastChange } from "./change.js";
@@ -63,9 +63,9 @@ function show() {
   draw(byId("pause"), pause(status));
   draw(byId("tiles"), tiles(state));
   draw(byId("readings"), readings(status));
-  byId("alarms-box").hidden = typeof status.open_alarms !== "number";
+  byId("alarms-box").hidden = !mayHaveAlarms(status);
   draw(byId("alarms"), alarms(status));
-  draw(byId("others"), others(status));
+  draw(byId("others"), others(status, state.drills?.[0]));
   byId("others-box").hidden = !byId("others").hasChildNodes();
   const latest = Math.max(0, ...state.changes.keys());
   if (latest > newest) [newest, chosen] = [latest, null];
@@ -93,7 +93,7 @@ function pause(status) {
   return [
     h(
       "button",
-      { onclick: () => act(name, status.cluster), disabled: !status.has_quorum },
+      { onclick: () => act(status, name, status.cluster), disabled: !status.has_quorum },
       status.pause ? "Resume failovers…" : "Pause failovers…",
     ),
   ];

@@ -78,7 +78,7 @@ export function partitions(state, filter, changed) {
       whole(partition.epoch),
       h(
         "button",
-        { onclick: () => act("switchover", number, status.predicted_ms?.switchover), disabled: !status.has_quorum },
+        { onclick: () => act(status, "switchover", number), disabled: !status.has_quorum },
         "Switch over…",
         h("span", { class: "unseen" }, ` partition ${number}`),
       ),
@@ -109,7 +109,7 @@ function inCharge(partition, nowMs) {
   const text = {
     promoting: `${name} is taking over`,
     no_active: "no active",
-    unknown: `no heartbeat yet from ${name}`,
+    unknown: `no recent heartbeat from ${name}`,
   }[partition.state];
   return h("span", null, sign(partition.state === "unknown" ? "lost" : "outage"), text);
 }

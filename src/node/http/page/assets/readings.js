@@ -29,6 +29,6 @@ export function readings({ readings }) {
     const where = `${refusing.partitions.length === 1 ? "partition" : "partitions"} ${refusing.partitions.join(", ")}`;
     parts.push(h("p", null, `Most readings of ${where} did not count.`));
   }
-  if (!readings.complete) parts.push(h("p", { class: "quiet" }, "Some partitions do not report."));
+  if (!readings.complete) parts.unshift(h("p", null, "This is incomplete: some partitions do not report."));
   return parts;
 }

@@ -1,0 +1,23 @@
+//! Reads the settings in force from the changelog.
+
+use std::sync::Arc;
+
+use hotspare_config::Config;
+use hotspare_kafka::{Log, LogError, Topic};
+use hotspare_replica::last_commit::effective_settings;
+use hotspare_system::task::block_on;
+use hotspare_types::PartitionId;
+use hotspare_windows::settings::Semantics;
+use hotspare_windows::store::Store;
+
+/// The settings in a partition's last commit, or else the configured ones.
+pub(crate) fn recorded_settings(
+    log: &dyn Log,
+    config: &Config,
+    partition: PartitionId,
+) -> Result<Arc<Semantics>, LogError> {
+    if log.partitions(Topic::Changelog)?.is_none() {
+        return Ok(Arc::clone(config.semantics()));
+    }
+    Ok(block_on(effective_settings::<Store>(log, config.semantics(), partition))?.1)
+}
