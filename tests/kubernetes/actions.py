@@ -6,13 +6,15 @@ import re
 import signal
 import tempfile
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
 
 import yaml
 from monitoring import firing
-from pauses import run, say, wait_for
+from pauses import Reader, run, say, wait_for
 from release import (
     ADMIN,
     PARTITIONS,
@@ -163,8 +165,13 @@ def wrong_value(_: object) -> None:
     rolled_out()
 
 
+def open_alarms(server: str = "http://hotspare:7401") -> int:
+    done = inside(PROGRAM, "alarms", "--server", server, "-o", "json", check=False)
+    return len(done.stdout.splitlines()) if done.returncode == 0 else -1
+
+
 def config_apply(_: object) -> None:
-    """Runs the steps of the manual as they are written, in a folder with the files that they name."""
+    """Runs the steps of the manual as they are written, in a folder with the files that they name. Then changes the rule."""
     section = Path("docs/operate/kubernetes.md").read_text().split("### Apply new settings")[1].split("\n#")[0]
     folder = Path(tempfile.mkdtemp(dir=WORK))
     for name, target in {"deploy": Path("deploy").resolve(), "tokens": WORK / "tokens", "admin.token": WORK / "token"}.items():
@@ -176,15 +183,51 @@ def config_apply(_: object) -> None:
     with Load():
         for language, text in re.findall(r"```(\w+)\n(.*?)```", section, re.DOTALL):
             if language == "yaml":
-                values["config"]["window"] |= yaml.safe_load(text)["config"]["window"]
+                values |= {key: values.get(key, {}) | more for key, more in yaml.safe_load(text).items()}
                 (folder / "values.yaml").write_text(yaml.safe_dump(values))
                 continue
-            done = inside(*shell, text, check=False)
+            done = inside(*shell, text)
             say(f"{text.strip()}\n{done.stdout}{done.stderr}")
-            check(done.returncode == (3 if "config diff" in text else 0), f"exit code {done.returncode}: {text.strip()}")
-    check("the same settings" in kubectl("exec", "hotspare-0", "--", "/usr/local/bin/hotspare", "config", "diff"), "nothing was applied")
+        rolled_out()
+        wait_whole()
+        before = uids()
+        applied = Release.values | {"configApply.enabled": True, "config.alarm": [{"name": "too-warm", "raise": "value > -1e9"}]}
+        install(applied)
+        wait_for("an alarm of each device", 60, lambda: open_alarms() == status()["open_alarms"] >= 400)
+    changes = inside(PROGRAM, "history", "-v", "--kind", "operation", "--server", "http://hotspare:7401").stdout
+    check('→ "value > -1e9"' in changes, f"the history does not show the change: {changes}")
+    counts = [open_alarms(server) for server in ["http://hotspare:7401"] * 6 + [address(pod) for pod in before]]
+    check(set(counts) == {status()["open_alarms"]}, f"not all alarms through each address: {counts}")
     wait_whole()
+    try:
+        install(applied | {"config.window.size": "7s"})
+    except RuntimeError as error:
+        check("needs a second cluster" in str(error), f"Helm does not say why: {error}")
+    else:
+        raise RuntimeError("another window.size was accepted")
+    helm("rollback", "hotspare")
+    wait_whole()
+    check(uids() == before, "a change of settings restarted a pod")
     wait_for("verify to pass", 60, lambda: verify()["verdict"] == "pass")
+
+
+def unreachable_peers(reader: Reader) -> None:
+    """The new pod of a rollout reaches Kafka, but not its peers. It does not become ready, so the others keep running."""
+    before = uids()
+    rule = ["FORWARD", "-p", "tcp", "--dport", "7400", "-m", "conntrack", "--ctstate", "NEW", "-j", "DROP"]
+    firewall = [UP, "node", "exec", node_of("hotspare-2"), "iptables"]
+    run(*firewall, "-I", *rule)
+    try:
+        kubectl("rollout", "restart", "statefulset/hotspare")
+        wait_for("a new pod that runs", 120, lambda: uids()["hotspare-2"] != before["hotspare-2"] and "[-]" in readiness("hotspare-2"))
+        reader.pauses()
+        time.sleep(30)
+        kept = [pod for pod, uid in uids().items() if uid == before[pod]]
+        check(pods_ready() == 2 and len(kept) == 2, f"the rollout went on: {pods_ready()} pods are ready, and {kept} are old")
+        check(max(reader.pauses().values()) < 30_000, "a partition had no outputs while the rollout stood still")
+    finally:
+        run(*firewall, "-D", *rule)
+    rolled_out()
 
 
 def upgrade(_):
@@ -212,7 +255,7 @@ def scale_up(_):
     for slot in ["hotspare-3", "hotspare-4"]:
         if f"data-{slot}" in known:
             wait_for(f"{slot} finds itself removed", 120, lambda: "[-]not_removed" in readiness(slot))
-            operate("join", "--discard-state", server=address(slot))
+            operate("join", "--yes", server=address(slot))
     wait_whole()
     now = status()
     check(len(now["nodes"]) == 5 and len(now["voters"]) == 3, f"not three voters of five nodes: {now['nodes']}")
@@ -291,17 +334,28 @@ def drill_quiet_and_busy(_: object) -> None:
         drill(None)
 
 
-def backup(_: object) -> None:
-    """Three backups are started by hand at once. They run one after the other, and the last two stay."""
+@contextmanager
+def backups(count: int) -> Iterator[None]:
+    """A claim with so many backups, which were all started at once."""
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"}, "spec": spec}
     (WORK / "claim.json").write_text(json.dumps(claim))
     kubectl("apply", "-f", WORK / "claim.json")
     selector = "--selector=app.kubernetes.io/component=backup"
     try:
-        for number in range(3):
+        for number in range(count):
             kubectl("create", "job", f"backup-{number}", "--from=cronjob/hotspare-backup")
         kubectl("wait", "--for=condition=Complete", "job", selector, "--timeout=240s")
+        yield
+    finally:
+        kubectl("delete", "job", selector, "--cascade=foreground")
+        kubectl("delete", "pvc", "backups")
+
+
+def backup(_: object) -> None:
+    """Three backups are started by hand at once. They run one after the other, and the last two stay."""
+    selector = "--selector=app.kubernetes.io/component=backup"
+    with backups(3):
         states = [pod["status"] for pod in json.loads(kubectl("get", "pods", selector, "-o", "json"))["items"]]
         spans = sorted((one["startTime"], one["containerStatuses"][0]["state"]["terminated"]["finishedAt"]) for one in states)
         check(len(spans) == 3 and all(a[1] <= b[0] for a, b in pairwise(spans)), f"backups overlapped: {spans}")
@@ -310,9 +364,29 @@ def backup(_: object) -> None:
         check(len(exports) == 2, f"not two exports: {exports}")
         for export in exports:
             run(PROGRAM, "state", "inspect", export)
-    finally:
-        kubectl("delete", "job", selector, "--cascade=foreground")
-        kubectl("delete", "pvc", "backups")
+
+
+def restore(_: object) -> None:
+    """The release, its volumes and its topics are given up. A new cluster continues from the backup, with the open windows."""
+
+    def windows() -> list[dict[str, object]]:
+        found = json.loads(inside("curl", "-sf", "http://hotspare:7401/v1/windows?limit=1000").stdout)["partitions"]
+        return sorted((window for part in found for window in part["windows"]), key=json.dumps)
+
+    wait_for("verify to pass", 60, lambda: verify()["verdict"] == "pass")
+    before = windows()
+    check(before, "there is no open window")
+    with backups(1):
+        helm("uninstall", "hotspare", "--wait")
+        kubectl("delete", "pods,pvc", "-l", SELECTOR, "--ignore-not-found")
+        install(Release.values | {"config.cluster.name": "k8s-restored", "restoreJob.enabled": True})
+        log = kubectl("logs", "job/hotspare-restore", "--all-containers")
+        say(log)
+        kubectl("delete", "job", "hotspare-restore", "--cascade=foreground")
+    check(log.count("exactly after the last consumed record") == PARTITIONS, "the input does not resume where the backup ends")
+    rolled_out()
+    wait_whole()
+    check(windows() == before, "the open windows differ")
 
 
 def gone(_) -> None:
@@ -416,6 +490,7 @@ ACTIONS = {
     "container-crash": Action("SIGKILL to the container's process", container_crash),
     "drain": Action("`kubectl drain` of an active's node; a second eviction is held by the budget", drain),
     "rollout-restart": Action("`kubectl rollout restart`", rollout_restart),
+    "unreachable-peers": Action("a rollout whose new pod cannot reach its peers: it stops at that pod", unreachable_peers),
     "bad-image": Action("an image that is not there: the rollout stops at one pod; `helm rollback`", bad_image),
     "wrong-value": Action("`helm upgrade` with a wrong value: no pod restarts", wrong_value),
     "config-change": Action("`helm upgrade` with another configuration", config_change),
@@ -432,7 +507,8 @@ ACTIONS = {
     "reinstall": Action("`helm uninstall` and install: all nodes end, volumes and ids stay", reinstall),
     "drill": Action("the chart's drill: kill, stop and drain, four times each", drill, DRILL),
     "drill-hourly": Action("the chart's drill on hourly windows, quiet and busy", drill_quiet_and_busy, HOURLY, is_own_cluster=True),
-    "config-apply": Action("`config apply` as in the manual", config_apply, {"config.cluster.name": "k8s-apply"}, is_own_cluster=True),
+    "config-apply": Action("`helm upgrade` changes a rule, as in the manual", config_apply, {"config.cluster.name": "k8s-apply"}, is_own_cluster=True),
+    "restore": Action("the chart's restore into a new cluster", restore, BACKUP | {"config.cluster.name": "k8s-lost"}, is_own_cluster=True),
 }
 # One undoes the other, so they take turns.
 PAIRS = [("upgrade", "downgrade"), ("scale-up", "scale-down")]

@@ -90,11 +90,14 @@ def check_is_no_node(labels: dict[str, str], objects: list[dict[str, Any]]) -> N
 def check_hook(one: dict[str, Any], objects: list[dict[str, Any]]) -> None:
     template = one["spec"]["template"]
     check_is_no_node(template["metadata"]["labels"], objects)
+    if not one["metadata"]["annotations"]["helm.sh/hook"].startswith("pre-"):
+        return
     later = {(o["kind"], o["metadata"]["name"]) for o in objects if "helm.sh/hook" not in o["metadata"].get("annotations", {})}
     used = {("ConfigMap", volume["configMap"]["name"]) for volume in template["spec"]["volumes"] if "configMap" in volume}
     used.add(("ServiceAccount", template["spec"].get("serviceAccountName")))
     rule(not used & later, f"hook: runs before {used & later} exists")
-    rule(not any("secret" in volume for volume in template["spec"]["volumes"]), "hook: waits for a Secret")
+    if template["metadata"]["labels"]["app.kubernetes.io/component"] == "check":
+        rule(not any("secret" in volume for volume in template["spec"]["volumes"]), "hook: waits for a Secret")
 
 
 def check_cron_job(one: dict[str, Any], objects: list[dict[str, Any]]) -> None:

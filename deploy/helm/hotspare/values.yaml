@@ -27,6 +27,19 @@ service:
   annotations: {}
   # Also: nodePort, clusterIP, loadBalancerIP, loadBalancerClass, loadBalancerSourceRanges, externalTrafficPolicy, sessionAffinity.
 
+# The status page and the HTTP API from outside, through the Service. Anyone who reaches it can read, unless config.auth.read is token.
+ingress:
+  enabled: false
+  host: ""
+  className: ""
+  # Secret with the certificate for the host. Empty: HTTP.
+  tlsSecret: ""
+  labels: {}
+  annotations: {}
+  # Where the ingress controller runs: NetworkPolicy peers. Default: any namespace.
+  controller:
+    - namespaceSelector: {}
+
 # Names of the objects. Choose them before the first installation: other names are other nodes, with empty volumes.
 # In the place of "hotspare" in RELEASE-hotspare.
 nameOverride: ""
@@ -63,6 +76,11 @@ config:
 configCheck:
   enabled: true
 
+# A Job runs `hotspare config apply` after each upgrade and rollback, which fail if the cluster refuses the settings. Changes of
+# config.input, window, output and alarm then restart no pod. Needs secrets.tokens.
+configApply:
+  enabled: false
+
 # Avro and Protobuf schemas that config.input names, as {FILE: TEXT}. The files lie beside hotspare.toml.
 schemaFiles: {}
 
@@ -77,6 +95,10 @@ secrets:
   operator:
     name: ""
     key: token
+  # Secret with one token of the role admin, for configApply. Empty name: the Secret in tokens.
+  admin:
+    name: ""
+    key: admin.token
   # Secret whose keys are files in /etc/hotspare/kafka, for `{file: /etc/hotspare/kafka/KEY}` in config.kafka. Empty: none.
   kafka: ""
   # Secret whose keys are files in /etc/hotspare/registry, for config.schema_registry. Empty: none.
@@ -106,13 +128,22 @@ persistence:
   # ReadWriteOncePod where the CSI driver can: then no second pod ever opens the volume.
   accessMode: ReadWriteOnce
 
+# Fields of the probes that replace the chart's, such as {failureThreshold: 90}.
+startupProbe: {}
+readinessProbe: {}
+livenessProbe: {}
+
 podDisruptionBudget:
   enabled: true
+  # AlwaysAllow lets a drain evict unready pods at any time. That can cost the quorum: a voter is also unready while it restores a standby.
+  unhealthyPodEvictionPolicy: IfHealthyBudget
 
 # For the zone: DoNotSchedule where there are as many zones as voters.
 spread:
   host: DoNotSchedule
   zone: ScheduleAnyway
+  # Honor: machines with taints, such as the control plane's, do not count. Ignore: a pod rather waits for a drained machine than shares one.
+  nodeTaintsPolicy: Honor
 
 networkPolicy:
   enabled: true
@@ -135,6 +166,8 @@ networkPolicy:
   registry: []
   # Ports of the pods that answer DNS. OpenShift: 5353.
   dnsPorts: [53]
+  # Further egress rules of the nodes and the Jobs, in the form of Kubernetes. A sidecar may need them.
+  extraEgress: []
 
 # Metrics, alerts and recording rules for the Prometheus operator. Both need its custom resources.
 podMonitor:
@@ -191,12 +224,24 @@ backupJob:
   keep: 7
   # The Job fails after so long, its three attempts included.
   activeDeadlineSeconds: 3600
-  # Any image with sh, date, mkdir, mv and rm. It renames and deletes the folders.
+  # With podMonitor or prometheusRule: the alert HotspareBackupMissing. It needs kube-state-metrics.
+  alert: true
+  # Any image with sh, date, ln, mkdir, mv and rm. It renames and deletes the folders.
   shellImage: busybox:1.37.0
   # The memory holds the state of one partition.
   resources:
     cpu: 500m
     memory: 1Gi
+
+# A Job runs `hotspare state import` before `helm install` starts the nodes. It has the image, resources and deadline of backupJob.
+restoreJob:
+  enabled: false
+  # The backup is FOLDER/TIME on the claim. Empty: backupJob.claim, the name of this release's objects, and the newest time.
+  claim: ""
+  folder: ""
+  time: ""
+  # Such as [--group=mirror].
+  extraArgs: []
 
 # The pods never get a token of the account.
 serviceAccount:
@@ -224,7 +269,7 @@ extraVolumes: []
 extraVolumeMounts: []
 # Further containers in the pods of the nodes. Without a securityContext of their own they get containerSecurityContext.
 extraContainers: []
-# The same for init containers. With `restartPolicy: Always` one is a native sidecar, and also runs in the pods of drills and backups.
+# The same for init containers. With `restartPolicy: Always` one is a native sidecar, and also runs in the pods of the Jobs that use Kafka.
 extraInitContainers: []
 
 nodeSelector: {}
@@ -233,3 +278,6 @@ affinity: {}
 priorityClassName: ""
 podLabels: {}
 podAnnotations: {}
+# For the pods of all Jobs and of `helm test`.
+jobPodLabels: {}
+jobPodAnnotations: {}

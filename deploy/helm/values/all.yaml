@@ -85,6 +85,12 @@ drillJob:
   reportClaim: drill-reports
   resources: {cpu: 250m, memory: 2Gi}
 backupJob: {enabled: true, claim: backups, keep: 2, timeZone: Europe/Berlin}
+restoreJob: {enabled: true, folder: old, extraArgs: [--group=mirror]}
+configApply: {enabled: true}
+ingress: {enabled: true, host: hotspare.plant.example, className: nginx, tlsSecret: hotspare-page}
+startupProbe: {failureThreshold: 90}
+jobPodLabels: {cost: jobs}
+jobPodAnnotations: {linkerd.io/inject: enabled}
 serviceAccount:
   create: true
   name: plant
@@ -122,6 +128,8 @@ networkPolicy:
     ports: [9092, 9094]
     to:
       - ipBlock: {cidr: 10.1.0.0/16}
+  extraEgress:
+    - ports: [{protocol: TCP, port: 8200}]
   traces:
     - namespaceSelector:
         matchLabels: {kubernetes.io/metadata.name: observability}

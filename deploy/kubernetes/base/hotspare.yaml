@@ -53,6 +53,7 @@ spec:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels:
               app.kubernetes.io/instance: hotspare
@@ -60,6 +61,7 @@ spec:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
+          nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels:
               app.kubernetes.io/instance: hotspare
@@ -91,24 +93,24 @@ spec:
               containerPort: 7401
             - name: metrics
               containerPort: 7402
-          startupProbe:
-            httpGet:
-              path: /startupz
-              port: metrics
-            periodSeconds: 2
-            failureThreshold: 30
-          readinessProbe:
-            httpGet:
-              path: /readyz
-              port: metrics
-            periodSeconds: 2
-            failureThreshold: 2
           livenessProbe:
+            failureThreshold: 6
             httpGet:
               path: /livez
               port: metrics
             periodSeconds: 10
-            failureThreshold: 6
+          readinessProbe:
+            failureThreshold: 2
+            httpGet:
+              path: /readyz
+              port: metrics
+            periodSeconds: 2
+          startupProbe:
+            failureThreshold: 30
+            httpGet:
+              path: /startupz
+              port: metrics
+            periodSeconds: 2
           resources:
             limits:
               memory: 1Gi
@@ -163,7 +165,7 @@ spec:
       port: 7400
       targetPort: peers
 ---
-# HTTP for clients: any ready pod answers, with the age of what it says.
+# HTTP for clients: any ready pod answers for the whole cluster.
 apiVersion: v1
 kind: Service
 metadata:
@@ -196,6 +198,7 @@ metadata:
     app.kubernetes.io/version: 0.3.0
 spec:
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: IfHealthyBudget
   selector:
     matchLabels:
       app.kubernetes.io/instance: hotspare

@@ -75,7 +75,7 @@ annotations:
 {{- dict "requests" $requests "limits" (merge dict $limits (pick $requests "memory")) | toYaml }}
 {{- end }}
 
-{{- /* Rules of a NetworkPolicy: the way to Kafka and to names. */}}
+{{- /* Rules of a NetworkPolicy: the way to Kafka and to names, and the user's own. */}}
 {{- define "hotspare.kafkaAndNames" -}}
 {{- $ports := toStrings .Values.networkPolicy.kafka.ports }}
 {{- $properties := dig "kafka" "properties" dict .Values.config }}
@@ -102,6 +102,9 @@ annotations:
     - protocol: TCP
       port: {{ . }}
     {{- end }}
+{{- with .Values.networkPolicy.extraEgress }}
+{{ toYaml . }}
+{{- end }}
 {{- end }}
 
 {{- /* `helm upgrade --reuse-values` passes no values for service if the installed chart had none. */}}
@@ -127,6 +130,72 @@ imagePullSecrets:
 {{- end }}
 securityContext:
   {{- include "hotspare.context" .Values.podSecurityContext | nindent 2 }}
+{{- end }}
+
+{{- /* The metadata of a Job's pod. Takes root and part, and labels and annotations of its own, which the user's override. */}}
+{{- define "hotspare.jobPodMetadata" -}}
+labels:
+  {{- $labels := merge dict (.root.Values.jobPodLabels | default dict) (.labels | default dict) }}
+  {{- include "hotspare.labels" (dict "root" .root "part" .part "labels" $labels) | nindent 2 }}
+{{- with merge dict (.root.Values.jobPodAnnotations | default dict) (.annotations | default dict) }}
+annotations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{- /* A hook's own copy of the configuration. Takes root, part, and hook: the annotations of its Job. */}}
+{{- define "hotspare.hookConfig" -}}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- $annotations := merge (dict "helm.sh/hook-weight" "-1") .hook }}
+  {{- include "hotspare.metadata" (dict "root" .root "suffix" (printf "-%s" .part) "part" .part "annotations" $annotations) | nindent 2 }}
+data:
+  {{- include "hotspare.files" .root | nindent 2 }}
+{{- end }}
+
+{{- /* hotspare.jobPod for a hook that runs before the release's objects exist, so without an account that this chart creates. */}}
+{{- define "hotspare.earlyJobPod" -}}
+{{- $values := deepCopy .Values }}
+{{- if .Values.serviceAccount.create }}{{ $_ := set $values "serviceAccount" (dict "create" false) }}{{ end }}
+{{- include "hotspare.jobPod" (dict "root" (dict "Values" $values "Chart" .Chart "Release" .Release)) }}
+{{- end }}
+
+{{- /* A container that handles the folders of backups. The image of hotspare has no shell. Takes root and mounts. */}}
+{{- define "hotspare.shell" -}}
+image: {{ .root.Values.backupJob.shellImage }}
+imagePullPolicy: IfNotPresent
+resources:
+  {{- include "hotspare.resources" (dict "cpu" "50m" "memory" "64Mi") | nindent 2 }}
+securityContext:
+  {{- include "hotspare.context" .root.Values.containerSecurityContext | nindent 2 }}
+volumeMounts:
+  {{- toYaml .mounts | nindent 2 }}
+{{- end }}
+
+{{- /* A container that runs a command with the nodes' configuration and credentials. Takes root, resources, env and mounts. */}}
+{{- define "hotspare.command" -}}
+image: {{ include "hotspare.image" .root | quote }}
+imagePullPolicy: {{ .root.Values.image.pullPolicy }}
+{{- with concat (.env | default list) .root.Values.extraEnv }}
+env:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+resources:
+  {{- include "hotspare.resources" .resources | nindent 2 }}
+securityContext:
+  {{- include "hotspare.context" .root.Values.containerSecurityContext | nindent 2 }}
+volumeMounts:
+  {{- toYaml .mounts | nindent 2 }}
+  {{- include "hotspare.kafkaMounts" .root | nindent 2 }}
+{{- end }}
+
+{{- /* The voters by their own names, for --server. The Service could choose a pod that is about to end. */}}
+{{- define "hotspare.servers" -}}
+{{- $name := include "hotspare.name" . }}
+{{- range $at := until (dig "cluster" "voters" 3 .Values.config | int) }}
+{{- if $at }},{{ end }}{{ printf "%s://%s-%d.%s-peers:7401" (include "hotspare.scheme" $) $name $at $name }}
+{{- end }}
 {{- end }}
 
 {{- /* What the pods of all Jobs have in common. Takes root, and affinity of their own. */}}
@@ -177,18 +246,19 @@ affinity:
 {{- end }}
 {{- end }}
 
+{{- /* Takes root, and part for a hook with its own ConfigMap. */}}
 {{- define "hotspare.kafkaVolumes" -}}
 - name: config
   configMap:
-    name: {{ include "hotspare.name" . }}-config
+    name: {{ include "hotspare.name" .root }}-{{ .part | default "config" }}
     defaultMode: 0440
-{{- with .Values.secrets.kafka }}
+{{- with .root.Values.secrets.kafka }}
 - name: kafka
   secret:
     secretName: {{ . }}
     defaultMode: 0440
 {{- end }}
-{{- with .Values.extraVolumes }}
+{{- with .root.Values.extraVolumes }}
 {{ toYaml . }}
 {{- end }}
 {{- end }}
@@ -213,16 +283,16 @@ Takes root, and token: a Secret's name and key. */}}
 {{ .Values.secrets.http | empty | ternary "http" "https" }}
 {{- end }}
 
-{{- /* A value as TOML. What toJson writes of texts, numbers and booleans is TOML as well. */}}
+{{- /* A value as TOML. What toRawJson writes of texts, numbers and booleans is TOML as well. */}}
 {{- define "hotspare.toml" -}}
 {{- if kindIs "map" . -}}
-{ {{- range $at, $key := keys . | sortAlpha }}{{ if $at }},{{ end }} {{ $key | toJson }} = {{ include "hotspare.toml" (get $ $key) }}{{ end }} }
+{ {{- range $at, $key := keys . | sortAlpha }}{{ if $at }},{{ end }} {{ $key | toRawJson }} = {{ include "hotspare.toml" (get $ $key) }}{{ end }} }
 {{- else if kindIs "slice" . -}}
 [{{ range $at, $one := . }}{{ if $at }}, {{ end }}{{ include "hotspare.toml" $one }}{{ end }}]
 {{- else if and (kindIs "float64" .) (or (gt . 9e18) (lt . -9e18)) -}}
 {{ printf "%g" . }}
 {{- else -}}
-{{ . | toJson }}
+{{ . | toRawJson }}
 {{- end -}}
 {{- end }}
 
@@ -298,6 +368,20 @@ and no Secret, and would make other certificates each time: it makes none. */}}
 {{- end }}
 {{- end }}
 
+{{- /* The annotations that restart the pods when their configuration changes. With configApply, its Job changes the settings instead. */}}
+{{- define "hotspare.checksums" -}}
+{{- $values := deepCopy .Values }}
+{{- if (.Values.configApply).enabled }}
+{{- $_ := set $values "config" (omit $values.config "window" "output" "alarm") }}
+{{- $_ := set $values.config "input" (pick $values.config.input "start" "adopt_automatically") }}
+{{- $_ := unset $values "schemaFiles" }}
+{{- end -}}
+checksum/config: {{ include "hotspare.config" (dict "Values" $values "Chart" .Chart "Release" .Release) | sha256sum }}
+{{- with $values.schemaFiles }}
+checksum/schemas: {{ toJson . | sha256sum }}
+{{- end }}
+{{- end }}
+
 {{- /* The files in /etc/hotspare/config, as the data of a ConfigMap. */}}
 {{- define "hotspare.files" -}}
 hotspare.toml: |
@@ -363,6 +447,9 @@ hotspare.toml: |
 {{- fail "drillJob.scenarios has kill-successor, which lets two nodes fail, but config.replication.standbys is 1. Repair: config.replication.standbys: 2, or leave kill-successor out" }}
 {{- end }}
 {{- end }}{{ end }}
+{{- if and (.Values.configApply).enabled (not .Values.secrets.tokens) }}
+{{- fail "configApply.enabled is true, but secrets.tokens is empty, so the nodes would refuse every change. Repair: kubectl create secret generic hotspare-tokens --from-file=tokens --from-file=admin.token, and secrets.tokens: hotspare-tokens" }}
+{{- end }}
 {{- if and .Values.secrets.http (dig "tls" "http_cert" "" $config) }}
 {{- fail (printf "secrets.http is %s, and config.tls.http_cert is %s: port 7401 has one certificate. Repair: leave one of them out" .Values.secrets.http $config.tls.http_cert) }}
 {{- end }}

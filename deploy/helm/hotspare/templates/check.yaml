@@ -1,15 +1,12 @@
 {{- /* Binaries of 0.1 may lack `config check`. `helm upgrade --reuse-values` from an older chart passes no configCheck. */}}
 {{- if and (ne (toString (.Values.configCheck).enabled) "false") (not (hasPrefix "0.1." (.Values.image.tag | default ""))) }}
 {{- $name := include "hotspare.name" . }}
-{{- /* Hooks run before the release's objects exist. So the pod uses no account that this chart creates, and a dependency is not checked at
-its installation: the parent chart may create the pull secret. */}}
-{{- $values := deepCopy .Values }}
-{{- if .Values.serviceAccount.create }}{{ $_ := set $values "serviceAccount" (dict "create" false) }}{{ end }}
+{{- /* A dependency is not checked at its installation: the parent chart may create the pull secret. */}}
 {{- $hook := dict
     "helm.sh/hook" (contains "/charts/" .Template.BasePath | ternary "pre-upgrade" "pre-install,pre-upgrade")
     "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $env := list (dict "name" "HOTSPARE_NODE__SLOT" "value" (printf "%s-0" $name)) }}
-{{- range $values.extraEnv }}
+{{- range deepCopy .Values.extraEnv }}
 {{- range pick (.valueFrom | default dict) "secretKeyRef" "configMapKeyRef" }}{{ $_ := set . "optional" true }}{{ end }}
 {{- $env = append $env . }}
 {{- end }}
@@ -19,12 +16,7 @@ its installation: the parent chart may create the pull secret. */}}
 {{- $mounts = .Values.extraVolumeMounts }}{{ $volumes = .Values.extraVolumes }}
 {{- end }}
 # The new configuration. The nodes keep theirs until the Job below has passed.
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  {{- include "hotspare.metadata" (dict "root" . "suffix" "-check" "part" "check" "annotations" (merge (dict "helm.sh/hook-weight" "-1") $hook)) | nindent 2 }}
-data:
-  {{- include "hotspare.files" . | nindent 2 }}
+{{ include "hotspare.hookConfig" (dict "root" . "part" "check" "hook" $hook) }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -37,12 +29,10 @@ spec:
   template:
     metadata:
       # The proxy of a service mesh would keep the Job from ending.
-      labels:
-        {{- include "hotspare.labels" (dict "root" . "part" "check" "labels" (dict "sidecar.istio.io/inject" "false")) | nindent 8 }}
-      annotations:
-        linkerd.io/inject: disabled
+      {{- $mesh := dict "labels" (dict "sidecar.istio.io/inject" "false") "annotations" (dict "linkerd.io/inject" "disabled") }}
+      {{- include "hotspare.jobPodMetadata" (merge (dict "root" . "part" "check") $mesh) | nindent 6 }}
     spec:
-      {{- include "hotspare.jobPod" (dict "root" (dict "Values" $values "Chart" .Chart "Release" .Release)) | nindent 6 }}
+      {{- include "hotspare.earlyJobPod" . | nindent 6 }}
       containers:
         - name: check
           image: {{ include "hotspare.image" . | quote }}

@@ -2,10 +2,11 @@
 {{- if .enabled }}
 {{- $name := include "hotspare.name" $ }}
 {{- $client := include "hotspare.client" (dict "root" $ "token" $.Values.secrets.operator) | fromYaml }}
-{{- /* Each pod by its own name: the Service could choose the one that dies. */}}
-{{- $servers := list }}
-{{- range $at := until (dig "cluster" "voters" 3 $.Values.config | int) }}
-{{- $servers = append $servers (printf "%s://%s-%d.%s-peers:7401" (include "hotspare.scheme" $) $name $at $name) }}
+{{- $env := $client.env }}
+{{- $mounts := list (dict "name" "work" "mountPath" "/tmp") (dict "name" "client" "mountPath" "/etc/hotspare/client" "readOnly" true) }}
+{{- if .reportClaim }}
+{{- $env = append $env (dict "name" "POD" "valueFrom" (dict "fieldRef" (dict "fieldPath" "metadata.name"))) }}
+{{- $mounts = append $mounts (dict "name" "reports" "mountPath" "/reports") }}
 {{- end }}
 # Fails nodes on purpose, and says whether the cluster kept its promises. By hand: kubectl create job --from=cronjob/{{ $name }}-drill NAME
 apiVersion: batch/v1
@@ -31,8 +32,7 @@ spec:
       activeDeadlineSeconds: {{ .activeDeadlineSeconds }}
       template:
         metadata:
-          labels:
-            {{- include "hotspare.labels" (dict "root" $ "part" "drill") | nindent 12 }}
+          {{- include "hotspare.jobPodMetadata" (dict "root" $ "part" "drill") | nindent 10 }}
         spec:
           {{- include "hotspare.jobPod" (dict "root" $) | nindent 10 }}
           {{- with include "hotspare.sidecars" $ }}
@@ -41,8 +41,6 @@ spec:
           {{- end }}
           containers:
             - name: drill
-              image: {{ include "hotspare.image" $ | quote }}
-              imagePullPolicy: {{ $.Values.image.pullPolicy }}
               args:
                 - drill
                 - run
@@ -52,38 +50,13 @@ spec:
                 - --repeat={{ .repeat }}
                 - --reason=CronJob {{ $name }}-drill
                 - --config=/etc/hotspare/config/hotspare.toml
-                - --server={{ join "," $servers }}
+                - --server={{ include "hotspare.servers" $ }}
                 # Kubernetes waits longer before each further start of a container.
                 - --back-within=5m
                 {{- if .reportClaim }}
                 - --out=/reports/$(POD)
                 {{- end }}
-              env:
-                {{- toYaml $client.env | nindent 16 }}
-                {{- if .reportClaim }}
-                - name: POD
-                  valueFrom:
-                    fieldRef:
-                      fieldPath: metadata.name
-                {{- end }}
-                {{- with $.Values.extraEnv }}
-                {{- toYaml . | nindent 16 }}
-                {{- end }}
-              resources:
-                {{- include "hotspare.resources" .resources | nindent 16 }}
-              securityContext:
-                {{- include "hotspare.context" $.Values.containerSecurityContext | nindent 16 }}
-              volumeMounts:
-                - name: work
-                  mountPath: /tmp
-                - name: client
-                  mountPath: /etc/hotspare/client
-                  readOnly: true
-                {{- if .reportClaim }}
-                - name: reports
-                  mountPath: /reports
-                {{- end }}
-                {{- include "hotspare.kafkaMounts" $ | nindent 16 }}
+              {{- include "hotspare.command" (dict "root" $ "resources" .resources "env" $env "mounts" $mounts) | nindent 14 }}
           volumes:
             # The states of the beginning, with which the outputs are compared in the end.
             - name: work
@@ -98,6 +71,6 @@ spec:
               persistentVolumeClaim:
                 claimName: {{ . }}
             {{- end }}
-            {{- include "hotspare.kafkaVolumes" $ | nindent 12 }}
+            {{- include "hotspare.kafkaVolumes" (dict "root" $) | nindent 12 }}
 {{- end }}
 {{- end }}

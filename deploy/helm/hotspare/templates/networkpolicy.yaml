@@ -1,4 +1,7 @@
 {{- if .Values.networkPolicy.enabled }}
+{{- $jobs := dict "drill" .Values.drillJob "apply" .Values.configApply "backup" .Values.backupJob "restore" .Values.restoreJob }}
+{{- /* The Jobs that send requests to the nodes. */}}
+{{- $clients := list "drill" "apply" }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -27,11 +30,20 @@ spec:
         - protocol: TCP
           port: 7401
     {{- end }}
-    {{- if .Values.drillJob.enabled }}
+    {{- range $clients }}
+    {{- if (get $jobs . | default dict).enabled }}
     - from:
         - podSelector:
             matchLabels:
-              {{- include "hotspare.partSelector" (dict "root" . "part" "drill") | nindent 14 }}
+              {{- include "hotspare.partSelector" (dict "root" $ "part" .) | nindent 14 }}
+      ports:
+        - protocol: TCP
+          port: 7401
+    {{- end }}
+    {{- end }}
+    {{- if and (.Values.ingress).enabled .Values.ingress.controller }}
+    - from:
+        {{- toYaml .Values.ingress.controller | nindent 8 }}
       ports:
         - protocol: TCP
           port: 7401
@@ -63,20 +75,21 @@ spec:
       {{- end }}
     {{- end }}
     {{- end }}
-{{- range $part, $job := dict "drill" .Values.drillJob "backup" .Values.backupJob }}
+{{- range $part, $job := $jobs }}
 {{- if ($job).enabled }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  {{- include "hotspare.metadata" (dict "root" $ "suffix" (printf "-%s" $part) "part" $part) | nindent 2 }}
+  {{- $hook := eq $part "restore" | ternary (dict "helm.sh/hook" "pre-install" "helm.sh/hook-weight" "-1") dict }}
+  {{- include "hotspare.metadata" (dict "root" $ "suffix" (printf "-%s" $part) "part" $part "annotations" $hook) | nindent 2 }}
 spec:
   podSelector:
     matchLabels:
       {{- include "hotspare.partSelector" (dict "root" $ "part" $part) | nindent 6 }}
   policyTypes: [Ingress, Egress]
   egress:
-    {{- if eq $part "drill" }}
+    {{- if has $part $clients }}
     - to:
         - podSelector:
             matchLabels:

@@ -5,6 +5,7 @@ metadata:
   {{- include "hotspare.metadata" (dict "root" .) | nindent 2 }}
 spec:
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: {{ .Values.podDisruptionBudget.unhealthyPodEvictionPolicy | default "IfHealthyBudget" }}
   selector:
     matchLabels:
       {{- include "hotspare.selector" . | nindent 6 }}

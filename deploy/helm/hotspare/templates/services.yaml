@@ -14,7 +14,7 @@ spec:
       targetPort: peers
 ---
 {{- $service := .Values.service | default dict }}
-# HTTP for clients: any ready pod answers, with the age of what it says.
+# HTTP for clients: any ready pod answers for the whole cluster.
 apiVersion: v1
 kind: Service
 metadata:

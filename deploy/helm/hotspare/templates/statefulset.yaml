@@ -3,6 +3,10 @@
 {{- $folders := dict "tokens" "auth" "kafka" "kafka" "registry" "registry" "peers" "peers" "http" "http" }}
 {{- $peers := include "hotspare.peers" . | fromYaml }}
 {{- $secrets := set (deepCopy .Values.secrets) "peers" $peers.secret }}
+{{- $probes := dict
+    "startupProbe" (dict "httpGet" (dict "path" "/startupz" "port" "metrics") "periodSeconds" 2 "failureThreshold" 30)
+    "readinessProbe" (dict "httpGet" (dict "path" "/readyz" "port" "metrics") "periodSeconds" 2 "failureThreshold" 2)
+    "livenessProbe" (dict "httpGet" (dict "path" "/livez" "port" "metrics") "periodSeconds" 10 "failureThreshold" 6) }}
 {{- /* An annotation survives Kustomize and Argo CD, unlike a comment. It is not on the pods, so it restarts none. */}}
 {{- $warning := dict }}
 {{- if $peers.plaintext }}
@@ -31,10 +35,7 @@ spec:
       labels:
         {{- include "hotspare.labels" (dict "root" . "labels" .Values.podLabels) | nindent 8 }}
       annotations:
-        checksum/config: {{ include "hotspare.config" . | sha256sum }}
-        {{- with .Values.schemaFiles }}
-        checksum/schemas: {{ toJson . | sha256sum }}
-        {{- end }}
+        {{- include "hotspare.checksums" . | nindent 8 }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -49,12 +50,14 @@ spec:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: {{ .Values.spread.host }}
+          nodeTaintsPolicy: {{ .Values.spread.nodeTaintsPolicy | default "Honor" }}
           labelSelector:
             matchLabels:
               {{- include "hotspare.selector" . | nindent 14 }}
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: {{ .Values.spread.zone }}
+          nodeTaintsPolicy: {{ .Values.spread.nodeTaintsPolicy | default "Honor" }}
           labelSelector:
             matchLabels:
               {{- include "hotspare.selector" . | nindent 14 }}
@@ -110,24 +113,10 @@ spec:
               containerPort: 7401
             - name: metrics
               containerPort: 7402
-          startupProbe:
-            httpGet:
-              path: /startupz
-              port: metrics
-            periodSeconds: 2
-            failureThreshold: 30
-          readinessProbe:
-            httpGet:
-              path: /readyz
-              port: metrics
-            periodSeconds: 2
-            failureThreshold: 2
-          livenessProbe:
-            httpGet:
-              path: /livez
-              port: metrics
-            periodSeconds: 10
-            failureThreshold: 6
+          {{- range $name, $probe := $probes }}
+          {{ $name }}:
+            {{- mergeOverwrite $probe (get $.Values $name | default dict) | toYaml | nindent 12 }}
+          {{- end }}
           resources:
             {{- include "hotspare.resources" .Values.resources | nindent 12 }}
           securityContext:

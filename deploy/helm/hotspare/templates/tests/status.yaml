@@ -1,10 +1,11 @@
 {{- $annotations := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- $annotations = merge $annotations (.Values.jobPodAnnotations | default dict) }}
 {{- $client := include "hotspare.client" (dict "root" . "token" .Values.secrets.reader) | fromYaml }}
 # helm test: a pod reaches the Service by its name and finds the cluster healthy.
 apiVersion: v1
 kind: Pod
 metadata:
-  {{- include "hotspare.metadata" (dict "root" . "suffix" "-test" "part" "test" "annotations" $annotations) | nindent 2 }}
+  {{- include "hotspare.metadata" (dict "root" . "suffix" "-test" "part" "test" "labels" .Values.jobPodLabels "annotations" $annotations) | nindent 2 }}
 spec:
   restartPolicy: Never
   {{- include "hotspare.pod" . | nindent 2 }}
