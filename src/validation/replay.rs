@@ -25,7 +25,7 @@ impl TimeFact {
                 true
             }
             Self::Outage(from_ms, to_ms) => {
-                store.record_outage(before, (from_ms, to_ms));
+                store.record_outage(before, from_ms, to_ms);
                 true
             }
         }

@@ -2,84 +2,48 @@
 //!
 //! The active applies input records, builds the batch for one transaction, and then commits the batch or rolls it back.
 //! A standby applies changelog records. Equal digests prove that both reach the same state.
+//!
+//! From the bottom up: `memory` holds bytes, `series` computes the windows of one series, `tables` hold all entries and can undo a
+//! batch, `time` and `alarms` keep their own rules, and `engine` applies records to them. The other modules are the methods of
+//! [`Store`].
 
-mod ahead;
-mod alarm_state;
 mod alarms;
-mod allocator;
-mod arena;
-mod closing;
-mod commit;
-mod dead_letter;
-mod definition;
-mod encoded;
+mod clock;
+mod compat;
 mod engine;
-mod expiry;
-mod explain;
-mod fact_table;
-mod facts;
-mod fold;
-mod identities;
 mod ids;
-mod lateness;
-mod legacy;
-mod limits;
-mod log_time;
-mod names;
+mod memory;
 mod open_batch;
-mod outages;
-mod pages;
-mod panes;
 mod part;
-mod points;
-mod provisional;
+mod plans;
 mod query;
-mod readings;
 mod records;
-mod reset;
-mod restore;
-mod restore_buffer;
-mod revisions;
-mod schema_table;
 mod schemas;
 mod series;
-mod series_table;
-mod set_back;
-mod silence;
 mod sizing;
-mod small_map;
 mod state_machine;
-mod storage;
-mod stored;
-mod subjects;
-mod timers;
-mod traffic;
-mod trail;
-mod value;
-mod windows;
+mod tables;
+mod time;
 mod work;
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-pub use allocator::Backing;
 use engine::Engine;
 pub use hotspare_types::batch::{BatchSize, ChangelogRecord, Output};
 pub use hotspare_types::record::DeadLetter;
+use hotspare_types::state_machine::LimitUsage;
 use hotspare_types::{Epoch, Offset, PartitionId};
 pub use ids::SeriesId;
+pub use memory::allocator::Backing;
 pub use query::{Cursor, OpenWindow, Query, QueryKind, QueryPage, StaleCursor};
 pub use schemas::StoredSchemas;
-pub use series_table::SeriesEvent;
 pub use sizing::SeriesCost;
-use value::{CheckedEntry, check_entry, entry_key};
+pub use tables::series::SeriesEvent;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::changelog::{
-    ChangelogError, Counters, EntryKey, Fact, Progress, UnfinishedRecord, decode_log_time, decode_series,
-    decode_subject, log_time_value, write_subject,
-};
+use crate::changelog::{ChangelogError, Counters, EntryKey, Progress};
 use crate::settings::{Change, ReconfigureError, Semantics};
 use hotspare_readings::Reader;
 
@@ -141,6 +105,12 @@ impl Store {
         self.previous_settings = Some(self.reconfigure(semantics));
     }
 
+    /// Switches to the successor of the current settings as part of the next batch, and carries out the reset or set-back that it may record.
+    pub fn apply_change(&mut self, semantics: Arc<Semantics>) {
+        self.reconfigure_in_batch(semantics);
+        self.engine.apply_change(&self.semantics);
+    }
+
     /// Returns the settings that result from switching to `wanted` at this input offset, or the reason why the state
     /// cannot switch.
     pub fn plan_reconfiguration(&self, wanted: &Semantics, offset: Offset) -> Result<Arc<Semantics>, ReconfigureError> {
@@ -153,7 +123,7 @@ impl Store {
         Change {
             offset,
             log_time_ms: self.log_time_ms(),
-            newest_ms: self.engine.newest_ms,
+            newest_ms: self.engine.newest_ms(),
             set_back_ms: None,
             idle_since_ms: None,
         }
@@ -161,56 +131,19 @@ impl Store {
 
     /// Reserves capacity for this many additional entries.
     pub fn reserve(&mut self, entries: u64) {
-        self.engine.state.reserve(usize::try_from(entries).unwrap_or(0));
+        self.engine.reserve(usize::try_from(entries).unwrap_or(0));
     }
 
     /// Prefetches the series of an upcoming record into the CPU cache. This helps only if the record key is the device
     /// name.
     #[inline]
     pub fn prefetch(&mut self, key: &[u8]) {
-        self.engine.state.prefetch_device(key);
-        self.engine.alarms.subjects.prefetch_device(key);
-    }
-
-    /// Advances log time to a record's timestamp before the record is applied. Unlike [`Store::apply`], this limits the number of
-    /// windows, series and deduplication keys that expire. If it returns `false`, commit with this record's offset as the next
-    /// offset and call it again. Active only.
-    #[inline]
-    pub fn follow_timestamp(&mut self, timestamp_ms: i64, actions_max: usize) -> bool {
-        self.engine.follow_timestamp(&self.semantics, timestamp_ms, actions_max)
-    }
-
-    /// Like [`Store::follow_timestamp`], but for a time that the caller vouches for.
-    pub fn raise_log_time(&mut self, log_time_ms: i64, actions_max: usize) -> bool {
-        self.engine.raise_log_time(&self.semantics, log_time_ms, actions_max)
-    }
-
-    /// Advances log time without a record, and stores this as a log-time fact (SEMANTICS 7) at input offset `before`.
-    /// Earlier times are ignored. The result is as for [`Store::raise_log_time`]. Active only.
-    pub fn record_log_time(&mut self, before: Offset, log_time_ms: i64, actions_max: usize) -> bool {
-        self.engine.record_log_time(&self.semantics, before, log_time_ms, actions_max)
+        self.engine.prefetch_device(key);
     }
 
     /// Counts input records that Kafka deleted before they were read. Active only.
     pub fn count_lost(&mut self, records: u64) {
         self.engine.count_lost(records);
-    }
-
-    /// Returns the recent log-time facts as pairs of input offset and log time in milliseconds.
-    pub fn log_time_facts(&self) -> impl Iterator<Item = (Offset, i64)> {
-        self.facts()
-            .filter_map(|(fact, value)| if let Fact::LogTime(before) = fact { Some((before, value)) } else { None })
-    }
-
-    /// Whether the state holds only a part of the effects of the last log-time fact or set-back.
-    #[must_use]
-    pub fn is_mid_change(&self) -> bool {
-        self.engine.is_mid_change()
-    }
-
-    /// Whether advancing log time to `log_time_ms` would close a window or expire a series. Active only.
-    pub fn is_expiry_due(&mut self, log_time_ms: i64) -> bool {
-        self.engine.is_expiry_due(&self.semantics, log_time_ms)
     }
 
     /// The size of the open batch.
@@ -258,7 +191,7 @@ impl Store {
             return;
         };
         // Apply the old entries as if they came from the changelog.
-        let entries = std::mem::take(&mut self.engine.open.undo_log);
+        let entries = self.engine.take_undo_log();
         for ChangelogRecord { key, value } in entries.changelog() {
             let applied = self.apply_changelog(key, value);
             debug_assert!(applied.is_ok(), "invalid undo record: {applied:?}");
@@ -272,7 +205,7 @@ impl Store {
 
     /// Restores the exact state of the last commit. This is safe after a panic in [`Store::apply`].
     pub fn undo(&mut self) {
-        self.undo_schemas();
+        self.undo_compiled_schemas();
         self.engine.undo();
     }
 
@@ -288,54 +221,22 @@ impl Store {
                 let value = value.ok_or_else(|| ChangelogError::corrupt(key, None, "progress without a value"))?;
                 let progress = Progress::decode(value)?;
                 self.engine.restore_progress(&self.semantics, Some(&progress));
-                (self.progress, self.previous_commit) = (Some(progress.clone()), None);
+                self.progress = Some(progress.clone());
+                self.previous_commit = None;
                 Ok(RestoreOutcome::Progress(Box::new(progress)))
             }
-            EntryKey::UnfinishedRecord => {
-                self.engine.unfinished =
-                    value.map(|value| UnfinishedRecord::decode(key, value).map(Box::new)).transpose()?;
-                Ok(applied(value))
-            }
-            EntryKey::Schema(id) => self.restore_schema(id, key, value).map(|()| applied(value)),
-            // The current settings write only window and progress records, so skip this entry. If other settings wrote it, the
-            // next progress record will reveal the mismatch.
-            EntryKey::Identity(..) if !self.semantics.has_series_entries() => Ok(RestoreOutcome::Unknown),
-            EntryKey::Subject(names) => {
-                let decoded = value.map(|value| decode_subject(key, value).map(|subject| (value, subject)));
-                self.engine.restore_subject(&self.semantics, (key, names), decoded.transpose()?);
-                Ok(applied(value))
-            }
-            // Never skipped: a reset writes series entries before the progress record that turns them on.
-            EntryKey::Series(series) => {
-                let metadata = value.map(|value| decode_series(key, value)).transpose()?;
-                self.engine.observe_event_time(metadata.as_ref().map(|metadata| metadata.watermark_ms));
-                self.engine.buffer_entry(&self.semantics, (series, None), key, value);
-                Ok(applied(value))
-            }
-            EntryKey::Identity(series, identity) => {
-                let since_ms = value.map(|value| decode_log_time(key, value)).transpose()?;
-                self.engine.put_identity(key, series, identity, since_ms);
-                Ok(applied(value))
-            }
-            EntryKey::Fact(fact) => {
-                self.engine.change_fact(fact, value.map(|value| decode_log_time(key, value)).transpose()?);
-                Ok(applied(value))
-            }
-            EntryKey::Unknown => Ok(RestoreOutcome::Unknown),
             entry => {
-                if let Some(CheckedEntry { names, id, last_ms }) = check_entry(&self.semantics, &entry, key, value)? {
-                    self.engine.observe_event_time(last_ms);
-                    self.engine.buffer_entry(&self.semantics, (names, Some(id)), key, value);
+                if let EntryKey::Schema(id) = entry {
+                    self.compile_schema(id, key, value)?;
                 }
-                Ok(applied(value))
+                self.engine.restore_entry(&self.semantics, entry, key, value)
             }
         }
     }
 
     /// Applies all buffered changelog records. Standby only.
     pub fn flush(&mut self) {
-        self.engine.apply_and_schedule(&self.semantics);
-        self.engine.flush();
+        self.engine.flush_restored(&self.semantics);
     }
 
     #[must_use]
@@ -351,33 +252,27 @@ impl Store {
 
     #[must_use]
     pub fn partition(&self) -> PartitionId {
-        self.engine.partition
+        self.engine.partition()
     }
 
     /// The counters, including the open batch.
     #[must_use]
     pub fn counters(&self) -> &Counters {
-        &self.engine.totals.counters
+        self.engine.counters()
     }
 
     /// The number of readings, valid or not, plus null records, up to the last commit. Since the last restore, it is counted
     /// independently of [`Counters::consumed`], so that an invariant can compare the two.
     #[must_use]
     pub fn consumed(&self) -> u64 {
-        self.engine.committed.consumed
-    }
-
-    /// Log time in milliseconds, including the open batch.
-    #[must_use]
-    pub fn log_time_ms(&self) -> i64 {
-        self.engine.totals.log_time_ms
+        self.engine.committed_consumed()
     }
 
     /// The wrapping sum of the XXH3-128 hashes of all entries (key and value) at the last commit. It is updated
     /// incrementally and excludes the progress record.
     #[must_use]
     pub fn digest(&self) -> u128 {
-        self.engine.digest
+        self.engine.digest().sum()
     }
 
     /// Computes the digest from scratch, including the open batch.
@@ -389,35 +284,47 @@ impl Store {
     /// The number of entries as of the last commit.
     #[must_use]
     pub fn entries(&self) -> u64 {
-        self.engine.entries
+        self.engine.digest().entries()
     }
 
     /// The memory that the store holds at the last commit, including working copies and buffers. Takes constant time.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.engine.bytes() + (self.engine.state.copies_bytes() + self.engine.open.buffer_bytes()) as u64
+        let series = self.engine.series();
+        self.engine.bytes() + (series.copies_bytes() + series.buffer_bytes() + self.engine.open().buffer_bytes()) as u64
     }
 
     /// Starts recording added and removed series for [`Store::take_series_events`]. Existing series count as added.
     pub fn watch_devices(&mut self) {
-        self.engine.state.record_events();
+        self.engine.record_series_events();
     }
 
     /// Returns the series that were added or removed since the last call.
     pub fn take_series_events(&mut self) -> Vec<SeriesEvent> {
-        self.engine.state.take_events()
+        self.engine.take_series_events()
     }
 
     /// Returns the device name of a series, unless its id has been reused for a device with a different hash.
     #[must_use]
     pub fn device_of(&self, series: SeriesId, device_hash: u64) -> Option<&str> {
-        let device = self.engine.state.names_of(series)?.device;
+        let device = self.engine.series().names_of(series)?.device;
         if xxh3_64(device.as_bytes()) == device_hash { Some(device) } else { None }
+    }
+
+    #[must_use]
+    pub fn metric_of(&self, series: SeriesId) -> Option<&str> {
+        Some(self.engine.series().names_of(series)?.metric)
+    }
+
+    /// The limit of the state that is nearest to being reached, if any is set.
+    #[must_use]
+    pub fn nearest_limit(&self) -> Option<LimitUsage> {
+        self.engine.nearest_limit(&self.semantics)
     }
 
     /// Adds the names of the metrics that have a series to `names`, until it holds `max` names.
     pub fn collect_metrics(&self, names: &mut BTreeSet<String>, max: usize) {
-        for metric in self.engine.state.metrics() {
+        for metric in self.engine.series().metrics() {
             if names.len() >= max {
                 break;
             }
@@ -430,7 +337,7 @@ impl Store {
     /// The number of series.
     #[must_use]
     pub fn series(&self) -> usize {
-        self.engine.state.len()
+        self.engine.series().len()
     }
 
     /// Calls `each` with the changelog key and value of every entry, in arbitrary order. Includes the open batch.
@@ -441,29 +348,8 @@ impl Store {
             entry.write_key(&mut key);
             each(&key, value);
         };
-        self.engine.state.for_each_encoded(|id, names, metadata, entries| {
-            entries.for_each(|(id, value)| emit(&entry_key(names, id), value));
-            if let Some(metadata) = metadata {
-                emit(&EntryKey::Series(names), metadata);
-            }
-            for (identity, since_ms) in self.engine.identities.of(id) {
-                emit(&EntryKey::Identity(names, identity), &log_time_value(since_ms));
-            }
-        });
-        let mut value = Vec::new();
-        for (_, names, subject) in self.engine.alarms.subjects.iter() {
-            value.clear();
-            write_subject(&mut value, subject);
-            emit(&EntryKey::Subject(names), &value);
-        }
-        self.engine.unfinished.iter().for_each(|record| emit(&EntryKey::UnfinishedRecord, &record.encode()));
-        self.engine.schemas.iter().for_each(|(id, value)| emit(&EntryKey::Schema(id), value));
-        self.facts().for_each(|(fact, value)| emit(&EntryKey::Fact(fact), &log_time_value(value)));
+        self.engine.tables().iter().for_each(|table| table.for_each_entry(&mut emit));
     }
-}
-
-fn applied(value: Option<&[u8]>) -> RestoreOutcome {
-    if value.is_some() { RestoreOutcome::Entry } else { RestoreOutcome::Tombstone }
 }
 
 #[cfg(test)]

@@ -4,19 +4,19 @@ use hotspare_types::table::Entry;
 
 /// Identifies a series within a store. The id may be reused after the series is removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct SeriesId(pub(super) u32);
+pub struct SeriesId(pub(crate) u32);
 
 impl SeriesId {
-    pub(super) fn index(self) -> usize {
+    pub(crate) fn index(self) -> usize {
         self.0 as usize
     }
 }
 
 /// An index entry. It stores the hash, so that the index can grow without reading names.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct IndexEntry {
-    pub(super) hash: u32,
-    pub(super) slot: u32,
+pub(crate) struct IndexEntry {
+    pub(crate) hash: u32,
+    pub(crate) slot: u32,
 }
 
 impl Entry for IndexEntry {
@@ -36,28 +36,28 @@ impl Entry for IndexEntry {
 
 /// The entries of one kind that a series holds for one `[[window]]` table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Lane {
+pub(crate) struct Lane {
     /// At most 14, because a lane is stored in one byte.
-    pub(super) kind: u8,
+    pub(crate) kind: u8,
     /// The index of the `[[window]]` table, at most 15.
-    pub(super) definition: u8,
+    pub(crate) definition: u8,
 }
 
 impl Lane {
-    pub(super) const fn windows(definition: u8) -> Self {
+    pub(crate) const fn windows(definition: u8) -> Self {
         Self { kind: 0, definition }
     }
 }
 
 /// Identifies an entry within its series by its lane and its time.
-pub(super) type EntryId = (Lane, i64);
+pub(crate) type EntryId = (Lane, i64);
 
-pub(super) const FIRST_ID: EntryId = (Lane::windows(0), i64::MIN);
+pub(crate) const FIRST_ID: EntryId = (Lane::windows(0), i64::MIN);
 /// Sorts after the id of every entry.
-pub(super) const END_ID: EntryId = (Lane { kind: u8::MAX, definition: 0 }, 0);
+pub(crate) const END_ID: EntryId = (Lane { kind: u8::MAX, definition: 0 }, 0);
 
 /// Returns the smallest id after this one.
-pub(super) fn successor((lane, time_ms): EntryId) -> EntryId {
+pub(crate) fn successor((lane, time_ms): EntryId) -> EntryId {
     match time_ms.checked_add(1) {
         Some(time_ms) => (lane, time_ms),
         None => (Lane { definition: lane.definition + 1, ..lane }, i64::MIN),

@@ -9,10 +9,10 @@ const ENTRIES_PER_WINDOW: u64 = 4;
 /// The part of a record that is being applied. Where a part ends must not depend on the open batch: a commit can follow any
 /// part, and `verify` has to pass through the same states.
 #[derive(Debug)]
-pub(super) struct Part {
-    pub(super) entries_left: u64,
+pub(crate) struct Part {
+    pub(crate) entries_left: u64,
     /// The non-final outputs that the current reading has yet to add to the batch.
-    pub(super) revisions: Vec<Revision>,
+    pub(crate) revisions: Vec<Revision>,
 }
 
 impl Default for Part {
@@ -23,23 +23,23 @@ impl Default for Part {
 }
 
 impl Part {
-    pub(super) fn begin(&mut self, semantics: &Semantics, windows_max: u64) {
+    pub(crate) fn begin(&mut self, semantics: &Semantics, windows_max: u64) {
         // Releases with rules version 1 cannot resume a record, and those with version 2 verify no output that shows half of one.
         let may_pause = semantics.rules_version() >= if semantics.emit() == Emit::Final { 2 } else { 3 };
         self.entries_left = if may_pause { windows_max.saturating_mul(ENTRIES_PER_WINDOW) } else { u64::MAX };
         self.revisions.clear();
     }
 
-    pub(super) fn windows_left(&self) -> u64 {
+    pub(crate) fn windows_left(&self) -> u64 {
         self.entries_left.div_ceil(ENTRIES_PER_WINDOW)
     }
 
-    pub(super) fn count_windows(&mut self, windows: u64) {
+    pub(crate) fn count_windows(&mut self, windows: u64) {
         self.count_entries(windows.saturating_mul(ENTRIES_PER_WINDOW));
     }
 
     #[inline]
-    pub(super) fn count_entries(&mut self, entries: u64) {
+    pub(crate) fn count_entries(&mut self, entries: u64) {
         self.entries_left = self.entries_left.saturating_sub(entries);
     }
 }

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 
 use hotspare_types::PartitionId;
+use hotspare_types::state_machine::AlarmCount;
 
-use super::definition::Definition;
 use super::series::Series;
-use super::series_table::SeriesTable;
+use super::series::definition::Definition;
+use super::tables::series::SeriesTable;
 use super::{SeriesId, Store};
 use crate::settings::Semantics;
 use crate::window::{Content, OutputFormat, WindowView};
@@ -103,7 +104,7 @@ impl Store {
     pub fn windows_open(&self) -> u64 {
         let mut open = 0;
         self.engine
-            .state
+            .series()
             .for_each_series(self.semantics.windows(), |series| open += count_open(&self.semantics, series) as u64);
         open
     }
@@ -119,9 +120,9 @@ impl Store {
 
     /// Like [`Store::open_windows`], but holds only one window at a time.
     pub fn for_each_open_window(&self, mut each: impl FnMut(&str)) {
-        let (state, semantics) = (&self.engine.state, &self.semantics);
+        let (state, semantics) = (self.engine.series(), &self.semantics);
         let render = |view: &WindowView<'_>| as_string(|text| semantics.output().format.write(text, view));
-        for id in self.sorted_series() {
+        for id in state.sorted_ids() {
             let snapshot = if state.get(id).is_none() { state.snapshot(id.0, semantics.windows()) } else { None };
             let Some(series) = state.get(id).or(snapshot.as_ref()) else { continue };
             views(semantics, self.partition(), series, render).for_each(|text| each(&text));
@@ -137,7 +138,7 @@ impl Store {
         }
         let begin = query.from.map_or(0, |from| from.series);
         let found = match &query.kind {
-            QueryKind::Windows => self.engine.state.find_open(query, begin, &self.semantics),
+            QueryKind::Windows => self.engine.series().find_open(query, begin, &self.semantics),
             QueryKind::Alarms(rule) => self.find_alarms(query, rule.as_deref(), begin),
         };
         let next = found.next.map(|series| Cursor { state, series });
@@ -145,10 +146,28 @@ impl Store {
         Ok(QueryPage { semantics, partition: self.partition(), series: found.series, alarms: found.alarms, next })
     }
 
+    /// The open alarms of each rule at the last commit, and the failures of its conditions.
+    #[must_use]
+    pub fn alarm_counts(&self) -> Vec<AlarmCount> {
+        let alarms = self.engine.alarms();
+        let counts = self.semantics.alarms().rules().iter().map(|rule| AlarmCount {
+            rule: rule.name.clone(),
+            open: alarms.subjects().open_alarms(&rule.name),
+            failures: alarms.failures(&rule.name).map_or(0, |(count, _)| *count),
+        });
+        counts.collect()
+    }
+
+    /// Why a condition of this rule was first neither true nor false.
+    #[must_use]
+    pub fn first_alarm_failure(&self, rule: &str) -> Option<&str> {
+        self.engine.alarms().failures(rule).map(|(_, reason)| reason.as_str())
+    }
+
     fn find_alarms(&self, query: &Query, rule: Option<&str>, begin: u32) -> ScanResult {
         let mut found = ScanResult::default();
         let is_wanted = |wanted: Option<&str>, name: Option<&str>| wanted.is_none() || wanted == name;
-        for (id, key, subject) in self.engine.alarms.subjects.with_open_alarms(SeriesId(begin)) {
+        for (id, key, subject) in self.engine.alarms().subjects().with_open_alarms(SeriesId(begin)) {
             if found.alarms.len() >= query.windows_max {
                 found.next = Some(id.0);
                 break;

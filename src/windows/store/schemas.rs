@@ -10,8 +10,9 @@ use hotspare_types::changelog::{VERSION, strip_version};
 use hotspare_types::{Offset, PartitionId};
 
 use super::Store;
+use super::tables::Table as _;
 use crate::changelog::ChangelogError;
-use hotspare_readings::{InputRecord, Review, SchemaBundle, SchemaId, SchemaKind};
+use hotspare_readings::{InputRecord, Review, SchemaBundle, SchemaId, SchemaKind, Schemas};
 
 /// A partition accepts no further schema once its schemas have this size.
 const SCHEMAS_BYTES_MAX: usize = 32 << 20;
@@ -57,50 +58,48 @@ impl Store {
 
     #[must_use]
     pub fn accepts_schemas(&self) -> bool {
-        self.engine.schemas.bytes() < SCHEMAS_BYTES_MAX
+        self.engine.schemas().bytes() < SCHEMAS_BYTES_MAX
     }
 
     /// Adds a schema to the open batch, just before the record at `first_use` is applied.
     pub fn add_schema(&mut self, id: SchemaId, first_use: Offset, bundle: &SchemaBundle) {
-        let value = encode(first_use, bundle);
-        self.engine.open.prepared = None;
-        self.engine.open.count_entry(value.len());
-        self.engine.schemas.put(&encode_id(id), Some(&value));
+        self.engine.add_schema(&encode_id(id), &encode(first_use, bundle));
         self.reader.schemas.insert(id, bundle);
     }
 
     pub fn schema_ids(&self) -> impl Iterator<Item = SchemaId> {
-        self.engine.schemas.iter().filter_map(|(id, _)| decode_id(id))
+        self.engine.schemas().iter().filter_map(|(id, _)| decode_id(id))
     }
 
     #[must_use]
     pub fn stored_schemas(&self) -> StoredSchemas {
-        let entries = self.engine.schemas.iter();
+        let entries = self.engine.schemas().iter();
         StoredSchemas(entries.filter_map(|(id, value)| decode_id(id).zip(decode(value))).collect())
     }
 
-    pub(super) fn restore_schema(&mut self, id: &[u8], key: &[u8], value: Option<&[u8]>) -> Result<(), ChangelogError> {
+    /// Validates a changelog record, and compiles its schema at once, so that a promotion does not have to.
+    pub(crate) fn compile_schema(&mut self, id: &[u8], key: &[u8], value: Option<&[u8]>) -> Result<(), ChangelogError> {
         value.map(|value| strip_version(key, value, VERSION)).transpose()?;
-        self.put_schema(id, value).ok_or_else(|| ChangelogError::corrupt(key, value, "malformed schema"))
+        compile(&mut self.reader.schemas, id, value)
+            .ok_or_else(|| ChangelogError::corrupt(key, value, "malformed schema"))
     }
 
-    pub(super) fn undo_schemas(&mut self) {
-        for (id, old) in self.engine.schemas.commit() {
-            self.put_schema(&id, old.as_deref());
+    /// Returns the reader to the schemas of the last commit. Call it before the rollback of the table.
+    pub(crate) fn undo_compiled_schemas(&mut self) {
+        for (id, old) in self.engine.schemas().committed() {
+            compile(&mut self.reader.schemas, id, old);
         }
-        self.engine.schemas.commit();
     }
+}
 
-    /// Compiles the schema at once, so that a promotion does not have to. Returns `None` for a malformed entry.
-    fn put_schema(&mut self, encoded_id: &[u8], value: Option<&[u8]>) -> Option<()> {
-        let id = decode_id(encoded_id)?;
-        match value {
-            Some(value) => self.reader.schemas.insert(id, &decode(value)?.1),
-            None => self.reader.schemas.remove(id),
-        }
-        self.engine.schemas.put(encoded_id, value);
-        Some(())
+/// Returns `None` for a malformed entry.
+fn compile(schemas: &mut Schemas, encoded_id: &[u8], value: Option<&[u8]>) -> Option<()> {
+    let id = decode_id(encoded_id)?;
+    match value {
+        Some(value) => schemas.insert(id, &decode(value)?.1),
+        None => schemas.remove(id),
     }
+    Some(())
 }
 
 /// The length tells the kinds of id apart.

@@ -3,6 +3,20 @@
 //! A series is a sorted map of entries. The batch never changes the committed entries. It decodes those that it needs, and notes
 //! which it has removed, so its cost does not depend on the size of the series.
 
+mod ahead;
+mod closing;
+pub(crate) mod deadlines;
+pub(crate) mod definition;
+pub(crate) mod fold;
+pub(crate) mod lateness;
+mod panes;
+mod points;
+mod provisional;
+mod reset;
+pub(crate) mod revisions;
+pub(crate) mod value;
+mod windows;
+
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::ops::{Range, RangeInclusive};
@@ -11,16 +25,16 @@ use std::sync::Arc;
 use compact_str::CompactString;
 use hotspare_types::prefetch::prefetch;
 
-use super::allocator::ChunkAllocator;
-use super::arena::Location;
+use self::value::Value;
 use super::ids::{END_ID, EntryId, FIRST_ID, Lane, SeriesId, successor};
-use super::names::MetricNames;
+use super::memory::allocator::ChunkAllocator;
+use super::memory::arena::Location;
+use super::memory::names::MetricNames;
+use super::memory::pages::Pages;
+use super::memory::small_map::SmallMap;
+use super::memory::stored::StoredSeries;
+use super::memory::trail::Trail;
 use super::open_batch::{OpenBatch, PLAIN_VALUE_BYTES, StagedChange, StagedSeries};
-use super::pages::Pages;
-use super::small_map::SmallMap;
-use super::stored::StoredSeries;
-use super::trail::Trail;
-use super::value::Value;
 use super::work;
 use crate::changelog::{SeriesKey, SeriesMetadata, read_series_value, write_series_value};
 use crate::settings::WindowRules;
@@ -32,27 +46,27 @@ const KEPT_WINDOWS_MAX: usize = 4;
 
 /// The working copy of one metric of one device.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Series {
-    pub(super) id: SeriesId,
-    pub(super) location: Location,
+pub(crate) struct Series {
+    pub(crate) id: SeriesId,
+    pub(crate) location: Location,
     /// Whether the open batch has accessed this series.
-    pub(super) is_used: bool,
+    pub(crate) is_used: bool,
     /// The series as of the last commit.
-    pub(super) stored: StoredSeries,
+    pub(crate) stored: StoredSeries,
     /// The heap memory of this copy at the end of its last batch, without the pages.
-    pub(super) heap_bytes: usize,
-    pub(super) device: CompactString,
+    pub(crate) heap_bytes: usize,
+    pub(crate) device: CompactString,
     metric: Arc<str>,
-    pub(super) metric_number: u32,
+    pub(crate) metric_number: u32,
     /// Whether the series metadata has its own changelog entry. If the settings need such entries, it exists from the first
     /// aggregated reading until the series expires.
-    pub(super) has_entry: bool,
+    pub(crate) has_entry: bool,
     /// The watermark and other per-series state. Derived from the open windows if it has no changelog entry.
-    pub(super) metadata: SeriesMetadata,
+    pub(crate) metadata: SeriesMetadata,
     /// Whether the metadata's changelog entry is already marked as changed in the uncommitted batch.
-    pub(super) is_entry_dirty: bool,
+    pub(crate) is_entry_dirty: bool,
     /// A lower bound on the watermark at which the next window closes, or `i64::MAX` if no window is open.
-    pub(super) due_ms: i64,
+    pub(crate) due_ms: i64,
     /// These entries take precedence over `stored` and `removed`.
     decoded: SmallMap<DecodedEntry>,
     /// The sorted runs of committed entries that the open batch has removed. Each ends at the next entry that remains, so a
@@ -96,7 +110,7 @@ fn load_entry(stored: &StoredSeries, removed: &[Range<EntryId>], id: EntryId) ->
 impl Series {
     /// Loads a series into this working copy, which must be new or unloaded. Without stored metadata, the series counts as idle
     /// since log time `since_ms`.
-    pub(super) fn load(
+    pub(crate) fn load(
         &mut self,
         cell: &[u8],
         pages: impl FnOnce() -> Option<Box<Pages>>,
@@ -123,7 +137,7 @@ impl Series {
     }
 
     /// Discards the changes and the decoded entries, and returns the pages.
-    pub(super) fn unload(&mut self) -> Option<Box<Pages>> {
+    pub(crate) fn unload(&mut self) -> Option<Box<Pages>> {
         self.decoded.clear();
         (self.removed, self.growth) = (Vec::new(), 0);
         self.trails().map(RefCell::take);
@@ -132,7 +146,7 @@ impl Series {
     }
 
     /// Only a series with pages has enough points for a trail. Keeping the trails there keeps all other working copies small.
-    pub(super) fn trails(&self) -> Option<&RefCell<Vec<Trail>>> {
+    pub(crate) fn trails(&self) -> Option<&RefCell<Vec<Trail>>> {
         self.stored.pages.as_ref().map(|pages| &pages.trails)
     }
 
@@ -144,17 +158,17 @@ impl Series {
 
     /// Prefetches the heap buffers that a reading or a commit needs into the CPU cache.
     #[inline]
-    pub(super) fn prefetch_buffers(&self) {
+    pub(crate) fn prefetch_buffers(&self) {
         prefetch(self.stored.cell.as_slice());
         self.decoded.prefetch_last(KEPT_WINDOWS_MAX);
         self.removed.first().into_iter().for_each(prefetch);
     }
 
-    pub(super) fn device(&self) -> &str {
+    pub(crate) fn device(&self) -> &str {
         &self.device
     }
 
-    pub(super) fn key(&self) -> SeriesKey<'_> {
+    pub(crate) fn key(&self) -> SeriesKey<'_> {
         SeriesKey { device: &self.device, metric: &self.metric }
     }
 
@@ -163,14 +177,14 @@ impl Series {
     }
 
     /// Marks the metadata's changelog entry as changed, and adds it to the batch size once per batch.
-    pub(super) fn mark_entry_dirty(&mut self, open: &mut OpenBatch) {
+    pub(crate) fn mark_entry_dirty(&mut self, open: &mut OpenBatch) {
         if !std::mem::replace(&mut self.is_entry_dirty, true) {
             open.count_entry(self.names_bytes());
         }
     }
 
     /// The number of entries, without the metadata.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.stored.len().saturating_add_signed(self.growth)
     }
 
@@ -179,7 +193,7 @@ impl Series {
         self.stored.get(id).filter(|_| run_of(&self.removed, id).is_none())
     }
 
-    pub(super) fn get(&self, id: EntryId) -> Option<Cow<'_, Value>> {
+    pub(crate) fn get(&self, id: EntryId) -> Option<Cow<'_, Value>> {
         work::step(0);
         match self.decoded.get(id) {
             Some(entry) => Some(Cow::Borrowed(&entry.value)),
@@ -188,7 +202,7 @@ impl Series {
     }
 
     /// Like [`Series::get`], and keeps the entry decoded for the rest of the batch.
-    pub(super) fn cached(&mut self, id: EntryId) -> Option<&Value> {
+    pub(crate) fn cached(&mut self, id: EntryId) -> Option<&Value> {
         self.entry(id).map(|entry| &entry.value)
     }
 
@@ -211,23 +225,23 @@ impl Series {
 
     /// Returns an entry to change. The next commit writes it.
     #[inline]
-    pub(super) fn get_mut(&mut self, id: EntryId, open: &mut OpenBatch) -> Option<&mut Value> {
+    pub(crate) fn get_mut(&mut self, id: EntryId, open: &mut OpenBatch) -> Option<&mut Value> {
         self.change(id, false, open)
     }
 
     /// Like [`Series::get_mut`], and adds the entry to [`Series::marked`].
     #[inline(always)]
-    pub(super) fn get_mut_marked(&mut self, id: EntryId, open: &mut OpenBatch) -> Option<&mut Value> {
+    pub(crate) fn get_mut_marked(&mut self, id: EntryId, open: &mut OpenBatch) -> Option<&mut Value> {
         self.change(id, true, open)
     }
 
     /// Inserts or replaces an entry.
-    pub(super) fn insert(&mut self, id: EntryId, value: Value, open: &mut OpenBatch) {
+    pub(crate) fn insert(&mut self, id: EntryId, value: Value, open: &mut OpenBatch) {
         self.put(id, value, false, open);
     }
 
     /// Like [`Series::insert`], and adds the entry to [`Series::marked`].
-    pub(super) fn insert_marked(&mut self, id: EntryId, value: Value, open: &mut OpenBatch) {
+    pub(crate) fn insert_marked(&mut self, id: EntryId, value: Value, open: &mut OpenBatch) {
         self.put(id, value, true, open);
     }
 
@@ -241,7 +255,7 @@ impl Series {
         self.decoded.insert(id, DecodedEntry { value, stored_bytes: 0, is_changed: true, is_marked });
     }
 
-    pub(super) fn remove(&mut self, id: EntryId, open: &mut OpenBatch) -> Option<Value> {
+    pub(crate) fn remove(&mut self, id: EntryId, open: &mut OpenBatch) -> Option<Value> {
         work::step(0);
         let entry = self.decoded.remove(id).or_else(|| load_entry(&self.stored, &self.removed, id))?;
         (open.growth, self.growth) = (open.growth - 1, self.growth - 1);
@@ -269,13 +283,13 @@ impl Series {
     }
 
     /// Removes all entries.
-    pub(super) fn clear(&mut self, open: &mut OpenBatch) {
+    pub(crate) fn clear(&mut self, open: &mut OpenBatch) {
         self.trails().map(RefCell::take);
         while Some(self.next_id(FIRST_ID)).filter(|id| *id != END_ID).and_then(|id| self.remove(id, open)).is_some() {}
     }
 
     /// The entries that the open batch has marked, in order.
-    pub(super) fn marked(&self) -> impl Iterator<Item = (EntryId, &Value)> {
+    pub(crate) fn marked(&self) -> impl Iterator<Item = (EntryId, &Value)> {
         self.decoded.iter_from(FIRST_ID).filter(|(_, entry)| entry.is_marked).map(|(id, entry)| (id, &entry.value))
     }
 
@@ -287,13 +301,13 @@ impl Series {
     }
 
     /// Returns the time of the lane's first entry at or after `time_ms`.
-    pub(super) fn first_from(&self, lane: Lane, time_ms: i64) -> Option<i64> {
+    pub(crate) fn first_from(&self, lane: Lane, time_ms: i64) -> Option<i64> {
         let (found, time_ms) = self.next_id((lane, time_ms));
         (found == lane).then_some(time_ms)
     }
 
     /// Returns the time of the lane's last entry at or before `time_ms`.
-    pub(super) fn last_until(&self, lane: Lane, time_ms: i64) -> Option<i64> {
+    pub(crate) fn last_until(&self, lane: Lane, time_ms: i64) -> Option<i64> {
         let end = successor((lane, time_ms));
         let stored = self.stored.last_before(end).and_then(|found| match run_of(&self.removed, found) {
             Some(run) => self.stored.last_before(run.start),
@@ -303,16 +317,16 @@ impl Series {
         (found == lane).then_some(time_ms)
     }
 
-    pub(super) fn first(&self, lane: Lane) -> Option<i64> {
+    pub(crate) fn first(&self, lane: Lane) -> Option<i64> {
         self.first_from(lane, i64::MIN)
     }
 
-    pub(super) fn last(&self, lane: Lane) -> Option<i64> {
+    pub(crate) fn last(&self, lane: Lane) -> Option<i64> {
         self.last_until(lane, i64::MAX)
     }
 
     /// Iterates over the entries of a lane within a range of times, in order.
-    pub(super) fn range(
+    pub(crate) fn range(
         &self,
         lane: Lane,
         times_ms: RangeInclusive<i64>,
@@ -340,7 +354,7 @@ impl Series {
 
     /// Encodes the changes of the open batch, and appends them to `staged` in order.
     #[inline]
-    pub(super) fn stage(&self, StagedSeries { bytes, changes, ends }: &mut StagedSeries) {
+    pub(crate) fn stage(&self, StagedSeries { bytes, changes, ends }: &mut StagedSeries) {
         let (first, from) = (changes.len(), bytes.len());
         if self.has_entry {
             write_series_value(bytes, &self.metadata);
@@ -366,7 +380,7 @@ impl Series {
 
     /// Applies the changes from [`Series::stage`] to the committed entries. Changed entries stay decoded for the next batch.
     #[inline]
-    pub(super) fn commit<'a>(
+    pub(crate) fn commit<'a>(
         &mut self,
         changes: impl Iterator<Item = (Option<EntryId>, &'a [u8])> + Clone,
         allocator: &mut ChunkAllocator,
@@ -374,7 +388,7 @@ impl Series {
     ) {
         for (id, value) in changes.clone() {
             match id {
-                Some(id) => self.stored.put((id, value), allocator, scratch, |_| {}),
+                Some(id) => self.stored.put(id, value, allocator, scratch, |_| {}),
                 None => self.stored.put_metadata(value, scratch),
             }
         }
@@ -399,11 +413,11 @@ impl Series {
 }
 
 /// The prefetch distances, in loop iterations, for a series and for its heap buffers.
-pub(super) const SERIES_AHEAD: usize = 8;
-pub(super) const BUFFERS_AHEAD: usize = 4;
+pub(crate) const SERIES_AHEAD: usize = 8;
+pub(crate) const BUFFERS_AHEAD: usize = 4;
 
 /// Iterates over series that are scattered in memory, prefetching the upcoming ones.
-pub(super) fn prefetching<'a>(
+pub(crate) fn prefetching<'a>(
     count: usize,
     series: impl Fn(usize) -> &'a Series,
 ) -> impl ExactSizeIterator<Item = &'a Series> {

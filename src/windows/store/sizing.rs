@@ -61,7 +61,8 @@ impl<'a> Trial<'a> {
         let Store { semantics, engine, .. } = &mut self.store;
         let labels = vec![LABEL; semantics.input().rules.labels.len()].join(&0xFF);
         for _ in 0..(span_ms / interval_ms).round().clamp(1.0, READINGS_MAX / COMMITS as f64) as i64 {
-            (self.readings, self.elapsed_ms) = (self.readings + 1, self.elapsed_ms + interval_ms);
+            self.readings += 1;
+            self.elapsed_ms += interval_ms;
             let reading = Reading {
                 device: DEVICE,
                 metric: self.metric,
@@ -73,7 +74,7 @@ impl<'a> Trial<'a> {
             };
             engine.raise_log_time(semantics, reading.time_ms, usize::MAX);
             let outcome = engine.apply_reading(semantics, &reading);
-            engine.alarm_reading(semantics, &reading, outcome);
+            engine.alarm_runner(semantics).show_reading(&reading, outcome);
         }
         let batch = self.store.batch(Epoch(1), Offset(0));
         self.store.committed();
@@ -84,10 +85,10 @@ impl<'a> Trial<'a> {
         let (engine, mut checkpoint_bytes) = (&self.store.engine, 0);
         self.store.for_each_entry(|key, value| checkpoint_bytes += key.len() + value.len() + 2);
         let mut memory_bytes = SERIES_OVERHEAD
-            + engine.identities.bytes()
-            + engine.timers.bytes()
-            + engine.alarms.subjects.content_bytes();
-        engine.state.for_each_series(self.store.semantics.windows(), |series| {
+            + engine.series().identities().bytes()
+            + engine.series().timers().bytes()
+            + engine.alarms().subjects().content_bytes();
+        engine.series().for_each_series(self.store.semantics.windows(), |series| {
             memory_bytes += series.stored.cell.len() + series.stored.page_bytes();
         });
         SeriesCost {

@@ -9,14 +9,12 @@ use hotspare_types::state_machine::{
 use hotspare_types::{Epoch, InputPartition, InputSilence, Offset, PartitionId, WallTime};
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::records::WINDOWS_PER_PART;
 use super::{Backing, Batch, BatchSize, RestoreOutcome, Store};
 use crate::changelog::{ChangelogError, Counters, EntryKey, Fact, Progress};
 use crate::settings::Semantics;
 use crate::window::OutputKey;
 use hotspare_readings::InputRecord;
-
-/// How many windows a record may close or revise before the commit limits are checked. Each part decodes the record again.
-pub(super) const WINDOWS_PER_PART: u64 = 4096;
 
 impl StateMachine for Store {
     type Settings = Semantics;
@@ -79,17 +77,17 @@ impl StateMachine for Store {
     }
 
     fn has_outputs(&self) -> bool {
-        let open = &self.engine.open;
+        let open = self.engine.open();
         let is_quiet = open.outputs.outputs().len() == 0 && open.revised.is_empty() && open.dead_letters.is_empty();
         !is_quiet || self.semantics.emit() == crate::settings::Emit::Changes
     }
 
     fn uses_alarms(&self) -> bool {
-        self.semantics.has_alarms() || !self.engine.alarms.subjects.is_unused()
+        self.semantics.has_alarms() || !self.engine.alarms().subjects().is_unused()
     }
 
     fn has_alarm_events(&self) -> bool {
-        !self.engine.open.alarms.is_empty()
+        !self.engine.open().alarms.is_empty()
     }
 
     fn alarm_counts(&self) -> Vec<AlarmCount> {
@@ -186,23 +184,23 @@ impl StateMachine for Store {
     }
 
     fn observe_input(&mut self, next_input: Offset, observation: InputObservation) -> Option<InputSilence> {
-        self.engine.observe_input(&self.semantics, next_input, observation)
+        self.engine.input_watch(&self.semantics).observe_input(next_input, observation)
     }
 
     #[inline]
     fn advance_time(&mut self, arrival: Arrival, timers_max: usize) -> bool {
-        if !self.note_arrival(arrival, timers_max) {
+        if !self.engine.note_arrival(&self.semantics, arrival, timers_max) {
             return false;
         }
         if arrival.is_append_time {
-            self.engine.note_readable(&self.semantics, arrival.offset, arrival.timestamp_ms);
+            self.engine.input_watch(&self.semantics).note_readable(arrival.offset, arrival.timestamp_ms);
         }
         self.follow_timestamp(arrival.timestamp_ms, timers_max)
     }
 
     fn tick(&mut self, next_input: Offset, log_time_ms: i64, timers_max: usize) -> bool {
-        let log_time_ms = self.engine.hold_log_time(&self.semantics, log_time_ms);
-        self.engine.note_readable(&self.semantics, next_input, log_time_ms);
+        let log_time_ms = self.engine.input_watch(&self.semantics).hold_log_time(log_time_ms);
+        self.engine.input_watch(&self.semantics).note_readable(next_input, log_time_ms);
         !self.is_expiry_due(log_time_ms) || self.record_log_time(next_input, log_time_ms, timers_max)
     }
 

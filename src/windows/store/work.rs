@@ -2,12 +2,12 @@
 
 #[cfg(test)]
 thread_local! {
-    pub(super) static STEPS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+    pub(crate) static STEPS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
 /// Counts a visit of an entry, a series or a timer that reads or copies this many bytes.
 #[inline]
-pub(super) fn step(_bytes: usize) {
+pub(crate) fn step(_bytes: usize) {
     #[cfg(test)]
     STEPS.set(STEPS.get() + 1 + _bytes / 256);
 }

@@ -167,9 +167,9 @@ fn deduplication_in_a_backlog_follows_each_device_and_stays_small() {
     assert_eq!((store.counters().counted, store.counters().duplicate), (301, 599));
     let mut partition = Partition::new("[input.dedup]\nby = 'reading'\nkeep = '10m'\n", 4);
     (0..300).for_each(|minute| partition.read("meter", minute, 300));
-    assert!(partition.pair.active.engine.identities.len() <= 20);
+    assert!(partition.pair.active.engine.series().identities().len() <= 20);
     partition.prove(400);
-    assert_eq!(partition.pair.active.engine.identities.len(), 0);
+    assert_eq!(partition.pair.active.engine.series().identities().len(), 0);
 }
 
 #[test]
@@ -257,6 +257,6 @@ fn a_repeat_from_a_clock_that_is_behind_is_a_duplicate_after_any_outage() {
         partition.read("behind", outage - 55, outage + 9);
         assert_eq!(partition.pair.active.counters().duplicate, 1, "{outage} minutes");
         partition.prove(outage + 11);
-        assert_eq!(partition.pair.active.engine.identities.len(), 0);
+        assert_eq!(partition.pair.active.engine.series().identities().len(), 0);
     }
 }

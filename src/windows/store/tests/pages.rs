@@ -5,13 +5,17 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use crate::aggregates::{PartSet, Point};
+use crate::changelog::SeriesKey;
 use crate::store::Backing;
 use crate::store::ids::{EntryId, Lane};
-use crate::store::open_batch::{OpenBatch, StagedSeries};
+use crate::store::open_batch::OpenBatch;
 use crate::store::series::Series;
-use crate::store::series_table::SeriesTable;
-use crate::store::value::Value;
+use crate::store::series::value::Value;
+use crate::store::tables::Table as _;
+use crate::store::tables::digest::{Digest, EntryWriter};
+use crate::store::tables::series::SeriesTable;
 use crate::window::Accumulator;
+use hotspare_readings::Identity;
 
 type Model = BTreeMap<EntryId, Vec<u8>>;
 
@@ -51,6 +55,8 @@ proptest! {
         let (mut table, mut open) = (SeriesTable::new(None, &backing), OpenBatch::default());
         let (mut model, mut committed) = (Model::new(), Model::new());
         let id = table.find_or_insert("d", "m").unwrap();
+        // A deduplication key keeps the series while it has no entry.
+        table.restore_identity(SeriesKey { device: "d", metric: "m" }, Identity([0; 16]), Some(0));
         for (action, definition, from_ms, count, label_bytes) in steps {
             let (series, lane) = (table.load(id, &[]).unwrap(), Lane::windows(definition));
             let ids = (from_ms..).take(count).map(|time_ms| (lane, time_ms));
@@ -63,13 +69,13 @@ proptest! {
                     prop_assert_eq!(series.remove(id, &mut open).map(|value| encoded(id, &value)), model.remove(&id));
                 },
                 8 => {
-                    table.end_batch(None, |_| true);
+                    table.undo();
                     model.clone_from(&committed);
                 }
                 _ => {
-                    let mut staged = StagedSeries::default();
-                    series.stage(&mut staged);
-                    table.end_batch(Some(&staged), |_| true);
+                    let (mut records, mut undo_log) = Default::default();
+table.write_changes(&mut EntryWriter::new(&mut records, &mut undo_log, Digest::default()));
+table.commit();
                     committed.clone_from(&model);
                 }
             }

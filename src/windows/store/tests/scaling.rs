@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::pair::{Cost, Pair};
 use super::{BASE_MS, Record, reading, semantics, store};
 use crate::store::SeriesCost;
-use crate::store::storage::LOADED_BYTES_MAX;
+use crate::store::tables::storage::LOADED_BYTES_MAX;
 use crate::store::work::STEPS;
 
 /// What becomes ten times as large. The number of readings always does.
@@ -151,7 +151,7 @@ fn series_that_fall_silent_together_close_in_linear_work_and_free_their_memory()
             pair.apply(&reading(&device.to_string(), 0, "1"));
         }
         pair.commit();
-        assert!(pair.active.engine.state.copies_bytes() <= LOADED_BYTES_MAX);
+        assert!(pair.active.engine.series().copies_bytes() <= LOADED_BYTES_MAX);
         let full = pair.standby.bytes();
         pair.apply(&reading("last", 600, "1"));
         pair.commit();

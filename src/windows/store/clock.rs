@@ -1,0 +1,107 @@
+//! What a store shows of its time, and the facts about time that an active or a replay gives it. SEMANTICS 7.
+
+use hotspare_types::Offset;
+use hotspare_types::state_machine::Clock;
+
+use super::Store;
+use crate::changelog::{Fact, Timestamps};
+use crate::settings::{Emit, Semantics};
+
+impl Store {
+    /// Log time in milliseconds, including the open batch.
+    #[must_use]
+    pub fn log_time_ms(&self) -> i64 {
+        self.engine.time().log_time_ms()
+    }
+
+    /// Advances log time to a record's timestamp before the record is applied. Unlike [`Store::apply`], this limits the number of
+    /// windows, series and deduplication keys that expire. If it returns `false`, commit with this record's offset as the next
+    /// offset and call it again. Active only.
+    #[inline]
+    pub fn follow_timestamp(&mut self, timestamp_ms: i64, actions_max: usize) -> bool {
+        self.engine.follow_timestamp(&self.semantics, timestamp_ms, actions_max)
+    }
+
+    /// Like [`Store::follow_timestamp`], but for a time that the caller vouches for.
+    pub fn raise_log_time(&mut self, log_time_ms: i64, actions_max: usize) -> bool {
+        self.engine.raise_log_time(&self.semantics, log_time_ms, actions_max)
+    }
+
+    /// Advances log time without a record, and stores this as a log-time fact (SEMANTICS 7) at input offset `before`.
+    /// Earlier times are ignored. The result is as for [`Store::raise_log_time`]. Active only.
+    pub fn record_log_time(&mut self, before: Offset, log_time_ms: i64, actions_max: usize) -> bool {
+        self.engine.record_log_time(&self.semantics, before, log_time_ms, actions_max)
+    }
+
+    /// Returns the recent log-time facts as pairs of input offset and log time in milliseconds.
+    pub fn log_time_facts(&self) -> impl Iterator<Item = (Offset, i64)> {
+        self.facts()
+            .filter_map(|(fact, value)| if let Fact::LogTime(before) = fact { Some((before, value)) } else { None })
+    }
+
+    /// Whether the state holds only a part of the effects of the last log-time fact or set-back.
+    #[must_use]
+    pub fn is_mid_change(&self) -> bool {
+        self.engine.time().is_mid_change()
+    }
+
+    /// Whether advancing log time to `log_time_ms` would close a window or expire a series. Active only.
+    pub fn is_expiry_due(&mut self, log_time_ms: i64) -> bool {
+        self.engine.is_expiry_due(&self.semantics, log_time_ms)
+    }
+
+    /// All facts with their values.
+    pub fn facts(&self) -> impl Iterator<Item = (Fact, i64)> {
+        self.engine.time().facts().iter()
+    }
+
+    /// The first input offset from which a replay finds all facts that it needs.
+    #[must_use]
+    pub fn replay_from(&self) -> Offset {
+        Offset(self.engine.time().facts().get(Fact::ReplayFrom).unwrap_or(0))
+    }
+
+    /// Records an arrival fact for the input records from this offset on. Active only.
+    pub fn record_arrival(&mut self, from: Offset, timestamps: Timestamps) {
+        self.engine.change_time(|time, open| time.record_arrival(&self.semantics, from, timestamps, open));
+    }
+
+    /// Records an outage fact just before an input offset.
+    pub fn record_outage(&mut self, before: Offset, from_ms: i64, to_ms: i64) {
+        self.engine.change_time(|time, open| time.record_outage(&self.semantics, before, from_ms..to_ms, open));
+    }
+
+    /// Copies what only an active can know from the state that this one replays.
+    pub fn copy_observations(&mut self, original: &Self) {
+        for fact in Fact::OBSERVATIONS {
+            let value = original.engine.time().facts().get(fact);
+            self.engine.change_time(|time, open| time.facts_mut().change(fact, value, open));
+        }
+    }
+
+    /// Prepares a restored state for an input with other offsets. The facts that still have an effect move to offset 0, and
+    /// those that only a replay needs are dropped.
+    pub fn rebase_facts(&mut self) {
+        self.engine.change_time(|time, open| time.rebase_facts(open));
+        self.flush();
+    }
+
+    /// For replays that have no facts: the timestamp of the next record raises log time only up to `ceiling_ms`, and the record
+    /// arrived at `arrival_ms` or later.
+    pub fn assume_arrival(&mut self, ceiling_ms: i64, arrival_ms: i64) {
+        self.engine.change_time(|time, _| time.assume_arrival(ceiling_ms, arrival_ms));
+    }
+
+    pub(crate) fn clock(&self) -> Clock {
+        let (semantics, facts) = (&self.semantics, self.engine.time().facts());
+        // With producers' timestamps, every step of log time is a fact, so the steps are as coarse as the settings allow.
+        let is_coarse = facts.producer_arrival_ms().is_some() && semantics.emit() != Emit::OnTime;
+        Clock {
+            log_time_ms: self.log_time_ms(),
+            is_used: semantics.uses_log_time() || !self.engine.alarms().subjects().is_unused(),
+            is_real_time: facts.last_arrival().is_some(),
+            step_ms: if is_coarse { semantics.time_step_ms() } else { Semantics::TIME_STEP_MIN_MS },
+            tolerance_ms: self.engine.time().arrival_tolerance_ms(),
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Carries out changes of settings, resets of devices and set-backs of log time. SEMANTICS 10.
+
+use super::Engine;
+use crate::changelog::Fact;
+use crate::settings::Semantics;
+use crate::store::ids::SeriesId;
+
+impl Engine {
+    /// Switches to compatible new settings. There must be no open batch.
+    pub(crate) fn reconfigure(&mut self, semantics: &Semantics) {
+        self.flush();
+        self.series.unload_all();
+        self.series.set_series_since(semantics.series_since_ms());
+        self.reschedule_all(semantics);
+        self.alarms.subjects_mut().timers_mut().mark_late();
+    }
+
+    /// Carries out what new settings record beyond themselves.
+    pub(crate) fn apply_change(&mut self, semantics: &Semantics) {
+        self.time.keep_retention_cutoff(semantics, &mut self.open);
+        if let Some(to_ms) = semantics.predecessor().and_then(|before| before.change.set_back_ms) {
+            self.time.set_back(to_ms, &mut self.open);
+            self.set_back_slot = 0;
+        }
+        let Some(reset) = semantics.predecessor().and_then(|before| before.reset.as_ref()) else {
+            return self.alarm_runner(semantics).begin_change();
+        };
+        self.alarm_runner(semantics).reset_device(&reset.device, reset.to_ms);
+        for id in self.series.of_device(&reset.device, None) {
+            if self
+                .series
+                .load(id, semantics.windows())
+                .is_some_and(|series| series.reached_ms(semantics) > reset.to_ms)
+            {
+                self.touch_series(id, semantics);
+                if let Some(series) = self.series.get_mut(id) {
+                    series.reset(semantics, reset.to_ms, &mut self.open);
+                }
+                self.schedule(semantics, id);
+            }
+        }
+    }
+
+    /// Lets about `actions_max` entries follow an unfinished set-back. Returns false if more remain.
+    #[inline]
+    pub(super) fn continue_set_back(&mut self, semantics: &Semantics, actions_max: usize) -> bool {
+        let Some(to_ms) = self.time.facts().get(Fact::SetBack) else { return true };
+        self.open.has_clock_changes = true;
+        let entries_max = self.open.entries.saturating_add(actions_max);
+        while self.set_back_slot < self.series.slots() {
+            if self.open.entries >= entries_max {
+                return false;
+            }
+            self.set_series_back(SeriesId(self.set_back_slot), semantics, to_ms);
+            self.set_back_slot += 1;
+        }
+        self.time.facts_mut().change(Fact::SetBack, None, &mut self.open);
+        true
+    }
+
+    /// Changes nothing the second time, so a successor can start again at the first series.
+    fn set_series_back(&mut self, id: SeriesId, semantics: &Semantics, to_ms: i64) {
+        for (identity, _) in
+            self.series.identities().of(id).filter(|(_, since_ms)| *since_ms > to_ms).collect::<Vec<_>>()
+        {
+            self.series.load(id, semantics.windows());
+            self.series.change_identity(id, identity, Some(to_ms), &mut self.open);
+        }
+        let ahead = self.series.inspect(id, semantics.windows(), |series| {
+            (
+                series.metadata.active_ms > to_ms,
+                series.has_closed_after(semantics, to_ms.max(series.metadata.watermark_ms)),
+            )
+        });
+        let Some((_, has_closed_future)) = ahead.filter(|ahead| *ahead != (false, false)) else { return };
+        self.touch_series(id, semantics);
+        let Some(series) = self.series.get_mut(id) else { return };
+        series.metadata.active_ms = series.metadata.active_ms.min(to_ms);
+        if has_closed_future {
+            series.reset(semantics, to_ms.max(series.metadata.watermark_ms), &mut self.open);
+        }
+        self.schedule(semantics, id);
+    }
+}

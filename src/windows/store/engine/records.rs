@@ -1,0 +1,163 @@
+//! Applies input records. A record that changes or closes very many windows can be applied in parts, with commits between them.
+
+use std::sync::Arc;
+
+use hotspare_readings::{Candidate, Fault, InputRecord, Outcome, Reader};
+use hotspare_types::PartitionId;
+use hotspare_types::rejection::IdleLosses;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::Engine;
+use super::dead_letter::DeadLetterBuilder;
+use super::explain::AppliedCandidate;
+use crate::changelog::UnfinishedRecord;
+use crate::settings::Semantics;
+
+impl Engine {
+    /// Applies a record, or its next part of up to `windows_max` outputs.
+    pub(crate) fn apply_part(
+        &mut self,
+        semantics: &Semantics,
+        reader: &mut Reader,
+        record: &InputRecord<'_>,
+        windows_max: u64,
+        mut watch: impl FnMut(AppliedCandidate<'_>),
+    ) {
+        self.begin_record(semantics, record);
+        self.record.part.begin(semantics, windows_max);
+        self.record.outcomes.clear();
+        if self.is_mid_record() {
+            self.resume(semantics, record);
+        }
+        let bounded = (self.time.timestamp_ms() != record.timestamp_ms)
+            .then(|| InputRecord { timestamp_ms: self.time.timestamp_ms(), ..record.clone() });
+        let decoded = bounded.as_ref().unwrap_or(record);
+        let mut dead_letter = None;
+        let mut index = 0;
+        let mut visit = |candidate: Candidate<'_>| {
+            if self.is_mid_record() {
+                return;
+            }
+            let outcome = match self.record.outcomes.get(index) {
+                Some(outcome) => *outcome,
+                None if self.record.part.entries_left == 0 && semantics.rules_version() >= 3 => {
+                    self.unfinished.replace(Some(UnfinishedRecord::default()));
+                    return;
+                }
+                None => {
+                    let outcome = self.apply_candidate(semantics, &candidate);
+                    watch(AppliedCandidate {
+                        semantics,
+                        engine: self,
+                        candidate: &candidate,
+                        value: record.value,
+                        outcome,
+                    });
+                    self.alarms.clear_notes();
+                    outcome
+                }
+            };
+            index += 1;
+            if semantics.is_dead_letter(outcome) {
+                let letter = dead_letter.get_or_insert_with(DeadLetterBuilder::default);
+                letter.add(candidate.body, candidate.metric, outcome);
+            }
+        };
+        match semantics.earlier_mappings() {
+            [] => reader.read(semantics.input(), decoded, visit),
+            earlier => reader.read_remapped(earlier, semantics.input(), decoded, &mut visit),
+        }
+        match self.unfinished.get_mut() {
+            Some(unfinished) => {
+                unfinished.record_hash = hash_of(record);
+                unfinished.outcomes.clone_from(&self.record.outcomes);
+                unfinished.idle_losses = self.record.idle_losses;
+            }
+            None => self.end_record(semantics, record, dead_letter),
+        }
+    }
+
+    pub(crate) fn reject_internal(&mut self, semantics: &Semantics, record: &InputRecord<'_>) {
+        self.begin_record(semantics, record);
+        self.unfinished.replace(None);
+        let mut dead_letter = DeadLetterBuilder::default();
+        dead_letter.add(None, None, self.apply_candidate(semantics, &Candidate::whole_record(Fault::Internal)));
+        self.end_record(semantics, record, Some(dead_letter));
+    }
+
+    /// Starts or stops to collect what [`AppliedCandidate::explain`] needs.
+    pub(crate) fn set_explaining(&mut self, is_on: bool) {
+        self.record.explained_steps = is_on.then(Vec::new);
+        self.alarms.keep_notes();
+    }
+
+    /// Advances log time, before a record is decoded.
+    #[inline(always)]
+    pub(crate) fn begin_record(&mut self, semantics: &Semantics, record: &InputRecord<'_>) {
+        self.open.prepared = None;
+        self.open.records += 1;
+        self.follow_timestamp(semantics, record.timestamp_ms, usize::MAX);
+        self.time.begin_record(semantics, record.timestamp_ms);
+        self.record.idle_losses = IdleLosses::default();
+    }
+
+    /// Counts the record, and adds its dead letter, if any, to the open batch.
+    #[inline(always)]
+    fn end_record(&mut self, semantics: &Semantics, record: &InputRecord<'_>, dead_letter: Option<DeadLetterBuilder>) {
+        self.counters.records += 1;
+        let Some(dead_letter) = dead_letter else { return };
+        let partition = semantics.source().map_or(self.partition, |source| PartitionId(source.partition));
+        let letter = dead_letter.into_letter(semantics.topic(), partition, record, self.record.idle_losses);
+        self.counters.dead_letters += 1;
+        self.open.bytes += letter.bytes();
+        self.open.dead_letters.push(Arc::new(letter));
+    }
+
+    /// Aggregates a reading if it is valid, and counts its outcome.
+    #[inline(always)]
+    fn apply_candidate(&mut self, semantics: &Semantics, candidate: &Candidate<'_>) -> Outcome {
+        let growth = self.open.growth;
+        let outcome = match &candidate.reading {
+            Ok(reading) => self.apply_reading(semantics, reading),
+            Err(outcome @ Outcome::Rejected(_)) => {
+                self.apply_rejected(semantics, candidate);
+                *outcome
+            }
+            Err(outcome) => {
+                candidate.missing_value().iter().for_each(|missing| self.apply_missing(semantics, missing));
+                *outcome
+            }
+        };
+        if !semantics.alarms().is_empty() {
+            let events = self.alarm_runner(semantics).show_candidate(candidate, outcome);
+            self.record.part.count_windows(events);
+        }
+        self.record.part.count_entries(semantics.windows().len() as u64 + self.open.growth.abs_diff(growth));
+        self.consumed += 1;
+        self.counters.count(outcome);
+        self.record.outcomes.push(outcome);
+        outcome
+    }
+
+    /// Continues to close and revise the windows of the last applied reading.
+    #[cold]
+    fn resume(&mut self, semantics: &Semantics, record: &InputRecord<'_>) {
+        let Some(unfinished) = self.unfinished.replace(None) else { return };
+        // It is another record if Kafka has lost the unfinished one.
+        if unfinished.record_hash == hash_of(record) {
+            self.record.outcomes = unfinished.outcomes;
+            self.record.idle_losses = unfinished.idle_losses;
+        }
+        if let Some(id) = self.series.find(&unfinished.device, &unfinished.metric) {
+            self.touch_series(id, semantics);
+            self.record.part.revisions = unfinished.revisions;
+            self.follow_watermark(id, semantics, &unfinished.metric, unfinished.folds);
+            let arrival_ms = self.time.arrival_ms();
+            self.alarm_runner(semantics).show_closed_windows(arrival_ms);
+        }
+    }
+}
+
+fn hash_of(record: &InputRecord<'_>) -> u64 {
+    [record.key, record.value].into_iter().fold(0, |seed, bytes| xxh3_64_with_seed(bytes.unwrap_or_default(), seed))
+}

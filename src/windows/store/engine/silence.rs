@@ -1,0 +1,69 @@
+//! Ends the silence of a series, and counts the readings that the silence has cost. SEMANTICS 7.
+
+use hotspare_readings::{Candidate, Reading};
+use hotspare_types::rejection::IdleLosses;
+
+use super::Engine;
+use crate::settings::Semantics;
+use crate::store::ids::SeriesId;
+use crate::store::series::definition::Definition;
+use crate::store::series::lateness::Placement;
+
+impl Engine {
+    /// Sets the active time of a touched series, after its watermark has moved.
+    #[inline]
+    pub(super) fn end_silence(&mut self, id: SeriesId, semantics: &Semantics) {
+        let arrival_ms = self.time.arrival_ms();
+        let closed = self.series.get(id).filter(|it| semantics.has_own_times() && it.has_closed_by_silence(semantics));
+        let silence_ms = closed.map_or(0, |it| it.longest_silence_ms(self.time.silent_since_ms(semantics), arrival_ms));
+        if let Some(series) = self.series.get_mut(id) {
+            series.metadata.active_ms = arrival_ms;
+            series.metadata.silence_ms = silence_ms;
+        }
+    }
+
+    /// A reading that no window takes still shows that its series lives, unless it repeats the newest time.
+    pub(super) fn keep_alive(&mut self, id: SeriesId, semantics: &Semantics, time_ms: Option<i64>) {
+        if semantics.has_own_times()
+            && semantics.has_expiry()
+            && let Some(series) = self.series.load(id, semantics.windows())
+            && series.metadata.watermark_ms > i64::MIN
+            && time_ms != Some(series.metadata.watermark_ms)
+        {
+            self.touch_series(id, semantics);
+            self.end_silence(id, semantics);
+            self.schedule(semantics, id);
+        }
+    }
+
+    /// The same holds for a reading that is rejected for its time.
+    #[cold]
+    pub(super) fn apply_rejected(&mut self, semantics: &Semantics, candidate: &Candidate<'_>) {
+        if let Some((reading, false)) = candidate.with_time(self.time.arrival_ms())
+            && let Some(id) = self.series.find(reading.device, reading.metric)
+        {
+            self.keep_alive(id, semantics, None);
+        }
+    }
+
+    /// Counts a reading of a loaded series if a window refuses it only because of `idle_close`.
+    #[inline]
+    pub(super) fn count_idle_loss(
+        &mut self,
+        id: SeriesId,
+        semantics: &Semantics,
+        reading: &Reading<'_>,
+    ) -> Option<IdleLosses> {
+        let series = self.series.get(id).filter(|series| reading.time_ms < series.metadata.closed_end_ms())?;
+        let placement = |definition| Placement { definition, series: Some(series), reading, oldest_end_ms: i64::MIN };
+        if !semantics.has_own_times() || reading.time_ms == series.metadata.watermark_ms {
+            return None;
+        }
+        Definition::all(semantics).find(|definition| placement(*definition).is_refused_by_idle_close())?;
+        let silence_ms = series.longest_silence_ms(self.time.silent_since_ms(semantics), self.time.arrival_ms());
+        // The margin covers the steps in which arrivals are recorded.
+        let needed_ms = silence_ms.saturating_add(silence_ms / 20 + 1_000);
+        self.counters.count_idle_loss(needed_ms, self.time.arrival_ms());
+        Some(IdleLosses { readings: 1, idle_close_ms: needed_ms })
+    }
+}

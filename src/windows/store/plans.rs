@@ -1,0 +1,98 @@
+//! Plans the resets of devices and the set-backs of log time that repair what a wrong clock has done. SEMANTICS 10.
+
+use std::sync::Arc;
+
+use hotspare_types::state_machine::{DeviceReset, SettingsChange, SettingsPlan};
+use hotspare_types::{Offset, WallTime};
+
+use super::Store;
+use super::series::definition::Definition;
+use crate::settings::{Change, ReconfigureError, Semantics};
+
+impl Store {
+    /// Plans a reset between two batches. A device that is unknown or not ahead needs no change.
+    pub(crate) fn plan_device_reset(&self, reset: &DeviceReset, offset: Offset) -> SettingsPlan<Semantics> {
+        let (semantics, state, DeviceReset { operation, device, to_ms }) =
+            (&self.semantics, self.engine.series(), reset);
+        let unchanged = |description| Ok(SettingsChange { settings: None, description });
+        if let Some(before) = semantics.predecessor()
+            && before.reset.as_ref().is_some_and(|done| (&done.operation, &done.device) == (operation, device))
+        {
+            let description = format!("{device:?} was reset at input offset {}", before.change.offset);
+            return Ok(SettingsChange { settings: Some(Arc::clone(semantics)), description });
+        }
+        if semantics.is_legacy() {
+            return Err(ReconfigureError::RulesVersion(vec!["reset-device".to_owned()]).to_string());
+        }
+        let all = state.of_device(device, None).into_iter().filter_map(|id| state.snapshot(id.0, semantics.windows()));
+        let (mut newest_ms, mut discarded, mut open_from_ms) = (None, 0, *to_ms);
+        for series in all {
+            newest_ms = newest_ms.max(Some(series.reached_ms(semantics)));
+            for definition in Definition::all(semantics).filter(|_| series.reached_ms(semantics) > *to_ms) {
+                discarded += series.open_windows(definition, to_ms + 1).count();
+                open_from_ms = open_from_ms.max(series.closed_end_after_reset(definition, *to_ms));
+            }
+        }
+        let Some(newest) = newest_ms.map(WallTime) else { return unchanged(format!("has no device {device:?}")) };
+        if newest.0 <= *to_ms {
+            return unchanged(format!("{device:?} is not ahead: its time is {newest}"));
+        }
+        let next = semantics
+            .restated(self.change_at(offset), Some(reset.clone()))
+            .ok_or(ReconfigureError::Rules.to_string())?;
+        let description = format!(
+            "the watermark of {device:?} was reset from {newest} to {} at input offset {offset}; windows discarded: {discarded}; \
+             its readings now count in windows that end after {}",
+            WallTime(*to_ms),
+            WallTime(open_from_ms)
+        );
+        Ok(SettingsChange { settings: Some(Arc::new(next)), description })
+    }
+
+    /// Plans to set log time back to `now_ms` between two batches. A log time that is not ahead needs no change.
+    pub(crate) fn plan_set_back(&self, offset: Offset, now_ms: i64) -> SettingsPlan<Semantics> {
+        let (clock, log_time) = (self.clock(), WallTime(self.log_time_ms()));
+        let unchanged = |description| Ok(SettingsChange { settings: None, description });
+        if !clock.is_used {
+            return unchanged("no setting depends on log time".to_owned());
+        }
+        if !clock.is_ahead(now_ms) {
+            return unchanged(format!("log time is not ahead: it is {log_time}"));
+        }
+        let next = self.semantics.restated(self.set_back_at(offset, now_ms)?, None);
+        let next = next.ok_or(ReconfigureError::Rules.to_string())?;
+        let description =
+            format!("log time was set back from {log_time} to {} at input offset {offset}", WallTime(now_ms));
+        Ok(SettingsChange { settings: Some(Arc::new(next)), description })
+    }
+
+    /// The position of a switch to `wanted`. If log time is ahead and had no effect so far, the switch sets it back.
+    pub(crate) fn change_for(&self, wanted: &Semantics, offset: Offset, now_ms: i64) -> Result<Change, String> {
+        let (clock, log_time_ms) = (self.clock(), self.log_time_ms());
+        let expires_the_present = |settings: &Semantics| settings.oldest_end_ms(log_time_ms) > now_ms;
+        if !clock.is_ahead(now_ms) {
+            let is_first = self.semantics.has_own_times() && wanted.has_expiry() && !self.semantics.has_expiry();
+            Ok(Change { idle_since_ms: is_first.then_some(now_ms), ..self.change_at(offset) })
+        } else if !clock.is_used && wanted.uses_log_time() {
+            self.set_back_at(offset, now_ms)
+        } else if expires_the_present(wanted) && !expires_the_present(&self.semantics) {
+            Err(format!(
+                "log time is ahead, at {}, so this retention would make current readings late. Repair: hotspare reset-log-time",
+                WallTime(log_time_ms)
+            ))
+        } else {
+            Ok(self.change_at(offset))
+        }
+    }
+
+    fn set_back_at(&self, offset: Offset, to_ms: i64) -> Result<Change, String> {
+        if self.semantics.rules_version() < 3 {
+            return Err(format!(
+                "log time is ahead, at {}, and rules before version 3 cannot set it back. Repair: start all nodes with this \
+                 version, run hotspare upgrade finalize, and try again",
+                WallTime(self.log_time_ms())
+            ));
+        }
+        Ok(Change { set_back_ms: Some(to_ms), ..self.change_at(offset) })
+    }
+}

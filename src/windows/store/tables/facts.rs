@@ -1,0 +1,187 @@
+//! The recorded facts about time.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use hotspare_types::Offset;
+
+use super::Table;
+use super::digest::EntryWriter;
+use crate::changelog::{EntryKey, Fact, Timestamps, log_time_value};
+use crate::store::open_batch::OpenBatch;
+
+/// How long producers may take to reconnect after an outage.
+const RECONNECT_MAX_MS: i64 = 60_000;
+
+/// The value of each [`Fact`]. The kinds are kept apart, because every record looks up the last of each.
+#[derive(Debug, Default)]
+pub(crate) struct Facts {
+    log_times: BTreeMap<Offset, i64>,
+    arrivals: BTreeMap<Offset, i64>,
+    outages: BTreeMap<(i64, Offset), i64>,
+    single: [Option<i64>; Fact::SINGLE.len()],
+    /// The committed values of the facts that the open batch has changed.
+    committed: BTreeMap<Fact, Option<i64>>,
+    outage_version: u64,
+}
+
+fn replace<K: Ord>(map: &mut BTreeMap<K, i64>, key: K, value: Option<i64>) -> Option<i64> {
+    match value {
+        Some(value) => map.insert(key, value),
+        None => map.remove(&key),
+    }
+}
+
+impl Facts {
+    #[inline(always)]
+    pub(crate) fn get(&self, fact: Fact) -> Option<i64> {
+        match fact {
+            Fact::LogTime(offset) => self.log_times.get(&offset),
+            Fact::Arrival(offset) => self.arrivals.get(&offset),
+            Fact::Outage(from_ms, offset) => self.outages.get(&(from_ms, offset)),
+            single => self.single[single.index()].as_ref(),
+        }
+        .copied()
+    }
+
+    /// Inserts, replaces or deletes a fact.
+    pub(crate) fn change(&mut self, fact: Fact, value: Option<i64>, open: &mut OpenBatch) {
+        open.prepared = None;
+        let old = self.replace(fact, value);
+        if let Entry::Vacant(first_change) = self.committed.entry(fact) {
+            first_change.insert(old);
+            open.count_entry(0);
+        }
+    }
+
+    /// Raises a fact to at least `value`.
+    pub(crate) fn raise(&mut self, fact: Fact, value: i64, open: &mut OpenBatch) {
+        if self.get(fact) < Some(value) {
+            self.change(fact, Some(value), open);
+        }
+    }
+
+    /// Deletes the facts for which `is_stale` returns true.
+    pub(crate) fn delete(&mut self, open: &mut OpenBatch, is_stale: impl Fn(Fact, i64) -> bool) {
+        for (fact, _) in self.iter().filter(|(fact, value)| is_stale(*fact, *value)).collect::<Vec<_>>() {
+            self.change(fact, None, open);
+        }
+    }
+
+    /// Changes whenever an outage is changed or removed. Deadlines may come earlier then.
+    #[inline]
+    pub(crate) fn outage_version(&self) -> u64 {
+        self.outage_version
+    }
+
+    /// Sets or removes a fact, and returns its old value.
+    fn replace(&mut self, fact: Fact, value: Option<i64>) -> Option<i64> {
+        match fact {
+            Fact::LogTime(offset) => replace(&mut self.log_times, offset, value),
+            Fact::Arrival(offset) => replace(&mut self.arrivals, offset, value),
+            Fact::Outage(from_ms, offset) => {
+                replace(&mut self.outages, (from_ms, offset), value).inspect(|_| self.outage_version += 1)
+            }
+            single => std::mem::replace(&mut self.single[single.index()], value),
+        }
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Fact, i64)> {
+        let log_times = self.log_times.iter().map(|(offset, value)| (Fact::LogTime(*offset), *value));
+        let arrivals = self.arrivals.iter().map(|(offset, value)| (Fact::Arrival(*offset), *value));
+        let outages = self.outages.iter().map(|((from_ms, offset), to_ms)| (Fact::Outage(*from_ms, *offset), *to_ms));
+        let single = Fact::SINGLE.into_iter().zip(self.single).filter_map(|(fact, value)| Some((fact, value?)));
+        log_times.chain(arrivals).chain(outages).chain(single)
+    }
+
+    /// The start and the end of each outage, in order.
+    pub(crate) fn outages(&self) -> impl DoubleEndedIterator<Item = (i64, i64)> {
+        self.outages.iter().map(|((from_ms, _), to_ms)| (*from_ms, *to_ms))
+    }
+
+    /// The log time at which a wait ends. Outages stop the wait, and it does not end while producers may be reconnecting.
+    #[inline]
+    pub(crate) fn wait_end_ms(&self, start_ms: i64, wait_ms: i64) -> i64 {
+        let mut end_ms = start_ms.saturating_add(wait_ms);
+        let later = self.outages.iter().rev().take_while(|(_, to_ms)| **to_ms > start_ms);
+        let Some((first, _)) = later.last() else { return end_ms };
+        let mut reconnected_ms = i64::MIN;
+        for (&(from_ms, _), &to_ms) in self.outages.range(first..) {
+            if end_ms <= from_ms {
+                break;
+            }
+            end_ms = end_ms.saturating_add(to_ms.saturating_sub(from_ms.max(start_ms)));
+            let allowance_ms = to_ms.saturating_sub(from_ms).min(wait_ms).min(RECONNECT_MAX_MS);
+            reconnected_ms = reconnected_ms.max(to_ms.saturating_add(allowance_ms));
+        }
+        end_ms.max(reconnected_ms)
+    }
+
+    /// The same under rules version 3, where each outage of more than `outage_min_ms` restarts the wait of an alarm.
+    pub(crate) fn restarted_wait_end_ms(&self, start_ms: i64, wait_ms: i64, outage_min_ms: i64) -> i64 {
+        let heeded = self.outages().filter(|(from_ms, to_ms)| to_ms.saturating_sub(*from_ms) > outage_min_ms);
+        heeded.fold(start_ms.saturating_add(wait_ms), |end_ms, (from_ms, to_ms)| {
+            if end_ms > from_ms { end_ms.max(to_ms.saturating_add(wait_ms)) } else { end_ms }
+        })
+    }
+
+    #[inline]
+    pub(crate) fn last_log_time_ms(&self) -> Option<i64> {
+        self.log_times.last_key_value().map(|(_, log_time_ms)| *log_time_ms)
+    }
+
+    /// The arrival fact in force.
+    #[inline]
+    pub(crate) fn last_arrival(&self) -> Option<Timestamps> {
+        self.arrivals.last_key_value().map(|(_, value)| Timestamps::from_value(*value))
+    }
+
+    /// Whether a fact lies beyond this offset, because the input was truncated or recreated.
+    #[inline]
+    pub(crate) fn has_any_after(&self, offset: Offset) -> bool {
+        [&self.log_times, &self.arrivals]
+            .iter()
+            .any(|facts| facts.last_key_value().is_some_and(|(last, _)| *last > offset))
+    }
+
+    /// The time of the arrival fact in force, if producers set the timestamps.
+    #[inline]
+    pub(crate) fn producer_arrival_ms(&self) -> Option<i64> {
+        self.last_arrival()?.producer_ms()
+    }
+
+    /// The oldest fact with a time up to `until_ms`, and its offset. The arrival fact in force never expires.
+    pub(crate) fn expired(&self, until_ms: i64) -> Option<(Fact, Offset)> {
+        let log_time = self.log_times.first_key_value().filter(|(_, time_ms)| **time_ms <= until_ms);
+        let is_expired = |value: i64| self.arrivals.len() > 1 && Timestamps::from_value(value).time_ms() <= until_ms;
+        let arrival = self.arrivals.first_key_value().filter(|(_, value)| is_expired(**value));
+        let log_time = log_time.map(|(offset, _)| (Fact::LogTime(*offset), *offset));
+        log_time.or(arrival.map(|(offset, _)| (Fact::Arrival(*offset), *offset)))
+    }
+}
+
+impl Table for Facts {
+    fn write_changes(&mut self, writer: &mut EntryWriter<'_>) {
+        for (fact, old) in &self.committed {
+            writer.change_time(&EntryKey::Fact(*fact), *old, self.get(*fact));
+        }
+    }
+
+    fn commit(&mut self) {
+        self.committed.clear();
+    }
+
+    fn undo(&mut self) {
+        for (fact, old) in std::mem::take(&mut self.committed) {
+            self.replace(fact, old);
+        }
+    }
+
+    fn for_each_entry(&self, each: &mut dyn FnMut(&EntryKey<'_>, &[u8])) {
+        self.iter().for_each(|(fact, value)| each(&EntryKey::Fact(fact), &log_time_value(value)));
+    }
+
+    fn bytes(&self) -> usize {
+        (self.log_times.len() + self.arrivals.len()) * 2 * size_of::<(Offset, i64)>()
+    }
+}

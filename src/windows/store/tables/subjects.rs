@@ -1,0 +1,323 @@
+//! The series and devices that alarms watch, with rollback of uncommitted changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+
+use compact_str::CompactString;
+use hotspare_readings::scan::is_equal;
+use hotspare_types::prefetch::prefetch;
+use hotspare_types::table::Table as HashTable;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::Table;
+use super::digest::EntryWriter;
+use super::timers::Timers;
+use crate::alarms::{Subject, SubjectKey};
+use crate::changelog::{EntryKey, write_subject};
+use crate::store::ids::{IndexEntry, SeriesId};
+use crate::store::open_batch::OpenBatch;
+use crate::store::series::SERIES_AHEAD;
+
+/// Subjects have ids of their own. They share the type with series, so that they can use the same kind of timers.
+pub(crate) type SubjectId = SeriesId;
+
+/// The subjects of a device usually have consecutive ids. This many are prefetched together.
+const PREFETCHED_SLOTS: usize = 3;
+
+#[derive(Debug, Default)]
+struct Slot {
+    device: CompactString,
+    metric: Option<CompactString>,
+    /// `None` if the slot is free, or the open batch has removed the subject.
+    subject: Option<Subject>,
+    /// The index in [`Subjects::changed`], if the open batch has changed the subject.
+    change: Option<u32>,
+}
+
+impl Slot {
+    #[inline]
+    fn key(&self) -> SubjectKey<'_> {
+        SubjectKey { device: &self.device, metric: self.metric.as_deref() }
+    }
+
+    #[inline(always)]
+    fn has_key(&self, SubjectKey { device, metric }: SubjectKey<'_>) -> bool {
+        let has_metric = match (&self.metric, metric) {
+            (Some(own), Some(metric)) => is_equal(own.as_bytes(), metric.as_bytes()),
+            (own, metric) => own.is_none() && metric.is_none(),
+        };
+        has_metric && is_equal(self.device.as_bytes(), device.as_bytes())
+    }
+
+    fn heap_bytes(&self, subject: Option<&Subject>) -> usize {
+        let names = [&self.device].into_iter().chain(&self.metric).filter(|name| name.is_heap_allocated());
+        let names: usize = names.map(CompactString::capacity).sum();
+        subject.map_or(0, |subject| {
+            let disorder = subject.disorder.as_ref().map_or(0, |disorder| disorder.heap_bytes());
+            names + disorder + subject.labels.len() + size_of_val(subject.alarms.as_slice())
+        })
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Subjects {
+    slots: Vec<Slot>,
+    free: Vec<SubjectId>,
+    index: HashTable<IndexEntry>,
+    /// A random seed that protects against hash flooding through device ids.
+    seed: u64,
+    /// The device that was looked up last. All readings of a record usually have the same.
+    last_device: SubjectId,
+    /// The subject that was looked up last, not counting repeated lookups of its device.
+    last: SubjectId,
+    /// The hash whose bucket is being prefetched.
+    upcoming_hash: u32,
+    /// The subjects that the open batch has changed, each with its committed value.
+    changed: Vec<(SubjectId, Option<Subject>)>,
+    /// The number of subjects, including the open batch.
+    len: u64,
+    /// The subjects with an open alarm at the last commit.
+    with_open_alarms: BTreeSet<SubjectId>,
+    /// The number of open alarms of each rule at the last commit.
+    open_by_rule: BTreeMap<Arc<str>, u64>,
+    heap_bytes: usize,
+    timers: Timers,
+}
+
+#[allow(clippy::cast_possible_truncation, reason = "half of the bits are enough")]
+#[inline]
+fn hash(seed: u64, device: &[u8], metric: Option<&str>) -> u32 {
+    xxh3_64_with_seed(device, metric.map_or(seed, |metric| xxh3_64_with_seed(metric.as_bytes(), seed))) as u32
+}
+
+impl Subjects {
+    pub(crate) fn new() -> Self {
+        Self { seed: RandomState::new().hash_one(0), ..Self::default() }
+    }
+
+    pub(crate) fn len(&self) -> u64 {
+        self.len
+    }
+
+    /// Whether there is no subject, neither now nor at the last commit.
+    #[inline]
+    pub(crate) fn is_unused(&self) -> bool {
+        self.index.is_empty()
+    }
+
+    #[inline]
+    pub(crate) fn timers_mut(&mut self) -> &mut Timers {
+        &mut self.timers
+    }
+
+    /// The first timer by time, device and metric, if it is due at `until_ms`.
+    pub(crate) fn first_due(&mut self, until_ms: i64) -> Option<(i64, SubjectId)> {
+        self.timers.first_due(until_ms, |id| self.slots.get(id.index()).map(Slot::key))
+    }
+
+    /// The memory without spare capacity.
+    pub(crate) fn content_bytes(&self) -> usize {
+        self.index.len() * (size_of::<Slot>() + size_of::<IndexEntry>()) + self.heap_bytes
+    }
+
+    pub(crate) fn key(&self, id: SubjectId) -> Option<SubjectKey<'_>> {
+        self.slots.get(id.index()).map(Slot::key)
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, id: SubjectId) -> Option<(SubjectKey<'_>, &Subject)> {
+        let slot = self.slots.get(id.index())?;
+        Some((slot.key(), slot.subject.as_ref()?))
+    }
+
+    /// All subjects, including the open batch.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (SubjectId, SubjectKey<'_>, &Subject)> {
+        let all = (0..).map(SeriesId).zip(&self.slots);
+        all.filter_map(|(id, slot)| Some((id, slot.key(), slot.subject.as_ref()?)))
+    }
+
+    /// Finds the slot of a subject. The open batch may have removed the subject.
+    #[inline(always)]
+    pub(crate) fn find(&mut self, key: SubjectKey<'_>) -> Option<SubjectId> {
+        let is_at =
+            |id: &SubjectId| self.slots.get(id.index()).is_some_and(|it| it.subject.is_some() && it.has_key(key));
+        if key.metric.is_none() && is_at(&self.last_device) {
+            return Some(self.last_device);
+        }
+        // For another device, a look at the next slot would only cost a cache miss.
+        let is_near = self.key(self.last).is_some_and(|last| is_equal(last.device.as_bytes(), key.device.as_bytes()));
+        let next = SeriesId(self.last.0 + 1);
+        self.last = if is_near && is_at(&next) {
+            next
+        } else {
+            let hash = hash(self.seed, key.device.as_bytes(), key.metric);
+            SeriesId(self.index.find(hash, |it| self.slots[it.slot as usize].has_key(key))?.slot)
+        };
+        if key.metric.is_none() {
+            self.last_device = self.last;
+        }
+        Some(self.last)
+    }
+
+    /// The subject of this device, if it was looked up last.
+    #[inline]
+    pub(crate) fn last_device(&self, device: &str) -> Option<&Subject> {
+        let slot = self.slots.get(self.last_device.index());
+        slot.filter(|it| it.has_key(SubjectKey { device, metric: None }))?.subject.as_ref()
+    }
+
+    /// Prefetches the bucket of an upcoming device, and the subjects of the device before it. Assumes that the first subject of
+    /// every device has the same metric.
+    #[inline]
+    pub(crate) fn prefetch_device(&mut self, device: &[u8]) {
+        let Some(first) = self.slots.first() else { return };
+        if let Some(found) = self.index.find(self.upcoming_hash, |_| true) {
+            self.slots[found.slot as usize..].chunks(PREFETCHED_SLOTS).take(1).for_each(prefetch);
+        }
+        self.upcoming_hash = hash(self.seed, device, first.metric.as_deref());
+        self.index.prefetch(self.upcoming_hash);
+    }
+
+    /// Adds an empty slot, which the caller must change or restore.
+    pub(crate) fn insert(&mut self, key: SubjectKey<'_>) -> SubjectId {
+        let id = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(Slot::default());
+            SeriesId(u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 subjects fit in memory"))
+        });
+        self.slots[id.index()] =
+            Slot { device: key.device.into(), metric: key.metric.map(Into::into), ..Slot::default() };
+        self.index.insert(IndexEntry { hash: hash(self.seed, key.device.as_bytes(), key.metric), slot: id.0 });
+        id
+    }
+
+    /// Returns a subject to change, and creates it if the slot is empty. The next commit writes it.
+    #[inline(always)]
+    pub(crate) fn change(&mut self, id: SubjectId, open: &mut OpenBatch) -> (SubjectKey<'_>, &mut Subject) {
+        let Slot { device, metric, subject, change } = &mut self.slots[id.index()];
+        if change.is_none() {
+            *change = u32::try_from(self.changed.len()).ok();
+            self.changed.push((id, subject.clone()));
+            open.count_entry(device.len());
+        }
+        self.len += u64::from(subject.is_none());
+        (SubjectKey { device, metric: metric.as_deref() }, subject.get_or_insert_default())
+    }
+
+    /// Removes a subject that the open batch has changed.
+    pub(crate) fn remove(&mut self, id: SubjectId) {
+        self.len -= u64::from(self.slots[id.index()].subject.take().is_some());
+    }
+
+    /// The key, the committed value and the current value of each changed subject.
+    fn changes(&self) -> impl Iterator<Item = (SubjectKey<'_>, [Option<&Subject>; 2])> {
+        self.changed.iter().enumerate().map(|(number, (id, old))| {
+            if let Some((upcoming, _)) = self.changed.get(number + SERIES_AHEAD) {
+                prefetch(&self.slots[upcoming.index()]);
+            }
+            let slot = &self.slots[id.index()];
+            (slot.key(), [old.as_ref(), slot.subject.as_ref()])
+        })
+    }
+
+    /// Replaces a committed subject, and returns the old one. There must be no open batch.
+    pub(crate) fn restore(&mut self, id: SubjectId, subject: Option<Subject>) -> Option<Subject> {
+        let old = self.replace(id, subject);
+        self.settle(id, old.as_ref());
+        old
+    }
+
+    fn replace(&mut self, id: SubjectId, subject: Option<Subject>) -> Option<Subject> {
+        self.len += u64::from(subject.is_some());
+        let old = std::mem::replace(&mut self.slots[id.index()].subject, subject);
+        self.len -= u64::from(old.is_some());
+        old
+    }
+
+    /// Makes the slot's subject the committed one, instead of `old`.
+    fn settle(&mut self, id: SubjectId, old: Option<&Subject>) {
+        let slot = &mut self.slots[id.index()];
+        slot.change = None;
+        let new = slot.subject.as_ref();
+        self.heap_bytes = self.heap_bytes + slot.heap_bytes(new) - slot.heap_bytes(old);
+        if old.map_or(&[][..], |old| &old.alarms) != new.map_or(&[][..], |new| &new.alarms) {
+            self.with_open_alarms.remove(&id);
+            for alarm in new.into_iter().flat_map(Subject::open_alarms) {
+                *self.open_by_rule.entry(Arc::clone(&alarm.rule)).or_default() += 1;
+                self.with_open_alarms.insert(id);
+            }
+            for alarm in old.into_iter().flat_map(Subject::open_alarms) {
+                self.open_by_rule.entry(Arc::clone(&alarm.rule)).and_modify(|open| *open -= 1);
+            }
+        }
+        if new.is_none() {
+            self.index.remove(hash(self.seed, slot.device.as_bytes(), slot.metric.as_deref()), |it| it.slot == id.0);
+            *slot = Slot::default();
+            self.free.push(id);
+        }
+    }
+
+    /// The number of open alarms of a rule at the last commit.
+    pub(crate) fn open_alarms(&self, rule: &str) -> u64 {
+        self.open_by_rule.get(rule).copied().unwrap_or(0)
+    }
+
+    /// The subjects that had an open alarm at the last commit, as they were then, from this id on.
+    pub(crate) fn with_open_alarms(
+        &self,
+        from: SubjectId,
+    ) -> impl Iterator<Item = (SubjectId, SubjectKey<'_>, &Subject)> {
+        self.with_open_alarms.range(from..).filter_map(|id| {
+            let slot = &self.slots[id.index()];
+            let subject = slot.change.map_or(&slot.subject, |index| &self.changed[index as usize].1);
+            Some((*id, slot.key(), subject.as_ref()?))
+        })
+    }
+}
+
+impl Table for Subjects {
+    fn write_changes(&mut self, writer: &mut EntryWriter<'_>) {
+        let mut encoded = [Vec::new(), Vec::new()];
+        for (names, subjects) in self.changes() {
+            for (bytes, subject) in encoded.iter_mut().zip(subjects) {
+                bytes.clear();
+                subject.into_iter().for_each(|subject| write_subject(bytes, subject));
+            }
+            let [old, current] = encoded.each_ref().map(|bytes| Some(&bytes[..]).filter(|bytes| !bytes.is_empty()));
+            if old != current {
+                writer.change(&EntryKey::Subject(names), old, current);
+            }
+        }
+    }
+
+    fn commit(&mut self) {
+        while let Some((id, old)) = self.changed.pop() {
+            if let Some((upcoming, _)) = self.changed.iter().nth_back(SERIES_AHEAD) {
+                prefetch(&self.slots[upcoming.index()]);
+            }
+            self.settle(id, old.as_ref());
+        }
+    }
+
+    fn undo(&mut self) {
+        while let Some((id, old)) = self.changed.pop() {
+            self.replace(id, old.clone());
+            self.settle(id, old.as_ref());
+            self.timers.schedule_now(id);
+        }
+    }
+
+    fn for_each_entry(&self, each: &mut dyn FnMut(&EntryKey<'_>, &[u8])) {
+        let mut value = Vec::new();
+        for (_, names, subject) in self.iter() {
+            value.clear();
+            write_subject(&mut value, subject);
+            each(&EntryKey::Subject(names), &value);
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        let changed = self.changed.capacity() * size_of::<(SubjectId, Option<Subject>)>();
+        self.slots.capacity() * size_of::<Slot>() + self.index.bytes() + changed + self.heap_bytes + self.timers.bytes()
+    }
+}

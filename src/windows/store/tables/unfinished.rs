@@ -1,0 +1,53 @@
+//! The entry that says how far a record has got that is applied in parts.
+
+use super::Table;
+use super::digest::EntryWriter;
+use crate::changelog::{EntryKey, UnfinishedRecord};
+
+#[derive(Debug, Default)]
+pub(crate) struct Unfinished {
+    current: Option<Box<UnfinishedRecord>>,
+    committed: Option<Box<UnfinishedRecord>>,
+}
+
+impl Unfinished {
+    #[inline]
+    pub(crate) fn get(&self) -> Option<&UnfinishedRecord> {
+        self.current.as_deref()
+    }
+
+    #[inline]
+    pub(crate) fn get_mut(&mut self) -> Option<&mut UnfinishedRecord> {
+        self.current.as_deref_mut()
+    }
+
+    /// Sets or removes the entry, and returns its old value.
+    pub(crate) fn replace(&mut self, record: Option<UnfinishedRecord>) -> Option<Box<UnfinishedRecord>> {
+        std::mem::replace(&mut self.current, record.map(Box::new))
+    }
+}
+
+impl Table for Unfinished {
+    fn write_changes(&mut self, writer: &mut EntryWriter<'_>) {
+        if self.current != self.committed {
+            let [old, current] = [&self.committed, &self.current].map(|it| it.as_ref().map(|it| it.encode()));
+            writer.change(&EntryKey::UnfinishedRecord, old.as_deref(), current.as_deref());
+        }
+    }
+
+    fn commit(&mut self) {
+        self.committed.clone_from(&self.current);
+    }
+
+    fn undo(&mut self) {
+        self.current.clone_from(&self.committed);
+    }
+
+    fn for_each_entry(&self, each: &mut dyn FnMut(&EntryKey<'_>, &[u8])) {
+        self.current.iter().for_each(|record| each(&EntryKey::UnfinishedRecord, &record.encode()));
+    }
+
+    fn bytes(&self) -> usize {
+        0
+    }
+}

@@ -1,0 +1,293 @@
+//! Log time, the times of the current record, and the facts from which a replay derives the same. SEMANTICS 7.
+
+pub(crate) mod arrivals;
+pub(crate) mod input_watch;
+
+use std::ops::Range;
+
+use hotspare_types::Offset;
+use hotspare_types::state_machine::InputObservation;
+
+use super::open_batch::OpenBatch;
+use super::tables::facts::Facts;
+use crate::changelog::{Fact, Timestamps};
+use crate::settings::Semantics;
+
+/// How long facts with an offset stay in the state. `verify` and `recompute` need them to replay the input.
+const FACTS_KEPT_MS: i64 = 7 * 86_400_000;
+/// A producer's timestamp that is at most this far from the time of reading serves as the arrival time.
+const ARRIVAL_TOLERANCE_MS: i64 = 1_000;
+/// Log time can lag by nearly this much without a backlog.
+const BACKLOG_MIN_MS: i64 = 10_000;
+/// No wrong time zone explains a timestamp that is further ahead, and its windows would stay open for too long.
+const TIMESTAMP_AHEAD_MAX_MS: i64 = 86_400_000;
+
+#[derive(Debug)]
+pub(crate) struct Time {
+    facts: Facts,
+    log_time_ms: i64,
+    /// The timestamp of the current record.
+    timestamp_ms: i64,
+    /// The latest plausible event time for the current record. Later readings come from a clock that is ahead.
+    plausible_until_ms: i64,
+    /// The two times of [`Time::assume_arrival`].
+    ceiling_ms: i64,
+    assumed_arrival_ms: i64,
+    /// What the active has last seen of its input.
+    observation: Option<InputObservation>,
+}
+
+impl Time {
+    pub(crate) fn new() -> Self {
+        Self {
+            facts: Facts::default(),
+            log_time_ms: 0,
+            timestamp_ms: i64::MIN,
+            plausible_until_ms: i64::MAX,
+            ceiling_ms: i64::MAX,
+            assumed_arrival_ms: i64::MIN,
+            observation: None,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn facts(&self) -> &Facts {
+        &self.facts
+    }
+
+    pub(crate) fn facts_mut(&mut self) -> &mut Facts {
+        &mut self.facts
+    }
+
+    #[inline]
+    pub(crate) fn log_time_ms(&self) -> i64 {
+        self.log_time_ms
+    }
+
+    /// The caller must have fired the timers up to this time.
+    #[inline]
+    pub(crate) fn set_log_time(&mut self, log_time_ms: i64) {
+        self.log_time_ms = log_time_ms;
+    }
+
+    #[inline]
+    pub(crate) fn timestamp_ms(&self) -> i64 {
+        self.timestamp_ms
+    }
+
+    #[inline]
+    pub(crate) fn plausible_until_ms(&self) -> i64 {
+        self.plausible_until_ms
+    }
+
+    /// See [`super::Store::assume_arrival`].
+    pub(crate) fn assume_arrival(&mut self, ceiling_ms: i64, arrival_ms: i64) {
+        self.ceiling_ms = ceiling_ms;
+        self.assumed_arrival_ms = arrival_ms;
+    }
+
+    /// The log time that the timestamp of a record proves. One that a producer has set proves nothing.
+    #[inline(always)]
+    pub(crate) fn proven_by(&self, timestamp_ms: i64) -> i64 {
+        if self.facts.producer_arrival_ms().is_some() { i64::MIN } else { timestamp_ms.min(self.ceiling_ms) }
+    }
+
+    /// Call it once log time has followed the record's timestamp.
+    #[inline(always)]
+    pub(crate) fn begin_record(&mut self, semantics: &Semantics, timestamp_ms: i64) {
+        self.timestamp_ms = timestamp_ms;
+        self.plausible_until_ms = i64::MAX;
+        if let Some(Timestamps::Ahead(_)) = self.facts.last_arrival() {
+            self.bound_timestamp(semantics);
+        }
+    }
+
+    /// Compares the current record with its arrival, because the arrival fact says that timestamps are ahead.
+    #[cold]
+    fn bound_timestamp(&mut self, semantics: &Semantics) {
+        let rules = &semantics.input().rules;
+        let Some(future_max_ms) = rules.future_max_ms else { return };
+        let arrival_ms = self.arrival_ms();
+        self.plausible_until_ms = arrival_ms.saturating_add(future_max_ms).saturating_add(rules.time.shift_ms);
+        if self.timestamp_ms.saturating_sub(arrival_ms) > TIMESTAMP_AHEAD_MAX_MS {
+            self.timestamp_ms = arrival_ms;
+        }
+    }
+
+    /// The time from which the deduplication keys of the current record age. In a backlog only the timestamp tells it, unless log
+    /// time shows that the timestamp is too old.
+    #[inline]
+    pub(crate) fn identity_time_ms(&self) -> i64 {
+        if self.timestamp_ms < self.log_time_ms { self.arrival_ms() } else { self.timestamp_ms }
+    }
+
+    /// The time at which the series of the current record count as active.
+    #[inline]
+    pub(crate) fn arrival_ms(&self) -> i64 {
+        let recorded_ms = match self.facts.last_arrival() {
+            Some(Timestamps::Ahead(time_ms)) => time_ms,
+            Some(Timestamps::Producer(time_ms)) => time_ms.max(self.timestamp_ms),
+            Some(Timestamps::Broker(_)) | None => self.assumed_arrival_ms.max(self.timestamp_ms),
+        };
+        self.log_time_ms.max(recorded_ms)
+    }
+
+    /// For the current record, `retention` has given up the windows that end at or before this time.
+    #[inline]
+    pub(crate) fn oldest_end_ms(&self, semantics: &Semantics) -> i64 {
+        let forgotten_end_ms = self.facts.get(Fact::ForgottenEnd).unwrap_or(i64::MIN);
+        let log_time_ms = self.log_time_ms;
+        if semantics.has_own_times() {
+            semantics.oldest_end_ms(i64::MIN).max(forgotten_end_ms)
+        } else if self.timestamp_ms < 0 || self.facts.producer_arrival_ms().is_none() {
+            semantics.oldest_end_ms(log_time_ms)
+        } else {
+            semantics.oldest_end_ms(log_time_ms.min(self.timestamp_ms)).max(forgotten_end_ms)
+        }
+    }
+
+    /// Whether the state holds only a part of the effects of the last log-time fact or set-back.
+    pub(crate) fn is_mid_change(&self) -> bool {
+        self.facts.last_log_time_ms() > Some(self.log_time_ms)
+            || [Fact::SetBack, Fact::SubjectsChanging].into_iter().any(|fact| self.facts.get(fact).is_some())
+    }
+
+    /// No series counts as silent before this time.
+    #[inline]
+    pub(crate) fn silent_since_ms(&self, semantics: &Semantics) -> i64 {
+        self.facts.get(Fact::ActiveSince).max(semantics.series_since_ms()).unwrap_or(i64::MIN)
+    }
+
+    /// The maximum error of a recorded arrival time. It is subtracted from log time and from the start of an outage.
+    pub(crate) fn arrival_tolerance_ms(&self) -> i64 {
+        self.facts.producer_arrival_ms().map_or(0, |_| ARRIVAL_TOLERANCE_MS)
+    }
+
+    pub(crate) fn drop_old_facts(&mut self, now_ms: i64, open: &mut OpenBatch) {
+        while let Some((fact, offset)) = self.facts.expired(now_ms.saturating_sub(FACTS_KEPT_MS)) {
+            self.facts.change(fact, None, open);
+            // A broker's timestamps repeat what the facts said. A producer's do not.
+            if self.facts.get(Fact::ActiveSince).is_some() {
+                self.facts.raise(Fact::ReplayFrom, offset.0.saturating_add(1), open);
+            }
+        }
+    }
+
+    /// Stores the retention cutoff at the upgrade to rules version 4. Version 3 stored it only for topics with `CreateTime`.
+    pub(crate) fn keep_retention_cutoff(&mut self, semantics: &Semantics, open: &mut OpenBatch) {
+        if let Some(before) = semantics.predecessor().filter(|before| !before.settings.has_own_times())
+            && semantics.has_own_times()
+            && semantics.retention_ms().is_some()
+            && self.facts.producer_arrival_ms().is_none()
+        {
+            self.facts.raise(Fact::ForgottenEnd, semantics.oldest_end_ms(before.change.log_time_ms), open);
+        }
+    }
+
+    pub(crate) fn record_arrival(
+        &mut self,
+        semantics: &Semantics,
+        from: Offset,
+        timestamps: Timestamps,
+        open: &mut OpenBatch,
+    ) {
+        open.has_clock_changes = true;
+        if self.facts.has_any_after(from) {
+            // Later offsets will name other records.
+            self.facts.delete(open, |fact, value| match fact {
+                Fact::LogTime(offset) | Fact::Arrival(offset) => offset > from,
+                Fact::ReplayFrom => value > from.0,
+                _ => false,
+            });
+        }
+        if let Some(time_ms) = timestamps.producer_ms()
+            && self.facts.producer_arrival_ms().is_none()
+        {
+            // Until now, active times and the retention cutoff followed timestamps, which may be far from the real time.
+            if self.facts.get(Fact::ActiveSince).is_none() {
+                self.facts.change(Fact::ActiveSince, Some(time_ms), open);
+            }
+            if !semantics.has_own_times() {
+                self.facts.raise(Fact::ForgottenEnd, semantics.oldest_end_ms(self.log_time_ms), open);
+            }
+        }
+        if let Some((time_ms, keep_ms)) = timestamps.producer_ms().zip(semantics.dedup_keep_ms())
+            && time_ms.saturating_sub(self.log_time_ms) > (keep_ms / 2).max(BACKLOG_MIN_MS)
+        {
+            // After the backlog, log time leaps past the keys of devices whose clocks are behind.
+            self.facts.raise(Fact::IdentitiesSince, time_ms, open);
+        }
+        self.facts.change(Fact::Arrival(from), Some(timestamps.value()), open);
+        self.drop_old_facts(timestamps.time_ms(), open);
+    }
+
+    pub(crate) fn record_outage(
+        &mut self,
+        semantics: &Semantics,
+        before: Offset,
+        outage: Range<i64>,
+        open: &mut OpenBatch,
+    ) {
+        open.has_clock_changes = true;
+        self.facts.change(Fact::Outage(outage.start, before), Some(outage.end), open);
+        let Some(kept_from_ms) = self.first_needed_outage_ms(semantics, outage.start) else { return };
+        for (fact, _) in self.facts.iter().collect::<Vec<_>>() {
+            if let Fact::Outage(from_ms, offset) = fact
+                && from_ms < kept_from_ms
+            {
+                self.facts.change(fact, None, open);
+                self.facts.raise(Fact::ReplayFrom, offset.0.saturating_add(1), open);
+            }
+        }
+    }
+
+    /// The start of the oldest outage that a deadline may still depend on at `now_ms`, if there are older ones.
+    fn first_needed_outage_ms(&self, semantics: &Semantics, now_ms: i64) -> Option<i64> {
+        if semantics.has_own_times() {
+            // Only the time between outages brings a wait closer to its end.
+            let mut left_ms = semantics.longest_wait_ms() + FACTS_KEPT_MS;
+            let mut first_ms = now_ms;
+            for (from_ms, to_ms) in self.facts.outages().rev() {
+                left_ms -= first_ms.saturating_sub(to_ms).max(0);
+                if left_ms <= 0 {
+                    return Some(first_ms);
+                }
+                first_ms = from_ms;
+            }
+            return None;
+        }
+        // A restarted wait can reach into the next outage, so old facts go only up to a calm spell.
+        let wait_ms = semantics.alarms().longest_wait_ms();
+        let is_old = |end_ms: i64| end_ms.saturating_add(wait_ms + FACTS_KEPT_MS) <= now_ms;
+        let pairs = self.facts.outages().zip(self.facts.outages().skip(1));
+        let calm = pairs.filter(|((_, end_ms), (next_ms, _))| is_old(*end_ms) && end_ms + wait_ms <= *next_ms);
+        calm.last().map(|(_, (from_ms, _))| from_ms)
+    }
+
+    /// Sets log time back. The series follow in as many commits as the limits require, before log time or a record moves on.
+    pub(crate) fn set_back(&mut self, to_ms: i64, open: &mut OpenBatch) {
+        self.log_time_ms = to_ms;
+        self.facts.delete(open, |fact, value| {
+            (matches!(fact, Fact::LogTime(_) | Fact::Outage(..)) || Fact::OBSERVATIONS.contains(&fact)) && value > to_ms
+        });
+        for fact in [Fact::ActiveSince, Fact::ForgottenEnd, Fact::IdentitiesSince] {
+            if self.facts.get(fact) > Some(to_ms) {
+                self.facts.change(fact, Some(to_ms), open);
+            }
+        }
+        self.facts.change(Fact::SetBack, Some(to_ms), open);
+    }
+
+    /// See [`super::Store::rebase_facts`].
+    pub(crate) fn rebase_facts(&mut self, open: &mut OpenBatch) {
+        let arrival = self.facts.last_arrival();
+        let outages: Vec<_> = self.facts.outages().collect();
+        self.facts.delete(open, |fact, _| {
+            matches!(fact, Fact::LogTime(_) | Fact::Arrival(_) | Fact::Outage(..) | Fact::ReplayFrom)
+        });
+        self.facts.change(Fact::Arrival(Offset(0)), arrival.map(Timestamps::value), open);
+        for (from_ms, to_ms) in outages {
+            self.facts.change(Fact::Outage(from_ms, Offset(0)), Some(to_ms), open);
+        }
+    }
+}

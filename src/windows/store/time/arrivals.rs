@@ -1,0 +1,53 @@
+//! Decides when the active must record the arrival of records. SEMANTICS 7.
+
+use hotspare_types::state_machine::Arrival;
+
+use super::ARRIVAL_TOLERANCE_MS;
+use crate::changelog::Timestamps;
+use crate::settings::Semantics;
+use crate::store::tables::facts::Facts;
+
+/// The arrival fact that the next record needs, unless the fact in force describes it.
+#[inline]
+pub(crate) fn missing_fact(facts: &Facts, semantics: &Semantics, arrival: Arrival) -> Option<Timestamps> {
+    let last = facts.last_arrival();
+    let is_ahead = is_ahead(semantics, arrival);
+    let is_described = match last {
+        None => !is_ahead && !semantics.uses_log_time(),
+        Some(last) => !facts.has_any_after(arrival.offset) && describes(semantics, last, arrival, is_ahead),
+    };
+    if is_described || semantics.rules_version() < 3 {
+        return None;
+    }
+    let lease_ms = if last.is_some() { semantics.time_step_ms() - ARRIVAL_TOLERANCE_MS } else { 0 };
+    Some(match arrival {
+        Arrival { is_append_time: true, now_ms, .. } => Timestamps::Broker(now_ms),
+        Arrival { now_ms, .. } if is_ahead => Timestamps::Ahead(now_ms + lease_ms),
+        Arrival { now_ms, .. } => Timestamps::Producer(now_ms + lease_ms),
+    })
+}
+
+/// Whether a producer's timestamp is so far ahead that it would delay a timeout, or else exceeds `max_future`.
+#[inline]
+fn is_ahead(semantics: &Semantics, arrival: Arrival) -> bool {
+    let lead_ms = arrival.timestamp_ms.saturating_sub(arrival.now_ms);
+    lead_ms > ARRIVAL_TOLERANCE_MS
+        && !arrival.is_append_time
+        && semantics.has_own_times()
+        && ((semantics.uses_log_time() && lead_ms > semantics.time_step_ms())
+            || semantics.input().rules.future_max_ms.is_some_and(|max_ms| lead_ms > max_ms))
+}
+
+#[inline]
+fn describes(semantics: &Semantics, fact: Timestamps, arrival: Arrival, is_ahead: bool) -> bool {
+    let earliest_ms = arrival.now_ms - ARRIVAL_TOLERANCE_MS;
+    match fact {
+        Timestamps::Broker(_) => arrival.is_append_time,
+        // A fact far in the future comes from a clock that has been corrected since.
+        _ if arrival.is_append_time || fact.time_ms() > arrival.now_ms + Semantics::TIME_STEP_MAX_MS => false,
+        Timestamps::Ahead(time_ms) => time_ms >= earliest_ms,
+        Timestamps::Producer(time_ms) => {
+            !is_ahead && (time_ms.max(arrival.timestamp_ms) >= earliest_ms || !semantics.uses_log_time())
+        }
+    }
+}
