@@ -1,6 +1,6 @@
 //! Decodes a record without aggregating it, to find the devices and the faults of a dead letter.
 
-use crate::evidence::Evidence;
+use crate::mapping::evidence::Evidence;
 use crate::{Input, InputRecord, Reader};
 
 /// What could be read of one value of a record.

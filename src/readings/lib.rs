@@ -3,87 +3,56 @@
 //! Decoding is stateless, and uses no Kafka, no clock and no async runtime.
 //! The checks run in the order of SEMANTICS 4, and the first failure decides the outcome.
 //!
-//! To add a format of nested values, write a module in `codec` that fills a `document::Builder`. A format that defines its
-//! own readings implements `InputFormat`, like `senml.rs`. Both need a [`Format`] and a rejection [`Reason`].
+//! To add a format of nested values, write a module in `decode::codec` that fills a `decode::document::Builder`. A format that defines its
+//! own readings implements `InputFormat`, like `mapping/senml.rs`. Both need a [`Format`] and a rejection [`Reason`].
 
-mod body;
 pub mod canonical;
 pub mod checks;
-mod codec;
-mod compile;
-mod document;
-mod document_body;
-mod event_time;
-mod evidence;
-mod explain;
+mod decode;
 pub mod expression;
-mod fault;
-mod fields;
-mod fingerprint;
-mod format;
-mod gzip;
-mod hints;
-mod identity;
 pub mod infer;
-mod influx;
-mod input_format;
 mod inspect;
 mod mapping;
 mod number;
 mod outcome;
-mod period;
 mod pointer;
 mod probe;
 mod remap;
-mod repetition;
-mod resolve;
 mod review;
-mod rules;
 mod scalar;
 pub mod scan;
 mod schema_id;
-mod scope;
 mod section;
-mod senml;
-mod source;
-mod start;
-mod tables;
+mod settings;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod text;
-mod time_format;
-mod timestamp;
-mod topics;
-mod unnest;
-mod value;
-mod variable;
 pub mod zones;
 
-pub use codec::{CsvSection, Framing, SchemaBundle, SchemaKind, SchemaSection, Schemas, possible_schema_ids};
-pub(crate) use codec::{binary_formats, csv_lines, looks_like_protobuf};
-pub(crate) use document::from_base64;
-pub use evidence::{Candidate, Reading};
-pub use fault::{Fault, RecordPart};
-pub use format::Format;
+pub use decode::codec::{CsvSection, Framing, SchemaBundle, SchemaKind, SchemaSection, Schemas, possible_schema_ids};
+pub(crate) use decode::codec::{binary_formats, csv_lines, looks_like_protobuf};
+pub(crate) use decode::document::from_base64;
+pub use decode::fault::{Fault, RecordPart};
 pub use hotspare_types::record::InputRecord;
-pub use identity::Identity;
-pub(crate) use influx::to_json as influx_to_json;
-use input_format::InputFormat;
 pub use inspect::InspectedValue;
+pub use mapping::evidence::{Candidate, Reading};
+pub use mapping::identity::Identity;
+pub(crate) use mapping::influx::to_json as influx_to_json;
+use mapping::input_format::InputFormat;
 pub use outcome::{Outcome, Reason};
 pub use probe::Probe;
 pub use review::Review;
-pub use rules::InputRules;
 pub(crate) use scalar::base64_decimal;
 pub use schema_id::SchemaId;
+pub use section::topics::is_topic_name;
 pub use section::{Compression, Documents, InputSection, KeySection};
-pub use senml::SenmlSection;
-pub use start::InputStart;
-pub use tables::{
+pub use settings::format::Format;
+pub use settings::rules::InputRules;
+pub use settings::start::InputStart;
+pub use settings::tables::{
     DECOMPRESSED_BYTES_DEFAULT, DedupSection, DeviceSection, Encoding, FilterSection, LabelSection, LimitsSection,
-    Literal, PeriodUnit, TimeFallback, TimeSection, TimeUnit, ValueSection,
+    Literal, PeriodUnit, SenmlSection, TimeFallback, TimeSection, TimeUnit, ValueSection,
 };
-pub use topics::is_topic_name;
 
 use crate::canonical::Canonical;
 use crate::checks::Errors;
@@ -94,8 +63,8 @@ const HINTED_BODIES_MAX: u32 = 8;
 #[derive(Clone, Debug)]
 enum Decoder {
     Mapping(Box<mapping::Mapping>),
-    Senml(senml::Senml),
-    Influx(influx::Influx),
+    Senml(mapping::senml::Senml),
+    Influx(mapping::influx::Influx),
 }
 
 /// Evaluates an expression with the concrete decoder of an [`Input`].
@@ -125,11 +94,11 @@ impl Input {
         let format = section.format;
         let mapping = mapping::Mapping::compile(section, errors);
         let uses_registry = mapping.as_ref().is_some_and(mapping::Mapping::uses_registry);
-        let senml = senml::Senml::compile(section.senml.as_ref(), format == Format::Senml, errors);
-        let rules = compile::compile(section, errors)?;
+        let senml = mapping::senml::Senml::compile(section.senml.as_ref(), format == Format::Senml, errors);
+        let rules = section::compile::compile(section, errors)?;
         let decoder = match format {
             Format::Senml => Decoder::Senml(senml?),
-            Format::Influx => Decoder::Influx(influx::Influx),
+            Format::Influx => Decoder::Influx(mapping::influx::Influx),
             _ => Decoder::Mapping(Box::new(mapping?.projected(&rules))),
         };
         let gzip_bytes_max =
@@ -156,7 +125,7 @@ impl Input {
 
     #[inline]
     fn decompressed<'a>(&self, value: &'a [u8], buffer: &'a mut Vec<u8>) -> Result<&'a [u8], Fault> {
-        self.gzip_bytes_max.map_or(Ok(value), |bytes_max| gzip::decompress(value, bytes_max, buffer))
+        self.gzip_bytes_max.map_or(Ok(value), |bytes_max| decode::gzip::decompress(value, bytes_max, buffer))
     }
 
     pub fn fingerprint(&self, canonical: &mut Canonical) {
@@ -182,7 +151,7 @@ impl Candidate<'_> {
         // A hint reads the whole value again, so only the first bodies get one.
         self.reading.err().filter(|_| self.body < Some(HINTED_BODIES_MAX))?;
         let value = if self.metric.is_some() { value? } else { input.decompressed(value?, &mut buffer).ok()? };
-        hints::other_format(self, input.format, value)
+        mapping::hints::other_format(self, input.format, value)
             .or_else(|| with_decoder!(input, |decoder| decoder.hint(self, value)))
     }
 }
@@ -193,8 +162,8 @@ pub struct Reader {
     pub schemas: Schemas,
     decompressed: Vec<u8>,
     mapping: mapping::Scratch,
-    senml: senml::Scratch,
-    influx: influx::Scratch,
+    senml: mapping::senml::Scratch,
+    influx: mapping::influx::Scratch,
 }
 
 impl Reader {
@@ -204,7 +173,7 @@ impl Reader {
         let fault = if fault == Fault::Empty && input.rules.skips_unmapped { Fault::Skipped } else { fault };
         let mut candidate = Candidate::whole_record(fault);
         if let Fault::BadSchema(id) = fault {
-            candidate.evidence = evidence::Evidence::Caused(fault, self.schemas.error(id).unwrap_or_default());
+            candidate.evidence = mapping::evidence::Evidence::Caused(fault, self.schemas.error(id).unwrap_or_default());
         }
         visit(candidate);
     }

@@ -1,23 +1,39 @@
 //! Maps documents to readings with JSON Pointers, for JSON and every format that a [`Codec`] decodes. SEMANTICS 3.2.
 
-use crate::body::{BodyContext, BodyFields, count_values};
+pub(crate) mod body;
+pub(crate) mod document_body;
+pub(crate) mod event_time;
+pub(crate) mod evidence;
+pub(crate) mod explain;
+pub(crate) mod fields;
+pub(crate) mod hints;
+pub(crate) mod identity;
+pub(crate) mod influx;
+pub(crate) mod input_format;
+pub(crate) mod repetition;
+pub(crate) mod scope;
+pub(crate) mod senml;
+pub(crate) mod source;
+pub(crate) mod unnest;
+
+use crate::InputRecord;
 use crate::canonical::Canonical;
 use crate::checks::Errors;
-use crate::codec::{self, Codec, Pass, Schemas};
-use crate::document::{DecodeRules, Document, NodeId, Projection, quote_non_finite};
-use crate::document_body::{Bodies, DocumentBody};
-use crate::evidence::Candidate;
-use crate::fault::{Fault, Position, RecordPart};
-use crate::fields::Body;
-use crate::format::{Format, Layout};
-use crate::input_format::InputFormat;
+use crate::decode::codec::{self, Codec, Pass, Schemas};
+use crate::decode::document::{DecodeRules, Document, NodeId, Projection, quote_non_finite};
+use crate::decode::fault::{Fault, Position, RecordPart};
+use crate::mapping::body::{BodyContext, BodyFields, count_values};
+use crate::mapping::document_body::{Bodies, DocumentBody};
+use crate::mapping::evidence::Candidate;
+use crate::mapping::fields::Body;
+use crate::mapping::input_format::InputFormat;
+use crate::mapping::unnest::Table;
 use crate::outcome::{Outcome, Reason};
 use crate::pointer::{Pointer, Token};
-use crate::rules::{InputRules, Selector, ValueRules};
 use crate::schema_id::SchemaId;
 use crate::section::{Documents, InputSection};
-use crate::unnest::Table;
-use crate::{InputRecord, hints, repetition};
+use crate::settings::format::{Format, Layout};
+use crate::settings::rules::{InputRules, Selector, ValueRules};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Mapping {

@@ -1,6 +1,6 @@
 //! Finds the device and the event time of a record, for tools that replay records.
 
-use crate::evidence::Evidence;
+use crate::mapping::evidence::Evidence;
 use crate::{Input, InputRecord, Reader};
 
 #[derive(Debug, Default)]

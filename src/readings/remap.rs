@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::evidence::Evidence;
+use crate::mapping::evidence::Evidence;
 use crate::{Candidate, Input, InputRecord, Reader};
 
 /// A set of bodies of a record, in which `None` stands for the whole record.

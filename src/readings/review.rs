@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use hotspare_types::units::Timespan;
 use hotspare_types::{PartitionId, WallTime};
 
-use crate::evidence::Evidence;
-use crate::rules::{Selector, TimeSource};
-use crate::timestamp::TIME_MAX_MS;
+use crate::decode::timestamp::TIME_MAX_MS;
+use crate::mapping::evidence::Evidence;
+use crate::settings::rules::{Selector, TimeSource};
 use crate::{Candidate, Decoder, Input, InputRecord, Reader, Reading, Reason, RecordPart};
 
 /// Only the first records of each partition, and only so many readings, are reviewed.

@@ -1,5 +1,9 @@
 //! The `[input]` table of the configuration.
 
+pub(crate) mod compile;
+pub(crate) mod resolve;
+pub(crate) mod topics;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -8,11 +12,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::checks::{Errors, SemanticsError};
-use crate::codec::{CsvSection, Framing, SchemaSection};
-use crate::format::Format;
-use crate::senml::SenmlSection;
-use crate::start::InputStart;
-use crate::tables::{
+use crate::decode::codec::{CsvSection, Framing, SchemaSection};
+use crate::settings::format::Format;
+use crate::settings::start::InputStart;
+use crate::settings::tables::SenmlSection;
+use crate::settings::tables::{
     DedupSection, DeviceSection, FilterSection, LabelSection, LimitsSection, TimeSection, ValueSection,
 };
 

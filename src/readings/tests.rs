@@ -10,7 +10,7 @@ use crate::testing::{gzip, input, record, schema_file};
 use crate::{Input, InputRecord, InputSection, Outcome, Reader, Reason};
 
 /// Compiles the `[input]` table of a configuration.
-pub(super) fn compile(config: &str) -> Input {
+pub(crate) fn compile(config: &str) -> Input {
     let mut tables: toml::Table = config.parse().expect("a configuration");
     let section: InputSection = tables.remove("input").expect("[input]").try_into().expect("known keys");
     let mut errors = Errors::default();

@@ -10,10 +10,11 @@ use super::structure::documents_of;
 use super::writer::{TomlWriter, quoted};
 use super::{ProposeError, csv, device};
 use crate::checks::Errors;
-use crate::document::quote_non_finite;
+use crate::decode::document::quote_non_finite;
+use crate::decode::gzip;
 use crate::{
     DECOMPRESSED_BYTES_DEFAULT, Format, Framing, Input, InputSection, KeySection, Reader, RecordPart, SchemaId,
-    SchemaKind, SchemaSection, binary_formats, gzip, looks_like_protobuf, possible_schema_ids,
+    SchemaKind, SchemaSection, binary_formats, looks_like_protobuf, possible_schema_ids,
 };
 
 /// A sample whose values are text, and the settings that decode the original records.

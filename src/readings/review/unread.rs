@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::mapping::Mapping;
 use crate::number;
 use crate::pointer::Pointer;
-use crate::rules::{InputRules, Selector};
+use crate::settings::rules::{InputRules, Selector};
 
 const WILDCARD: &str = "*";
 

@@ -82,7 +82,10 @@ fn a_long_record_gives_every_pointer_of_the_mapping_its_field() {
         });
         found
     };
-    let long =
-        short.replacen('{', &format!("{{\"skipped\":\"{}\",", "x".repeat(crate::document::PROJECTED_BYTES_MIN)), 1);
+    let long = short.replacen(
+        '{',
+        &format!("{{\"skipped\":\"{}\",", "x".repeat(crate::decode::document::PROJECTED_BYTES_MIN)),
+        1,
+    );
     assert_eq!((readings(&long), readings(short).len()), (readings(short), 3));
 }

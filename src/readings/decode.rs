@@ -1,0 +1,8 @@
+//! Turns the bytes of a record into a document, and its fields into numbers and times.
+
+pub(crate) mod codec;
+pub(crate) mod document;
+pub(crate) mod fault;
+pub(crate) mod gzip;
+pub(crate) mod timestamp;
+pub(crate) mod value;

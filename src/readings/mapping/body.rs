@@ -1,0 +1,269 @@
+//! Turns a body into candidate readings, one per value. All formats share this code.
+//!
+//! A body is the part of a record with one device and one time: a JSON object, a SenML record or a line of line protocol.
+
+mod computed;
+
+use std::borrow::Cow;
+
+use crate::InputRecord;
+use crate::decode::value::{self, Content, ValueError};
+pub(crate) use crate::mapping::evidence::RawValue;
+use crate::mapping::evidence::{
+    BodyEvidence, Candidate, Evidence, Metric, Reading, SourceDescription, Sources, ValueEvidence, ValueLocation,
+};
+use crate::mapping::fields::Body;
+use crate::mapping::identity::BodyIdentity;
+use crate::mapping::source;
+use crate::mapping::{event_time, explain};
+use crate::outcome::{Outcome, Reason};
+use crate::pointer::Pointer;
+use crate::settings::rules::{InputRules, NameRules, Selector, Source, TimeSource, ValueRules};
+
+pub(crate) struct BodyContext<'a, 'd, B> {
+    pub(crate) rules: &'a InputRules,
+    pub(crate) record: &'a InputRecord<'d>,
+    pub(crate) body: B,
+}
+
+impl<'d, B: Body<'d>> BodyContext<'_, 'd, B> {
+    fn describe_time(&self, source: &TimeSource) -> SourceDescription {
+        let mut start = match source {
+            TimeSource::Record => explain::describe_record_time(self.record),
+            TimeSource::From(source) => match source::find(source, self.record, &self.body) {
+                found if self.rules.time.record_time_if_absent && found.is_absent() => {
+                    explain::describe_record_time(self.record)
+                }
+                found => explain::describe_source(source, &found),
+            },
+        };
+        match self.rules.time.period.as_ref().map(|period| event_time::period_offset(period, &self.body)) {
+            None => {}
+            Some(Some(offset_ms)) => start.location += &format!(" plus {offset_ms} ms"),
+            Some(None) => start.location += " plus a period that is absent or not above 0",
+        }
+        start
+    }
+
+    fn failure_at(&self, source: &Source) -> Option<String> {
+        explain::describe_failed(source, &source::find(source, self.record, &self.body))
+    }
+}
+
+impl<'d, B: Body<'d>> Sources for BodyContext<'_, 'd, B> {
+    fn rules(&self) -> &InputRules {
+        self.rules
+    }
+
+    fn record(&self) -> &InputRecord<'_> {
+        self.record
+    }
+
+    fn at(&self, source: &Source) -> SourceDescription {
+        explain::describe_source(source, &source::find(source, self.record, &self.body))
+    }
+
+    fn device(&self) -> SourceDescription {
+        let device = &self.rules.device;
+        device.more.iter().fold(self.at(&device.source), |joined, source| {
+            let next = self.at(source);
+            SourceDescription {
+                what: format!("{} and {}", joined.what, next.what),
+                location: format!("{} and {}", joined.location, next.location),
+            }
+        })
+    }
+
+    fn time(&self) -> SourceDescription {
+        self.describe_time(&self.rules.time.source)
+    }
+
+    fn raw_time(&self) -> Result<i64, Reason> {
+        event_time::raw_time(self.rules, &self.rules.time.source, self.record, &self.body)
+    }
+
+    fn failure(&self) -> Option<String> {
+        let of_filter =
+            |source| explain::describe_failed(source, &source::find_for_filter(source, self.record, &self.body));
+        let mut filters = self.rules.filters.iter().map(|filter| &filter.source);
+        filters.find_map(of_filter).or_else(|| self.rules.sources().find_map(|source| self.failure_at(source)))
+    }
+
+    fn series(&self) -> Option<String> {
+        self.body.series()
+    }
+}
+
+/// The device, time and other fields that all values of one body (a JSON object, SenML record or line) share.
+#[derive(Clone)]
+pub(crate) struct BodyFields<'a, 'd> {
+    /// The index of the body in its record.
+    pub(crate) index: u32,
+    pub(crate) device: Result<Cow<'d, str>, Reason>,
+    pub(crate) time_ms: Result<i64, Reason>,
+    pub(crate) identity: BodyIdentity,
+    /// Encoded as in [`Reading::labels`].
+    pub(crate) labels: Vec<u8>,
+    /// The index of the `keep` or `drop` filter that excludes the body's readings.
+    pub(crate) excluded_by: Option<usize>,
+    pub(crate) sources: &'a dyn Sources,
+}
+
+impl<'a, 'd> BodyFields<'a, 'd> {
+    #[inline(always)]
+    pub(crate) fn of(of: &'a BodyContext<'_, 'd, impl Body<'d>>, index: u32) -> Self {
+        let BodyContext { rules, record, body } = of;
+        let found = (source::device(rules, record, body), event_time::time(rules, &rules.time.source, record, body));
+        Self::new(of, index, found, of)
+    }
+
+    /// For formats that find the device and the time themselves.
+    #[inline(always)]
+    pub(crate) fn new(
+        BodyContext { rules, record, body }: &BodyContext<'_, 'd, impl Body<'d>>,
+        index: u32,
+        (device, time_ms): (Result<Cow<'d, str>, Reason>, Result<i64, Reason>),
+        sources: &'a dyn Sources,
+    ) -> Self {
+        let identity = BodyIdentity::of(rules, record, index, body);
+        let mut fields = Self { index, device, time_ms, identity, labels: Vec::new(), excluded_by: None, sources };
+        if !rules.filters.is_empty() || !rules.labels.is_empty() {
+            let found = source::excluded_by(rules, record, body).and_then(|excluded_by| {
+                fields.excluded_by = excluded_by;
+                source::labels(rules, record, body)
+            });
+            match found {
+                Ok(labels) => fields.labels = labels,
+                Err(reason) => fields.device = Err(reason),
+            }
+        }
+        fields
+    }
+
+    /// Checks one value and passes `visit` the reading, or the outcome of the first failed check.
+    pub(crate) fn emit(&self, written: &RawValue<'_>, visit: &mut impl FnMut(Candidate<'_>)) {
+        let RawValue { metric, location, content, .. } = *written;
+        let mut error = None;
+        let reading = self.reading(written, &mut error);
+        let value =
+            Some(ValueEvidence { metric, location, content, error, unconverted: Some((written, &self.labels)) });
+        visit(Candidate {
+            body: Some(self.index),
+            metric: metric.name().ok(),
+            reading,
+            evidence: Evidence::Body(self.evidence(value)),
+        });
+    }
+
+    #[inline(always)]
+    fn reading<'r>(&'r self, written: &RawValue<'r>, error: &mut Option<ValueError>) -> Result<Reading<'r>, Outcome> {
+        if self.excluded_by.is_some() {
+            return Err(Outcome::Missing);
+        }
+        let device = self.device.as_deref().map_err(|reason| *reason)?;
+        let (metric, time_ms) = (written.metric.name()?, self.time_ms?);
+        let value = value::value(written.content, written.numbers, written.base).map_err(|rule| {
+            *error = Some(rule);
+            rule.outcome()
+        })?;
+        Ok(Reading {
+            device,
+            metric,
+            time_ms,
+            value,
+            identity: self.identity.of_reading(time_ms, value),
+            labels: &self.labels,
+            since_ms: written.numbers.since_ms,
+        })
+    }
+
+    fn evidence<'r>(&'r self, value: Option<ValueEvidence<'r>>) -> BodyEvidence<'r> {
+        let device = self.device.as_deref().map_err(|reason| *reason);
+        let excluded_by = self.excluded_by;
+        BodyEvidence { sources: self.sources, device, time_ms: self.time_ms, value, excluded_by }
+    }
+
+    /// Reports a body without values to `visit`: as rejected, or as `missing` if a filter or `skip_unmapped` excludes it.
+    pub(crate) fn emit_without_value(&self, visit: &mut impl FnMut(Candidate<'_>)) {
+        let reason = self.device.as_ref().err().or(self.time_ms.as_ref().err()).unwrap_or(&Reason::NoValue);
+        let is_skipped = self.excluded_by.is_some() || self.sources.rules().skips_unmapped;
+        let outcome = if is_skipped { Outcome::Missing } else { Outcome::Rejected(*reason) };
+        let (reading, evidence) = (Err(outcome), Evidence::Body(self.evidence(None)));
+        visit(Candidate { body: Some(self.index), metric: None, reading, evidence });
+    }
+
+    /// Emits a candidate reading for each `[[input.value]]` match in the body, or one rejection if nothing matches.
+    pub(crate) fn emit_values(&self, of: &BodyContext<'_, 'd, impl Body<'d>>, visit: &mut impl FnMut(Candidate<'_>)) {
+        let (BodyContext { rules, record, body }, mut has_value) = (of, false);
+        let name_of = |name: &NameRules| source::metric_name(name, rules, record, body);
+        for_each_value(
+            &rules.values,
+            body,
+            name_of,
+            #[inline(always)]
+            |rule, pointer, name, content| {
+                has_value = true;
+                let metric = match name {
+                    Some(name) => Metric::of_data(rules, name),
+                    None => Metric::Named(&rule.name),
+                };
+                let (location, numbers) = (ValueLocation::Pointer(pointer.map_or("", Pointer::text)), &rule.numbers);
+                let written = &RawValue { metric, location, content, numbers, base: 0.0 };
+                match &rule.computation {
+                    None => self.emit(written, visit),
+                    Some(computation) => self.emit_computed(of, computation, (written, pointer.is_some()), visit),
+                }
+            },
+        );
+        if !has_value {
+            self.emit_without_value(visit);
+        }
+    }
+}
+
+/// Visits each configured value in the body, with its pointer unless it is computed, and with its name if that comes from the data.
+#[inline]
+fn for_each_value<'d>(
+    values: &[ValueRules],
+    body: &impl Body<'d>,
+    name_of: impl Fn(&NameRules) -> Option<Cow<'d, str>>,
+    mut visit: impl FnMut(&ValueRules, Option<&Pointer>, Option<&str>, &Content<'_>),
+) {
+    for rule in values {
+        match &rule.selector {
+            selector if selector.pointer().is_some_and(|pointer| body.is_repeated(pointer)) => {}
+            Selector::NamedField { value: pointer, name } => {
+                let Some(content) = body.get(pointer) else { continue };
+                visit(rule, Some(pointer), name_of(name).as_deref(), &content);
+            }
+            Selector::Field(pointer) => {
+                if let Some(content) = &body.get(pointer) {
+                    visit(rule, Some(pointer), None, content);
+                }
+            }
+            Selector::Metric(_) => {}
+            Selector::Members(pointer) => {
+                let members = body.members(pointer);
+                let is_value = |(name, content): &&(Cow<'_, str>, Content<'_>)| {
+                    !name.is_empty() && value::is_numeric(content, &rule.numbers)
+                };
+                let values = members.iter().filter(is_value);
+                values.for_each(|(name, content)| visit(rule, Some(pointer), Some(name), content));
+            }
+            Selector::Computed { fields, is_unconditional } => {
+                let is_own =
+                    |field: &Pointer| !body.is_repeated(field) && (*is_unconditional || body.get(field).is_some());
+                if fields.is_empty() || fields.iter().any(is_own) {
+                    visit(rule, None, None, &Content::Null);
+                }
+            }
+        }
+    }
+}
+
+/// The number of candidates that [`BodyFields::emit_values`] emits for the body.
+pub(crate) fn count_values<'d>(values: &[ValueRules], body: &impl Body<'d>) -> usize {
+    let mut count = 0;
+    for_each_value(values, body, |_| None, |_, _, _, _| count += 1);
+    count.max(1)
+}

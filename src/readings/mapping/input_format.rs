@@ -1,0 +1,36 @@
+//! The interface that each input format implements.
+
+use crate::InputRecord;
+use crate::canonical::Canonical;
+use crate::decode::codec::Schemas;
+use crate::decode::fault::Fault;
+use crate::mapping::evidence::Candidate;
+use crate::settings::rules::InputRules;
+
+/// The compiled settings of one format, and its decoder.
+pub(crate) trait InputFormat {
+    /// Buffers that are reused between records.
+    type Scratch: Default;
+
+    /// Decodes a record. Either emits at least one candidate reading, or emits none and rejects the whole record.
+    fn read(
+        &self,
+        scratch: &mut Self::Scratch,
+        schemas: &Schemas,
+        rules: &InputRules,
+        record: &InputRecord<'_>,
+        value: &[u8],
+        visit: &mut impl FnMut(Candidate<'_>),
+    ) -> Result<(), Fault>;
+
+    /// Adds the format and its own settings to the settings hash. Must omit settings that are at their defaults.
+    fn fingerprint(&self, canonical: &mut Canonical);
+
+    /// Guesses from the raw record value why a reading was rejected, and suggests a fix, for `hotspare try --explain`.
+    fn hint(&self, candidate: &Candidate<'_>, value: &[u8]) -> Option<String>;
+
+    /// Whether a record value may be a JSON array. If not, `hotspare try` splits an array file into records.
+    fn takes_arrays(&self) -> bool {
+        false
+    }
+}

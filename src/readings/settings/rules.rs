@@ -1,0 +1,260 @@
+//! The compiled `[input]` settings that all formats share.
+
+use jiff::tz::TimeZone;
+
+use crate::expression::Expression;
+use crate::pointer::Pointer;
+use crate::settings::period::PeriodRules;
+use crate::settings::tables::{Encoding, Literal, TimeUnit};
+use crate::settings::time_format::TimeFormat;
+use crate::settings::variable::Variable;
+
+#[derive(Clone, Debug)]
+pub struct InputRules {
+    /// The `[[input.value]]` tables. If empty, the format reads all numeric values.
+    pub values: Vec<ValueRules>,
+    pub device: DeviceRules,
+    pub time: TimeRules,
+    /// The number conversion for values that no `[[input.value]]` selects.
+    pub other_values: NumberRules,
+    /// `None` if deduplication is off.
+    pub dedup: Option<DedupRules>,
+    pub filters: Vec<FilterRules>,
+    /// Where each `[[input.label]]` is read from, in the order of the output fields.
+    pub labels: Vec<Source>,
+    /// `None` if `max_future` is off.
+    pub future_max_ms: Option<i64>,
+    /// `None` if `max_past` is off.
+    pub past_max_ms: Option<i64>,
+    pub time_min_ms: i64,
+    /// The length limit for device names, and for metric names that come from the data.
+    pub name_bytes_max: usize,
+    pub readings_max: usize,
+    /// Whether the limit on shared data applies (SEMANTICS 3.10). Rules version 1 does not have it.
+    pub limits_repetition: bool,
+    pub skips_unmapped: bool,
+    pub series_max: Option<u32>,
+    pub entries_max: Option<u32>,
+}
+
+impl InputRules {
+    /// Where the device, the time, metric names, filters and labels are read from.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = &Source> {
+        let time = if let TimeSource::From(source) = &self.time.source { Some(source) } else { None };
+        let names = self.values.iter().filter_map(|value| match &value.selector {
+            Selector::NamedField { name, .. } => Some(&name.source),
+            _ => None,
+        });
+        let filters = self.filters.iter().map(|filter| &filter.source);
+        [&self.device.source]
+            .into_iter()
+            .chain(&self.device.more)
+            .chain(time)
+            .chain(names)
+            .chain(filters)
+            .chain(&self.labels)
+    }
+
+    pub(crate) fn period_pointer(&self) -> Option<&Pointer> {
+        if let Some(PeriodRules::Field(pointer, _)) = &self.time.period { Some(pointer) } else { None }
+    }
+
+    pub(crate) fn id_pointer(&self) -> Option<&Pointer> {
+        match &self.dedup.as_ref()?.by {
+            DedupBy::Id(pointer) => Some(pointer),
+            DedupBy::Reading | DedupBy::Header(_) => None,
+        }
+    }
+
+    /// Every pointer into the value of a record. The parser may skip all that these do not lead to.
+    pub(crate) fn value_pointers(&self) -> Vec<&Pointer> {
+        let computations = || self.values.iter().filter_map(|value| value.computation.as_deref());
+        let sources = self.sources().chain(computations().filter_map(Computation::time_source));
+        let expressions = computations().flat_map(|it| it.value.iter().chain(&it.name));
+        let values = self.values.iter().filter_map(|value| value.selector.pointer());
+        let mut pointers: Vec<_> = values.chain(self.id_pointer()).chain(self.period_pointer()).collect();
+        let mut variables: Vec<_> = expressions.flat_map(Expression::variables).collect();
+        for source in sources {
+            match source {
+                Source::Body(pointer) | Source::Document(pointer) => pointers.push(pointer),
+                Source::Expression(expression) => variables.extend(expression.variables()),
+                _ => {}
+            }
+        }
+        pointers.extend(variables.into_iter().filter_map(Variable::value_pointer));
+        pointers
+    }
+}
+
+/// One `[[input.keep]]` or `[[input.drop]]` filter.
+#[derive(Clone, Debug)]
+pub struct FilterRules {
+    pub source: Source,
+    pub equals: Vec<Literal>,
+    /// `true` keeps only matching readings, and `false` drops them.
+    pub keeps: bool,
+}
+
+/// The location of a device, time, label or filter value in a record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Source {
+    Body(Pointer),
+    Document(Pointer),
+    /// The fields that the format itself defines, such as `bn` and `n` in SenML.
+    Pack,
+    Key,
+    /// A field of the key, which `[input.key]` decodes.
+    KeyField(Pointer),
+    /// The name of the object member that `input.unnest` turned into this body.
+    MemberName,
+    Header(String),
+    /// The measurement and all tags of a line.
+    Series,
+    Expression(Expression<Variable>),
+}
+
+#[derive(Clone, Debug)]
+pub struct DeviceRules {
+    pub source: Source,
+    /// Where the remaining parts of a composite device name are read from. The parts are joined with `/`.
+    pub more: Vec<Source>,
+    pub encoding: Encoding,
+    pub segment: Option<Segment>,
+}
+
+/// One part of a name such as `plant/mixer-1/temp`.
+#[derive(Clone, Copy, Debug)]
+pub struct Segment {
+    pub index: usize,
+    pub separator: char,
+}
+
+/// The location of a metric name.
+#[derive(Clone, Debug)]
+pub struct NameRules {
+    pub source: Source,
+    pub segment: Option<Segment>,
+}
+
+#[derive(Clone, Debug)]
+pub enum TimeSource {
+    Record,
+    From(Source),
+}
+
+#[derive(Clone, Debug)]
+pub struct TimeRules {
+    pub source: TimeSource,
+    /// Whether a missing time falls back to the Kafka timestamp.
+    pub record_time_if_absent: bool,
+    pub format: Option<TimeFormat>,
+    pub unit: TimeUnit,
+    /// Whether a time that is written as UTC is a local time of `zone`.
+    pub is_local: bool,
+    pub shift_ms: i64,
+    pub period: Option<PeriodRules>,
+    pub zone: Option<TimeZone>,
+    /// Rules version 1: a local time that occurs twice means the earlier instant, whatever the Kafka timestamp is.
+    pub always_earlier: bool,
+    /// The IANA name of the time zone, for the settings hash.
+    pub zone_name: Option<String>,
+    pub record_time_if_implausible: bool,
+}
+
+/// One `[[input.value]]`.
+#[derive(Clone, Debug)]
+pub struct ValueRules {
+    pub name: String,
+    pub selector: Selector,
+    pub numbers: NumberRules,
+    pub computation: Option<Box<Computation>>,
+}
+
+/// The expressions and the own time of an `[[input.value]]`.
+#[derive(Clone, Debug)]
+pub struct Computation {
+    pub value: Option<Expression<Variable>>,
+    pub name: Option<Expression<Variable>>,
+    pub time: Option<TimeSource>,
+}
+
+impl Computation {
+    pub(crate) fn time_source(&self) -> Option<&Source> {
+        if let Some(TimeSource::From(source)) = &self.time { Some(source) } else { None }
+    }
+}
+
+/// Which input fields an `[[input.value]]` reads, and how their metrics are named.
+#[derive(Clone, Debug)]
+pub enum Selector {
+    /// One field, with the configured name.
+    Field(Pointer),
+    /// One field, whose metric name is read from another field. The configured name is the fallback.
+    NamedField { value: Pointer, name: NameRules },
+    /// Each numeric member of an object, named after its key.
+    Members(Pointer),
+    /// The values that have this metric name in a format that names its own metrics, such as SenML.
+    Metric(String),
+    /// The result of an expression that reads these fields of the body. Unless it `is_unconditional`, one of them must exist.
+    Computed { fields: Vec<Pointer>, is_unconditional: bool },
+}
+
+impl Selector {
+    pub(crate) fn pointer(&self) -> Option<&Pointer> {
+        match self {
+            Self::Field(pointer) | Self::NamedField { value: pointer, .. } | Self::Members(pointer) => Some(pointer),
+            Self::Metric(_) | Self::Computed { .. } => None,
+        }
+    }
+
+    /// The fields that hold the value, or that it is computed from.
+    pub(crate) fn fields(&self) -> &[Pointer] {
+        match self {
+            Self::Computed { fields, .. } => fields,
+            _ => self.pointer().map_or(&[], std::slice::from_ref),
+        }
+    }
+}
+
+/// How values are converted to numbers.
+#[derive(Clone, Debug)]
+pub struct NumberRules {
+    pub missing: Vec<f64>,
+    pub missing_text: Vec<String>,
+    pub booleans: bool,
+    pub numeric_strings: bool,
+    /// If set, strings are base64 decimals with this scale.
+    pub decimal_scale: Option<i32>,
+    /// Scale and offset. `None` leaves the values unchanged.
+    pub linear: Option<(f64, f64)>,
+    /// Only windows that start after this time include the metric.
+    pub since_ms: i64,
+}
+
+impl NumberRules {
+    /// The conversion of what an expression computes. The other settings have been applied to its fields.
+    #[inline]
+    pub(crate) fn for_results(&self) -> Self {
+        let Self { linear, since_ms, .. } = *self;
+        let (missing, missing_text) = (Vec::new(), Vec::new());
+        Self { missing, missing_text, booleans: true, numeric_strings: true, decimal_scale: None, linear, since_ms }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DedupRules {
+    pub by: DedupBy,
+    /// How long a deduplication key is kept, in log time; above 0.
+    pub keep_ms: i64,
+}
+
+/// The deduplication key of a reading within its series.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DedupBy {
+    /// The string or number at this pointer in the body.
+    Id(Pointer),
+    /// The last header with this name, plus the index of the body in the record.
+    Header(String),
+    /// The time and value of the reading.
+    Reading,
+}
