@@ -11,7 +11,7 @@ use hotspare_types::testing::repository_root;
 use serde_json::Value;
 
 /// Each crate, and the crates that it may import. The rule also covers its tests.
-const IMPORTS: [(&str, &str); 13] = [
+const IMPORTS: [(&str, &str); 14] = [
     ("types", ""),
     ("system", ""),
     ("readings", "types"),
@@ -23,8 +23,9 @@ const IMPORTS: [(&str, &str); 13] = [
     ("registry", "types system readings windows replica config"),
     ("api", "types cluster"),
     ("node", "types system readings windows kafka replica cluster config registry api"),
-    ("validation", "types system readings windows kafka replica cluster config registry api"),
-    ("cli", "types system readings windows kafka replica cluster config registry api node validation"),
+    ("replay", "types system readings windows kafka replica config registry"),
+    ("drill", "types system readings windows kafka replica cluster config registry api replay"),
+    ("cli", "types system readings windows kafka replica cluster config registry api node replay drill"),
 ];
 
 fn cargo(arguments: &str) -> String {
@@ -64,7 +65,7 @@ fn each_folder_is_a_crate_that_imports_only_what_the_table_allows() {
             let dependency = dependency["name"].as_str().unwrap();
             let is_allowed = match dependency.strip_prefix("hotspare-") {
                 Some(ours) => allowed.split(' ').any(|allowed| allowed == ours),
-                None if dependency == "rdkafka" => name == "validation",
+                None if dependency == "rdkafka" => name == "replay",
                 None => dependency != "openraft" || name == "cluster",
             };
             assert!(is_allowed, "hotspare-{name} must not import {dependency}");

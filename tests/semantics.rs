@@ -12,7 +12,7 @@ mod payloads;
 mod propose;
 mod reference;
 
-use hotspare_validation::sample::{Report, Source, TryError};
+use hotspare_replay::sample::{Report, Source, TryError};
 use std::path::{Path, PathBuf};
 
 /// A path under `tests/`.
@@ -22,12 +22,12 @@ fn beside(name: &str) -> PathBuf {
 
 /// What `hotspare try` prints for a configuration and a file of records.
 fn tried(config: &str, records: &str) -> String {
-    with_files(config, records, hotspare_validation::sample::run).0
+    with_files(config, records, hotspare_replay::sample::run).0
 }
 
 /// What `hotspare try --explain` prints.
 fn explained(config: &str, records: &str) -> String {
-    with_files(config, records, hotspare_validation::sample::explain).0
+    with_files(config, records, hotspare_replay::sample::explain).0
 }
 
 fn with_files(

@@ -11,9 +11,9 @@ use hotspare_api::responses::HistoryDoc;
 use hotspare_api::status::prediction::{BUILT_IN_FROM, PROMOTION_MS, queueing_ms};
 use hotspare_cluster::{HistoryEvent, Outage};
 use hotspare_config::Config;
+use hotspare_drill::outage::percentile;
 use hotspare_node::maintenance::failover_time::{Estimate, phases};
 use hotspare_types::units::Timespan;
-use hotspare_validation::outage::percentile;
 
 use crate::failure::CommandResult;
 use crate::sizing::{FleetArgs, estimate};

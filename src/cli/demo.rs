@@ -7,11 +7,11 @@ use std::sync::atomic::AtomicBool;
 
 use hotspare_api::Exit;
 use hotspare_config::KafkaSection;
+use hotspare_drill::demo;
+use hotspare_drill::demo::{DemoError, Options};
+use hotspare_drill::local::unique_name;
+use hotspare_replay::librdkafka::load_config;
 use hotspare_types::units::Timespan;
-use hotspare_validation::demo;
-use hotspare_validation::demo::{DemoError, Options};
-use hotspare_validation::librdkafka::load_config;
-use hotspare_validation::local::unique_name;
 
 use crate::kafka::KafkaArgs;
 use crate::printable::Printable;

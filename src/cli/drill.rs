@@ -11,12 +11,12 @@ use hotspare_api::client::{Client, ClientArgs, Format};
 use hotspare_api::responses::OperationList;
 use hotspare_cluster::{OperationKind, Verdict};
 use hotspare_config::Config;
+use hotspare_drill::drill;
+use hotspare_drill::drill::{Baseline, DrillError, Options, Report, Scenario};
+use hotspare_drill::outage::OutageReader;
 use hotspare_system::atomic_file;
 use hotspare_types::PartitionId;
 use hotspare_types::units::Timespan;
-use hotspare_validation::drill;
-use hotspare_validation::drill::{Baseline, DrillError, Options, Report, Scenario};
-use hotspare_validation::outage::OutageReader;
 use serde_json::json;
 
 use crate::config_arguments::ConfigArguments;

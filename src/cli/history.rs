@@ -11,9 +11,9 @@ use hotspare_api::document::{OngoingOutage, StatusDoc};
 use hotspare_api::responses::HistoryDoc;
 use hotspare_api::{Exit, time};
 use hotspare_cluster::{CandidateReason, HistoryEvent, Incident, Operation, Outage, OutageKind, Phases, Standstill};
+use hotspare_drill::html;
 use hotspare_types::units::age;
 use hotspare_types::{PartitionId, WallTime};
-use hotspare_validation::html;
 use serde_json::Value;
 
 use crate::failure::{CommandResult, Failure};

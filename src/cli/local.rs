@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use hotspare_api::Exit;
-use hotspare_validation::local::from_file::{self, Options};
+use hotspare_drill::local::from_file::{self, Options};
 
 use crate::config_arguments::ConfigArguments;
 use crate::failure::{CommandResult, Failure};

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::{Exit, time};
 use hotspare_config::Config;
+use hotspare_replay::recompute::{self, Options, RecomputeError, Report};
 use hotspare_types::WallTime;
-use hotspare_validation::recompute::{self, Options, RecomputeError, Report};
 
 use crate::failure::{CommandResult, Failure};
 

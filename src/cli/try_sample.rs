@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use hotspare_api::Exit;
-use hotspare_validation::sample::{self, Source};
+use hotspare_replay::sample::{self, Source};
 
 use crate::failure::{CommandResult, Failure};
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use hotspare_validation::local::{ClusterOptions, LocalCluster, merge};
+use hotspare_drill::local::{ClusterOptions, LocalCluster, merge};
 use toml::{Table, Value};
 
 use super::broker::Broker;

@@ -17,7 +17,7 @@ pub mod disk;
 pub mod network;
 pub mod node;
 pub mod ports {
-    pub use hotspare_validation::local::Port;
+    pub use hotspare_drill::local::Port;
 }
 pub mod records;
 pub mod relay;
@@ -26,8 +26,8 @@ pub mod workload;
 
 use std::time::{Duration, Instant};
 
+pub use hotspare_drill::local::{tail_of, unique_name};
 pub use hotspare_types::testing::{budget, skip};
-pub use hotspare_validation::local::{tail_of, unique_name};
 
 /// A timeout that is generous enough for a busy machine.
 pub const WITHIN: Duration = Duration::from_secs(90);

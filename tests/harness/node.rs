@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use hotspare_validation::local::LocalNode;
+use hotspare_drill::local::LocalNode;
 use rustix::process::Signal;
 
 use super::{tail_of, wait_until_or_explain};

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Instant;
 
+use hotspare_drill::local::start_prometheus;
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::Node;
 use hotspare_harness::ports::Port;
 use hotspare_harness::workload::{MESSY, Workload};
 use hotspare_harness::{WITHIN, skip, wait_until};
-use hotspare_validation::local::start_prometheus;
 use serde_json::Value;
 
 use super::expressions::{check, read, records, rule_expressions};

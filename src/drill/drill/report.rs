@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Measure, Scenario, ms};
 use crate::outage::Summary;
-use crate::verify;
+use hotspare_replay::verify;
 
 /// The measurements of one fault or operation.
 #[derive(Clone, Debug, Serialize)]

@@ -12,10 +12,10 @@ use super::screen::Screen;
 use crate::drill::DrillError;
 use crate::drill::engine::Target;
 use crate::drill::preflight::live_slots;
-use crate::generate::feed::{FeedError, FeedReport};
 use crate::local::supervisor::client_args;
 use crate::local::{ClusterOptions, LocalCluster, merge};
-use crate::worker::Worker;
+use hotspare_replay::feed::{FeedError, FeedReport};
+use hotspare_replay::worker::Worker;
 
 pub(super) struct DemoCluster<'a> {
     pub(super) options: &'a Options,

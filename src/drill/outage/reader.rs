@@ -15,7 +15,7 @@ use hotspare_types::PartitionId;
 use hotspare_windows::changelog::{Counters, Progress};
 
 use super::OutageTracker;
-use crate::worker::Worker;
+use hotspare_replay::worker::Worker;
 
 const POLL: Duration = Duration::from_millis(5);
 

@@ -24,7 +24,7 @@ use super::report::{Condition, Report, ScenarioReport};
 use super::settings::ClusterSettings;
 use super::{DrillError, Options};
 use crate::outage::OutageReader;
-use crate::verify;
+use hotspare_replay::verify;
 
 /// How much later a commit may become visible in the output topic than in the changelog.
 const MARKER_DELAY: Duration = Duration::from_millis(500);

@@ -44,7 +44,7 @@ enum Header {
 }
 
 #[derive(Debug)]
-pub(crate) enum Entry {
+pub enum Entry {
     Fact(PartitionId, TimeFact),
     /// Switches a partition to other settings.
     Settings {

@@ -8,7 +8,7 @@ use hotspare_windows::store::Store;
 
 /// A fact that applies just before an input record.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum TimeFact {
+pub enum TimeFact {
     LogTime(i64),
     Arrival(Timestamps),
     /// Holds the start and the end.

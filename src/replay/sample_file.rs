@@ -17,7 +17,8 @@ use std::time::UNIX_EPOCH;
 use hotspare_readings::infer::SampleRecord;
 use hotspare_types::{Offset, PartitionId, text_file};
 use hotspare_windows::settings::{Format, InputSection, Semantics};
-pub(crate) use records::{Entry, content_to_json};
+pub use records::Entry;
+pub(crate) use records::content_to_json;
 use table::Table;
 
 /// Without settings, a file that is one JSON array of at most this length is one record.
@@ -35,30 +36,30 @@ pub enum FileError {
 
 /// The settings for which a file is read.
 #[derive(Clone, Copy)]
-pub(crate) struct Target<'a> {
-    pub(crate) input: &'a InputSection,
-    pub(crate) semantics: &'a Semantics,
+pub struct Target<'a> {
+    pub input: &'a InputSection,
+    pub semantics: &'a Semantics,
 }
 
 /// How a file was read.
 #[derive(Debug)]
-pub(crate) struct Layout {
-    pub(crate) name: &'static str,
+pub struct Layout {
+    pub name: &'static str,
     /// Whether the file has timestamps, keys and headers.
-    pub(crate) has_metadata: bool,
+    pub has_metadata: bool,
     /// Sentences about what was assumed, converted or skipped.
-    pub(crate) notes: Vec<String>,
+    pub notes: Vec<String>,
 }
 
-pub(crate) struct SampleFile<'a, R> {
-    pub(crate) path: &'a Path,
-    pub(crate) content: R,
+pub struct SampleFile<'a, R> {
+    pub path: &'a Path,
+    pub content: R,
     /// The timestamp of records that have none in the file.
-    pub(crate) timestamp_ms: i64,
+    pub timestamp_ms: i64,
 }
 
 /// Opens a file. Bare payloads get its modification time.
-pub(crate) fn open(path: &Path) -> Result<SampleFile<'_, impl BufRead + Seek>, FileError> {
+pub fn open(path: &Path) -> Result<SampleFile<'_, impl BufRead + Seek>, FileError> {
     let opened = text_file::open(path).and_then(|content| Ok((content, path.metadata()?.modified()?)));
     let (content, modified) = opened.map_err(|source| FileError::Read { path: path.to_owned(), source })?;
     let since = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -67,7 +68,7 @@ pub(crate) fn open(path: &Path) -> Result<SampleFile<'_, impl BufRead + Seek>, F
 
 impl<R: BufRead + Seek> SampleFile<'_, R> {
     /// Calls `each` with every entry. The rows of a table are converted to the format of the target, if there is one.
-    pub(crate) fn read<E: From<FileError>>(
+    pub fn read<E: From<FileError>>(
         self,
         target: Option<Target<'_>>,
         mut each: impl FnMut(Entry) -> Result<(), E>,

@@ -126,7 +126,7 @@ impl Report {
         }
     }
 
-    pub(crate) fn counts(&self) -> String {
+    pub fn counts(&self) -> String {
         format!("{} lost, {} duplicated, {} wrong", self.lost, self.duplicated, self.wrong)
     }
 

@@ -27,7 +27,7 @@ pub use report::{Baseline, Report, Sample, ScenarioReport};
 pub use run::{dry_run, run};
 pub use scenario::{Measure, Scenario};
 
-use crate::verify::VerifyError;
+use hotspare_replay::verify::VerifyError;
 
 #[derive(Clone, Debug)]
 pub struct Options {

@@ -1,5 +1,7 @@
 //! Produces records to Kafka on schedule, with an idempotent producer and `acks=all`.
 
+mod record;
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
@@ -20,7 +22,7 @@ use rdkafka::message::Header;
 use rdkafka::producer::{BaseProducer, BaseRecord, DeliveryResult, Producer as _, ProducerContext};
 use serde::Serialize;
 
-use super::{Envelope, Kind, Record, Source};
+pub use self::record::{Envelope, Kind, Record, Source};
 use crate::librdkafka::{Context, client_config};
 use crate::sample_file::content_to_json;
 use crate::worker::Worker;
@@ -152,7 +154,7 @@ fn handle_deliveries(producer: &Producer) {
 }
 
 /// Feeds a cluster's input topic in the background.
-pub(crate) fn spawn_feed(
+pub fn spawn_feed(
     mut source: impl Source + 'static,
     config: &Config,
 ) -> io::Result<Worker<Result<FeedReport, FeedError>>> {

@@ -20,12 +20,12 @@ pub use report::Report;
 use crate::drill::DrillError;
 use crate::drill::client::ClusterClient;
 use crate::drill::engine::{Drill, poll};
-use crate::generate::feed::spawn_feed;
 use crate::generate::replay::{Mapping, Pace, Readings, Replay, ReplayError};
 use crate::local::supervisor::{Tokens, client_args, shut_down, supervise};
 use crate::local::{LocalNode, start_with_shipped_rules};
 use crate::outage::OutageReader;
-use crate::verify;
+use hotspare_replay::feed::spawn_feed;
+use hotspare_replay::verify;
 
 const SAMPLE: &str = include_str!("../../tests/data/iot-telemetry/raw_data_large.json");
 const KAFKA_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,12 +1,4 @@
-//! Generates input records from a synthetic fleet or by replaying a file.
-//!
-//! [`fleet`] and [`replay`] are deterministic. [`feed`] produces the records to Kafka on schedule.
-
-pub mod feed;
-pub mod fleet;
-mod locate;
-pub mod replay;
-mod replay_time;
+//! The records that a feed sends.
 
 use std::time::Duration;
 

@@ -5,8 +5,8 @@ use std::io::{self, BufRead as _, BufReader, BufWriter, Seek as _, Write};
 
 use hotspare_config::Config;
 
-use crate::generate::feed::{FeedOptions, feed};
-use crate::generate::{Record, Source};
+use crate::feed::{FeedOptions, feed};
+use crate::feed::{Record, Source};
 use crate::scratch::scratch_file;
 
 /// Ends each key and each value. UTF-8 never contains this byte.

@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use super::options::{LoadPlan, Options};
 use crate::drill::engine::Times;
 use crate::drill::report::Sample;
-use crate::generate::feed::FeedReport;
 use crate::outage::Summary;
-use crate::verify;
+use hotspare_replay::feed::FeedReport;
+use hotspare_replay::verify;
 
 #[derive(Default, Serialize)]
 pub(super) struct Kill {
