@@ -11,7 +11,7 @@ use hotspare_types::testing::repository_root;
 use serde_json::Value;
 
 /// Each crate, and the crates that it may import. The rule also covers its tests.
-const IMPORTS: [(&str, &str); 14] = [
+const IMPORTS: [(&str, &str); 15] = [
     ("types", ""),
     ("system", ""),
     ("readings", "types"),
@@ -22,10 +22,11 @@ const IMPORTS: [(&str, &str); 14] = [
     ("config", "types windows kafka"),
     ("registry", "types system readings windows replica config"),
     ("api", "types cluster"),
-    ("node", "types system readings windows kafka replica cluster config registry api"),
+    ("admin", "types system readings windows kafka replica cluster config registry api"),
+    ("node", "types system readings windows kafka replica cluster config registry api admin"),
     ("replay", "types system readings windows kafka replica config registry"),
     ("drill", "types system readings windows kafka replica cluster config registry api replay"),
-    ("cli", "types system readings windows kafka replica cluster config registry api node replay drill"),
+    ("cli", "types system readings windows kafka replica cluster config registry api admin node replay drill"),
 ];
 
 fn cargo(arguments: &str) -> String {
@@ -98,8 +99,9 @@ fn no_folder_has_an_import_cycle() {
 #[test]
 fn a_node_starts_its_tasks_and_threads_only_as_services() {
     let crates = crates();
-    let all =
-        ["kafka", "replica", "cluster", "registry", "node"].into_iter().flat_map(|name| files(crates[name].clone()));
+    let all = ["kafka", "replica", "cluster", "registry", "admin", "node"]
+        .into_iter()
+        .flat_map(|name| files(crates[name].clone()));
     let is_test = |file: &Path| file.ancestors().take(2).any(|part| stem(part) == "tests");
     for file in all.filter(|file| file.extension() == Some("rs".as_ref()) && !is_test(file)) {
         let source = fs::read_to_string(&file).unwrap();

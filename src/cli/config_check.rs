@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::io::Write;
 use std::path::PathBuf;
 
+use hotspare_admin::maintenance::failover_time::{Estimate, phases};
 use hotspare_api::Exit;
 use hotspare_api::client::{Client, ClientArgs, ClientError, Format};
 use hotspare_api::document::StatusDoc;
@@ -12,7 +13,6 @@ use hotspare_api::status::prediction::{BUILT_IN_FROM, PROMOTION_MS, queueing_ms}
 use hotspare_cluster::{HistoryEvent, Outage};
 use hotspare_config::Config;
 use hotspare_drill::outage::percentile;
-use hotspare_node::maintenance::failover_time::{Estimate, phases};
 use hotspare_types::units::Timespan;
 
 use crate::failure::CommandResult;

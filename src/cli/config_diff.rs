@@ -2,14 +2,14 @@
 
 use std::io::{self, IsTerminal as _, Write};
 
+use hotspare_admin::maintenance::settings::{
+    Comparison, create_alarm_topic, differences, in_effect, plan_apply, read_settings,
+};
 use hotspare_api::Exit;
 use hotspare_api::client::Client;
 use hotspare_api::responses::OperationList;
 use hotspare_cluster::Operation;
 use hotspare_config::Config;
-use hotspare_node::maintenance::settings::{
-    Comparison, create_alarm_topic, differences, in_effect, plan_apply, read_settings,
-};
 use hotspare_windows::settings::InputSection;
 
 use crate::failure::{CommandResult, Failure};

@@ -3,13 +3,13 @@
 use std::fmt::Display;
 use std::io::{self, Write};
 
+use hotspare_admin::backup::BackupError;
+use hotspare_admin::maintenance::MaintenanceError;
+use hotspare_admin::topics::TopicsError;
 use hotspare_api::Exit;
 use hotspare_api::client::ClientError;
 use hotspare_cluster::RecoverError;
 use hotspare_kafka::LogError;
-use hotspare_node::backup::BackupError;
-use hotspare_node::maintenance::MaintenanceError;
-use hotspare_node::topics::TopicsError;
 
 pub(crate) type CommandResult = Result<Exit, Failure>;
 

@@ -2,17 +2,17 @@
 
 use std::io::{self, Write};
 
+use hotspare_admin::maintenance::amend::{self, Goal};
+use hotspare_admin::maintenance::{self, MaintenanceError};
+use hotspare_admin::topics::{
+    ClusterDescription, RepairPlan, Severity, TopicProblem, TopicSpec, create, ensure, repair,
+};
 use hotspare_api::Exit;
 use hotspare_api::client::Client;
 use hotspare_api::document::StatusDoc;
 use hotspare_api::operations::{AdoptPartitions, parse_partition};
 use hotspare_config::Config;
 use hotspare_kafka::KafkaLog;
-use hotspare_node::maintenance::amend::{self, Goal};
-use hotspare_node::maintenance::{self, MaintenanceError};
-use hotspare_node::topics::{
-    ClusterDescription, RepairPlan, Severity, TopicProblem, TopicSpec, create, ensure, repair,
-};
 use hotspare_types::{InputPosition, PartitionId};
 
 use crate::failure::{CommandResult, Failure};

@@ -6,13 +6,13 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hotspare_cluster::tls::{NamedFile, PeerFiles, PeerTls, TlsError};
+use hotspare_cluster::tls::{NamedFile, PeerTls, TlsError};
 use hotspare_config::Config;
 use hotspare_kafka::{PropertySource, client_certificates};
 use hotspare_system::wall_clock_ms;
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::{CERTIFICATE_EXPIRY, CERTIFICATE_PROBLEMS};
-use hotspare_types::{Problem, Slot, WallTime};
+use hotspare_types::{Problem, WallTime};
 use rustls::pki_types::CertificateDer;
 use tokio::signal::unix::Signal;
 
@@ -21,21 +21,6 @@ use crate::http::{Health, HttpTls};
 
 /// How often to check the certificate files. A long interval is enough, because certificates are renewed well before they expire.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Loads the certificates for peer connections. `None` means plaintext.
-pub fn peers(config: &Config) -> Result<Option<Arc<PeerTls>>, TlsError> {
-    let tls = &config.tls;
-    if tls.peer_cert.as_os_str().is_empty() {
-        return Ok(None);
-    }
-    let files = PeerFiles {
-        cert: NamedFile { key: "tls.peer_cert", path: tls.peer_cert.clone() },
-        key: NamedFile { key: "tls.peer_key", path: tls.peer_key.clone() },
-        ca: NamedFile { key: "tls.peer_ca", path: tls.peer_ca.clone() },
-    };
-    let loaded = PeerTls::load(files, Slot(config.node.slot.clone()))?;
-    Ok(Some(Arc::new(loaded.with_plaintext(config.peers.plaintext))))
-}
 
 /// Loads the HTTP server's certificate. `None` means plaintext.
 pub(crate) fn http(config: &Config) -> Result<Option<Arc<HttpTls>>, TlsError> {

@@ -61,8 +61,8 @@ use tokio::sync::{mpsc, watch};
 
 use crate::closed_windows::closed_windows;
 use crate::devices::{Devices, SplitDevice};
-use crate::recorded_settings::recorded_settings;
 use crate::replication::{QueryResponse, ReplicaStatus, Statuses};
+use hotspare_admin::recorded_settings::recorded_settings;
 
 /// The Git commit of this build, for the metric `build_info`. The binary sets it at startup.
 pub static COMMIT: std::sync::OnceLock<&str> = std::sync::OnceLock::new();

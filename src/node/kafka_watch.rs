@@ -16,10 +16,11 @@ use hotspare_types::metrics::catalogue::{KAFKA_ERRORS, KAFKA_RTT, TOPIC_SETTING_
 use hotspare_types::{Problem, ProblemReport, RecentMax};
 use tokio::sync::watch;
 
+use crate::NodeError;
 use crate::http::Health;
 use crate::input_watch::{SharedFindings, follow_cluster_inputs};
-use crate::topics::{Role, Severity, TopicProblem, TopicsReport};
-use crate::{NodeError, topics};
+use hotspare_admin::topics;
+use hotspare_admin::topics::{Role, Severity, TopicProblem, TopicsReport};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const OK_WITHIN: Duration = Duration::from_secs(3);

@@ -1,6 +1,5 @@
 //! A node: wires the replicas, the control plane and the servers together, and shuts them down in order.
 
-pub mod backup;
 mod capacity;
 pub mod certificates;
 mod closed_windows;
@@ -11,7 +10,6 @@ mod folder;
 pub mod http;
 mod input_watch;
 mod kafka_watch;
-pub mod maintenance;
 mod memory;
 mod metric_watch;
 mod options;
@@ -19,10 +17,8 @@ mod path_watch;
 mod peers;
 mod process;
 mod reading_watch;
-mod recorded_settings;
 pub mod replication;
 mod supervisor;
-pub mod topics;
 mod traces;
 
 use std::collections::BTreeSet;
@@ -190,7 +186,7 @@ async fn run(config: Config) -> Result<(), NodeError> {
         tokio::select! { _ = term.recv() => {}, _ = interrupt.recv() => {} }
     };
     let hangup = signal(SignalKind::hangup())?;
-    let (tls, http_tls) = (certificates::peers(&config)?, certificates::http(&config)?);
+    let (tls, http_tls) = (hotspare_admin::peer_tls::load(&config)?, certificates::http(&config)?);
     if tls.is_some() && config.peers.plaintext {
         tracing::warn!("peers without TLS are accepted: remove peers.plaintext when all nodes have certificates");
     }

@@ -108,6 +108,8 @@ fn translate_targets(level: &str) -> String {
         ("hotspare::http", "hotspare_node::http"),
         ("hotspare::store", "hotspare_windows::store"),
         ("hotspare::", "hotspare_"),
+        ("hotspare_node::topics", "hotspare_admin::topics"),
+        ("hotspare_node::maintenance", "hotspare_admin::maintenance"),
     ];
     moved.iter().fold(level.to_owned(), |level, (old, new)| level.replace(old, new))
 }

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use hotspare_config::Config;
-use hotspare_kafka::{Log, LogError, Topic};
+use hotspare_kafka::{Log, LogError};
 use hotspare_replica::last_commit::read_inputs;
 use hotspare_system::task::block_on;
 use hotspare_types::state_machine::MachineSettings as _;
 use hotspare_types::{InputPartition, PartitionId};
-use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 
 use super::{MaintenanceError, refuse};
@@ -35,7 +34,7 @@ pub struct Adoption {
 }
 
 /// Completes what the cluster's state has recorded with what the changelog says.
-pub(crate) fn known_inputs(
+pub fn known_inputs(
     log: &dyn Log,
     config: &Config,
     assigned: &[Option<InputPartition>],

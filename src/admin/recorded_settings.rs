@@ -11,11 +11,7 @@ use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 
 /// The settings in a partition's last commit, or else the configured ones.
-pub(crate) fn recorded_settings(
-    log: &dyn Log,
-    config: &Config,
-    partition: PartitionId,
-) -> Result<Arc<Semantics>, LogError> {
+pub fn recorded_settings(log: &dyn Log, config: &Config, partition: PartitionId) -> Result<Arc<Semantics>, LogError> {
     if log.partitions(Topic::Changelog)?.is_none() {
         return Ok(Arc::clone(config.semantics()));
     }

@@ -11,7 +11,8 @@ use hotspare_windows::changelog::{ChangelogError, Counters, Origin, Progress};
 use hotspare_windows::store::{RestoreOutcome, Store};
 
 use super::{BackupError, settings_of};
-use crate::replication::LastCommit;
+
+type LastCommit = hotspare_replica::last_commit::LastCommit<hotspare_windows::changelog::Counters>;
 
 /// The maximum number of reads up to the changelog's current end. Compaction can remove an entry in favour of a record written
 /// during the read, so after a digest mismatch, reading continues to the new end.

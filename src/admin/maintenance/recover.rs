@@ -14,7 +14,7 @@ use hotspare_types::{Epoch, PartitionId, Slot, WallTime};
 use hotspare_windows::changelog::Counters;
 
 use super::{MaintenanceError, refuse};
-use crate::certificates;
+use crate::peer_tls;
 
 /// A recovery that has passed all checks and has changed nothing yet.
 pub struct Recovery {
@@ -33,7 +33,7 @@ impl Recovery {
         let events_max = usize::try_from(config.cluster.history_events_max).unwrap_or(usize::MAX);
         let survivor = Survivor::open(folder, &config.cluster.name, &Slot(config.node.slot.clone()), events_max)?;
         survivor.check(&lost)?;
-        let tls = certificates::peers(config)?;
+        let tls = peer_tls::load(config)?;
         let reachable = survivor.reachable_nodes(&lost, tls.as_deref()).await;
         if !reachable.is_empty() {
             return refuse(format!("some of these nodes are not lost: {}", reachable.join("; ")));
