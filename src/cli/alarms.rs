@@ -110,11 +110,12 @@ fn doubts(found: &AlarmList, is_current: bool, status: &StatusDoc) -> Vec<String
 }
 
 fn open_alarms(args: &AlarmsArgs, status: &StatusDoc, max_age: Duration) -> Result<AlarmList, ClientError> {
-    let mut query = form_urlencoded::Serializer::new("/v1/alarms?".to_owned());
+    let mut query = form_urlencoded::Serializer::new(String::new());
     for (name, value) in [("alarm", &args.alarm), ("device", &args.device)] {
         query.extend_pairs(value.iter().map(|value| (name, value)));
     }
-    let path = query.append_pair("max_age", &format!("{}ms", max_age.as_millis())).finish().replace("?&", "?");
+    query.append_pair("max_age", &format!("{}ms", max_age.as_millis()));
+    let path = format!("/v1/alarms?{}", query.finish());
     let mut found = match read_pages(&args.client, &path) {
         Err(ClientError::Refused { status: 503, body, .. }) => {
             let missing = status.partitions.iter().map(|it| it.partition).collect();

@@ -106,11 +106,8 @@ pub(crate) fn join(request: Join, args: &ClientArgs, out: &mut dyn Write, err: &
     if args.servers.len() != 1 {
         return Err(Failure::new(Exit::Usage, "join needs exactly one --server: the removed node"));
     }
-    match Client::new(&check_cluster(args, err)?).post(
-        Join::PATH,
-        &json!(request).to_string(),
-        &uuid::Uuid::new_v4().to_string(),
-    ) {
+    let client = Client::new(&check_cluster(args, err)?);
+    match client.post(Join::PATH, &json!(request).to_string(), &uuid::Uuid::new_v4().to_string()) {
         Ok(reply) => print_reply(&reply, args.format, out, |JoinResponse { aside }| {
             format!("{} joins under a new id; its old identity is in {aside}\n", reply.server)
         }),

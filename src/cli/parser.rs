@@ -65,9 +65,11 @@ pub(crate) fn parse(parser: Command) -> Result<Arguments, Failure> {
     })?;
     let names_server = is_client(&matches) && source(&matches, "servers") == Some(ValueSource::CommandLine);
     if is_client(&matches) {
-        let server = config_for_server(&matches).map(|config| config.load()).transpose()?.as_ref().map(server_of);
+        let named = config_for_server(&matches).map(|config| config.load()).transpose()?;
+        let server = named.as_ref().map(server_of);
         // A file that is not needed otherwise may be unreadable for this user.
-        let cluster = config_of(&matches).load().ok().map(|config| config.cluster.name.clone());
+        let config = named.or_else(|| config_of(&matches).load().ok());
+        let cluster = config.map(|config| config.cluster.name.clone());
         let defaults = [("servers", server), ("expected_cluster", cluster)].into_iter();
         let defaults = defaults.filter_map(|(id, value)| Some((id, &*value?.leak())));
         let with_default =
