@@ -1,10 +1,9 @@
 //! Type aliases that instantiate the generic types of `hotspare_replica` with the window store.
 
-use hotspare_replica::{last_commit, queries, status};
+use hotspare_replica::{queries, status};
 use hotspare_windows::changelog::Counters;
 use hotspare_windows::store::{QueryPage, Store};
 
 pub type QueryResponse = queries::QueryResponse<QueryPage>;
-pub type LastCommit = last_commit::LastCommit<Counters>;
 pub type ReplicaStatus = status::ReplicaStatus<Counters>;
 pub type Statuses = status::Statuses<Store>;
