@@ -1,4 +1,4 @@
-//! The `read_committed` consumer. All readers of a topic share one session, which fetches for them.
+//! The `read_committed` consumer. All readers of a kind of topic, such as all inputs, share one session, which fetches for them.
 
 pub(crate) mod leader_epochs;
 mod pace;

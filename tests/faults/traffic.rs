@@ -162,6 +162,26 @@ fn many_partitions_share_connections_and_commits_wait_for_outputs_and_actives_sp
 }
 
 #[test]
+fn all_input_topics_share_one_fetch_and_one_offset_commit() {
+    let relayed = RelayedBroker::start();
+    let topics = Vec::from_iter((0..8).map(|number| format!("site-{number}")));
+    topics.iter().for_each(|topic| relayed.broker.create_topic(topic, 1, &[]));
+    let (plan, relay) = relayed.plan(1, 8);
+    let settings = format!("[input]\ntopics = {topics:?}\n[replication]\nstandbys = 0");
+    let mut cluster = plan.config(&settings).without("input", "topic").start();
+    let names = |request: &Request, topic: &String| request.bytes.windows(topic.len()).any(|it| it == topic.as_bytes());
+    for key in [ApiKey::Fetch, ApiKey::OffsetCommit] {
+        cluster.wait_until(&format!("one {key:?} request names all topics"), WITHIN, |cluster| {
+            topics.iter().for_each(|topic| cluster.broker.produce(topic, &[Rec::new(0, "a", "{}")]));
+            let has_all = |request: &Request| is(request, key) && topics.iter().all(|topic| names(request, topic));
+            relay.traffic().requests.iter().any(has_all).then_some(())
+        });
+    }
+    let connections = relay.traffic().open_connections;
+    assert!(connections <= 16, "{connections} connections");
+}
+
+#[test]
 fn a_response_may_take_longer_than_any_timeout_while_its_bytes_arrive() {
     let relayed = RelayedBroker::start();
     let (plan, relay) = relayed.plan(1, 1);

@@ -27,7 +27,7 @@ pub(super) struct ClientFactory {
     pub(super) options: KafkaOptions,
     pub(super) reading: Arc<Brokers>,
     pub(super) writing: Arc<Brokers>,
-    sessions: Mutex<BTreeMap<(Topic, String), Arc<Session>>>,
+    sessions: Mutex<BTreeMap<Topic, Arc<Session>>>,
     progress: ConsumedOffsets,
 }
 
@@ -44,10 +44,9 @@ impl ClientFactory {
 
     /// With a nil `topic_id`, the reader reads the topic that it finds at its first fetch.
     pub(super) fn reader(&self, topic: Topic, name: &str, topic_id: Uuid) -> Result<SessionReader, LogError> {
-        let (options, limits) = self.options.fetch_options((topic, name), &self.reading)?;
-        let session =
-            Arc::clone(self.sessions.lock().entry((topic, name.to_owned())).or_insert_with(|| Session::start(options)));
-        Ok(SessionReader::new(session, limits, topic_id, Arc::clone(&self.progress)))
+        let (options, limits) = self.options.fetch_options(topic, &self.reading)?;
+        let session = Arc::clone(self.sessions.lock().entry(topic).or_insert_with(|| Session::start(options)));
+        Ok(SessionReader::new(session, name, limits, topic_id, Arc::clone(&self.progress)))
     }
 
     pub(super) fn coordinator(&self, partition: PartitionId) -> Coordinator {
@@ -74,14 +73,11 @@ impl ClientFactory {
         while let Some(clients) = clients.upgrade() {
             clients.reading.measure_round_trips().await;
             let progress = std::mem::take(&mut *clients.progress.lock());
-            for (topic, offsets) in progress {
-                let ClientFactory { options, reading, .. } = &*clients;
-                let committed = reading.commit_offsets(&options.group_id, &topic, &offsets).await;
-                if let Err(error) = committed
-                    && !std::mem::replace(&mut has_logged, true)
-                {
-                    tracing::info!(%error, "cannot commit input offsets for lag monitoring");
-                }
+            if !progress.is_empty()
+                && let Err(error) = clients.reading.commit_offsets(&clients.options.group_id, &progress).await
+                && !std::mem::replace(&mut has_logged, true)
+            {
+                tracing::info!(%error, "cannot commit input offsets for lag monitoring");
             }
             drop(clients);
             task::sleep(interval).await;

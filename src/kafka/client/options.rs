@@ -14,7 +14,6 @@ use crate::properties::{ClientKind, PropertySource};
 use crate::record::{Topic, TopicNames};
 use crate::wire::batch_builder::BatchCompressor;
 use crate::wire::brokers::Brokers;
-use crate::wire::pool::TopicKey;
 
 /// The default size limits of a fetch response and of each partition in it.
 const RESPONSE_BYTES: u64 = 8 << 20;
@@ -62,10 +61,10 @@ impl KafkaOptions {
         self.warm_handles_max.min(count as usize)
     }
 
-    /// The options of a topic's session, and the limits of each of its readers.
+    /// The options of the session of a kind of topic, and the limits of each of its readers.
     pub(crate) fn fetch_options(
         &self,
-        (topic, name): (Topic, &str),
+        topic: Topic,
         brokers: &Arc<Brokers>,
     ) -> Result<(SessionOptions, ReaderLimits), LogError> {
         let properties = (self.clients)(ClientKind::Consumer).map_err(LogError::Configuration)?;
@@ -90,8 +89,7 @@ impl KafkaOptions {
         let small = |bytes| i32::try_from(bytes).unwrap_or(i32::MAX);
         let session = SessionOptions {
             brokers: Arc::clone(brokers),
-            topic: TopicKey::of(name),
-            name: name.to_owned(),
+            kind: topic,
             wait: Duration::from_millis(number(&["fetch.wait.max.ms"], WAIT_MS)),
             bytes_max: small(response_bytes),
             queued_bytes_max: all_bytes.unwrap_or(usize::MAX),
@@ -136,7 +134,7 @@ mod tests {
         };
         let of = |options: &KafkaOptions, topic| {
             let brokers = Brokers::new(Access::new(Arc::clone(&options.clients), ClientKind::Consumer), Duration::ZERO);
-            let (session, reader) = options.fetch_options((topic, "t"), &brokers).unwrap();
+            let (session, reader) = options.fetch_options(topic, &brokers).unwrap();
             (session.wait.as_millis(), (session.bytes_max, reader.partition_bytes), session.rack)
         };
         let options = given(&[]);

@@ -10,7 +10,7 @@ use crate::error::RequestError;
 use crate::record::Topic;
 use crate::wire::brokers::{Brokers, CoordinatorType};
 use crate::wire::partition_index;
-use crate::wire::pool::{Lane, TopicKey};
+use crate::wire::pool::Lane;
 
 /// Coordinators are looked up again at this age, because they move when brokers restart.
 const COORDINATOR_AGE_MAX: Duration = Duration::from_secs(60);
@@ -86,8 +86,8 @@ async fn needed_lanes(
     for partition in partitions {
         let (topic, number) = options.topics.locate(Topic::Input, *partition);
         if let Some(leader) = reading.cached(&topic).leader(partition_index(number)) {
-            let key = TopicKey::of(&topic);
-            reads.extend([Lane::Control, Lane::Fetch(key), Lane::LongPoll(key)].map(|lane| (leader.to_owned(), lane)));
+            let lanes = [Lane::Control, Lane::Fetch(Topic::Input), Lane::LongPoll(Topic::Input)];
+            reads.extend(lanes.map(|lane| (leader.to_owned(), lane)));
         }
         let id = options.transactional_id(*partition);
         let found = writing.coordinator(CoordinatorType::Transactions, &id, COORDINATOR_AGE_MAX).await?;

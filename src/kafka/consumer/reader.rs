@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::leader_epochs::LeaderEpochs;
 use super::request::Records;
-use super::session::{Input, Session, SessionOptions};
+use super::session::{Input, Session};
 use super::subscription::{AssignmentId, Delivery, Fetched, Inbox, Subscription};
 use crate::error::LogError;
 use crate::log::{Event, FetchStatus, OffsetSpec, Reader, Sink};
@@ -69,9 +69,16 @@ pub(crate) struct SessionReader {
 
 impl SessionReader {
     /// With a nil `topic_id`, the reader reads the topic that it finds at its first fetch.
-    pub(crate) fn new(session: Arc<Session>, limits: ReaderLimits, topic_id: Uuid, progress: ConsumedOffsets) -> Self {
+    pub(crate) fn new(
+        session: Arc<Session>,
+        topic: &str,
+        limits: ReaderLimits,
+        topic_id: Uuid,
+        progress: ConsumedOffsets,
+    ) -> Self {
         let (sender, deliveries) = unbounded_channel();
         let inbox = Arc::new(Inbox {
+            topic: topic.into(),
             deliveries: sender,
             queued_bytes: [
                 (Arc::default(), limits.queued_bytes),
@@ -175,7 +182,7 @@ impl SessionReader {
             Ok(given) => given,
             Err(error) => {
                 position.next = records.batches.next();
-                let SessionOptions { name, brokers, .. } = &*self.session.options;
+                let (name, brokers) = (&self.inbox.topic, &self.session.options.brokers);
                 sink(Event::Error(partition, LogError::Unavailable(format!("reading \"{name}\": {error}"))));
                 self.subscribe(partition, brokers.timeout);
                 return max;
@@ -255,7 +262,7 @@ impl Reader for SessionReader {
     }
 
     fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        let SessionOptions { brokers, name, .. } = &*self.session.options;
+        let (name, brokers) = (&self.inbox.topic, &self.session.options.brokers);
         let [start, stable] =
             task::block_on(bounds(brokers, name, partition_index(partition), [OffsetSpec::Start, OffsetSpec::Stable]))?;
         Ok((Offset(start), Offset(stable)))
@@ -264,7 +271,7 @@ impl Reader for SessionReader {
     fn note_progress(&mut self, partition: PartitionId, next: Offset) {
         self.progress
             .lock()
-            .entry(self.session.options.name.clone())
+            .entry(self.inbox.topic.to_string())
             .or_default()
             .insert(partition_index(partition), next.0);
     }

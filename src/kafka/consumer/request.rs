@@ -1,5 +1,6 @@
 //! Builds fetch requests and takes their responses apart.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::error::ResponseError;
@@ -20,32 +21,49 @@ const BY_NAME: i16 = 12;
 /// The oldest fetch version that carries the last fetched epoch.
 const WITH_LAST_EPOCH: i16 = 12;
 
-pub(crate) struct Fetch<'a> {
-    pub(crate) topic: &'a str,
+/// The partitions of a response, each with the name of its topic.
+pub(crate) type FetchResult = Result<Vec<(Arc<str>, PartitionData)>, RequestError>;
+
+pub(crate) struct WantedPartition {
+    pub(crate) topic: Arc<str>,
     /// The expected topic id, which prevents reading from a recreated topic. Nil if the broker has no topic ids.
     pub(crate) topic_id: Uuid,
+    pub(crate) partition: FetchPartition,
+}
+
+pub(crate) struct Fetch<'a> {
     /// How long the broker may wait for records.
     pub(crate) wait: Duration,
     pub(crate) bytes_max: i32,
     /// `client.rack`, or empty to fetch from the leader.
     pub(crate) rack: &'a str,
-    pub(crate) partitions: Vec<FetchPartition>,
+    /// The first one stays the first in the request.
+    pub(crate) partitions: Vec<WantedPartition>,
 }
 
 impl Fetch<'_> {
     /// Sends the request. `done` receives the response.
     pub(crate) fn send(
-        mut self,
+        self,
         connection: &Connection,
-        done: impl FnOnce(Result<Vec<PartitionData>, RequestError>) + Send + 'static,
+        done: impl FnOnce(FetchResult) + Send + 'static,
     ) -> Result<(), RequestError> {
-        if connection.version::<FetchRequest>()? < WITH_LAST_EPOCH {
-            self.partitions.iter_mut().for_each(|partition| partition.last_fetched_epoch = -1);
+        let has_last_epoch = connection.version::<FetchRequest>()? >= WITH_LAST_EPOCH;
+        let mut names: Vec<(Arc<str>, Uuid)> = Vec::new();
+        let mut topics = Vec::new();
+        for WantedPartition { topic, topic_id, partition } in self.partitions {
+            let index = names.iter().position(|(name, _)| *name == topic).unwrap_or_else(|| {
+                topics.push(FetchTopic::default().with_topic(topic_name(&topic)).with_topic_id(topic_id));
+                names.push((topic, topic_id));
+                names.len() - 1
+            });
+            topics[index].partitions.push(if has_last_epoch {
+                partition
+            } else {
+                partition.with_last_fetched_epoch(-1)
+            });
         }
-        let topic = FetchTopic::default()
-            .with_topic(topic_name(self.topic))
-            .with_topic_id(self.topic_id)
-            .with_partitions(self.partitions);
+        let has_ids = names.iter().all(|(_, id)| !id.is_nil());
         let request = FetchRequest::default()
             .with_max_wait_ms(i32::try_from(self.wait.as_millis()).unwrap_or(i32::MAX))
             .with_min_bytes(1)
@@ -53,12 +71,21 @@ impl Fetch<'_> {
             .with_isolation_level(READ_COMMITTED)
             .with_session_epoch(-1)
             .with_rack_id(StrBytes::from_string(self.rack.to_owned()))
-            .with_topics(vec![topic]);
+            .with_topics(topics);
         let address = connection.address().to_owned();
-        connection.send_up_to(if self.topic_id.is_nil() { BY_NAME } else { i16::MAX }, &request, move |response| {
+        connection.send_up_to(if has_ids { i16::MAX } else { BY_NAME }, &request, move |response| {
             done(response.and_then(|response| {
                 check("Fetch", &address, response.error_code)?;
-                Ok(response.responses.into_iter().flat_map(|topic| topic.partitions).collect())
+                let mut partitions = Vec::new();
+                for found in response.responses {
+                    let is_found = |(name, id): &&(Arc<str>, Uuid)| {
+                        if found.topic_id.is_nil() { **name == **found.topic } else { *id == found.topic_id }
+                    };
+                    if let Some((name, _)) = names.iter().find(is_found) {
+                        partitions.extend(found.partitions.into_iter().map(|data| (Arc::clone(name), data)));
+                    }
+                }
+                Ok(partitions)
             }));
         })
     }

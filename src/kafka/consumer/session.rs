@@ -1,4 +1,5 @@
-//! Fetches one topic for all readers of a client, so that the number of requests follows the brokers and not the partitions.
+//! Fetches the topics of one kind for all readers of a client, so that the number of requests follows the brokers, and not the
+//! topics or partitions. An error of a topic or a partition affects only its own readers.
 //!
 //! Each broker has at most two requests in flight. A long poll covers the partitions that are read to their end. A request cannot
 //! change once it is sent, so all other partitions go into a second request, which never waits for new records.
@@ -11,19 +12,18 @@ use std::time::{Duration, Instant};
 use hotspare_system::services::spawn_io;
 use hotspare_system::task;
 use hotspare_types::Offset;
-use kafka_protocol::messages::fetch_response::PartitionData;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use uuid::Uuid;
 
 use super::pace::ResponseLimit;
-use super::request::{Fetch, PartitionResponse};
+use super::request::{Fetch, FetchResult, PartitionResponse, WantedPartition};
 use super::subscription::{AssignmentId, RETRY_BACKOFF, Subscription};
 use crate::error::RequestError;
 use crate::log::ObservedEnd;
+use crate::record::Topic;
 use crate::wire::brokers::Brokers;
 use crate::wire::connection::Connection;
-use crate::wire::metadata::TopicMetadata;
-use crate::wire::pool::{Lane, TopicKey};
+use crate::wire::pool::Lane;
 
 /// The pause between requests for a partition at its end, while the long poll in flight does not cover it.
 const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -39,8 +39,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) struct SessionOptions {
     pub(crate) brokers: Arc<Brokers>,
-    pub(crate) topic: TopicKey,
-    pub(crate) name: String,
+    pub(crate) kind: Topic,
     /// How long the broker may wait for records (`fetch.wait.max.ms`).
     pub(crate) wait: Duration,
     /// The size limit of a response.
@@ -60,14 +59,17 @@ pub(crate) struct Session {
     assignments: AtomicU64,
 }
 
+type Topics = BTreeSet<Arc<str>>;
+
 pub(super) enum Input {
     Assign(AssignmentId, Box<Subscription>),
     Unassign(AssignmentId),
     /// A reader has room again, or its linger has changed.
     Wake,
-    Response((String, Lane), u64, Result<Vec<PartitionData>, RequestError>),
+    Response((String, Lane), u64, FetchResult),
     Connected((String, Lane), Result<(), RequestError>),
-    Refreshed,
+    /// The metadata of these topics was requested.
+    Refreshed(Topics),
     Stop,
 }
 
@@ -82,7 +84,8 @@ impl Session {
             delivered_at: BTreeMap::new(),
             limit: ResponseLimit::new(options.bytes_max),
             requests: 0,
-            needs_metadata: false,
+            stale_topics: Topics::new(),
+            metadata_version: None,
             refresh_at: Some(Instant::now()),
             wake_at: Instant::now(),
         };
@@ -116,10 +119,9 @@ struct InFlight {
     number: u64,
     sent_at: Instant,
     connection: Arc<Connection>,
-    topic_id: Uuid,
     wait: Duration,
-    /// The requested subscriptions, by partition.
-    assignments: BTreeMap<i32, AssignmentId>,
+    /// The requested subscriptions by topic and partition, each with the topic id in the request.
+    assignments: BTreeMap<(Arc<str>, i32), (AssignmentId, Uuid)>,
 }
 
 struct Worker {
@@ -132,7 +134,10 @@ struct Worker {
     limit: ResponseLimit,
     /// The number of requests so far.
     requests: u64,
-    needs_metadata: bool,
+    /// The topics whose metadata may be stale.
+    stale_topics: Topics,
+    /// The version of the cached metadata that all subscriptions have.
+    metadata_version: Option<u64>,
     /// The earliest time of the next metadata request, or `None` while one is in flight.
     refresh_at: Option<Instant>,
     wake_at: Instant,
@@ -144,22 +149,35 @@ impl Worker {
             let first = task::timeout(self.wake_at.saturating_duration_since(Instant::now()), receiver.recv()).await;
             for input in first.flatten().into_iter().chain(std::iter::from_fn(|| receiver.try_recv().ok())) {
                 match input {
-                    Input::Assign(id, subscription) => drop(self.subscriptions.insert(id, *subscription)),
+                    Input::Assign(id, mut subscription) => {
+                        subscription.metadata = self.options.brokers.cached(subscription.topic());
+                        self.subscriptions.insert(id, *subscription);
+                    }
                     Input::Unassign(id) => drop(self.subscriptions.remove(&id)),
                     Input::Wake => {}
                     Input::Response(lane, number, result) => self.on_response(lane, number, result),
                     Input::Connected(lane, result) => self.on_connected(&lane, result),
-                    Input::Refreshed => self.on_refreshed(),
+                    Input::Refreshed(topics) => self.on_refreshed(&topics),
                     Input::Stop => return,
                 }
             }
-            let (now, metadata) = (Instant::now(), self.options.brokers.cached(&self.options.name));
+            let now = Instant::now();
             self.wake_at = now + CHECK_INTERVAL;
+            self.follow_metadata();
             self.check_responses();
-            for (address, ready) in self.ready_by_broker(&metadata, now) {
-                self.fetch_from(&address, &metadata, &ready, now);
+            for (address, ready) in self.ready_by_broker(now) {
+                self.fetch_from(&address, &ready, now);
             }
-            self.refresh_if_needed(&metadata, now);
+            self.refresh_if_needed(now);
+        }
+    }
+
+    /// Passes changes of the cached metadata to the subscriptions.
+    fn follow_metadata(&mut self) {
+        let brokers = &self.options.brokers;
+        let version = Some(brokers.metadata_version());
+        if std::mem::replace(&mut self.metadata_version, version) != version {
+            self.subscriptions.values_mut().for_each(|it| it.metadata = brokers.cached(it.topic()));
         }
     }
 
@@ -175,7 +193,7 @@ impl Worker {
         for ((address, _), state) in &self.lanes {
             let LaneState::InFlight(request) = state else { continue };
             if request.connection.silent_for() > request.wait + LATE_AFTER {
-                self.needs_metadata = true;
+                self.stale_topics.extend(request.assignments.keys().map(|(topic, _)| Arc::clone(topic)));
                 self.subscriptions.values_mut().for_each(|subscription| _ = subscription.leave_follower(address));
                 request.connection.close_if_silent(request.wait + RESPONSE_TIMEOUT);
             }
@@ -183,15 +201,15 @@ impl Worker {
     }
 
     /// The subscriptions that can go into a request now.
-    fn ready_by_broker(&mut self, metadata: &TopicMetadata, now: Instant) -> BTreeMap<String, Vec<AssignmentId>> {
+    fn ready_by_broker(&mut self, now: Instant) -> BTreeMap<String, Vec<AssignmentId>> {
         let mut ready: BTreeMap<&str, Vec<AssignmentId>> = BTreeMap::new();
         for (id, subscription) in &mut self.subscriptions {
-            if !subscription.is_running(&self.options.name, metadata.id) {
+            if !subscription.is_running(subscription.metadata.id) {
                 continue;
             }
             let subscription = &*subscription;
-            let Some(address) = subscription.broker(metadata) else {
-                self.needs_metadata = true;
+            let Some(address) = subscription.broker() else {
+                self.stale_topics.insert(Arc::clone(subscription.topic()));
                 continue;
             };
             let paused = subscription.paused.as_ref();
@@ -207,10 +225,10 @@ impl Worker {
         ready.into_iter().map(|(address, ids)| (address.to_owned(), ids)).collect()
     }
 
-    fn fetch_from(&mut self, address: &str, metadata: &TopicMetadata, ready: &[AssignmentId], now: Instant) {
+    fn fetch_from(&mut self, address: &str, ready: &[AssignmentId], now: Instant) {
         let (mut at_end, mut urgent): (Vec<_>, Vec<_>) =
             ready.iter().partition(|id| self.subscriptions[id].is_at_end());
-        let long_poll = (address.to_owned(), Lane::LongPoll(self.options.topic));
+        let long_poll = (address.to_owned(), Lane::LongPoll(self.options.kind));
         let linger_min = (LINGER_PER_PARTITION * u32::try_from(at_end.len()).unwrap_or(u32::MAX)).min(CHECK_INTERVAL);
         let stretch = |linger: Duration| if linger.is_zero() { linger } else { linger.max(linger_min) };
         if let Some(linger) = at_end.iter().map(|id| self.subscriptions[id].linger()).min().map(stretch)
@@ -218,7 +236,7 @@ impl Worker {
         {
             let at = self.delivered_at.get(address).map_or(now, |at| *at + linger);
             if self.is_due(at, now) {
-                self.send(long_poll.clone(), connection, metadata, self.options.wait, &at_end);
+                self.send(long_poll.clone(), connection, self.options.wait, &at_end);
             }
             at_end.clear();
         }
@@ -234,11 +252,11 @@ impl Worker {
         if urgent.is_empty() {
             return;
         }
-        let lane = (address.to_owned(), Lane::Fetch(self.options.topic));
+        let lane = (address.to_owned(), Lane::Fetch(self.options.kind));
         let Some(connection) = self.free_connection(&lane, now) else { return self.connect(&lane) };
         // If the broker has records, it responds as soon as it has read them. That takes a while from tiered storage.
         let is_behind = urgent.iter().any(|id| self.subscriptions[id].is_behind());
-        self.send(lane, connection, metadata, if is_behind { self.options.wait } else { Duration::ZERO }, &urgent);
+        self.send(lane, connection, if is_behind { self.options.wait } else { Duration::ZERO }, &urgent);
     }
 
     /// The connection of a lane, unless the lane is busy, throttled or not connected.
@@ -261,16 +279,8 @@ impl Worker {
         }
     }
 
-    fn send(
-        &mut self,
-        lane: (String, Lane),
-        connection: Arc<Connection>,
-        metadata: &TopicMetadata,
-        wait: Duration,
-        ids: &[AssignmentId],
-    ) {
+    fn send(&mut self, lane: (String, Lane), connection: Arc<Connection>, wait: Duration, ids: &[AssignmentId]) {
         self.requests += 1;
-        let topic_id = metadata.id;
         let (number, now, options) = (self.requests, Instant::now(), &*self.options);
         let (mut assignments, mut partitions, mut rack) = (BTreeMap::new(), Vec::new(), options.rack.as_str());
         // The order rotates, because a broker fills the response in order and returns an oversized batch only for the first
@@ -279,99 +289,111 @@ impl Worker {
         for id in first.iter().chain(last) {
             let Some(subscription) = self.subscriptions.get_mut(id) else { continue };
             // A request can name a partition only once. Its second reader waits for the next request.
-            if *assignments.entry(subscription.partition).or_insert(*id) != *id {
+            let (topic, topic_id) = (Arc::clone(subscription.topic()), subscription.metadata.id);
+            if assignments.entry((Arc::clone(&topic), subscription.partition)).or_insert((*id, topic_id)).0 != *id {
                 self.wake_at = now;
                 continue;
             }
             subscription.in_flight = Some((number, lane.0.clone()));
-            partitions.push(subscription.request(metadata));
+            partitions.push(WantedPartition { topic, topic_id, partition: subscription.request() });
             rack = if subscription.may_use_follower(now) { rack } else { "" };
         }
-        let fetch = Fetch { topic: &options.name, topic_id, wait, bytes_max: self.limit.bytes(), rack, partitions };
+        let fetch = Fetch { wait, bytes_max: self.limit.bytes(), rack, partitions };
         let (inputs, to) = (self.inputs.clone(), lane.clone());
         let sent = fetch.send(&connection, move |result| drop(inputs.send(Input::Response(to, number, result))));
         if let Err(error) = sent {
             drop(self.inputs.send(Input::Response(lane.clone(), number, Err(error))));
         }
-        let request = InFlight { number, sent_at: now, connection, topic_id, wait, assignments };
+        let request = InFlight { number, sent_at: now, connection, wait, assignments };
         self.lanes.insert(lane, LaneState::InFlight(request));
     }
 
-    fn on_response(&mut self, lane: (String, Lane), number: u64, result: Result<Vec<PartitionData>, RequestError>) {
+    fn on_response(&mut self, lane: (String, Lane), number: u64, result: FetchResult) {
         if !matches!(self.lanes.get(&lane), Some(LaneState::InFlight(request)) if request.number == number) {
             return;
         }
         let Some(LaneState::InFlight(request)) = self.lanes.remove(&lane) else { return };
-        let (address, now, SessionOptions { brokers, name, .. }) = (lane.0, Instant::now(), &*self.options);
-        let records = result.iter().flatten().filter_map(|found| found.records.as_ref());
+        let (address, now, SessionOptions { brokers, kind, .. }) = (lane.0, Instant::now(), &*self.options);
+        let records = result.iter().flatten().filter_map(|(_, found)| found.records.as_ref());
         let pause = request.connection.throttled_until().map(|until| until.saturating_duration_since(now));
         self.limit.record(records.map(|records| records.len()).sum(), pause, now);
-        let mut unanswered: BTreeSet<_> = request.assignments.values().copied().collect();
+        let mut unanswered: BTreeSet<_> = request.assignments.values().map(|(id, _)| *id).collect();
         unanswered.retain(|id| {
             let Some(subscription) = self.subscriptions.get_mut(id) else { return false };
             subscription.responded_at = Some(now);
             subscription.in_flight.take_if(|(requested, _)| *requested == number).is_some()
         });
         let partitions = result.unwrap_or_else(|error| {
-            tracing::debug!(topic = name, broker = address, %error, "fetch failed");
+            tracing::debug!(%kind, broker = address, %error, "fetch failed");
             Vec::new()
         });
-        for found in partitions {
-            let id = request.assignments.get(&found.partition_index).filter(|id| unanswered.remove(id));
-            let Some(subscription) = id.and_then(|id| self.subscriptions.get_mut(id)) else { continue };
+        for (topic, found) in partitions {
+            let requested = request.assignments.get(&(topic, found.partition_index));
+            let Some(&(id, topic_id)) = requested.filter(|(id, _)| unanswered.remove(id)) else { continue };
+            let Some(subscription) = self.subscriptions.get_mut(&id) else { continue };
             if found.records.as_ref().is_some_and(|records| !records.is_empty()) {
                 self.delivered_at.insert(address.clone(), now);
             }
             let is_success = found.error_code == 0 && found.diverging_epoch.end_offset < 0 && found.high_watermark >= 0;
-            if is_success && subscription.is_running(name, request.topic_id) {
+            if is_success && subscription.is_running(topic_id) {
                 let observed = ObservedEnd { sent_at: request.sent_at, end: Offset(found.high_watermark) };
                 subscription.on_success(&address, observed, self.options.wait);
             }
             let response = |from| PartitionResponse::of(found, from);
-            self.needs_metadata |= !subscription.on_response(brokers, (name, request.topic_id), &address, response);
+            if !subscription.on_response(brokers, topic_id, &address, response) {
+                self.stale_topics.insert(Arc::clone(subscription.topic()));
+            }
         }
         for id in unanswered {
             let Some(subscription) = self.subscriptions.get_mut(&id) else { continue };
             subscription.leave_follower(&address);
             subscription.pause(&address);
-            self.needs_metadata = true;
+            self.stale_topics.insert(Arc::clone(subscription.topic()));
         }
     }
 
     fn on_connected(&mut self, lane: &(String, Lane), result: Result<(), RequestError>) {
         self.lanes.remove(lane);
         if let Err(error) = result {
-            tracing::debug!(topic = self.options.name, %error, "cannot connect to the broker for fetching");
-            self.needs_metadata = true;
-            let metadata = self.options.brokers.cached(&self.options.name);
-            for subscription in self.subscriptions.values_mut().filter(|it| it.broker(&metadata) == Some(&lane.0)) {
+            tracing::debug!(kind = %self.options.kind, %error, "cannot connect to the broker for fetching");
+            for subscription in self.subscriptions.values_mut().filter(|it| it.broker() == Some(&lane.0)) {
                 subscription.leave_follower(&lane.0);
                 subscription.pause(&lane.0);
+                self.stale_topics.insert(Arc::clone(subscription.topic()));
             }
         }
     }
 
-    fn refresh_if_needed(&mut self, metadata: &TopicMetadata, now: Instant) {
-        let is_old = metadata.refreshed_at.is_none_or(|at| at.elapsed() > METADATA_AGE_MAX);
+    /// Requests the metadata of the stale topics. If any topic's is old, the request covers all.
+    fn refresh_if_needed(&mut self, now: Instant) {
+        let is_old = |it: &Subscription| it.metadata.refreshed_at.is_none_or(|at| now > at + METADATA_AGE_MAX);
         let is_connecting = self.lanes.values().any(|state| matches!(state, LaneState::Connecting));
-        let is_needed = (self.needs_metadata || is_old || is_connecting) && !self.subscriptions.is_empty();
-        if !is_needed || !self.refresh_at.is_some_and(|at| self.is_due(at, now)) {
+        let needs_all = is_connecting || self.subscriptions.values().any(is_old);
+        if (!needs_all && self.stale_topics.is_empty()) || !self.refresh_at.is_some_and(|at| self.is_due(at, now)) {
             return;
         }
-        (self.needs_metadata, self.refresh_at) = (false, None);
-        let (options, inputs) = (Arc::clone(&self.options), self.inputs.clone());
+        let stale = std::mem::take(&mut self.stale_topics);
+        let read = self.subscriptions.values().map(Subscription::topic);
+        let topics: Topics = read.filter(|topic| needs_all || stale.contains(*topic)).cloned().collect();
+        if topics.is_empty() {
+            return;
+        }
+        self.refresh_at = None;
+        let (brokers, inputs) = (Arc::clone(&self.options.brokers), self.inputs.clone());
         spawn_io(async move {
-            if let Err(error) = options.brokers.metadata(&[&options.name]).await {
-                tracing::debug!(topic = options.name, %error, "no leaders found");
+            if let Err(error) = brokers.metadata(&Vec::from_iter(topics.iter().map(AsRef::as_ref))).await {
+                tracing::debug!(?topics, %error, "no leaders found");
             }
-            drop(inputs.send(Input::Refreshed));
+            drop(inputs.send(Input::Refreshed(topics)));
         });
     }
 
-    fn on_refreshed(&mut self) {
-        (self.needs_metadata, self.refresh_at) = (false, Some(Instant::now() + RETRY_BACKOFF));
-        if let Some(error) = self.options.brokers.cached(&self.options.name).error {
-            self.subscriptions.values_mut().for_each(|subscription| subscription.report(&self.options.name, error));
+    fn on_refreshed(&mut self, topics: &Topics) {
+        self.stale_topics.retain(|topic| !topics.contains(topic));
+        self.refresh_at = Some(Instant::now() + RETRY_BACKOFF);
+        self.follow_metadata();
+        for subscription in self.subscriptions.values_mut().filter(|it| topics.contains(it.topic())) {
+            subscription.metadata.error.into_iter().for_each(|error| subscription.report(error));
         }
     }
 }

@@ -44,6 +44,7 @@ pub(super) enum Fetched {
 
 /// The queue of one reader.
 pub(super) struct Inbox {
+    pub(super) topic: Arc<str>,
     pub(super) deliveries: UnboundedSender<Delivery>,
     /// The bytes in this queue, and those in all queues of the session. Each has the limit at which fetching pauses.
     pub(super) queued_bytes: [(Arc<AtomicUsize>, usize); 2],
@@ -71,6 +72,8 @@ pub(super) struct Subscription {
     id: AssignmentId,
     inbox: Arc<Inbox>,
     pub(super) partition: i32,
+    /// The session's latest knowledge of the topic.
+    pub(super) metadata: Arc<TopicMetadata>,
     next: i64,
     /// The leader epoch of the batch before `next`, which the broker compares with its log.
     last_epoch: Option<i32>,
@@ -105,6 +108,7 @@ impl Subscription {
             id,
             inbox,
             partition,
+            metadata: Arc::default(),
             next,
             last_epoch,
             topic_id,
@@ -118,6 +122,10 @@ impl Subscription {
             is_stopped: false,
             status: Arc::default(),
         }
+    }
+
+    pub(super) fn topic(&self) -> &Arc<str> {
+        &self.inbox.topic
     }
 
     pub(super) fn is_at_end(&self) -> bool {
@@ -142,25 +150,25 @@ impl Subscription {
     }
 
     /// Whether fetching may continue. Tells the reader if the topic was recreated, which invalidates its offsets.
-    pub(super) fn is_running(&mut self, topic: &str, topic_id: Uuid) -> bool {
+    pub(super) fn is_running(&mut self, topic_id: Uuid) -> bool {
         if !self.is_stopped && !self.topic_id.is_nil() && !topic_id.is_nil() && self.topic_id != topic_id {
             self.topic_id = topic_id;
-            self.stop(Fetched::Error(LogError::TopicRecreated { topic: topic.to_owned() }));
+            self.stop(Fetched::Error(LogError::TopicRecreated { topic: self.topic().to_string() }));
         }
         !self.is_stopped
     }
 
     /// The broker to fetch from, or `None` if the partition has no leader.
-    pub(super) fn broker<'a>(&'a self, metadata: &'a TopicMetadata) -> Option<&'a str> {
-        let leader = metadata.leader(self.partition)?;
+    pub(super) fn broker(&self) -> Option<&str> {
+        let leader = self.metadata.leader(self.partition)?;
         let follower = self.follower.as_ref().filter(|(_, by, at)| by == leader && at.elapsed() < FOLLOWER_AGE_MAX);
         Some(follower.map_or(leader, |(follower, ..)| follower))
     }
 
-    pub(super) fn request(&self, metadata: &TopicMetadata) -> FetchPartition {
+    pub(super) fn request(&self) -> FetchPartition {
         FetchPartition::default()
             .with_partition(self.partition)
-            .with_current_leader_epoch(metadata.leader_epoch(self.partition))
+            .with_current_leader_epoch(self.metadata.leader_epoch(self.partition))
             .with_fetch_offset(self.next)
             .with_last_fetched_epoch(self.last_epoch.unwrap_or(-1))
             .with_log_start_offset(-1)
@@ -171,11 +179,11 @@ impl Subscription {
     pub(super) fn on_response(
         &mut self,
         brokers: &Brokers,
-        (topic, topic_id): (&str, Uuid),
+        topic_id: Uuid,
         address: &str,
         response: impl FnOnce(i64) -> PartitionResponse,
     ) -> bool {
-        if !self.is_running(topic, topic_id) {
+        if !self.is_running(topic_id) {
             return true;
         }
         match response(self.next) {
@@ -191,7 +199,7 @@ impl Subscription {
                 self.stop(Fetched::Error(LogError::OffsetOutOfRange { offset: self.next }));
             }
             PartitionResponse::Error(error) => {
-                self.report(topic, error);
+                self.report(error);
                 self.pause(address);
                 return false;
             }
@@ -237,9 +245,11 @@ impl Subscription {
     }
 
     /// Passes an error to the reader once, unless new metadata will resolve it.
-    pub(super) fn report(&mut self, topic: &str, error: ResponseError) {
+    pub(super) fn report(&mut self, error: ResponseError) {
         if !self.is_stopped && !is_stale_metadata(error) && self.reported_error.replace(error) != Some(error) {
-            self.deliver(Fetched::Error(RequestError::Refused { what: "Fetch", of: topic.to_owned(), error }.into()));
+            self.deliver(Fetched::Error(
+                RequestError::Refused { what: "Fetch", of: self.topic().to_string(), error }.into(),
+            ));
         }
     }
 

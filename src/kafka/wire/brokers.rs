@@ -60,7 +60,7 @@ pub(crate) struct Brokers {
     pub(crate) pool: Arc<Pool>,
     pub(crate) timeout: Duration,
     cache: Mutex<Cache>,
-    /// The last metadata request for each list of topics. Its lock is held while the next one is in flight.
+    /// The last metadata request for each list of topics that callers wait for. Its lock is held while the next one is in flight.
     lookups: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Option<Lookup>>>>>,
     /// The offset lookups and the read-backs that wait for a request, by leader.
     pub(super) offset_lookups: Merger<(String, OffsetSpec), TopicPartition, FoundOffsets>,
@@ -70,6 +70,8 @@ pub(crate) struct Brokers {
 
 #[derive(Default)]
 struct Cache {
+    /// Counts the changes of `topics`.
+    version: u64,
     by_id: BTreeMap<i32, String>,
     topics: BTreeMap<String, Arc<TopicMetadata>>,
     /// The address of each coordinator, and when it was looked up.
@@ -177,7 +179,11 @@ impl Brokers {
     /// Fetches the metadata of the topics and updates the cache. Concurrent callers share a request that was sent after their call.
     pub(crate) async fn metadata(self: &Arc<Self>, topics: &[&str]) -> Result<Arc<MetadataResponse>, RequestError> {
         let called_at = Instant::now();
-        let lookup = Arc::clone(self.lookups.lock().entry(topics.join(" ")).or_default());
+        let lookup = {
+            let mut lookups = self.lookups.lock();
+            lookups.retain(|_, lookup| Arc::strong_count(lookup) > 1);
+            Arc::clone(lookups.entry(topics.join(" ")).or_default())
+        };
         let mut lookup = lookup.lock().await;
         if let Some(last) = lookup.as_ref().filter(|last| last.valid_for >= called_at) {
             return last.result.clone();
@@ -197,6 +203,7 @@ impl Brokers {
             .with_allow_auto_topic_creation(false);
         let (from, response) = self.call_hedged(&request).await?;
         let mut cache = self.cache.lock();
+        cache.version += 1;
         cache.by_id = response.brokers.iter().map(|it| (it.node_id.0, address(&it.host, it.port))).collect();
         let Cache { by_id, topics: cached, .. } = &mut *cache;
         for (topic, found) in topics.iter().filter_map(|topic| Some((*topic, topic_metadata(&response, topic)?))) {
@@ -205,6 +212,11 @@ impl Brokers {
         }
         drop(cache);
         Ok(response)
+    }
+
+    /// Changes whenever the result of [`Self::cached`] does.
+    pub(crate) fn metadata_version(&self) -> u64 {
+        self.cache.lock().version
     }
 
     /// The cached metadata of a topic. It is empty before the first lookup.
@@ -324,20 +336,20 @@ impl Brokers {
     pub(crate) async fn commit_offsets(
         self: &Arc<Self>,
         group: &str,
-        topic: &str,
-        offsets: &BTreeMap<i32, i64>,
+        offsets: &BTreeMap<String, BTreeMap<i32, i64>>,
     ) -> Result<(), RequestError> {
         let found = self.coordinator(CoordinatorType::Group, group, GROUP_COORDINATOR_AGE_MAX).await?;
         let Ok(coordinator) = found else { return Ok(()) };
         let entry = |(partition, offset): (&i32, &i64)| {
             OffsetCommitRequestPartition::default().with_partition_index(*partition).with_committed_offset(*offset)
         };
-        let topic = OffsetCommitRequestTopic::default()
-            .with_name(topic_name(topic))
-            .with_partitions(offsets.iter().map(entry).collect());
+        let topics = offsets.iter().map(|(topic, offsets)| {
+            let partitions = offsets.iter().map(entry).collect();
+            OffsetCommitRequestTopic::default().with_name(topic_name(topic)).with_partitions(partitions)
+        });
         let request = OffsetCommitRequest::default()
             .with_group_id(StrBytes::from_string(group.to_owned()).into())
-            .with_topics(vec![topic]);
+            .with_topics(topics.collect());
         let response = self.call(&coordinator, &request).await?;
         let mut codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|found| found.error_code);
         check("OffsetCommit", group, codes.find(|code| *code != 0).unwrap_or(0))

@@ -12,6 +12,7 @@ use hotspare_system::task;
 use super::connection::{Connection, ping_request};
 use crate::auth::access::Access;
 use crate::error::RequestError;
+use crate::record::Topic;
 
 /// The first pause before connecting again to a broker, and the longest before that or any other retry.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -38,20 +39,10 @@ pub(crate) enum Lane {
     Produce,
     /// Large requests that test the path, and may hang on a bad one.
     Probe,
-    /// Fetch requests that do not wait for new records.
-    Fetch(TopicKey),
+    /// Fetch requests that do not wait for new records. All input topics share one lane.
+    Fetch(Topic),
     /// Fetch requests that wait for new records.
-    LongPoll(TopicKey),
-}
-
-/// Stands for the name of a topic, because each topic has fetches of its own. Topics with equal keys only delay each other.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct TopicKey(u32);
-
-impl TopicKey {
-    pub(crate) fn of(topic: &str) -> Self {
-        Self(crc32c::crc32c(topic.as_bytes()))
-    }
+    LongPoll(Topic),
 }
 
 pub(crate) struct Pool {
