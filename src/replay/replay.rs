@@ -21,8 +21,11 @@ impl TimeFact {
         match self {
             Self::LogTime(log_time_ms) => store.record_log_time(before, log_time_ms, timers_max),
             Self::Arrival(timestamps) => {
-                store.record_arrival(before, timestamps);
-                true
+                let has_caught_up = store.raise_log_time(i64::MIN, timers_max);
+                if has_caught_up {
+                    store.record_arrival(before, timestamps);
+                }
+                has_caught_up
             }
             Self::Outage(from_ms, to_ms) => {
                 store.record_outage(before, from_ms, to_ms);

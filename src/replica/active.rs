@@ -22,43 +22,33 @@ use contact::Contact;
 use fail::fail_point;
 use hotspare_kafka::{LogError, Reader, Writer};
 use hotspare_system::workers::Task;
-use hotspare_types::batch::BatchSize;
 use hotspare_types::state_machine::{MachineSettings as _, StateMachine};
 use hotspare_types::{Epoch, EventId, Offset, OperationId, PartitionId, PromotionPoint};
 use promotion::{Promotion, millis};
 use reading::{ReadOutcome, ReadPosition};
 
 use crate::checkpointer::OwnedReplica;
-use crate::context::{ActiveOptions, Context, GateState, InputGate};
+use crate::context::{Context, GateState, InputGate};
 use crate::control::{Directives, Ending, HandoverResult, Order, PartitionEvent, TenureEnd, TenureEvent};
 use crate::machine::Replica;
-use crate::pacer::EarlyCommits;
+use crate::pacer::{EarlyCommits, Limits, Pace};
 use crate::standby::{Dropped, Standby};
 use crate::status::offset_watch::CHECK_INTERVAL;
 use crate::status::{InputStatus, Published};
 
 /// How long the first transaction of a tenure waits for input.
 const FIRST_POLL: Duration = Duration::from_millis(25);
-/// How many timers fire between two checks of the commit limits.
-const TIMERS_PER_CHECK: usize = 16;
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
-impl ActiveOptions {
-    #[inline]
-    fn is_full(&self, batch: BatchSize) -> bool {
-        batch.entries >= self.commit_entries_max || batch.bytes >= self.commit_bytes_max
-    }
-
-    /// Calls `fire` with a number of timers until it returns true. Returns false if the batch is full first.
-    #[inline]
-    fn fire_timers<M: StateMachine>(&self, state: &mut M, fire: impl Fn(&mut M, usize) -> bool) -> bool {
-        while !fire(state, TIMERS_PER_CHECK.min(self.commit_entries_max)) {
-            if self.is_full(state.pending()) {
-                return false;
-            }
+/// Calls `fire` with a number of timers until it returns true. Returns false if the batch is full first.
+#[inline]
+fn fire_timers<M: StateMachine>(state: &mut M, limits: Limits, fire: impl Fn(&mut M, usize) -> bool) -> bool {
+    while !fire(state, limits.timers()) {
+        if limits.is_full(state.pending()) {
+            return false;
         }
-        true
     }
+    true
 }
 
 impl From<LogError> for TenureEnd {
@@ -97,8 +87,7 @@ struct ActiveLoop<M: StateMachine> {
     writer: Option<Box<dyn Writer>>,
     /// The commit that runs while the next batch is read.
     in_flight: Option<Task<CommitOutcome<M>>>,
-    /// The node's options, with a size limit that follows the pacer.
-    options: ActiveOptions,
+    pace: Pace,
     input: Box<dyn Reader>,
     gate: Option<Box<dyn InputGate<M>>>,
     next_input: Offset,
@@ -112,6 +101,8 @@ struct ActiveLoop<M: StateMachine> {
     early_commits: EarlyCommits,
     reported_at: Instant,
     clock: InputClock,
+    /// The log time of the last tick, if that tick has left timers due.
+    unfinished_tick_ms: Option<i64>,
     contact: Contact,
     position: ReadPosition,
     catch_up: CatchUp,
@@ -197,7 +188,7 @@ impl<M: StateMachine> ActiveLoop<M> {
             }
             fail_point!("active_turn");
             self.run_task().await?;
-            self.step(self.poll_timeout(), false).await?;
+            self.step(false).await?;
             self.report_catch_up();
             self.tenure.context.scheduler.yield_now().await;
         }
@@ -225,8 +216,9 @@ impl<M: StateMachine> ActiveLoop<M> {
         if replica.state().clock().is_used && !clock::is_wall_clock_confirmed(wall_ms, replica.followed_commit_ms) {
             self.commit(true).await?;
         }
-        self.input.set_linger(self.linger(false));
-        let readings = self.step(FIRST_POLL, true).await?;
+        self.update_pace();
+        self.input.set_linger(self.pace.linger);
+        let readings = self.step(true).await?;
         if self.owned.replica.settings().is_retired() {
             // Publish the windows that a predecessor had left when it died during the retirement.
             self.commit_changes().await?;
@@ -252,19 +244,19 @@ impl<M: StateMachine> ActiveLoop<M> {
     }
 
     /// Polls the input once and commits if a commit is due. Returns the number of input records committed.
-    async fn step(&mut self, wait: Duration, at_once: bool) -> Result<u64, TenureEnd> {
+    async fn step(&mut self, at_once: bool) -> Result<u64, TenureEnd> {
         if self.in_flight.as_ref().is_some_and(Task::is_finished) {
             self.await_commit().await?;
         }
         self.check_offsets().await?;
         self.report_position();
         self.tenure.status.queries.serve(&self.owned.replica);
+        self.update_pace();
         if self.is_held {
-            self.wait_at_gate(wait).await;
+            self.wait_at_gate(self.pace.poll.max(RETRY_AFTER)).await;
             return Ok(0);
         }
-        self.limit_batch();
-        let wait = self.commit_due_in().map_or(wait, |due_in| wait.min(due_in));
+        let wait = if at_once { FIRST_POLL } else { self.poll_timeout() };
         match self.read(wait, at_once).await {
             ReadOutcome::More => {}
             ReadOutcome::Held => return self.hold(at_once).await,
@@ -286,8 +278,8 @@ impl<M: StateMachine> ActiveLoop<M> {
         fail_point!("after_decode");
         self.advance_log_time();
         let pending = self.replica().pending();
-        let is_due = at_once || self.options.is_full(pending) || self.commit_due_in() == Some(Duration::ZERO);
-        if is_due {
+        self.update_pace();
+        if at_once || self.commit_due_in() == Some(Duration::ZERO) {
             self.commit(at_once).await?;
             return Ok(pending.records);
         }

@@ -1,5 +1,6 @@
 //! Schedules checkpoints. The state is copied at a commit boundary and written in the background.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -18,6 +19,10 @@ use crate::status::Published;
 
 /// From this format level on, all nodes can read checkpoints that carry an origin.
 const ORIGIN_FORMAT_LEVEL: u32 = 5;
+/// A checkpoint costs about as much as applying each entry once, so an early one waits for this many records for each entry.
+const RECORDS_PER_ENTRY: i64 = 8;
+/// A copy of the state checks after this many entries whether it is still wanted.
+const ENTRIES_PER_CHECK: u64 = 1024;
 
 /// A replica and its checkpointer, which stay together in every role.
 pub(crate) struct OwnedReplica<M: StateMachine> {
@@ -32,6 +37,8 @@ pub(crate) struct Checkpointer<M: StateMachine> {
     pub(crate) directory: Arc<Directory>,
     identity: LogIdentity,
     writing: Option<Task<Result<WrittenFile, CheckpointError>>>,
+    /// Frees a copy that was abandoned.
+    freeing: Option<Task<()>>,
     /// The last write failed, so the next one is due after the interval even without new records.
     has_failed: bool,
     /// The time of the last checkpoint. Without one, the next checkpoint is due at once.
@@ -53,6 +60,7 @@ impl<M: StateMachine> Checkpointer<M> {
             directory: Arc::new(context.checkpoint_directory(status.partition)?),
             identity,
             writing: None,
+            freeing: None,
             has_failed: false,
             // Stagger the partitions, so that a node does not write all checkpoints at once.
             last_at: Some(Instant::now() - context.checkpoints.interval / 8 * (status.partition.0 % 8)),
@@ -98,32 +106,51 @@ impl<M: StateMachine> Checkpointer<M> {
     }
 
     /// Takes a checkpoint if the state has changed and the interval or the record limit is reached. Call this only at a
-    /// commit boundary, and also periodically while the changelog is idle.
-    pub(crate) fn take_if_due(&mut self, replica: &Replica<M>) {
-        if self.writing.is_none() && self.is_due(replica) {
-            self.writing = self.take(replica);
+    /// commit boundary, and also periodically while the changelog is idle. The copy of the state is abandoned once `gives_way` holds.
+    pub(crate) fn take_if_due(&mut self, replica: &Replica<M>, gives_way: impl Fn() -> bool) {
+        if self.writing.is_none() && self.is_due(replica) && !gives_way() {
+            self.writing = self.take(replica, gives_way);
         }
     }
 
     pub(super) fn is_due(&self, replica: &Replica<M>) -> bool {
         let new_records = replica.next().0.saturating_sub(self.last_offset.0);
+        let entries = replica.progress().map_or(0, |progress| progress.entries.cast_signed());
+        let records_max = self.context.checkpoints.changelog_records.max(entries.saturating_mul(RECORDS_PER_ENTRY));
         (new_records > 0 || self.has_failed)
             && (self.last_at.is_none_or(|at| at.elapsed() >= self.context.checkpoints.interval)
-                || new_records >= self.context.checkpoints.changelog_records)
+                || new_records >= records_max)
     }
 
     /// A deliberate bug that the simulation must detect: with the failpoint armed, checkpoints uncommitted state.
     pub(super) fn take_uncommitted(&mut self, replica: &Replica<M>) {
-        fail::fail_point!("checkpoint_before_commit", |_| self.take_if_due(replica));
+        fail::fail_point!("checkpoint_before_commit", |_| self.take_if_due(replica, || false));
     }
 
-    fn take(&mut self, replica: &Replica<M>) -> Option<Task<Result<WrittenFile, CheckpointError>>> {
+    fn take(
+        &mut self,
+        replica: &Replica<M>,
+        gives_way: impl Fn() -> bool,
+    ) -> Option<Task<Result<WrittenFile, CheckpointError>>> {
         let (turn, mut header) = (self.context.scheduler.checkpoint_turn()?, self.header(replica)?);
         header.origin.take_if(|_| self.status.node.format_level() < ORIGIN_FORMAT_LEVEL);
+        let (workers, mut snapshot) = (&self.context.scheduler.workers, Snapshot::default());
+        let mut entries = 0_u64;
+        let copy = |key: &[u8], value: &[u8]| {
+            if entries.is_multiple_of(ENTRIES_PER_CHECK) && gives_way() {
+                return ControlFlow::Break(());
+            }
+            entries += 1;
+            snapshot.entry(key, value);
+            ControlFlow::Continue(())
+        };
+        if workers.block_in_place(|| replica.state().try_for_each_entry(copy)).is_break() {
+            // Freeing a large copy takes a while too.
+            self.freeing = Some(workers.spawn(async move { drop((snapshot, turn)) }));
+            return None;
+        }
         self.last_at = Some(Instant::now());
         self.last_offset = replica.next();
-        let (workers, mut snapshot) = (&self.context.scheduler.workers, Snapshot::default());
-        workers.block_in_place(|| replica.state().for_each_entry(|key, value| snapshot.entry(key, value)));
         self.status.update(|status| status.snapshot_bytes = snapshot.bytes());
         let (directory, context) = (Arc::clone(&self.directory), Arc::clone(&self.context));
         Some(workers.spawn(async move {
@@ -136,6 +163,7 @@ impl<M: StateMachine> Checkpointer<M> {
 
     /// Publishes the result of a write that has ended. If the write has panicked, so does this call.
     pub(crate) fn poll(&mut self) {
+        self.freeing.take_if(|task| task.is_finished());
         let Some(result) = self.writing.take_if(|task| task.is_finished()).and_then(Task::now_or_never) else { return };
         self.has_failed = result.as_ref().inspect_err(|error| self.report(error)).is_err();
         self.status.update(|status| {
@@ -159,5 +187,55 @@ impl<M: StateMachine> Checkpointer<M> {
             origin: replica.origin().map(|origin| (**origin).clone()),
             ..Header::new(cluster, &self.identity, partition, replica.next(), replica.progress()?)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::time::Duration;
+
+    use hotspare_types::Epoch;
+    use hotspare_types::record::InputRecord;
+
+    use super::*;
+    use crate::counter::{Counter, NoSettings};
+    use crate::testing::{P0, RealTimeWorld, broker, context};
+
+    const ENTRIES: i64 = 3_000;
+
+    /// A replica whose changelog ends at this offset.
+    fn replica(next: i64) -> Replica<Counter> {
+        let mut state = Counter::default();
+        for key in (0..ENTRIES).map(i64::to_be_bytes) {
+            let (key, value) = (Some(&key[..]), Some(&[1][..]));
+            state.apply(&InputRecord { offset: Offset(0), timestamp_ms: 0, key, value, headers: Vec::new() });
+        }
+        state.seal(Epoch(1), Offset(ENTRIES));
+        Replica::new(state, Offset(next))
+    }
+
+    fn checkpointer(folder: &tempfile::TempDir) -> Checkpointer<Counter> {
+        let mut context = context(&broker(), &RealTimeWorld::new(0, 0), NoSettings, folder);
+        context.checkpoints.interval = Duration::from_secs(3600);
+        let context = Arc::new(context);
+        Checkpointer::open(&context, &context.statuses.publish(P0), LogIdentity::default()).unwrap()
+    }
+
+    #[test]
+    fn an_early_checkpoint_waits_for_records_in_proportion_to_the_state() {
+        let folder = tempfile::tempdir().unwrap();
+        let checkpoints = checkpointer(&folder);
+        assert_eq!([8 * ENTRIES - 1, 8 * ENTRIES].map(|next| checkpoints.is_due(&replica(next))), [false, true]);
+    }
+
+    #[test]
+    fn a_copy_gives_way_halfway_and_the_checkpoint_stays_due() {
+        let (folder, replica, checks) = (tempfile::tempdir().unwrap(), replica(8 * ENTRIES), Cell::new(0));
+        let mut checkpoints = checkpointer(&folder);
+        checkpoints.take_if_due(&replica, || checks.replace(checks.get() + 1) == 2);
+        assert!(checks.get() == 3 && checkpoints.writing.is_none() && checkpoints.is_due(&replica));
+        checkpoints.take_if_due(&replica, || false);
+        assert!(checkpoints.writing.is_some() && !checkpoints.is_due(&replica));
     }
 }

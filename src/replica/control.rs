@@ -119,6 +119,10 @@ impl Directive {
         }
     }
 
+    pub(crate) fn is_to_lead(&self) -> bool {
+        matches!(self.duty, Duty::Lead(_))
+    }
+
     pub(crate) fn keeps_replica(&self) -> bool {
         !matches!(self.duty, Duty::ShutDown | Duty::Release)
     }

@@ -1,6 +1,7 @@
 //! A minimal state machine for tests. It sums the values of each key, and publishes and deletes a sum that reaches 100.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -83,8 +84,8 @@ impl StateMachine for Counter {
         }
     }
 
-    fn for_each_entry(&self, mut visit: impl FnMut(&[u8], &[u8])) {
-        self.open.sums.iter().for_each(|(key, sum)| visit(key, &[*sum]));
+    fn try_for_each_entry(&self, mut visit: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>) -> ControlFlow<()> {
+        self.open.sums.iter().try_for_each(|(key, sum)| visit(key, &[*sum]))
     }
 
     /// Panics halfway through a record without a value.

@@ -18,6 +18,7 @@ mod crash_tests;
 pub mod fetch;
 pub mod last_commit;
 pub mod machine;
+pub mod options;
 pub mod pacer;
 pub mod partition;
 mod publisher;

@@ -1,90 +1,135 @@
 //! Decides when the actives of a node commit, and how much. They share their brokers, so they share what they learn about them.
 //! Pure: the caller passes the time.
+//!
+//! Each [`Rule`] has a workload in `tests/simulation/pacing.rs` that fails without it.
+
+mod budget;
+mod early_commits;
+mod queueing;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use hotspare_types::PartitionId;
+use hotspare_types::batch::BatchSize;
 
-/// How long a batch without outputs stays open. A successor reads its input again, so [`REPLAY_RECORDS_MAX`] limits it too.
+use self::budget::Budget;
+pub(crate) use self::early_commits::EarlyCommits;
+use self::queueing::Queueing;
+use crate::options::ActiveOptions;
+
 pub const QUIET_INTERVAL: Duration = Duration::from_secs(3);
 pub const REPLAY_RECORDS_MAX: u64 = 10_000;
-/// If a node has more commits and promotions in flight than this, each further one delays such batches by another interval. This
-/// keeps the broker's queue short, and lets the oldest batches commit first.
+/// Each commit or promotion in flight beyond this number adds a [`QUIET_INTERVAL`], up to the maximum.
 const IN_FLIGHT_USUAL: usize = 3;
 const QUIET_INTERVAL_MAX: Duration = Duration::from_secs(30);
-/// Multiplies the interval while the input lags. Outputs are already late then, and fewer commits write fewer changelog records.
 const BACKLOG_FACTOR: u32 = 5;
-/// The interval grows to this multiple of the time that commits spend in the queues of a busy broker.
-const SLOWDOWN_FACTOR: u32 = 20;
-/// The limit of that growth for each active of the node. A node with few actives adds little load, so it does not slow down.
+/// The limit of the slowdown for each active of the node. A node with few actives adds little load, so it does not slow down.
 const SLOWDOWN_PER_ACTIVE: Duration = Duration::from_millis(25);
-/// One slow commit adds at most this to the samples, so that a broker restart is soon forgotten.
-const QUEUEING_MAX: Duration = Duration::from_millis(150);
-/// The fastest commit is remembered for one to two of these periods.
-const FASTEST_PERIOD: Duration = Duration::from_secs(30);
-/// Commits wait for the promotions of their node at most this long, and only if one of them has begun or ended within this time.
+/// A transaction marker may be this many times the slowdown late.
+const MARKER_DELAY_FACTOR: u32 = 6;
+/// Commits wait for promotions at most this long, and only if one of them has begun or ended within this time.
 const GIVE_WAY_MAX: Duration = Duration::from_millis(500);
+const PROMOTIONS_MAX: usize = 32;
+/// Queued promotions ignore that limit if none has fenced or committed for this long. One hung broker must not block the partitions
+/// of the other brokers.
+pub(crate) const PROMOTIONS_STUCK_AFTER: Duration = Duration::from_secs(2);
+const TIMER_BATCH_ENTRIES: usize = 4096;
+/// While consumers wait for outputs, the input reader pauses for the commit interval divided by this, up to the maximum.
+const LINGER_DIVISOR: u32 = 20;
+pub(crate) const LINGER_MAX: Duration = Duration::from_millis(5);
 
-/// The bytes that all actives together may put into their transactions at first, and at least. A quota shows only after a write, and
-/// the pause that it then imposes must be shorter than the transaction timeout. The budget therefore starts small.
-const BUDGET_START: usize = 512 << 10;
-const BUDGET_MIN: usize = 32 << 10;
-const SHARE_MIN: usize = 4 << 10;
-/// The budget starts again after it has not been needed for this long.
-const BUDGET_KEPT: Duration = Duration::from_secs(10);
+/// How often an idle active advances log time.
+const POLL: Duration = Duration::from_millis(20);
+/// Idle actives wake less often when a node has more than this many, up to the maximum.
+const ACTIVES_PER_POLL: u32 = 16;
+const POLL_MAX: Duration = Duration::from_millis(250);
+/// How many timers fire between two looks at the input and at the limits, and the most that one of them usually adds to a batch.
+const TIMERS_PER_SLICE: usize = 1024;
+const TIMER_ENTRIES: usize = 4;
+const TIMER_BYTES: usize = 2048;
 
-/// How many commits of one active may come early in a row.
-const EARLY_COMMITS_MAX: u32 = 10;
-
-/// Lets a batch with alarm events be committed at once. Each such commit uses up one commit interval of credit, so a flapping sensor
-/// causes no more commits than any other input.
-#[derive(Debug)]
-pub(crate) struct EarlyCommits {
-    /// When the commits so far will be paid for.
-    paid_at: Instant,
-}
-
-impl EarlyCommits {
-    pub(crate) fn new(now: Instant) -> Self {
-        Self { paid_at: now }
-    }
-
-    /// The time until the next commit may come.
-    pub(crate) fn wait(&self, interval: Duration, now: Instant) -> Duration {
-        self.paid_at.saturating_duration_since(now).saturating_sub(interval * (EARLY_COMMITS_MAX - 1))
-    }
-
-    pub(crate) fn record(&mut self, interval: Duration, now: Instant) {
-        self.paid_at = (self.paid_at.max(now) + interval).min(now + interval * EARLY_COMMITS_MAX);
-    }
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct Pacer {
-    /// The partitions with a tenure that has begun to fence, and those of them that have not committed yet.
-    actives: BTreeSet<PartitionId>,
-    promoting: BTreeSet<PartitionId>,
-    pub(crate) committing: BTreeSet<PartitionId>,
-    /// When a promotion last began or succeeded.
-    promoted_at: Option<Instant>,
-    progressed_at: Option<Instant>,
-    /// The fastest commit of the current and of the previous period, and when the current one began.
-    fastest: Option<([Duration; 2], Instant)>,
-    /// The moving average of the time that commits take beyond twice the fastest.
-    queueing: Duration,
-    /// The budget, and when it was last needed.
-    budget: Option<(usize, Instant)>,
-}
-
-/// The properties of an open batch that decide how long it may wait.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum BatchKind {
-    /// The batch is small and has nothing for a consumer.
+/// The ways in which an active departs from one commit in each `active.commit_interval`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumIter, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum Rule {
+    /// A batch with nothing for a consumer stays open for [`QUIET_INTERVAL`].
     Quiet,
-    /// More input is waiting.
+    /// A successor reads the input of such a batch again, so it holds at most [`REPLAY_RECORDS_MAX`] records.
+    ReplayLimit,
+    /// Such batches wait longer while the node has many commits in flight, which keeps the broker's queue short.
+    Crowded,
+    /// While the input lags, outputs are late anyway, and fewer commits write fewer changelog records.
     Backlog,
-    Usual,
+    /// The interval follows the time that commits spend in the queues of a busy broker.
+    BusyBroker,
+    /// Late transaction markers count as such a queue, because the commit after them is fast and would hide it.
+    LateMarkers,
+    /// Commits give way to the promotions of their node.
+    Promotion,
+    /// Few promotions at a time are between their fence and their first commit, or they would expire on a slow broker.
+    PromotionLimit,
+    /// A batch with an alarm event is committed at once.
+    Alarm,
+    /// Each such commit uses up one interval of credit, so a flapping sensor causes no more commits than any other input.
+    AlarmCredit,
+    /// Transactions start small and follow the quota, whose pause must be shorter than the transaction timeout.
+    Quota,
+    /// Batches of overdue timers stay small, because an alarm event waits for them.
+    TimerBatch,
+    /// The input reader pauses to fetch more with one request, unless a reading may raise an alarm.
+    Linger,
+}
+
+/// What decides the pace of one active.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Situation {
+    pub(crate) batch: BatchSize,
+    pub(crate) has_outputs: bool,
+    pub(crate) has_alarm_events: bool,
+    pub(crate) uses_alarms: bool,
+    pub(crate) has_unread_input: bool,
+    pub(crate) has_due_timers: bool,
+}
+
+/// The time between the commits of an active.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Interval {
+    pub length: Duration,
+    /// `None` for the configured interval.
+    pub reason: Option<Rule>,
+}
+
+/// The size at which a batch is full.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    entries: usize,
+    bytes: usize,
+}
+
+impl Limits {
+    #[inline]
+    pub(crate) fn is_full(self, batch: BatchSize) -> bool {
+        batch.entries >= self.entries || batch.bytes >= self.bytes
+    }
+
+    /// How many timers may fire at a time.
+    #[inline]
+    pub(crate) fn timers(self) -> usize {
+        (self.entries / TIMER_ENTRIES).min(self.bytes / TIMER_BYTES).clamp(1, TIMERS_PER_SLICE)
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Pace {
+    pub(crate) interval: Interval,
+    /// Whether the batch may be committed before the interval is over, and the credit that this costs.
+    pub(crate) early_cost: Option<Duration>,
+    pub(crate) limits: Limits,
+    /// How long the input reader may pause.
+    pub(crate) linger: Duration,
+    /// How long the active may wait for input.
+    pub(crate) poll: Duration,
 }
 
 /// What one commit showed.
@@ -92,11 +137,40 @@ pub(crate) enum BatchKind {
 pub(crate) struct CommitSample {
     pub(crate) duration: Duration,
     pub(crate) bytes: usize,
-    /// Whether the quota's pause was so long that transactions are in danger of expiring. `None` if there was no pause.
-    pub(crate) is_throttled_hard: Option<bool>,
+    /// The pause that the broker's quota has imposed.
+    pub(crate) throttle: Duration,
+    pub(crate) transaction_timeout: Duration,
+}
+
+#[derive(Debug, Default)]
+pub struct Pacer {
+    /// The partitions with a tenure that has begun to fence, and those of them that have not committed yet.
+    actives: BTreeSet<PartitionId>,
+    promoting: BTreeSet<PartitionId>,
+    committing: BTreeSet<PartitionId>,
+    /// When a promotion last began or succeeded.
+    promoted_at: Option<Instant>,
+    progressed_at: Option<Instant>,
+    queueing: Queueing,
+    budget: Budget,
+    without: Option<Rule>,
 }
 
 impl Pacer {
+    /// A pacer that lacks one rule, for the tests that justify it.
+    #[must_use]
+    pub fn without(rule: Option<Rule>) -> Self {
+        Self { without: rule, ..Self::default() }
+    }
+
+    fn has(&self, rule: Rule) -> bool {
+        self.without != Some(rule)
+    }
+
+    pub(crate) fn promotions_max(&self) -> usize {
+        if self.has(Rule::PromotionLimit) { PROMOTIONS_MAX } else { u16::MAX.into() }
+    }
+
     pub(crate) fn begin_promotion(&mut self, partition: PartitionId, now: Instant) {
         self.actives.insert(partition);
         self.promoting.insert(partition);
@@ -118,194 +192,107 @@ impl Pacer {
         self.progressed_at.map_or(since, |at| at.max(since))
     }
 
+    pub(crate) fn begin_commit(&mut self, partition: PartitionId) {
+        self.committing.insert(partition);
+    }
+
+    pub(crate) fn end_commit(&mut self, partition: PartitionId) {
+        self.committing.remove(&partition);
+    }
+
     pub(crate) fn end_tenure(&mut self, partition: PartitionId) {
         self.promoting.remove(&partition);
         self.committing.remove(&partition);
         self.actives.remove(&partition);
     }
 
-    pub(crate) fn actives(&self) -> usize {
-        self.actives.len().max(1)
+    fn actives(&self) -> u32 {
+        self.actives.len().max(1).try_into().unwrap_or(u32::MAX)
     }
 
-    /// The time between two commits of an active.
-    pub(crate) fn interval(&self, base: Duration, batch: BatchKind, now: Instant) -> Duration {
-        let usual = match batch {
-            BatchKind::Quiet => {
-                let excess = (self.committing.difference(&self.promoting).count() + self.promoting.len())
-                    .saturating_sub(IN_FLIGHT_USUAL);
-                (QUIET_INTERVAL * u32::try_from(1 + excess).unwrap_or(u32::MAX)).min(QUIET_INTERVAL_MAX)
-            }
-            BatchKind::Backlog => base * BACKLOG_FACTOR,
-            BatchKind::Usual => base,
+    pub(crate) fn pace(&self, options: &ActiveOptions, situation: Situation, now: Instant) -> Pace {
+        let Situation { has_outputs, has_alarm_events, uses_alarms, has_unread_input, has_due_timers, .. } = situation;
+        let is_quiet = options.is_interval_flexible && !has_outputs && !has_alarm_events;
+        let interval = if options.is_interval_flexible {
+            self.interval(options.commit_interval, is_quiet, situation, now)
+        } else {
+            Interval { length: options.commit_interval, reason: None }
         };
-        let interval = usual.max(self.slowdown().min(self.slowdown_max()));
-        let is_recent = self.promoted_at.is_some_and(|at| now.saturating_duration_since(at) < GIVE_WAY_MAX);
-        if is_recent && !self.promoting.is_empty() { interval + GIVE_WAY_MAX } else { interval }
+        let mut limits = Limits { entries: options.commit_entries_max, bytes: options.commit_bytes_max };
+        if self.has(Rule::Quota) {
+            limits.bytes = limits.bytes.min(self.budget.share(self.actives(), now));
+        }
+        if has_due_timers && !has_unread_input && self.has(Rule::TimerBatch) {
+            limits.entries = limits.entries.min(TIMER_BATCH_ENTRIES);
+        }
+        let linger = match is_quiet && !situation.batch.is_empty() {
+            _ if uses_alarms || !self.has(Rule::Linger) => Duration::ZERO,
+            true => options.commit_interval,
+            false => (options.commit_interval / LINGER_DIVISOR).min(LINGER_MAX),
+        };
+        let cost = if self.has(Rule::AlarmCredit) { interval.length } else { Duration::ZERO };
+        let poll = (POLL * self.actives().div_ceil(ACTIVES_PER_POLL)).min(POLL_MAX);
+        Pace {
+            interval,
+            early_cost: (has_alarm_events && self.has(Rule::Alarm)).then_some(cost),
+            limits,
+            linger,
+            poll: if has_due_timers { Duration::ZERO } else { poll },
+        }
     }
 
-    /// The commit interval that the broker's load calls for. It is at most 3 s.
-    pub(crate) fn slowdown(&self) -> Duration {
-        self.queueing * SLOWDOWN_FACTOR
+    /// The longest interval that any rule asks for.
+    fn interval(&self, base: Duration, is_quiet: bool, situation: Situation, now: Instant) -> Interval {
+        let is_quiet = is_quiet && (situation.batch.records < REPLAY_RECORDS_MAX || !self.has(Rule::ReplayLimit));
+        let in_flight = || self.committing.union(&self.promoting).count();
+        let crowded = |excess: usize| QUIET_INTERVAL.saturating_mul(u32::try_from(1 + excess).unwrap_or(u32::MAX));
+        let wishes = [
+            (Rule::Quiet, is_quiet.then_some(QUIET_INTERVAL)),
+            (
+                Rule::Crowded,
+                is_quiet
+                    .then(|| crowded(in_flight().saturating_sub(IN_FLIGHT_USUAL)).min(QUIET_INTERVAL_MAX))
+                    .filter(|length| *length > QUIET_INTERVAL),
+            ),
+            (Rule::Backlog, (situation.has_unread_input && !is_quiet).then(|| base * BACKLOG_FACTOR)),
+            (Rule::BusyBroker, Some(self.queueing.slowdown().min(self.slowdown_max()))),
+        ];
+        let mut interval = Interval { length: base, reason: None };
+        for (rule, length) in wishes {
+            if let Some(length) = length.filter(|length| *length > interval.length && self.has(rule)) {
+                interval = Interval { length, reason: Some(rule) };
+            }
+        }
+        let is_recent = self.promoted_at.is_some_and(|at| now.saturating_duration_since(at) < GIVE_WAY_MAX);
+        if is_recent && !self.promoting.is_empty() && self.has(Rule::Promotion) {
+            interval = Interval { length: interval.length + GIVE_WAY_MAX, reason: Some(Rule::Promotion) };
+        }
+        interval
     }
 
     fn slowdown_max(&self) -> Duration {
-        SLOWDOWN_PER_ACTIVE * u32::try_from(self.actives()).unwrap_or(u32::MAX)
+        SLOWDOWN_PER_ACTIVE * self.actives()
     }
 
-    /// Slows down at once when an active has waited for the markers of its last commit. Its next commit will be fast, and so hide
-    /// that the broker is busy.
+    /// How late the markers of a commit may be at the broker's present load.
+    pub(crate) fn marker_patience(&self) -> Duration {
+        self.queueing.slowdown() * MARKER_DELAY_FACTOR
+    }
+
+    /// Notes that an active has waited this long for the markers of its last commit.
     pub(crate) fn record_late_markers(&mut self, waited: Duration) {
-        self.queueing = self.queueing.max((waited.min(self.slowdown_max()) / SLOWDOWN_FACTOR).min(QUEUEING_MAX));
+        if self.has(Rule::LateMarkers) {
+            self.queueing.slow_down_to(waited.min(self.slowdown_max()));
+        }
     }
 
-    fn budget(&self, now: Instant) -> usize {
-        let Some((budget, needed_at)) = self.budget else { return BUDGET_START };
-        if now.saturating_duration_since(needed_at) < BUDGET_KEPT { budget } else { budget.min(BUDGET_START) }
-    }
-
-    /// The size limit of one transaction.
-    pub(crate) fn bytes_max(&self, now: Instant) -> usize {
-        (self.budget(now) / self.actives()).max(SHARE_MIN)
-    }
-
-    pub(crate) fn record(&mut self, CommitSample { duration, bytes, is_throttled_hard }: CommitSample, now: Instant) {
-        let (budget, share) = (self.budget(now), self.bytes_max(now));
-        // The share may have grown since the transaction was full.
-        let is_large = bytes >= share / 2;
-        match is_throttled_hard {
-            Some(true) => self.budget = Some(((budget / 2).max(BUDGET_MIN), now)),
-            Some(false) if is_large => self.budget = Some((budget, now)),
-            None if is_large => self.budget = Some((budget + share / 4, now)),
-            _ => {}
+    pub(crate) fn record(&mut self, sample: CommitSample, now: Instant) {
+        // A large transaction is slow because of its size.
+        if !self.budget.record(sample, self.actives(), now) {
+            self.queueing.record(sample.duration, now);
         }
-        if is_large {
-            // The transaction is slow because of its size.
-            return;
-        }
-        let (fastest, since) = self.fastest.get_or_insert(([duration; 2], now));
-        if now.saturating_duration_since(*since) >= FASTEST_PERIOD {
-            (*fastest, *since) = ([duration, fastest[0]], now);
-        }
-        fastest[0] = fastest[0].min(duration);
-        let queueing = duration.saturating_sub(2 * fastest[0].min(fastest[1])).min(QUEUEING_MAX);
-        self.queueing = (self.queueing * 7 + queueing) / 8;
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const BASE: Duration = Duration::from_millis(100);
-
-    fn with_actives(count: u32) -> Pacer {
-        Pacer { actives: (0..count).map(PartitionId).collect(), ..Pacer::default() }
-    }
-
-    fn commit(pacer: &mut Pacer, count: usize, ms: u64, now: Instant) -> u128 {
-        let sample = CommitSample { duration: Duration::from_millis(ms), bytes: 100, is_throttled_hard: None };
-        (0..count).for_each(|_| pacer.record(sample, now));
-        pacer.interval(BASE, BatchKind::Usual, now).as_millis()
-    }
-
-    #[test]
-    fn commits_slow_down_for_a_busy_broker_but_not_for_a_distant_one() {
-        let (mut near, mut distant, now) = (with_actives(40), with_actives(40), Instant::now());
-        assert_eq!([commit(&mut distant, 100, 60, now), commit(&mut distant, 100, 90, now)], [100, 100]);
-        assert_eq!([commit(&mut near, 100, 3, now), commit(&mut near, 200, 31, now)], [100, 499]);
-        assert_eq!([commit(&mut near, 100, 9_000, now), commit(&mut near, 30, 3, now)], [1_000, 100]);
-    }
-
-    #[test]
-    fn only_a_node_with_many_actives_slows_down() {
-        let slowest = |actives| {
-            let (mut pacer, now) = (with_actives(actives), Instant::now());
-            commit(&mut pacer, 1, 3, now);
-            commit(&mut pacer, 200, 9_000, now)
-        };
-        assert_eq!([1, 4, 16, 100, 500].map(slowest), [100, 100, 400, 2_500, 2_999]);
-    }
-
-    #[test]
-    fn late_markers_slow_many_actives_down_although_their_commits_are_fast() {
-        let interval_ms = |actives| {
-            let (mut pacer, now) = (with_actives(actives), Instant::now());
-            commit(&mut pacer, 100, 3, now);
-            pacer.record_late_markers(Duration::from_secs(2));
-            commit(&mut pacer, 1, 3, now)
-        };
-        assert_eq!([4, 100].map(interval_ms), [100, 1_750]);
-    }
-
-    #[test]
-    fn alarm_events_are_committed_at_once_but_a_flapping_sensor_only_once_an_interval() {
-        let mut now = Instant::now();
-        let mut commits = EarlyCommits::new(now);
-        let mut commit_after = |pause: Duration| {
-            let wait = commits.wait(BASE, now + pause);
-            now += pause + wait;
-            commits.record(BASE, now);
-            wait
-        };
-        let waits: Vec<_> = (0..13).map(|_| commit_after(Duration::ZERO)).collect();
-        assert_eq!(waits, [&[Duration::ZERO; 10][..], &[BASE; 3]].concat());
-        assert_eq!(
-            [3 * BASE, Duration::ZERO, Duration::ZERO, Duration::ZERO].map(commit_after)[2..],
-            [Duration::ZERO, BASE]
-        );
-    }
-
-    #[test]
-    fn a_backlog_is_committed_less_often() {
-        assert_eq!(Pacer::default().interval(BASE, BatchKind::Backlog, Instant::now()).as_millis(), 500);
-    }
-
-    #[test]
-    fn a_quiet_batch_waits_longer_under_load() {
-        let (mut pacer, now) = (Pacer::default(), Instant::now());
-        let seconds = [0, 3, 5, 100].map(|in_flight| {
-            pacer.committing = (0..in_flight).map(PartitionId).collect();
-            pacer.interval(BASE, BatchKind::Quiet, now).as_secs()
-        });
-        assert_eq!(seconds, [3, 3, 9, 30]);
-        // A promotion in its first commit counts once.
-        [pacer.committing, pacer.promoting] = [0..3, 2..4].map(|partitions| partitions.map(PartitionId).collect());
-        assert_eq!(pacer.interval(BASE, BatchKind::Quiet, now).as_secs(), 6);
-    }
-
-    #[test]
-    fn commits_give_way_to_a_promotion_until_it_ends_or_hangs() {
-        let (mut pacer, now) = (Pacer::default(), Instant::now());
-        [0, 1].into_iter().for_each(|partition| pacer.begin_promotion(PartitionId(partition), now));
-        pacer.end_promotion(PartitionId(0), now);
-        assert_eq!(
-            [now, now + GIVE_WAY_MAX].map(|at| pacer.interval(BASE, BatchKind::Usual, at)),
-            [BASE + GIVE_WAY_MAX, BASE]
-        );
-        pacer.end_tenure(PartitionId(1));
-        assert_eq!((pacer.interval(BASE, BatchKind::Usual, now), pacer.actives()), (BASE, 1));
-    }
-
-    #[test]
-    fn each_full_transaction_raises_the_budget_while_several_are_in_flight() {
-        let (mut pacer, now) = (Pacer::default(), Instant::now());
-        (0..4).for_each(|partition| pacer.begin_promotion(PartitionId(partition), now));
-        let sample = CommitSample { duration: BASE, bytes: pacer.bytes_max(now), is_throttled_hard: None };
-        (0..4).for_each(|_| pacer.record(sample, now));
-        assert_eq!([sample.bytes >> 10, pacer.bytes_max(now) >> 10], [128, 163]);
-    }
-
-    #[test]
-    fn transactions_grow_while_they_are_full_and_shrink_under_a_quota() {
-        let (mut pacer, now) = (Pacer::default(), Instant::now());
-        let mut fill = |count, is_throttled_hard| {
-            for _ in 0..count {
-                pacer.record(CommitSample { duration: BASE, bytes: pacer.bytes_max(now), is_throttled_hard }, now);
-            }
-            [now, now + BUDGET_KEPT].map(|at| pacer.bytes_max(at) >> 10)
-        };
-        assert_eq!([fill(2, None), fill(5, Some(false))], [[800, 512]; 2]);
-        assert_eq!([fill(1, Some(true)), fill(9, Some(true))], [[400; 2], [32; 2]]);
-    }
-}
+mod tests;

@@ -64,7 +64,7 @@ struct Partition<M: StateMachine> {
 impl<M: StateMachine> Partition<M> {
     async fn run(mut self) {
         loop {
-            let is_assigned = self.directives.read(|directive| matches!(directive.duty, Duty::Lead(_)));
+            let is_assigned = self.directives.read(Directive::is_to_lead);
             let is_barred = self.status.update(|status| {
                 if is_assigned && status.barred.is_none() {
                     status.waiting.commit_due(Instant::now());

@@ -36,7 +36,7 @@ pub(super) struct Recovery<'a> {
 pub(super) struct Publisher {
     /// The alarm topic comes last, while it is in use.
     topics: Vec<TopicPublisher>,
-    /// Deduplication of replayed outputs ends when an input record at or after this offset is committed.
+    /// Deduplication of replayed outputs ends when an input record at or after this offset is committed, and no timer is overdue.
     pub(super) replay_end: Offset,
 }
 
@@ -107,7 +107,7 @@ impl Publisher {
     }
 
     /// Adds the missing records to a transaction, and removes those that are already published.
-    pub(super) fn prepare(&mut self, transaction: &mut Transaction, uses_alarms: bool) {
+    pub(super) fn prepare(&mut self, transaction: &mut Transaction, uses_alarms: bool, has_overdue_timers: bool) {
         if !uses_alarms && transaction.published(Topic::Alarms).next().is_none() {
             // From here on, the operator may delete the topic.
             self.topics.retain(|own| own.topic != Topic::Alarms || !own.missing.is_empty());
@@ -117,7 +117,7 @@ impl Publisher {
             if let Some(ahead) = &own.ahead {
                 transaction.suppress(own.topic, |message| ahead.covers(message));
             }
-            if transaction.commit.next_input > self.replay_end {
+            if transaction.commit.next_input > self.replay_end && !has_overdue_timers {
                 (own.ahead, own.receipt.ahead_from) = (None, None);
             }
             transaction.rewritten.extend(own.missing.drain(..).map(|record| (own.topic, record)));

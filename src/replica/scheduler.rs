@@ -1,7 +1,7 @@
 //! What the partitions of a node share in order to take turns: threads, and the pace of commits.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_system::task;
@@ -9,7 +9,7 @@ use hotspare_system::workers::Workers;
 use hotspare_types::RecentMax;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::pacer::Pacer;
+use crate::pacer::{PROMOTIONS_STUCK_AFTER, Pacer};
 use crate::status::RECENT_PERIOD;
 
 /// The range of the number of workers, which follows the processors. A few partitions that hang leave enough for the others.
@@ -17,13 +17,6 @@ const WORKERS: (usize, usize) = (4, 16);
 /// How many restores and reseeds, and how many checkpoints, may each block a further thread at a time.
 const BLOCKING_MAX: usize = 6;
 const CHECKPOINTS_MAX: usize = 4;
-
-/// How many promotions of a node may be between their fence and their first commit. With more, the transactions on a slow broker
-/// would expire while they wait for one another.
-const PROMOTIONS_MAX: usize = 32;
-/// Queued promotions ignore that limit if none has fenced or committed for this long. One hung broker must not block the partitions
-/// of the other brokers.
-const PROMOTIONS_STUCK_AFTER: Duration = Duration::from_secs(2);
 
 pub(crate) type Turn = OwnedSemaphorePermit;
 
@@ -39,18 +32,23 @@ pub struct Scheduler {
 
 impl Default for Scheduler {
     fn default() -> Self {
+        Self::new(Pacer::default())
+    }
+}
+
+impl Scheduler {
+    #[must_use]
+    pub fn new(pacer: Pacer) -> Self {
         Self {
             workers: Workers::new("replica", task::cores().clamp(WORKERS.0, WORKERS.1)),
             queue_delay: Arc::new(Mutex::new(RecentMax::new(RECENT_PERIOD, Instant::now()))),
             blocking: Semaphore::new(BLOCKING_MAX),
             checkpoints: Arc::new(Semaphore::new(CHECKPOINTS_MAX)),
-            promotions: Arc::new(Semaphore::new(PROMOTIONS_MAX)),
-            pacer: Mutex::default(),
+            promotions: Arc::new(Semaphore::new(pacer.promotions_max())),
+            pacer: Mutex::new(pacer),
         }
     }
-}
 
-impl Scheduler {
     pub(crate) fn pacer(&self) -> MutexGuard<'_, Pacer> {
         self.pacer.lock()
     }
@@ -77,7 +75,8 @@ impl Scheduler {
         let (begin, mut turn) = (Instant::now(), std::pin::pin!(Arc::clone(&self.promotions).acquire_owned()));
         loop {
             let stuck_for = self.pacer().last_progress(begin).elapsed();
-            if let Some(turn) = task::timeout(PROMOTIONS_STUCK_AFTER.checked_sub(stuck_for)?, &mut turn).await {
+            let left = PROMOTIONS_STUCK_AFTER.checked_sub(stuck_for).filter(|left| !left.is_zero())?;
+            if let Some(turn) = task::timeout(left, &mut turn).await {
                 return turn.ok();
             }
         }

@@ -15,7 +15,7 @@ use hotspare_types::{Offset, Problem, Role, invariants};
 
 use crate::checkpointer::OwnedReplica;
 use crate::context::Context;
-use crate::control::Directives;
+use crate::control::{Directive, Directives};
 use crate::machine::{FollowError, Replica};
 use crate::status::Published;
 use crate::status::offset_watch::{CHECK_INTERVAL, Wanted, Watched};
@@ -130,12 +130,14 @@ impl<M: StateMachine> Standby<M> {
     pub(crate) async fn follow(&mut self, timeout: Duration, directives: &mut Directives) -> Result<(), Dropped> {
         let Self { owned, retained, reader, status, is_promoting, .. } = self;
         let (pause, before, mut stop) = (AtomicBool::new(false), owned.replica.next(), None);
+        let watched = directives.clone();
         let mut sink = |event: Event<'_>| {
             let is_unconfirmed = owned.replica.is_unconfirmed();
             stop = match event {
                 _ if stop.is_some() => return,
                 Event::Record(_, record) => {
-                    match apply(owned, retained.as_deref_mut().map(|it| &*it), &record, status, !*is_promoting) {
+                    let gives_way = || *is_promoting || watched.read(Directive::is_to_lead);
+                    match apply(owned, retained.as_deref_mut().map(|it| &*it), &record, status, gives_way) {
                         Ok(()) => return,
                         Err(error) => Some(Err(error)),
                     }
@@ -174,7 +176,7 @@ impl<M: StateMachine> Standby<M> {
         self.owned.checkpoints.poll();
         // A checkpoint can also become due while the changelog is idle.
         if !self.is_promoting && self.retained.is_none() && self.owned.replica.is_settled() {
-            self.owned.checkpoints.take_if_due(&self.owned.replica);
+            self.owned.checkpoints.take_if_due(&self.owned.replica, || directives.read(Directive::is_to_lead));
         }
         self.status.queries.serve(self.newest());
         self.watch_lag();
@@ -282,7 +284,7 @@ fn apply<M: StateMachine>(
     retained: Option<&Replica<M>>,
     record: &Record<'_>,
     status: &Published<M>,
-    takes_checkpoints: bool,
+    gives_way: impl Fn() -> bool,
 ) -> Result<(), FollowError> {
     if record.key == Some(RESEED_KEY) && record.value.is_some() && retention::is_best_copy(replica, retained) {
         return Err(FollowError::Discontinuity("the changelog is being reseeded".to_owned()));
@@ -292,9 +294,7 @@ fn apply<M: StateMachine>(
     }
     replica.followed_commit_ms = record.is_append_time.then_some(record.timestamp_ms);
     if retained.is_none() && replica.is_settled() {
-        if takes_checkpoints {
-            checkpoints.take_if_due(replica);
-        }
+        checkpoints.take_if_due(replica, gives_way);
         status.queries.serve(replica);
     }
     Ok(())

@@ -13,8 +13,9 @@ use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset, PartitionId};
 
 use crate::checkpoint::DirectoryOptions;
-use crate::context::{ActiveOptions, CheckpointOptions, Context};
+use crate::context::Context;
 use crate::control::{Duty, Order, PartitionEvent, StartPosition, TenureEnd};
+use crate::options::{ActiveOptions, CheckpointOptions};
 use crate::partition::PartitionHandle;
 use crate::scheduler::Scheduler;
 use crate::status::{ReplicaStatus, Statuses};

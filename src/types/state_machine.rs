@@ -1,5 +1,6 @@
 //! The interface between replication and the state that it replicates.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -31,7 +32,15 @@ pub trait StateMachine: Send + Sized + 'static {
     fn summary(&self) -> Summary;
 
     /// Visits the key and value of every entry in any order, including the changes of the open batch.
-    fn for_each_entry(&self, visit: impl FnMut(&[u8], &[u8]));
+    fn try_for_each_entry(&self, visit: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>) -> ControlFlow<()>;
+
+    /// Like [`Self::try_for_each_entry`], without an early end.
+    fn for_each_entry(&self, mut visit: impl FnMut(&[u8], &[u8])) {
+        _ = self.try_for_each_entry(|key, value| {
+            visit(key, value);
+            ControlFlow::Continue(())
+        });
+    }
 
     /// Applies an input record to the open batch.
     fn apply(&mut self, record: &InputRecord<'_>);
@@ -124,13 +133,13 @@ pub trait StateMachine: Send + Sized + 'static {
     }
 
     /// Advances log time as far as the arrival of the next record allows, firing at most about `timers_max` timers. Returns false if more
-    /// timers are due; the caller then commits and calls again.
+    /// have to fire before the record; the caller may then commit, and calls again. Timers that the record does not depend on may stay overdue.
     fn advance_time(&mut self, _arrival: Arrival, _timers_max: usize) -> bool {
         true
     }
 
-    /// Advances log time to a moment by which the input had no record from `next_input` on, if that fires any timer. Returns
-    /// false if more are due.
+    /// Advances log time to a moment by which the input had no record from `next_input` on, if that fires any timer. Fires
+    /// at most about `timers_max` timers, overdue ones included, and returns false if more are due.
     fn tick(&mut self, _next_input: Offset, _log_time_ms: i64, _timers_max: usize) -> bool {
         true
     }
@@ -284,6 +293,8 @@ pub struct Clock {
     pub log_time_ms: i64,
     /// Whether any result depends on log time.
     pub is_used: bool,
+    /// Whether log time may have passed timers that have yet to fire.
+    pub has_overdue_timers: bool,
     /// Whether log time may be raised to the real time. Otherwise it follows timestamps that may be far behind.
     pub is_real_time: bool,
     /// The least time between two ticks that advance log time.

@@ -33,7 +33,7 @@ use std::sync::Arc;
 use engine::Engine;
 pub use hotspare_types::batch::{BatchSize, ChangelogRecord, Output};
 pub use hotspare_types::record::DeadLetter;
-use hotspare_types::state_machine::LimitUsage;
+use hotspare_types::state_machine::{LimitUsage, StateMachine};
 use hotspare_types::{Epoch, Offset, PartitionId};
 pub use ids::SeriesId;
 pub use memory::allocator::Backing;
@@ -236,7 +236,7 @@ impl Store {
 
     /// Applies all buffered changelog records. Standby only.
     pub fn flush(&mut self) {
-        self.engine.flush_restored(&self.semantics);
+        self.engine.flush();
     }
 
     #[must_use]
@@ -341,14 +341,8 @@ impl Store {
     }
 
     /// Calls `each` with the changelog key and value of every entry, in arbitrary order. Includes the open batch.
-    pub fn for_each_entry(&self, mut each: impl FnMut(&[u8], &[u8])) {
-        let mut key = Vec::new();
-        let mut emit = |entry: &EntryKey<'_>, value: &[u8]| {
-            key.clear();
-            entry.write_key(&mut key);
-            each(&key, value);
-        };
-        self.engine.tables().iter().for_each(|table| table.for_each_entry(&mut emit));
+    pub fn for_each_entry(&self, each: impl FnMut(&[u8], &[u8])) {
+        StateMachine::for_each_entry(self, each);
     }
 }
 

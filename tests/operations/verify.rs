@@ -359,3 +359,19 @@ fn a_log_time_fact_over_waiting_readings_is_found() {
     assert_eq!((report.lost, report.wrong, report.partitions[0].passed_over), (5, 0, 10), "{report:#?}");
     assert_eq!(report.examples.lost[0].what, "reading");
 }
+
+#[test]
+fn the_windows_of_overdue_timers_are_not_lost_until_their_timers_have_fired() {
+    for is_muted in [false, true] {
+        let mut partition = Partition::with_timestamps(true);
+        partition.options.states = Some(partition.folder.path().join("states"));
+        partition.world.wait(Duration::from_secs(2 * 3600));
+        assert!(!partition.store.record_log_time(Offset(25), partition.world.now_ms(), 0));
+        partition.commit();
+        partition.assert_verified(0..25);
+        partition.muted = Vec::from_iter(is_muted.then_some(Topic::Output));
+        assert!(partition.store.raise_log_time(i64::MIN, usize::MAX));
+        partition.commit();
+        assert_eq!(partition.verify().unwrap().lost, u64::from(is_muted));
+    }
+}

@@ -203,6 +203,8 @@ pub fn config(shape: Shape, slot: &str, folder: &Path, semantics: &str, seed: u6
         "raft.snapshot_entries=50".to_owned(),
     ];
     sets.extend((seed % 4 != 3).then(|| "active.commit_interval=\"30ms\"".to_owned()));
+    // One timer fires at a time, so readings overtake the others.
+    sets.extend((seed % 7 < 2 && shape.trial == Trial::Storm).then(|| "active.commit_entries_max=7".to_owned()));
     sets.extend((seed % 5 == 4).then(|| "failover.suspect_after=\"800ms\"".to_owned()));
     if shape.trial == Trial::GrayFailure {
         sets.retain(|set| !set.starts_with("failover."));

@@ -110,7 +110,8 @@ section! {
         /// The maximum time between checkpoints of a partition. While the node restores other replicas, a standby waits up to
         /// 30s longer.
         pub interval: Timespan = Timespan::from_secs(60),
-        /// A checkpoint is written early after this many changelog bytes.
+        /// A checkpoint is written early after this many changelog bytes, but not before 8 changelog records for each entry
+        /// of the state.
         pub changelog_bytes: ByteSize = ByteSize::from_mib(64),
         /// The number of checkpoints to keep per partition, 1 to 100.
         pub keep: u32 = 2,

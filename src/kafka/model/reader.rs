@@ -100,14 +100,30 @@ pub(super) struct ModelReader {
     pub(super) topic_id: Option<Uuid>,
     reported_recreation: bool,
     positions: BTreeMap<PartitionId, Position>,
+    linger: Duration,
+    /// When a response last delivered records up to the end.
+    drained_at: Option<Instant>,
 }
 
 impl ModelReader {
     pub(super) fn new(link: Link, topic: String, operation_timeout: Duration) -> Self {
-        Self { link, topic, operation_timeout, topic_id: None, reported_recreation: false, positions: BTreeMap::new() }
+        Self {
+            link,
+            topic,
+            operation_timeout,
+            topic_id: None,
+            reported_recreation: false,
+            positions: BTreeMap::new(),
+            linger: Duration::ZERO,
+            drained_at: None,
+        }
     }
 
     async fn receive(&mut self, timeout: Duration, sink: &mut (impl FnMut(Event<'_>) + ?Sized)) {
+        let pause = self.drained_at.map_or(Duration::ZERO, |at| self.linger.saturating_sub(at.elapsed()));
+        if !pause.is_zero() {
+            return sleep(self.link.world.wait(timeout.min(pause))).await;
+        }
         if !self.deliver(sink).await && !timeout.is_zero() {
             sleep(self.link.world.wait(timeout.min(POLL_INTERVAL_MAX))).await;
             self.deliver(sink).await;
@@ -180,8 +196,9 @@ impl ModelReader {
         position.next = next;
         position.reported_error = None;
         let observed = Some(ObservedEnd { sent_at, end: Offset(end) });
-        position.status = Some(FetchStatus { next_due_at: Instant::now(), observed });
+        position.status = Some(FetchStatus { next_due_at: Instant::now() + self.linger, observed });
         let mut events = found.len();
+        self.drained_at = (events > 0 && next == stable).then(Instant::now);
         for record in found.iter().filter_map(|entry| record(entry, is_append_time)) {
             sink(Event::Record(partition, record));
         }
@@ -254,6 +271,10 @@ impl Reader for ModelReader {
 
     async fn recv(&mut self, timeout: Duration, _pause: &AtomicBool, sink: &mut Sink<'_>) {
         self.receive(timeout, sink).await;
+    }
+
+    fn set_linger(&mut self, linger: Duration) {
+        self.linger = linger;
     }
 
     fn fetch_status(&self, partition: PartitionId) -> Option<FetchStatus> {

@@ -13,7 +13,7 @@ use hotspare_windows::store::{Batch, Store, StoredSchemas};
 use crate::replay::{TimeFact, recorded_facts};
 
 /// Bounds the size of a batch when many timers are due at once.
-const TIMERS_MAX: usize = 10_000;
+pub(super) const TIMERS_MAX: usize = 10_000;
 
 /// Runs a store with a commit after every record, so it passes through every state that a cluster could have published.
 pub(super) struct CleanRun {

@@ -138,8 +138,8 @@ impl OutputCheck {
         }
     }
 
-    /// Records an output from before the state was imported or discarded. Such an output is not checked, and need not
-    /// be published again.
+    /// Records an output that is not checked and need not be published: one from before the state was imported or discarded, or
+    /// one of an overdue timer.
     pub(super) fn read_earlier(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) {
         if let Some(row) = Row::of(self.format, EARLIER, 0, key, value.unwrap_or_default()) {
             self.add_published(row);

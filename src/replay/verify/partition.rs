@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_config::Config;
 use hotspare_kafka::{Topic, Topics};
+use hotspare_types::state_machine::StateMachine as _;
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::{Counters, Progress};
 use hotspare_windows::settings::Emit;
@@ -18,7 +19,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::alarms::AlarmCheck;
 use super::arrivals::ArrivalCheck;
 use super::changelog::Changelog;
-use super::clean_run::CleanRun;
+use super::clean_run::{CleanRun, TIMERS_MAX};
 use super::letters::DeadLetterCheck;
 use super::outputs::OutputCheck;
 use super::reader::{RangeReader, input_record};
@@ -172,9 +173,10 @@ impl<'a> Check<'a> {
         let covered_alarm_end = self.alarm_end()?;
         let mut replayed = self.changelog(input_begin)?;
         let mut arrivals = ArrivalCheck::new(self.partition, std::mem::take(&mut replayed.commits_ahead));
-        let changelog = &replayed.store;
         let start = self.start(replayed.replay_begin(input_begin), &replayed)?;
-        let progress = changelog.progress().cloned();
+        let progress = replayed.store.progress().cloned();
+        let had_overdue_timers = self.fire_overdue(&mut replayed.store);
+        let changelog = &replayed.store;
         let (end, reaches_newest) = self.end_of_run(progress.as_ref());
         // The clean run has no state that matches a commit within a record.
         let reaches_newest = reaches_newest && !changelog.is_mid_record();
@@ -235,8 +237,10 @@ impl<'a> Check<'a> {
         }
         published::check_deleted(&readers, against, published_ms, findings.lost - lost_entries)?;
         published::load_examples(&readers, &mut findings)?;
-        if let Some(folder) =
-            options.states.as_ref().filter(|_| against.changelog && reaches_newest && findings.is_clean())
+        if let Some(folder) = options
+            .states
+            .as_ref()
+            .filter(|_| against.changelog && reaches_newest && !had_overdue_timers && findings.is_clean())
         {
             start::save(folder, config, options, changelog, replayed.end)?;
         }
@@ -266,6 +270,25 @@ impl<'a> Check<'a> {
             wrong: findings.wrong,
         };
         Ok((report, findings))
+    }
+
+    /// Fires the timers that the active has left overdue, as the clean run will. Their results need not be published yet. Returns
+    /// whether there were any.
+    fn fire_overdue(&mut self, state: &mut Store) -> bool {
+        let Some(&Progress { epoch, commit, next_input_offset, .. }) = state.progress() else { return false };
+        loop {
+            let is_done = state.fire_overdue(TIMERS_MAX);
+            if state.has_changes() {
+                let batch = state.seal(epoch, next_input_offset);
+                batch.outputs().for_each(|output| self.outputs.read_earlier(Some(output.key), Some(output.value)));
+                if let Some(check) = &mut self.alarms {
+                    batch.alarms().for_each(|event| check.read(0, event.value, false));
+                }
+            }
+            if is_done {
+                return state.progress().is_some_and(|progress| progress.commit != commit);
+            }
+        }
     }
 
     /// Chooses the state from which the recomputation resumes. `None` means an empty state and the first input record.

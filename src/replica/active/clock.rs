@@ -120,7 +120,7 @@ impl InputClock {
             .filter(|proven_ms| *proven_ms > clock.log_time_ms)
     }
 
-    /// Notes that a tick has fired all its timers.
+    /// Notes that a tick has raised log time.
     pub(super) fn advanced(&mut self, now: Instant) {
         self.advanced_at = Some(now);
     }
@@ -131,8 +131,14 @@ mod tests {
     use super::*;
 
     const BEGIN_MS: i64 = 1_000_000;
-    const CLOCK: Clock =
-        Clock { log_time_ms: 500_000, is_used: true, is_real_time: true, step_ms: 1_000, tolerance_ms: 0 };
+    const CLOCK: Clock = Clock {
+        log_time_ms: 500_000,
+        is_used: true,
+        has_overdue_timers: false,
+        is_real_time: true,
+        step_ms: 1_000,
+        tolerance_ms: 0,
+    };
 
     struct Active {
         begin: Instant,

@@ -22,9 +22,6 @@ use crate::status::Published;
 use crate::status::offset_watch::Wanted;
 use crate::transaction::Transaction;
 
-/// A quota's pause endangers transactions if it is longer than the transaction timeout divided by this.
-const THROTTLE_DIVISOR: u32 = 20;
-
 pub(super) type CommitOutcome<M> = (CommitJob<M>, Result<CommitResult, TenureEnd>);
 
 /// A self-contained commit that can run as a task of its own.
@@ -50,7 +47,7 @@ impl<M: StateMachine> CommitJob<M> {
             status.waiting.commit_due(self.begin);
         });
         let result = self.commit_with_retries().await;
-        self.context.scheduler.pacer().committing.remove(&self.status.partition);
+        self.context.scheduler.pacer().end_commit(self.status.partition);
         self.status.update(|status| status.set_in_kafka_call(false));
         (self, result)
     }
@@ -97,9 +94,8 @@ impl<M: StateMachine> CommitJob<M> {
             // The abort has waited for all markers.
             check(auditor, &self.expected, Duration::ZERO).await?;
         };
-        let throttle = Some(self.writer.throttle()).filter(|pause| !pause.is_zero());
-        let is_throttled_hard = throttle.map(|pause| pause > transaction_timeout / THROTTLE_DIVISOR);
-        let sample = CommitSample { duration: self.begin.elapsed(), bytes: self.size.bytes, is_throttled_hard };
+        let (duration, throttle) = (self.begin.elapsed(), self.writer.throttle());
+        let sample = CommitSample { duration, bytes: self.size.bytes, throttle, transaction_timeout };
         self.context.scheduler.pacer().record(sample, Instant::now());
         meters.count(&COMMITS, &["committed"]);
         meters.time(&COMMIT_SECONDS, &[], self.begin.elapsed());
@@ -197,7 +193,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         checkpoints.poll();
         let is_committed = self.in_flight.is_none() && !replica.state().summary().has_changes;
         if is_committed && self.tenure.takes_checkpoints() {
-            checkpoints.take_if_due(replica);
+            checkpoints.take_if_due(replica, || self.tenure.ending().is_some());
         }
     }
 }

@@ -13,14 +13,13 @@ use hotspare_types::{EventId, Offset, OperationId, Problem, PromotionPoint, Role
 
 use super::clock::InputClock;
 use super::contact::Contact;
-use super::pacing::LINGER_MAX;
 use super::recovery::EarlyRead;
 use super::{ActiveLoop, Interruption, RETRY_AFTER, ReadPosition, Tenure, TenureEnd};
 use crate::amendment::InputRestart;
 use crate::checkpointer::OwnedReplica;
 use crate::control::{Directive, HandoverResult, PromotionStats, StartPosition, TenureEvent};
 use crate::machine::Replica;
-use crate::pacer::EarlyCommits;
+use crate::pacer::{EarlyCommits, LINGER_MAX, Situation};
 use crate::scheduler::Turn;
 use crate::standby::{Dropped, Standby};
 use crate::status::offset_watch::Watched;
@@ -252,11 +251,12 @@ impl<M: StateMachine> Tenure<M> {
             replica.state_mut().count_lost(lost);
         }
         replica.tenure_origin = origin;
+        let pace = self.context.scheduler.pacer().pace(&self.context.options, Situation::default(), now);
         let active = ActiveLoop {
             owned,
             writer: Some(result.writer),
             in_flight: None,
-            options: self.context.options,
+            pace,
             input,
             gate: self.context.gate.as_ref().map(|gate| gate(self.partition)),
             next_input,
@@ -266,6 +266,7 @@ impl<M: StateMachine> Tenure<M> {
             early_commits: EarlyCommits::new(now),
             reported_at: now,
             clock: InputClock::new(log_time_ms, now),
+            unfinished_tick_ms: None,
             contact: Contact::default(),
             position: ReadPosition::Unread,
             catch_up: super::CatchUp::default(),

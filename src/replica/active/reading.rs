@@ -10,8 +10,9 @@ use hotspare_types::state_machine::{Arrival, StateMachine};
 use hotspare_types::{Offset, WallTime};
 
 use super::clock::Now;
-use super::{ActiveLoop, ActiveOptions, InputGate};
+use super::{ActiveLoop, InputGate, fire_timers};
 use crate::machine::Replica;
+use crate::pacer::Limits;
 
 /// Where the active is in its input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +41,7 @@ pub(super) enum ReadOutcome {
 struct Applier<'a, M: StateMachine> {
     replica: &'a mut Replica<M>,
     gate: Option<&'a mut Box<dyn InputGate<M>>>,
-    options: ActiveOptions,
+    limits: Limits,
     oldest_ms: &'a mut Option<i64>,
     is_full: &'a AtomicBool,
 }
@@ -59,13 +60,13 @@ impl<M: StateMachine> Applier<'_, M> {
             return Err(ReadOutcome::Held);
         }
         let arrival = Arrival { offset, timestamp_ms, is_append_time, now_ms };
-        if !self.options.fire_timers(state, |state, max| state.advance_time(arrival, max)) {
+        if !fire_timers(state, self.limits, |state, max| state.advance_time(arrival, max)) {
             return Err(ReadOutcome::Full);
         }
         *self.oldest_ms = Some(self.oldest_ms.map_or(timestamp_ms, |oldest_ms| oldest_ms.min(timestamp_ms)));
         loop {
             let applied = self.replica.apply(&record);
-            let is_full = self.options.is_full(self.replica.pending());
+            let is_full = self.limits.is_full(self.replica.pending());
             self.is_full.store(is_full, Ordering::Relaxed);
             applied.map_err(|_| ReadOutcome::Again(offset))?;
             if !self.replica.state().is_mid_record() {
@@ -86,7 +87,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         let mut applier = Applier {
             gate: self.gate.as_mut().filter(|gate| gate.is_needed(owned.replica.state())),
             replica: &mut owned.replica,
-            options: self.options,
+            limits: self.pace.limits,
             oldest_ms: &mut self.oldest_ms,
             is_full: &is_full,
         };
@@ -166,21 +167,31 @@ impl<M: StateMachine> ActiveLoop<M> {
                 status.waiting.set_unread(false, now.instant);
             }
             status.input.silence = silence;
+            status.input.commit_interval = Some(self.pace.interval);
             status.input.last_record_ms = self.contact.last_record_ms().filter(|_| clock.is_used);
             status.input.timestamp_ms = self.clock.timestamp_ms;
             status.input.log_time_ahead = is_ahead.then_some(WallTime(clock.log_time_ms));
         });
     }
 
-    /// Fires the timers that are due at the latest moment up to which the input is consumed.
+    /// Fires one slice of the timers that are due at the latest moment up to which the input is consumed.
     pub(super) fn advance_log_time(&mut self) {
         let (state, next, now) = (self.owned.replica.state_mut(), self.next_input, Now::read());
         let before = state.clock();
-        if let Some(proven_ms) = self.clock.tick(before, next, now).filter(|_| !state.is_mid_record())
-            && self.options.fire_timers(state, |state, max| state.tick(next, proven_ms, max))
-            && state.clock().log_time_ms > before.log_time_ms
-        {
+        let until_ms = self.clock.tick(before, next, now).max(self.unfinished_tick_ms.take());
+        let Some(until_ms) = until_ms.or(before.has_overdue_timers.then_some(i64::MIN)) else { return };
+        if state.is_mid_record() {
+            return;
+        }
+        if !state.tick(next, until_ms, self.pace.limits.timers()) {
+            self.unfinished_tick_ms = Some(until_ms);
+        }
+        if state.clock().log_time_ms > before.log_time_ms {
             self.clock.advanced(now.instant);
         }
+    }
+
+    pub(super) fn has_due_timers(&self) -> bool {
+        self.unfinished_tick_ms.is_some() || self.owned.replica.state().clock().has_overdue_timers
     }
 }

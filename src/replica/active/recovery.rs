@@ -28,8 +28,6 @@ mod plan;
 
 /// The pause between requests while Kafka is unavailable.
 const PROBE_EVERY: Duration = Duration::from_millis(100);
-/// A transaction marker may be this many times the pacer's slowdown late.
-const MARKER_DELAY_FACTOR: u32 = 6;
 
 /// The offsets of a read that came with the fence, and its result.
 pub(super) type EarlyRead = (Vec<(Topic, Offset)>, Vec<Chunk>);
@@ -48,7 +46,7 @@ struct Inspection {
 pub(super) async fn check(
     auditor: Auditor<'_>,
     expected: &Expectation,
-    slowdown: Duration,
+    patience: Duration,
 ) -> Result<Duration, TenureEnd> {
     // Check more than once, because the coordinator writes the markers after it responds. A busy one takes seconds.
     let mut waited = Duration::ZERO;
@@ -56,9 +54,9 @@ pub(super) async fn check(
         let Some(damage) = auditor.find_damage(expected).await.unwrap_or_else(|error| Some(error.to_string())) else {
             return Ok(waited);
         };
-        let pause = (PROBE_EVERY + waited).max(slowdown / 2).min(CHECK_INTERVAL);
+        let pause = (PROBE_EVERY + waited).max(patience / 12).min(CHECK_INTERVAL);
         waited += pause;
-        if waited > PROBE_EVERY + MARKER_DELAY_FACTOR * slowdown {
+        if waited > PROBE_EVERY + patience {
             return Err(TenureEnd::Interrupted(damage));
         }
         task::sleep(pause).await;
@@ -277,8 +275,8 @@ impl<M: StateMachine> ActiveLoop<M> {
         };
         let auditor = Auditor { log: &*context.log, partition: status.partition, writer };
         status.update(|status| status.set_in_kafka_call(true));
-        let (slowdown, expected) = (context.scheduler.pacer().slowdown(), self.owned.replica.expectation());
-        let result = check(auditor, &expected, slowdown).await;
+        let (patience, expected) = (context.scheduler.pacer().marker_patience(), self.owned.replica.expectation());
+        let result = check(auditor, &expected, patience).await;
         if let Some(waited) = result.as_ref().copied().ok().filter(|waited| !waited.is_zero()) {
             // The lookup only expects the markers of commits before its previous round.
             context.scheduler.pacer().record_late_markers(CHECK_INTERVAL + waited);

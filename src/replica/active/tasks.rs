@@ -7,7 +7,7 @@ use hotspare_types::IncidentKind;
 use hotspare_types::state_machine::{DeviceReset, MachineSettings, SettingsChange, SettingsRequest, StateMachine};
 
 use super::clock::Now;
-use super::{ActiveLoop, GateState, ReadPosition, Tenure, TenureEnd};
+use super::{ActiveLoop, GateState, ReadPosition, Tenure, TenureEnd, fire_timers};
 use crate::control::{Task, TaskKind, TenureEvent};
 
 impl<M: StateMachine> Tenure<M> {
@@ -21,7 +21,10 @@ impl<M: StateMachine> Tenure<M> {
 impl<M: StateMachine> ActiveLoop<M> {
     /// Runs the task of the directive, unless it is done, and reports the result.
     pub(super) async fn run_task(&mut self) -> Result<(), TenureEnd> {
-        if self.owned.replica.state().is_mid_record() {
+        // A task needs all due timers fired, and readings should not wait for that unless they are late anyway.
+        if self.owned.replica.state().is_mid_record()
+            || (self.has_due_timers() && self.position != ReadPosition::Unread)
+        {
             return Ok(());
         }
         let (allows_new_rules, task) = self.tenure.directives.read(|it| (it.allows_new_rules, it.task.clone()));
@@ -128,10 +131,11 @@ impl<M: StateMachine> ActiveLoop<M> {
 
     /// Commits a state that `verify` can reproduce from its input offset and log time.
     pub(super) async fn commit_changes(&mut self) -> Result<(), TenureEnd> {
+        self.unfinished_tick_ms = None;
         // A full batch, also one of the previous active, may have fired only some timers of the next millisecond.
-        let (next, options) = (self.next_input, self.options);
+        let (next, limits) = (self.next_input, self.pace.limits);
         let until_ms = self.replica().state().summary().log_time_ms.saturating_add(1);
-        while !options.fire_timers(self.replica().state_mut(), |state, max| state.tick(next, until_ms, max)) {
+        while !fire_timers(self.replica().state_mut(), limits, |state, max| state.tick(next, until_ms, max)) {
             self.commit(true).await?;
         }
         let has_changes = self.replica().state().summary().has_changes;

@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 use hotspare_kafka::FetchStatus;
 use hotspare_types::{InputSilence, Problem, ProblemReport, Wait, WallTime};
 
+use crate::pacer::Interval;
+
 const OVERDUE_MAX: Duration = Duration::from_millis(Wait::UNREADABLE_MS);
 
 #[derive(Debug, Clone, Default)]
@@ -18,6 +20,8 @@ pub struct InputStatus {
     pub timestamp_ms: Option<i64>,
     /// When the partition last got a record, if results depend on log time.
     pub(crate) last_record_ms: Option<i64>,
+    /// The commit interval that applies to the open batch.
+    pub commit_interval: Option<Interval>,
     pub(crate) silence: Option<InputSilence>,
     /// Log time, if results depend on it and it is ahead of the real time.
     pub(crate) log_time_ahead: Option<WallTime>,

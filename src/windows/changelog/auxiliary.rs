@@ -35,7 +35,8 @@ impl Codec for Vec<PendingPoint> {
     }
 
     fn decode(reader: &mut Reader<'_>, mut time_ms: i64) -> Option<Self> {
-        let mut points = Vec::new();
+        // A point usually takes more than ten bytes, and the next reading adds one.
+        let mut points = Vec::with_capacity(reader.rest().len() / 10 + 2);
         while points.is_empty() || !reader.is_at_end() {
             time_ms = time_ms.checked_add_unsigned(reader.varint()?)?;
             let flags = reader.varint()?;
@@ -90,6 +91,19 @@ pub(crate) struct FoldState {
 impl Default for FoldState {
     fn default() -> Self {
         Self { folded_ms: i64::MIN, subtotal: Subtotal::default(), meter: Meter::default() }
+    }
+}
+
+impl FoldState {
+    /// Decodes a validated value, which starts with its version.
+    pub(crate) fn read(value: &[u8]) -> Option<Self> {
+        Self::decode(&mut Reader::new(value.get(1..)?), 0)
+    }
+
+    /// Reads only `folded_ms` from such a value.
+    #[inline]
+    pub(crate) fn read_folded_ms(value: &[u8]) -> Option<i64> {
+        Reader::new(value.get(1..)?).signed()
     }
 }
 

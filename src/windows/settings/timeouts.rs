@@ -1,6 +1,6 @@
 //! The intervals that follow from the configured timeouts. SEMANTICS 7.
 
-use super::Semantics;
+use super::{Emit, Semantics};
 use crate::alarms::Kind;
 
 impl Semantics {
@@ -10,6 +10,12 @@ impl Semantics {
     /// Each `idle_close`, and `retention`.
     fn window_timeouts_ms(&self) -> impl Iterator<Item = i64> {
         self.windows.iter().filter_map(|rules| rules.idle_close_ms).chain(self.retention_ms)
+    }
+
+    /// No series has a deadline before it has been silent for this long. `None` if some deadline needs no silence.
+    #[inline]
+    pub(crate) fn first_deadline_after_ms(&self) -> Option<i64> {
+        self.window_timeouts_ms().min().filter(|_| self.emit != Emit::OnTime && !self.is_retired)
     }
 
     /// The least distance between two facts of a kind if producers set the timestamps: a sixtieth of the shortest timeout.

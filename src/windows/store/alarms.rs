@@ -225,7 +225,7 @@ impl AlarmRunner<'_> {
         }
     }
 
-    fn subject_deadline(&self, id: SubjectId) -> Option<(i64, Deadline)> {
+    pub(crate) fn subject_deadline(&self, id: SubjectId) -> Option<(i64, Deadline)> {
         let semantics = self.semantics;
         let (key, subject) = self.state.subjects.get(id)?;
         Some(subject.deadline(semantics.alarms(), key.metric, |rule, start_ms, wait_ms| match rule {
@@ -235,39 +235,9 @@ impl AlarmRunner<'_> {
         }))
     }
 
-    fn schedule_subject(&mut self, id: SubjectId) {
+    pub(crate) fn schedule_subject(&mut self, id: SubjectId) {
         if let Some((due_ms, _)) = self.subject_deadline(id) {
             self.state.subjects.timers_mut().schedule(due_ms, id);
-        }
-    }
-
-    /// Sets all timers again if deadlines may have moved before them.
-    fn repair_timers(&mut self) {
-        if self.state.subjects.timers_mut().take_late(self.time.facts().outage_version()) {
-            let ids: Vec<_> = self.state.subjects.iter().map(|(id, ..)| id).collect();
-            ids.into_iter().for_each(|id| self.schedule_subject(id));
-        }
-    }
-
-    /// Drops the timers that the active has already handled. A standby calls this at each commit.
-    pub(crate) fn prune_timers(&mut self) {
-        self.state.changing = None;
-        self.repair_timers();
-        let now_ms = self.time.log_time_ms().max(self.time.facts().get(Fact::ReadableAt).unwrap_or(i64::MIN));
-        for id in self.state.subjects.timers_mut().pop_due(now_ms) {
-            self.schedule_subject(id);
-        }
-    }
-
-    /// Returns the first deadline that is due at `until_ms`. Postpones the timers that fire too early.
-    pub(crate) fn next_deadline(&mut self, until_ms: i64) -> Option<(i64, SubjectId, Deadline)> {
-        self.repair_timers();
-        loop {
-            let (timer_ms, id) = self.state.subjects.first_due(until_ms)?;
-            match self.subject_deadline(id) {
-                Some((due_ms, deadline)) if due_ms <= timer_ms => return Some((due_ms, id, deadline)),
-                later => self.state.subjects.timers_mut().postpone(later.map_or(i64::MAX, |(due_ms, _)| due_ms), id),
-            }
         }
     }
 
@@ -373,6 +343,5 @@ impl AlarmRunner<'_> {
             &old_value[..]
         });
         digest.replace(key, old, value, scratch);
-        self.schedule_subject(id);
     }
 }

@@ -47,7 +47,12 @@ impl Store {
 
     /// Whether advancing log time to `log_time_ms` would close a window or expire a series. Active only.
     pub fn is_expiry_due(&mut self, log_time_ms: i64) -> bool {
-        self.engine.is_expiry_due(&self.semantics, log_time_ms)
+        self.engine.is_expiry_due(&self.semantics, log_time_ms, usize::MAX) == Some(true)
+    }
+
+    /// Fires the timers that an active has left overdue, even within a record. The result is as for [`Store::raise_log_time`].
+    pub fn fire_overdue(&mut self, steps_max: usize) -> bool {
+        self.engine.catch_up(&self.semantics, steps_max)
     }
 
     /// All facts with their values.
@@ -99,6 +104,7 @@ impl Store {
         Clock {
             log_time_ms: self.log_time_ms(),
             is_used: semantics.uses_log_time() || !self.engine.alarms().subjects().is_unused(),
+            has_overdue_timers: self.engine.has_overdue_timers(semantics),
             is_real_time: facts.last_arrival().is_some(),
             step_ms: if is_coarse { semantics.time_step_ms() } else { Semantics::TIME_STEP_MIN_MS },
             tolerance_ms: self.engine.time().arrival_tolerance_ms(),

@@ -56,7 +56,7 @@ impl Fold<'_> {
     /// a batch, so a crash leaves either layout whole.
     pub(crate) fn start(self, series: &mut Series, open: &mut OpenBatch) {
         let Self { definition, settings } = self;
-        if series.cached(definition.singleton(lane::FOLD)).is_some() {
+        if series.peek(definition.singleton(lane::FOLD)).is_some() {
             return;
         }
         let windows: Vec<_> = series.open_windows(definition, i64::MIN).collect();

@@ -6,6 +6,8 @@ mod dead_letter;
 mod expiry;
 pub(crate) mod explain;
 mod limits;
+mod log_time;
+mod overdue;
 mod readings;
 mod records;
 mod restore;
@@ -16,6 +18,7 @@ use hotspare_types::PartitionId;
 use hotspare_types::batch::BatchSize;
 use hotspare_types::rejection::IdleLosses;
 
+use self::overdue::Overdue;
 use super::alarms::{AlarmRunner, AlarmState};
 use super::ids::SeriesId;
 use super::memory::allocator::Backing;
@@ -57,6 +60,9 @@ pub(crate) struct Engine {
     newest_ms: i64,
     /// The series below this slot have followed the unfinished set-back of log time.
     set_back_slot: u32,
+    /// The version of the outages that the timers were set for.
+    outage_version: u64,
+    overdue: Overdue,
 }
 
 /// What a commit records besides the entries.
@@ -85,7 +91,7 @@ impl Engine {
     pub(crate) fn new(semantics: &Semantics, partition: PartitionId, backing: &Backing) -> Self {
         Self {
             partition,
-            series: SeriesTable::new(semantics.series_since_ms(), backing),
+            series: SeriesTable::new(semantics, backing),
             alarms: AlarmState::new(),
             time: Time::new(),
             schemas: SchemaTable::default(),
@@ -99,6 +105,8 @@ impl Engine {
             restore_buffer: RestoreBuffer::default(),
             newest_ms: i64::MIN,
             set_back_slot: 0,
+            outage_version: 0,
+            overdue: Overdue::default(),
         }
     }
 
@@ -187,6 +195,12 @@ impl Engine {
     #[inline]
     pub(crate) fn is_mid_record(&self) -> bool {
         self.unfinished.get().is_some()
+    }
+
+    /// Whether some readings of an unfinished record are applied. No timer may fire before the others.
+    #[inline]
+    fn has_begun_record(&self) -> bool {
+        self.unfinished.get().is_some_and(|record| !record.outcomes.is_empty())
     }
 
     /// The memory of the tables, without working copies and buffers.

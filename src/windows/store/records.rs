@@ -11,13 +11,15 @@ pub(crate) const WINDOWS_PER_PART: u64 = 4096;
 const TIMERS_PER_STEP: usize = 256;
 
 impl Store {
-    /// Applies an input record, or the rest of an unfinished one. Records must arrive in offset order. Active only.
+    /// Fires all due timers, and applies an input record or the rest of an unfinished one. Records must arrive in offset order. Active only.
     pub fn apply(&mut self, record: &InputRecord<'_>) {
+        self.follow_timestamp(record.timestamp_ms, usize::MAX);
         self.apply_part(record, u64::MAX);
     }
 
-    /// Like [`Store::apply`], but may stop after the work of `windows_max` outputs. While [`Store::is_mid_record`], pass the same
-    /// record again, and commit only with its offset as the next one. The limit does not affect the final outputs.
+    /// Like [`Store::apply`], but may leave timers of other series overdue, and may stop after the work of `windows_max` outputs.
+    /// While [`Store::is_mid_record`], pass the same record again, and commit only with its offset as the next one. The limit does
+    /// not affect the final outputs.
     pub fn apply_part(&mut self, record: &InputRecord<'_>, windows_max: u64) {
         self.apply_watched(record, windows_max, |_| {});
     }

@@ -76,6 +76,11 @@ pub(crate) struct Series {
     growth: isize,
 }
 
+pub(crate) enum Peeked<'a> {
+    Decoded(&'a Value),
+    Encoded(&'a [u8]),
+}
+
 #[derive(Clone, Debug)]
 struct DecodedEntry {
     value: Value,
@@ -201,9 +206,14 @@ impl Series {
         }
     }
 
-    /// Like [`Series::get`], and keeps the entry decoded for the rest of the batch.
-    pub(crate) fn cached(&mut self, id: EntryId) -> Option<&Value> {
-        self.entry(id).map(|entry| &entry.value)
+    /// Returns an entry as it is, without decoding it.
+    #[inline]
+    pub(crate) fn peek(&self, id: EntryId) -> Option<Peeked<'_>> {
+        work::step(0);
+        self.decoded
+            .get(id)
+            .map(|entry| Peeked::Decoded(&entry.value))
+            .or_else(|| self.remaining(id).map(Peeked::Encoded))
     }
 
     #[inline(always)]

@@ -1,5 +1,6 @@
 //! Implements `StateMachine` for the store, so that it can be replicated.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use hotspare_types::state_machine::{
@@ -49,8 +50,14 @@ impl StateMachine for Store {
         }
     }
 
-    fn for_each_entry(&self, visit: impl FnMut(&[u8], &[u8])) {
-        self.for_each_entry(visit);
+    fn try_for_each_entry(&self, mut visit: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>) -> ControlFlow<()> {
+        let mut key = Vec::new();
+        let mut emit = |entry: &EntryKey<'_>, value: &[u8]| {
+            key.clear();
+            entry.write_key(&mut key);
+            visit(&key, value)
+        };
+        self.engine.tables().iter().try_for_each(|table| table.try_for_each_entry(&mut emit))
     }
 
     #[inline]
@@ -189,19 +196,13 @@ impl StateMachine for Store {
 
     #[inline]
     fn advance_time(&mut self, arrival: Arrival, timers_max: usize) -> bool {
-        if !self.engine.note_arrival(&self.semantics, arrival, timers_max) {
-            return false;
-        }
-        if arrival.is_append_time {
-            self.engine.input_watch(&self.semantics).note_readable(arrival.offset, arrival.timestamp_ms);
-        }
-        self.follow_timestamp(arrival.timestamp_ms, timers_max)
+        self.engine.await_record(&self.semantics, arrival, timers_max)
     }
 
     fn tick(&mut self, next_input: Offset, log_time_ms: i64, timers_max: usize) -> bool {
         let log_time_ms = self.engine.input_watch(&self.semantics).hold_log_time(log_time_ms);
         self.engine.input_watch(&self.semantics).note_readable(next_input, log_time_ms);
-        !self.is_expiry_due(log_time_ms) || self.record_log_time(next_input, log_time_ms, timers_max)
+        self.engine.tick(&self.semantics, next_input, log_time_ms, timers_max)
     }
 
     fn flush(&mut self) {

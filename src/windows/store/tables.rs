@@ -13,8 +13,12 @@ pub(crate) mod subjects;
 pub(crate) mod timers;
 pub(crate) mod unfinished;
 
+use std::ops::ControlFlow;
+
 use self::digest::EntryWriter;
 use crate::changelog::EntryKey;
+
+pub(crate) type EntryVisitor<'a> = dyn FnMut(&EntryKey<'_>, &[u8]) -> ControlFlow<()> + 'a;
 
 /// A table knows the committed value of each entry that the open batch has changed.
 pub(crate) trait Table {
@@ -28,7 +32,7 @@ pub(crate) trait Table {
     fn undo(&mut self);
 
     /// Calls `each` with the key and the encoded value of every entry, in arbitrary order. Includes the open batch.
-    fn for_each_entry(&self, each: &mut dyn FnMut(&EntryKey<'_>, &[u8]));
+    fn try_for_each_entry(&self, each: &mut EntryVisitor<'_>) -> ControlFlow<()>;
 
     /// The approximate memory use, without working copies. Takes constant time.
     fn bytes(&self) -> usize;

@@ -9,6 +9,7 @@ mod layouts;
 mod limits;
 mod on_time;
 mod order;
+mod overdue;
 mod pages;
 mod pair;
 mod query;

@@ -64,10 +64,17 @@ impl Time {
         self.log_time_ms
     }
 
-    /// The caller must have fired the timers up to this time.
     #[inline]
     pub(crate) fn set_log_time(&mut self, log_time_ms: i64) {
         self.log_time_ms = log_time_ms;
+    }
+
+    /// Raises log time, and drops the facts that have become too old.
+    #[inline]
+    pub(crate) fn rise_to(&mut self, log_time_ms: i64, open: &mut OpenBatch) {
+        open.prepared = None;
+        self.log_time_ms = log_time_ms;
+        self.drop_old_facts(log_time_ms, open);
     }
 
     #[inline]
@@ -121,6 +128,12 @@ impl Time {
         if self.timestamp_ms < self.log_time_ms { self.arrival_ms() } else { self.timestamp_ms }
     }
 
+    /// The log time at which a deduplication key of this age expires.
+    #[inline]
+    pub(crate) fn identity_end_ms(&self, semantics: &Semantics, since_ms: i64) -> Option<i64> {
+        self.facts.get(Fact::IdentitiesSince).unwrap_or(i64::MIN).max(since_ms).checked_add(semantics.dedup_keep_ms()?)
+    }
+
     /// The time at which the series of the current record count as active.
     #[inline]
     pub(crate) fn arrival_ms(&self) -> i64 {
@@ -163,7 +176,7 @@ impl Time {
         self.facts.producer_arrival_ms().map_or(0, |_| ARRIVAL_TOLERANCE_MS)
     }
 
-    pub(crate) fn drop_old_facts(&mut self, now_ms: i64, open: &mut OpenBatch) {
+    fn drop_old_facts(&mut self, now_ms: i64, open: &mut OpenBatch) {
         while let Some((fact, offset)) = self.facts.expired(now_ms.saturating_sub(FACTS_KEPT_MS)) {
             self.facts.change(fact, None, open);
             // A broker's timestamps repeat what the facts said. A producer's do not.
@@ -182,6 +195,19 @@ impl Time {
         {
             self.facts.raise(Fact::ForgottenEnd, semantics.oldest_end_ms(before.change.log_time_ms), open);
         }
+    }
+
+    /// Whether an arrival fact would postpone any deadline.
+    pub(crate) fn moves_deadlines(&self, semantics: &Semantics, timestamps: Timestamps) -> bool {
+        timestamps.producer_ms().is_some_and(|time_ms| {
+            self.facts.get(Fact::ActiveSince).is_none() || self.would_leap_past_identities(semantics, time_ms)
+        })
+    }
+
+    /// After a backlog, log time would leap past the deduplication keys of devices whose clocks are behind.
+    fn would_leap_past_identities(&self, semantics: &Semantics, arrival_ms: i64) -> bool {
+        let lag_ms = arrival_ms.saturating_sub(self.log_time_ms);
+        semantics.dedup_keep_ms().is_some_and(|keep_ms| lag_ms > (keep_ms / 2).max(BACKLOG_MIN_MS))
     }
 
     pub(crate) fn record_arrival(
@@ -211,10 +237,7 @@ impl Time {
                 self.facts.raise(Fact::ForgottenEnd, semantics.oldest_end_ms(self.log_time_ms), open);
             }
         }
-        if let Some((time_ms, keep_ms)) = timestamps.producer_ms().zip(semantics.dedup_keep_ms())
-            && time_ms.saturating_sub(self.log_time_ms) > (keep_ms / 2).max(BACKLOG_MIN_MS)
-        {
-            // After the backlog, log time leaps past the keys of devices whose clocks are behind.
+        if let Some(time_ms) = timestamps.producer_ms().filter(|ms| self.would_leap_past_identities(semantics, *ms)) {
             self.facts.raise(Fact::IdentitiesSince, time_ms, open);
         }
         self.facts.change(Fact::Arrival(from), Some(timestamps.value()), open);

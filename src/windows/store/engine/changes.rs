@@ -9,10 +9,8 @@ impl Engine {
     /// Switches to compatible new settings. There must be no open batch.
     pub(crate) fn reconfigure(&mut self, semantics: &Semantics) {
         self.flush();
-        self.series.unload_all();
-        self.series.set_series_since(semantics.series_since_ms());
-        self.reschedule_all(semantics);
-        self.alarms.subjects_mut().timers_mut().mark_late();
+        self.series.reconfigure(semantics);
+        self.recheck_timers();
     }
 
     /// Carries out what new settings record beyond themselves.

@@ -62,7 +62,7 @@ impl Engine {
     }
 
     /// Makes the applied changelog records part of the committed state. Standby only.
-    pub(super) fn flush(&mut self) {
+    pub(crate) fn flush(&mut self) {
         self.restore_buffer.apply(&mut self.series, &mut self.digest);
         let digest = self.encode_changes(&mut Records::default());
         self.commit_tables(digest);

@@ -1,9 +1,8 @@
-//! Advances log time, and fires the timers of series, deduplication keys and alarms in order. SEMANTICS 7.
+//! Fires the timers of series, deduplication keys and alarms in order, in steps of bounded work. SEMANTICS 7.
 
 use std::ops::Range;
 
-use hotspare_types::Offset;
-use hotspare_types::state_machine::Arrival;
+use hotspare_readings::Identity;
 
 use super::Engine;
 use crate::alarms::Deadline;
@@ -13,154 +12,138 @@ use crate::store::ids::SeriesId;
 use crate::store::series::deadlines::{ExpiryAction, deadlines};
 use crate::store::series::definition::Definition;
 use crate::store::tables::subjects::SubjectId;
-use crate::store::time::arrivals;
 
-/// With producers' timestamps, log time follows the real time in steps of `dedup.keep` divided by this.
-const STEPS_PER_KEEP: i64 = 16;
-
-/// Something that expires.
-enum Expiry {
+/// What one step does. The numbers are deadlines.
+#[derive(Clone, Copy)]
+pub(super) enum Expiry {
     /// The oldest deduplication key.
     Identity,
     Series(SeriesId, ExpiryAction, i64),
-    Subject(SubjectId, Deadline),
+    Subject(SubjectId, Deadline, i64),
+    /// A timer has fired before its deadline, and is postponed.
+    EarlySeries(SeriesId, Option<i64>),
+    EarlySubject(SubjectId, Option<i64>),
+}
+
+impl Expiry {
+    fn is_early(self) -> bool {
+        matches!(self, Self::EarlySeries(..) | Self::EarlySubject(..))
+    }
+}
+
+pub(super) struct Expired {
+    /// False if the steps have run out.
+    pub(super) is_done: bool,
+    /// The time of the last deadline that has passed.
+    pub(super) last_ms: i64,
 }
 
 impl Engine {
-    /// Raises log time to the timestamp of the next record, unless a producer has set it. Otherwise as [`Self::raise_log_time`].
-    #[inline(always)]
-    pub(crate) fn follow_timestamp(&mut self, semantics: &Semantics, timestamp_ms: i64, actions_max: usize) -> bool {
-        self.raise_log_time(semantics, self.time.proven_by(timestamp_ms), actions_max)
-    }
-
-    /// Advances log time and runs a limited number of due expiries in order. If more are due, it stops log time just before the
-    /// next one and returns `false`. The limit `actions_max` does not affect the final results.
-    #[inline(always)]
-    pub(crate) fn raise_log_time(&mut self, semantics: &Semantics, log_time_ms: i64, actions_max: usize) -> bool {
-        if !self.series.has_series_entries() && self.alarms.subjects().is_unused() && semantics.alarms().is_empty() {
-            if log_time_ms > self.time.log_time_ms() {
-                self.time.set_log_time(log_time_ms);
-                self.open.prepared = None;
-            }
-            return true;
-        }
-        if !self.continue_change(semantics, actions_max) {
-            return false;
-        }
-        // Finish the expiries of the last fact first, so that no record sees half of them.
-        let log_time_ms = self.time.facts().last_log_time_ms().map_or(log_time_ms, |fact_ms| log_time_ms.max(fact_ms));
-        log_time_ms <= self.time.log_time_ms() || self.expire_until(semantics, log_time_ms, actions_max).0
-    }
-
-    /// Continues what the last change of settings has begun. Returns false if more remains.
-    #[inline(always)]
-    fn continue_change(&mut self, semantics: &Semantics, actions_max: usize) -> bool {
-        self.continue_set_back(semantics, actions_max) && self.alarm_runner(semantics).continue_change(actions_max)
-    }
-
-    /// Returns whether log time has reached `log_time_ms`, and the time of the last expiry.
-    fn expire_until(&mut self, semantics: &Semantics, log_time_ms: i64, actions_max: usize) -> (bool, i64) {
-        self.open.prepared = None;
-        let (mut actions, mut reached_ms, mut last_ms) = (0, log_time_ms, i64::MIN);
-        while let Some((due_ms, expiry)) = self.next_expiry(semantics, log_time_ms) {
-            if actions >= actions_max as u64 {
-                reached_ms = due_ms.saturating_sub(1);
+    /// Fires the timers up to a time, and raises log time as far as all have fired.
+    pub(super) fn expire_until(&mut self, semantics: &Semantics, until_ms: i64, steps: &mut usize) -> Expired {
+        let mut reached_ms = until_ms;
+        let mut expired = Expired { is_done: true, last_ms: i64::MIN };
+        while let Some((time_ms, expiry)) = self.next_expiry(semantics, until_ms) {
+            if *steps == 0 {
+                reached_ms = time_ms.saturating_sub(1);
+                expired.is_done = false;
                 break;
             }
-            let windows_before = self.counters.windows_final;
-            match expiry {
-                Expiry::Identity => self.expire_identity(semantics),
-                Expiry::Series(id, action, due_ms) => {
-                    self.touch_series(id, semantics);
-                    self.expire(id, semantics, action);
-                    self.alarm_runner(semantics).show_closed_windows(due_ms);
-                }
-                Expiry::Subject(id, deadline) => self.alarm_runner(semantics).pass_deadline(id, deadline, due_ms),
+            *steps -= 1;
+            self.run(semantics, expiry);
+            if !expiry.is_early() {
+                expired.last_ms = time_ms;
             }
-            actions += (self.counters.windows_final - windows_before).max(1);
-            last_ms = due_ms;
         }
-        self.time.set_log_time(reached_ms.max(self.time.log_time_ms()));
-        self.time.drop_old_facts(self.time.log_time_ms(), &mut self.open);
-        (reached_ms == log_time_ms, last_ms)
+        self.time.rise_to(reached_ms.max(self.time.log_time_ms()), &mut self.open);
+        expired
     }
 
-    /// Like `raise_log_time`, and also stores the new log time as a fact at input offset `before`.
-    pub(crate) fn record_log_time(
-        &mut self,
-        semantics: &Semantics,
-        before: Offset,
-        log_time_ms: i64,
-        actions_max: usize,
-    ) -> bool {
-        if !self.continue_change(semantics, actions_max) {
-            return false;
+    /// Whether a series or a subject has a deadline up to a time. `None` if `steps_max` timers were early.
+    pub(super) fn has_deadline(&mut self, semantics: &Semantics, until_ms: i64, steps_max: usize) -> Option<bool> {
+        self.repair_timers();
+        for _ in 0..steps_max {
+            match self.next_of_subjects(semantics, until_ms).or_else(|| self.next_of_series(semantics, until_ms)) {
+                Some((_, expiry)) if expiry.is_early() => self.run(semantics, expiry),
+                next => return Some(next.is_some()),
+            }
         }
-        if log_time_ms <= self.time.log_time_ms() {
-            return true;
-        }
-        let next_ms = self.time.log_time_ms() + 1;
-        let (is_done, last_ms) = self.expire_until(semantics, log_time_ms, actions_max);
-        // If only some expiries of one millisecond have run, the fact is ahead of log time until the others have. Those that were
-        // overdue belong to the next millisecond.
-        let fact_ms = self.time.log_time_ms().max(last_ms).max(next_ms);
-        self.time.facts_mut().change(Fact::LogTime(before), Some(fact_ms), &mut self.open);
-        is_done
+        None
     }
 
-    /// Whether advancing log time to `log_time_ms` would close a window, expire a series or finish the last change of log time.
-    pub(crate) fn is_expiry_due(&mut self, semantics: &Semantics, log_time_ms: i64) -> bool {
-        let keep_ms = semantics.dedup_keep_ms().filter(|_| self.time.facts().producer_arrival_ms().is_some());
-        let step_ms = log_time_ms.saturating_sub(self.time.log_time_ms());
-        self.time.is_mid_change()
-            || keep_ms.is_some_and(|keep_ms| step_ms > (keep_ms / STEPS_PER_KEEP).max(1))
-            || self.next_of_series(semantics, log_time_ms).is_some()
-            || self.alarm_runner(semantics).next_deadline(log_time_ms).is_some()
+    pub(super) fn run(&mut self, semantics: &Semantics, expiry: Expiry) {
+        match expiry {
+            Expiry::EarlySeries(id, due_ms) => return self.series.timers_mut().postpone(due_ms, id),
+            Expiry::EarlySubject(id, due_ms) => return self.alarms.subjects_mut().timers_mut().postpone(due_ms, id),
+            Expiry::Identity => {
+                let Some((id, identity)) = self.series.identities_mut().pop_oldest() else { return };
+                self.expire_identity(semantics, id, identity);
+            }
+            Expiry::Series(id, action, due_ms) => {
+                self.touch_series(id, semantics);
+                self.expire(id, semantics, action);
+                self.alarm_runner(semantics).show_closed_windows(due_ms);
+            }
+            Expiry::Subject(id, deadline, due_ms) => self.alarm_runner(semantics).pass_deadline(id, deadline, due_ms),
+        }
+        self.open.prepared = None;
+        self.open.has_clock_changes = true;
     }
 
-    /// Returns the first expiry that is due at `until_ms`, with its time.
+    /// Returns the first step that is due at `until_ms`, with its time.
     fn next_expiry(&mut self, semantics: &Semantics, until_ms: i64) -> Option<(i64, Expiry)> {
-        let oldest = self.series.identities().oldest_ms().zip(semantics.dedup_keep_ms());
-        let floor_ms = self.time.facts().get(Fact::IdentitiesSince).unwrap_or(i64::MIN);
-        let due_ms = oldest.and_then(|(since_ms, keep_ms)| floor_ms.max(since_ms).checked_add(keep_ms));
-        let next = match due_ms.filter(|due_ms| *due_ms <= until_ms) {
+        self.repair_timers();
+        let next = match self.identity_deadline_ms(semantics).filter(|due_ms| *due_ms <= until_ms) {
             Some(due_ms) => self.next_of_series(semantics, due_ms - 1).or(Some((due_ms, Expiry::Identity))),
             None => self.next_of_series(semantics, until_ms),
         };
-        if self.alarms.subjects().is_unused() {
-            return next;
-        }
-        let until_ms = next.as_ref().map_or(until_ms, |(due_ms, _)| due_ms.saturating_sub(1));
-        let earlier = self.alarm_runner(semantics).next_deadline(until_ms);
-        earlier.map(|(due_ms, id, deadline)| (due_ms, Expiry::Subject(id, deadline))).or(next)
+        let until_ms = next.map_or(until_ms, |(time_ms, _)| time_ms.saturating_sub(1));
+        self.next_of_subjects(semantics, until_ms).or(next)
     }
 
-    /// Returns the first expiry of a series by time, device, metric and action. Postpones the timers that fire too early.
     fn next_of_series(&mut self, semantics: &Semantics, until_ms: i64) -> Option<(i64, Expiry)> {
-        self.repair_timers(semantics);
-        loop {
-            let (timer_ms, id) = self.series.first_due(until_ms)?;
-            match self.next_deadline(semantics, id) {
-                Some((due_ms, action)) if due_ms <= timer_ms => {
-                    return Some((timer_ms, Expiry::Series(id, action, due_ms)));
-                }
-                later => self.series.timers_mut().postpone(later.map_or(i64::MAX, |(due_ms, _)| due_ms), id),
-            }
-        }
+        let timer = self.series.first_due(until_ms)?;
+        let expiry = match self.next_deadline(semantics, timer.id) {
+            Some((due_ms, action)) if !timer.is_before(due_ms) => Expiry::Series(timer.id, action, due_ms),
+            later => Expiry::EarlySeries(timer.id, later.map(|(due_ms, _)| due_ms)),
+        };
+        Some((timer.time_ms, expiry))
     }
 
-    fn next_deadline(&mut self, semantics: &Semantics, id: SeriesId) -> Option<(i64, ExpiryAction)> {
+    pub(super) fn next_of_subjects(&mut self, semantics: &Semantics, until_ms: i64) -> Option<(i64, Expiry)> {
+        let timer = self.alarms.subjects_mut().first_due(until_ms)?;
+        Some(match self.alarm_runner(semantics).subject_deadline(timer.id) {
+            Some((due_ms, deadline)) if !timer.is_before(due_ms) => {
+                (due_ms, Expiry::Subject(timer.id, deadline, due_ms))
+            }
+            later => (timer.time_ms, Expiry::EarlySubject(timer.id, later.map(|(due_ms, _)| due_ms))),
+        })
+    }
+
+    pub(super) fn next_deadline(&mut self, semantics: &Semantics, id: SeriesId) -> Option<(i64, ExpiryAction)> {
         let since_ms = self.time.silent_since_ms(semantics);
         let wait_end_ms = |start_ms, wait_ms| self.time.facts().wait_end_ms(start_ms, wait_ms);
         self.series
             .inspect(id, semantics.windows(), |series| deadlines(series, semantics, since_ms, wait_end_ms).min())?
     }
 
-    fn expire_identity(&mut self, semantics: &Semantics) {
-        if let Some((id, identity)) = self.series.identities_mut().pop_oldest() {
-            self.series.load(id, semantics.windows());
-            self.series.change_identity(id, identity, None, &mut self.open);
+    /// The deadline of the oldest deduplication key.
+    #[inline(always)]
+    pub(super) fn identity_deadline_ms(&self, semantics: &Semantics) -> Option<i64> {
+        self.time.identity_end_ms(semantics, self.series.identities().oldest_ms()?)
+    }
+
+    pub(super) fn expire_identity_if_due(&mut self, semantics: &Semantics, id: SeriesId, identity: Identity) {
+        let since_ms = self.series.identities().since_ms(id, &identity);
+        let end_ms = since_ms.and_then(|since_ms| self.time.identity_end_ms(semantics, since_ms));
+        if end_ms.is_some_and(|end_ms| end_ms <= self.time.log_time_ms()) {
+            self.expire_identity(semantics, id, identity);
         }
+    }
+
+    fn expire_identity(&mut self, semantics: &Semantics, id: SeriesId, identity: Identity) {
+        self.series.load(id, semantics.windows());
+        self.series.change_identity(id, identity, None, &mut self.open);
     }
 
     /// Runs a due action on a touched series. It closes at most one window, so that the commit limits hold.
@@ -201,30 +184,47 @@ impl Engine {
     pub(super) fn schedule(&mut self, semantics: &Semantics, id: SeriesId) {
         if self.series.has_series_entries()
             && semantics.has_expiry()
+            && !self.has_early_timer(semantics, id)
             && let Some((due_ms, _)) = self.next_deadline(semantics, id)
         {
             self.series.timers_mut().schedule(due_ms, id);
         }
     }
 
-    /// Sets the timers of all series after a change of settings.
-    pub(super) fn reschedule_all(&mut self, semantics: &Semantics) {
-        (0..self.series.slots()).for_each(|slot| self.schedule(semantics, SeriesId(slot)));
+    /// Whether the timer of a loaded series fires before even the shortest timeout could end. That is so after most readings.
+    #[inline]
+    fn has_early_timer(&self, semantics: &Semantics, id: SeriesId) -> bool {
+        let earliest_ms =
+            || Some(self.series.get(id)?.metadata.active_ms.saturating_add(semantics.first_deadline_after_ms()?));
+        earliest_ms().is_some_and(|earliest_ms| self.series.timers().fires_by(earliest_ms, id))
     }
 
-    /// Sets all timers again if deadlines may have moved before them.
-    fn repair_timers(&mut self, semantics: &Semantics) {
-        if self.series.timers_mut().take_late(self.time.facts().outage_version()) {
-            self.reschedule_all(semantics);
+    /// Has all deadlines computed again, because they may have moved before their timers.
+    pub(super) fn recheck_timers(&mut self) {
+        self.series.recheck_timers();
+        self.alarms.subjects_mut().recheck_timers();
+        self.outage_version = self.time.facts().outage_version();
+    }
+
+    #[inline]
+    fn repair_timers(&mut self) {
+        if self.outage_version != self.time.facts().outage_version() {
+            self.recheck_timers();
         }
     }
 
-    /// Drops the timers that the active has already handled. A standby calls this at each commit.
+    /// Drops the timers that the active has already handled. A standby calls this at each commit. It computes no deadlines if
+    /// it can do so between the records after its promotion.
     pub(super) fn prune_timers(&mut self, semantics: &Semantics) {
-        self.repair_timers(semantics);
         let log_time_ms = self.time.log_time_ms();
-        for id in self.series.timers_mut().pop_due(log_time_ms) {
-            self.schedule(semantics, id);
+        if !semantics.has_own_times() {
+            self.repair_timers();
+            for id in self.series.timers_mut().pop_due(log_time_ms) {
+                self.schedule(semantics, id);
+            }
+            for id in self.alarms.subjects_mut().timers_mut().pop_due(log_time_ms) {
+                self.alarm_runner(semantics).schedule_subject(id);
+            }
         }
         if let Some(keep_ms) = semantics.dedup_keep_ms() {
             self.series.identities_mut().prune_timers(keep_ms, log_time_ms);
@@ -243,19 +243,6 @@ impl Engine {
                 self.series.change_identity(id, identity, None, &mut self.open);
             }
         }
-    }
-
-    /// Records an arrival fact unless the fact in force describes the next record. The timers of the last log-time fact go
-    /// first. The result is as for [`Self::raise_log_time`].
-    #[inline]
-    pub(crate) fn note_arrival(&mut self, semantics: &Semantics, arrival: Arrival, actions_max: usize) -> bool {
-        let missing = arrivals::missing_fact(self.time.facts(), semantics, arrival);
-        let Some(timestamps) = missing.filter(|_| !self.is_mid_record()) else { return true };
-        if !self.raise_log_time(semantics, i64::MIN, actions_max) {
-            return false;
-        }
-        self.time.record_arrival(semantics, arrival.offset, timestamps, &mut self.open);
-        true
     }
 
     /// Closes the next window of a series, if it starts before `until_ms`.

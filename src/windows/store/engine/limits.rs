@@ -5,13 +5,29 @@
 use hotspare_types::state_machine::LimitUsage;
 
 use super::Engine;
-use crate::settings::Semantics;
+use crate::alarms::Kind;
+use crate::settings::{Emit, Semantics};
 use crate::store::ids::SeriesId;
 use crate::store::series::definition::Definition;
 use hotspare_readings::Reason;
 
 /// Known series may take the state to this multiple of `max_entries`, so that a flood of new names does not affect them.
 const HEADROOM: u64 = 2;
+/// What a reading can add beyond [`growth_max`]: a deduplication key, the subject of its device, and panes of several levels.
+const READING_GROWTH_MAX: u64 = 64;
+
+/// The most entries that timers or a reading add to a series: a subject, and for each definition a window or a pane, a chunk of
+/// points, the fold, a baseline for each window that overlaps another, and the bookmarks.
+fn growth_max(semantics: &Semantics) -> u64 {
+    let of_definition = |definition: Definition<'_>| {
+        let hops = definition.hops();
+        let overlapping = hops.map_or(1, |hops| (hops.size_ms / hops.advance_ms).unsigned_abs() + 1);
+        let of_fold = if semantics.aggregates().has_timelines() { 2 + overlapping } else { 0 };
+        let bookmarks = [hops.is_some(), semantics.emit() == Emit::OnTime, definition.rules.fill_ms.is_some()];
+        1 + of_fold + bookmarks.into_iter().map(u64::from).sum::<u64>()
+    };
+    1 + Definition::all(semantics).map(of_definition).sum::<u64>()
+}
 
 impl Engine {
     fn series_count(&self) -> u64 {
@@ -31,6 +47,18 @@ impl Engine {
             .entries_max
             .map(|max| HEADROOM * u64::from(max))
             .filter(|max| self.entry_count() >= *max)
+    }
+
+    /// Whether a limit could apply to a record with this many readings, either now or once the overdue timers have fired.
+    pub(super) fn may_reach_limit(&self, semantics: &Semantics, readings: u64, has_new_name: bool) -> bool {
+        let rules = &semantics.input().rules;
+        let series = self.series_count() + readings;
+        let has_window_alarms = semantics.alarms().rules().iter().any(|rule| matches!(rule.kind, Kind::Windows(_)));
+        let subjects = self.alarms.subjects().len() + 2 * readings + if has_window_alarms { series } else { 0 };
+        let entries = || self.entry_count() + series * growth_max(semantics) + readings * READING_GROWTH_MAX;
+        let factor = if has_new_name { 1 } else { HEADROOM };
+        rules.entries_max.is_some_and(|max| entries() >= factor * u64::from(max))
+            || rules.series_max.is_some_and(|max| has_new_name && series.max(subjects / 2) >= u64::from(max))
     }
 
     /// Decides whether there is room for a reading that some window accepts. `found` is its series, which must be loaded. After

@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::Engine;
 use super::dead_letter::DeadLetterBuilder;
 use super::explain::AppliedCandidate;
+use super::overdue::Dependencies;
 use crate::changelog::UnfinishedRecord;
 use crate::settings::Semantics;
 
@@ -32,9 +33,12 @@ impl Engine {
         let bounded = (self.time.timestamp_ms() != record.timestamp_ms)
             .then(|| InputRecord { timestamp_ms: self.time.timestamp_ms(), ..record.clone() });
         let decoded = bounded.as_ref().unwrap_or(record);
+        if self.has_overdue_timers(semantics) && self.record.outcomes.is_empty() && !self.is_mid_record() {
+            self.fire_before(semantics, reader, decoded, windows_max);
+        }
         let mut dead_letter = None;
         let mut index = 0;
-        let mut visit = |candidate: Candidate<'_>| {
+        let visit = |candidate: Candidate<'_>| {
             if self.is_mid_record() {
                 return;
             }
@@ -63,10 +67,7 @@ impl Engine {
                 letter.add(candidate.body, candidate.metric, outcome);
             }
         };
-        match semantics.earlier_mappings() {
-            [] => reader.read(semantics.input(), decoded, visit),
-            earlier => reader.read_remapped(earlier, semantics.input(), decoded, &mut visit),
-        }
+        read(semantics, reader, decoded, visit);
         match self.unfinished.get_mut() {
             Some(unfinished) => {
                 unfinished.record_hash = hash_of(record);
@@ -74,6 +75,18 @@ impl Engine {
                 unfinished.idle_losses = self.record.idle_losses;
             }
             None => self.end_record(semantics, record, dead_letter),
+        }
+    }
+
+    /// Fires the overdue timers that a record depends on. Leaves the record unfinished if they take more than `steps_max` steps.
+    #[cold]
+    fn fire_before(&mut self, semantics: &Semantics, reader: &mut Reader, record: &InputRecord<'_>, steps_max: u64) {
+        let mut needs = Dependencies::new(usize::try_from(steps_max).unwrap_or(usize::MAX));
+        // As a trait object, so that the decoders are not compiled once more.
+        let visit: &mut dyn FnMut(Candidate<'_>) = &mut |candidate| self.fire_own(semantics, &candidate, &mut needs);
+        read(semantics, reader, record, visit);
+        if !self.fire_shared(semantics, needs) {
+            self.unfinished.replace(Some(UnfinishedRecord::default()));
         }
     }
 
@@ -96,7 +109,7 @@ impl Engine {
     pub(crate) fn begin_record(&mut self, semantics: &Semantics, record: &InputRecord<'_>) {
         self.open.prepared = None;
         self.open.records += 1;
-        self.follow_timestamp(semantics, record.timestamp_ms, usize::MAX);
+        self.move_log_time(semantics, self.time.proven_by(record.timestamp_ms), usize::MAX);
         self.time.begin_record(semantics, record.timestamp_ms);
         self.record.idle_losses = IdleLosses::default();
     }
@@ -155,6 +168,14 @@ impl Engine {
             let arrival_ms = self.time.arrival_ms();
             self.alarm_runner(semantics).show_closed_windows(arrival_ms);
         }
+    }
+}
+
+#[inline(always)]
+fn read(semantics: &Semantics, reader: &mut Reader, record: &InputRecord<'_>, mut visit: impl FnMut(Candidate<'_>)) {
+    match semantics.earlier_mappings() {
+        [] => reader.read(semantics.input(), record, visit),
+        earlier => reader.read_remapped(earlier, semantics.input(), record, &mut visit),
     }
 }
 

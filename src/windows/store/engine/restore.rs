@@ -13,6 +13,7 @@ use crate::store::RestoreOutcome;
 use crate::store::alarms::DecodedSubject;
 use crate::store::ids::EntryId;
 use crate::store::series::value::{CheckedEntry, check_entry};
+use crate::store::tables::storage::RestoredEntry;
 
 impl Engine {
     /// Validates and applies the record of an entry. `entry` must point into `key`. The caller validates a schema.
@@ -46,12 +47,12 @@ impl Engine {
             EntryKey::Series(series) => {
                 let metadata = value.map(|value| decode_series(key, value)).transpose()?;
                 self.observe_event_time(metadata.as_ref().map(|metadata| metadata.watermark_ms));
-                self.buffer_entry(semantics, series, None, key, value);
+                self.buffer_entry(series, None, key, value);
             }
             EntryKey::Window(_) | EntryKey::Auxiliary(..) => {
                 if let Some(CheckedEntry { names, id, last_ms }) = check_entry(semantics, &entry, key, value)? {
                     self.observe_event_time(last_ms);
-                    self.buffer_entry(semantics, names, Some(id), key, value);
+                    self.buffer_entry(names, Some(id), key, value);
                 }
             }
             EntryKey::Progress | EntryKey::Unknown => return Ok(RestoreOutcome::Unknown),
@@ -67,15 +68,9 @@ impl Engine {
             log_time_ms: progress.log_time_ms,
         });
         self.return_to_committed_totals();
-        self.apply_and_schedule(semantics);
+        self.restore_buffer.apply(&mut self.series, &mut self.digest);
+        self.alarms.restart_change();
         self.prune_timers(semantics);
-        self.alarm_runner(semantics).prune_timers();
-        self.flush();
-    }
-
-    /// Makes all restored records part of the committed state.
-    pub(crate) fn flush_restored(&mut self, semantics: &Semantics) {
-        self.apply_and_schedule(semantics);
         self.flush();
     }
 
@@ -85,28 +80,12 @@ impl Engine {
     }
 
     /// Buffers a validated record of an entry, or of the series metadata if `id` is `None`.
-    fn buffer_entry(
-        &mut self,
-        semantics: &Semantics,
-        names: SeriesKey<'_>,
-        id: Option<EntryId>,
-        key: &[u8],
-        value: Option<&[u8]>,
-    ) {
+    fn buffer_entry(&mut self, names: SeriesKey<'_>, id: Option<EntryId>, key: &[u8], value: Option<&[u8]>) {
         debug_assert!(self.series.touched().len() == 0, "a batch is open");
         self.series.unload_all();
-        let Some(series) = self.series.hashed_key(names, value.is_some()) else { return };
-        self.restore_buffer.push(series, id, key, value);
+        self.restore_buffer.push(&mut self.series, names, RestoredEntry { id, key, value: value.unwrap_or_default() });
         if self.restore_buffer.is_full() {
-            self.apply_and_schedule(semantics);
-        }
-    }
-
-    /// Applies the buffered records, and sets the timers of their series.
-    fn apply_and_schedule(&mut self, semantics: &Semantics) {
-        self.restore_buffer.apply(&mut self.series, &mut self.digest);
-        while let Some(id) = self.restore_buffer.pop_unscheduled() {
-            self.schedule(semantics, id);
+            self.restore_buffer.apply(&mut self.series, &mut self.digest);
         }
     }
 

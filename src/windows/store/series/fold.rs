@@ -5,9 +5,9 @@
 
 use std::cmp::Reverse;
 
-use super::Series;
 use super::definition::{Definition, lane};
 use super::value::Value;
+use super::{Peeked, Series};
 use crate::aggregates::{Bounds, Meter, OrderedSettings, Point, StepEvent, Totals};
 use crate::changelog::{Counters, FoldState, PendingPoint, Subtotal};
 use crate::store::open_batch::OpenBatch;
@@ -34,8 +34,9 @@ impl<'a> Fold<'a> {
     }
 
     pub(crate) fn state(self, series: &Series) -> FoldState {
-        match series.get(self.definition.singleton(lane::FOLD)).as_deref() {
-            Some(Value::Fold(state)) => FoldState::clone(state),
+        match series.peek(self.definition.singleton(lane::FOLD)) {
+            Some(Peeked::Decoded(Value::Fold(state))) => FoldState::clone(state),
+            Some(Peeked::Encoded(value)) => FoldState::read(value).unwrap_or_default(),
             _ => FoldState::default(),
         }
     }
@@ -213,8 +214,9 @@ impl<'a> Fold<'a> {
 impl Series {
     /// The time of the last point that a definition has folded, or `i64::MIN`.
     pub(crate) fn folded_ms(&self, definition: Definition<'_>) -> i64 {
-        match self.get(definition.singleton(lane::FOLD)).as_deref() {
-            Some(Value::Fold(state)) => state.folded_ms,
+        match self.peek(definition.singleton(lane::FOLD)) {
+            Some(Peeked::Decoded(Value::Fold(state))) => state.folded_ms,
+            Some(Peeked::Encoded(value)) => FoldState::read_folded_ms(value).unwrap_or(i64::MIN),
             _ => i64::MIN,
         }
     }

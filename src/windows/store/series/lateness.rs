@@ -110,6 +110,12 @@ impl Placement<'_> {
         }
     }
 
+    /// Whether the retention cutoff has no effect on the reading.
+    pub(crate) fn is_spared(&self) -> bool {
+        let first_ms = self.definition.starts_around(self.reading.time_ms).0;
+        self.has_window() && self.is_after_own_window(self.definition.bounds(first_ms))
+    }
+
     /// Whether the series has had this window or an earlier one since it was last forgotten. Then `retention` has not published it.
     fn is_after_own_window(&self, window: Bounds) -> bool {
         self.series.filter(|_| self.definition.semantics.has_own_times()).is_some_and(|series| {

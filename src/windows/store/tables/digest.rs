@@ -75,13 +75,11 @@ impl<'a> EntryWriter<'a> {
     pub(crate) fn change(&mut self, entry: &EntryKey<'_>, old: Option<&[u8]>, current: Option<&[u8]>) {
         self.scratch.clear();
         entry.write_key(&mut self.scratch);
-        let key_bytes = self.scratch.len();
-        if let Some(old) = old {
-            self.scratch.extend_from_slice(old);
-            self.digest.remove(&self.scratch);
+        let key = &self.scratch;
+        let replaced = self.undo_log.put(key, |value| value.extend_from_slice(old.unwrap_or(&[])));
+        if old.is_some() {
+            self.digest.remove(replaced);
         }
-        let key = &self.scratch[..key_bytes];
-        self.undo_log.put(key, |value| value.extend_from_slice(old.unwrap_or(&[])));
         let written = self.records.put(key, |value| value.extend_from_slice(current.unwrap_or(&[])));
         if current.is_some() {
             self.digest.add(written);

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::ops::ControlFlow;
 
 use hotspare_types::Offset;
 
-use super::Table;
 use super::digest::EntryWriter;
+use super::{EntryVisitor, Table};
 use crate::changelog::{EntryKey, Fact, Timestamps, log_time_value};
 use crate::store::open_batch::OpenBatch;
 
@@ -177,8 +178,8 @@ impl Table for Facts {
         }
     }
 
-    fn for_each_entry(&self, each: &mut dyn FnMut(&EntryKey<'_>, &[u8])) {
-        self.iter().for_each(|(fact, value)| each(&EntryKey::Fact(fact), &log_time_value(value)));
+    fn try_for_each_entry(&self, each: &mut EntryVisitor<'_>) -> ControlFlow<()> {
+        self.iter().try_for_each(|(fact, value)| each(&EntryKey::Fact(fact), &log_time_value(value)))
     }
 
     fn bytes(&self) -> usize {

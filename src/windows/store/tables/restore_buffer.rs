@@ -2,49 +2,71 @@
 
 use std::ops::Range;
 
+use hotspare_readings::scan::is_equal;
+
 use super::digest::Digest;
 use super::series::{HashedKey, SeriesTable};
-use crate::store::ids::{EntryId, SeriesId};
+use super::storage::RestoredEntry;
+use crate::changelog::SeriesKey;
+use crate::store::ids::EntryId;
 
-/// The capacity of the buffer, in records.
-const BUFFERED_MAX: usize = 64;
+/// The capacity of the buffer, in series and in records.
+const SERIES_MAX: usize = 64;
+const RECORDS_MAX: usize = 512;
 
-/// Buffers records so that their series can be prefetched together. Cache misses would otherwise dominate a
-/// restore.
+/// Buffers records so that their series can be prefetched together, and each series is rewritten once. Cache misses would otherwise
+/// dominate a restore.
 #[derive(Debug, Default)]
 pub(crate) struct RestoreBuffer {
-    /// The concatenated keys and values.
+    /// The concatenated keys and values. All ranges refer to it.
     bytes: Vec<u8>,
-    values: Vec<BufferedEntry>,
+    runs: Vec<Run>,
+    records: Vec<BufferedRecord>,
     /// A scratch buffer for hashing the entry that is replaced.
     scratch: Vec<u8>,
-    /// The changed series whose timers have not been set yet.
-    unscheduled: Vec<SeriesId>,
 }
 
-/// A buffered record: its byte ranges in the buffer, and the lookup key of its series.
+/// Consecutive records of one series.
 #[derive(Debug)]
-struct BufferedEntry {
-    key: Range<usize>,
+struct Run {
     device: Range<usize>,
+    metric_name: Range<usize>,
     metric: u32,
     hash: u32,
+    records: usize,
+}
+
+#[derive(Debug)]
+struct BufferedRecord {
     /// `None` for the series metadata.
     id: Option<EntryId>,
-    /// Empty for a tombstone.
+    key: Range<usize>,
+    /// Follows the key. Empty for a tombstone.
     value: Range<usize>,
 }
 
 impl RestoreBuffer {
-    /// Buffers a validated record of an entry, or of the series metadata if `id` is `None`. The device must point into `key`.
+    /// Buffers a validated record. The names must point into its key.
     #[inline]
-    pub(crate) fn push(&mut self, series: HashedKey<'_>, id: Option<EntryId>, key: &[u8], value: Option<&[u8]>) {
-        let HashedKey { device, metric, hash } = series;
-        let device_at = self.bytes.len() + device.as_ptr().addr() - key.as_ptr().addr();
-        let device = device_at..device_at + device.len();
+    pub(crate) fn push(&mut self, table: &mut SeriesTable, names: SeriesKey<'_>, entry: RestoredEntry<'_>) {
+        let RestoredEntry { id, key, value } = entry;
+        let is_named = |range: &Range<usize>, name: &str| is_equal(&self.bytes[range.clone()], name.as_bytes());
+        match self.runs.last_mut() {
+            Some(run) if is_named(&run.metric_name, names.metric) && is_named(&run.device, names.device) => {
+                run.records += 1
+            }
+            _ => {
+                let Some(HashedKey { metric, hash, .. }) = table.hashed_key(names, !value.is_empty()) else { return };
+                let [device, metric_name] = [names.device, names.metric].map(|name| {
+                    let start = self.bytes.len() + name.as_ptr().addr() - key.as_ptr().addr();
+                    start..start + name.len()
+                });
+                self.runs.push(Run { device, metric_name, metric, hash, records: 1 });
+            }
+        }
         let key = self.append(key);
-        let value = self.append(value.unwrap_or_default());
-        self.values.push(BufferedEntry { key, device, metric, hash, id, value });
+        let value = self.append(value);
+        self.records.push(BufferedRecord { id, key, value });
     }
 
     #[inline]
@@ -56,29 +78,29 @@ impl RestoreBuffer {
 
     #[inline]
     pub(crate) fn is_full(&self) -> bool {
-        self.values.len() >= BUFFERED_MAX
+        self.runs.len() >= SERIES_MAX || self.records.len() >= RECORDS_MAX
     }
 
     /// Applies the records directly to the committed state, without decoding their series.
     pub(crate) fn apply(&mut self, table: &mut SeriesTable, digest: &mut Digest) {
-        let Self { bytes, values, scratch, unscheduled } = self;
-        table.prefetch(values.iter().map(|value| value.hash));
-        for BufferedEntry { key, device, metric, hash, id, value } in values.drain(..) {
-            if !value.is_empty() {
-                digest.add(&bytes[key.start..value.end]);
-            }
-            let replaced = |old: &[u8]| digest.replace(&bytes[key], Some(old), None, scratch);
-            let series = table.put(HashedKey { device: &bytes[device], metric, hash }, id, &bytes[value], replaced);
-            if table.has_series_entries() && series.as_ref() != unscheduled.last() {
-                unscheduled.extend(series);
-            }
+        let Self { bytes, runs, records, scratch } = self;
+        table.prefetch(runs.iter().map(|run| run.hash));
+        for record in records.iter().filter(|record| !record.value.is_empty()) {
+            digest.add(&bytes[record.key.start..record.value.end]);
         }
+        let mut rest = &records[..];
+        for Run { device, metric, hash, records, .. } in runs.drain(..) {
+            let own = rest.split_off(..records).unwrap_or_default();
+            let entries = own.iter().map(|BufferedRecord { id, key, value }| RestoredEntry {
+                id: *id,
+                key: &bytes[key.clone()],
+                value: &bytes[value.clone()],
+            });
+            let replaced = |entry: RestoredEntry<'_>, old: &[u8]| digest.replace(entry.key, Some(old), None, scratch);
+            table.restore(HashedKey { device: &bytes[device], metric, hash }, entries, replaced);
+        }
+        records.clear();
         bytes.clear();
-    }
-
-    /// A changed series whose timer has not been set yet.
-    pub(crate) fn pop_unscheduled(&mut self) -> Option<SeriesId> {
-        self.unscheduled.pop()
     }
 
     pub(crate) fn scratch(&mut self) -> &mut Vec<u8> {

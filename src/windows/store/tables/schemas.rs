@@ -1,9 +1,10 @@
 //! The encoded schema entries of a partition, with their uncommitted changes.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
-use super::Table;
 use super::digest::EntryWriter;
+use super::{EntryVisitor, Table};
 use crate::changelog::EntryKey;
 
 #[derive(Debug, Default)]
@@ -53,8 +54,8 @@ impl Table for SchemaTable {
         self.commit();
     }
 
-    fn for_each_entry(&self, each: &mut dyn FnMut(&EntryKey<'_>, &[u8])) {
-        self.iter().for_each(|(id, value)| each(&EntryKey::Schema(id), value));
+    fn try_for_each_entry(&self, each: &mut EntryVisitor<'_>) -> ControlFlow<()> {
+        self.iter().try_for_each(|(id, value)| each(&EntryKey::Schema(id), value))
     }
 
     fn bytes(&self) -> usize {

@@ -1,28 +1,26 @@
 //! All series of a partition, indexed by device and metric, with their deduplication keys and timers.
 
+mod changes;
+
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 
+use hotspare_readings::Identity;
+use hotspare_readings::scan::is_equal;
 use hotspare_types::prefetch::prefetch;
 use hotspare_types::table::Table as HashTable;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::Table;
-use super::digest::EntryWriter;
-use super::identities::{Change, Identities};
+use super::identities::Identities;
 use super::storage::SeriesStorage;
-use super::timers::Timers;
-use crate::changelog::{EntryKey, SeriesKey, log_time_value};
-use crate::settings::WindowRules;
+use super::timers::{Timer, Timers};
+use crate::changelog::SeriesKey;
+use crate::settings::{Semantics, WindowRules};
 use crate::store::ids::{EntryId, IndexEntry, SeriesId};
 use crate::store::memory::allocator::Backing;
-use crate::store::memory::encoded::{EncodedSeries, write_entry, write_names};
-use crate::store::memory::pages::{Entries, PAGE_BYTES};
+use crate::store::memory::encoded::{write_entry, write_names};
 use crate::store::open_batch::{OpenBatch, StagedSeries};
 use crate::store::series::Series;
-use crate::store::series::value::entry_key;
-use hotspare_readings::Identity;
-use hotspare_readings::scan::is_equal;
 
 /// The device and metric of a series, with their precomputed hash.
 #[derive(Clone, Copy, Debug)]
@@ -56,7 +54,9 @@ pub(crate) struct SeriesTable {
     entries: u64,
     identities: Identities,
     timers: Timers,
-    /// The encoded changes of the touched series, from [`Table::write_changes`] until the commit.
+    /// Whether the settings give series any deadlines.
+    has_deadlines: bool,
+    /// The encoded changes of the touched series, from the writing of a batch until the commit.
     staged: StagedSeries,
     pipeline: PrefetchPipeline,
     /// The consecutive ids that the last readings of a record went to.
@@ -77,16 +77,16 @@ pub struct SeriesEvent {
 }
 
 impl SeriesTable {
-    /// Creates an empty table. `series_since_ms` is set if the settings store series metadata in the changelog.
-    pub(crate) fn new(series_since_ms: Option<i64>, backing: &Backing) -> Self {
+    pub(crate) fn new(semantics: &Semantics, backing: &Backing) -> Self {
         let seed = RandomState::new().hash_one(0);
-        let storage = SeriesStorage::new(series_since_ms, backing);
+        let storage = SeriesStorage::new(semantics.series_since_ms(), backing);
         Self {
             storage,
             index: HashTable::default(),
             entries: 0,
             identities: Identities::default(),
             timers: Timers::default(),
+            has_deadlines: semantics.has_expiry(),
             staged: StagedSeries::default(),
             seed,
             pipeline: PrefetchPipeline::default(),
@@ -106,10 +106,11 @@ impl SeriesTable {
         self.storage.series_since_ms.is_some()
     }
 
-    /// Sets the log time from which series can count as idle. `None` turns off the changelog entries for series metadata. No
-    /// series may be loaded.
-    pub(crate) fn set_series_since(&mut self, series_since_ms: Option<i64>) {
-        self.storage.series_since_ms = series_since_ms;
+    /// Switches to compatible settings. There must be no open batch.
+    pub(crate) fn reconfigure(&mut self, semantics: &Semantics) {
+        self.unload_all();
+        self.storage.series_since_ms = semantics.series_since_ms();
+        self.has_deadlines = semantics.has_expiry();
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -149,24 +150,6 @@ impl SeriesTable {
         }
     }
 
-    /// Changes a committed deduplication key, and returns its old log time.
-    pub(crate) fn restore_identity(
-        &mut self,
-        names: SeriesKey<'_>,
-        identity: Identity,
-        since_ms: Option<i64>,
-    ) -> Option<i64> {
-        self.unload_all();
-        let id = match since_ms {
-            Some(_) => self.find_or_insert(names.device, names.metric)?,
-            None => self.find(names.device, names.metric)?,
-        };
-        if since_ms.is_none() {
-            self.emptied.extend(self.storage.encoded(id).filter(EncodedSeries::is_empty).map(|_| id));
-        }
-        self.identities.restore(id, identity, since_ms)
-    }
-
     #[inline]
     pub(crate) fn timers(&self) -> &Timers {
         &self.timers
@@ -177,8 +160,13 @@ impl SeriesTable {
         &mut self.timers
     }
 
+    /// Has all deadlines computed again.
+    pub(crate) fn recheck_timers(&mut self) {
+        self.timers.recheck_all(if self.has_deadlines { self.slots() } else { 0 });
+    }
+
     /// The first timer by time, device and metric, if it is due at `until_ms`.
-    pub(crate) fn first_due(&mut self, until_ms: i64) -> Option<(i64, SeriesId)> {
+    pub(crate) fn first_due(&mut self, until_ms: i64) -> Option<Timer> {
         self.timers.first_due(until_ms, |id| self.storage.key(id))
     }
 
@@ -292,32 +280,6 @@ impl SeriesTable {
         self.pipeline = PrefetchPipeline { hash, slot: found, series: slot };
     }
 
-    /// Changes a committed entry (`None` for the metadata), and passes the old value to `replaced`. An empty value deletes the
-    /// entry. No series may be loaded.
-    pub(crate) fn put(
-        &mut self,
-        hashed: HashedKey<'_>,
-        entry: Option<EntryId>,
-        value: &[u8],
-        replaced: impl FnOnce(&[u8]),
-    ) -> Option<SeriesId> {
-        self.entries += u64::from(entry.is_some() && !value.is_empty());
-        let id = match (self.find_hashed(hashed), entry) {
-            (Some(id), _) => id,
-            (None, _) if value.is_empty() => return None,
-            (None, Some(entry)) if value.len() < PAGE_BYTES / 2 => return self.insert(hashed, Some((entry, value))),
-            (None, _) => self.insert(hashed, None)?,
-        };
-        let replaced = |old: &[u8]| {
-            self.entries -= u64::from(entry.is_some());
-            replaced(old);
-        };
-        if self.storage.put(id, entry, value, replaced) {
-            self.emptied.push(id);
-        }
-        Some(id)
-    }
-
     /// Loads a series if necessary, and marks it as accessed by the open batch.
     #[inline]
     pub(crate) fn load(&mut self, id: SeriesId, rules: &[WindowRules]) -> Option<&mut Series> {
@@ -350,33 +312,10 @@ impl SeriesTable {
         self.storage.touched()
     }
 
-    /// Removes the series that have neither entries nor deduplication keys, at the end of a batch.
-    fn remove_emptied(&mut self) {
-        for id in std::mem::take(&mut self.emptied) {
-            if self.storage.encoded(id).is_some_and(|encoded| encoded.is_empty()) && !self.identities.has_any(id) {
-                self.remove(id);
-            }
-        }
-        self.storage.compact();
-        self.index.shrink();
-    }
-
     /// Drops all working copies. There must be no open batch.
     #[inline]
     pub(crate) fn unload_all(&mut self) {
         self.storage.unload_all();
-    }
-
-    /// Removes a series that is not loaded.
-    fn remove(&mut self, id: SeriesId) {
-        let Some(EncodedSeries { device, metric, .. }) = self.storage.encoded(id) else { return };
-        let hash = self.hash(device, metric).hash;
-        self.index.remove(hash, |it| it.slot == id.0);
-        if let Some(events) = &mut self.events {
-            events.push(SeriesEvent { device_hash: xxh3_64(device), series: id, is_added: false });
-        }
-        self.storage.names.release(metric);
-        self.storage.remove(id);
     }
 
     /// Starts recording added and removed series. Existing series count as added. Further calls do nothing.
@@ -442,71 +381,5 @@ impl SeriesTable {
                 None => self.snapshot(slot, rules).iter().for_each(&mut each),
             }
         }
-    }
-
-    /// Calls `each` with the encoded metadata and entries of every series, in arbitrary order. Includes the open batch.
-    pub(crate) fn for_each_encoded(&self, mut each: impl FnMut(SeriesId, SeriesKey<'_>, Option<&[u8]>, Entries<'_>)) {
-        for id in (0..self.slots()).map(SeriesId) {
-            self.storage.with_entries(id, |encoded, entries| {
-                if let Some(metric) = self.storage.names.get(encoded.metric) {
-                    each(id, SeriesKey { device: encoded.device(), metric }, encoded.metadata, entries);
-                }
-            });
-        }
-    }
-}
-
-impl Table for SeriesTable {
-    fn write_changes(&mut self, writer: &mut EntryWriter<'_>) {
-        self.staged.clear();
-        for (number, series) in self.storage.touched().enumerate() {
-            series.stage(&mut self.staged);
-            for (id, value) in self.staged.get(number) {
-                let (entry, old) = match id {
-                    Some(id) => (entry_key(series.key(), id), series.stored.get(id)),
-                    None => (EntryKey::Series(series.key()), series.stored.metadata()),
-                };
-                writer.change(&entry, old, Some(value).filter(|value| !value.is_empty()));
-            }
-        }
-        for &Change { series: id, identity, old_ms } in self.identities.changes() {
-            if let Some(series) = self.get(id) {
-                let since_ms = self.identities.since_ms(id, &identity);
-                writer.change_time(&EntryKey::Identity(series.key(), identity), old_ms, since_ms);
-            }
-        }
-    }
-
-    fn commit(&mut self) {
-        self.identities.commit();
-        self.storage.end_batch(Some(&self.staged), &mut self.emptied);
-        self.remove_emptied();
-        self.timers.shrink(self.slots());
-    }
-
-    fn undo(&mut self) {
-        self.identities.undo();
-        if self.has_series_entries() {
-            self.storage.touched().for_each(|series| self.timers.schedule_now(series.id));
-        }
-        self.storage.end_batch(None, &mut self.emptied);
-        self.remove_emptied();
-        self.unload_all();
-    }
-
-    fn for_each_entry(&self, each: &mut dyn FnMut(&EntryKey<'_>, &[u8])) {
-        self.for_each_encoded(|id, names, metadata, entries| {
-            entries.for_each(|(id, value)| each(&entry_key(names, id), value));
-            if let Some(metadata) = metadata {
-                each(&EntryKey::Series(names), metadata);
-            }
-            for (identity, since_ms) in self.identities.of(id) {
-                each(&EntryKey::Identity(names, identity), &log_time_value(since_ms));
-            }
-        });
-    }
-
-    fn bytes(&self) -> usize {
-        self.storage.bytes() + self.index.bytes() + self.identities.bytes() + self.timers.bytes()
     }
 }

@@ -26,6 +26,20 @@ pub(crate) const LOADED_BYTES_MAX: usize = 12 << 20;
 const SPARE_MAX: usize = 4096;
 /// Less unused memory than this is not worth a compaction.
 const UNUSED_BYTES_MIN: usize = 64 << 10;
+/// After the working copies have outgrown their memory within this many batches, too few are used again to pay for keeping them.
+const SHORT_STAY_BATCHES: u32 = 8;
+/// This many batches then keep none.
+const UNCACHED_BATCHES: u32 = 64;
+
+/// A validated changelog record of a series.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RestoredEntry<'a> {
+    /// `None` for the series metadata.
+    pub(crate) id: Option<EntryId>,
+    pub(crate) key: &'a [u8],
+    /// Empty for a tombstone.
+    pub(crate) value: &'a [u8],
+}
 
 /// The location of a series: an arena cell or the index of a working copy.
 #[derive(Clone, Copy, Debug)]
@@ -83,6 +97,9 @@ pub(crate) struct SeriesStorage {
     spare: Vec<u32>,
     /// The indices in `copies` of the series that the uncommitted batch accessed, in order of first access.
     used: Vec<u32>,
+    /// The batches since the copies were last dropped for their size, and the batches that have yet to drop theirs at once.
+    cached_batches: u32,
+    uncached_batches: u32,
     /// Holds a series while a changelog record is applied to it.
     transient: StoredSeries,
     scratch: Vec<u8>,
@@ -175,26 +192,24 @@ impl SeriesStorage {
         }
     }
 
-    /// Changes an entry (`None` for the metadata) of a series that is not loaded, and passes the old value to `replaced`. An
-    /// empty value deletes the entry. Returns whether the series is empty now.
-    pub(crate) fn put(
+    /// Changes entries of a series that is not loaded, and passes each old value to `replaced`. Returns whether the series is empty now.
+    pub(crate) fn restore<'a>(
         &mut self,
         id: SeriesId,
-        entry: Option<EntryId>,
-        value: &[u8],
-        replaced: impl FnOnce(&[u8]),
+        entries: impl Iterator<Item = RestoredEntry<'a>>,
+        mut replaced: impl FnMut(RestoredEntry<'a>, &[u8]),
     ) -> bool {
         let Some(Slot::Encoded(location)) = self.slot(id) else { return false };
         let stored = &mut self.transient;
         stored.load(self.arena.get(location), || self.pages.remove(&id));
         self.page_bytes -= stored.page_bytes();
-        if let Some(entry) = entry {
-            stored.put(entry, value, &mut self.arena.allocator, &mut self.scratch, replaced);
-        } else {
-            if let Some(old) = stored.metadata() {
-                replaced(old);
+        for entry in entries {
+            if let Some(id) = entry.id {
+                stored.put(id, entry.value, &mut self.arena.allocator, &mut self.scratch, |old| replaced(entry, old));
+            } else {
+                stored.metadata().into_iter().for_each(|old| replaced(entry, old));
+                stored.put_metadata(entry.value, &mut self.scratch);
             }
-            stored.put_metadata(value, &mut self.scratch);
         }
         self.page_bytes += stored.page_bytes();
         self.slots[id.index()] = self.arena.replace(location, &stored.cell, PADDING).into();
@@ -253,18 +268,21 @@ impl SeriesStorage {
     }
 
     /// Passes a series and its entries to the callback in encoded form. Includes the open batch.
-    pub(crate) fn with_entries(&self, id: SeriesId, read: impl FnOnce(&EncodedSeries<'_>, Entries<'_>)) -> Option<()> {
+    pub(crate) fn with_entries<T>(
+        &self,
+        id: SeriesId,
+        read: impl FnOnce(&EncodedSeries<'_>, Entries<'_>) -> T,
+    ) -> Option<T> {
         if let Some(mut series) = self.get(id).filter(|series| series.is_used).cloned() {
             let mut staged = StagedSeries::default();
             series.stage(&mut staged);
             series.commit(staged.get(0), &mut ChunkAllocator::default(), &mut Vec::new());
-            read(&EncodedSeries::read(&series.stored.cell)?, series.stored.entries_from(FIRST_ID));
+            Some(read(&EncodedSeries::read(&series.stored.cell)?, series.stored.entries_from(FIRST_ID)))
         } else {
             let encoded = self.encoded(id)?;
             let pages = if encoded.is_paged() { self.pages_of(id) } else { None };
-            read(&encoded, pages.map_or(Entries::inline(encoded.entries), |pages| pages.entries_from(FIRST_ID)));
+            Some(read(&encoded, pages.map_or(Entries::inline(encoded.entries), |pages| pages.entries_from(FIRST_ID))))
         }
-        Some(())
     }
 
     #[inline]
@@ -312,13 +330,18 @@ impl SeriesStorage {
             if is_empty {
                 emptied.push(series.id);
             }
-            if is_empty || staged.is_none() {
+            if is_empty || staged.is_none() || self.uncached_batches > 0 {
                 self.unload(*index);
             }
         }
         used.clear();
         self.used = used;
+        self.cached_batches = if self.uncached_batches > 0 { 0 } else { self.cached_batches.saturating_add(1) };
+        self.uncached_batches = self.uncached_batches.saturating_sub(1);
         if self.copies_bytes() > LOADED_BYTES_MAX {
+            if (1..=SHORT_STAY_BATCHES).contains(&std::mem::take(&mut self.cached_batches)) {
+                self.uncached_batches = UNCACHED_BATCHES;
+            }
             self.unload_all();
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use compact_str::CompactString;
@@ -10,9 +11,9 @@ use hotspare_types::prefetch::prefetch;
 use hotspare_types::table::Table as HashTable;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::Table;
 use super::digest::EntryWriter;
-use super::timers::Timers;
+use super::timers::{Timer, Timers};
+use super::{EntryVisitor, Table};
 use crate::alarms::{Subject, SubjectKey};
 use crate::changelog::{EntryKey, write_subject};
 use crate::store::ids::{IndexEntry, SeriesId};
@@ -107,12 +108,22 @@ impl Subjects {
     }
 
     #[inline]
+    pub(crate) fn timers(&self) -> &Timers {
+        &self.timers
+    }
+
+    /// Has all deadlines computed again.
+    pub(crate) fn recheck_timers(&mut self) {
+        self.timers.recheck_all(self.slots.len().try_into().unwrap_or(u32::MAX));
+    }
+
+    #[inline]
     pub(crate) fn timers_mut(&mut self) -> &mut Timers {
         &mut self.timers
     }
 
     /// The first timer by time, device and metric, if it is due at `until_ms`.
-    pub(crate) fn first_due(&mut self, until_ms: i64) -> Option<(i64, SubjectId)> {
+    pub(crate) fn first_due(&mut self, until_ms: i64) -> Option<Timer> {
         self.timers.first_due(until_ms, |id| self.slots.get(id.index()).map(Slot::key))
     }
 
@@ -224,6 +235,7 @@ impl Subjects {
     pub(crate) fn restore(&mut self, id: SubjectId, subject: Option<Subject>) -> Option<Subject> {
         let old = self.replace(id, subject);
         self.settle(id, old.as_ref());
+        self.timers.recheck(id);
         old
     }
 
@@ -303,17 +315,18 @@ impl Table for Subjects {
         while let Some((id, old)) = self.changed.pop() {
             self.replace(id, old.clone());
             self.settle(id, old.as_ref());
-            self.timers.schedule_now(id);
+            self.timers.recheck(id);
         }
     }
 
-    fn for_each_entry(&self, each: &mut dyn FnMut(&EntryKey<'_>, &[u8])) {
+    fn try_for_each_entry(&self, each: &mut EntryVisitor<'_>) -> ControlFlow<()> {
         let mut value = Vec::new();
         for (_, names, subject) in self.iter() {
             value.clear();
             write_subject(&mut value, subject);
-            each(&EntryKey::Subject(names), &value);
+            each(&EntryKey::Subject(names), &value)?;
         }
+        ControlFlow::Continue(())
     }
 
     fn bytes(&self) -> usize {

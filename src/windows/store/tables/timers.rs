@@ -6,82 +6,127 @@ use std::collections::BinaryHeap;
 use crate::store::ids::SeriesId;
 use crate::store::work;
 
-/// The expiry deadlines. A timer may be stale, so the series is checked again when its timer fires.
+/// At most this many timers of one millisecond are sorted by name, so that no step takes long.
+const SORTED_MAX: usize = 1024;
+/// The time of a timer whose deadline has yet to be computed.
+const UNCHECKED: i64 = i64::MIN;
+const NEVER: i64 = i64::MAX;
+
+/// Each series has a timer that fires at or before its next deadline. The deadline is computed again when the timer fires.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
-    /// Each timer fires at or before the next deadline of its series.
-    series: BinaryHeap<Reverse<(i64, SeriesId)>>,
-    /// The timers of the millisecond `firing_ms`, in reverse order of their series' names. They are sorted once, even if they
-    /// take many commits.
+    /// The time of each series' timer. Entries of the other fields that disagree with it are stale.
+    scheduled_ms: Vec<i64>,
+    heap: BinaryHeap<Reverse<(i64, SeriesId)>>,
+    /// The next timers of the millisecond `firing_ms`, in reverse order of their series' names.
     firing: Vec<SeriesId>,
     firing_ms: i64,
-    /// The current timer of each series, or `i64::MAX` for none. Other heap entries of the series are stale.
-    scheduled_ms: Vec<i64>,
-    /// The version of the outages that the timers were set for.
-    outage_version: u64,
-    /// Whether deadlines may have moved before their timers for another reason.
-    is_late: bool,
+    unchecked: Vec<SeriesId>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timer {
+    pub(crate) time_ms: i64,
+    pub(crate) id: SeriesId,
+}
+
+impl Timer {
+    /// Whether the timer has to be postponed to this deadline.
+    pub(crate) fn is_before(self, due_ms: i64) -> bool {
+        self.time_ms == UNCHECKED || self.time_ms < due_ms
+    }
 }
 
 impl Timers {
     /// The approximate memory use.
     pub(crate) fn bytes(&self) -> usize {
-        self.series.capacity() * size_of::<(i64, SeriesId)>()
-            + self.firing.capacity() * size_of::<SeriesId>()
+        self.heap.capacity() * size_of::<(i64, SeriesId)>()
+            + (self.firing.capacity() + self.unchecked.capacity()) * size_of::<SeriesId>()
             + self.scheduled_ms.len() * size_of::<i64>()
     }
 
     /// Whether no series waits for a deadline.
     pub(crate) fn is_idle(&self) -> bool {
-        self.series.is_empty() && self.firing.is_empty()
+        !self.may_be_due(NEVER)
     }
 
-    /// Notes that deadlines may have moved before their timers.
-    pub(crate) fn mark_late(&mut self) {
-        self.is_late = true;
-    }
-
-    /// Whether the caller must set all timers again.
+    /// If this is false, no deadline lies at or before `until_ms`.
     #[inline]
-    pub(crate) fn take_late(&mut self, outage_version: u64) -> bool {
-        let was_late = std::mem::take(&mut self.is_late);
-        std::mem::replace(&mut self.outage_version, outage_version) != outage_version || was_late
+    pub(crate) fn may_be_due(&self, until_ms: i64) -> bool {
+        self.heap.peek().is_some_and(|Reverse((time_ms, _))| *time_ms <= until_ms)
+            || (!self.firing.is_empty() && self.firing_ms <= until_ms)
+            || !self.unchecked.is_empty()
+    }
+
+    #[inline]
+    pub(crate) fn fires_by(&self, until_ms: i64, id: SeriesId) -> bool {
+        self.scheduled_ms.get(id.index()).is_some_and(|time_ms| *time_ms <= until_ms && *time_ms != NEVER)
+    }
+
+    /// Sets a timer to an earlier time. Returns false if it is early enough.
+    #[inline]
+    fn advance(&mut self, time_ms: i64, id: SeriesId) -> bool {
+        if self.scheduled_ms.len() <= id.index() {
+            self.scheduled_ms.resize(id.index() + 1, NEVER);
+        }
+        let scheduled_ms = &mut self.scheduled_ms[id.index()];
+        let is_earlier = time_ms < *scheduled_ms;
+        *scheduled_ms = time_ms.min(*scheduled_ms);
+        is_earlier
     }
 
     /// Ensures that the series is checked no later than at log time `due_ms`.
     pub(crate) fn schedule(&mut self, due_ms: i64, id: SeriesId) {
-        if self.scheduled_ms.len() <= id.index() {
-            self.scheduled_ms.resize(id.index() + 1, i64::MAX);
-        }
-        if let Some(scheduled_ms) = self.scheduled_ms.get_mut(id.index()).filter(|it| due_ms < **it) {
-            *scheduled_ms = due_ms;
-            self.series.push(Reverse((due_ms, id)));
+        let time_ms = due_ms.max(UNCHECKED + 1);
+        if self.advance(time_ms, id) {
+            self.heap.push(Reverse((time_ms, id)));
         }
     }
 
-    /// Schedules an immediate expiry check of a series, because a rollback may have restored an earlier deadline.
-    pub(crate) fn schedule_now(&mut self, id: SeriesId) {
-        self.schedule(i64::MIN, id);
+    /// Has a series checked before any other timer fires, because its deadline is unknown.
+    #[inline]
+    pub(crate) fn recheck(&mut self, id: SeriesId) {
+        if self.advance(UNCHECKED, id) {
+            self.unchecked.push(id);
+        }
     }
 
-    /// Replaces the timer of a series with a later one. `i64::MAX` cancels it.
-    pub(crate) fn postpone(&mut self, due_ms: i64, id: SeriesId) {
-        self.scheduled_ms[id.index()] = i64::MAX;
-        self.schedule(due_ms, id);
+    /// Replaces all timers: the series below `slots` are checked again.
+    pub(crate) fn recheck_all(&mut self, slots: u32) {
+        let unchecked = (0..slots).rev().map(SeriesId).collect();
+        *self = Self { scheduled_ms: vec![UNCHECKED; slots as usize], unchecked, ..Self::default() };
+    }
+
+    /// Replaces the timer of a series with a later one, or cancels it.
+    pub(crate) fn postpone(&mut self, due_ms: Option<i64>, id: SeriesId) {
+        self.scheduled_ms[id.index()] = NEVER;
+        self.schedule(due_ms.unwrap_or(NEVER), id);
     }
 
     /// Returns the first timer by time and `name`, if it is due at `until_ms`. It stays the first until it is postponed.
-    pub(crate) fn first_due<K: Ord>(&mut self, until_ms: i64, name: impl Fn(SeriesId) -> K) -> Option<(i64, SeriesId)> {
+    pub(crate) fn first_due<K: Ord>(&mut self, until_ms: i64, name: impl Fn(SeriesId) -> K) -> Option<Timer> {
+        let is_stale = |id: SeriesId, time_ms| self.scheduled_ms.get(id.index()) != Some(&time_ms);
+        while self.unchecked.pop_if(|id| is_stale(*id, UNCHECKED)).is_some() {}
+        if let Some(&id) = self.unchecked.last() {
+            return Some(Timer { time_ms: UNCHECKED, id });
+        }
         loop {
-            while self.firing.pop_if(|id| self.scheduled_ms.get(id.index()) != Some(&self.firing_ms)).is_some() {}
-            let next_ms = self.series.peek().map(|Reverse((due_ms, _))| *due_ms);
-            if let Some(id) = self.firing.last().filter(|_| next_ms.is_none_or(|next_ms| self.firing_ms < next_ms)) {
-                return (self.firing_ms <= until_ms).then_some((self.firing_ms, *id));
+            while self.firing.pop_if(|id| is_stale(*id, self.firing_ms)).is_some() {}
+            let next_ms = self.heap.peek().map(|Reverse((time_ms, _))| *time_ms);
+            if let Some(&id) = self.firing.last().filter(|_| next_ms.is_none_or(|next_ms| self.firing_ms <= next_ms)) {
+                return (self.firing_ms <= until_ms).then_some(Timer { time_ms: self.firing_ms, id });
             }
             let next_ms = next_ms.filter(|next_ms| *next_ms <= until_ms)?;
-            self.firing = self.pop_due(next_ms);
+            self.heap.extend(self.firing.drain(..).map(|id| Reverse((self.firing_ms, id))));
             self.firing_ms = next_ms;
-            self.firing.iter().for_each(|id| self.scheduled_ms[id.index()] = next_ms);
+            while let Some(&Reverse((time_ms, id))) = self.heap.peek()
+                && time_ms == next_ms
+                && self.firing.len() < SORTED_MAX
+            {
+                work::step(0);
+                self.heap.pop();
+                self.firing.push(id);
+            }
             self.firing.sort_by_cached_key(|id| Reverse(name(*id)));
         }
     }
@@ -91,24 +136,22 @@ impl Timers {
         if self.scheduled_ms.len() > slots as usize {
             self.scheduled_ms.truncate(slots as usize);
             self.scheduled_ms.shrink_to_fit();
+            self.unchecked.retain(|id| id.0 < slots);
         }
-        if self.firing.is_empty() {
-            self.firing = Vec::new();
+        for ids in [&mut self.firing, &mut self.unchecked] {
+            if ids.len() < ids.capacity() / 4 {
+                ids.shrink_to(2 * ids.len());
+            }
         }
-        shrink(&mut self.series);
+        shrink(&mut self.heap);
     }
 
     /// Removes and returns the series whose timers have fired. The caller must reschedule them.
     pub(crate) fn pop_due(&mut self, log_time_ms: i64) -> Vec<SeriesId> {
-        self.series.extend(self.firing.drain(..).map(|id| Reverse((self.firing_ms, id))));
         let mut popped = Vec::new();
-        while let Some(Reverse((due_ms, id))) = self.series.peek().copied().filter(|it| it.0.0 <= log_time_ms) {
-            work::step(0);
-            self.series.pop();
-            if let Some(scheduled_ms) = self.scheduled_ms.get_mut(id.index()).filter(|it| **it == due_ms) {
-                *scheduled_ms = i64::MAX;
-                popped.push(id);
-            }
+        while let Some(Timer { id, .. }) = self.first_due(log_time_ms, |_| ()) {
+            self.postpone(None, id);
+            popped.push(id);
         }
         popped
     }

@@ -1,7 +1,9 @@
 //! The entry that says how far a record has got that is applied in parts.
 
-use super::Table;
+use std::ops::ControlFlow;
+
 use super::digest::EntryWriter;
+use super::{EntryVisitor, Table};
 use crate::changelog::{EntryKey, UnfinishedRecord};
 
 #[derive(Debug, Default)]
@@ -43,8 +45,8 @@ impl Table for Unfinished {
         self.current.clone_from(&self.committed);
     }
 
-    fn for_each_entry(&self, each: &mut dyn FnMut(&EntryKey<'_>, &[u8])) {
-        self.current.iter().for_each(|record| each(&EntryKey::UnfinishedRecord, &record.encode()));
+    fn try_for_each_entry(&self, each: &mut EntryVisitor<'_>) -> ControlFlow<()> {
+        self.current.iter().try_for_each(|record| each(&EntryKey::UnfinishedRecord, &record.encode()))
     }
 
     fn bytes(&self) -> usize {

@@ -52,7 +52,8 @@ fn mass_expiry_in_chunks_gives_the_same_result() {
     parts.apply(&last.borrowed(5));
     given.extend(keys(&commit(&mut parts, 6)));
     assert_eq!(keys(&wanted), ["b", "e", "a", "d", "c"]);
-    assert_eq!((given, commits), (keys(&wanted), 4));
+    // Each of the ten deadlines takes two steps: one passes it, and one moves the timer on.
+    assert_eq!((given, commits), (keys(&wanted), 9));
     assert_eq!((parts.digest(), parts.log_time_ms(), parts.series()), (whole.digest(), whole.log_time_ms(), 1));
 }
 

@@ -1,6 +1,7 @@
 //! Compares a series with a plain sorted map while it grows into pages and shrinks again.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 use proptest::prelude::*;
 
@@ -52,7 +53,7 @@ proptest! {
         in_files: bool,
     ) {
         let backing = if in_files { Backing::Files(std::env::temp_dir()) } else { Backing::Memory };
-        let (mut table, mut open) = (SeriesTable::new(None, &backing), OpenBatch::default());
+        let (mut table, mut open) = (SeriesTable::new(&super::semantics(""), &backing), OpenBatch::default());
         let (mut model, mut committed) = (Model::new(), Model::new());
         let id = table.find_or_insert("d", "m").unwrap();
         // A deduplication key keeps the series while it has no entry.
@@ -74,8 +75,8 @@ proptest! {
                 }
                 _ => {
                     let (mut records, mut undo_log) = Default::default();
-table.write_changes(&mut EntryWriter::new(&mut records, &mut undo_log, Digest::default()));
-table.commit();
+                    table.write_changes(&mut EntryWriter::new(&mut records, &mut undo_log, Digest::default()));
+                    table.commit();
                     committed.clone_from(&model);
                 }
             }
@@ -83,7 +84,13 @@ table.commit();
             let snapshot = table.snapshot(id.0, &[]).unwrap();
             assert_same(&snapshot, &committed, lane, from_ms);
             prop_assert_eq!(snapshot.len(), committed.len());
-            table.for_each_encoded(|_, _, _, entries| assert!(entries.eq(model.iter().map(|(id, value)| (*id, &value[..])))));
+            let identity = crate::changelog::log_time_value(0).to_vec();
+            let mut values = model.values().chain([&identity]);
+            _ = table.try_for_each_entry(&mut |_, value| {
+                assert_eq!(values.next().unwrap(), value);
+                ControlFlow::Continue(())
+            });
+            prop_assert_eq!(values.next(), None);
         }
     }
 }

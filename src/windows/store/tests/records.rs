@@ -84,6 +84,7 @@ proptest! {
                     break;
                 }
             }
+            seldom.active.raise_log_time(time_ms, usize::MAX);
             parts.active.raise_log_time(time_ms, usize::MAX);
             found.extend(outputs(&parts.commit()));
             let last = loop {

@@ -158,8 +158,9 @@ fn series_that_fall_silent_together_close_in_linear_work_and_free_their_memory()
         assert_eq!((pair.cost.outputs, pair.standby.series()), (devices, 1));
         (pair.cost.active_steps + pair.cost.standby_steps, full, pair.standby.bytes().max(pair.active.engine.bytes()))
     };
-    let ((small, ..), (large, full, emptied)) = (run(3_000), run(30_000));
-    assert!(large < 12 * small, "{small} {large}");
+    // Neither fleet fits into the working copies, so both load each series again.
+    let ((small, ..), (large, full, emptied)) = (run(20_000), run(100_000));
+    assert!(large < 6 * small, "{small} {large}");
     assert!(emptied < full / 4, "{full} {emptied}");
 }
 

@@ -1,0 +1,141 @@
+//! Raises log time. SEMANTICS 7.
+//!
+//! From rules version 4 on, log time rises at once and may leave timers [overdue](super::overdue). Before that version, it stops
+//! short of the first timer that has not fired, because the releases with those rules rely on that.
+
+use hotspare_types::Offset;
+use hotspare_types::state_machine::Arrival;
+
+use super::Engine;
+use crate::changelog::Fact;
+use crate::settings::Semantics;
+use crate::store::time::arrivals;
+
+/// With producers' timestamps, log time follows the real time in steps of `dedup.keep` divided by this.
+const STEPS_PER_KEEP: i64 = 16;
+
+impl Engine {
+    /// Raises log time to the timestamp of the next record, unless a producer has set it. Otherwise as [`Self::raise_log_time`].
+    #[inline(always)]
+    pub(crate) fn follow_timestamp(&mut self, semantics: &Semantics, timestamp_ms: i64, steps_max: usize) -> bool {
+        self.raise_log_time(semantics, self.time.proven_by(timestamp_ms), steps_max)
+    }
+
+    /// Raises log time and fires the due timers in order. Returns false if that takes more than `steps_max` steps. The limit does
+    /// not affect the final results.
+    #[inline(always)]
+    pub(crate) fn raise_log_time(&mut self, semantics: &Semantics, log_time_ms: i64, steps_max: usize) -> bool {
+        self.move_log_time(semantics, log_time_ms, steps_max) && self.fire_overdue(semantics, &mut { steps_max })
+    }
+
+    /// Like [`Self::raise_log_time`], but leaves timers overdue if the rules allow that.
+    #[inline(always)]
+    pub(super) fn move_log_time(&mut self, semantics: &Semantics, log_time_ms: i64, steps_max: usize) -> bool {
+        if !self.series.has_series_entries() && self.alarms.subjects().is_unused() && semantics.alarms().is_empty() {
+            if log_time_ms > self.time.log_time_ms() {
+                self.time.set_log_time(log_time_ms);
+                self.open.prepared = None;
+            }
+            return true;
+        }
+        if !self.continue_change(semantics, steps_max) {
+            return false;
+        }
+        if semantics.has_own_times() {
+            if log_time_ms > self.time.log_time_ms() {
+                self.time.rise_to(log_time_ms, &mut self.open);
+            }
+            return true;
+        }
+        // Finish the expiries of the last fact first, so that no record sees half of them.
+        let log_time_ms = self.time.facts().last_log_time_ms().map_or(log_time_ms, |fact_ms| log_time_ms.max(fact_ms));
+        log_time_ms <= self.time.log_time_ms() || self.expire_until(semantics, log_time_ms, &mut { steps_max }).is_done
+    }
+
+    /// Continues what the last change of settings has begun. Returns false if more remains.
+    #[inline(always)]
+    fn continue_change(&mut self, semantics: &Semantics, steps_max: usize) -> bool {
+        self.continue_set_back(semantics, steps_max) && self.alarm_runner(semantics).continue_change(steps_max)
+    }
+
+    /// Like [`Self::raise_log_time`], and also stores the new log time as a fact at input offset `before`.
+    pub(crate) fn record_log_time(
+        &mut self,
+        semantics: &Semantics,
+        before: Offset,
+        log_time_ms: i64,
+        steps_max: usize,
+    ) -> bool {
+        self.record_rise(semantics, before, log_time_ms, steps_max) && self.fire_overdue(semantics, &mut { steps_max })
+    }
+
+    /// Like [`Self::record_log_time`], but leaves timers overdue if the rules allow that.
+    fn record_rise(&mut self, semantics: &Semantics, before: Offset, log_time_ms: i64, steps_max: usize) -> bool {
+        if !self.continue_change(semantics, steps_max) {
+            return false;
+        }
+        if log_time_ms <= self.time.log_time_ms() {
+            return true;
+        }
+        let next_ms = self.time.log_time_ms() + 1;
+        let (is_done, fact_ms) = if semantics.has_own_times() {
+            self.time.rise_to(log_time_ms, &mut self.open);
+            (true, log_time_ms)
+        } else {
+            // If only some expiries of one millisecond have run, the fact is ahead of log time until the others have. Those that
+            // were overdue belong to the next millisecond.
+            let expired = self.expire_until(semantics, log_time_ms, &mut { steps_max });
+            (expired.is_done, self.time.log_time_ms().max(expired.last_ms).max(next_ms))
+        };
+        self.time.facts_mut().change(Fact::LogTime(before), Some(fact_ms), &mut self.open);
+        is_done
+    }
+
+    /// Like [`Self::record_log_time`], but records no time at which nothing happens, and lets overdue alarms go first.
+    pub(crate) fn tick(&mut self, semantics: &Semantics, before: Offset, log_time_ms: i64, steps_max: usize) -> bool {
+        let Some(is_due) = self.is_expiry_due(semantics, log_time_ms, steps_max) else { return false };
+        let steps = &mut { steps_max };
+        (!is_due || self.record_rise(semantics, before, log_time_ms, steps_max))
+            && self.fire_overdue_alarms(semantics, steps)
+            && self.fire_overdue(semantics, steps)
+    }
+
+    /// Whether raising log time to `log_time_ms` would pass a deadline or finish the last change of log time. `None` if
+    /// `steps_max` steps were too few to find out.
+    pub(crate) fn is_expiry_due(&mut self, semantics: &Semantics, log_time_ms: i64, steps_max: usize) -> Option<bool> {
+        let keep_ms = semantics.dedup_keep_ms().filter(|_| self.time.facts().producer_arrival_ms().is_some());
+        let step_ms = log_time_ms.saturating_sub(self.time.log_time_ms());
+        if self.time.is_mid_change() || keep_ms.is_some_and(|keep_ms| step_ms > (keep_ms / STEPS_PER_KEEP).max(1)) {
+            return Some(true);
+        }
+        self.has_deadline(semantics, log_time_ms, steps_max)
+    }
+
+    /// Prepares for the next record of an active: records its arrival and lets log time follow its timestamp. Returns false if
+    /// more than `steps_max` steps have to come before the record.
+    #[inline]
+    pub(crate) fn await_record(&mut self, semantics: &Semantics, arrival: Arrival, steps_max: usize) -> bool {
+        if !self.note_arrival(semantics, arrival, steps_max) {
+            return false;
+        }
+        if arrival.is_append_time {
+            self.input_watch(semantics).note_readable(arrival.offset, arrival.timestamp_ms);
+        }
+        self.move_log_time(semantics, self.time.proven_by(arrival.timestamp_ms), steps_max)
+            && self.fire_share(semantics, steps_max)
+    }
+
+    /// Records an arrival fact unless the fact in force describes the next record. The timers that it would move fire first.
+    #[inline]
+    fn note_arrival(&mut self, semantics: &Semantics, arrival: Arrival, steps_max: usize) -> bool {
+        let missing = arrivals::missing_fact(self.time.facts(), semantics, arrival);
+        let Some(timestamps) = missing.filter(|_| !self.is_mid_record()) else { return true };
+        if !self.move_log_time(semantics, i64::MIN, steps_max)
+            || (self.time.moves_deadlines(semantics, timestamps) && !self.fire_overdue(semantics, &mut { steps_max }))
+        {
+            return false;
+        }
+        self.time.record_arrival(semantics, arrival.offset, timestamps, &mut self.open);
+        true
+    }
+}
