@@ -214,6 +214,7 @@ def pipeline():
         .with_panel(lines("Conditions without a result", "These readings raise and clear nothing.", (f'sum by (alarm) (rate(hotspare_alarm_failures_total{{{C}}}[$__rate_interval]))', "{{alarm}}"), unit="ops"))
         .with_row(db.Row("Commits"))
         .with_panel(lines("Transactions", "By result.", (f'sum by (result) (rate(hotspare_commits_total{{{CS}}}[$__rate_interval]))', "{{result}}"), unit="ops"))
+        .with_panel(lines("Commit interval", "The longest in force, by its reason.", (f'max by (reason) (hotspare_commit_interval_seconds{{{CS}}})', "{{reason}}"), unit="s"))
         .with_panel(lines("Commit time", "Writing and committing a transaction.", *[(f'histogram_quantile({q}, sum by (le) (rate(hotspare_commit_seconds_bucket{{{CS}}}[$__rate_interval])))', f"p{int(q * 100)}") for q in (0.5, 0.99)], unit="s"))
         .with_panel(lines("From a record to its commit", "Of the oldest record of each commit.", *[(f'histogram_quantile({q}, sum by (le) (rate(hotspare_end_to_end_seconds_bucket{{{CS}}}[$__rate_interval])))', f"p{int(q * 100)}") for q in (0.5, 0.99)], unit="s"))
         .with_panel(lines("Input lag", "Of the actives.", (f'max by (partition) (hotspare_input_lag_seconds{{{C}}})', "{{partition}}"), unit="s"))

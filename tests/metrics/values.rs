@@ -205,6 +205,9 @@ fn of_each_node(page: &Page) {
     let commits = page.sum("hotspare_commits_total", "result=\"committed\"");
     page.is("hotspare_commit_seconds_count", "", commits);
     page.is("hotspare_commit_entries_count", "", commits);
+    let actives = page.sum("hotspare_replica_role", "role=\"active\"");
+    let intervals = page.all("hotspare_commit_interval_seconds", "reason=\"configured\"");
+    page.check(intervals == vec![0.02; actives as usize], || format!("{actives} actives have intervals {intervals:?}"));
 }
 
 fn of_all_nodes_together(pages: &[Page]) {

@@ -105,7 +105,8 @@ pub(super) const CHECKS: &[(&str, &str, &str)] = &[
          changelog_applied_offset changelog_lso_offset digest_checks_total standby_lag_records standby_lag_seconds \
          last_applied_timestamp_seconds state_bytes state_bytes_limit state_entries checkpoint_last_timestamp_seconds \
          checkpoint_seconds restore_seconds input_lag_records input_lag_seconds commits_total commit_seconds \
-         commit_entries end_to_end_seconds kafka_rtt_seconds kafka_last_contact_timestamp_seconds topic_setting_wrong \
+         commit_entries commit_interval_seconds end_to_end_seconds kafka_rtt_seconds \
+         kafka_last_contact_timestamp_seconds topic_setting_wrong \
          raft_is_leader raft_has_leader raft_voters raft_quorum_ack_timestamp_seconds raft_elections_total \
          raft_leader_changes_total raft_fsync_seconds raft_commit_seconds peer_rtt_seconds \
          peer_last_heard_timestamp_seconds http_requests_total http_request_seconds",

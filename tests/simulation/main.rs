@@ -13,6 +13,7 @@ mod observer;
 mod operators;
 mod oracle;
 mod overrides;
+mod pacing;
 mod producers;
 mod storm;
 mod topics;
@@ -34,6 +35,9 @@ const REACHED_WITHIN: usize = 10;
 fn main() -> ExitCode {
     overrides::keep();
     let arguments = Arguments::parse();
+    if arguments.scenario.as_deref() == Some("pacing") {
+        return pacing::main(&arguments);
+    }
     let mistake = arguments.bug.as_deref().map(|name| Mistake::from_str(name, true).expect("a mistake"));
     let failpoint = failpoints::all().find(|point| arguments.scenario.as_deref() == Some(point));
     let (shape, scenario) = match arguments.scenario.as_deref().or(mistake.and_then(Mistake::scenario)) {
@@ -48,7 +52,7 @@ fn main() -> ExitCode {
                 let known = Scenario::value_variants().iter().filter_map(Scenario::to_possible_value);
                 let known: Vec<_> = known.map(|value| value.get_name().to_owned()).collect();
                 seeds::say(&format!(
-                    "there is no scenario {name}; there are: availability, medium, large, failpoints, {}",
+                    "there is no scenario {name}; there are: availability, medium, large, failpoints, pacing, {}",
                     known.join(", ")
                 ));
                 return ExitCode::FAILURE;

@@ -213,6 +213,7 @@ catalogue! {
     INPUT_LAG_SECONDS = "input_lag_seconds", Gauge, Node, ["partition": ANY], "Age of the newest committed input record, or 0 if no input is waiting.";
     COMMITS = "commits_total", Counter, Node, ["result": ["committed", "aborted", "fenced"]], "Transactions of this node's actives.";
     COMMIT_SECONDS = "commit_seconds", Histogram(COMMIT_BOUNDS_S), Node, [], "Time to write and commit a transaction.";
+    COMMIT_INTERVAL = "commit_interval_seconds", Gauge, Node, ["partition": ANY, "reason": ["configured", "quiet", "crowded", "backlog", "busy_broker", "promotion"]], "The time between an active's commits that is in force, and its reason. Alarm events and full batches are committed earlier.";
     COMMIT_ENTRIES = "commit_entries", Histogram(ENTRY_BOUNDS), Node, [], "Changed entries of a committed transaction.";
     END_TO_END = "end_to_end_seconds", Histogram(DELAY_BOUNDS_S), Node, [], "Age of the oldest input record of a transaction when it commits.";
 

@@ -1,5 +1,6 @@
 //! Metrics of this node's replicas.
 
+use hotspare_replica::pacer::Interval;
 use hotspare_types::Role;
 use hotspare_types::metrics::{Metric, catalogue as all};
 use hotspare_types::state_machine::LimitUsage;
@@ -117,6 +118,13 @@ fn progress(page: &mut Page, facts: &ScrapeInput<'_>) {
     each(page, facts, &all::REPLICA_EPOCH, |status| {
         let is_known = status.role != Role::Restoring && status.epoch.0 > 0;
         is_known.then(|| number(status.epoch.0))
+    });
+    page.fill(&all::COMMIT_INTERVAL, |series| {
+        for (partition, status) in facts.replicas {
+            if let Some(Interval { length, reason }) = status.input.commit_interval {
+                series.add(&[&partition.to_string(), reason.map_or("configured", Into::into)], length.as_secs_f64());
+            }
+        }
     });
     each(page, facts, &all::COMMIT_NUMBER, |status| exported_progress(status).map(|progress| number(progress.commit)));
     let mut counter = |metric, value: &dyn Fn(&Progress) -> u64| {

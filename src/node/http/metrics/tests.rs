@@ -3,6 +3,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::status::status;
 use hotspare_cluster::{Incident, NodeView, PartitionView, Pause, Statistics, Totals, View};
+use hotspare_replica::pacer::{Interval, Rule};
 use hotspare_types::invariants::Invariant;
 use hotspare_types::metrics::catalogue::{
     ALL, CERTIFICATE_EXPIRY, CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS,
@@ -141,6 +142,8 @@ fn every_metric_of_the_catalogue_is_exported_and_no_other_with_its_labels_and_va
         scene.view.statistics.last.values_mut().for_each(|outage| outage.caught_up_ms = Some(900.0));
         let alarms = hotspare_types::state_machine::AlarmCount { rule: "high".into(), open: 2, failures: 1 };
         scene.replicas.values_mut().for_each(|replica| replica.alarms = vec![alarms.clone()]);
+        let interval = Interval { length: Duration::from_secs(3), reason: Some(Rule::Quiet) };
+        scene.replicas.values_mut().for_each(|replica| replica.input.commit_interval = Some(interval));
     });
     let mut seen = BTreeSet::new();
     for line in lines.iter().filter(|line| !line.starts_with('#')) {
