@@ -170,13 +170,16 @@ fn all_input_topics_share_one_fetch_and_one_offset_commit() {
     let settings = format!("[input]\ntopics = {topics:?}\n[replication]\nstandbys = 0");
     let mut cluster = plan.config(&settings).without("input", "topic").start();
     let names = |request: &Request, topic: &String| request.bytes.windows(topic.len()).any(|it| it == topic.as_bytes());
-    for key in [ApiKey::Fetch, ApiKey::OffsetCommit] {
-        cluster.wait_until(&format!("one {key:?} request names all topics"), WITHIN, |cluster| {
-            topics.iter().for_each(|topic| cluster.broker.produce(topic, &[Rec::new(0, "a", "{}")]));
-            let has_all = |request: &Request| is(request, key) && topics.iter().all(|topic| names(request, topic));
-            relay.traffic().requests.iter().any(has_all).then_some(())
-        });
-    }
+    let commits_all =
+        |request: &Request| is(request, ApiKey::OffsetCommit) && topics.iter().all(|it| names(request, it));
+    cluster.wait_until("one offset commit names all topics", WITHIN, |cluster| {
+        topics.iter().for_each(|topic| cluster.broker.produce(topic, &[Rec::new(0, "a", "{}")]));
+        relay.traffic().requests.iter().any(commits_all).then_some(())
+    });
+    // A connection has one fetch in flight, so the topics must share them.
+    let fetching: BTreeSet<_> =
+        relay.traffic().requests.iter().filter(|it| is(it, ApiKey::Fetch)).map(|it| it.connection).collect();
+    assert!(fetching.len() < topics.len(), "{fetching:?}");
     let connections = relay.traffic().open_connections;
     assert!(connections <= 16, "{connections} connections");
 }

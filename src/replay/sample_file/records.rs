@@ -62,8 +62,9 @@ impl Entry {
             return Ok(None);
         }
         // kcat prints raw header bytes, and Azure's headers are not valid UTF-8.
-        let line: Line =
-            serde_json::from_str(&String::from_utf8_lossy(text)).map_err(|error| format!("invalid record: {error}"))?;
+        // The lossy conversion is much slower, even for valid text.
+        let text = str::from_utf8(text).map_or_else(|_| String::from_utf8_lossy(text), Into::into);
+        let line: Line = serde_json::from_str(&text).map_err(|error| format!("invalid record: {error}"))?;
         let partition = PartitionId(line.partition);
         let arrival =
             line.arrival.map(if line.ahead { Timestamps::Ahead } else { Timestamps::Producer }).map(TimeFact::Arrival);

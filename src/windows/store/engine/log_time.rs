@@ -31,7 +31,7 @@ impl Engine {
     /// Like [`Self::raise_log_time`], but leaves timers overdue if the rules allow that.
     #[inline(always)]
     pub(super) fn move_log_time(&mut self, semantics: &Semantics, log_time_ms: i64, steps_max: usize) -> bool {
-        if !self.series.has_series_entries() && self.alarms.subjects().is_unused() && semantics.alarms().is_empty() {
+        if !self.uses_timers(semantics) {
             if log_time_ms > self.time.log_time_ms() {
                 self.time.set_log_time(log_time_ms);
                 self.open.prepared = None;
@@ -50,6 +50,11 @@ impl Engine {
         // Finish the expiries of the last fact first, so that no record sees half of them.
         let log_time_ms = self.time.facts().last_log_time_ms().map_or(log_time_ms, |fact_ms| log_time_ms.max(fact_ms));
         log_time_ms <= self.time.log_time_ms() || self.expire_until(semantics, log_time_ms, &mut { steps_max }).is_done
+    }
+
+    #[inline(always)]
+    pub(super) fn uses_timers(&self, semantics: &Semantics) -> bool {
+        self.series.has_series_entries() || !semantics.alarms().is_empty() || !self.alarms.subjects().is_unused()
     }
 
     /// Continues what the last change of settings has begun. Returns false if more remains.

@@ -50,11 +50,12 @@ impl Engine {
     #[inline(always)]
     pub(crate) fn has_overdue_timers(&self, semantics: &Semantics) -> bool {
         let log_time_ms = self.time.log_time_ms();
-        let may_be_due = self.series.timers().may_be_due(log_time_ms)
-            || self.alarms.subjects().timers().may_be_due(log_time_ms)
-            || self.identity_deadline_ms(semantics).is_some_and(|due_ms| due_ms <= log_time_ms)
-            || self.outage_version != self.time.facts().outage_version();
-        may_be_due && semantics.has_own_times()
+        self.uses_timers(semantics)
+            && semantics.has_own_times()
+            && (self.series.timers().may_be_due(log_time_ms)
+                || self.alarms.subjects().timers().may_be_due(log_time_ms)
+                || self.identity_deadline_ms(semantics).is_some_and(|due_ms| due_ms <= log_time_ms)
+                || self.outage_version != self.time.facts().outage_version())
     }
 
     /// Fires the overdue timers in order, unless a record has begun. Returns false if the steps run out first.
