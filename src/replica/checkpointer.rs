@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use hotspare_kafka::LogIdentity;
@@ -23,6 +23,8 @@ const ORIGIN_FORMAT_LEVEL: u32 = 5;
 const RECORDS_PER_ENTRY: i64 = 8;
 /// A copy of the state checks after this many entries whether it is still wanted.
 const ENTRIES_PER_CHECK: u64 = 1024;
+/// A checkpoint that has given way waits this long, or one interval, so that a new active does not begin with it.
+const POSTPONED_MAX: Duration = Duration::from_secs(30);
 
 /// A replica and its checkpointer, which stay together in every role.
 pub(crate) struct OwnedReplica<M: StateMachine> {
@@ -39,6 +41,7 @@ pub(crate) struct Checkpointer<M: StateMachine> {
     writing: Option<Task<Result<WrittenFile, CheckpointError>>>,
     /// Frees a copy that was abandoned.
     freeing: Option<Task<()>>,
+    postponed_until: Option<Instant>,
     /// The last write failed, so the next one is due after the interval even without new records.
     has_failed: bool,
     /// The time of the last checkpoint. Without one, the next checkpoint is due at once.
@@ -61,6 +64,7 @@ impl<M: StateMachine> Checkpointer<M> {
             identity,
             writing: None,
             freeing: None,
+            postponed_until: None,
             has_failed: false,
             // Stagger the partitions, so that a node does not write all checkpoints at once.
             last_at: Some(Instant::now() - context.checkpoints.interval / 8 * (status.partition.0 % 8)),
@@ -108,8 +112,14 @@ impl<M: StateMachine> Checkpointer<M> {
     /// Takes a checkpoint if the state has changed and the interval or the record limit is reached. Call this only at a
     /// commit boundary, and also periodically while the changelog is idle. The copy of the state is abandoned once `gives_way` holds.
     pub(crate) fn take_if_due(&mut self, replica: &Replica<M>, gives_way: impl Fn() -> bool) {
-        if self.writing.is_none() && self.is_due(replica) && !gives_way() {
-            self.writing = self.take(replica, gives_way);
+        if self.writing.is_some() || !self.is_due(replica) {
+            return;
+        }
+        if !gives_way() {
+            self.writing = self.take(replica, &gives_way);
+        }
+        if self.writing.is_none() && gives_way() {
+            self.postponed_until = Some(Instant::now() + self.context.checkpoints.interval.min(POSTPONED_MAX));
         }
     }
 
@@ -118,6 +128,7 @@ impl<M: StateMachine> Checkpointer<M> {
         let entries = replica.progress().map_or(0, |progress| progress.entries.cast_signed());
         let records_max = self.context.checkpoints.changelog_records.max(entries.saturating_mul(RECORDS_PER_ENTRY));
         (new_records > 0 || self.has_failed)
+            && self.postponed_until.is_none_or(|until| Instant::now() >= until)
             && (self.last_at.is_none_or(|at| at.elapsed() >= self.context.checkpoints.interval)
                 || new_records >= records_max)
     }
@@ -193,7 +204,6 @@ impl<M: StateMachine> Checkpointer<M> {
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
-    use std::time::Duration;
 
     use hotspare_types::Epoch;
     use hotspare_types::record::InputRecord;
@@ -230,11 +240,12 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_gives_way_halfway_and_the_checkpoint_stays_due() {
+    fn a_copy_gives_way_halfway_and_the_checkpoint_is_postponed() {
         let (folder, replica, checks) = (tempfile::tempdir().unwrap(), replica(8 * ENTRIES), Cell::new(0));
         let mut checkpoints = checkpointer(&folder);
-        checkpoints.take_if_due(&replica, || checks.replace(checks.get() + 1) == 2);
-        assert!(checks.get() == 3 && checkpoints.writing.is_none() && checkpoints.is_due(&replica));
+        checkpoints.take_if_due(&replica, || checks.replace(checks.get() + 1) >= 2);
+        assert!(checkpoints.freeing.is_some() && checkpoints.writing.is_none() && !checkpoints.is_due(&replica));
+        checkpoints.postponed_until = Some(Instant::now());
         checkpoints.take_if_due(&replica, || false);
         assert!(checkpoints.writing.is_some() && !checkpoints.is_due(&replica));
     }

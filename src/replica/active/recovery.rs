@@ -28,6 +28,8 @@ mod plan;
 
 /// The pause between requests while Kafka is unavailable.
 const PROBE_EVERY: Duration = Duration::from_millis(100);
+/// A busy broker is asked less often for late markers.
+const PROBES_PER_PATIENCE: u32 = 12;
 
 /// The offsets of a read that came with the fence, and its result.
 pub(super) type EarlyRead = (Vec<(Topic, Offset)>, Vec<Chunk>);
@@ -54,7 +56,7 @@ pub(super) async fn check(
         let Some(damage) = auditor.find_damage(expected).await.unwrap_or_else(|error| Some(error.to_string())) else {
             return Ok(waited);
         };
-        let pause = (PROBE_EVERY + waited).max(patience / 12).min(CHECK_INTERVAL);
+        let pause = (PROBE_EVERY + waited).max(patience / PROBES_PER_PATIENCE).min(CHECK_INTERVAL);
         waited += pause;
         if waited > PROBE_EVERY + patience {
             return Err(TenureEnd::Interrupted(damage));
