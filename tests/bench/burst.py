@@ -58,7 +58,9 @@ def wrong_windows(consumer: Consumer, meters: int) -> int:
 def main(program: str, bootstrap: str, work: str, meters: int) -> None:
     end_s = int(time.time() + LEAD_S + LEAD_S_PER_METER * meters)
     window = f'[window]\ngrace = "1s"\nidle_close = "1s"\noffset = "{end_s % 3600}s"\n'
-    cluster = Cluster(program, work, bootstrap, PARTITIONS, standbys=1, commit_interval_ms=None, window="1h", overrides=SETTINGS + window + RULE)
+    cluster = Cluster(
+        program, work, bootstrap, PARTITIONS, standbys=1, commit_interval_ms=None, window="1h", overrides=SETTINGS + window + RULE
+    )
     bare.create_topic(int(bootstrap.rpartition(":")[2]), cluster.input, PARTITIONS, 1, {"message.timestamp.type": "LogAppendTime"})
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "windows", "enable.auto.commit": False})
     outputs = [TopicPartition(cluster.output, number, 0) for number in range(PARTITIONS)]
