@@ -23,6 +23,9 @@ ODD = [
     {"device_id": "back\\slash\\, \"quote\" 'n'", "value": 1e-7},
     {"device_id": "snowman \u2603", "value": 1.5e21},
     {"device_id": "#", "value": -0.0},
+    # `fill` publishes the windows between these two.
+    {"device_id": "gap", "value": 1, "age_ms": 30_000},
+    {"device_id": "gap", "value": 2},
 ]
 
 
@@ -37,14 +40,15 @@ def difference(wanted: Windows, found: Windows) -> str:
     return "\n".join([f"{len(keys)} of {len(wanted)} windows differ", *examples])
 
 
-def play(program: Path, work: Path, bootstrap: str) -> int:
-    recipes = [kind(program, work, bootstrap, kind.heading.split()[0].lower()) for kind in (PostgreSql, InfluxDb, ClickHouse)]
+def play(program: Path, work: Path, bootstrap: str, topics: list[str]) -> int:
+    recipes = [kind(program, work, bootstrap, kind.heading.split()[0].lower(), topics) for kind in (PostgreSql, InfluxDb, ClickHouse)]
     nodes = [recipe.node for recipe in recipes]
     sent = subprocess.Popen(["true"])
     try:
-        (work / "odd.jsonl").write_text("".join(json.dumps(reading | {"ts": int(time.time() * 1000)}) + "\n" for reading in ODD))
+        (work / "odd.jsonl").write_text("".join(json.dumps(reading | {"ts": int(time.time() * 1000) - reading.get("age_ms", 0)}) + "\n" for reading in ODD))
         send = [program, "generate", "--kafka", bootstrap, "--topic", "readings"]
-        run(*send, "--replay", work / "odd.jsonl")
+        for topic in topics:
+            run(*send[:-1], topic, "--replay", work / "odd.jsonl")
         for recipe in recipes:
             recipe.node.start()
         for recipe in recipes:
@@ -59,7 +63,7 @@ def play(program: Path, work: Path, bootstrap: str) -> int:
             node.start()
             say(f"{recipe.heading}: killed the node and the sink, and started them again")
         said, _ = sent.communicate()
-        count = len(ODD) + int(re.search(r"^good=(\d+)", said, re.MULTILINE)[1])
+        count = len(ODD) * len(topics) + int(re.search(r"^good=(\d+)", said, re.MULTILINE)[1])
         return sum(not is_equal(recipe, program, nodes[-1].config, count) for recipe in recipes)
     finally:
         sent.kill()
@@ -80,6 +84,8 @@ def is_equal(recipe: Recipe, program: Path, config: Path, count: int) -> bool:
 
     try:
         wait_for(f"equal windows in {recipe.heading}", WITHIN_S, compare)
+        if {key.topic for key, window in state["database"].items() if window.count == 0} != set(recipe.topics):
+            raise RuntimeError("a topic has no filled window")
         key = next(key for key, window in state["topic"].items() if window.final)
         rows = recipe.last_day(key.device, key.metric)
         wanted = sum(window.final for other, window in state["topic"].items() if other[:2] == key[:2])
@@ -92,24 +98,28 @@ def is_equal(recipe: Recipe, program: Path, config: Path, count: int) -> bool:
     return True
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--program", type=Path, required=True)
-    parser.add_argument("--keep", action="store_true")
-    options = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+def with_kafka(options: argparse.Namespace, topics: list[str]) -> int:
     work = Path(tempfile.mkdtemp(prefix="hotspare-sinks."))
     kafka = ROOT / "deploy/kafka/kafka"
     try:
         started = run(kafka, "start", "--data", work / "kafka").stdout
-        failed = play(options.program, work, re.search("^bootstrap=(.*)$", started, re.MULTILINE)[1])
+        return play(options.program, work, re.search("^bootstrap=(.*)$", started, re.MULTILINE)[1], topics)
     finally:
         run(kafka, "stop", work / "kafka", check=False)
         if options.keep:
             say(f"kept: {work}")
         else:
             shutil.rmtree(work, ignore_errors=True)
-    print(f"{3 - failed} passed, {failed} failed", flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--program", type=Path, required=True)
+    parser.add_argument("--keep", action="store_true")
+    options = parser.parse_args()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    failed = with_kafka(options, ["readings"]) + with_kafka(options, ["readings", "moved"])
+    print(f"{6 - failed} passed, {failed} failed", flush=True)
     sys.exit(1 if failed else 0)
 
 

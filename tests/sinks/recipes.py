@@ -22,6 +22,7 @@ PAGE = (ROOT / "docs/guide/database-sinks.md").read_text()
 class Key(NamedTuple):
     device: str
     metric: str
+    topic: str
     partition: int
     start_ms: int
 
@@ -31,10 +32,10 @@ class Window(NamedTuple):
     count: int
     sum: float | None
     mean: float | None
-    min: float
-    max: float
-    first: float
-    last: float
+    min: float | None
+    max: float | None
+    first: float | None
+    last: float | None
     overflow: bool
     final: bool
 
@@ -44,7 +45,7 @@ Windows = dict[Key, Window]
 
 def window_of(row: dict) -> tuple[Key, Window]:
     """Of an object with the names of the plain JSON."""
-    key = Key(row["device"], row["metric"], int(row["partition"]), row["window_start_ms"])
+    key = Key(row["device"], row["metric"], row.get("topic") or "readings", int(row["partition"]), row["window_start_ms"])
     numbers = [None if row[name] is None else float(row[name]) for name in ("sum", "mean", "min", "max", "first", "last")]
     return key, Window(row["window_end_ms"], int(row["count"]), *numbers, bool(row.get("overflow")), bool(row["final"]))
 
@@ -54,13 +55,16 @@ class Recipe:
 
     heading: str
 
-    def __init__(self, program: Path, work: Path, bootstrap: str, cluster: str) -> None:
+    def __init__(self, program: Path, work: Path, bootstrap: str, cluster: str, topics: list[str]) -> None:
+        self.topics = topics
         self.program, self.folder = program, work / cluster
         self.folder.mkdir()
         self.log = (self.folder / "log").open("ab")
         self.addresses = {"kafka:9092": bootstrap, "plant-windows": f"{cluster}-windows"}
         self.processes: dict[str, subprocess.Popen] = {}
-        output = self.blocks("toml")[0]
+        output = self.blocks("toml")[0] + '[window]\nidle_close = "1h"\nfill = "1m"\n'
+        if len(topics) > 1:
+            output += f'[input]\ntopic = ""\ntopics = {json.dumps(topics)}\n'
         (self.node,) = Cluster(program, self.folder, bootstrap, nodes=1, window="5s", name=cluster, topic="readings", overrides=output).nodes
 
     def blocks(self, language: str) -> list[str]:
@@ -116,10 +120,13 @@ class PostgreSql(Recipe):
     heading = "TimescaleDB and PostgreSQL"
 
     def start(self) -> None:
+        self.psql("postgres", "DROP DATABASE IF EXISTS plant WITH (FORCE)")
+        self.psql("postgres", "DROP ROLE IF EXISTS plant")
         self.psql("postgres", "CREATE ROLE plant LOGIN PASSWORD 'secret'")
         self.psql("postgres", "CREATE DATABASE plant OWNER plant")
         self.addresses["postgres:5432"] = f"localhost:{os.environ['PGPORT']}"
         self.psql("plant", self.blocks("sql")[0] + "ALTER TABLE windows OWNER TO plant")
+        self.check_tariffs()
         (self.port,) = free_ports(1)
         (self.folder / "worker.properties").write_text(
             f"bootstrap.servers={self.addresses['kafka:9092']}\nlisteners=http://127.0.0.1:{self.port}\nplugin.path={os.environ['PLUGINS']}\nplugin.discovery=service_load\n"
@@ -128,12 +135,23 @@ class PostgreSql(Recipe):
         )
         self.start_sink()
 
+    def check_tariffs(self) -> None:
+        """A Friday and a Saturday, with an increase of 1 in each hour."""
+        hours = "generate_series(timestamptz '2024-01-05 00:00+01', '2024-01-06 23:00+01', '1 hour')"
+        windows = f"SELECT 'm' AS device, 'value' AS metric, true AS final, 1 AS increase, {hours} AS window_start_ms"
+        query = PAGE.split("\n## Tariffs\n")[1].split("```")[1].removeprefix("sql")
+        rows = self.psql("plant", f"WITH windows AS ({windows}) {query}").split()
+        if rows != ["m|2024-01-05|f|9", "m|2024-01-05|t|15", "m|2024-01-06|f|24"]:
+            raise RuntimeError(f"the query for tariffs gives {rows}")
+
     def start_sink(self) -> None:
         # In a zone of its own, since the times of the windows must not depend on it.
         classpath = f"{os.environ['KAFKA_LIBS']}/*"
         worker = "org.apache.kafka.connect.cli.ConnectStandalone"
         self.spawn("sink", "java", "-cp", classpath, "-XX:TieredStopAtLevel=1", "-Duser.timezone=America/New_York", worker, "worker.properties")
         settings = json.loads(self.blocks("json")[0]) | {"connector.class": "JdbcStandIn"}
+        if len(self.topics) > 1:
+            settings = {key: value for key, value in settings.items() if not key.startswith("transforms")}
         url = f"http://127.0.0.1:{self.port}/connectors/windows"
         wait_for("Kafka Connect", 180, lambda: ask(f"{url}/config", json.dumps(settings), "PUT"))
 
@@ -150,7 +168,7 @@ class PostgreSql(Recipe):
             if task["state"] == "FAILED":
                 raise RuntimeError(task["trace"])
         in_ms = ", ".join(f"(extract(epoch FROM {name}) * 1000)::bigint AS {name}" for name in ("window_start_ms", "window_end_ms"))
-        others = "device, metric, partition, count, sum, mean, min, max, first, last, overflow, final"
+        others = "device, metric, topic, partition, count, sum, mean, min, max, first, last, overflow, final"
         rows = self.psql("plant", f"SELECT row_to_json(w) FROM (SELECT {in_ms}, {others} FROM windows) AS w")
         return dict(window_of(json.loads(row)) for row in rows.splitlines())
 
@@ -218,7 +236,7 @@ class ClickHouse(Recipe):
         # As bits, because this library writes 1.7e308 as 1.7e38.
         doubles = ("sum", "mean", "min", "max", "first", "last")
         bits = ", ".join(f"reinterpretAsInt64({name}) AS {name}_bits" for name in doubles)
-        rows = str(self.session.query(f"SELECT device, metric, partition, count, overflow, final, {in_ms}, {bits} FROM windows FINAL", "JSONEachRow"))
+        rows = str(self.session.query(f"SELECT device, metric, topic, partition, count, overflow, final, {in_ms}, {bits} FROM windows FINAL", "JSONEachRow"))
         found = {}
         for row in map(json.loads, rows.splitlines()):
             numbers = [row[f"{name}_bits"] for name in doubles]
