@@ -8,11 +8,12 @@ mod formats;
 mod golden;
 mod large;
 mod meters;
+mod mistakes;
 mod payloads;
 mod propose;
 mod reference;
 
-use hotspare_replay::sample::{Report, Source, TryError};
+use hotspare_replay::sample::{Options, Report, Source, TryError};
 use std::path::{Path, PathBuf};
 
 /// A path under `tests/`.
@@ -33,14 +34,14 @@ fn explained(config: &str, records: &str) -> String {
 fn with_files(
     config: &str,
     records: &str,
-    run: impl Fn(&Path, Option<&str>, Source<'_>, &mut Vec<u8>) -> Result<Report, TryError>,
+    run: impl Fn(&Path, Options<'_>, Source<'_>, &mut Vec<u8>) -> Result<Report, TryError>,
 ) -> (String, Report) {
     let folder = tempfile::tempdir().expect("a folder");
     let (config_path, records_path) = (folder.path().join("config.toml"), folder.path().join("records.jsonl"));
     std::fs::write(&config_path, config).expect("written");
     std::fs::write(&records_path, records).expect("written");
     let mut out = Vec::new();
-    let report = run(&config_path, None, Source::File(&records_path), &mut out)
+    let report = run(&config_path, Options::default(), Source::File(&records_path), &mut out)
         .unwrap_or_else(|error| panic!("{error}\n{config}"));
     (String::from_utf8(out).expect("UTF-8"), report)
 }

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hotspare_types::PartitionId;
 use hotspare_types::rejection::IdleLosses;
+use hotspare_types::{FailingRule, PartitionId};
 use serde::{Deserialize, Serialize};
 
 /// Fewer readings say too little about the share of refused ones.
@@ -71,6 +71,9 @@ pub struct RecentReadings {
     /// The partitions that refuse most of their readings. Programs before format level 6 ignore it and do not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusing: Option<RefusingPartitions>,
+    /// By the name of the rule. Programs before format level 7 ignore it and do not report it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failing_rules: BTreeMap<String, FailingRule>,
 }
 
 /// Partitions, with the sum of their samples.
@@ -85,6 +88,10 @@ impl RecentReadings {
     pub fn add(&mut self, other: &Self) {
         self.current.add(&other.current);
         self.earlier.add(&other.earlier);
+        for (rule, other) in &other.failing_rules {
+            let known = self.failing_rules.entry(rule.clone());
+            known.and_modify(|it| it.series = it.series.saturating_add(other.series)).or_insert_with(|| other.clone());
+        }
         if let Some(other) = &other.refusing {
             let refusing = self.refusing.get_or_insert_default();
             refusing.partitions.extend(&other.partitions);

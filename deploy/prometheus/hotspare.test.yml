@@ -373,6 +373,19 @@ tests:
       - {series: 'hotspare_silent_inputs{cluster="a",slot="s1"}', values: '1x5 0x20'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareInputSilent",alertstate="firing"}', eval_time: 150s}
+  - name: 'HotspareAlarmRuleFailing fires once with the error, also across a failover'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_alarm_failures_ongoing{cluster="a",slot="s1",alarm="r",error="division by zero"}', values: '5x9 stale'}
+      - {series: 'hotspare_alarm_failures_ongoing{cluster="a",slot="s2",alarm="r",error="division by zero"}', values: '_x15 5x15'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareAlarmRuleFailing",alertstate="firing"}', eval_time: 250s, exp_samples: [{labels: 'ALERTS{alertname="HotspareAlarmRuleFailing",alertstate="firing",cluster="a",alarm="r",error="division by zero",severity="warning"}', value: 1}]}
+  - name: 'HotspareAlarmRuleFailing does not fire for a few seconds of failures'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_alarm_failures_ongoing{cluster="a",slot="s1",alarm="r",error="division by zero"}', values: '1x2 stale'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareAlarmRuleFailing",alertstate="firing"}', eval_time: 190s}
   - name: 'HotspareKafkaUnreachable fires when the last contact stays where it was'
     interval: 10s
     input_series:

@@ -11,7 +11,7 @@ use hotspare_api::responses::{AlarmDoc, AlarmsDoc};
 use hotspare_config::Config;
 use hotspare_kafka::Topic;
 use hotspare_types::units::age;
-use hotspare_types::{PartitionId, WallTime};
+use hotspare_types::{PartitionId, Problem, WallTime, printable};
 
 use crate::failure::{CommandResult, Failure};
 use crate::table::{Align, list, outdated, table};
@@ -62,6 +62,9 @@ pub(crate) fn run(
     if status.open_alarms.is_none() && status.outdated_partitions.len() < status.partitions.len() {
         writeln!(err, "the cluster reports no alarm rule. To add one, see docs/guide/alarms.md")?;
         return Ok(Exit::Error);
+    }
+    for finding in status.findings.iter().filter(|finding| finding.code == Some(Problem::AlarmRuleFailing)) {
+        writeln!(err, "warning: {}", finding.text)?;
     }
     // Find the end of the topic first, so that no event falls between the list and the stream.
     let config = config.filter(|config| config.cluster.name == status.cluster);
@@ -154,7 +157,7 @@ fn row(alarm: &AlarmDoc) -> Vec<String> {
     let AlarmDoc { alarm: rule, state, reason, device, metric, value, .. } = alarm;
     let (time, value) = (WallTime(alarm.time_ms).to_string(), value.map(|value| value.to_string()));
     let cells = [Some(&time), Some(state), Some(rule), Some(device), metric.as_ref(), value.as_ref(), Some(reason)];
-    cells.map(|cell| cell.map_or("-", String::as_str).to_owned()).into()
+    cells.map(|cell| printable(cell.map_or("-", String::as_str)).into_owned()).into()
 }
 
 /// Opens the alarm topic at its end. Kafka comes first, because that stream outlasts any node.

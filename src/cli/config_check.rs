@@ -5,7 +5,6 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use hotspare_admin::maintenance::failover_time::{Estimate, phases};
-use hotspare_api::Exit;
 use hotspare_api::client::{Client, ClientArgs, ClientError, Format};
 use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::HistoryDoc;
@@ -15,7 +14,7 @@ use hotspare_config::Config;
 use hotspare_drill::outage::percentile;
 use hotspare_types::units::Timespan;
 
-use crate::failure::CommandResult;
+use crate::failure::{CommandResult, fail_if_strict};
 use crate::sizing::{FleetArgs, estimate};
 use crate::table::Align::{Left, Right};
 use crate::table::table;
@@ -25,6 +24,9 @@ pub(crate) struct CheckArgs {
     /// Also list every setting with its value and where it was set.
     #[arg(long)]
     pub show_origin: bool,
+    /// Exit with 1 if there is a warning.
+    #[arg(long)]
+    pub strict: bool,
     /// Base the prediction on the failovers of this running cluster.
     #[arg(long, value_name = "URL")]
     pub live: Option<String>,
@@ -56,17 +58,16 @@ pub(crate) fn run(args: &CheckArgs, config: &Config, out: &mut dyn Write) -> Com
     for setting in config.without_effect() {
         writeln!(out, "{}: {} has no effect; remove it", setting.origin, setting.key)?;
     }
-    for risk in config.risks() {
-        writeln!(out, "warning: {risk}")?;
-    }
+    let risks = config.risks();
+    risks.iter().try_for_each(|risk| writeln!(out, "warning: {risk}"))?;
     out.write_all(estimate(&args.fleet, config).unwrap_or_default().as_bytes())?;
     if cluster.voters == 1 || standbys == 0 {
         let why = if standbys == 0 { "replication.standbys is 0" } else { "cluster.voters is 1" };
         writeln!(out, "no failover: {why}, so no node can take over when a node dies")?;
-        return Ok(Exit::Done);
+    } else {
+        out.write_all(prediction(config, &promotion).as_bytes())?;
     }
-    out.write_all(prediction(config, &promotion).as_bytes())?;
-    Ok(Exit::Done)
+    fail_if_strict(args.strict, &risks)
 }
 
 /// The built-in time until the last of a node's actives is back.
@@ -143,6 +144,7 @@ fn prediction(config: &Config, promotion: &Promotion) -> String {
 
 #[cfg(test)]
 mod tests {
+    use hotspare_api::Exit;
     use hotspare_config::load;
 
     use super::*;
@@ -160,7 +162,7 @@ mod tests {
         ];
         let sets: Vec<String> = minimal.iter().chain(sets).map(|set| (*set).to_owned()).collect();
         let config = load(None, std::iter::empty(), &sets).unwrap();
-        let args = CheckArgs { show_origin: true, live: None, token_file: None, ca: None, fleet };
+        let args = CheckArgs { show_origin: true, strict: false, live: None, token_file: None, ca: None, fleet };
         let (exit, out, err) = crate::failure::capture(|out| run(&args, &config, out));
         assert_eq!((exit, err.as_str()), (Exit::Done, ""));
         out

@@ -59,6 +59,7 @@ pub(crate) fn apply(
     err: &mut dyn Write,
     confirm: impl Fn(&str) -> bool,
 ) -> CommandResult {
+    config.semantics().warnings(None).iter().try_for_each(|warning| writeln!(err, "warning: {warning}"))?;
     let outdated = read_settings(config)?.outdated()?;
     let Some(cluster) = outdated.first() else {
         writeln!(err, "cluster {}", config.cluster.name)?;

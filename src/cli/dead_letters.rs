@@ -8,6 +8,7 @@ use hotspare_config::Config;
 use hotspare_readings::{Outcome, Reason};
 use hotspare_replay::dead_letters::{self, Letter, Query, ReasonSummary, Summary};
 use hotspare_types::WallTime;
+use hotspare_types::printable;
 
 use crate::failure::{CommandResult, Failure};
 use crate::table::Align::{Left, Right};
@@ -121,5 +122,5 @@ fn show_letter(letter: &Letter, out: &mut dyn Write) -> io::Result<()> {
 
 fn one_line(text: &str) -> String {
     let end = text.char_indices().nth(CHARS_SHOWN_MAX).map(|(end, _)| end);
-    end.map_or_else(|| text.to_owned(), |end| format!("{}…", &text[..end])).replace('\n', "\\n")
+    end.map_or_else(|| printable(text).into_owned(), |end| format!("{}…", printable(&text[..end])))
 }

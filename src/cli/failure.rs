@@ -92,6 +92,14 @@ impl From<MaintenanceError> for Failure {
     }
 }
 
+/// The result of a command that has printed these warnings.
+pub(crate) fn fail_if_strict(is_strict: bool, warnings: &[String]) -> CommandResult {
+    if is_strict && !warnings.is_empty() {
+        return Err(Failure::other(format!("--strict allows no warnings, and found {}", warnings.len())));
+    }
+    Ok(Exit::Done)
+}
+
 /// Runs a command and returns its exit code, stdout and stderr.
 #[cfg(test)]
 pub(crate) fn capture(command: impl FnOnce(&mut dyn Write) -> CommandResult) -> (Exit, String, String) {

@@ -12,6 +12,7 @@ use hotspare_api::responses::HistoryDoc;
 use hotspare_api::{Exit, time};
 use hotspare_cluster::{CandidateReason, HistoryEvent, Incident, Operation, Outage, OutageKind, Phases, Standstill};
 use hotspare_drill::html;
+use hotspare_types::printable;
 use hotspare_types::units::age;
 use hotspare_types::{PartitionId, WallTime};
 use serde_json::Value;
@@ -109,8 +110,8 @@ fn describe_partitions(partitions: &[PartitionId]) -> String {
 
 fn operation_lines(Operation { id, kind, by, reason, state, changes, .. }: &Operation, verbose: bool) -> String {
     let line = format!("operation   {id}  {}  by {by}  {}  {reason}", kind.name(), json_name(state));
-    let changes = changes.iter().filter(|_| verbose).map(|change| format!("\n       {change}"));
-    line.trim_end().to_owned() + &changes.collect::<String>()
+    let changes = changes.iter().filter(|_| verbose).map(|change| format!("\n       {}", printable(change)));
+    printable(line.trim_end()).into_owned() + &changes.collect::<String>()
 }
 
 /// Merges the lists of a page into one, newest first.
@@ -232,7 +233,7 @@ fn line(text: &mut String, event: &HistoryEvent) {
 }
 
 fn details(text: &mut String, event: &HistoryEvent) {
-    let mut detail = |what: &str, value: String| writeln!(text, "       {what}: {value}").ok();
+    let mut detail = |what: &str, value: String| writeln!(text, "       {what}: {}", printable(&value)).ok();
     if let Some(by) = &event.by {
         detail("by", by.clone());
     }

@@ -66,7 +66,7 @@ fn run(arguments: Arguments, mut parser: clap::Command, out: &mut dyn Write, err
         Command::Local { config, command } => block_on(local::run(command, &config, out)),
         Command::Try(args) => try_sample::run(&args, err),
         Command::Config { command } => match command {
-            ConfigCommand::Init(args) => config_init::run(&args, &mut io::stdout(), err),
+            ConfigCommand::Init(args) => config_init::run(&args, out, err),
             ConfigCommand::Check { config, command } => config_check::run(&command, &config.load()?, out),
             ConfigCommand::Show(config) => config_diff::show(&config.load()?, out, err),
             ConfigCommand::Diff(config) => config_diff::run(&config.load()?, out),

@@ -1,43 +1,35 @@
 //! Escapes control characters, so that device names, reasons and notes cannot control the terminal.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 
-/// A writer that escapes control characters except newline and tab. The form `\u001b` is also valid in JSON strings.
+use hotspare_types::printable;
+
+/// A writer that makes all but newlines and tabs [`printable`]. A name within a line needs that function as well.
 #[derive(Debug)]
 pub(crate) struct Printable<W>(pub W);
 
-/// Returns the leading control character, if any, and its length in bytes.
-fn leading_control(bytes: &[u8]) -> Option<(u8, usize)> {
-    match *bytes {
-        [b'\n' | b'\t', ..] => None,
-        [byte @ (..0x20 | 0x7f), ..] => Some((byte, 1)),
-        // The C1 controls U+0080 to U+009F in UTF-8.
-        [0xc2, byte @ 0x80..0xa0, ..] => Some((byte, 2)),
-        _ => None,
-    }
-}
-
 impl<W: Write> Write for Printable<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let mut begin = 0;
-        let mut at = 0;
-        while at < bytes.len() {
-            let Some((byte, length)) = leading_control(&bytes[at..]) else {
-                at += 1;
-                continue;
-            };
-            self.0.write_all(&bytes[begin..at])?;
-            write!(self.0, "\\u{byte:04x}")?;
-            at += length;
-            begin = at;
+        for chunk in bytes.utf8_chunks() {
+            for part in chunk.valid().split_inclusive(['\n', '\t']) {
+                let (text, end) = part.split_at(part.trim_end_matches(['\n', '\t']).len());
+                self.0.write_all(printable(text).as_bytes())?;
+                self.0.write_all(end.as_bytes())?;
+            }
+            self.0.write_all(chunk.invalid())?;
         }
-        self.0.write_all(&bytes[begin..])?;
         Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         self.0.flush()
     }
+}
+
+/// Standard output for results. A pipe or a file gets their exact bytes.
+pub(crate) fn results() -> Box<dyn Write> {
+    let out = io::stdout().lock();
+    if out.is_terminal() { Box::new(io::LineWriter::new(Printable(out))) } else { Box::new(out) }
 }
 
 #[cfg(test)]

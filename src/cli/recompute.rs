@@ -1,7 +1,7 @@
 //! `hotspare recompute`.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -68,7 +68,7 @@ pub(crate) fn run(args: RecomputeArgs, config: &Config, err: &mut dyn Write) -> 
     let (written, target) = match (file, topic) {
         (Some(path), _) => (File::create(&path).and_then(|file| results.write_lines(file)), path.display().to_string()),
         (_, Some(topic)) => (results.produce(config, &topic), format!("topic \"{topic}\"")),
-        (None, None) => (results.write_lines(io::stdout().lock()), "standard output".to_owned()),
+        (None, None) => (results.write_lines(crate::printable::results()), "standard output".to_owned()),
     };
     written.map_err(|error| Failure::other(format!("cannot write to {target}: {error}")))?;
     let Report { windows, still_open, unfinished, counted, late, missing, rejected, .. } = report;

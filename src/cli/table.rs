@@ -5,7 +5,7 @@ use std::io::Write;
 
 use hotspare_api::Exit;
 use hotspare_api::client::{Format, Reply};
-use hotspare_types::PartitionId;
+use hotspare_types::{PartitionId, printable};
 use serde::de::DeserializeOwned;
 
 use crate::failure::CommandResult;
@@ -72,13 +72,13 @@ pub(crate) enum Align {
 /// Renders a table with a header row and two spaces between columns.
 pub(crate) fn table(columns: &[(&str, Align)], rows: &[Vec<String>]) -> String {
     let width = |index: usize, title: &str| {
-        let cells = rows.iter().filter_map(|row| row.get(index)).map(|cell| cell.chars().count());
+        let cells = rows.iter().filter_map(|row| row.get(index)).map(|cell| printable(cell).chars().count());
         cells.chain([title.chars().count()]).max().unwrap_or(0)
     };
     let widths: Vec<usize> = columns.iter().enumerate().map(|(index, (title, _))| width(index, title)).collect();
     let line = |cells: &mut dyn Iterator<Item = &str>| {
         let mut line = String::new();
-        for ((cell, width), (_, align)) in cells.zip(&widths).zip(columns) {
+        for ((cell, width), (_, align)) in cells.map(printable).zip(&widths).zip(columns) {
             match align {
                 Align::Left => line.push_str(&format!("{cell:<width$}  ")),
                 Align::Right => line.push_str(&format!("{cell:>width$}  ")),

@@ -3,10 +3,11 @@
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use hotspare_api::Exit;
-use hotspare_replay::sample::{self, Source};
+use hotspare_replay::sample::{self, Options, Source};
+use hotspare_types::printable;
 
-use crate::failure::{CommandResult, Failure};
+use crate::failure::{CommandResult, Failure, fail_if_strict};
+use crate::printable::results;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct TryArgs {
@@ -26,6 +27,12 @@ pub(crate) struct TryArgs {
     /// Notes on alarms follow, including the events that log time has caused since the last reading.
     #[arg(long, verbatim_doc_comment)]
     explain: bool,
+    /// Exit with 1 if there is a warning.
+    #[arg(long)]
+    strict: bool,
+    /// Skip the table and the warnings about the sample. This is faster for large files.
+    #[arg(long)]
+    no_review: bool,
     /// A sample file: one payload per line, one JSON array, CSV, or the output of `kcat -J`. Default: the input topic.
     records: Option<PathBuf>,
     /// With several input topics: the one whose settings apply, and which is sampled.
@@ -44,14 +51,15 @@ pub(crate) struct TryArgs {
 }
 
 pub(crate) fn run(args: &TryArgs, err: &mut dyn Write) -> CommandResult {
-    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut out = io::BufWriter::new(results());
     let source = args.records.as_deref().map_or(Source::Topic { records_max: args.max_records }, Source::File);
+    let options = Options { topic: args.topic.as_deref(), skips_review: args.no_review };
     let run = if args.explain { sample::explain } else { sample::run };
-    let report = run(&args.config, args.topic.as_deref(), source, &mut out).map_err(Failure::other)?;
+    let report = run(&args.config, options, source, &mut out).map_err(Failure::other)?;
     out.flush()?;
     let warnings = report.warnings.iter().map(|warning| format!("warning: {warning}"));
-    for line in report.notes.into_iter().chain(report.summary).chain(warnings) {
-        writeln!(err, "{line}")?;
+    for line in report.notes.into_iter().chain(report.summary).chain(report.table).chain(warnings) {
+        writeln!(err, "{}", printable(&line))?;
     }
-    Ok(Exit::Done)
+    fail_if_strict(args.strict, &report.warnings)
 }

@@ -12,8 +12,8 @@ use crate::sections::{Property, Sections};
 const KEY_FILES: [&str; 2] = ["ssl.key.location", "ssl.keystore.location"];
 
 impl Config {
-    /// One warning for each secret that others can read on disk or on the network, for each misspelt metric, and for each setting
-    /// without an effect.
+    /// One warning for each secret that others can read on disk or on the network, and for each likely mistake in the mapping, the
+    /// outputs and the alarms.
     #[must_use]
     pub fn risks(&self) -> Vec<String> {
         let secrets = secret_files(self).into_iter().filter(|(_, path)| is_world_readable(path));
@@ -21,8 +21,7 @@ impl Config {
             let path = path.display();
             format!("{key}: every user of this machine can read {path}. Repair: chmod o= {path}")
         });
-        let misspelt = self.semantics().configured_metrics().map(|metrics| self.semantics().metric_warnings(&metrics));
-        on_disk.chain(plain_tokens(self)).chain(misspelt.unwrap_or_default()).chain(self.input.warnings()).collect()
+        on_disk.chain(plain_tokens(self)).chain(self.semantics().warnings(None)).collect()
     }
 }
 

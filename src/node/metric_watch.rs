@@ -1,4 +1,4 @@
-//! Warns about names in `metrics = [...]` that match none of the metrics that the data names.
+//! Warns about likely mistakes in the settings in force, once the data has named its metrics.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -32,6 +32,6 @@ impl MetricWatch {
         if !is_due || !(1..NAMES_MAX).contains(&self.names.len()) || !self.judged.insert(settings.settings_hash()) {
             return Vec::new();
         }
-        settings.metric_warnings(settings.configured_metrics().as_ref().unwrap_or(&self.names))
+        settings.warnings(Some(self.names.clone()))
     }
 }

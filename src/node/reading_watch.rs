@@ -40,7 +40,12 @@ pub(super) fn start(statuses: Statuses) -> Arc<Mutex<RecentReadings>> {
                 tracing::warn!(?partitions, refused, total, reason, repair, "most readings are late or rejected");
                 warned_at = Some(Instant::now());
             }
-            *latest.lock() = recent;
+            let before = std::mem::replace(&mut *latest.lock(), recent.clone());
+            for (rule, failing) in
+                recent.failing_rules.iter().filter(|(rule, _)| !before.failing_rules.contains_key(*rule))
+            {
+                tracing::warn!("{}", failing.describe(rule));
+            }
         }
     });
     latest
@@ -82,7 +87,8 @@ impl Sampler {
                 self.partitions.entry(*partition).or_insert(PartitionSamples { previous, increases: VecDeque::new() });
             samples.record(progress.counters.clone(), now);
             if is_active {
-                recent.add(&samples.recent(*partition, now));
+                let failing = status.alarms.iter().filter_map(|it| Some((it.rule.to_string(), it.failing.clone()?)));
+                recent.add(&RecentReadings { failing_rules: failing.collect(), ..samples.recent(*partition, now) });
             }
         }
         let period = self.started_at.map_or(Duration::ZERO, |at| (now - at).min(PERIOD));

@@ -4,5 +4,4 @@ pub(crate) mod codec;
 pub(crate) mod document;
 pub(crate) mod fault;
 pub(crate) mod gzip;
-pub(crate) mod timestamp;
 pub(crate) mod value;

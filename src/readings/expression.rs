@@ -3,22 +3,33 @@
 //! The `cel` crate parses them. Its evaluator is not used: it visits maps in the order of a random hash, has no limit on its
 //! work, and allocates for each intermediate value.
 
+mod budget;
+mod calendar;
+mod check;
 mod compile;
 mod evaluate;
 mod formula;
 mod functions;
 mod node;
 mod operators;
+mod syntax;
+mod types;
 mod value;
 
 use std::sync::Arc;
 
+pub use budget::{Budget, RecordBudget};
+pub use check::Purpose;
 pub use compile::Resolve;
+use compile::{Compiler, Usage};
 pub use evaluate::Scope;
 use formula::Formula;
+use jiff::tz::TimeZone;
 use node::Node;
 use operators::Comparison;
-pub use value::{Budget, Evaluated, Failure, Value};
+use syntax::Syntax;
+pub use types::{Kind, Names, Type};
+pub use value::{Evaluated, Failure, Value};
 
 /// A compiled expression whose variables have the type `V`.
 #[derive(Debug)]
@@ -30,8 +41,7 @@ struct Compiled<V> {
     root: Node<V>,
     formula: Option<Formula<V>>,
     comparison: Option<(Comparison, [Formula<V>; 2])>,
-    variables: Vec<V>,
-    has_presence_test: bool,
+    usage: Usage<V>,
 }
 
 impl<V> Clone for Expression<V> {
@@ -51,16 +61,13 @@ impl<V> Eq for Expression<V> {}
 impl<V: Clone> Expression<V> {
     /// The error describes the first mistake and its position.
     pub fn compile(text: &str, resolve: &Resolve<'_, V>) -> Result<Self, String> {
-        let mut compiler = compile::Compiler::new(text, resolve);
-        let root = compiler.compile()?;
-        let (variables, has_presence_test) = (compiler.variables, compiler.has_presence_test);
+        let (root, usage) = Compiler::compile(&Syntax::parse(text)?, resolve)?;
         Ok(Self(Arc::new(Compiled {
             text: text.to_owned(),
             formula: Formula::of(&root),
             comparison: Formula::of_comparison(&root),
             root,
-            variables,
-            has_presence_test,
+            usage,
         })))
     }
 }
@@ -71,12 +78,35 @@ impl<V> Expression<V> {
     }
 
     pub fn variables(&self) -> &[V] {
-        &self.0.variables
+        &self.0.usage.variables
     }
 
     /// Whether the expression checks if a variable exists, and so may have a result without it.
     pub(crate) fn has_presence_test(&self) -> bool {
-        self.0.has_presence_test
+        self.0.usage.mentions.iter().any(|(id, _)| id.is_none())
+    }
+
+    /// Whether this word is in quotes in the expression, in any case.
+    pub(crate) fn quotes(&self, word: &str) -> bool {
+        self.text().split(['"', '\'']).any(|part| part.eq_ignore_ascii_case(word))
+    }
+
+    /// The time zones whose data the expression needs.
+    pub fn zones(&self) -> &[TimeZone] {
+        &self.0.usage.zones
+    }
+
+    /// Names a feature of the expression that needs rules version 4.
+    pub fn extension(&self) -> Option<&str> {
+        self.0.usage.extension.as_deref()
+    }
+
+    /// Describes the likely mistakes, each with its position and its repair.
+    pub fn check(&self, purpose: Purpose, type_of: impl Fn(&V) -> Type) -> Vec<String> {
+        let Usage { variables, mentions, .. } = &self.0.usage;
+        let typed =
+            mentions.iter().zip(variables).filter_map(|((id, name), it)| Some(((*id)?, type_of(it).named(name))));
+        Syntax::parse(self.text()).map(|syntax| check::check(&syntax, typed.collect(), purpose)).unwrap_or_default()
     }
 
     /// The result of [`Self::evaluate`], if the expression only does arithmetic and `get` has a double for each variable.
@@ -94,8 +124,9 @@ impl<V> Expression<V> {
         order.is_ne().then(|| operator.holds(order))
     }
 
-    pub fn evaluate<'a>(&'a self, scope: &'a dyn Scope<'a, V>) -> Evaluated<'a> {
-        evaluate::Evaluator::new(scope).evaluate(&self.0.root)
+    #[inline(always)]
+    pub fn evaluate<'a>(&'a self, scope: &'a dyn Scope<'a, V>, budget: &mut Budget) -> Evaluated<'a> {
+        evaluate::Evaluator::new(scope, budget).evaluate(&self.0.root)
     }
 }
 

@@ -4,9 +4,11 @@ mod csv;
 mod decoding;
 mod device;
 mod discriminator;
+mod elements;
 mod field;
 mod influx;
 mod json;
+mod labels;
 mod names;
 mod path;
 mod quality;
@@ -15,6 +17,7 @@ mod sample;
 mod senml;
 mod shape;
 mod structure;
+mod texts;
 mod time;
 mod trial;
 mod values;
@@ -27,6 +30,9 @@ pub use sample::{Sample, SampleRecord};
 use serde_json::Value;
 use structure::{Decoding, Document, View};
 pub use trial::{Outcomes, Trial};
+
+pub(crate) use device::names_a_sensor;
+pub(crate) use values::looks_measured;
 
 use crate::{Format, influx_to_json};
 
@@ -143,7 +149,8 @@ fn detect_format(DecodedSample { sample, input, .. }: &DecodedSample) -> Result<
     if records == 0 {
         return Err(ProposeError::Empty);
     }
-    let parsed: Vec<_> = values().filter_map(|(at, value)| Some((at, structure::documents_of(value)?))).collect();
+    let documents_of = |value| structure::documents_of(value).or_else(|| Some(vec![texts::bare_word(value)?.into()]));
+    let parsed: Vec<_> = values().filter_map(|(at, value)| Some((at, documents_of(value)?))).collect();
     let json = parsed.len();
     if json * 2 > records {
         let many = parsed.iter().filter(|(_, documents)| documents.len() > 1).count();

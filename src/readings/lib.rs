@@ -27,6 +27,7 @@ mod settings;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod text;
+mod timestamp;
 pub mod zones;
 
 pub use decode::codec::{CsvSection, Framing, SchemaBundle, SchemaKind, SchemaSection, Schemas, possible_schema_ids};
@@ -38,10 +39,10 @@ pub use inspect::InspectedValue;
 pub use mapping::evidence::{Candidate, Reading};
 pub use mapping::identity::Identity;
 pub(crate) use mapping::influx::to_json as influx_to_json;
-use mapping::input_format::InputFormat;
+use mapping::input_format::{InputFormat, Resources};
 pub use outcome::{Outcome, Reason};
 pub use probe::Probe;
-pub use review::Review;
+pub use review::{Review, Row, check_expressions};
 pub(crate) use scalar::base64_decimal;
 pub use schema_id::SchemaId;
 pub use section::topics::is_topic_name;
@@ -56,6 +57,12 @@ pub use settings::tables::{
 
 use crate::canonical::Canonical;
 use crate::checks::Errors;
+use crate::expression::RecordBudget;
+use crate::settings::variable::Root;
+
+/// The newest version of the computation. To correct a rule, raise this number and the format level that it needs, and branch on
+/// the version. The old branch stays, for running clusters and for `verify`.
+pub const RULES_VERSION: u32 = 4;
 
 const HINTED_BODIES_MAX: u32 = 8;
 
@@ -138,6 +145,17 @@ impl Input {
         with_decoder!(self, |decoder| decoder.takes_arrays())
     }
 
+    /// The pointer of each field that the mapping reads, and whether it leads into the body instead of the document.
+    pub fn field_pointers(&self) -> Vec<(String, bool)> {
+        let fields = self.rules.fields().into_iter().filter(|(root, ..)| *root != Root::Key);
+        fields.map(|(root, pointer, _)| (pointer.text().to_owned(), root != Root::Document)).collect()
+    }
+
+    /// Whether `input.time.format` is set, and reads this text.
+    pub fn has_time_format_of(&self, text: &str) -> bool {
+        self.rules.time.format.as_ref().is_some_and(|format| format.parse(text).is_some())
+    }
+
     /// The name and start time of each `[[input.value]]`. Only windows that start after that time include the metric.
     pub fn value_start_times(&mut self) -> Vec<(&str, &mut i64)> {
         self.rules.values.iter_mut().map(|value| (value.name.as_str(), &mut value.numbers.since_ms)).collect()
@@ -160,6 +178,7 @@ impl Candidate<'_> {
 #[derive(Debug, Default)]
 pub struct Reader {
     pub schemas: Schemas,
+    budget: RecordBudget,
     decompressed: Vec<u8>,
     mapping: mapping::Scratch,
     senml: mapping::senml::Scratch,
@@ -178,6 +197,12 @@ impl Reader {
         visit(candidate);
     }
 
+    /// The steps that expressions have spent on the last record.
+    #[inline]
+    pub fn spent_steps(&self) -> usize {
+        self.budget.spent()
+    }
+
     #[inline]
     fn decode(
         &mut self,
@@ -185,15 +210,17 @@ impl Reader {
         record: &InputRecord<'_>,
         visit: &mut impl FnMut(Candidate<'_>),
     ) -> Result<(), Fault> {
-        let (schemas, rules) = (&self.schemas, &input.rules);
+        self.budget = RecordBudget::default();
+        let resources = Resources { schemas: &self.schemas, budget: &self.budget };
+        let rules = &input.rules;
         let value = input.decompressed(record.value.ok_or(Fault::Null)?, &mut self.decompressed)?;
         match &input.decoder {
             Decoder::Mapping(mapping) => mapping
-                .read(&mut self.mapping, schemas, rules, record, value, visit)
-                .or_else(|fault| mapping.recover(fault, &mut self.mapping, schemas, rules, (record, value), visit)),
+                .read(&mut self.mapping, resources, rules, record, value, visit)
+                .or_else(|fault| mapping.recover(fault, &mut self.mapping, resources, rules, (record, value), visit)),
             _ if value.first() == Some(&0) => Err(Fault::Framing(RecordPart::Value)),
-            Decoder::Senml(senml) => senml.read(&mut self.senml, schemas, rules, record, value, visit),
-            Decoder::Influx(influx) => influx.read(&mut self.influx, schemas, rules, record, value, visit),
+            Decoder::Senml(senml) => senml.read(&mut self.senml, resources, rules, record, value, visit),
+            Decoder::Influx(influx) => influx.read(&mut self.influx, resources, rules, record, value, visit),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Maps documents to readings with JSON Pointers, for JSON and every format that a [`Codec`] decodes. SEMANTICS 3.2.
 
 pub(crate) mod body;
+pub(crate) mod context;
 pub(crate) mod document_body;
 pub(crate) mod event_time;
 pub(crate) mod evidence;
@@ -20,13 +21,15 @@ use crate::InputRecord;
 use crate::canonical::Canonical;
 use crate::checks::Errors;
 use crate::decode::codec::{self, Codec, Pass, Schemas};
-use crate::decode::document::{DecodeRules, Document, NodeId, Projection, quote_non_finite};
+use crate::decode::document::{DecodeRules, Document, NodeId, Projection, bare_text, quote_non_finite};
 use crate::decode::fault::{Fault, Position, RecordPart};
-use crate::mapping::body::{BodyContext, BodyFields, count_values};
+use crate::expression::RecordBudget;
+use crate::mapping::body::{BodyFields, count_values};
+use crate::mapping::context::{BodyContext, SharedContainers};
 use crate::mapping::document_body::{Bodies, DocumentBody};
 use crate::mapping::evidence::Candidate;
 use crate::mapping::fields::Body;
-use crate::mapping::input_format::InputFormat;
+use crate::mapping::input_format::{InputFormat, Resources};
 use crate::mapping::unnest::Table;
 use crate::outcome::{Outcome, Reason};
 use crate::pointer::{Pointer, Token};
@@ -34,6 +37,7 @@ use crate::schema_id::SchemaId;
 use crate::section::{Documents, InputSection};
 use crate::settings::format::{Format, Layout};
 use crate::settings::rules::{InputRules, Selector, ValueRules};
+use crate::settings::variable::Root;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Mapping {
@@ -132,7 +136,9 @@ impl Mapping {
 
     /// Lets the parser skip what these rules do not read. Records with arrays of readings have little to skip.
     pub(crate) fn projected(mut self, rules: &InputRules) -> Self {
-        let mut pointers = rules.value_pointers();
+        let fields = rules.fields();
+        let mut pointers: Vec<_> =
+            fields.iter().filter(|(root, ..)| *root != Root::Key).map(|(_, pointer, _)| pointer).collect();
         match &self.decode {
             _ if self.records.is_some() || self.each.is_some() || !self.unnest.is_empty() => return self,
             Some(DecodeRules::ConnectDecimals) => return self,
@@ -160,7 +166,8 @@ impl Mapping {
         part: RecordPart,
         record: &InputRecord<'_>,
     ) -> Option<serde_json::Value> {
-        if let (RecordPart::Value, Some(bytes_max)) = (part, self.container_bytes_max) {
+        if part == RecordPart::Value && self.has_many_documents() {
+            let bytes_max = self.container_bytes_max.unwrap_or(0);
             let (mut datums, input) = (Vec::new(), (record, record.value?));
             let visit = &mut |document: &Document<'_>| datums.push(document.to_json(NodeId::ROOT));
             self.value
@@ -184,6 +191,7 @@ impl Mapping {
         &self,
         scratch: &mut codec::Scratch,
         rules: &InputRules,
+        budget: &RecordBudget,
         (record, key): (&InputRecord<'_>, Option<&Document<'_>>),
         value: &[u8],
         visit: &mut impl FnMut(Candidate<'_>),
@@ -198,27 +206,26 @@ impl Mapping {
         let mut index = 0;
         self.value.for_each_document(scratch, (record, value), decode, Pass::Again, &mut |document| {
             if let Ok(bodies) = self.bodies(DocumentBody::root(document, key)) {
-                index = self.emit(rules, record, bodies, index, visit);
+                index = self.emit(rules, record, budget, bodies, index, visit);
             }
         })
     }
 
-    /// Reads a record with a bare `nan` again, or names the form of a record that has another one than the settings say.
+    /// Reads a record with a bare `nan` or word again, or names the form of a record that has another one than the settings say.
     #[cold]
     pub(crate) fn recover(
         &self,
         fault: Fault,
         scratch: &mut Scratch,
-        schemas: &Schemas,
+        resources: Resources<'_>,
         rules: &InputRules,
         (record, value): (&InputRecord<'_>, &[u8]),
         visit: &mut dyn FnMut(Candidate<'_>),
     ) -> Result<(), Fault> {
-        if self.allows_nan
-            && matches!(fault, Fault::Malformed { reason: Reason::BadJson, .. })
-            && let Some(quoted) = quote_non_finite(self.value.json_text(record, value)?)
+        if matches!(fault, Fault::Malformed { reason: Reason::BadJson, .. })
+            && let Some(quoted) = self.quoted(rules, self.value.json_text(record, value)?)
         {
-            return self.read(scratch, schemas, rules, record, &quoted, &mut |candidate| visit(candidate));
+            return self.read(scratch, resources, rules, record, &quoted, &mut |candidate| visit(candidate));
         }
         Err(match (fault.outcome(), self.value.other_form(value)) {
             (Outcome::Rejected(reason), Some(message)) => Fault::Malformed { reason, message, at: Position::Whole },
@@ -226,16 +233,64 @@ impl Mapping {
         })
     }
 
-    /// The path in the document of a pointer into the body, with `*` for the levels of a batch.
-    pub(crate) fn path_of(&self, pointer: &Pointer) -> Vec<String> {
-        let names = |pointer: &Pointer| Vec::from_iter(pointer.tokens().iter().map(|token| token.name.clone()));
-        let mut own = names(pointer);
-        if let Some(array) = self.unnest.iter().find(|array| pointer.tokens().starts_with(array.tokens())) {
+    /// Makes JSON of a value that lacks quotes, where the settings allow that. SEMANTICS 3.2.
+    fn quoted(&self, rules: &InputRules, value: &[u8]) -> Option<Vec<u8>> {
+        let is_whole = |rule: &ValueRules| {
+            !matches!(rule.selector, Selector::Members(_))
+                && rule.selector.fields().iter().any(|it| it.text().is_empty())
+        };
+        if rules.version >= 4
+            && !(self.is_many || self.records.is_some() || self.each.is_some() || self.decode.is_some())
+            && self.unnest.is_empty()
+            && rules.values.iter().any(is_whole)
+            && let Some(text) = bare_text(value)
+        {
+            return serde_json::to_vec(text).ok();
+        }
+        self.allows_nan.then(|| quote_non_finite(value))?
+    }
+
+    /// The documents of a record's uncompressed value, as JSON.
+    pub(crate) fn documents(
+        &self,
+        scratch: &mut Scratch,
+        schemas: &Schemas,
+        rules: &InputRules,
+        record: &InputRecord<'_>,
+    ) -> Option<Vec<serde_json::Value>> {
+        let json = self.to_json(scratch, schemas, RecordPart::Value, record).or_else(|| {
+            let quoted = self.quoted(rules, record.value?)?;
+            self.to_json(scratch, schemas, RecordPart::Value, &InputRecord { value: Some(&quoted), ..record.clone() })
+        })?;
+        Some(match json {
+            serde_json::Value::Array(documents) if self.has_many_documents() => documents,
+            document => vec![document],
+        })
+    }
+
+    /// The paths in a document to which a pointer can lead, with `*` for the levels of a batch.
+    pub(crate) fn paths_of(&self, root: Root, pointer: &Pointer) -> Vec<Vec<String>> {
+        let mut own = pointer.path();
+        let each = self.each.as_ref().map(Pointer::path).unwrap_or_default();
+        let mut prefixes = match (root, &self.records) {
+            (Root::Key, _) => Vec::new(),
+            (Root::Document, _) => vec![Vec::new()],
+            (Root::Parent(level), _) => {
+                vec![each.split_inclusive(|step| step == "*").take(level + 1).flatten().cloned().collect()]
+            }
+            (Root::Body, None) => vec![each],
+            (Root::Body, Some(RecordsRules { pointer, takes_object, .. })) => {
+                let elements = [pointer.path(), vec!["*".to_owned()]].concat();
+                [elements].into_iter().chain(takes_object.then(|| pointer.path())).collect()
+            }
+        };
+        if let Some(array) =
+            self.unnest.iter().find(|it| root == Root::Body && pointer.tokens().starts_with(it.tokens()))
+        {
             own.insert(array.tokens().len(), "*".to_owned());
         }
-        let records = self.records.as_ref().map(|records| [names(&records.pointer), vec!["*".to_owned()]].concat());
-        let datums = self.container_bytes_max.map(|_| vec!["*".to_owned()]);
-        datums.into_iter().chain(records).chain(self.each.as_ref().map(names)).chain([own]).flatten().collect()
+        prefixes.iter_mut().for_each(|path| path.extend_from_slice(&own));
+        prefixes
     }
 
     #[inline]
@@ -311,15 +366,16 @@ impl Mapping {
         &self,
         rules: &InputRules,
         record: &InputRecord<'d>,
+        budget: &RecordBudget,
         bodies: Bodies<'_, 'd>,
         first: u32,
         visit: &mut impl FnMut(Candidate<'_>),
     ) -> u32 {
         match bodies {
             Bodies::One(body) if self.unnest.is_empty() => {
-                emit_body(&BodyContext { rules, record, body }, first, visit)
+                emit_body(&BodyContext { rules, record, body, budget, containers: None }, first, visit)
             }
-            _ => self.emit_batch(rules, record, bodies, first, visit),
+            _ => self.emit_batch(rules, record, budget, bodies, first, visit),
         }
     }
 
@@ -328,15 +384,20 @@ impl Mapping {
         &self,
         rules: &InputRules,
         record: &InputRecord<'d>,
+        budget: &RecordBudget,
         bodies: Bodies<'_, 'd>,
         mut index: u32,
         visit: &mut impl FnMut(Candidate<'_>),
     ) -> u32 {
+        let containers = &SharedContainers::default();
+        let containers = (rules.version >= 4).then_some(containers);
         bodies.for_each(|body| {
             if self.unnest.is_empty() {
-                index = emit_body(&BodyContext { rules, record, body }, index, visit);
+                index = emit_body(&BodyContext { rules, record, body, budget, containers }, index, visit);
             } else if let Ok(table) = Table::of(body, &self.unnest, rules) {
-                table.rows().for_each(|body| index = emit_body(&BodyContext { rules, record, body }, index, visit));
+                table.rows().for_each(|body| {
+                    index = emit_body(&BodyContext { rules, record, body, budget, containers }, index, visit)
+                });
             }
         });
         index
@@ -355,7 +416,7 @@ impl InputFormat for Mapping {
     fn read(
         &self,
         scratch: &mut Scratch,
-        schemas: &Schemas,
+        Resources { schemas, budget }: Resources<'_>,
         rules: &InputRules,
         record: &InputRecord<'_>,
         value: &[u8],
@@ -368,7 +429,7 @@ impl InputFormat for Mapping {
             key = Some(&key_document);
         }
         if self.has_many_documents() {
-            return self.read_many(&mut scratch.value, rules, (record, key), value, visit);
+            return self.read_many(&mut scratch.value, rules, budget, (record, key), value, visit);
         }
         let options = (self.decode.as_ref(), self.projection.as_ref());
         let document = self.value.decode(&mut scratch.value, schemas, (record, value), options)?;
@@ -378,7 +439,7 @@ impl InputFormat for Mapping {
             self.count(rules, record, bodies, &mut tally)?;
             tally.check(rules)?;
         }
-        self.emit(rules, record, bodies, 0, visit);
+        self.emit(rules, record, budget, bodies, 0, visit);
         Ok(())
     }
 

@@ -35,6 +35,10 @@ impl Pointer {
         Self { text, tokens: escaped.iter().map(|name| Token::parse(name)).collect() }
     }
 
+    pub(crate) fn path(&self) -> Vec<String> {
+        self.tokens.iter().map(|token| token.name.clone()).collect()
+    }
+
     pub fn text(&self) -> &str {
         &self.text
     }

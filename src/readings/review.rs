@@ -1,204 +1,377 @@
-//! Looks at the readings of a sample for signs that a mapping loses or merges data, for `hotspare try` and `config init`.
+//! Accounts for a sample, and looks for signs that a mapping loses or merges data, for `hotspare try` and `config init`.
 
-mod unread;
+mod expressions;
+mod fields;
+mod series;
+mod times;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hotspare_types::units::Timespan;
-use hotspare_types::{PartitionId, WallTime};
+use hotspare_types::PartitionId;
+use serde_json::json;
 
-use crate::decode::timestamp::TIME_MAX_MS;
-use crate::mapping::evidence::Evidence;
-use crate::settings::rules::{Selector, TimeSource};
-use crate::{Candidate, Decoder, Input, InputRecord, Reader, Reading, Reason, RecordPart};
+use self::expressions::SampledTypes;
+pub use self::expressions::check_expressions;
+use self::fields::FieldTable;
+use self::series::{Origin, SampledSeries};
+use self::times::TimeOffsets;
+use crate::checks::SemanticsError;
+use crate::expression::{Kind, Names, Type, Value};
+use crate::mapping::evidence::{BodyEvidence, Evidence};
+use crate::pointer::Pointer;
+use crate::settings::rules::{Extent, Selector, Source, TimeSource};
+use crate::settings::variable::Root;
+use crate::timestamp::TIME_MAX_MS;
+use crate::{Candidate, Decoder, Input, InputRecord, Reader, Reason, influx_to_json};
 
-/// Only the first records of each partition, and only so many readings, are reviewed.
-const RECORDS_MAX: usize = 1000;
-const READINGS_MAX: usize = 200_000;
-/// So many records are searched for unread parts.
-const SEARCHED_MAX: usize = 100;
-/// Delivery may take this long, so smaller differences between times mean nothing.
-const DELAY_MS: i64 = 120_000;
-const QUARTER_HOUR_MS: i64 = 900_000;
+const METRICS_MAX: usize = 10_000;
 
-#[derive(Default)]
+/// One line of the account.
+pub struct Row {
+    /// Such as `field` or `label`.
+    pub kind: &'static str,
+    pub name: String,
+    pub result: String,
+}
+
 pub struct Review {
-    records: BTreeMap<PartitionId, usize>,
-    readings: usize,
-    series: BTreeMap<(String, String), SeriesSample>,
-    partitions: BTreeMap<String, BTreeSet<PartitionId>>,
-    metrics: BTreeSet<String>,
-    /// For each Kafka timestamp, how far the newest time of its record is ahead of it.
-    offsets_ms: BTreeMap<i64, i64>,
-    needs_zone: bool,
-    /// The first example of each finding.
-    merged_tags: Option<String>,
-    merged_values: Option<String>,
-    unread: Option<String>,
+    input: Input,
+    /// The mapping without `input.time.zone`, until a time needs that zone.
+    without_zone: Option<Input>,
+    /// The mapping without `[[input.value]]`, which finds all metrics of SenML.
+    without_values: Input,
+    fields: FieldTable,
+    offsets: TimeOffsets,
+    tally: Tally,
+}
+
+/// What the candidates have shown.
+struct Tally {
+    records: u64,
+    bodies: u64,
+    readings: u64,
+    /// The matching bodies of each filter.
+    filters: Vec<u64>,
+    labels: Vec<Label>,
+    metrics: BTreeMap<String, Metric>,
+    types: SampledTypes,
+    series: SampledSeries,
+    failures: u64,
+    first_failure: Option<String>,
+}
+
+struct Label {
+    name: String,
+    readings: u64,
+    values: Type,
 }
 
 #[derive(Default)]
-struct SeriesSample {
-    /// The first value at each time, and the number of its record.
-    values: BTreeMap<i64, (f64, usize)>,
-    tags: Option<String>,
+struct Metric {
+    candidates: u64,
+    readings: u64,
+    range: Option<(f64, f64)>,
+}
+
+/// The paths in a document to which a pointer can lead.
+fn paths(input: &Input, root: Root, pointer: &Pointer) -> Vec<Vec<String>> {
+    match &input.decoder {
+        Decoder::Mapping(mapping) => mapping.paths_of(root, pointer),
+        Decoder::Influx(_) => vec![pointer.path()],
+        Decoder::Senml(_) => Vec::new(),
+    }
+}
+
+fn field_table(input: &Input) -> FieldTable {
+    let rules = &input.rules;
+    let mut read = Vec::new();
+    for (root, pointer, extent) in rules.fields() {
+        read.extend(paths(input, root, &pointer).into_iter().map(|path| (path, extent)));
+    }
+    let mut add = |name: &str, extent| read.push((vec![name.to_owned()], extent));
+    for value in &rules.values {
+        if let Selector::Metric(name) = &value.selector {
+            add(name, Extent::Scalar);
+        }
+    }
+    if rules.sources().any(|source| *source == Source::Series) {
+        add("name", Extent::Scalar);
+        add("tags", Extent::Everything);
+    }
+    match input.decoder {
+        Decoder::Influx(_) if rules.values.is_empty() => {
+            add("name", Extent::Scalar);
+            add("fields", Extent::Numbers { booleans: rules.other_values.booleans, strings: false });
+        }
+        Decoder::Senml(_) if rules.values.is_empty() => read.push((Vec::new(), Extent::Everything)),
+        _ => {}
+    }
+    FieldTable::new(paths(input, Root::Body, &Pointer::of_path(&[])).into_iter().next().unwrap_or_default(), read)
 }
 
 impl Review {
-    /// The reader must have the schemas of the record.
-    pub fn add(&mut self, reader: &mut Reader, input: &Input, partition: PartitionId, record: &InputRecord<'_>) {
-        let count = self.records.entry(partition).or_default();
-        if *count >= RECORDS_MAX || self.readings >= READINGS_MAX {
-            return;
+    /// `labels` are the names of the `[[input.label]]` tables.
+    pub fn new(input: &Input, labels: impl Iterator<Item = String>) -> Self {
+        let mut without_zone = input.clone();
+        let has_zone =
+            without_zone.rules.time.zone.take().is_some() && !matches!(input.rules.time.source, TimeSource::Record);
+        let mut without_values = input.clone();
+        without_values.rules.values.clear();
+        let tally = Tally {
+            records: 0,
+            bodies: 0,
+            readings: 0,
+            filters: vec![0; input.rules.filters.len()],
+            labels: labels.map(|name| Label { name, readings: 0, values: Kind::Text.into() }).collect(),
+            metrics: BTreeMap::new(),
+            types: SampledTypes::new(&input.rules),
+            series: SampledSeries::default(),
+            failures: 0,
+            first_failure: None,
+        };
+        let without_zone = has_zone.then_some(without_zone);
+        Self {
+            input: input.clone(),
+            without_zone,
+            without_values,
+            fields: field_table(input),
+            offsets: TimeOffsets::default(),
+            tally,
         }
-        *count += 1;
-        let (number, mut newest_ms) = (self.records.values().sum(), None);
-        reader.read(input, record, |candidate| {
-            self.readings += 1;
-            self.metrics.extend(candidate.metric.map(str::to_owned));
-            if let Evidence::Body(body) = candidate.evidence {
-                newest_ms = newest_ms.max(body.sources.raw_time().ok());
+    }
+
+    /// The reader must have the schemas of the record.
+    pub fn add(&mut self, reader: &mut Reader, partition: PartitionId, record: &InputRecord<'_>) {
+        let Self { input, tally, fields, .. } = self;
+        tally.records += 1;
+        let mut newest_ms = None;
+        let mut last_body = None;
+        let mut is_kept = false;
+        reader.read_remapped(&[], input, record, &mut |candidate| {
+            let Evidence::Body(body) = &candidate.evidence else { return is_kept = true };
+            is_kept |= body.excluded_by.is_none();
+            if std::mem::replace(&mut last_body, candidate.body) != candidate.body {
+                tally.add_body(body, candidate.body.unwrap_or(0));
             }
+            newest_ms = newest_ms.max(body.sources.raw_time().ok());
+            tally.add_candidate(&candidate);
             if let Ok(reading) = &candidate.reading {
-                self.partitions.entry(reading.device.to_owned()).or_default().insert(partition);
-                self.add_reading(input, &candidate, reading, number);
+                tally.series.add(
+                    reading,
+                    &Origin { partition, record: tally.records, sources: body.sources },
+                    &fields.id_fields,
+                );
             }
         });
         if let Some(newest_ms) =
             newest_ms.filter(|_| (input.rules.time_min_ms.max(0)..=TIME_MAX_MS).contains(&record.timestamp_ms))
         {
-            self.offsets_ms.insert(record.timestamp_ms, newest_ms - record.timestamp_ms);
+            self.offsets.add(record.timestamp_ms, newest_ms);
         }
-        if input.rules.time.zone.is_some() && !self.needs_zone {
-            let mut without = input.clone();
-            without.rules.time.zone = None;
-            reader.read(&without, record, |candidate| {
-                self.needs_zone |=
-                    matches!(candidate.evidence, Evidence::Body(body) if body.time_ms == Err(Reason::NoZone));
+        self.without_zone.take_if(|input| {
+            let mut needs_zone = false;
+            reader.read_remapped(&[], input, record, &mut |candidate| {
+                needs_zone |= matches!(candidate.evidence, Evidence::Body(body) if body.time_ms == Err(Reason::NoZone));
             });
-        }
-        if let (Decoder::Mapping(mapping), None, ..=SEARCHED_MAX) = (&input.decoder, &self.unread, number) {
-            let mut buffer = Vec::new();
-            let value = record.value.and_then(|value| input.decompressed(value, &mut buffer).ok());
-            let document = reader.document(input, RecordPart::Value, &InputRecord { value, ..record.clone() });
-            self.unread = document.and_then(|document| unread::find(mapping, &input.rules, &document));
+            needs_zone
+        });
+        for document in self.documents(reader, record).unwrap_or_default() {
+            self.fields.add(&document, is_kept);
         }
     }
 
-    fn add_reading(&mut self, input: &Input, candidate: &Candidate<'_>, reading: &Reading<'_>, record: usize) {
-        let Reading { device, metric, time_ms, value, .. } = *reading;
-        let series = self.series.entry((device.to_owned(), metric.to_owned())).or_default();
-        if let Evidence::Body(body) = candidate.evidence
-            && let Some(tags) = body.sources.series()
-            && let first = series.tags.get_or_insert_with(|| tags.clone())
-            && *first != tags
-        {
-            self.merged_tags.get_or_insert_with(|| {
-                format!(
-                    "lines with different tags are merged into metric {metric:?} of device {device:?}, such as {first:?} and \
-                     {tags:?}. Repair: set from = \"series\" in [input.device], and remove its pointer"
-                )
-            });
-        }
-        let (first, first_record) = *series.values.entry(time_ms).or_insert((value, record));
-        // Records that arrive together share a Kafka timestamp, and fast samples share a millisecond.
-        let is_expected = input.rules.time.period.is_some()
-            || (matches!(input.rules.time.source, TimeSource::Record) && first_record != record);
-        if first.to_bits() != value.to_bits() && !is_expected {
-            self.merged_values.get_or_insert_with(|| {
-                format!(
-                    "different values have the same time in one series, such as {first} and {value} for metric {metric:?} of \
-                     device {device:?} at {}. Repair: add what tells them apart to the device or the metric name, or check \
-                     [input.time]",
-                    WallTime(time_ms)
-                )
-            });
+    /// The content of a record as JSON. For SenML, each value is a member with the name of its metric.
+    fn documents(&self, reader: &mut Reader, record: &InputRecord<'_>) -> Option<Vec<serde_json::Value>> {
+        let mut buffer = Vec::new();
+        let value = self.input.decompressed(record.value?, &mut buffer).ok()?;
+        match &self.input.decoder {
+            Decoder::Mapping(mapping) => {
+                let record = InputRecord { value: Some(value), ..record.clone() };
+                mapping.documents(&mut reader.mapping, &reader.schemas, &self.input.rules, &record)
+            }
+            Decoder::Influx(_) => Some(influx_to_json(value)?.0),
+            Decoder::Senml(_) => {
+                let mut documents = Vec::new();
+                reader.read_remapped(&[], &self.without_values, record, &mut |candidate| {
+                    if let Evidence::Body(BodyEvidence { value: Some(value), .. }) = candidate.evidence {
+                        documents.push(json!({ value.metric.text(): value.content.to_json() }));
+                    }
+                });
+                Some(documents)
+            }
         }
     }
 
-    pub fn warnings(&self, input: &Input) -> Vec<String> {
-        let found = [&self.merged_tags, &self.merged_values, &self.unread].into_iter().flatten().cloned();
-        found.chain(self.split_devices()).chain(self.time_offset()).chain(self.unused_settings(input)).collect()
+    /// One row for each field, filter, label and metric.
+    pub fn rows(&self) -> Vec<Row> {
+        let Tally { bodies, readings, .. } = self.tally;
+        let mut rows = Vec::new();
+        let mut add = |kind, name: &str, result| rows.push(Row { kind, name: name.to_owned(), result });
+        for (path, field) in self.fields.iter() {
+            let counts = [("read", field.read), ("unread", field.unread)].into_iter().filter(|(_, count)| *count > 0);
+            let counts = Vec::from_iter(counts.map(|(state, count)| format!("{count} {state}"))).join(", ");
+            let kinds = Vec::from_iter(field.kinds.iter().copied()).join(" or ");
+            add("field", if path.is_empty() { "(the whole value)" } else { &path }, format!("{counts}; {kinds}"));
+        }
+        if self.fields.unlisted() > 0 {
+            add("field", "(further fields)", format!("{} values", self.fields.unlisted()));
+        }
+        for (name, matches) in self.input.rules.filter_names().zip(&self.tally.filters) {
+            add("filter", &name, format!("matches {matches} of {bodies}"));
+        }
+        for label in &self.tally.labels {
+            let example = label.values.example().map_or(String::new(), |text| format!(", such as {text:?}"));
+            add("label", &label.name, format!("set in {} of {readings} readings{example}", label.readings));
+        }
+        for (name, Metric { candidates, readings, range }) in &self.tally.metrics {
+            let range = range
+                .map_or(String::new(), |(min, max)| format!(", from {} to {}", Value::Double(min), Value::Double(max)));
+            add("metric", name, format!("{readings} of {candidates} valid{range}"));
+        }
+        self.absent_values().for_each(|(name, _)| add("metric", name, "in no record".to_owned()));
+        rows
     }
 
-    /// Whether lines with different tags give one series several values at one time.
-    pub fn needs_all_tags(&self) -> bool {
-        self.merged_tags.is_some() && self.merged_values.is_some()
+    /// The `[[input.value]]` tables with a fixed name that have given no candidate.
+    fn absent_values(&self) -> impl Iterator<Item = (&str, &Selector)> {
+        let fixed = self.input.rules.values.iter().filter(|rule| {
+            !matches!(rule.selector, Selector::Members(_) | Selector::NamedField { .. })
+                && rule.computation.as_ref().is_none_or(|it| it.name.is_none())
+        });
+        fixed
+            .filter(|rule| !self.tally.metrics.contains_key(&rule.name))
+            .map(|rule| (rule.name.as_str(), &rule.selector))
     }
 
-    fn split_devices(&self) -> Option<String> {
-        let mut split = self.partitions.iter().filter(|(_, partitions)| partitions.len() > 1);
-        let (device, partitions) = split.next()?;
-        Some(format!(
-            "{} of {} devices are on several partitions, such as {device:?} on {}. Each partition publishes its own windows, and \
-             their increases do not add up. Repair: produce records with the device as the key",
-            split.count() + 1,
-            self.partitions.len(),
-            Vec::from_iter(partitions.iter().map(ToString::to_string)).join(", ")
-        ))
+    /// The findings of the type pass, with the types that the sample has.
+    pub fn check_expressions(&self, topics: &Names) -> Vec<SemanticsError> {
+        self.tally.types.check(topics)
     }
 
-    fn time_offset(&self) -> Option<String> {
-        let mut offsets_ms = Vec::from_iter(self.offsets_ms.values().copied());
-        offsets_ms.sort_unstable();
-        let median_ms = *offsets_ms.get(offsets_ms.len() / 2).filter(|ms| ms.abs() > 2 * DELAY_MS)?;
-        let alike = offsets_ms.iter().filter(|ms| (**ms - median_ms).abs() <= DELAY_MS).count();
-        // Records of a short span are alike whatever their offset is, as after an import.
-        let span_ms = self.offsets_ms.last_key_value()?.0 - self.offsets_ms.first_key_value()?.0;
-        let quarters = (median_ms.abs() + QUARTER_HOUR_MS / 2) / QUARTER_HOUR_MS;
-        let is_zone = quarters <= 14 * 4 && (median_ms.abs() - quarters * QUARTER_HOUR_MS).abs() <= DELAY_MS;
-        let repair = if is_zone {
-            "if the devices write local time, set input.time.zone; for epoch numbers or times with Z, also set input.time.local"
-        } else {
-            "check the device clocks, unless the records are sent that late"
-        };
-        (alike >= 3 && alike * 5 >= offsets_ms.len() * 4 && (is_zone || span_ms > 2 * DELAY_MS)).then(|| {
-            let offset = Timespan::from_secs((median_ms.unsigned_abs() + 30_000) / 60_000 * 60);
-            let side = if median_ms > 0 { "ahead of" } else { "behind" };
-            format!("the times of {alike} records are all {offset} {side} their Kafka timestamps. Repair: {repair}")
-        })
+    pub fn warnings(&self) -> Vec<String> {
+        let mut values = Vec::new();
+        for rule in &self.input.rules.values {
+            for mut path in rule.selector.fields().iter().flat_map(|pointer| paths(&self.input, Root::Body, pointer)) {
+                path.extend(matches!(rule.selector, Selector::Members(_)).then(|| "*".to_owned()));
+                values.push(path);
+            }
+        }
+        let Tally { series, failures, first_failure, .. } = &self.tally;
+        let mut warnings: Vec<_> =
+            series.warnings().chain(self.fields.warnings(&values)).chain(self.offsets.warning()).collect();
+        warnings.extend(
+            first_failure
+                .iter()
+                .map(|first| format!("an expression has rejected {failures} of the readings. The first: {first}")),
+        );
+        if let Some(repeats) = self.frequent_repeats() {
+            warnings.push(format!(
+                "{repeats} readings repeat the time and the value of an earlier one, and count again. Repair: set by = \"reading\" in \
+                 [input.dedup]"
+            ));
+        }
+        warnings.extend(self.unused_settings());
+        warnings
     }
 
-    fn unused_settings(&self, input: &Input) -> Vec<String> {
-        let (rules, mut warnings) = (&input.rules, Vec::new());
-        if self.series.is_empty() {
+    fn unused_settings(&self) -> Vec<String> {
+        let Tally { bodies, readings, filters, labels, .. } = &self.tally;
+        let rules = &self.input.rules;
+        let mut warnings = Vec::new();
+        for ((name, filter), matches) in rules.filter_names().zip(&rules.filters).zip(filters) {
+            if *bodies > 0 && *matches == if filter.keeps { 0 } else { *bodies } {
+                warnings.push(format!(
+                    "input.{name} leaves out every reading. Repair: check the name and the type of its field"
+                ));
+            }
+        }
+        if *readings == 0 {
             return warnings;
         }
-        if rules.time.zone.is_some() && !self.needs_zone && !matches!(rules.time.source, TimeSource::Record) {
+        if self.without_zone.is_some() {
             warnings.push(
                 "input.time.zone has no effect, because all times are numbers or have an offset. Repair: set input.time.local if \
                  they are local times, or remove the zone"
                     .to_owned(),
             );
         }
-        for rule in rules.values.iter().filter(|rule| matches!(rule.selector, Selector::Computed { .. })) {
-            if rule.computation.as_ref().is_some_and(|it| it.name.is_none()) && !self.metrics.contains(&rule.name) {
-                warnings.push(format!(
-                    "no record has the fields of input.value {:?}. Repair: check their names",
-                    rule.name
-                ));
-            }
+        for (name, _) in self.absent_values().filter(|(_, selector)| matches!(selector, Selector::Computed { .. })) {
+            warnings.push(format!("no record has the fields of input.value {name:?}. Repair: check their names"));
+        }
+        for Label { name, .. } in labels.iter().filter(|label| label.readings == 0) {
+            warnings
+                .push(format!("input.label {name:?} is null in every reading. Repair: check the name of its field"));
         }
         warnings
     }
 
+    /// `None` if the sample has no metric, or too many to keep.
+    pub fn metrics(&self) -> Option<BTreeSet<String>> {
+        (1..METRICS_MAX).contains(&self.tally.metrics.len()).then(|| self.tally.metrics.keys().cloned().collect())
+    }
+
+    pub fn label_type(&self, index: usize) -> Option<Type> {
+        Some(self.tally.labels.get(index)?.values.clone())
+    }
+
+    /// The device, the metric, and the times and values of each series, in this order.
+    pub fn series(&self) -> impl Iterator<Item = (&str, &str, Vec<(i64, f64)>)> {
+        self.tally.series.iter()
+    }
+
+    /// The number of readings in [`Self::series`], if the sample has more.
+    pub fn series_cutoff(&self) -> Option<usize> {
+        self.tally.series.cutoff()
+    }
+
+    /// The number of repeated readings, if they are many and nothing removes them.
+    pub fn frequent_repeats(&self) -> Option<usize> {
+        self.tally.series.frequent_repeats().filter(|_| self.input.rules.dedup.is_none())
+    }
+
+    /// Whether lines with different tags give one series several values at one time.
+    pub fn needs_all_tags(&self) -> bool {
+        self.tally.series.needs_all_tags()
+    }
+
     /// The metrics that grow like the total of a meter.
     pub fn totals(&self) -> Vec<String> {
-        let mut moves = BTreeMap::<_, (usize, usize)>::new();
-        for ((_, metric), series) in &self.series {
-            let (rises, falls) = moves.entry(metric).or_default();
-            let values = || series.values.values().map(|(value, _)| *value);
-            for (from, to) in values().zip(values().skip(1)) {
-                *rises += usize::from(to > from);
-                // A fall to 0 is a restart.
-                *falls += usize::from(to < from && to != 0.0);
+        self.tally.series.totals()
+    }
+}
+
+impl Tally {
+    fn add_body(&mut self, body: &BodyEvidence<'_>, index: u32) {
+        self.bodies += 1;
+        self.types.observe(body, index);
+        for (filter, matches) in body.sources.rules().filters.iter().zip(&mut self.filters) {
+            *matches += u64::from(body.sources.matches(filter));
+        }
+    }
+
+    fn add_candidate(&mut self, candidate: &Candidate<'_>) {
+        if candidate.reading == Err(Reason::BadExpression.into()) {
+            self.failures += 1;
+            self.first_failure = self.first_failure.take().or_else(|| candidate.why_no_reading());
+        }
+        if let Some(name) =
+            candidate.metric.filter(|it| self.metrics.len() < METRICS_MAX || self.metrics.contains_key(*it))
+        {
+            let metric = self.metrics.entry(name.to_owned()).or_default();
+            metric.candidates += 1;
+            if let Ok(reading) = &candidate.reading {
+                let (min, max) = metric.range.unwrap_or((reading.value, reading.value));
+                metric.range = Some((min.min(reading.value), max.max(reading.value)));
+                metric.readings += 1;
             }
         }
-        let has_word = |metric: &str, words: &str| words.split(' ').any(|word| metric.to_lowercase().contains(word));
-        let is_total = |metric: &str, (rises, falls)| {
-            let is_likely = rises >= 5 && !has_word(metric, "temp celsius humid percent");
-            rises > falls * 10 && (is_likely || has_word(metric, "total energy wh m3 count"))
-        };
-        moves.into_iter().filter(|(metric, moves)| is_total(metric, *moves)).map(|(metric, _)| metric.clone()).collect()
+        let Ok(reading) = &candidate.reading else { return };
+        self.readings += 1;
+        for (label, text) in self.labels.iter_mut().zip(reading.labels.split(|byte| *byte == 0xFF)) {
+            if !text.is_empty() {
+                label.readings += 1;
+                label.values.observe(&Value::text(String::from_utf8_lossy(text)));
+            }
+        }
     }
 }

@@ -1,8 +1,10 @@
-//! The numbers and timestamps of binary formats.
+//! The numbers, timestamps and bytes of binary formats.
 
 use std::fmt;
 
 use base64::Engine as _;
+use base64::alphabet::{STANDARD, URL_SAFE};
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use num_bigint::BigInt;
 
 use crate::number::{self, EXACT_POWERS};
@@ -38,6 +40,15 @@ impl Scalar {
                 .map_or_else(|_| format!("{time_us} microseconds after 1970"), |time| time.to_string()),
         }
     }
+}
+
+/// Decodes standard or URL-safe base64, with or without padding.
+pub(crate) fn base64_bytes(text: &str) -> Option<Vec<u8>> {
+    let padding =
+        if text.ends_with('=') { DecodePaddingMode::RequireCanonical } else { DecodePaddingMode::RequireNone };
+    let config = GeneralPurposeConfig::new().with_decode_padding_mode(padding);
+    let decode = |alphabet| GeneralPurpose::new(alphabet, config).decode(text).ok();
+    decode(&STANDARD).or_else(|| decode(&URL_SAFE))
 }
 
 /// Converts a 32-bit float by way of its shortest decimal form, so that 21.3 does not become 21.299999237060547.

@@ -6,18 +6,18 @@ mod spool;
 mod summary;
 mod topic;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
+use hotspare_readings::InputRecord;
 use hotspare_readings::text::{as_string, write_string};
-use hotspare_readings::{InputRecord, Review};
 use hotspare_registry::SchemaSource;
 use hotspare_types::rejection::IdleLosses;
-use hotspare_types::{Epoch, InputPartition, Offset, PartitionId, text_file};
+use hotspare_types::{Epoch, InputPartition, Offset, PartitionId, printable, text_file};
 use hotspare_windows::settings::{Emit, OutputFormat, Semantics};
-use hotspare_windows::store::{Store, StoredSchemas};
+use hotspare_windows::store::{Account, Store, StoredSchemas};
 use hotspare_windows::window::is_final;
 
 use self::lookahead::Lookahead;
@@ -33,6 +33,14 @@ const BATCH_BYTES_MAX: usize = 1024 * 1024;
 /// How many timers fire between two checks of these limits.
 const TIMERS_MAX: usize = 256;
 
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options<'a> {
+    /// With several input topics: the one whose settings apply.
+    pub topic: Option<&'a str>,
+    /// Leaves out the table, and the warnings that need the sample.
+    pub skips_review: bool,
+}
+
 /// What a person should know about a run.
 #[derive(Debug)]
 pub struct Report {
@@ -40,14 +48,16 @@ pub struct Report {
     pub notes: Vec<String>,
     pub warnings: Vec<String>,
     pub summary: Vec<String>,
+    /// The lines that account for each field and setting.
+    pub table: Vec<String>,
 }
 
 /// Processes a sample. Writes outputs, dead letters, alarm events, counters and open windows as JSON
 /// lines, ordered by partition. Writes nothing unless the whole sample can be read.
 ///
 /// With `emit = "changes"` only final outputs are written, because the others depend on commit timing.
-pub fn run(config: &Path, topic: Option<&str>, records: Source<'_>, out: &mut impl Write) -> Result<Report, TryError> {
-    let mut run = Run::new(config, topic)?;
+pub fn run(config: &Path, options: Options<'_>, records: Source<'_>, out: &mut impl Write) -> Result<Report, TryError> {
+    let mut run = Run::new(config, options)?;
     run.collected.results = Some(Spool::default());
     let report = run.read(config, records, |store, record, between| store.apply_in_steps(record, between))?;
     run.finish(out)?;
@@ -58,18 +68,18 @@ pub fn run(config: &Path, topic: Option<&str>, records: Source<'_>, out: &mut im
 /// format.
 pub fn explain(
     config: &Path,
-    topic: Option<&str>,
+    options: Options<'_>,
     records: Source<'_>,
     out: &mut impl Write,
 ) -> Result<Report, TryError> {
-    let mut run = Run::new(config, topic)?;
+    let mut run = Run::new(config, options)?;
     run.read(config, records, |store, record, between| {
         let (id, offset) = (store.partition(), record.offset);
         let mut written = Ok(());
-        let print = |body: Option<u32>, text| {
+        let print = |body: Option<u32>, text: String| {
             let body = body.map_or(String::new(), |body| format!(" body {body}"));
             if written.is_ok() {
-                written = writeln!(out, "p{id} o{offset}{body}: {text}");
+                written = writeln!(out, "p{id} o{offset}{body}: {}", printable(&text));
             }
         };
         store.apply_explained(record, print, between)?;
@@ -83,13 +93,12 @@ struct Run {
     semantics: Arc<Semantics>,
     partitions: BTreeMap<PartitionId, Partition>,
     collected: Collected,
+    skips_review: bool,
 }
 
 /// What the commits of all partitions have given.
 #[derive(Default)]
 struct Collected {
-    /// The metrics that have had a series.
-    metrics: BTreeSet<String>,
     alarm_events: usize,
     idle_losses: IdleLosses,
     /// Outputs, dead letters and alarm events to print at the end. `None` with `--explain`.
@@ -112,11 +121,11 @@ enum Kind {
 }
 
 impl Run {
-    fn new(config: &Path, topic: Option<&str>) -> Result<Self, TryError> {
+    fn new(config: &Path, options: Options<'_>) -> Result<Self, TryError> {
         let text = text_file::read(config).map_err(|source| FileError::Read { path: config.to_owned(), source })?;
         let semantics = Semantics::from_toml_file(&text, Some(config))
             .map_err(|errors| TryError::Config { path: config.to_path_buf(), errors })?;
-        let semantics = match (Arc::new(semantics), topic) {
+        let semantics = match (Arc::new(semantics), options.topic) {
             (all, Some(topic)) => all.for_input(&InputPartition::new(topic, 0)).map_err(TryError::Topic)?,
             (all, None) if all.has_several_topics() => {
                 return Err(TryError::Topic(
@@ -125,7 +134,13 @@ impl Run {
             }
             (only, None) => only,
         };
-        Ok(Self { config_text: text, semantics, partitions: BTreeMap::new(), collected: Collected::default() })
+        Ok(Self {
+            config_text: text,
+            semantics,
+            partitions: BTreeMap::new(),
+            collected: Collected::default(),
+            skips_review: options.skips_review,
+        })
     }
 
     /// Calls `apply` with each record of the sample and the store of its partition.
@@ -145,7 +160,7 @@ impl Run {
         }
         let mut schemas = SchemaSource::new(&settings.schema_registry, StoredSchemas::default());
         let semantics = Arc::clone(&self.semantics);
-        let mut review = Review::default();
+        let mut account = (!self.skips_review).then(|| Account::new(&semantics));
         let mut take = |run: &mut Self, entry, lookahead: Option<&mut Lookahead>| -> Result<(), TryError> {
             match entry {
                 Entry::Fact(id, fact) => {
@@ -162,7 +177,9 @@ impl Run {
                     let (record, store) = (record.at(offset.0), &mut run.partition(id).store);
                     lookahead.into_iter().for_each(|lookahead| lookahead.prepare(store, record.timestamp_ms));
                     schemas.supply(store, &record)?;
-                    store.review(&mut review, id, &record);
+                    if let Some(account) = &mut account {
+                        account.add(store, id, &record);
+                    }
                     run.process(id, &record, &mut apply)?;
                 }
             }
@@ -186,17 +203,15 @@ impl Run {
         }
         let ids: Vec<_> = self.partitions.keys().copied().collect();
         ids.into_iter().try_for_each(|id| self.commit(id))?;
-        let metrics = semantics.configured_metrics();
-        let mut warnings = semantics.metric_warnings(metrics.as_ref().unwrap_or(&self.collected.metrics));
-        warnings.extend(settings.input.warnings().into_iter().chain(review.warnings(semantics.input())));
         let stores: Vec<_> = self.partitions.values().map(|partition| &partition.store).collect();
         let mut summary = summary::describe(&stores);
         if !self.collected.idle_losses.is_empty() {
             summary.push(format!("  {}", self.collected.idle_losses));
         }
         summary.extend(summary::alarms(&stores, self.collected.alarm_events));
-        warnings.extend(summary::alarm_failures(&stores));
-        Ok(Report { notes: layout.notes, warnings, summary })
+        let warnings = account.as_ref().map_or_else(|| semantics.warnings(None), |account| account.warnings(&stores));
+        let table = account.map(|account| account.table(&stores)).unwrap_or_default();
+        Ok(Report { notes: layout.notes, warnings, summary, table })
     }
 
     fn partition(&mut self, id: PartitionId) -> &mut Partition {
@@ -284,10 +299,6 @@ impl Collected {
     fn commit(&mut self, store: &mut Store, next_offset: Offset) -> io::Result<()> {
         let (id, batch) = (store.partition(), store.batch(Epoch(0), next_offset));
         store.committed();
-        store.watch_devices();
-        for event in store.take_series_events().iter().filter(|event| event.is_added) {
-            self.metrics.extend(store.metric_of(event.series).map(str::to_owned));
-        }
         self.alarm_events += batch.alarms().count();
         let is_on_time = store.semantics().emit() == Emit::OnTime;
         let Some(results) = &mut self.results else { return Ok(()) };
@@ -326,7 +337,7 @@ fn write_window(out: &mut impl Write, name: &str, semantics: &Semantics, window:
 mod tests {
     use std::io::Write;
 
-    use super::{Source, run};
+    use super::{Options, Source, run};
 
     const CONFIG: &str = "[cluster]\nname = \"plant\"\n[input]\ntopic = \"t\"\n";
 
@@ -342,8 +353,8 @@ mod tests {
         };
         let (config, records) = (file(config), file(records));
         let mut out = Vec::new();
-        let report =
-            run(config.path(), None, Source::File(records.path()), &mut out).map_err(|error| error.to_string())?;
+        let report = run(config.path(), Options::default(), Source::File(records.path()), &mut out)
+            .map_err(|error| error.to_string())?;
         let note = [report.notes, report.warnings].concat().join("\n");
         Ok((String::from_utf8(out).expect("UTF-8"), Some(note).filter(|note| !note.is_empty())))
     }
@@ -437,7 +448,7 @@ mod tests {
         std::fs::write(&config, CONFIG).expect("written");
         std::fs::write(&records, file).expect("written");
         let mut out = Vec::new();
-        assert!(run(&config, None, Source::File(&records), &mut out).expect("a result").notes.is_empty());
+        assert!(run(&config, Options::default(), Source::File(&records), &mut out).expect("a result").notes.is_empty());
         assert!(String::from_utf8_lossy(&out).contains("\"counted\":1,"), "{out:?}");
     }
 

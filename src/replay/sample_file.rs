@@ -7,6 +7,7 @@ mod payloads;
 mod records;
 mod rows;
 mod table;
+mod target;
 #[cfg(test)]
 mod tests;
 
@@ -16,10 +17,11 @@ use std::time::UNIX_EPOCH;
 
 use hotspare_readings::infer::SampleRecord;
 use hotspare_types::{Offset, PartitionId, text_file};
-use hotspare_windows::settings::{Format, InputSection, Semantics};
+use hotspare_windows::settings::Format;
 pub use records::Entry;
 pub(crate) use records::content_to_json;
 use table::Table;
+pub use target::Target;
 
 /// Without settings, a file that is one JSON array of at most this length is one record.
 const ARRAY_OF_ONE_RECORD_MAX: usize = 100;
@@ -32,13 +34,6 @@ pub enum FileError {
     Read { path: PathBuf, source: io::Error },
     #[error("{} line {line}: {message}", path.display())]
     Line { path: PathBuf, line: u64, message: String },
-}
-
-/// The settings for which a file is read.
-#[derive(Clone, Copy)]
-pub struct Target<'a> {
-    pub input: &'a InputSection,
-    pub semantics: &'a Semantics,
 }
 
 /// How a file was read.
@@ -93,10 +88,11 @@ impl<R: BufRead + Seek> SampleFile<'_, R> {
         let input = target.map(|target| target.input);
         let is_json = matches!(first.trim_ascii_start(), [b'{' | b'[', ..]);
         if !is_json && input.is_none_or(|input| matches!(input.format, Format::Json | Format::Csv)) {
-            if let Some(delimiter) = table::delimiter_of(&head) {
-                let table = Table::read(content, delimiter).map_err(invalid)?;
+            let is_time = &|cell: &str| cells::is_time(cell) || target.is_some_and(|target| target.may_read_time(cell));
+            if let Some(delimiter) = table::delimiter_of(&head, is_time) {
+                let table = Table::read(content, delimiter, is_time).map_err(invalid)?;
                 let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-                let rows::Records { records, notes } = rows::convert(table, input, &stem).map_err(invalid)?;
+                let rows::Records { records, notes } = rows::convert(table, target, &stem).map_err(invalid)?;
                 records.into_iter().try_for_each(|(key, value)| emit(key.map(String::into_bytes), value))?;
                 return Ok(Layout { name: "the rows of a CSV table", has_metadata: false, notes });
             }

@@ -12,7 +12,7 @@ const VALUE: &str = "\u{1}value";
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot write records for {key} = \"{value}\": {why}")]
 pub struct ShapeError {
-    key: &'static str,
+    pub(crate) key: &'static str,
     value: String,
     why: &'static str,
 }
@@ -176,7 +176,7 @@ fn put(document: &mut Value, pointer: &str, text: &str) -> Result<(), ShapeError
     put_value(document, pointer, Value::from(text))
 }
 
-fn put_value(document: &mut Value, pointer: &str, value: Value) -> Result<(), ShapeError> {
+pub(crate) fn put_value(document: &mut Value, pointer: &str, value: Value) -> Result<(), ShapeError> {
     let error =
         || ShapeError { key: "pointer", value: pointer.to_owned(), why: "the pointer collides with another field" };
     let mut target = document;

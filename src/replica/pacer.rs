@@ -100,6 +100,9 @@ pub struct Interval {
     pub reason: Option<Rule>,
 }
 
+/// Costly records may change little. A commit after this much computation keeps the active from looking stuck.
+const BATCH_STEPS_MAX: usize = 4_000_000;
+
 /// The size at which a batch is full.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
@@ -110,7 +113,7 @@ pub(crate) struct Limits {
 impl Limits {
     #[inline]
     pub(crate) fn is_full(self, batch: BatchSize) -> bool {
-        batch.entries >= self.entries || batch.bytes >= self.bytes
+        batch.entries >= self.entries || batch.bytes >= self.bytes || batch.steps >= BATCH_STEPS_MAX
     }
 
     /// How many timers may fire at a time.

@@ -18,6 +18,8 @@ pub struct BatchSize {
     pub bytes: usize,
     /// The number of applied input records.
     pub records: u64,
+    /// The steps of computation, where they do not follow from the size of the records.
+    pub steps: usize,
 }
 
 impl BatchSize {

@@ -11,6 +11,7 @@ pub mod invariants;
 pub mod metrics;
 mod operation;
 pub mod prefetch;
+mod printable;
 mod problem;
 mod recent_max;
 pub mod record;
@@ -28,11 +29,12 @@ pub use chunk::{CHUNK_BYTES_MAX, CheckpointChunk, ChunkRequest};
 pub use ids::{Epoch, EventId, NodeId, Offset, PartitionId, Slot};
 pub use input::InputPartition;
 pub use operation::{InputPosition, OperationId};
+pub use printable::printable;
 pub use problem::{Problem, ProblemReport, Severity};
 pub use recent_max::RecentMax;
 pub use report::{
-    IncidentKind, IncidentReport, InputSilence, OpenTransaction, PromotionPhases, PromotionPoint, ReplicaReport, Role,
-    Wait, WaitingOn,
+    FailingRule, IncidentKind, IncidentReport, InputSilence, OpenTransaction, PromotionPhases, PromotionPoint,
+    ReplicaReport, Role, Wait, WaitingOn,
 };
 pub use wall_time::WallTime;
 
@@ -51,5 +53,5 @@ pub use wall_time::WallTime;
 ///   programs reject writes those records.
 /// - 5: reseeded changelogs, versioned rules, and incidents in the history.
 /// - 6: rules version 3, with its changelog entries and the operation `reset_log_time`; alarms; several input topics.
-/// - 7: rules version 4, with its facts, counters and longer entries; `input.max_outage`.
+/// - 7: rules version 4, with its facts, counters and longer entries; `input.max_outage`; finer percentiles; more functions in expressions.
 pub const FORMAT_LEVEL: u32 = 7;

@@ -74,6 +74,7 @@ problems! {
     InputExpired: Degraded, "kafka-deleted-old-input-before-hotspare-had-read-it";
     InputRefused: Degraded, "hotsparereadingsrefused";
     InputSilent: Degraded, "hotspareinputsilent";
+    AlarmRuleFailing: Degraded, "hotsparealarmrulefailing";
     IdleCloseTooShort: Degraded, "hotsparereadingsrefused";
     LogTimeAhead: Degraded, "log-time-is-ahead";
     OutputsLost: Degraded, "hotspareoutputslost";

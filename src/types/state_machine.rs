@@ -261,6 +261,7 @@ pub struct AlarmCount {
     pub open: u64,
     /// How often a condition was neither true nor false, since this replica was built.
     pub failures: u64,
+    pub failing: Option<crate::FailingRule>,
 }
 
 /// What the active knows about the time of an input record.

@@ -6,7 +6,9 @@ mod order;
 mod rules;
 mod section;
 mod subject;
+mod warnings;
 
+pub(crate) use condition::Verdict;
 pub(crate) use event::Event;
 pub(crate) use order::{Behind, Disorder, Followed, Heard, Order};
 pub use rules::Alarms;
@@ -15,3 +17,4 @@ pub use section::AlarmSection;
 pub(crate) use section::{Context, compile};
 pub use subject::SubjectKey;
 pub(crate) use subject::{Alarm, ClosedWindow, Deadline, Observer, Raised, Subject, Watch};
+pub(crate) use warnings::check;

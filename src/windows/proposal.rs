@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hotspare_readings::Review;
 use hotspare_readings::infer::{self, Outcomes, ProposeError, Sample};
 use hotspare_types::{Epoch, Offset, PartitionId};
 
 use crate::settings::{Semantics, SemanticsError};
-use crate::store::Store;
+use crate::store::{Account, Store};
 
 /// The same batch size as in `hotspare try`.
 const BATCH_RECORDS: u64 = 1000;
@@ -57,9 +56,9 @@ fn outcomes(toml: &str, sample: &Sample, records_max: usize) -> Result<Outcomes,
     };
     let contents = sample.schema_files.as_ref().and_then(|(_, files)| toml::to_string(&files.contents).ok());
     let contents = contents.map_or_else(String::new, |contents| format!("[input.schema.contents]\n{contents}"));
-    let semantics = Semantics::from_toml(&format!("{toml}{contents}")).map_err(refused)?;
-    let mut review = Review::default();
-    let mut store = Store::new(Arc::new(semantics), PartitionId(0));
+    let semantics = Arc::new(Semantics::from_toml(&format!("{toml}{contents}")).map_err(refused)?);
+    let mut account = Account::new(&semantics);
+    let mut store = Store::new(semantics, PartitionId(0));
     sample.schemas.iter().for_each(|(id, bundle)| store.add_schema(*id, Offset(0), bundle));
     for (offset, record) in (0..).zip(sample.records.iter().take(records_max)) {
         let mut record = record.at(offset);
@@ -67,11 +66,7 @@ fn outcomes(toml: &str, sample: &Sample, records_max: usize) -> Result<Outcomes,
             record.timestamp_ms = sample.file_time_ms;
         }
         if records_max == usize::MAX {
-            store.review(
-                &mut review,
-                sample.partitions.get(offset as usize).copied().unwrap_or(PartitionId(0)),
-                &record,
-            );
+            account.add(&mut store, sample.partitions.get(offset as usize).copied().unwrap_or(PartitionId(0)), &record);
         }
         store.apply(&record);
         if store.pending().records >= BATCH_RECORDS {
@@ -90,8 +85,16 @@ fn outcomes(toml: &str, sample: &Sample, records_max: usize) -> Result<Outcomes,
         ("null_record", counters.null_record),
     ]);
     counts.retain(|_, count| *count > 0);
-    let (warnings, totals) = (review.warnings(store.semantics().input()), review.totals());
-    Ok(Outcomes { records: counters.records, counts, warnings, totals, needs_all_tags: review.needs_all_tags() })
+    let review = account.review();
+    Ok(Outcomes {
+        records: counters.records,
+        counts,
+        table: account.table(&[&store]),
+        warnings: account.warnings(&[&store]),
+        totals: review.totals(),
+        repeats: review.frequent_repeats(),
+        needs_all_tags: review.needs_all_tags(),
+    })
 }
 
 #[cfg(test)]

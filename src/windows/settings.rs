@@ -10,10 +10,10 @@ mod lineage;
 mod output;
 mod reach;
 mod rules;
-mod selected_metrics;
 mod tables;
 mod timeouts;
 mod topics;
+mod warnings;
 mod window;
 
 pub(crate) use change::GivenUp;

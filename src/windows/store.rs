@@ -7,6 +7,7 @@
 //! batch, `time` and `alarms` keep their own rules, and `engine` applies records to them. The other modules are the methods of
 //! [`Store`].
 
+mod account;
 mod alarms;
 mod clock;
 mod compat;
@@ -30,6 +31,7 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
+pub use account::Account;
 use engine::Engine;
 pub use hotspare_types::batch::{BatchSize, ChangelogRecord, Output};
 pub use hotspare_types::record::DeadLetter;
@@ -309,11 +311,6 @@ impl Store {
     pub fn device_of(&self, series: SeriesId, device_hash: u64) -> Option<&str> {
         let device = self.engine.series().names_of(series)?.device;
         if xxh3_64(device.as_bytes()) == device_hash { Some(device) } else { None }
-    }
-
-    #[must_use]
-    pub fn metric_of(&self, series: SeriesId) -> Option<&str> {
-        Some(self.engine.series().names_of(series)?.metric)
     }
 
     /// The limit of the state that is nearest to being reached, if any is set.

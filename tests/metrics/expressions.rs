@@ -10,7 +10,8 @@ const WANTED: &str = "NoActive ClusterGone NodeDown NoPromotableStandby Redundan
     FailoverFailed FailoverFlapping PredictedFailoverSlow StateDivergence InvariantViolated ReadingsUnaccounted \
     TwoActiveClaims StandbyLag InputLag ReadingsRefused InputSilent KafkaUnreachable TopicSettingWrong NoQuorum RaftLeaderChanges \
     RaftFsyncSlow CheckpointOld StateMemory IdentityRejected ConfigMismatch PausedTooLong DrillOverdue DrillFailed \
-    OutputsLost KafkaIncident RaftStopped PartitionStalled StateLimit MemoryLow CertificateExpiring LeaderNotScraped";
+    OutputsLost KafkaIncident RaftStopped PartitionStalled StateLimit MemoryLow CertificateExpiring LeaderNotScraped \
+    AlarmRuleFailing";
 
 pub fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("deploy")

@@ -3,6 +3,7 @@
 /// Metric names, with the file and name of a test that checks their values.
 pub(super) const CHECKS: &[(&str, &str, &str)] = &[
     ("alarms_open", "tests/operations/alarms.rs", "rules_are_added_to_a_running_cluster_shown_exported_and_removed"),
+    ("alarm_failures_ongoing", "tests/operations/alarms.rs", "a_rule_that_keeps_failing_is_named_until_it_works"),
     ("alarm_failures_total", "tests/operations/alarms.rs", "the_recipe_of_the_guide_keeps_alertmanager_in_step"),
     (
         "partition_input_info",

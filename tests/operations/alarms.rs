@@ -218,6 +218,38 @@ fn rules_are_added_to_a_running_cluster_shown_exported_and_removed() {
     cluster.wait_clean();
 }
 
+#[test]
+fn a_rule_that_keeps_failing_is_named_until_it_works() {
+    let tokens = Tokens::new();
+    let rule = "[[alarm]]\nname = 'ratio'\nraise = '10 / value > 5 || value == true'";
+    let mut cluster = tokens.plan(Broker::shared(), 3, 2).config(rule).start();
+    let config = cluster.nodes[0].config.to_str().unwrap().to_owned();
+    let (_, _, err) = tokens.run(&cluster, "root", &["config", "apply", "--config", &config]);
+    assert!(err.contains("warning: alarm.ratio.raise: column 25"), "{err}");
+    let (code, out, _) = tokens.run(&cluster, "", &["config", "check", "--strict", "--config", &config]);
+    assert!(code == 1 && out.contains("warning: alarm.ratio.raise: column 25"), "{out}");
+    let findings_after = |cluster: &TestCluster<'_>, value| {
+        [(0, "a"), (1, "b")].into_iter().for_each(|(partition, device)| send(cluster, partition, device, value));
+        let status = cluster.nodes[0].status()?;
+        let findings = status["findings"].as_array()?.iter().filter(|it| it["code"] == "alarm_rule_failing");
+        Some(Vec::from_iter(findings.map(|finding| finding["text"].to_string())))
+    };
+    cluster.wait_until("the status, the gauge and the command name the rule", WITHIN, |cluster| {
+        let is_named =
+            |text: &str| text.contains("rule ratio keeps failing for at least 2") && text.contains("division by zero");
+        let found = findings_after(cluster, 0)?;
+        let gauges = cluster
+            .nodes
+            .iter()
+            .filter_map(|node| node.metric("hotspare_alarm_failures_ongoing", "error=\"division by zero\""));
+        let is_shown = matches!(&found[..], [text] if is_named(text)) && gauges.sum::<f64>() == 2.0;
+        (is_shown && is_named(&tokens.run(cluster, "", &["alarms"]).2)).then_some(())
+    });
+    cluster.wait_until("the rule works", WITHIN, |cluster| findings_after(cluster, 9).filter(Vec::is_empty));
+    cluster.wait_clean();
+    assert_eq!(events(&cluster), [""; 0]);
+}
+
 /// A process group that ends with the test.
 struct Group(Child);
 

@@ -4,7 +4,6 @@ The subset has numbers, strings, true and false, variables, + - * /, comparisons
 """
 
 import ast
-import math
 import operator
 import re
 from collections.abc import Callable, Mapping
@@ -113,4 +112,4 @@ def _binary(operation: type, left: Value | None, right: Value | None) -> Value |
 def _divide(left: Value, right: Value) -> Value | None:
     if isinstance(left, int) and isinstance(right, int):
         return abs(left) // abs(right) * (1 if (left < 0) == (right < 0) else -1) if right else None
-    return float(left) / float(right) if right else float(left) * math.copysign(math.inf, float(right))
+    return float(left) / float(right) if right else None

@@ -22,7 +22,18 @@ def _documents(rules, data):
         documents = parse_many(data) if rules.documents == "many" else [parse_bytes(data)]
         return [_with_decoded(rules, document) for document in documents]
     except BadJson as error:
+        is_plain = rules.documents == "one" and rules.records is None and rules.decode is None
+        if is_plain and any(not rule.pointer and not rule.members for rule in rules.values) and (text := _bare_text(data)):
+            return [text]
         raise UnreadableRecord("bad_json") from error
+
+
+def _bare_text(data: bytes) -> str | None:
+    try:
+        text = data.decode("utf-8-sig").strip(BLANKS)
+    except UnicodeDecodeError:
+        return None
+    return None if text.startswith(("{", "[", '"')) or any(character < " " for character in text) else text
 
 
 def _with_decoded(rules, document):

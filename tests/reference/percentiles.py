@@ -1,16 +1,19 @@
-"""Percentiles, to the class of doubles that share sign, exponent and the first 7 bits of the fraction."""
+"""Percentiles, to the narrowest classes of doubles that keep a budget."""
 
 import struct
 import sys
 from math import ceil, copysign
 
-LOWER_BITS = 52 - 7  # of the fraction: those that do not tell classes apart
+LOWER_BITS = 52 - 7  # of the fraction: the most that do not tell classes apart
+BUDGET = 256
 MAX_CLASSES = 32_768
 
 
 def percentile(values, percentage):
     number = max(1, ceil(percentage * len(values) / 100))
-    middle = sorted(_bounded([_middle_of_class(value) for value in values]))[number - 1]
+    fitting = (bits for bits in range(LOWER_BITS) if len({(value < 0, _class_bits(value, bits)) for value in values}) <= BUDGET)
+    lower_bits = next(fitting, LOWER_BITS)
+    middle = sorted(_bounded([_middle_of_class(value, lower_bits) for value in values]))[number - 1]
     return min(max(middle, min(values)), max(values))
 
 
@@ -21,13 +24,13 @@ def _bounded(middles: list[float]) -> list[float]:
     return [moved.get(middle, middle) for middle in middles]
 
 
-def _class_bits(value: float) -> int:
-    return struct.unpack(">Q", struct.pack(">d", abs(value)))[0] >> LOWER_BITS
+def _class_bits(value: float, lower_bits: int = LOWER_BITS) -> int:
+    return struct.unpack(">Q", struct.pack(">d", abs(value)))[0] >> lower_bits
 
 
-def _middle_of_class(value):
-    class_bits = _class_bits(value)
+def _middle_of_class(value, lower_bits=LOWER_BITS):
+    class_bits = _class_bits(value, lower_bits)
     if class_bits == 0:
         return 0.0
-    (middle,) = struct.unpack(">d", struct.pack(">Q", class_bits << LOWER_BITS | 1 << (LOWER_BITS - 1)))
+    (middle,) = struct.unpack(">d", struct.pack(">Q", class_bits << lower_bits | (1 << lower_bits) // 2))
     return middle if value > 0 else -middle

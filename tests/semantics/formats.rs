@@ -6,7 +6,7 @@ use base64::Engine;
 use hotspare_readings::Reason;
 
 use super::explain::outcome;
-use super::{explained, tried};
+use super::with_files;
 
 /// A configuration of the page and the lines of the table below it: values, outcomes and reasons.
 struct Section {
@@ -59,7 +59,12 @@ fn every_line_of_the_page_has_the_outcome_that_it_says() {
     for Section { config, rows } in sections() {
         assert!(!rows.is_empty(), "{config}");
         let records: String = rows.iter().enumerate().map(|(offset, (value, ..))| record(offset, value)).collect();
-        let text = explained(&config, &records);
+        let (text, report) = with_files(&config, &records, hotspare_replay::sample::explain);
+        // The rows of a table share their time, and some show a failure.
+        let is_shown = |warning: &String| {
+            warning.starts_with("different values") || warning.starts_with("an expression has rejected")
+        };
+        assert!(report.warnings.iter().all(is_shown), "{config}{:#?}", report.warnings);
         for (offset, (value, wanted, why)) in rows.iter().enumerate() {
             let place = format!("p0 o{offset}");
             let is_here = |line: &&str| {
@@ -111,7 +116,8 @@ fn the_examples_of_windows_give_what_the_page_shows() {
         // Two days later, so that no time is in the future.
         let of_payload = |(offset, payload)| record(offset, payload).replace("1704067200000", "1704240000000");
         let records = payloads.lines().enumerate().map(of_payload);
-        let text = tried(config, &records.collect::<String>());
+        let (text, report) = with_files(config, &records.collect::<String>(), hotspare_replay::sample::run);
+        assert_eq!(report.warnings, [""; 0], "{config}");
         let outputs: Vec<_> = text.lines().filter(|line| line.starts_with("{\"output\"")).collect();
         for fields in wanted.lines() {
             let has_all = |output: &&&str| fields.split(' ').all(|field| output.contains(&format!("{field},")));
@@ -119,5 +125,5 @@ fn the_examples_of_windows_give_what_the_page_shows() {
             shown += 1;
         }
     }
-    assert_eq!(shown, 16);
+    assert_eq!(shown, 17);
 }

@@ -9,7 +9,7 @@ use super::{tried, with_files};
 const TEN_MS: i64 = 1_704_103_200_000;
 
 /// Each record has the second after ten o'clock at which it was sent. `TS` in a payload stands for that time.
-fn records<'a>(payloads: impl IntoIterator<Item = (i64, &'a str)>, partitions: usize) -> String {
+pub(super) fn records<'a>(payloads: impl IntoIterator<Item = (i64, &'a str)>, partitions: usize) -> String {
     let record = |(offset, (second, payload)): (usize, (i64, &str))| {
         let time_ms = TEN_MS + second * 1000;
         let value = payload.replace("TS", &time_ms.to_string());
@@ -20,14 +20,14 @@ fn records<'a>(payloads: impl IntoIterator<Item = (i64, &'a str)>, partitions: u
 }
 
 /// The readings of device `m`, in the default form.
-fn readings(values: &[(i64, f64)]) -> String {
+pub(super) fn readings(values: &[(i64, f64)]) -> String {
     let payloads: Vec<_> =
         values.iter().map(|(_, value)| format!(r#"{{"device_id":"m","ts":TS,"value":{value}}}"#)).collect();
     records(values.iter().zip(&payloads).map(|((second, _), payload)| (*second, &**payload)), 1)
 }
 
 /// Lists `DEVICE METRIC HOUR FIELD` for the windows that have the field. The hour counts from ten o'clock.
-fn windows(settings: &str, records: &str, field: &str) -> Vec<String> {
+pub(super) fn windows(settings: &str, records: &str, field: &str) -> Vec<String> {
     let text = tried(&format!("[input]\ntopic = 't'\n{settings}"), records);
     assert!(!text.contains("dead_letter"), "{text}");
     let lines = text.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
@@ -39,7 +39,7 @@ fn windows(settings: &str, records: &str, field: &str) -> Vec<String> {
     windows.collect()
 }
 
-fn warnings(settings: &str, records: &str) -> String {
+pub(super) fn warnings(settings: &str, records: &str) -> String {
     with_files(&format!("[input]\ntopic = 't'\n{settings}"), records, hotspare_replay::sample::run)
         .1
         .warnings
@@ -139,7 +139,7 @@ fn devices_as_member_names_with_arrays_of_readings() {
     assert_eq!(windows(&settings, &records, "sum"), ["A t -1 6", "A t 0 2", "B t 0 10"]);
     assert_eq!(warnings(&settings, &records), "");
     let first = format!("unnest = ['']\ndevice.from = 'member'\ntime.pointer = '/0/ts'\n{values} = '/0/values'");
-    assert!(warnings(&first, &records).contains("not read, such as \"/A/1/values/t\""));
+    assert!(warnings(&first, &records).contains("not read, such as \"/*/1/values/t\""));
     assert!(proposed(&records).contains("# UNSURE: parts of a batch are not read"));
 }
 

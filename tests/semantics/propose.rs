@@ -329,6 +329,7 @@ fn names_in_the_data_become_metrics_and_bad_quality_is_left_out() {
         "[input.device] pointer = \"/sensor_id\"",
         "[input.time] pointer = \"/t\" unit = \"s\"",
         "[[input.value]] name = \"v\" name_pointer = \"/name\" pointer = \"/v\"",
+        "[[input.label]] name = \"site\" pointer = \"/site\" from = \"document\"",
         "[[input.keep]] pointer = \"/quality\" equals = [\"good\"]",
     ];
     assert_eq!(settings(&text), wanted, "{text}");

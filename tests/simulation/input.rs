@@ -33,18 +33,20 @@ pub const FIRST_MS: i64 = BEGIN_MS - 86_400_000;
 /// Gives the same readings as the default mapping, so that the ledger applies. It fails on a value that is no number.
 const EXPRESSIONS: &str = r#"allow_nan = true
 skip_unmapped = true
-device.expression = 'key.startsWith("d") ? key : body.device_id'
+device.expression = 'key.startsWith("d") ? string(base64.decode(base64.encode(bytes(key)))) : body.device_id'
 keep = [{ expression = 'has(body.ts)' }]
-value = [{ name = "value", expression = '[body.value].map(x, x * 2)[0] / 2', time_expression = 'body.ts' }]
+value = [{ name = "value", expression = 'cel.bind(v, body.value, [v].map(x, x * 2).sum() / 2)', time_expression = 'body.ts' }]
 "#;
 
 /// Rules of every kind. The timestamps of plain records are a day old, and they come ten times as fast as their times say.
-const ALARMS: [&str; 5] = [
+const ALARMS: [&str; 6] = [
     "[[alarm]]\nname = 'high'\nraise = 'value > 500'\nclear = 'value < 200'\n",
     "[[alarm]]\nname = 'rising'\nraise = 'value > previous.value'\nfor = '3s'\n",
     "[[alarm]]\nname = 'offline'\nsilent = '10s'\n",
     "[[alarm]]\nname = 'no-value'\nmetrics = ['value']\nsilent = '12s'\n",
     "[[alarm]]\nname = 'sparse'\nraise = 'window.count < 3'\n",
+    // It fails on a false zero.
+    "[[alarm]]\nname = 'local'\nraise = '9000 / value > time_ms.getSeconds(\"Asia/Kolkata\")'\n",
 ];
 
 /// Hourly windows with final outputs, so that most commits have nothing for a consumer.

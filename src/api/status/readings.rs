@@ -41,6 +41,13 @@ pub(super) fn open_alarms(view: &View) -> Option<u64> {
     newest.into_values().filter_map(|(_, open)| open).reduce(u64::saturating_add)
 }
 
+/// Describes each alarm rule that keeps failing.
+pub(super) fn failing_rules(view: &View) -> impl Iterator<Item = String> {
+    let mut all = RecentReadings::default();
+    view.live_nodes().filter_map(|node| node.report.as_ref()?.readings.as_ref()).for_each(|recent| all.add(recent));
+    all.failing_rules.into_iter().map(|(rule, failing)| failing.describe(&rule))
+}
+
 /// Describes each input topic that has fallen silent.
 pub(super) fn silent_inputs(view: &View) -> impl Iterator<Item = String> {
     let reported = view.live_replicas().filter_map(|it| Some((view.topic_of(it.partition), it.input_silence?)));

@@ -74,6 +74,7 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     findings.extend(refused_input(document).map(|text| Finding::new(Problem::InputRefused, text)));
     kafka::report(&snapshot.view, &mut findings);
     findings.extend(readings::silent_inputs(&snapshot.view).map(|text| Finding::new(Problem::InputSilent, text)));
+    findings.extend(readings::failing_rules(&snapshot.view).map(|text| Finding::new(Problem::AlarmRuleFailing, text)));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.health));
     let mut seen = std::collections::BTreeSet::new();
     findings.retain(|finding| seen.insert(finding.text.clone()));

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use hotspare_api::document::{HealthState, NodeDoc, PartitionDoc, PartitionState, ReadingsDoc, StandbyDoc, StatusDoc};
 use hotspare_cluster::{Liveness, OutageKind};
+use hotspare_types::printable;
 use hotspare_types::units::age;
 use hotspare_types::{NodeId, Role, WallTime};
 
@@ -33,7 +34,7 @@ pub(crate) fn render(status: &StatusDoc) -> String {
     text.push_str(&footer(status));
     // The headline already shows the first problem.
     for problem in status.problems.iter().skip(1) {
-        writeln!(text, "! {problem}").ok();
+        writeln!(text, "! {}", printable(problem)).ok();
     }
     text
 }
@@ -48,7 +49,7 @@ pub(crate) fn headline(status: &StatusDoc) -> String {
         HealthState::Degraded => "DEGRADED",
         HealthState::Outage => "OUTAGE",
     };
-    format!("{} {id}  {health}: {}\n", status.cluster, status.summary)
+    format!("{} {id}  {health}: {}\n", status.cluster, printable(&status.summary))
 }
 
 fn readings(readings: &ReadingsDoc) -> String {

@@ -12,6 +12,7 @@ const DATA_PROBLEMS: &[Problem] = &[
     Problem::DevicesSplit,
     Problem::InputRefused,
     Problem::InputSilent,
+    Problem::AlarmRuleFailing,
     Problem::IdleCloseTooShort,
 ];
 

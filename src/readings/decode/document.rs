@@ -20,9 +20,6 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 use std::ops::Range;
 
-use base64::Engine as _;
-use base64::alphabet::{STANDARD, URL_SAFE};
-use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 pub(crate) use builder::{Builder, DecodeError, Name, Names};
 pub(crate) use non_finite::quote_non_finite;
 pub(crate) use parser::document_end;
@@ -32,7 +29,7 @@ use pattern::Pattern;
 pub(crate) use projection::{PROJECTED_BYTES_MIN, Projection};
 pub(crate) use projector::Projector;
 
-use crate::decode::value::Content;
+use crate::decode::value::{Content, trim};
 use crate::pointer::{Pointer, Token};
 use crate::scalar::{self, Scalar};
 use crate::scan::short_text;
@@ -391,14 +388,16 @@ impl<'d> Document<'d> {
     }
 }
 
-/// Decodes standard or URL-safe base64, with or without padding, to a UTF-8 string.
+/// A value such as `ON`: one line of text that does not begin like a JSON object, array or string.
+pub(crate) fn bare_text(value: &[u8]) -> Option<&str> {
+    let text = trim(str::from_utf8(value.strip_prefix(b"\xef\xbb\xbf").unwrap_or(value)).ok()?);
+    let is_bare = !text.is_empty() && !text.starts_with(['{', '[', '"']) && text.bytes().all(|byte| byte >= b' ');
+    is_bare.then_some(text)
+}
+
+/// Decodes base64 to a UTF-8 string.
 pub(crate) fn from_base64(text: &str) -> Option<String> {
-    let padding =
-        if text.ends_with('=') { DecodePaddingMode::RequireCanonical } else { DecodePaddingMode::RequireNone };
-    let config = GeneralPurposeConfig::new().with_decode_padding_mode(padding);
-    let decode = |alphabet| GeneralPurpose::new(alphabet, config).decode(text).ok();
-    let bytes = decode(&STANDARD).or_else(|| decode(&URL_SAFE))?;
-    let text = String::from_utf8(bytes).ok()?;
+    let text = String::from_utf8(scalar::base64_bytes(text)?).ok()?;
     Some(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
 }
 

@@ -2,67 +2,52 @@
 
 use std::sync::Arc;
 
-use cel::common::ast::{CallExpr, EntryExpr, Expr, IdedExpr, LiteralValue, SourceInfo, operators};
+use cel::common::ast::{CallExpr, EntryExpr, Expr, IdedExpr, LiteralValue, operators};
+use jiff::tz::TimeZone;
 use regex_lite::RegexBuilder;
 use strum::VariantArray;
 
+use super::calendar::{self, TimeField};
 use super::functions::Function;
 use super::node::{Loop, Node};
+use super::syntax::{Syntax, callee};
 use super::value::Value;
+use crate::zones;
 
-const TEXT_BYTES_MAX: usize = 4096;
-const DEPTH_MAX: u16 = 32;
 const PATTERN_BYTES_MAX: usize = 16 << 10;
 
 /// Finds the variable with this name, followed by constant members and indices: `body.a[0]` is `("body", ["a", "0"])`.
 pub type Resolve<'a, V> = dyn Fn(&str, &[String]) -> Result<V, String> + 'a;
 
 pub(super) struct Compiler<'a, V> {
-    text: &'a str,
+    syntax: &'a Syntax<'a>,
     resolve: &'a Resolve<'a, V>,
-    positions: SourceInfo,
     locals: Vec<String>,
+    usage: Usage<V>,
+}
+
+/// What an expression refers to.
+#[derive(Debug)]
+pub(super) struct Usage<V> {
     pub(super) variables: Vec<V>,
-    pub(super) has_presence_test: bool,
+    /// For each variable, its id in the syntax tree and how it is written. The id is `None` inside `has`.
+    pub(super) mentions: Vec<(Option<u64>, Arc<str>)>,
+    /// The zones whose rules come from the database.
+    pub(super) zones: Vec<TimeZone>,
+    /// Names a feature that needs rules version 4.
+    pub(super) extension: Option<String>,
 }
 
 impl<'a, V: Clone> Compiler<'a, V> {
-    pub(super) fn new(text: &'a str, resolve: &'a Resolve<'a, V>) -> Self {
-        let positions = SourceInfo::default();
-        Self { text, resolve, positions, locals: Vec::new(), variables: Vec::new(), has_presence_test: false }
-    }
-
-    pub(super) fn compile(&mut self) -> Result<Node<V>, String> {
-        let text = self.text;
-        if text.len() > TEXT_BYTES_MAX {
-            return Err(format!("has {} bytes; the limit is {TEXT_BYTES_MAX}", text.len()));
-        }
-        let parser = || cel::parser::Parser::new().max_recursion_depth(DEPTH_MAX).enable_ident_escape_syntax(true);
-        // Every replica compiles stored settings, so a panic in the parser must not stop them all.
-        let parsed = std::panic::catch_unwind(|| parser().parse_with_source_info(text));
-        let (root, positions) = parsed.map_err(|_| "is not valid CEL".to_owned())?.map_err(|errors| {
-            let Some(error) = errors.errors.first().filter(|error| error.pos.0 > 0) else {
-                return format!("is nested more than {DEPTH_MAX} levels deep");
-            };
-            // The list of all tokens that could follow is of no help.
-            let message = error.msg.trim_start_matches("Syntax error: ").split(" expecting {").next();
-            self.mistake_at(error.pos.0.unsigned_abs(), error.pos.1.unsigned_abs(), message.unwrap_or_default())
-        })?;
-        self.positions = positions;
-        self.node(&root)
-    }
-
-    fn mistake_at(&self, line: usize, column: usize, message: &str) -> String {
-        let written = self.text.lines().nth(line.saturating_sub(1)).unwrap_or_default();
-        let line = if self.text.trim().contains('\n') { format!("line {line}, ") } else { String::new() };
-        format!("{line}column {column}: {message}\n    {written}\n    {:>column$}", "^")
+    pub(super) fn compile(syntax: &'a Syntax<'a>, resolve: &'a Resolve<'a, V>) -> Result<(Node<V>, Usage<V>), String> {
+        let extension = syntax.is_deep.then(|| "a chain of more than 32 operators".to_owned());
+        let usage = Usage { variables: Vec::new(), mentions: Vec::new(), zones: Vec::new(), extension };
+        let mut compiler = Self { syntax, resolve, locals: Vec::new(), usage };
+        Ok((compiler.node(&syntax.root)?, compiler.usage))
     }
 
     fn mistake(&self, at: &IdedExpr, message: &str) -> String {
-        let offset = self.positions.offset_for(at.id).map_or(0, |(start, _)| start as usize);
-        let before = &self.text[..self.text.floor_char_boundary(offset)];
-        let column = before.chars().rev().take_while(|character| *character != '\n').count();
-        self.mistake_at(before.matches('\n').count() + 1, column + 1, message)
+        self.syntax.position(at.id).error(message)
     }
 
     fn node(&mut self, expr: &IdedExpr) -> Result<Node<V>, String> {
@@ -70,23 +55,18 @@ impl<'a, V: Clone> Compiler<'a, V> {
             return Ok(Node::Variable(variable, text));
         }
         Ok(match &expr.expr {
-            Expr::Literal(literal) => Node::Literal(match literal {
-                LiteralValue::Null => Value::Null,
-                LiteralValue::Boolean(flag) => Value::Bool(*flag.inner()),
-                LiteralValue::Int(number) => Value::Int(*number.inner()),
-                LiteralValue::Double(number) => Value::Double(*number.inner()),
-                LiteralValue::String(text) => Value::text(text.inner().to_owned()),
-                LiteralValue::UInt(_) | LiteralValue::Bytes(_) => {
-                    return Err(self.mistake(expr, "uint and bytes are not supported; use an int or a string"));
+            Expr::Literal(written) => {
+                if matches!(written, LiteralValue::Bytes(_)) {
+                    self.usage.extension = Some("bytes".to_owned());
                 }
-            }),
+                Node::Literal(literal(written).ok_or_else(|| self.mistake(expr, "uint is not supported; use an int"))?)
+            }
             Expr::Ident(name) => Node::Local(self.local(name).unwrap_or_default()),
             Expr::Select(select) => {
                 let name = Node::Literal(Value::text(select.field.clone()));
                 if !select.test {
                     Node::Index(Box::new([self.node(&select.operand)?, name]))
                 } else if let Some((variable, _)) = self.variable(&select.operand, Some(&select.field))? {
-                    self.has_presence_test = true;
                     Node::HasVariable(variable)
                 } else {
                     Node::In(Box::new([name, self.node(&select.operand)?]))
@@ -139,6 +119,7 @@ impl<'a, V: Clone> Compiler<'a, V> {
 
     /// `None` unless the expression is a variable with constant members and indices. `member` is appended to those.
     fn variable(&mut self, mut expr: &IdedExpr, member: Option<&str>) -> Result<Option<(V, Arc<str>)>, String> {
+        let id = member.is_none().then_some(expr.id);
         let mut path = Vec::from_iter(member.map(str::to_owned));
         let name = loop {
             let (operand, step) = match &expr.expr {
@@ -158,16 +139,15 @@ impl<'a, V: Clone> Compiler<'a, V> {
             expr = operand;
         };
         let variable = (self.resolve)(name, &path).map_err(|message| self.mistake(expr, &message))?;
-        self.variables.push(variable.clone());
         path.insert(0, name.clone());
-        Ok(Some((variable, path.join(".").into())))
+        let written = Arc::from(path.join("."));
+        self.usage.variables.push(variable.clone());
+        self.usage.mentions.push((id, Arc::clone(&written)));
+        Ok(Some((variable, written)))
     }
 
     fn call(&mut self, expr: &IdedExpr, call: &CallExpr) -> Result<Node<V>, String> {
-        let target = call.target.as_deref();
-        let is_math = target.is_some_and(|target| matches!(&target.expr, Expr::Ident(name) if name == "math"));
-        let name = if is_math { format!("math.{}", call.func_name) } else { call.func_name.clone() };
-        let arguments = Vec::from_iter(target.filter(|_| !is_math).into_iter().chain(&call.args));
+        let (name, arguments) = callee(call, |name| self.local(name).is_some());
         let mut pair = |a, b| Ok::<_, String>(Box::new([self.node(a)?, self.node(b)?]));
         Ok(match (name.as_str(), arguments.as_slice()) {
             // Only the parser's macros can name an accumulator.
@@ -194,19 +174,66 @@ impl<'a, V: Clone> Compiler<'a, V> {
             }
             (name, &[a, b]) if let Ok(operator) = name.parse() => Node::Arithmetic(operator, pair(a, b)?),
             (name, &[a, b]) if let Ok(operator) = name.parse() => Node::Comparison(operator, pair(a, b)?),
-            (name, _) => match name.parse::<Function>() {
-                Ok(function) if function.arity().contains(&arguments.len()) => {
-                    Node::Call(function, self.nodes(arguments)?)
-                }
-                Ok(_) => return Err(self.mistake(expr, &format!("wrong number of arguments for {name}"))),
-                Err(_) => {
-                    let known = Function::VARIANTS.iter().map(ToString::to_string).filter(|name| name.len() > 1);
-                    let known = Vec::from_iter(known).join(", ");
-                    return Err(self.mistake(expr, &format!("unknown function {name}; use one of matches, {known}")));
-                }
-            },
+            ("cel.bind", &[IdedExpr { expr: Expr::Ident(local), .. }, value, result]) => {
+                let value = self.node(value)?;
+                self.locals.push(local.clone());
+                let result = self.node(result)?;
+                self.locals.pop();
+                self.usage.extension = Some(name);
+                Node::Bind(Box::new([value, result]))
+            }
+            ("cel.bind", _) => return Err(self.mistake(expr, "write cel.bind(NAME, VALUE, RESULT)")),
+            (name, arguments) => self.function(expr, name, arguments)?,
         })
     }
+
+    fn function(&mut self, expr: &IdedExpr, name: &str, arguments: &[&IdedExpr]) -> Result<Node<V>, String> {
+        match (name.parse::<Function>(), name.parse::<TimeField>(), arguments) {
+            (Ok(function), ..) if function.arity().contains(&arguments.len()) => {
+                if function.needs_rules_version_4() {
+                    self.usage.extension = Some(name.to_owned());
+                }
+                Ok(Node::Call(function, self.nodes(arguments.iter().copied())?))
+            }
+            (_, Ok(field), [time] | [time, _]) => {
+                let zone = arguments.get(1).map_or(Ok(TimeZone::UTC), |zone| self.zone(zone))?;
+                self.usage.extension = Some(name.to_owned());
+                Ok(Node::TimeField(field, Box::new(self.node(time)?), zone))
+            }
+            (Err(_), Err(_), _) => {
+                let functions = Function::VARIANTS.iter().map(ToString::to_string).filter(|name| name.len() > 1);
+                let known =
+                    Vec::from_iter(functions.chain(TimeField::VARIANTS.iter().map(ToString::to_string))).join(", ");
+                Err(self.mistake(expr, &format!("unknown function {name}; use one of cel.bind, matches, {known}")))
+            }
+            _ => Err(self.mistake(expr, &format!("wrong number of arguments for {name}"))),
+        }
+    }
+
+    /// A zone must be known in advance, so that commits can record its data.
+    fn zone(&mut self, expr: &IdedExpr) -> Result<TimeZone, String> {
+        let Node::Literal(Value::Text(name)) = self.node(expr)? else {
+            return Err(self.mistake(expr, "the time zone must be a string literal"));
+        };
+        let unknown = || self.mistake(expr, "unknown time zone; write an IANA name such as \"Europe/Berlin\"");
+        let zone = calendar::zone(&name).ok_or_else(unknown)?;
+        if zones::name_of(&zone).is_some() {
+            self.usage.zones.push(zone.clone());
+        }
+        Ok(zone)
+    }
+}
+
+pub(super) fn literal(written: &LiteralValue) -> Option<Value<'static>> {
+    Some(match written {
+        LiteralValue::Null => Value::Null,
+        LiteralValue::Boolean(flag) => Value::Bool(*flag.inner()),
+        LiteralValue::Int(number) => Value::Int(*number.inner()),
+        LiteralValue::Double(number) => Value::Double(*number.inner()),
+        LiteralValue::String(text) => Value::text(text.inner().to_owned()),
+        LiteralValue::Bytes(bytes) => Value::Bytes(Arc::new(bytes.inner().to_vec())),
+        LiteralValue::UInt(_) => return None,
+    })
 }
 
 fn constant<V>(node: &Node<V>) -> Option<Value<'static>> {

@@ -1,5 +1,6 @@
 //! A fast path for expressions that only do arithmetic on doubles. It needs a quarter of the evaluator's instructions.
 
+use super::budget::FREE_STEPS;
 use super::functions::Function;
 use super::node::Node;
 use super::operators::{Arithmetic, Comparison};
@@ -36,14 +37,25 @@ impl<V: Clone> Formula<V> {
         Some([operand(left)?, operand(right)?])
     }
 
+    /// `None` for a comparison that is long enough to spend from the record's budget.
     pub(super) fn of_comparison(node: &Node<V>) -> Option<(Comparison, [Self; 2])> {
         let Node::Comparison(operator, operands) = node else { return None };
-        Some((*operator, Self::of_operands(operands)?))
+        let [left, right] = Self::of_operands(operands)?;
+        (left.steps() + right.steps() < FREE_STEPS).then_some((*operator, [left, right]))
+    }
+
+    /// An upper bound on the steps that the evaluator takes.
+    fn steps(&self) -> usize {
+        match self {
+            Self::Number(_) => 1,
+            Self::Variable(_) => 2,
+            Self::Apply(_, operands) => 1 + operands[0].steps() + operands[1].steps(),
+        }
     }
 }
 
 impl<V> Formula<V> {
-    /// `None` if `get` has no double for a variable.
+    /// `None` if `get` has no double for a variable, or a divisor is zero.
     #[inline(always)]
     pub(super) fn compute(&self, get: &impl Fn(&V) -> Option<f64>) -> Option<f64> {
         match self {
@@ -55,6 +67,8 @@ impl<V> Formula<V> {
 
     #[inline(never)]
     fn apply(operator: Arithmetic, [left, right]: &[Self; 2], get: &impl Fn(&V) -> Option<f64>) -> Option<f64> {
-        Some(operator.of_doubles(left.compute(get)?, right.compute(get)?))
+        let left = left.compute(get)?;
+        let right = right.compute(get)?;
+        if operator.divides() && right == 0.0 { None } else { Some(operator.of_doubles(left, right)) }
     }
 }

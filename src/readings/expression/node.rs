@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use jiff::tz::TimeZone;
 use regex_lite::Regex;
 
+use super::calendar::TimeField;
 use super::functions::Function;
 use super::operators::{Arithmetic, Comparison};
 use super::value::Value;
@@ -14,7 +16,7 @@ pub(super) enum Node<V> {
     /// A variable, and how it is written.
     Variable(V, Arc<str>),
     HasVariable(V),
-    /// An index into the variables of the enclosing loops.
+    /// An index into the variables of the enclosing loops and bindings.
     Local(usize),
     Arithmetic(Arithmetic, Box<[Self; 2]>),
     Comparison(Comparison, Box<[Self; 2]>),
@@ -27,6 +29,9 @@ pub(super) enum Node<V> {
     Map(Vec<[Self; 2]>),
     Call(Function, Vec<Self>),
     Matches(Box<Self>, Regex),
+    TimeField(TimeField, Box<Self>, TimeZone),
+    /// `cel.bind`: the value of a new local, and the result.
+    Bind(Box<[Self; 2]>),
     Loop(Box<Loop<V>>),
     /// Takes the list out of a loop's accumulator and appends to it, so that building a list takes linear time.
     Append(usize, Box<Self>),

@@ -3,7 +3,8 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use super::value::{Budget, Evaluated, Failure, Value};
+use super::budget::Budget;
+use super::value::{Evaluated, Failure, Value};
 
 /// The variants parse from the parser's names for them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumString)]
@@ -30,6 +31,11 @@ impl Arithmetic {
             Self::Divide => a / b,
             Self::Remainder => a % b,
         }
+    }
+
+    #[inline(always)]
+    pub(super) fn divides(self) -> bool {
+        matches!(self, Self::Divide | Self::Remainder)
     }
 
     pub(super) fn apply<'a>(self, operands: [Value<'a>; 2], budget: &mut Budget) -> Evaluated<'a> {
@@ -97,8 +103,11 @@ impl Comparison {
         };
         match operands {
             [Value::Text(a), Value::Text(b)] => Ok(holds(a.cmp(b))),
+            [Value::Timestamp(a), Value::Timestamp(b)] => Ok(holds(a.cmp(b))),
             [Value::Bool(a), Value::Bool(b)] => Ok(holds(a.cmp(b))),
-            [a, b] if a.to_double().and(b.to_double()).is_some() => Ok(order_of_numbers(a, b).is_some_and(holds)),
+            [a, b] if let Some(order) = order_of_numbers(a, b) => Ok(holds(order)),
+            // One of them is NaN.
+            [a, b] if a.to_double().and(b.to_double()).is_some() => Ok(false),
             _ => Err(Failure::of_operands(self, operands)),
         }
     }
@@ -122,7 +131,7 @@ fn is_equal(a: &Value<'_>, b: &Value<'_>, budget: &mut Budget) -> Result<bool, F
         (Value::Map(a), Value::Map(b)) if a.len() == b.len() => a.iter().try_fold(true, |all, (key, a)| {
             Ok(all && entry(b, key, budget)?.map_or(Ok(false), |b| is_equal(a, b, budget))?)
         }),
-        (Value::Null | Value::Bool(_) | Value::Text(_), _) => Ok(a == b),
+        (Value::Null | Value::Bool(_) | Value::Text(_) | Value::Bytes(_) | Value::Timestamp(_), _) => Ok(a == b),
         _ => Ok(order_of_numbers(a, b) == Some(Ordering::Equal)),
     }
 }
@@ -144,7 +153,11 @@ pub(super) fn index<'a>(operands: &[Value<'a>; 2], budget: &mut Budget) -> Evalu
     let found = match operands {
         [_, Value::Null] => return Err(Failure::Null),
         [Value::Map(map), key] => entry(map, key, budget)?,
-        [Value::List(items), index] => index.to_whole().and_then(|index| items.get(usize::try_from(index).ok()?)),
+        [Value::List(items), index] => index.to_index().and_then(|index| items.get(index)),
+        [Value::Bytes(bytes), index] => match index.to_index().and_then(|index| bytes.get(index)) {
+            Some(byte) => return Ok(Value::Double(f64::from(*byte))),
+            None => None,
+        },
         _ => return Err(Failure::of_operands("[]", operands)),
     };
     let [container, key] = operands;

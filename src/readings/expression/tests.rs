@@ -1,7 +1,7 @@
 use cel::{Context, Program};
 use proptest::prelude::*;
 
-use super::{Budget, Evaluated, Expression, Scope, Value};
+use super::{Budget, Evaluated, Expression, Purpose, Scope, Type, Value};
 
 /// Has the double `x`, the string `s` and the null `n`. `gone` is absent.
 struct Variables;
@@ -10,6 +10,10 @@ impl<'a> Scope<'a, String> for Variables {
     fn get(&self, name: &String, _: &mut Budget) -> Option<Evaluated<'a>> {
         let all = [("x", Value::Double(21.5)), ("s", Value::text("tele/pump/état")), ("n", Value::Null)];
         all.into_iter().find(|(known, _)| known == name).map(|(_, value)| Ok(value))
+    }
+
+    fn zones(&self) -> &[jiff::tz::TimeZone] {
+        &[]
     }
 
     fn has(&self, name: &String) -> bool {
@@ -38,7 +42,10 @@ fn show(value: &Value<'_>) -> String {
 fn result(text: &str) -> String {
     match compile(text) {
         Ok(expression) => {
-            expression.evaluate(&Variables).map_or_else(|failure| format!("fails: {failure}"), |it| show(&it))
+            expression.check(Purpose::Number, |_| Type::default());
+            expression
+                .evaluate(&Variables, &mut Budget::default())
+                .map_or_else(|failure| format!("fails: {failure}"), |it| show(&it))
         }
         Err(mistake) => format!("refused: {}", mistake.lines().next().unwrap()),
     }
@@ -77,7 +84,7 @@ fn size_depth_and_work_are_limited() {
     assert_eq!(result(&" ".repeat(5000)), "refused: has 5000 bytes; the limit is 4096");
     let nested = |open: &str, close: &str| format!("{}x{}", open.repeat(500), close.repeat(500));
     for text in [nested("(", ")"), nested("[", "]"), nested("", "+1"), nested("", ".trim()"), nested("x?x:", "")] {
-        assert!(result(&text).starts_with("refused"), "{text}");
+        assert!(result(&text).starts_with("refused: is too deep: the limits are 32"), "{text}");
     }
     let doubled = |step: &str| format!("[s]{}", format!(".map(v, {step})").repeat(24));
     let ten = "[0,1,2,3,4,5,6,7,8,9]";
@@ -85,6 +92,23 @@ fn size_depth_and_work_are_limited() {
     for text in [doubled("v + v"), doubled("v.replace('', v)"), format!("{0} == {0}", doubled("[v, v]")), loops] {
         assert_eq!(result(&text), "fails: it needs more than 10000 steps", "{text}");
     }
+}
+
+/// Nodes compile and evaluate on threads with twice this stack.
+#[test]
+fn the_deepest_expressions_fit_a_small_stack() {
+    let test = || {
+        assert_eq!(result(&["double(x)"; 100].join(" + ")), "2150.0");
+        for (open, close) in [("(", ")"), ("double(", ")"), ("false?x:", ""), ("cel.bind(v,1,", ")")] {
+            assert_eq!(
+                result(&format!("{}x{}", open.repeat(30), "*1".repeat(95) + &close.repeat(30))),
+                "21.5",
+                "{open}"
+            );
+            assert!(result(&format!("{}x{}", open.repeat(40), close.repeat(40))).starts_with("refused: is too deep"));
+        }
+    };
+    std::thread::Builder::new().stack_size(1 << 20).spawn(test).unwrap().join().unwrap();
 }
 
 #[test]
@@ -161,7 +185,7 @@ fn arithmetic() -> impl Strategy<Value = String> {
 fn tokens() -> impl Strategy<Value = String> {
     const TOKENS: &str = "x s n gone v 1 -1 0.5 64 9223372036854775807 '' 'é' true null + - * / % == < && || ! ? : in ( ) [ ] { } , . \
         .map(v, .all(v, .filter(v, .exists_one(v, .split( .substring( .replace( .join( .matches( size( int( string( hex( signed( \
-        float32( has( math.least( math.pow( math.bitShiftLeft( ) ) ) ` \\ \" \n";
+        cel.bind(v, .sum( .getHours( timestamp( b'ab' .intBE( base64.decode( float32( has( math.least( math.pow( math.bitShiftLeft( ) ) ) ` \\ \" \n";
     prop::collection::vec(prop::sample::select(Vec::from_iter(TOKENS.split(' '))), 0..9)
         .prop_map(|tokens| tokens.join(" "))
 }
@@ -208,11 +232,12 @@ proptest! {
     #[test]
     fn no_arguments_cause_a_panic(
         function in prop::sample::select(<super::functions::Function as strum::VariantArray>::VARIANTS),
-        picks in prop::collection::vec(prop::collection::vec(0..10usize, 1..4), 32),
+        picks in prop::collection::vec(prop::collection::vec(0..12usize, 1..4), 32),
     ) {
         let list = Value::List(vec![Value::Int(1), Value::text("a")].into());
         let numbers = [Value::Int(i64::MIN), Value::Int(64), Value::Double(f64::NAN), Value::Double(1e30), Value::Long(i128::MAX)];
         let values = [numbers, [Value::Int(1), Value::text(""), Value::text("é1"), Value::Null, list]].concat();
+        let values = [values, vec![Value::Bytes(vec![0xff; 9].into()), Value::Timestamp(0)]].concat();
         for picks in picks.into_iter().filter(|picks| function.arity().contains(&picks.len())) {
             _ = function.call(&Vec::from_iter(picks.into_iter().map(|pick| values[pick].clone())), &mut Budget::default());
         }

@@ -4,9 +4,8 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
-/// The work that one evaluation may do.
-const STEPS_MAX: usize = 10_000;
-const BYTES_PER_STEP: usize = 16;
+use crate::scalar::Scalar;
+
 /// A message shows at most this many characters of a string.
 const SHOWN_CHARACTERS_MAX: usize = 40;
 
@@ -19,6 +18,9 @@ pub enum Value<'a> {
     /// An integer from a record that a double cannot hold. It is a double in arithmetic, and keeps its digits otherwise.
     Long(i128),
     Text(Cow<'a, str>),
+    Bytes(Arc<Vec<u8>>),
+    /// Unix milliseconds, in the years 0001 to 9998.
+    Timestamp(i64),
     List(Arc<Vec<Value<'a>>>),
     Map(Arc<Vec<(Value<'a>, Value<'a>)>>),
 }
@@ -32,6 +34,12 @@ pub enum Failure {
     Absent(Arc<str>),
     #[error("an operand is null")]
     Null,
+    #[error("division by zero")]
+    ZeroDivisor,
+    #[error("it needs more than {0} steps")]
+    Steps(usize),
+    #[error("the record has used up its budget of steps; send smaller batches, or loop less for each reading")]
+    RecordSteps,
     #[error("{0}")]
     Invalid(Box<str>),
 }
@@ -40,6 +48,11 @@ impl Failure {
     #[cold]
     pub fn invalid(message: impl fmt::Display) -> Self {
         Self::Invalid(message.to_string().into())
+    }
+
+    /// The message without any data of a device, as for the label of a metric.
+    pub fn summary(&self) -> String {
+        if matches!(self, Self::Invalid(_)) { "an operand is invalid".to_owned() } else { self.to_string() }
     }
 
     /// The failure of an operator or function that does not take these operands.
@@ -87,6 +100,10 @@ impl<'a> Value<'a> {
         }
     }
 
+    pub(super) fn to_index(&self) -> Option<usize> {
+        self.to_whole()?.try_into().ok()
+    }
+
     /// What CEL's `string` returns.
     pub(crate) fn to_text(&self) -> Option<Cow<'_, str>> {
         Some(match self {
@@ -95,6 +112,8 @@ impl<'a> Value<'a> {
             Self::Int(number) => number.to_string().into(),
             Self::Long(number) => number.to_string().into(),
             Self::Double(number) => ryu_js::Buffer::new().format(*number).to_owned().into(),
+            Self::Bytes(bytes) => str::from_utf8(bytes).ok()?.into(),
+            Self::Timestamp(time_ms) => Scalar::Instant(time_ms * 1000).to_text().into(),
             Self::Null | Self::List(_) | Self::Map(_) => return None,
         })
     }
@@ -110,8 +129,13 @@ impl<'a> Value<'a> {
         }
     }
 
+    #[inline(always)]
     pub fn text_bytes(&self) -> usize {
-        if let Self::Text(text) = self { text.len() } else { 0 }
+        match self {
+            Self::Text(text) => text.len(),
+            Self::Bytes(bytes) => bytes.len(),
+            _ => 0,
+        }
     }
 }
 
@@ -122,41 +146,10 @@ impl fmt::Display for Value<'_> {
             Self::Text(text) => {
                 write!(f, "the string {:?}", String::from_iter(text.chars().take(SHOWN_CHARACTERS_MAX)))
             }
+            Self::Bytes(bytes) => write!(f, "{} bytes", bytes.len()),
             Self::List(items) => write!(f, "a list of {}", items.len()),
             Self::Map(_) => f.write_str("a map"),
             scalar => f.write_str(&scalar.to_text().unwrap_or_default()),
         }
-    }
-}
-
-/// The steps that an evaluation has left. Counting steps instead of time gives the same result on every node.
-pub struct Budget(usize);
-
-impl Default for Budget {
-    fn default() -> Self {
-        Self(STEPS_MAX)
-    }
-}
-
-impl Budget {
-    /// After one failure all later calls fail too.
-    #[inline(always)]
-    pub(crate) fn spend(&mut self, steps: usize) -> Result<(), Failure> {
-        match self.0.checked_sub(steps) {
-            Some(left) => self.0 = left,
-            None => return Err(self.exhaust()),
-        }
-        Ok(())
-    }
-
-    #[inline]
-    pub fn spend_on_bytes(&mut self, bytes: usize) -> Result<(), Failure> {
-        self.spend(1 + bytes / BYTES_PER_STEP)
-    }
-
-    #[cold]
-    fn exhaust(&mut self) -> Failure {
-        self.0 = 0;
-        Failure::invalid(format_args!("it needs more than {STEPS_MAX} steps"))
     }
 }

@@ -7,7 +7,7 @@ use super::field::{
 };
 use super::sample::{Sample, SampleRecord};
 use super::structure::{Body, Part, View};
-use super::{names, time};
+use super::{elements, names, time};
 use crate::Encoding;
 
 /// Field names that identify a device, most reliable first.
@@ -92,6 +92,18 @@ impl Device {
         Self { segment: None, comment, ..self }
     }
 
+    /// A text that is the same for all bodies of one device.
+    pub(super) fn identity(&self, body: &Body<'_>) -> String {
+        let part = if self.from == "document" { Part::Document } else { Part::Body };
+        match self.from.strip_prefix("header:") {
+            Some(name) => header(body.record, name).unwrap_or_default(),
+            None if self.from == "key" => format!("{:?}", body.record.key),
+            None => {
+                self.pointers.iter().filter_map(|pointer| body.at(part, pointer)).map(|it| format!("{it}/")).collect()
+            }
+        }
+    }
+
     /// Whether the device name is read from this field of the reading.
     pub(super) fn is_at(&self, pointer: &str) -> bool {
         self.from == "body" && self.pointers.iter().any(|it| it == pointer)
@@ -111,7 +123,7 @@ pub(super) fn of_json(view: &View<'_>) -> Device {
     let mut all = candidates(Part::Body, &view.body);
     all.extend(view.document.iter().flat_map(|document| candidates(Part::Document, document)));
     let (counters, all): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| view.is_counter(it.from, it.pointer));
-    let mut device = best(view, &all);
+    let mut device = best(view, &without_element_names(view, all));
     // The placeholder must not be a key or a field that was turned down.
     if !device.is_found
         && view.sample.records.iter().any(|record| record.key.as_ref().is_some_and(|key| !key.is_empty()))
@@ -127,6 +139,32 @@ pub(super) fn of_json(view: &View<'_>) -> Device {
         );
     }
     device
+}
+
+/// Leaves out the fields that name the parts of one device, such as its metrics or channels.
+fn without_element_names<'f>(view: &View<'_>, mut all: Vec<DeviceCandidate<'f>>) -> Vec<DeviceCandidate<'f>> {
+    let is_gateway =
+        |it: &DeviceCandidate<'_>| (GATEWAYS_FROM..OTHER_ID).contains(&it.rank) || it.pointer.contains("gateway");
+    let owner = all.iter().find(|it| it.from == Part::Document && !is_gateway(it)).map(|it| it.pointer);
+    for (pointer, field) in elements::names(view) {
+        let pair = |body: &Body<'_>| text_of(body.document.pointer(owner?)?).zip(text_of(body.value.pointer(pointer)?));
+        let is_in_several_devices =
+            BTreeSet::from_iter(view.bodies.iter().filter_map(pair)).len() * 2 >= field.texts.len() * 3;
+        // Several receivers can hear a device, whose address is unique nevertheless.
+        let is_address = has_word("deviceid deveui mac macaddress imei serial", &normalized(&last_token(pointer)));
+        if !is_address && (is_in_several_devices || elements::holds_quantities(field)) {
+            all.retain(|it| it.from != Part::Body || it.pointer != pointer);
+        }
+    }
+    all
+}
+
+/// Whether the name of a field suggests that it tells sensors apart. Gateways may take turns for one sensor.
+pub(crate) fn names_a_sensor(pointer: &str) -> bool {
+    let name = normalized(&last_token(pointer));
+    let is_named = has_word(DEVICES, &name) || has_word("id uid model probe probeid phase channel address addr", &name);
+    let is_radio = name == "channel" && names::is_about_message(pointer);
+    is_named && !is_radio && !names::is_foreign(pointer) && !normalized(pointer).contains("gateway")
 }
 
 /// The field of structured keys that is most likely to name the device.
@@ -159,27 +197,52 @@ fn best(view: &View<'_>, all: &[DeviceCandidate<'_>]) -> Device {
         (Some(gateway), _) if !varies(&gateway) && topic.is_some_and(|topic| topic.field.texts.len() > 1) => {
             topic.map_or(gateway, of_candidate)
         }
-        (Some(found), _) | (None, Some(found)) => found,
+        (Some(found), _) | (None, Some(found)) if varies(&found) => found,
+        (Some(constant), _) | (None, Some(constant)) => {
+            let is_id =
+                |it: &&DeviceCandidate<'_>| (it.rank == OTHER_ID || names_a_sensor(it.pointer)) && alternates(view, it);
+            match (all.iter().find(is_id), of_any_text(view)) {
+                (Some(id), _) => with_model(view, of_candidate(id)),
+                (None, None) => constant,
+                (None, Some(Device { pointers, .. })) => {
+                    let comment =
+                        format!("{}; UNSURE: if {:?} tells devices apart, use that", constant.comment, pointers[0]);
+                    Device { comment, ..constant }
+                }
+            }
+        }
         (None, None) => {
             let unsure = first(UNSURE_FROM..usize::MAX).map(of_candidate).map(|device| with_model(view, device));
-            unsure.or_else(|| of_any_text(&view.body)).unwrap_or_else(unknown)
+            unsure.or_else(|| of_any_text(view)).unwrap_or_else(unknown)
         }
     }
 }
 
+/// Whether the values of a field come back, which the ids of messages do not.
+fn alternates(view: &View<'_>, candidate: &DeviceCandidate<'_>) -> bool {
+    let mut texts: Vec<_> = view.bodies.iter().filter_map(|body| body.at(candidate.from, candidate.pointer)).collect();
+    texts.dedup();
+    texts.len() > candidate.field.texts.len() && candidate.field.texts.len() < TEXTS_MAX
+}
+
+fn of_any_text(view: &View<'_>) -> Option<Device> {
+    let outer = view.document.as_ref().and_then(|fields| of_repeating_text(Part::Document, fields));
+    outer.or_else(|| of_repeating_text(Part::Body, &view.body))
+}
+
 /// The fallback: a string field whose values repeat, as device names do.
-fn of_any_text(fields: &Fields) -> Option<Device> {
+fn of_repeating_text(from: Part, fields: &Fields) -> Option<Device> {
     let repeats = |(pointer, field): &(&str, &Field)| {
         let is_other = has_word("unit quality status state type level message text", &normalized(&last_token(pointer)));
         let is_text = field.numbers.is_empty() && field.booleans == 0 && field.present == fields.bodies;
         let is_between = field.texts.len() > 1 && field.texts.len() * 2 <= fields.bodies;
         let is_here = !field.is_in_array && !names::is_foreign(pointer) && !time::is_other_time(pointer, field);
-        !is_other && is_text && is_between && is_here
+        !is_other && !elements::holds_quantities(field) && !pointer.is_empty() && is_text && is_between && is_here
     };
     let found = fields.in_order().into_iter().filter(repeats);
     let (pointer, field) = found.max_by_key(|(_, field)| field.texts.len())?;
     let comment = format!("UNSURE: the field name does not suggest a device, but {}", describe_distinct(field));
-    Some(Device { distinct: field.texts.len(), ..Device::at("body", Some(pointer), comment) })
+    Some(Device { distinct: field.texts.len(), ..Device::at(from.name(), Some(pointer), comment) })
 }
 
 /// Infers the device from line protocol tags.
@@ -203,6 +266,11 @@ fn unknown() -> Device {
 /// The fields whose names suggest a device, most reliable first.
 fn candidates(from: Part, fields: &Fields) -> Vec<DeviceCandidate<'_>> {
     let mut all: Vec<_> = fields.in_order().into_iter().filter_map(|it| candidate_at(from, fields, it)).collect();
+    let is_measured = |(pointer, field): &(&String, &Field)| {
+        field.is_numeric() && !time::is_other_time(pointer, field) && names::exclusion(pointer, field).is_none()
+    };
+    let measured: Vec<_> = fields.by_pointer.iter().filter(is_measured).map(|(pointer, _)| pointer.as_str()).collect();
+    all.retain(|named| named.rank < UNSURE_FROM || !is_of_part(&measured, parent(named.pointer)));
     all.sort_by_key(|named| (named.rank, tokens(named.pointer).len()));
     all
 }
@@ -220,7 +288,8 @@ fn candidate_at<'f>(
         "id" | "uid" | "uuid" | "eui" | "serial" | "identifier" if is_of_device => 0,
         "name" | "displayname" if is_of_device => 1,
         _ => {
-            let is_id = names::is_id(&last) || (name.ends_with("id") && field.numbers.is_empty());
+            let is_id =
+                names::is_id(&last) || name.ends_with("id") && (field.numbers.is_empty() || is_serial(&name, field));
             rank_of(&name).or_else(|| (is_id && !names::is_foreign_id(&last)).then_some(OTHER_ID))?
         }
     };
@@ -229,20 +298,23 @@ fn candidate_at<'f>(
     let is_present = texts > 0 && field.present * 2 > fields.bodies && field.booleans == 0 && !field.is_in_array;
     // A device id may be an integer, but never a fraction.
     let is_measured = field.numbers.iter().any(|number| number.fract() != 0.0);
-    let is_part = || rank >= UNSURE_FROM && is_of_part(fields, parent(pointer));
-    let is_name = is_present && !is_unique && !is_measured && !names::is_foreign(pointer) && !is_part();
+    let is_name = is_present && !is_unique && !is_measured && !names::is_foreign(pointer);
     is_name.then_some(DeviceCandidate { from, pointer, field, rank, fields })
 }
 
-/// Whether the object holds only some of the measurements. Its id then identifies a probe, not the device.
-fn is_of_part(fields: &Fields, object: &str) -> bool {
-    let is_measured = |(pointer, field): &(&str, &Field)| {
-        field.is_numeric() && !time::is_other_time(pointer, field) && names::exclusion(pointer, field).is_none()
-    };
-    let is_inside =
-        |(pointer, _): (&str, &Field)| pointer.strip_prefix(object).is_some_and(|rest| rest.starts_with('/'));
-    let inside: BTreeSet<_> = fields.in_order().into_iter().filter(is_measured).map(is_inside).collect();
-    inside.len() > 1
+/// Whether the numbers of a field such as `chipid` are ids. Those of `humid` and `grid` are not.
+fn is_serial(name: &str, field: &Field) -> bool {
+    let is_word =
+        ["humid", "grid", "valid", "fluid", "liquid", "solid", "acid"].iter().any(|word| name.ends_with(word));
+    !is_word && name.len() > 3 && field.texts.keys().all(|text| text.len() >= 5)
+}
+
+/// Whether the object holds only some of the measurements, whose pointers are sorted. Its id then identifies a probe, not the
+/// device.
+fn is_of_part(measured: &[&str], object: &str) -> bool {
+    let prefix = format!("{object}/");
+    let rest = &measured[measured.partition_point(|pointer| **pointer < *prefix)..];
+    (1..measured.len()).contains(&rest.partition_point(|pointer| pointer.starts_with(&prefix)))
 }
 
 /// Ranks a field name as a device id. A lower rank means higher confidence.

@@ -11,6 +11,9 @@ use super::names::{self, Exclusion};
 /// Up to one conflicting value (same device, time and metric) in this many readings is ignored as chance.
 const BODIES_PER_CHANCE_CLASH: usize = 20;
 
+/// Only this many values and candidate fields are compared, because the work grows with their product.
+const COMPARED_MAX: usize = 64;
+
 /// A field that tells apart readings with the same device, time and metric.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Discriminator {
@@ -40,6 +43,8 @@ pub(super) fn find(
     values: &[&str],
 ) -> Option<Discriminator> {
     let [device] = device.pointers.as_slice() else { return None };
+    let mapped = BTreeSet::from_iter(values);
+    let values = &values[..values.len().min(COMPARED_MAX)];
     let text = |body: &Value, pointer: &str| body.pointer(pointer).and_then(text_of);
     // Counts the conflicting values per device, time and metric, with the field `more` added to the device name.
     let clashes = |more: Option<&str>| {
@@ -59,7 +64,7 @@ pub(super) fn find(
         return None;
     }
     let is_text = |(pointer, field): &(&str, &Field)| {
-        let is_other = *pointer != device && !values.contains(pointer) && !field.is_in_array;
+        let is_other = *pointer != device && !mapped.contains(pointer) && !field.is_in_array;
         let is_label = field.numbers.is_empty() || names::exclusion(pointer, field) == Some(Exclusion::Message);
         is_other && is_label && field.texts.len() > 1 && field.texts.len() * 2 <= fields.bodies
     };
@@ -76,6 +81,7 @@ pub(super) fn find(
         .in_order()
         .into_iter()
         .filter(is_text)
+        .take(COMPARED_MAX)
         .map(of)
         .filter(|discriminator| discriminator.remaining * 4 <= all);
     let texts = |discriminator: &Discriminator| {

@@ -5,7 +5,8 @@ use serde_json::Value;
 use super::decoding::DecodedSample;
 use super::discriminator::{self, ComparedBody};
 use super::field::Fields;
-use super::{device, time};
+use super::structure::Part;
+use super::{device, labels, time};
 use crate::Format;
 
 pub(super) fn propose(topic: &str, bad: usize, decoded: &DecodedSample, lines: &[Value], by_series: bool) -> String {
@@ -37,6 +38,17 @@ pub(super) fn propose(topic: &str, bad: usize, decoded: &DecodedSample, lines: &
         writer.device(&device);
     }
     writer.time(&time::of_lines(fields.by_pointer.get("/timestamp"), fields.bodies), Format::Influx);
+    if device.from == "body" && !by_series {
+        let identity =
+            |line: &Value| format!("{:?}", Vec::from_iter(device.pointers.iter().map(|it| line.pointer(it))));
+        labels::write(
+            &mut writer,
+            Part::Body,
+            &tags,
+            &device,
+            &Vec::from_iter(lines.iter().map(|it| (identity(it), it))),
+        );
+    }
     writer.note("");
     writer.note("Without [[input.value]] every numeric field is read, as MEASUREMENT.FIELD. There are:");
     for (pointer, field) in fields.in_order() {

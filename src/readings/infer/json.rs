@@ -1,22 +1,24 @@
 //! Proposes `[input]` settings for JSON, and for formats that decode to the same documents.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::decoding::DecodedSample;
 use super::device::{self, Device};
 use super::discriminator::{self, ComparedBody};
-use super::field::{Field, last_token, parent};
+use super::field::{Field, last_token, parent, tokens};
 use super::shape::{Period, Shape};
 use super::structure::{Body, Decoding, Part, View};
 use super::time::{self, Time};
 use super::values::{self, Value, Values};
 use super::writer::{TomlWriter, quoted};
-use super::{path, quality};
-use crate::{Format, base64_decimal};
+use super::{labels, path, quality, texts};
+use crate::Format;
 
 /// The generated TOML lists at most this many skipped fields for each reason to skip them.
 const EXCLUSIONS_LISTED_MAX: usize = 12;
 const MEMBERS_LISTED_MAX: usize = 40;
+/// The time to read a record grows with the square of the number of pointers.
+const VALUES_LISTED_MAX: usize = 500;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RecordCounts {
@@ -67,6 +69,7 @@ fn with_shape(context: Context<'_>, decoded: &Decoding, view: &View<'_>, shape: 
         device.comment += "; UNSURE: different keys share this field; list all that name the device in `pointers`";
     }
     let has_own_identity = values.name_pointer.is_some()
+        || values.element_name.is_some()
         || (device.is_found && device.from == "body")
         || ["body", "member"].contains(&time.from.as_str());
     let period = match shape {
@@ -119,10 +122,14 @@ fn with_shape(context: Context<'_>, decoded: &Decoding, view: &View<'_>, shape: 
     if let Some(metric) = metric {
         metric.write(&mut writer, &device);
     }
+    if values.are_nameless() && values.element_name.is_none() {
+        write_possible_name(&mut writer, view, &device);
+    }
     write_booleans(&mut writer, view, &values);
-    write_states(&mut writer, view);
+    let mapped: BTreeSet<_> = values.values.iter().map(|value| value.pointer).collect();
+    texts::write_suggestions(&mut writer, view, |it| mapped.contains(it) || device.is_at(it) || time.is_at(it));
     write_own_times(&mut writer, view, &time, &values);
-    write_decimals(&mut writer, view);
+    write_labels(&mut writer, view, &device);
     write_quality(&mut writer, view);
     write_exclusions(&mut writer, &values);
     Proposal {
@@ -134,8 +141,13 @@ fn with_shape(context: Context<'_>, decoded: &Decoding, view: &View<'_>, shape: 
 
 /// Whether two elements of one array have the same device, time and metric.
 fn merges_elements(view: &View<'_>, device: &Device, time: &Time, values: &Values<'_>) -> bool {
-    let pointers =
-        device.pointers.iter().chain(&time.pointer).map(String::as_str).chain(values.name_pointer.map(|it| it.0));
+    let pointers = device
+        .pointers
+        .iter()
+        .chain(&time.pointer)
+        .map(String::as_str)
+        .chain(values.name_pointer.map(|it| it.0))
+        .chain(values.element_name);
     let mut seen = BTreeSet::new();
     view.bodies.iter().any(|body| {
         let identity: Vec<_> = pointers.clone().map(|it| body.value.pointer(it).map(ToString::to_string)).collect();
@@ -144,20 +156,25 @@ fn merges_elements(view: &View<'_>, device: &Device, time: &Time, values: &Value
     })
 }
 
-/// Points out fields whose strings stand for two states.
-fn write_states(writer: &mut TomlWriter, view: &View<'_>) {
-    for (pointer, field) in view.body.in_order() {
-        let is_pair = |pair: &&[&str; 2]| field.texts.keys().all(|text| pair.contains(&text.as_str()));
-        let pairs = [["ON", "OFF"], ["on", "off"], ["OPEN", "CLOSED"], ["open", "closed"]];
-        if let Some([one, zero]) = pairs.iter().find(is_pair).filter(|_| !field.texts.is_empty() && !field.is_in_array)
-        {
-            writer.note("");
-            writer.note(&format!("{one} and {zero}; to count them as 1 and 0:"));
-            writer.note("[[input.value]]");
-            writer.note(&format!("name = {}", quoted(&last_token(pointer))));
-            writer.note(&format!("pointer = {}", quoted(pointer)));
-            writer.note(&format!("expression = '{{\"{one}\": 1, \"{zero}\": 0}}[value]'"));
-        }
+/// Points out a string that takes turns for each device, beside a value whose name says nothing.
+fn write_possible_name(writer: &mut TomlWriter, view: &View<'_>, device: &Device) {
+    let devices: Vec<_> = view.bodies.iter().map(|body| device.identity(body)).collect();
+    let takes_turns = |(pointer, field): &(&str, &Field)| {
+        let mut last = BTreeMap::new();
+        let texts = devices.iter().zip(view.bodies.iter().map(|body| body.value.pointer(pointer)));
+        let changes = texts.filter(|(device, text)| last.insert(*device, *text).is_some_and(|last| last != *text));
+        let is_text = field.numbers.is_empty() && !pointer.is_empty() && !time::is_other_time(pointer, field);
+        is_text && (2..=field.present / 3).contains(&field.texts.len()) && changes.count() * 2 > view.bodies.len()
+    };
+    if let Some((pointer, _)) = view.body.in_order().into_iter().find(takes_turns) {
+        writer.note(&format!("UNSURE: if this string names the metric, add name_pointer = {}", quoted(pointer)));
+    }
+}
+
+fn write_labels(writer: &mut TomlWriter, view: &View<'_>, device: &Device) {
+    for (part, fields) in view.document.iter().map(|it| (Part::Document, it)).chain([(Part::Body, &view.body)]) {
+        let objects = view.bodies.iter().filter_map(|body| Some((device.identity(body), body.at(part, "")?)));
+        labels::write(writer, part, fields, device, &Vec::from_iter(objects));
     }
 }
 
@@ -169,33 +186,17 @@ fn write_own_times(writer: &mut TomlWriter, view: &View<'_>, time: &Time, values
             !field.is_numeric() && !field.texts.is_empty() && field.texts.keys().all(|text| time::is_time(text));
         !time.is_at(pointer) && (is_text || time::is_other_time(pointer, field))
     };
+    let by_stem: BTreeMap<_, _> = values.values.iter().rev().map(|value| (stem(value.pointer), value)).collect();
     for (pointer, _) in view.body.in_order().into_iter().filter(is_other) {
         let own = stem(pointer);
         let is_shared = own.is_empty() || time.pointer.as_deref().is_some_and(|time| stem(time) == own);
-        if let Some(value) = values.values.iter().find(|value| !is_shared && stem(value.pointer) == own) {
+        if let Some(value) = by_stem.get(&own).filter(|_| !is_shared) {
             writer.note("");
             writer.note(&format!(
                 "UNSURE: if {} has its own time, add time_pointer = {} to it",
                 value.metric,
                 quoted(pointer)
             ));
-        }
-    }
-}
-
-/// Points out short base64 strings, which is how Kafka Connect writes decimals. Without its schema, the scale is unknown.
-fn write_decimals(writer: &mut TomlWriter, view: &View<'_>) {
-    for (pointer, field) in view.body.in_order() {
-        let is_decimal = |text: &String| text.len() <= 8 && base64_decimal(text, 0).is_some();
-        if field.texts.keys().all(is_decimal) && field.texts.keys().any(|text| text.ends_with('=')) {
-            writer.note("");
-            writer.note(
-                "UNSURE: short base64 strings. If they are Kafka Connect decimals, set the scale of their column:",
-            );
-            writer.note("[[input.value]]");
-            writer.note(&format!("name = {}", quoted(&last_token(pointer))));
-            writer.note(&format!("pointer = {}", quoted(pointer)));
-            writer.note("decimal_scale = 2");
         }
     }
 }
@@ -215,7 +216,7 @@ fn disambiguate_device(view: &View<'_>, device: Device, time: &Time, values: &Va
         return device.with_pointer(name, comment);
     }
     // Keep the device name: a field with the metric name already separates the series.
-    if values.name_pointer.is_some() {
+    if values.name_pointer.is_some() || values.element_name.is_some() {
         return device;
     }
     let time_part = if time.from == "document" { Part::Document } else { Part::Body };
@@ -253,10 +254,43 @@ fn write_values(writer: &mut TomlWriter, view: &View<'_>, values: &Values<'_>) {
         let names: Vec<_> = values.values.iter().take(MEMBERS_LISTED_MAX).map(|value| value.metric.as_str()).collect();
         writer.note(&format!("The sample has {}, such as {}", values.values.len(), names.join(", ")));
     } else {
-        for value in &values.values {
-            write_value(writer, view, value, values);
+        let is_wide = values.values.len() > VALUES_LISTED_MAX && values.element_name.is_none();
+        let objects = if is_wide { write_wide_objects(writer, view, values) } else { BTreeSet::new() };
+        let mut others = values.values.iter().filter(|value| !objects.contains(parent(value.pointer)));
+        others.by_ref().take(VALUES_LISTED_MAX).for_each(|value| write_value(writer, view, value, values));
+        if let Some(Value { pointer, .. }) = others.next() {
+            writer.note(&format!(
+                "UNSURE: {} more values are left out, such as {pointer}; see input.each",
+                1 + others.count()
+            ));
         }
     }
+}
+
+/// Reads the objects that have many values with `members`, and returns their pointers.
+fn write_wide_objects<'v>(writer: &mut TomlWriter, view: &'v View<'_>, values: &Values<'_>) -> BTreeSet<&'v str> {
+    let mapped: BTreeSet<_> = values.values.iter().map(|value| value.pointer).collect();
+    // The number of values in each object, and the names of its other numbers.
+    let mut objects = BTreeMap::<_, (usize, Vec<String>)>::new();
+    for (pointer, _) in view.body.by_pointer.iter().filter(|(_, field)| !field.numbers.is_empty()) {
+        let (count, others) = objects.entry(parent(pointer)).or_default();
+        if mapped.contains(pointer.as_str()) { *count += 1 } else { others.push(last_token(pointer)) }
+    }
+    objects.retain(|_, (count, others)| *count > MEMBERS_LISTED_MAX && others.len() <= MEMBERS_LISTED_MAX);
+    for (object, (count, others)) in &objects {
+        writer.table("[[input.value]]");
+        writer.set("pointer", &quoted(object), &format!("an object with {count} measurements"));
+        writer.set("members", "true", "");
+        if !object.is_empty() {
+            let prefix = serde_json::Value::from(tokens(object).join(".") + ".");
+            writer.set("name_expression", &quoted(&format!("{prefix} + field")), "");
+        }
+        if !others.is_empty() {
+            let expression = format!("field in {} ? null : value", serde_json::json!(others));
+            writer.set("expression", &quoted(&expression), "these are no measurements, and count as missing");
+        }
+    }
+    objects.into_keys().collect()
 }
 
 /// Suggests booleans, or a placeholder if the sample has no value at all.
@@ -270,12 +304,7 @@ fn write_booleans(writer: &mut TomlWriter, view: &View<'_>, values: &Values<'_>)
             writer.set("pointer", &quoted(pointer), "");
             writer.set("booleans", "true", "true and false count as 1 and 0");
         } else {
-            writer.note("");
-            writer.note(&format!("{comment}; to count them as 1 and 0:"));
-            writer.note("[[input.value]]");
-            writer.note(&format!("name = {}", quoted(metric)));
-            writer.note(&format!("pointer = {}", quoted(pointer)));
-            writer.note("booleans = true");
+            writer.suggest_value(&format!("{comment}; to count them as 1 and 0"), metric, pointer, "booleans = true");
         }
     }
     if values.values.is_empty() && !is_flag_only {
@@ -309,6 +338,12 @@ fn write_value(writer: &mut TomlWriter, view: &View<'_>, value: &Value<'_>, valu
             writer.set("name_pointer", &quoted(name_pointer), &comment);
         }
     }
+    if let Some(name) = values.element_name {
+        let steps: String =
+            tokens(name).into_iter().map(|step| format!("[{}]", serde_json::Value::from(step))).collect();
+        let expression = format!("{} + string(body{steps})", serde_json::Value::from(format!("{metric}.")));
+        writer.set("name_expression", &quoted(&expression), &format!("UNSURE: {name:?} tells the elements apart"));
+    }
     let range = field.range(&sentinels).map_or(String::new(), |(min, max)| format!(", from {min} to {max}"));
     let in_texts = match field.numbers_in_texts {
         0 => String::new(),
@@ -316,9 +351,12 @@ fn write_value(writer: &mut TomlWriter, view: &View<'_>, value: &Value<'_>, valu
     };
     let (numbers, bodies) = (field.numbers.len(), view.body.bodies);
     writer.set("pointer", &quoted(pointer), &format!("a number in {numbers} of {bodies} bodies{in_texts}{range}"));
+    if let Some(expression) = texts::state_expression(field) {
+        writer.set("expression", &expression, "UNSURE: states count as 1 and 0");
+    }
     // Skip sentinel detection if several metrics share the field: an outlier for one may be normal for another.
     if values.name_pointer.is_none() {
-        writer.missing(field);
+        writer.missing(field, texts::states(field).as_flattened());
     }
 }
 

@@ -67,7 +67,7 @@ const VALUE_NAMES: &str = "\
     numbervalue valuenumber measuredvalue sensorvalue values samples payload";
 /// Names of fields whose value is a metric name.
 const METRIC_NAMES: &str = "\
-    metric metricname measurement measurementname measurementtype quantity parameter parametername param \
+    metric metricname valuetype valuename measurement measurementname measurementtype quantity parameter parametername param \
     observedproperty variable sensortype propertyname name displayname field tagname measure signal";
 /// Names of fields whose value is a metric name only if the field has at least two distinct values.
 const MAYBE_METRIC_NAMES: &str = "\

@@ -48,6 +48,12 @@ pub(super) fn improve(
     trial: impl Fn(&str) -> Result<Outcomes, ProposeError>,
 ) -> Result<(Outcomes, String), ProposeError> {
     let (mut outcomes, mut warnings) = (trial(toml)?, String::new());
+    if let Some(repeats) = outcomes.repeats {
+        let setting =
+            format!("by = \"reading\"  # UNSURE: {repeats} readings repeat the time and the value of an earlier one");
+        *toml = with_setting(toml, "[input.dedup]", &setting);
+        outcomes = trial(toml)?;
+    }
     while let Some((outcome, count)) = outcomes.main_loss() {
         let loss = format!("most of the sample does not count ({outcome}: {count} of {})", outcomes.total());
         // A key that is already set fails to parse, so the loop ends.

@@ -1,6 +1,6 @@
 //! Infers the structure of JSON records: concatenated documents, embedded JSON and arrays of readings.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{StreamDeserializer, Value};
 
@@ -91,23 +91,23 @@ pub(super) fn find_all<'v>(
     values: impl ExactSizeIterator<Item = &'v Value>,
     matches: &dyn Fn(&Value) -> bool,
 ) -> Vec<PointerCount> {
-    let (mut candidates, count) = (Vec::new(), values.len());
-    values.for_each(|value| count_matches(value, String::new(), matches, &mut candidates));
-    candidates.retain(|found| found.documents * 3 >= count);
-    candidates
+    let count = values.len();
+    let mut found = Vec::new();
+    values.for_each(|value| collect_matches(value, String::new(), matches, &mut found));
+    let mut counts = BTreeMap::new();
+    found.iter().for_each(|pointer| *counts.entry(pointer).or_insert(0) += 1);
+    let counted =
+        found.iter().filter_map(|it| Some(PointerCount { documents: counts.remove(it)?, pointer: it.clone() }));
+    counted.filter(|found| found.documents * 3 >= count).collect()
 }
 
-fn count_matches(value: &Value, pointer: String, matches: &dyn Fn(&Value) -> bool, candidates: &mut Vec<PointerCount>) {
+fn collect_matches(value: &Value, pointer: String, matches: &dyn Fn(&Value) -> bool, found: &mut Vec<String>) {
     if matches(value) {
-        match candidates.iter_mut().find(|known| known.pointer == pointer) {
-            Some(known) => known.documents += 1,
-            None => candidates.push(PointerCount { pointer: pointer.clone(), documents: 1 }),
-        }
-        return;
+        return found.push(pointer);
     }
     let depth = pointer.matches('/').count();
     for (name, member) in value.as_object().filter(|_| depth < DEPTH_MAX).into_iter().flatten() {
-        count_matches(member, format!("{pointer}/{}", escaped(name)), matches, candidates);
+        collect_matches(member, format!("{pointer}/{}", escaped(name)), matches, found);
     }
 }
 
@@ -168,7 +168,8 @@ impl<'v> View<'v> {
     /// Prefixes a pointer into an array element with the `input.records` pointer, so that name heuristics also see the enclosing
     /// keys.
     pub(super) fn document_pointer(&self, pointer: &str) -> String {
-        self.records.as_ref().map_or("", |found| found.pointer.as_str()).to_owned() + pointer
+        // An array of tags holds radio tags or those of a PLC, unlike an object of that name.
+        self.records.as_ref().map_or("", |found| found.pointer.trim_end_matches("/tags")).to_owned() + pointer
     }
 }
 

@@ -6,8 +6,8 @@ use super::field::{Field, Fields, has_word, is_within, last_token, normalized, p
 use super::names;
 use super::structure::{Body, Part, View};
 use super::zone::{self, Zone};
-use crate::decode::timestamp;
-use crate::decode::timestamp::TimeError;
+use crate::timestamp;
+use crate::timestamp::TimeError;
 use crate::{TimeUnit, number};
 
 /// Names of time fields, most reliable first.

@@ -13,7 +13,9 @@ pub struct Outcomes {
     pub records: u64,
     /// The number of readings per outcome or rejection reason.
     pub counts: BTreeMap<&'static str, u64>,
-    /// What a [`crate::Review`] finds. Only a trial of all records has a review.
+    /// What a review finds. Only a trial of all records has one.
+    pub table: Vec<String>,
+    pub repeats: Option<usize>,
     pub warnings: Vec<String>,
     pub totals: Vec<String>,
     pub needs_all_tags: bool,
@@ -70,13 +72,14 @@ pub(super) fn header(sample: &Sample, outcomes: &Outcomes, warnings: &str) -> St
         + "# Review each line, especially those marked UNSURE. Then check the readings with `hotspare try --explain`.\n\n"
 }
 
-/// Suggests `increase`, as a comment.
+/// Accounts for the sample and suggests `increase`, as comments.
 pub(super) fn footer(outcomes: &Outcomes) -> String {
+    let table: String = outcomes.table.iter().map(|line| format!("# {line}\n")).collect();
     if outcomes.totals.is_empty() {
-        return String::new();
+        return format!("\n{table}");
     }
     let metrics = toml::Value::from(outcomes.totals.clone()).to_string().replace(char::is_control, " ");
     format!(
-        "\n# These grow like the total of a meter. For the consumption in each window:\n# [output.increase]\n# metrics = {metrics}\n"
+        "\n{table}\n# These grow like the total of a meter. For the consumption in each window:\n# [output.increase]\n# metrics = {metrics}\n"
     )
 }

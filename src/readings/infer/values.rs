@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::device::{self, Device};
-use super::field::{Field, Fields, last_token, normalized, parent, tokens};
+use super::field::{Field, Fields, has_word, last_token, normalized, parent, tokens};
 use super::names::{self, Container, Exclusion};
 use super::structure::View;
 use super::time::{self, Time};
+use super::{elements, labels, texts};
 
 /// An object with more measurements than this gets `members = true` instead of one `[[input.value]]` per field.
 const LISTED_MAX: usize = 30;
@@ -25,6 +26,8 @@ pub(super) struct Values<'f> {
     pub(super) values: Vec<Value<'f>>,
     /// The field that holds the metric name.
     pub(super) name_pointer: Option<(&'f str, &'f Field)>,
+    /// Without a `name_pointer`: the field that tells the elements of one device apart, such as a channel.
+    pub(super) element_name: Option<&'f str>,
     /// The object to read with `members = true`, because devices may send different members.
     pub(super) members_of: Option<String>,
     /// Boolean fields, which count only with `booleans = true`.
@@ -53,32 +56,41 @@ type FieldRef<'f> = (&'f str, &'f Field);
 
 /// Selects the measurements by field names and values.
 pub(super) fn of<'f>(view: &'f View<'_>, device: &Device, time: &Time) -> Values<'f> {
-    let devices: usize =
-        device.pointers.first().and_then(|it| view.body.by_pointer.get(it)).map_or(1, |it| it.texts.len());
+    let devices = device.distinct.max(1);
     let all: Vec<FieldRef<'f>> = view.body.in_order();
     let is_free =
         |(pointer, field): &FieldRef<'f>| !device.is_at(pointer) && !time.is_at(pointer) && !field.is_in_array;
     let free: Vec<FieldRef<'f>> = all.iter().copied().filter(is_free).collect();
     let mut found = Values::default();
+    let element_name = elements::names(view).into_iter().find(is_free);
     let mut candidates = Vec::new();
     for (pointer, field) in free.iter().copied().filter(is_numeric) {
         match why_excluded(view, (pointer, field), devices) {
             Some(why) => found.excluded.entry(why).or_default().push(pointer),
+            None if element_name.is_some_and(|(name, _)| name == pointer) => {}
             None => candidates.push((pointer, field)),
         }
     }
-    let is_best = measurement_filter(&candidates, &all);
+    let is_best = measurement_filter(&candidates, &view.body);
     let (best, others): (Vec<_>, Vec<_>) = candidates.into_iter().partition(|candidate| is_best(candidate));
     found.excluded.entry(Exclusion::OutsidePayload).or_default().extend(others.iter().map(|(pointer, _)| *pointer));
     found.excluded.retain(|_, pointers| !pointers.is_empty());
-    found.name_pointer = name_pointer(&best, &free);
-    found.members_of = members_of(view, &best, found.name_pointer.is_some());
+    found.name_pointer = name_pointer(&best, &free).or_else(|| {
+        let is_nameless = matches!(best[..], [(pointer, _)] if names::is_value_name(&last_token(pointer)));
+        let quantities = || {
+            free.iter()
+                .copied()
+                .find(|(_, field)| elements::holds_quantities(field) && field.present == view.body.bodies)
+        };
+        is_nameless.then(|| element_name.or_else(quantities))?
+    });
+    found.element_name = element_name.filter(|_| found.name_pointer.is_none() && device.from != "body").map(|it| it.0);
+    found.members_of = members_of(view, &best, found.name_pointer.is_some() || found.element_name.is_some());
     let is_flag = |(pointer, field): &FieldRef<'_>| {
         field.booleans * 2 > field.present && names::exclusion(&view.document_pointer(pointer), field).is_none()
     };
-    let is_within = |(pointer, _): &FieldRef<'_>| {
-        best.iter().all(|(value, _)| names::container(value) <= names::container(pointer))
-    };
+    let innermost = best.iter().map(|(value, _)| names::container(value)).max();
+    let is_within = |(pointer, _): &FieldRef<'_>| innermost <= Some(names::container(pointer));
     let flags: Vec<_> = free.iter().copied().filter(is_flag).filter(is_within).collect();
     let mut metrics = metrics(&best.iter().chain(&flags).map(|(pointer, _)| *pointer).collect::<Vec<_>>()).into_iter();
     let mut named = |candidates: Vec<FieldRef<'f>>| -> Vec<Value<'f>> {
@@ -94,20 +106,43 @@ pub(super) fn of<'f>(view: &'f View<'_>, device: &Device, time: &Time) -> Values
 /// `on` and `off`.
 fn is_numeric((pointer, field): &FieldRef<'_>) -> bool {
     let name = last_token(pointer);
-    field.is_numeric() || (!field.numbers.is_empty() && (name == "state" || names::is_value_name(&name)))
+    let is_mixed = !field.numbers.is_empty() && (name == "state" || names::is_value_name(&name));
+    let is_bare_state = pointer.is_empty() && !texts::states(field).is_empty();
+    (field.is_numeric() || is_mixed || is_bare_state) && texts::encoding(pointer, field).is_none()
+}
+
+/// Whether a field with these different numbers looks like a measurement, by its name or because they have fractions.
+pub(crate) fn looks_measured(pointer: &str, numbers: &[f64]) -> bool {
+    let pointer = &pointer.replace("/tags/*", "");
+    let name = last_token(pointer.trim_end_matches("/*"));
+    let varies =
+        numbers.len() > 1 && (names::is_value_name(&name) || numbers.iter().any(|number| number.fract() != 0.0));
+    let is_flag = numbers.iter().all(|number| [0.0, 1.0].contains(number));
+    let texts = numbers.iter().map(|number| (number.to_string(), 1)).collect();
+    let field = Field { numbers: numbers.to_vec(), texts, ..Field::default() };
+    let is_other =
+        is_coordinate(&name) || time::is_other_time(pointer, &field) || names::exclusion(pointer, &field).is_some();
+    !is_flag && (varies || names::is_quantity(&name)) && !is_other
+}
+
+fn is_coordinate(name: &str) -> bool {
+    has_word("lat latitude lon lng long longitude alt altitude", &normalized(name))
 }
 
 fn why_excluded(view: &View<'_>, (pointer, field): FieldRef<'_>, devices: usize) -> Option<Exclusion> {
     if time::is_other_time(pointer, field) {
         return Some(Exclusion::Time);
     }
-    if device::has_device_name(pointer) {
+    let is_small_index = field.numbers.iter().all(|number| number.fract() == 0.0 && (0.0..=16.0).contains(number));
+    if device::has_device_name(pointer) || is_small_index && has_word("probe phase", &normalized(&last_token(pointer)))
+    {
         return Some(Exclusion::Message);
     }
     let name = normalized(&last_token(pointer));
-    let is_coordinate =
-        ["lat", "latitude", "lon", "lng", "long", "longitude", "alt", "altitude"].contains(&name.as_str());
-    if is_coordinate && field.texts.len() <= devices && field.numbers.len() > devices {
+    if (is_coordinate(&name) || labels::is_group(pointer))
+        && field.texts.len() <= devices
+        && field.numbers.len() > devices
+    {
         return Some(Exclusion::Position);
     }
     // `noise` is radio data only next to `rssi` or `snr`. For a sound level meter it is the measurement.
@@ -119,15 +154,9 @@ fn why_excluded(view: &View<'_>, (pointer, field): FieldRef<'_>, devices: usize)
 }
 
 /// Returns a predicate that keeps only the fields with the strongest evidence of being measurements.
-fn measurement_filter<'f>(
-    candidates: &[FieldRef<'f>],
-    free: &[FieldRef<'f>],
-) -> impl Fn(&FieldRef<'f>) -> bool + use<'f> {
+fn measurement_filter<'f>(candidates: &[FieldRef<'f>], fields: &Fields) -> impl Fn(&FieldRef<'f>) -> bool + use<'f> {
     // Home Assistant: the state is the measurement, the attributes describe it.
-    let has_entity = |pointer: &str| {
-        let entity = format!("{}/entity_id", parent(pointer));
-        free.iter().any(|(other, _)| *other == entity)
-    };
+    let has_entity = |pointer: &str| fields.by_pointer.contains_key(&format!("{}/entity_id", parent(pointer)));
     let mut states = candidates.iter().map(|(pointer, _)| *pointer).filter(|pointer| last_token(pointer) == "state");
     let state = states.find(|pointer| has_entity(pointer) || parent(pointer).ends_with("/new_state"));
     let highest = candidates.iter().map(|(pointer, _)| names::container(pointer)).max().unwrap_or(Container::Nothing);

@@ -33,6 +33,16 @@ impl TomlWriter {
         self.0 += &if text.is_empty() { "\n".to_owned() } else { format!("# {text}\n") };
     }
 
+    /// Writes an `[[input.value]]` as a comment.
+    pub(super) fn suggest_value(&mut self, why: &str, name: &str, pointer: &str, setting: &str) {
+        self.note("");
+        self.note(&format!("{why}:"));
+        self.note("[[input.value]]");
+        self.note(&format!("name = {}", quoted(name)));
+        self.note(&format!("pointer = {}", quoted(pointer)));
+        self.note(setting);
+    }
+
     pub(super) fn device(&mut self, device: &Device) {
         self.table("[input.device]");
         let (from_comment, comment) =
@@ -104,8 +114,8 @@ impl TomlWriter {
         self.set("zone", &quoted(&zone.name), &comment);
     }
 
-    /// Writes `missing` and `missing_text`.
-    pub(super) fn missing(&mut self, field: &Field) {
+    /// Writes `missing` and `missing_text`. An expression reads the `states`.
+    pub(super) fn missing(&mut self, field: &Field, states: &[&str]) {
         let (sentinels, numbers) = (field.sentinels(), field.numbers.len());
         if !sentinels.is_empty() {
             let count = field.numbers.iter().filter(|number| sentinels.contains(number)).count();
@@ -114,7 +124,7 @@ impl TomlWriter {
             self.set("missing", &toml::Value::from(sentinels).to_string(), &comment);
         }
         // In a mostly non-numeric field, strings are states such as "on". Only known markers mean "missing" there.
-        let is_odd = |text: &&str| field.is_numeric() || names::is_missing_marker(text);
+        let is_odd = |text: &&str| field.is_numeric() && !states.contains(text) || names::is_missing_marker(text);
         let odd: Vec<_> = field.non_numeric_texts().into_iter().filter(is_odd).take(10).map(str::to_owned).collect();
         if !odd.is_empty() {
             self.set("missing_text", &toml::Value::from(odd).to_string(), "UNSURE: strings among the numbers");

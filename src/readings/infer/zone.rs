@@ -2,7 +2,7 @@
 
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
-use crate::decode::timestamp;
+use crate::timestamp;
 
 /// Offsets are whole quarter hours.
 const QUARTER_MS: i64 = 15 * 60_000;

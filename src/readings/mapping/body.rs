@@ -8,29 +8,33 @@ use std::borrow::Cow;
 
 use crate::InputRecord;
 use crate::decode::value::{self, Content, ValueError};
+use crate::expression::{Budget, Scope, Value};
+use crate::mapping::context::BodyContext;
 pub(crate) use crate::mapping::evidence::RawValue;
 use crate::mapping::evidence::{
     BodyEvidence, Candidate, Evidence, Metric, Reading, SourceDescription, Sources, ValueEvidence, ValueLocation,
 };
 use crate::mapping::fields::Body;
 use crate::mapping::identity::BodyIdentity;
-use crate::mapping::source;
+use crate::mapping::scope::BodyScope;
+use crate::mapping::source::{self, SourceValue};
 use crate::mapping::{event_time, explain};
 use crate::outcome::{Outcome, Reason};
 use crate::pointer::Pointer;
-use crate::settings::rules::{InputRules, NameRules, Selector, Source, TimeSource, ValueRules};
-
-pub(crate) struct BodyContext<'a, 'd, B> {
-    pub(crate) rules: &'a InputRules,
-    pub(crate) record: &'a InputRecord<'d>,
-    pub(crate) body: B,
-}
+use crate::settings::rules::{
+    FilterRules, InputRules, NameRules, NumberRules, Selector, Source, TimeSource, ValueRules,
+};
+use crate::settings::variable::Variable;
 
 impl<'d, B: Body<'d>> BodyContext<'_, 'd, B> {
+    fn find_again(&self, source: &Source) -> SourceValue<'d> {
+        self.budget.refunded(|| source::find(source, self))
+    }
+
     fn describe_time(&self, source: &TimeSource) -> SourceDescription {
         let mut start = match source {
             TimeSource::Record => explain::describe_record_time(self.record),
-            TimeSource::From(source) => match source::find(source, self.record, &self.body) {
+            TimeSource::From(source) => match self.find_again(source) {
                 found if self.rules.time.record_time_if_absent && found.is_absent() => {
                     explain::describe_record_time(self.record)
                 }
@@ -46,7 +50,7 @@ impl<'d, B: Body<'d>> BodyContext<'_, 'd, B> {
     }
 
     fn failure_at(&self, source: &Source) -> Option<String> {
-        explain::describe_failed(source, &source::find(source, self.record, &self.body))
+        explain::describe_failed(source, &self.find_again(source))
     }
 }
 
@@ -60,7 +64,7 @@ impl<'d, B: Body<'d>> Sources for BodyContext<'_, 'd, B> {
     }
 
     fn at(&self, source: &Source) -> SourceDescription {
-        explain::describe_source(source, &source::find(source, self.record, &self.body))
+        explain::describe_source(source, &self.find_again(source))
     }
 
     fn device(&self) -> SourceDescription {
@@ -79,14 +83,23 @@ impl<'d, B: Body<'d>> Sources for BodyContext<'_, 'd, B> {
     }
 
     fn raw_time(&self) -> Result<i64, Reason> {
-        event_time::raw_time(self.rules, &self.rules.time.source, self.record, &self.body)
+        self.budget.refunded(|| event_time::raw_time(&self.rules.time.source, self))
     }
 
     fn failure(&self) -> Option<String> {
         let of_filter =
-            |source| explain::describe_failed(source, &source::find_for_filter(source, self.record, &self.body));
+            |source| explain::describe_failed(source, &self.budget.refunded(|| source::find_for_filter(source, self)));
         let mut filters = self.rules.filters.iter().map(|filter| &filter.source);
         filters.find_map(of_filter).or_else(|| self.rules.sources().find_map(|source| self.failure_at(source)))
+    }
+
+    fn matches(&self, filter: &FilterRules) -> bool {
+        self.find_again(&filter.source).matches(filter)
+    }
+
+    fn read(&self, variable: &Variable, numbers: Option<&NumberRules>, visit: &mut dyn FnMut(&Value<'_>)) {
+        let scope = BodyScope { numbers, ..BodyScope::new(self) };
+        scope.get(variable, &mut Budget::default()).iter().flatten().for_each(visit);
     }
 
     fn series(&self) -> Option<String> {
@@ -112,15 +125,14 @@ pub(crate) struct BodyFields<'a, 'd> {
 impl<'a, 'd> BodyFields<'a, 'd> {
     #[inline(always)]
     pub(crate) fn of(of: &'a BodyContext<'_, 'd, impl Body<'d>>, index: u32) -> Self {
-        let BodyContext { rules, record, body } = of;
-        let found = (source::device(rules, record, body), event_time::time(rules, &rules.time.source, record, body));
+        let found = (source::device(of), event_time::time(&of.rules.time.source, of));
         Self::new(of, index, found, of)
     }
 
     /// For formats that find the device and the time themselves.
     #[inline(always)]
     pub(crate) fn new(
-        BodyContext { rules, record, body }: &BodyContext<'_, 'd, impl Body<'d>>,
+        of @ BodyContext { rules, record, body, .. }: &BodyContext<'_, 'd, impl Body<'d>>,
         index: u32,
         (device, time_ms): (Result<Cow<'d, str>, Reason>, Result<i64, Reason>),
         sources: &'a dyn Sources,
@@ -128,9 +140,9 @@ impl<'a, 'd> BodyFields<'a, 'd> {
         let identity = BodyIdentity::of(rules, record, index, body);
         let mut fields = Self { index, device, time_ms, identity, labels: Vec::new(), excluded_by: None, sources };
         if !rules.filters.is_empty() || !rules.labels.is_empty() {
-            let found = source::excluded_by(rules, record, body).and_then(|excluded_by| {
+            let found = source::excluded_by(of).and_then(|excluded_by| {
                 fields.excluded_by = excluded_by;
-                source::labels(rules, record, body)
+                source::labels(of)
             });
             match found {
                 Ok(labels) => fields.labels = labels,
@@ -194,8 +206,9 @@ impl<'a, 'd> BodyFields<'a, 'd> {
 
     /// Emits a candidate reading for each `[[input.value]]` match in the body, or one rejection if nothing matches.
     pub(crate) fn emit_values(&self, of: &BodyContext<'_, 'd, impl Body<'d>>, visit: &mut impl FnMut(Candidate<'_>)) {
-        let (BodyContext { rules, record, body }, mut has_value) = (of, false);
-        let name_of = |name: &NameRules| source::metric_name(name, rules, record, body);
+        let BodyContext { rules, body, .. } = of;
+        let mut has_value = false;
+        let name_of = |name: &NameRules| source::metric_name(name, of);
         for_each_value(
             &rules.values,
             body,

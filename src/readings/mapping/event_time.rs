@@ -1,37 +1,27 @@
 //! Reads the event time of a reading, and applies its limits. SEMANTICS 3.3.
 
-use crate::decode::timestamp::{self, TimeError};
 use crate::decode::value::{Content, trim};
+use crate::mapping::context::BodyContext;
 use crate::mapping::fields::Body;
 use crate::mapping::source::{SourceValue, find};
 use crate::outcome::Reason;
 use crate::scalar::Scalar;
 use crate::settings::period::{Period, PeriodRules};
 use crate::settings::rules::{InputRules, Source, TimeSource};
-use crate::settings::time_format::WrittenTime;
+use crate::timestamp::{self, TimeError, WrittenTime};
 use crate::{InputRecord, number};
 
 /// The event time of a reading, after `[input.limits]` and `shift` are applied.
-pub(crate) fn time<'d>(
-    rules: &InputRules,
-    source: &TimeSource,
-    record: &InputRecord<'d>,
-    body: &impl Body<'d>,
-) -> Result<i64, Reason> {
-    apply_time_limits(rules, record, raw_time(rules, source, record, body)?)
+pub(crate) fn time<'d>(source: &TimeSource, of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<i64, Reason> {
+    apply_time_limits(of.rules, of.record, raw_time(source, of)?)
 }
 
 /// The event time of a reading, before `[input.limits]` is applied.
 #[inline(always)]
-pub(crate) fn raw_time<'d>(
-    rules: &InputRules,
-    source: &TimeSource,
-    record: &InputRecord<'d>,
-    body: &impl Body<'d>,
-) -> Result<i64, Reason> {
-    let start_ms = start_time(rules, source, record, body)?;
-    let Some(period) = &rules.time.period else { return Ok(start_ms) };
-    let offset_ms = period_offset(period, body).ok_or(Reason::BadTime)?;
+pub(crate) fn raw_time<'d>(source: &TimeSource, of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<i64, Reason> {
+    let start_ms = start_time(source, of)?;
+    let Some(period) = &of.rules.time.period else { return Ok(start_ms) };
+    let offset_ms = period_offset(period, &of.body).ok_or(Reason::BadTime)?;
     timestamp::in_range(start_ms.saturating_add(offset_ms)).map_err(reason_of)
 }
 
@@ -50,22 +40,17 @@ pub(crate) fn period_offset<'d>(period: &PeriodRules, body: &impl Body<'d>) -> O
 
 /// The time that the record states, before any period is added.
 #[inline(always)]
-fn start_time<'d>(
-    rules: &InputRules,
-    source: &TimeSource,
-    record: &InputRecord<'d>,
-    body: &impl Body<'d>,
-) -> Result<i64, Reason> {
-    let TimeSource::From(source) = source else { return record_time(record) };
-    if let (Source::Body(pointer), None, false) = (source, &rules.time.format, rules.time.is_local) {
+fn start_time<'d>(source: &TimeSource, of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<i64, Reason> {
+    let TimeSource::From(source) = source else { return record_time(of.record) };
+    if let (Source::Body(pointer), None, false) = (source, &of.rules.time.format, of.rules.time.is_local) {
         // The usual case, which needs no `SourceValue`.
-        return match body.get(pointer) {
-            Some(Content::Number(written)) => number_time(rules, written),
-            Some(Content::Binary(scalar)) => binary_time(rules, scalar),
-            found => time_or_fallback(rules, record, found.map_or(SourceValue::Nothing, SourceValue::Content)),
+        return match of.body.get(pointer) {
+            Some(Content::Number(written)) => number_time(of.rules, written),
+            Some(Content::Binary(scalar)) => binary_time(of.rules, scalar),
+            found => time_or_fallback(of.rules, of.record, found.map_or(SourceValue::Nothing, SourceValue::Content)),
         };
     }
-    time_or_fallback(rules, record, find(source, record, body))
+    time_or_fallback(of.rules, of.record, find(source, of))
 }
 
 #[inline(never)]

@@ -2,11 +2,13 @@
 
 use crate::InputRecord;
 use crate::decode::fault::{Fault, Position};
-use crate::decode::timestamp;
 use crate::decode::value::{self, Content, ValueError};
+use crate::expression::Value;
 use crate::mapping::identity::Identity;
 use crate::outcome::{Outcome, Reason};
-use crate::settings::rules::{InputRules, NumberRules, Source};
+use crate::settings::rules::{FilterRules, InputRules, NumberRules, Source};
+use crate::settings::variable::Variable;
+use crate::timestamp;
 
 /// A decoded sensor value that passed all stateless checks.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -184,6 +186,11 @@ pub(crate) trait Sources {
 
     /// Describes the first expression that fails for a filter, the device, the time or a label.
     fn failure(&self) -> Option<String>;
+
+    fn matches(&self, filter: &FilterRules) -> bool;
+
+    /// Visits a variable, if it exists, as the expression of a value with these `numbers` sees it.
+    fn read(&self, variable: &Variable, numbers: Option<&NumberRules>, visit: &mut dyn FnMut(&Value<'_>));
 
     /// The measurement and the tags of a line.
     fn series(&self) -> Option<String> {

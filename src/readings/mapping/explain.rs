@@ -2,7 +2,6 @@
 
 use crate::InputRecord;
 use crate::decode::fault::{Fault, Position};
-use crate::decode::timestamp::{self, TimeError};
 use crate::decode::value::{Content, ValueError};
 use crate::expression::Failure;
 use crate::mapping::evidence::{
@@ -13,6 +12,7 @@ use crate::outcome::{Outcome, Reason};
 use crate::settings::rules::{FilterRules, InputRules, Source};
 use crate::settings::tables::Literal;
 use crate::text::{as_string, write_double, write_string};
+use crate::timestamp::{self, TimeError};
 
 const YEAR_MS: i64 = 31_536_000_000;
 /// Longer strings are truncated and shown with their length.

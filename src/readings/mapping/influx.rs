@@ -14,13 +14,13 @@ use lines::lines;
 
 use crate::InputRecord;
 use crate::canonical::Canonical;
-use crate::decode::codec::Schemas;
 use crate::decode::fault::{Fault, Position};
 use crate::decode::value::Content;
-use crate::mapping::body::{BodyContext, BodyFields, RawValue, count_values};
+use crate::mapping::body::{BodyFields, RawValue, count_values};
+use crate::mapping::context::BodyContext;
 use crate::mapping::evidence::{Candidate, Metric, ValueLocation};
 use crate::mapping::fields::Body;
-use crate::mapping::input_format::InputFormat;
+use crate::mapping::input_format::{InputFormat, Resources};
 use crate::mapping::repetition;
 use crate::outcome::Reason;
 use crate::pointer::Pointer;
@@ -144,7 +144,7 @@ impl InputFormat for Influx {
     fn read(
         &self,
         scratch: &mut Scratch,
-        _schemas: &Schemas,
+        Resources { budget, .. }: Resources<'_>,
         rules: &InputRules,
         record: &InputRecord<'_>,
         value: &[u8],
@@ -167,7 +167,7 @@ impl InputFormat for Influx {
                     continue;
                 }
             };
-            let of = BodyContext { rules, record, body: line };
+            let of = BodyContext { rules, record, body: line, budget, containers: None };
             let shared = BodyFields::of(&of, index);
             if values.is_empty() {
                 emit_numeric_fields(rules, &line, &shared, metric, visit);

@@ -4,8 +4,16 @@ use crate::InputRecord;
 use crate::canonical::Canonical;
 use crate::decode::codec::Schemas;
 use crate::decode::fault::Fault;
+use crate::expression::RecordBudget;
 use crate::mapping::evidence::Candidate;
 use crate::settings::rules::InputRules;
+
+/// What a reader provides for the decoding of one record.
+#[derive(Clone, Copy)]
+pub(crate) struct Resources<'a> {
+    pub(crate) schemas: &'a Schemas,
+    pub(crate) budget: &'a RecordBudget,
+}
 
 /// The compiled settings of one format, and its decoder.
 pub(crate) trait InputFormat {
@@ -16,7 +24,7 @@ pub(crate) trait InputFormat {
     fn read(
         &self,
         scratch: &mut Self::Scratch,
-        schemas: &Schemas,
+        resources: Resources<'_>,
         rules: &InputRules,
         record: &InputRecord<'_>,
         value: &[u8],

@@ -6,7 +6,7 @@
 use crate::InputRecord;
 use crate::decode::fault::{Fault, Position};
 use crate::mapping::fields::Body;
-use crate::mapping::source::{self, SourceValue};
+use crate::mapping::source::SourceValue;
 use crate::outcome::Reason;
 use crate::settings::rules::{DedupBy, InputRules, Source};
 
@@ -17,10 +17,7 @@ const BYTES_PER_READING: usize = 1 << 10;
 
 /// Checks the bytes that `count` bodies or readings read from shared fields, in total.
 pub(crate) fn check(rules: &InputRules, bytes: usize, count: usize) -> Result<(), Fault> {
-    if !rules.limits_repetition
-        || count <= UNCHECKED_BODIES_MAX
-        || bytes <= BYTES_PER_RECORD + count * BYTES_PER_READING
-    {
+    if rules.version == 1 || count <= UNCHECKED_BODIES_MAX || bytes <= BYTES_PER_RECORD + count * BYTES_PER_READING {
         return Ok(());
     }
     let message = "too many readings share a key, header, name or field of more than 1 KiB";
@@ -33,7 +30,8 @@ pub(crate) fn record_bytes<'d>(rules: &InputRules, record: &InputRecord<'d>, bod
     let id = if let Some(DedupBy::Header(name)) = rules.dedup.as_ref().map(|it| &it.by) { header(name) } else { 0 };
     let bytes = rules.sources().map(|source| match source {
         Source::Header(name) => header(name),
-        Source::Key | Source::KeyField(_) => length(source::find(source, record, body)),
+        Source::Key => record.key.map_or(0, <[u8]>::len),
+        Source::KeyField(pointer) => body.get_in_key(pointer).map(SourceValue::Content).map_or(0, length),
         _ => 0,
     });
     id + bytes.sum::<usize>()
@@ -56,8 +54,5 @@ pub(crate) fn row_bytes<'d>(rules: &InputRules, row: &impl Body<'d>) -> usize {
 }
 
 fn length(found: SourceValue<'_>) -> usize {
-    match found {
-        SourceValue::Bytes(bytes) => bytes.len(),
-        found => found.into_text().map_or(0, |text| text.len()),
-    }
+    found.into_text().map_or(0, |text| text.len())
 }

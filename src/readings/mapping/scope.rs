@@ -3,23 +3,25 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use jiff::tz::TimeZone;
+
 use crate::decode::document::{Document, NodeId};
 use crate::decode::value::{self, Content};
-use crate::expression::{Budget, Evaluated, Failure, Scope, Value};
+use crate::expression::{Budget, Evaluated, Expression, Failure, Scope, Value};
+use crate::mapping::context::BodyContext;
 use crate::mapping::fields::Body;
+use crate::number;
 use crate::outcome::Outcome;
 use crate::pointer::Pointer;
 use crate::scalar::Scalar;
 use crate::settings::rules::NumberRules;
 use crate::settings::variable::{Root, Variable};
-use crate::{InputRecord, number};
 
 /// An integer of up to this many characters is exact as a double.
 const EXACT_DIGITS_MAX: usize = 15;
 
 pub(crate) struct BodyScope<'a, 'd, B> {
-    pub(crate) record: &'a InputRecord<'d>,
-    pub(crate) body: &'a B,
+    pub(crate) of: &'a BodyContext<'a, 'd, B>,
     /// The settings of the `[[input.value]]` whose value is being computed. What they call missing is null.
     pub(crate) numbers: Option<&'a NumberRules>,
     pub(crate) value: Value<'a>,
@@ -27,21 +29,29 @@ pub(crate) struct BodyScope<'a, 'd, B> {
 }
 
 impl<'a, 'd, B: Body<'d>> BodyScope<'a, 'd, B> {
-    pub(crate) fn new(record: &'a InputRecord<'d>, body: &'a B) -> Self {
-        Self { record, body, numbers: None, value: Value::Null, value_name: "" }
+    pub(crate) fn new(of: &'a BodyContext<'a, 'd, B>) -> Self {
+        Self { of, numbers: None, value: Value::Null, value_name: "" }
+    }
+
+    #[inline(always)]
+    pub(crate) fn evaluate(&'a self, expression: &'a Expression<Variable>) -> Evaluated<'a> {
+        if self.of.rules.version < 4 {
+            return expression.evaluate(self, &mut Budget::default());
+        }
+        self.of.budget.for_mapping(|budget| expression.evaluate(self, budget))
     }
 
     #[inline(always)]
     fn content(&self, root: Root, pointer: &Pointer) -> Option<Content<'d>> {
         match root {
-            Root::Body => self.body.get(pointer),
-            Root::Document => self.body.get_in_document(pointer),
-            _ => self.body.locate(root, pointer).map(|(document, node_id)| document.content(node_id)),
+            Root::Body => self.of.body.get(pointer),
+            Root::Document => self.of.body.get_in_document(pointer),
+            _ => self.of.body.locate(root, pointer).map(|(document, node_id)| document.content(node_id)),
         }
     }
 
     #[inline(always)]
-    fn scalar(&self, content: Content<'a>, budget: &mut Budget) -> Evaluated<'a> {
+    fn scalar(&self, content: Content<'d>, budget: &mut Budget) -> Evaluated<'d> {
         match (self.numbers.map(|numbers| value::unscaled(&content, numbers, 0.0)), &content) {
             (Some(Err(error)), _) if error.outcome() == Outcome::Missing => Ok(Value::Null),
             (Some(Ok(number)), Content::Number(written)) if written.len() <= EXACT_DIGITS_MAX => {
@@ -58,14 +68,18 @@ impl<'a, 'd, B: Body<'d>> BodyScope<'a, 'd, B> {
     }
 
     #[inline(never)]
-    fn container(&self, root: Root, pointer: &Pointer, budget: &mut Budget) -> Evaluated<'a> {
-        match self.body.locate(root, pointer) {
+    fn container(&self, root: Root, pointer: &Pointer, budget: &mut Budget) -> Evaluated<'d> {
+        let shared = self.of.containers.filter(|_| root != Root::Body || self.of.body.is_repeated(pointer));
+        match self.of.body.locate(root, pointer) {
+            Some((document, node_id)) if let Some(shared) = shared => {
+                shared.get(pointer, node_id, || self.tree(document, node_id, budget))
+            }
             Some((document, node_id)) => self.tree(document, node_id, budget),
-            None => map(self.body.members(pointer), budget, |content, budget| self.scalar(content, budget)),
+            None => map(self.of.body.members(pointer), budget, |content, budget| self.scalar(content, budget)),
         }
     }
 
-    fn tree(&self, document: &Document<'d>, node_id: NodeId, budget: &mut Budget) -> Evaluated<'a> {
+    fn tree(&self, document: &Document<'d>, node_id: NodeId, budget: &mut Budget) -> Evaluated<'d> {
         let node_id = document.walk(node_id, &[]).unwrap_or(node_id);
         budget.spend(1)?;
         if document.is_array(node_id) {
@@ -87,12 +101,12 @@ impl<'a, 'd, B: Body<'d>> BodyScope<'a, 'd, B> {
         };
         let value = match variable {
             Variable::Field(..) | Variable::Value => Ok(self.value.clone()),
-            Variable::Key => text(self.record.key?),
-            Variable::Header(name) => text(self.record.header(name)?),
-            Variable::Timestamp => Ok(Value::Int(Some(self.record.timestamp_ms).filter(|ms| *ms >= 0)?)),
+            Variable::Key => text(self.of.record.key?),
+            Variable::Header(name) => text(self.of.record.header(name)?),
+            Variable::Timestamp => Ok(Value::Int(Some(self.of.record.timestamp_ms).filter(|ms| *ms >= 0)?)),
             Variable::Topic(name) => Ok(Value::text(name.clone())),
-            Variable::Name(level) => Ok(to_value(self.body.level_name(*level)?)),
-            Variable::Member => Ok(to_value(self.body.member_name()?)),
+            Variable::Name(level) => Ok(to_value(self.of.body.level_name(*level)?)),
+            Variable::Member => Ok(to_value(self.of.body.member_name()?)),
             Variable::ValueName => Ok(Value::text(self.value_name)),
         };
         Some(value.and_then(|value| budget.spend_on_bytes(value.text_bytes()).map(|()| value)))
@@ -110,8 +124,16 @@ impl<'a, 'd, B: Body<'d>> Scope<'a, Variable> for BodyScope<'a, 'd, B> {
         }
     }
 
+    fn zones(&self) -> &[TimeZone] {
+        &self.of.rules.expression_zones
+    }
+
     fn has(&self, variable: &Variable) -> bool {
         match variable {
+            // Reading a long string would take time for each body of the batch.
+            Variable::Field(root, pointer) if self.of.containers.is_some() => {
+                self.of.body.locate(*root, pointer).is_some()
+            }
             Variable::Field(root, pointer) => self.content(*root, pointer).is_some(),
             _ => self.other(variable, &mut Budget::default()).is_some(),
         }
@@ -175,6 +197,7 @@ pub(crate) fn to_content(value: Value<'_>) -> Content<'static> {
         Value::Double(number) => Content::Binary(Scalar::Double(number)),
         Value::Long(number) => Content::Text(number.to_string().into()),
         Value::Text(text) => Content::Text(text.into_owned().into()),
-        Value::List(_) | Value::Map(_) => Content::Container,
+        Value::Timestamp(time_ms) => Content::Binary(Scalar::Instant(time_ms * 1000)),
+        Value::Bytes(_) | Value::List(_) | Value::Map(_) => Content::Container,
     }
 }

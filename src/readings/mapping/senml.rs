@@ -4,20 +4,23 @@ use std::borrow::Cow;
 
 use crate::canonical::Canonical;
 use crate::checks::Errors;
-use crate::decode::codec::{INVALID_JSON, Schemas};
+use crate::decode::codec::INVALID_JSON;
 use crate::decode::document::{self, Document, NodeId};
 use crate::decode::fault::{Fault, Position};
-use crate::decode::timestamp;
 use crate::decode::value::Content;
-use crate::mapping::body::{BodyContext, BodyFields, RawValue};
+use crate::expression::{RecordBudget, Value};
+use crate::mapping::body::{BodyFields, RawValue};
+use crate::mapping::context::BodyContext;
 use crate::mapping::document_body::DocumentBody;
 use crate::mapping::event_time;
 use crate::mapping::evidence::{Candidate, Metric, SourceDescription, Sources, ValueLocation};
-use crate::mapping::input_format::InputFormat;
+use crate::mapping::input_format::{InputFormat, Resources};
 use crate::mapping::{explain, hints, repetition, source};
 use crate::outcome::Reason;
-use crate::settings::rules::{InputRules, NumberRules, Selector, Source, TimeSource, ValueRules};
+use crate::settings::rules::{FilterRules, InputRules, NumberRules, Selector, Source, TimeSource, ValueRules};
 use crate::settings::tables::SenmlSection;
+use crate::settings::variable::Variable;
+use crate::timestamp;
 use crate::{InputRecord, number};
 
 /// If `bt + t` is below 2^28 seconds, it is relative to the Kafka timestamp.
@@ -65,14 +68,14 @@ impl InputFormat for Senml {
     fn read(
         &self,
         scratch: &mut Scratch,
-        _schemas: &Schemas,
+        Resources { budget, .. }: Resources<'_>,
         rules: &InputRules,
         record: &InputRecord<'_>,
         value: &[u8],
         visit: &mut impl FnMut(Candidate<'_>),
     ) -> Result<(), Fault> {
         let (document, entries) = scratch.parse(value)?;
-        let pack = Pack { rules, split: &self.split, record, document: &document };
+        let pack = Pack { rules, split: &self.split, record, document: &document, budget };
         if entries.len() > repetition::UNCHECKED_BODIES_MAX {
             let bases = entries.iter().flat_map(|entry| [entry.base.name, entry.base.time, entry.base.value]).flatten();
             let base_bytes: usize = bases.map(|node_id| document.written_length(node_id)).sum();
@@ -161,6 +164,7 @@ struct Pack<'a, 'd> {
     split: &'a Split,
     record: &'a InputRecord<'d>,
     document: &'a Document<'d>,
+    budget: &'a RecordBudget,
 }
 
 impl Scratch {
@@ -332,19 +336,21 @@ struct EntryContext<'p, 'a, 'd> {
 }
 
 impl<'d> EntryContext<'_, '_, 'd> {
-    fn body(&self) -> DocumentBody<'_, 'd> {
-        DocumentBody { node_id: self.entry.node_id, ..DocumentBody::root(self.pack.document, None) }
+    fn context(&self) -> BodyContext<'_, 'd, DocumentBody<'_, 'd>> {
+        let Pack { rules, record, document, budget, .. } = *self.pack;
+        let body = DocumentBody { node_id: self.entry.node_id, ..DocumentBody::root(document, None) };
+        BodyContext { rules, record, body, budget, containers: None }
     }
 
     fn shared(&self, index: u32) -> BodyFields<'_, 'd> {
         let Pack { rules, record, .. } = *self.pack;
         let device = match &rules.device.source {
             Source::Pack => source::device_from(rules, self.selected.device.clone()),
-            _ => source::device(rules, record, &self.body()),
+            _ => source::device(&self.context()),
         };
         let time_ms =
             self.pack.raw_time(self.entry).and_then(|time_ms| event_time::apply_time_limits(rules, record, time_ms));
-        BodyFields::new(&BodyContext { rules, record, body: self.body() }, index, (device, time_ms), self)
+        BodyFields::new(&self.context(), index, (device, time_ms), self)
     }
 }
 
@@ -358,23 +364,28 @@ impl Sources for EntryContext<'_, '_, '_> {
     }
 
     fn at(&self, source: &Source) -> SourceDescription {
-        let Pack { rules, record, .. } = *self.pack;
-        BodyContext { rules, record, body: self.body() }.at(source)
+        self.context().at(source)
+    }
+
+    fn matches(&self, filter: &FilterRules) -> bool {
+        self.context().matches(filter)
+    }
+
+    fn read(&self, variable: &Variable, numbers: Option<&NumberRules>, visit: &mut dyn FnMut(&Value<'_>)) {
+        self.context().read(variable, numbers, visit);
     }
 
     fn failure(&self) -> Option<String> {
-        let Pack { rules, record, .. } = *self.pack;
-        BodyContext { rules, record, body: self.body() }.failure()
+        self.context().failure()
     }
 
     fn device(&self) -> SourceDescription {
-        let Pack { rules, record, .. } = *self.pack;
-        match &rules.device.source {
+        match &self.pack.rules.device.source {
             Source::Pack => {
                 let device = Content::Text(self.selected.device.clone());
                 explain::describe_source(&Source::Pack, &source::SourceValue::Content(device))
             }
-            _ => BodyContext { rules, record, body: self.body() }.device(),
+            _ => self.context().device(),
         }
     }
 

@@ -5,14 +5,15 @@ use std::borrow::Cow;
 use crate::decode::document::{NodeId, Scratch};
 use crate::decode::value::{Content, trim};
 use crate::expression::{Expression, Failure};
+use crate::mapping::context::BodyContext;
 use crate::mapping::fields::Body;
 use crate::mapping::scope::{self, BodyScope};
+use crate::number;
 use crate::outcome::Reason;
 use crate::scan::short_text;
-use crate::settings::rules::{InputRules, NameRules, Segment, Source};
+use crate::settings::rules::{FilterRules, InputRules, NameRules, Segment, Source};
 use crate::settings::tables::{Encoding, Literal};
 use crate::settings::variable::Variable;
-use crate::{InputRecord, number};
 
 /// The data found at a [`Source`].
 pub(crate) enum SourceValue<'d> {
@@ -24,25 +25,25 @@ pub(crate) enum SourceValue<'d> {
 }
 
 #[inline(always)]
-pub(crate) fn find<'d>(source: &Source, record: &InputRecord<'d>, body: &impl Body<'d>) -> SourceValue<'d> {
+pub(crate) fn find<'d>(source: &Source, of: &BodyContext<'_, 'd, impl Body<'d>>) -> SourceValue<'d> {
     let of_content = |content: Option<Content<'d>>| content.map_or(SourceValue::Nothing, SourceValue::Content);
     match source {
-        Source::Body(pointer) => of_content(body.get(pointer)),
-        Source::Document(pointer) => of_content(body.get_in_document(pointer)),
-        Source::Key => record.key.map_or(SourceValue::Nothing, SourceValue::Bytes),
-        Source::KeyField(pointer) => of_content(body.get_in_key(pointer)),
-        Source::MemberName => of_content(body.member_name()),
-        Source::Header(name) => record.header(name).map_or(SourceValue::Nothing, SourceValue::Bytes),
+        Source::Body(pointer) => of_content(of.body.get(pointer)),
+        Source::Document(pointer) => of_content(of.body.get_in_document(pointer)),
+        Source::Key => of.record.key.map_or(SourceValue::Nothing, SourceValue::Bytes),
+        Source::KeyField(pointer) => of_content(of.body.get_in_key(pointer)),
+        Source::MemberName => of_content(of.body.member_name()),
+        Source::Header(name) => of.record.header(name).map_or(SourceValue::Nothing, SourceValue::Bytes),
         Source::Pack => SourceValue::Nothing, // the format reads these fields itself
-        Source::Series => of_content(body.series().map(|series| Content::Text(series.into()))),
-        Source::Expression(expression) => evaluate(expression, record, body),
+        Source::Series => of_content(of.body.series().map(|series| Content::Text(series.into()))),
+        Source::Expression(expression) => evaluate(expression, of),
     }
 }
 
 /// An expression that needs an absent or null field finds nothing, like a pointer to that field.
 #[inline(never)]
-fn evaluate<'d>(expression: &Expression<Variable>, record: &InputRecord<'d>, body: &impl Body<'d>) -> SourceValue<'d> {
-    match expression.evaluate(&BodyScope::new(record, body)) {
+fn evaluate<'d>(expression: &Expression<Variable>, of: &BodyContext<'_, 'd, impl Body<'d>>) -> SourceValue<'d> {
+    match BodyScope::new(of).evaluate(expression) {
         Ok(value) => SourceValue::Content(scope::to_content(value)),
         Err(Failure::Absent(_) | Failure::Null) => SourceValue::Nothing,
         Err(failure) => SourceValue::Failed(failure.into()),
@@ -51,8 +52,8 @@ fn evaluate<'d>(expression: &Expression<Variable>, record: &InputRecord<'d>, bod
 
 /// Like [`find`], but an expression must give true or false.
 #[inline(always)]
-pub(crate) fn find_for_filter<'d>(source: &Source, record: &InputRecord<'d>, body: &impl Body<'d>) -> SourceValue<'d> {
-    match (source, find(source, record, body)) {
+pub(crate) fn find_for_filter<'d>(source: &Source, of: &BodyContext<'_, 'd, impl Body<'d>>) -> SourceValue<'d> {
+    match (source, find(source, of)) {
         (Source::Expression(_), SourceValue::Content(result))
             if !matches!(result, Content::Bool(_) | Content::Null) =>
         {
@@ -81,6 +82,11 @@ impl<'d> SourceValue<'d> {
         }
     }
 
+    #[inline(always)]
+    pub(crate) fn matches(&self, filter: &FilterRules) -> bool {
+        filter.equals.iter().any(|literal| self.is(literal))
+    }
+
     /// Whether the value equals the literal in type and content.
     fn is(&self, literal: &Literal) -> bool {
         #[allow(clippy::float_cmp, reason = "SEMANTICS 3.7 asks for the same double")]
@@ -101,16 +107,12 @@ impl<'d> SourceValue<'d> {
 
 /// The index of the first `keep` or `drop` filter that excludes the body's readings. If none does, a failed filter rejects them.
 #[inline(always)]
-pub(crate) fn excluded_by<'d>(
-    rules: &InputRules,
-    record: &InputRecord<'d>,
-    body: &impl Body<'d>,
-) -> Result<Option<usize>, Reason> {
+pub(crate) fn excluded_by<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<Option<usize>, Reason> {
     let mut result = Ok(None);
-    for (index, filter) in rules.filters.iter().enumerate() {
-        match find_for_filter(&filter.source, record, body) {
+    for (index, filter) in of.rules.filters.iter().enumerate() {
+        match find_for_filter(&filter.source, of) {
             SourceValue::Failed(_) => result = Err(Reason::BadExpression),
-            found if filter.equals.iter().any(|literal| found.is(literal)) != filter.keeps => return Ok(Some(index)),
+            found if found.matches(filter) != filter.keeps => return Ok(Some(index)),
             _ => {}
         }
     }
@@ -119,22 +121,18 @@ pub(crate) fn excluded_by<'d>(
 
 /// The label values, separated by 0xFF. A null label is empty. SEMANTICS 3.7.
 #[inline(always)]
-pub(crate) fn labels<'d>(
-    rules: &InputRules,
-    record: &InputRecord<'d>,
-    body: &impl Body<'d>,
-) -> Result<Vec<u8>, Reason> {
+pub(crate) fn labels<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<Vec<u8>, Reason> {
     let mut labels = Vec::new();
-    for (index, source) in rules.labels.iter().enumerate() {
+    for (index, source) in of.rules.labels.iter().enumerate() {
         if index > 0 {
             labels.push(0xFF);
         }
-        let text = match find(source, record, body) {
+        let text = match find(source, of) {
             SourceValue::Content(Content::Bool(flag)) => Cow::Borrowed(if flag { "true" } else { "false" }),
             SourceValue::Failed(_) => return Err(Reason::BadExpression),
             found => found.into_text().unwrap_or_default(),
         };
-        if text.len() <= rules.name_bytes_max {
+        if text.len() <= of.rules.name_bytes_max {
             labels.extend_from_slice(text.as_bytes());
         }
     }
@@ -142,15 +140,11 @@ pub(crate) fn labels<'d>(
 }
 
 #[inline(always)]
-pub(crate) fn device<'d>(
-    rules: &InputRules,
-    record: &InputRecord<'d>,
-    body: &impl Body<'d>,
-) -> Result<Cow<'d, str>, Reason> {
-    if !rules.device.more.is_empty() {
-        return joined_device(rules, record, body);
+pub(crate) fn device<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<Cow<'d, str>, Reason> {
+    if !of.rules.device.more.is_empty() {
+        return joined_device(of);
     }
-    device_from(rules, device_text(rules, find(&rules.device.source, record, body))?)
+    device_from(of.rules, device_text(of.rules, find(&of.rules.device.source, of))?)
 }
 
 #[inline(always)]
@@ -165,19 +159,15 @@ fn device_text<'d>(rules: &InputRules, found: SourceValue<'d>) -> Result<Cow<'d,
 
 /// The name of a device that has several sources.
 #[inline(never)]
-fn joined_device<'d>(
-    rules: &InputRules,
-    record: &InputRecord<'d>,
-    body: &impl Body<'d>,
-) -> Result<Cow<'d, str>, Reason> {
-    let text = |source| device_text(rules, find(source, record, body));
-    let texts: Vec<_> = std::iter::once(&rules.device.source).chain(&rules.device.more).map(text).collect();
+fn joined_device<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<Cow<'d, str>, Reason> {
+    let text = |source| device_text(of.rules, find(source, of));
+    let texts: Vec<_> = std::iter::once(&of.rules.device.source).chain(&of.rules.device.more).map(text).collect();
     if texts.iter().any(|text| text.as_ref().map_or_else(|reason| *reason == Reason::NoDevice, |text| text.is_empty()))
     {
         return Err(Reason::NoDevice);
     }
     let texts: Vec<_> = texts.into_iter().collect::<Result<_, _>>()?;
-    device_from(rules, Cow::Owned(texts.join("/")))
+    device_from(of.rules, Cow::Owned(texts.join("/")))
 }
 
 /// Decodes a record key or header value to a string.
@@ -203,14 +193,9 @@ fn decoded(encoding: Encoding, bytes: &[u8]) -> Result<Cow<'_, str>, Reason> {
 }
 
 /// The metric name in the data. `None` if it is absent or empty.
-pub(crate) fn metric_name<'d>(
-    name: &NameRules,
-    rules: &InputRules,
-    record: &InputRecord<'d>,
-    body: &impl Body<'d>,
-) -> Option<Cow<'d, str>> {
-    let whole = match find(&name.source, record, body) {
-        SourceValue::Bytes(bytes) => decoded(rules.device.encoding, bytes).ok(),
+pub(crate) fn metric_name<'d>(name: &NameRules, of: &BodyContext<'_, 'd, impl Body<'d>>) -> Option<Cow<'d, str>> {
+    let whole = match find(&name.source, of) {
+        SourceValue::Bytes(bytes) => decoded(of.rules.device.encoding, bytes).ok(),
         found => found.into_text(),
     };
     Some(segment_of(whole?, name.segment)).filter(|name| !name.is_empty())

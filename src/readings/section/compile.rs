@@ -5,7 +5,6 @@ mod values;
 use values::{compile_values, number_rules};
 
 use crate::checks::Errors;
-use crate::decode::timestamp;
 use crate::pointer::Pointer;
 use crate::section::InputSection;
 use crate::settings::format::{Format, Layout};
@@ -17,6 +16,7 @@ use crate::settings::tables::{
     DedupSection, Encoding, FilterSection, LimitsSection, Literal, TimeFallback, ValueSection,
 };
 use crate::settings::time_format::TimeFormat;
+use crate::timestamp;
 
 const WITH_POINTERS: &str = "from = \"body\" and \"document\", or for \"key\" with a format in [input.key]";
 
@@ -31,7 +31,7 @@ pub(crate) fn compile(input: &InputSection, errors: &mut Errors) -> Option<Input
     let filters = compile_filters(input, errors);
     let labels = compile_labels(input, errors);
     let Limits { future_max_ms, past_max_ms, time_min_ms } = compile_limits(&input.limits, errors)?;
-    Some(InputRules {
+    let mut rules = InputRules {
         values: values?,
         device: device?,
         time: time?,
@@ -45,10 +45,13 @@ pub(crate) fn compile(input: &InputSection, errors: &mut Errors) -> Option<Input
         name_bytes_max: usize::try_from(input.limits.max_device_id).ok()?,
         series_max: input.limits.max_series,
         entries_max: input.limits.max_entries,
-        limits_repetition: true,
+        version: crate::RULES_VERSION,
+        expression_zones: Vec::new(),
         skips_unmapped: input.skip_unmapped,
         readings_max: usize::try_from(input.limits.max_readings_per_record).ok()?,
-    })
+    };
+    rules.expression_zones = rules.expressions().iter().flat_map(|it| it.expression.zones()).cloned().collect();
+    Some(rules)
 }
 
 fn unsupported(key: &str, is_set: bool, format: Format, errors: &mut Errors) {

@@ -5,6 +5,7 @@ use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
 use crate::checks::{Errors, SemanticsError};
+use crate::expression::Names;
 use crate::section::InputSection;
 
 /// The keys that concern all topics together.
@@ -47,6 +48,17 @@ impl InputSection {
         move |topic| {
             let is_listed = self.topic == topic || self.topics.iter().any(|name| name == topic);
             (is_listed || pattern.as_ref().is_some_and(|pattern| pattern.is_match(topic))) && !self.is_retired(topic)
+        }
+    }
+
+    /// The values that the variable `topic` can have.
+    #[must_use]
+    pub fn topic_names(&self) -> Names {
+        let named = self.topics.iter().chain(&self.retired).chain([&self.topic]);
+        Names {
+            title: "the input topics",
+            listed: named.filter(|name| !name.is_empty()).cloned().collect(),
+            pattern: self.topic_pattern.as_deref().and_then(|pattern| whole_match(pattern).ok()),
         }
     }
 

@@ -2,12 +2,12 @@
 
 use jiff::tz::TimeZone;
 
-use crate::expression::Expression;
+use crate::expression::{Expression, Purpose};
 use crate::pointer::Pointer;
 use crate::settings::period::PeriodRules;
 use crate::settings::tables::{Encoding, Literal, TimeUnit};
 use crate::settings::time_format::TimeFormat;
-use crate::settings::variable::Variable;
+use crate::settings::variable::{Root, Variable};
 
 #[derive(Clone, Debug)]
 pub struct InputRules {
@@ -30,8 +30,10 @@ pub struct InputRules {
     /// The length limit for device names, and for metric names that come from the data.
     pub name_bytes_max: usize,
     pub readings_max: usize,
-    /// Whether the limit on shared data applies (SEMANTICS 3.10). Rules version 1 does not have it.
-    pub limits_repetition: bool,
+    /// The rules version. SEMANTICS 10.
+    pub version: u32,
+    /// The time zones that the expressions name.
+    pub expression_zones: Vec<TimeZone>,
     pub skips_unmapped: bool,
     pub series_max: Option<u32>,
     pub entries_max: Option<u32>,
@@ -66,24 +68,88 @@ impl InputRules {
         }
     }
 
-    /// Every pointer into the value of a record. The parser may skip all that these do not lead to.
-    pub(crate) fn value_pointers(&self) -> Vec<&Pointer> {
-        let computations = || self.values.iter().filter_map(|value| value.computation.as_deref());
-        let sources = self.sources().chain(computations().filter_map(Computation::time_source));
-        let expressions = computations().flat_map(|it| it.value.iter().chain(&it.name));
-        let values = self.values.iter().filter_map(|value| value.selector.pointer());
-        let mut pointers: Vec<_> = values.chain(self.id_pointer()).chain(self.period_pointer()).collect();
-        let mut variables: Vec<_> = expressions.flat_map(Expression::variables).collect();
-        for source in sources {
-            match source {
-                Source::Body(pointer) | Source::Document(pointer) => pointers.push(pointer),
-                Source::Expression(expression) => variables.extend(expression.variables()),
-                _ => {}
+    /// The name of each filter, such as `drop[0]`.
+    pub(crate) fn filter_names(&self) -> impl Iterator<Item = String> {
+        let kept = self.filters.iter().filter(|filter| filter.keeps).count();
+        let dropped = (0..self.filters.len() - kept).map(|index| format!("drop[{index}]"));
+        (0..kept).map(|index| format!("keep[{index}]")).chain(dropped)
+    }
+
+    pub fn expressions(&self) -> Vec<ExpressionSetting> {
+        let mut all = Vec::new();
+        let mut add = |key: &str, expression: Option<&Expression<Variable>>, purpose, value| {
+            let setting =
+                |expression| ExpressionSetting { key: format!("input.{key}expression"), expression, purpose, value };
+            all.extend(expression.cloned().map(setting));
+        };
+        add("device.", self.device.source.expression(), Purpose::Text, None);
+        if let TimeSource::From(source) = &self.time.source {
+            add("time.", source.expression(), Purpose::Text, None);
+        }
+        for (name, filter) in self.filter_names().zip(&self.filters) {
+            add(&format!("{name}."), filter.source.expression(), Purpose::Condition, None);
+        }
+        for (index, label) in self.labels.iter().enumerate() {
+            add(&format!("label[{index}]."), label.expression(), Purpose::Text, None);
+        }
+        for (index, value) in self.values.iter().enumerate() {
+            let Some(computation) = &value.computation else { continue };
+            add(&format!("value[{index}]."), computation.value.as_ref(), Purpose::Number, Some(index));
+            add(&format!("value[{index}].name_"), computation.name.as_ref(), Purpose::Text, Some(index));
+            add(
+                &format!("value[{index}].time_"),
+                computation.time_source().and_then(Source::expression),
+                Purpose::Text,
+                None,
+            );
+        }
+        all
+    }
+
+    /// Every field that the mapping reads. The parser may skip all others.
+    pub(crate) fn fields(&self) -> Vec<(Root, Pointer, Extent)> {
+        let own_times = self.values.iter().filter_map(|value| value.computation.as_ref()?.time_source());
+        let sources = self.sources().chain(own_times).filter_map(|source| match source {
+            Source::Body(pointer) => Some((Root::Body, pointer)),
+            Source::Document(pointer) => Some((Root::Document, pointer)),
+            _ => None,
+        });
+        let periods = self.period_pointer().into_iter().flat_map(|it| [(Root::Body, it), (Root::Document, it)]);
+        let scalars = sources.chain(periods).chain(self.id_pointer().map(|it| (Root::Body, it)));
+        let mut fields: Vec<_> = scalars.map(|(root, pointer)| (root, pointer.clone(), Extent::Scalar)).collect();
+        for ValueRules { selector, numbers, .. } in &self.values {
+            let members = Extent::Numbers { booleans: numbers.booleans, strings: numbers.numeric_strings };
+            let extent = if matches!(selector, Selector::Members(_)) { members } else { Extent::Scalar };
+            fields.extend(selector.pointer().map(|pointer| (Root::Body, pointer.clone(), extent)));
+        }
+        for variable in self.expressions().iter().flat_map(|setting| setting.expression.variables()) {
+            if let Variable::Field(root, pointer) = variable {
+                fields.push((*root, pointer.clone(), Extent::Everything));
             }
         }
-        pointers.extend(variables.into_iter().filter_map(Variable::value_pointer));
-        pointers
+        fields
     }
+}
+
+/// What the mapping reads at a pointer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extent {
+    Scalar,
+    /// The numeric members of an object.
+    Numbers {
+        booleans: bool,
+        strings: bool,
+    },
+    Everything,
+}
+
+/// One expression of a mapping.
+pub struct ExpressionSetting {
+    pub key: String,
+    pub expression: Expression<Variable>,
+    pub(crate) purpose: Purpose,
+    /// The index of the `[[input.value]]` whose field is the variable `value`.
+    pub(crate) value: Option<usize>,
 }
 
 /// One `[[input.keep]]` or `[[input.drop]]` filter.
@@ -111,6 +177,12 @@ pub enum Source {
     /// The measurement and all tags of a line.
     Series,
     Expression(Expression<Variable>),
+}
+
+impl Source {
+    fn expression(&self) -> Option<&Expression<Variable>> {
+        if let Self::Expression(expression) = self { Some(expression) } else { None }
+    }
 }
 
 #[derive(Clone, Debug)]

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::timestamp::TimeUnit;
+
 /// `[input.device]`: where to find the device name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -122,24 +124,6 @@ impl Default for TimeSection {
             period_unit: None,
         }
     }
-}
-
-/// The unit of numeric times.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(rename_all = "snake_case")]
-pub enum TimeUnit {
-    /// Seconds.
-    S,
-    /// Milliseconds.
-    Ms,
-    /// Microseconds.
-    Us,
-    /// Nanoseconds.
-    Ns,
-    /// Inferred from the magnitude: seconds below 1e11, milliseconds below 1e14, microseconds below 1e17, otherwise
-    /// nanoseconds.
-    Auto,
 }
 
 /// The unit of a period.

@@ -5,6 +5,7 @@ use jiff::fmt::strtime;
 use jiff::tz::TimeZone;
 
 use crate::checks::Errors;
+use crate::timestamp::WrittenTime;
 
 /// The conversions whose meaning depends on neither a locale nor the machine's time zone data.
 const CONVERSIONS: [&str; 24] = [
@@ -15,13 +16,6 @@ const DAY_MS: i64 = 86_400_000;
 
 #[derive(Clone, Debug)]
 pub struct TimeFormat(String);
-
-/// A time as it is written.
-pub(crate) struct WrittenTime {
-    /// The date and time of day, in Unix milliseconds as if they were UTC.
-    pub(crate) local_ms: i64,
-    pub(crate) offset_ms: Option<i64>,
-}
 
 impl TimeFormat {
     pub(crate) fn compile(text: &str, errors: &mut Errors) -> Option<Self> {

@@ -30,10 +30,3 @@ pub enum Root {
     /// The element or member that this wildcard of `input.each` has matched.
     Parent(usize),
 }
-
-impl Variable {
-    /// The pointer, if it leads into the body or the document.
-    pub(crate) fn value_pointer(&self) -> Option<&Pointer> {
-        if let Self::Field(Root::Body | Root::Document, pointer) = self { Some(pointer) } else { None }
-    }
-}

@@ -70,19 +70,3 @@ pub(super) fn alarms(stores: &[&Store], events: usize) -> Option<String> {
     };
     Some(format!("Alarm events: {events}. Alarms still open: {open}.{ignored}"))
 }
-
-/// A warning for each rule whose conditions have failed.
-pub(super) fn alarm_failures(stores: &[&Store]) -> impl Iterator<Item = String> {
-    let mut failures = BTreeMap::new();
-    for (store, count) in stores.iter().flat_map(|store| store.alarm_counts().into_iter().map(move |it| (store, it))) {
-        if let Some(reason) = store.first_alarm_failure(&count.rule) {
-            failures.entry(count.rule).or_insert((0, reason.to_owned())).0 += count.failures;
-        }
-    }
-    failures.into_iter().map(|(rule, (count, reason))| {
-        format!(
-            "alarm {rule} could not be evaluated {count} times; the first error was: {reason}. Such readings neither raise \
-             nor clear the alarm"
-        )
-    })
-}

@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use super::cells::{DateCell, is_epoch, is_number};
 use super::table::{LineError, NO_TIMES, Table};
-use crate::shape::Shape;
+use super::target::Target;
+use crate::shape::{Shape, put_value};
 
 const TIME_NAMES: [&str; 5] = ["ts", "timestamp", "datetime", "date", "time"];
 const DEVICE_NAMES: [&str; 4] = ["device_id", "device", "sensor_id", "sensor"];
@@ -23,14 +24,16 @@ pub(super) struct Records {
 
 /// The roles of a table's columns.
 struct Columns {
-    time: usize,
+    /// `None` if an expression computes the time.
+    time: Option<usize>,
     /// The candidates for the device.
     devices: Vec<usize>,
     numbers: Vec<usize>,
 }
 
 /// Without settings, returns CSV lines with their header. A table without a device column is the device `file_name`.
-pub(super) fn convert(mut table: Table, input: Option<&InputSection>, file_name: &str) -> Result<Records, LineError> {
+pub(super) fn convert(mut table: Table, target: Option<Target<'_>>, file_name: &str) -> Result<Records, LineError> {
+    let input = target.map(|target| target.input);
     let csv = input.filter(|input| input.format == Format::Csv).map(|input| input.csv.clone().unwrap_or_default());
     let delimiter = csv.as_ref().map_or(table.delimiter, |csv| csv.delimiter.bytes().next().unwrap_or(b','));
     let names = csv.as_ref().map(|csv| csv.columns.clone()).unwrap_or_default();
@@ -39,8 +42,8 @@ pub(super) fn convert(mut table: Table, input: Option<&InputSection>, file_name:
         table.rows.iter_mut().for_each(|row| row.cells.resize(table.width, String::new()));
         table.header = Some(names.clone());
     }
-    let json = input.filter(|_| csv.is_none());
-    let columns = Columns::find(&mut table, input, json.is_some())?;
+    let json = target.filter(|_| csv.is_none());
+    let columns = Columns::find(&mut table, target, json.is_some())?;
     let default_mark = match csv.as_ref().filter(|_| delimiter == table.delimiter) {
         Some(csv) => Some(if csv.decimal_comma { ',' } else { '.' }),
         // Spreadsheets write semicolons where the decimal mark is a comma.
@@ -57,8 +60,8 @@ pub(super) fn convert(mut table: Table, input: Option<&InputSection>, file_name:
             "Cells such as {from:?} were converted to {to}; nodes do not convert the records of a topic"
         ));
     }
-    if let Some(input) = json {
-        return write_json(&table, &columns, input, file_name, out);
+    if let Some(target) = json {
+        return write_json(&table, &columns, target, file_name, out);
     }
     let order: Vec<_> = match names.is_empty() {
         true => (0..table.width).collect(),
@@ -108,10 +111,12 @@ fn ambiguous(table: &Table, columns: &[usize], role: &str, name: &str) -> LineEr
 }
 
 impl Columns {
-    /// Also normalizes the times.
-    fn find(table: &mut Table, input: Option<&InputSection>, must_be_unique: bool) -> Result<Self, LineError> {
-        let configured = input.and_then(|input| input.time.pointer.as_deref()).map(name_of);
-        let (dates, epochs) = (table.columns_of(|cell| DateCell::of(cell).is_some()), table.columns_of(is_epoch));
+    /// Also normalizes the times, unless `input.time.format` reads them.
+    fn find_time(table: &mut Table, target: Option<Target<'_>>, must_be_unique: bool) -> Result<usize, LineError> {
+        let configured = target.and_then(|target| target.input.time.pointer.as_deref()).map(name_of);
+        let has_format = |cell: &str| target.is_some_and(|target| target.semantics.input().has_time_format_of(cell));
+        let dates = table.columns_of(|cell| has_format(cell) || DateCell::of(cell).is_some());
+        let epochs = table.columns_of(is_epoch);
         let mut named = configured.as_deref().into_iter().chain(TIME_NAMES).filter_map(|name| table.named(name));
         let named = named.find(|index| dates.contains(index) || epochs.contains(index));
         let time = match (named, &(if dates.is_empty() { epochs } else { dates })[..]) {
@@ -119,13 +124,23 @@ impl Columns {
             (None, several @ [_, _, ..]) if must_be_unique => return Err(ambiguous(table, several, "time", "ts")),
             (Some(index), _) | (None, &[index, ..]) => index,
         };
-        table.normalize_times(time)?;
+        if !table.column(time).any(has_format) {
+            table.normalize_times(time)?;
+        }
+        Ok(time)
+    }
+
+    fn find(table: &mut Table, target: Option<Target<'_>>, must_be_unique: bool) -> Result<Self, LineError> {
+        let input = target.map(|target| target.input);
+        let has_column = input.is_none_or(|input| input.time.expression.is_none());
+        let time = has_column.then(|| Self::find_time(table, target, must_be_unique)).transpose()?;
         let configured = input.and_then(|input| input.device.pointer.as_deref()).map(name_of);
         let device = configured.as_deref().into_iter().chain(DEVICE_NAMES).find_map(|name| table.named(name));
         let is_value = |cell: &str| is_number(cell) || ["true", "false"].contains(&cell.to_lowercase().as_str());
         let mut numbers = table.columns_of(is_value);
-        numbers.retain(|index| *index != time && Some(*index) != device);
-        let texts = || table.columns_of(|cell| !is_value(cell) && DateCell::of(cell).is_none());
+        numbers.retain(|index| Some(*index) != time && Some(*index) != device);
+        let is_time = |cell: &str| DateCell::of(cell).is_some() || target.is_some_and(|it| it.may_read_time(cell));
+        let texts = || table.columns_of(|cell| !is_value(cell) && !is_time(cell));
         Ok(Self { time, devices: device.map_or_else(texts, |index| vec![index]), numbers })
     }
 
@@ -134,13 +149,13 @@ impl Columns {
         let values = input.and_then(|input| self.values(table, input).ok()).unwrap_or_default();
         let is_device = |index: usize| self.devices.contains(&index) && values.iter().all(|it| it.1 != Some(index));
         (0..table.width)
-            .filter(|&index| index != self.time && !is_device(index) && table.column(index).any(is_number))
+            .filter(|&index| Some(index) != self.time && !is_device(index) && table.column(index).any(is_number))
             .collect()
     }
 
     /// The column of each configured value, by its pointer.
     fn values<'a>(&self, table: &Table, input: &'a InputSection) -> Result<Vec<(&'a str, Option<usize>)>, LineError> {
-        let single = input.value.iter().filter(|value| !value.members);
+        let single = input.value.iter().filter(|value| !value.members && value.pointer.is_some());
         let wanted = single.map(|value| (value.pointer.as_deref().unwrap_or("/value"), value.name.as_str()));
         let wanted = wanted.chain(input.value.is_empty().then_some(("/value", "value")));
         let column = |(pointer, name)| (pointer, table.named(name).or_else(|| table.named(&name_of(pointer))));
@@ -182,44 +197,88 @@ fn time_ms(cell: &str, zone: &TimeZone, previous_ms: i64) -> Result<i64, jiff::E
     Ok(if first_ms > previous_ms { first_ms } else { local.later()?.as_millisecond() })
 }
 
+/// The fields of the mapping that have a column of their name: the pointer of their parent, their own, and the column.
+fn named_fields(table: &Table, target: Target<'_>, body: &str) -> Vec<(String, String, usize)> {
+    let with_column = |(pointer, is_in_body): (String, bool)| {
+        let column = table.named(&pointer).or_else(|| table.named(&name_of(&pointer)))?;
+        Some((if is_in_body { body } else { "" }.to_owned(), pointer, column))
+    };
+    target.semantics.input().field_pointers().into_iter().filter_map(with_column).collect()
+}
+
+/// The columns of hex digits. They are strings, even where a cell has only decimal digits.
+fn hex_columns(table: &Table) -> Vec<usize> {
+    let is_hex = |index: &usize| {
+        table.column(*index).all(|cell| cell.bytes().all(|byte| byte.is_ascii_hexdigit()))
+            && !table.column(*index).all(is_number)
+    };
+    (0..table.width).filter(is_hex).collect()
+}
+
 fn write_json(
     table: &Table,
     columns: &Columns,
-    input: &InputSection,
+    target: Target<'_>,
     file_name: &str,
     mut out: Records,
 ) -> Result<Records, LineError> {
-    let shape = Shape::of(input).map_err(|error| (1, error.to_string()))?;
+    let input = target.input;
+    let layout = target.layout();
+    let shape = Shape::of(&layout).map_err(|error| {
+        (
+            1,
+            format!(
+                "the rows of a table cannot be converted to JSON for this {}. Use a sample of the JSON records",
+                error.key
+            ),
+        )
+    })?;
+    let body = layout.records.as_ref().map_or_else(String::new, |records| format!("{records}/0"));
+    let fields = named_fields(table, target, &body);
     let values = columns.values(table, input)?;
     let mut devices = columns.devices.clone();
     let is_remark =
         |index| ["unit", "status", "quality", "note", "comment"].iter().any(|it| table.named(it) == Some(index));
     devices.retain(|index| !is_remark(*index) && values.iter().all(|(_, column)| *column != Some(*index)));
+    if devices.len() > 1 {
+        devices.retain(|index| fields.iter().all(|(.., column)| column != index));
+    }
     out.notes.push(match devices[..] {
+        _ if target.has_computed_device() => "The device is computed from the columns".to_owned(),
         [] => format!("The device is {file_name:?}, the name of the file"),
         [index] => format!("The device is column {}", index + 1),
         _ => return Err(ambiguous(table, &devices, "device", "device_id")),
     });
     let zone = TimeZone::get(input.time.zone.as_deref().unwrap_or("UTC")).map_err(|error| (1, error.to_string()))?;
-    if input.time.zone.is_none()
-        && table.column(columns.time).any(|it| !is_epoch(it) && it.parse::<Timestamp>().is_err())
-    {
+    let keeps_times = input.time.format.is_some() || input.time.local;
+    let mut times = columns.time.filter(|_| !keeps_times).into_iter().flat_map(|index| table.column(index));
+    if input.time.zone.is_none() && times.any(|it| !is_epoch(it) && it.parse::<Timestamp>().is_err()) {
         out.notes.push("Times without an offset are UTC, because input.time.zone is not set".to_owned());
     }
-    let body = input.records.as_ref().map_or_else(String::new, |records| format!("{records}/0"));
     let members =
         input.value.iter().find(|value| value.members).map(|value| value.pointer.as_deref().unwrap_or("/value"));
     // The other columns keep their names, for labels, filters and `members = true`.
     let mut others: Vec<_> = table.header.iter().flatten().map(String::as_str).enumerate().collect();
     others.extend(columns.numbers.first().filter(|_| table.header.is_none()).map(|index| (*index, "value")));
-    let is_used = |index| index == columns.time || devices == [index] || values.iter().any(|it| it.1 == Some(index));
+    let is_used =
+        |index| Some(index) == columns.time || devices == [index] || values.iter().any(|it| it.1 == Some(index));
     others.retain(|(index, name)| !name.is_empty() && !is_used(*index) && table.column(*index).next().is_some());
+    let is_moved =
+        |index, name: &str| fields.iter().any(|(_, pointer, column)| *column == index && pointer[1..] != *name);
+    others.retain(|(index, name)| members.is_some() || !is_moved(*index, name));
+    let hex = hex_columns(table);
     let mut previous = BTreeMap::new();
     for row in &table.rows {
         let name = devices.first().map_or(file_name, |index| &row.cells[*index]);
         let device = if name.contains('/') { name.to_owned() } else { shape.device(name) };
-        let mut time = row.cells[columns.time].clone();
-        if !is_epoch(&time) {
+        let cell = |index: usize| match row.cells[index].as_str() {
+            text if hex.contains(&index) && !text.is_empty() => text.into(),
+            text => json_of(text),
+        };
+        let mut time = columns.time.map_or(String::new(), |index| row.cells[index].clone());
+        if keeps_times || columns.time.is_none() {
+            time = Value::from(time).to_string();
+        } else if !is_epoch(&time) {
             let previous_ms = previous.entry(name).or_insert(i64::MIN);
             *previous_ms =
                 time_ms(&time, &zone, *previous_ms).map_err(|error| (row.line, format!("{time:?}: {error}")))?;
@@ -229,13 +288,17 @@ fn write_json(
         shape.write(&mut text, &Value::from(device.as_str()).to_string(), &time, |_, text| text.extend(b"null"));
         let mut document: Value = serde_json::from_slice(&text).map_err(|error| (row.line, error.to_string()))?;
         if let Some(Value::Object(object)) = document.pointer_mut(&format!("{body}{}", members.unwrap_or_default())) {
-            object.retain(|name, _| members.is_none() || name != "value");
-            object.extend(others.iter().map(|(index, name)| ((*name).to_owned(), json_of(&row.cells[*index]))));
+            object.retain(|name, _| members.is_none() && !values.is_empty() || name != "value");
+            object.extend(others.iter().map(|(index, name)| ((*name).to_owned(), cell(*index))));
         }
         for (pointer, column) in &values {
             if let Some((value, index)) = document.pointer_mut(&format!("{body}{pointer}")).zip(*column) {
-                *value = json_of(&row.cells[index]);
+                *value = cell(index);
             }
+        }
+        for (parent, pointer, index) in &fields {
+            // A field that is already there keeps its content.
+            document.pointer_mut(parent).map(|parent| put_value(parent, pointer, cell(*index)));
         }
         out.records.push((Some(device), document.to_string().into_bytes()));
     }

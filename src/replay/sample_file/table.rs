@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use super::cells::{self, DateCell, is_epoch, is_number, is_time};
+use super::cells::{self, DateCell, is_epoch, is_number};
 
 pub(super) const NO_TIMES: &str = "no column holds times. Write times as 2024-03-05 10:00:00, or as Unix times with all \
     their digits, and separate the columns with commas, semicolons or tabs";
@@ -21,7 +21,7 @@ impl Row {
     }
 
     /// Whether the row has a time and another number.
-    fn is_reading(&self) -> bool {
+    fn is_reading(&self, is_time: &dyn Fn(&str) -> bool) -> bool {
         self.filled().any(is_time) && self.filled().filter(|cell| is_time(cell) || is_number(cell)).count() >= 2
     }
 }
@@ -48,7 +48,7 @@ fn trimmed(cell: &str) -> &str {
 }
 
 /// The delimiter that yields the most rows with a time, if any does. The comma loses a tie, because it may be a decimal mark.
-pub(super) fn delimiter_of(head: &[u8]) -> Option<u8> {
+pub(super) fn delimiter_of(head: &[u8], is_time: &dyn Fn(&str) -> bool) -> Option<u8> {
     let head = String::from_utf8_lossy(head);
     let timed_rows = |delimiter| {
         let rows = reader(head.as_bytes(), delimiter).into_records().flatten();
@@ -59,7 +59,11 @@ pub(super) fn delimiter_of(head: &[u8]) -> Option<u8> {
 }
 
 impl Table {
-    pub(super) fn read(mut content: impl Read, delimiter: u8) -> Result<Self, LineError> {
+    pub(super) fn read(
+        mut content: impl Read,
+        delimiter: u8,
+        is_time: &dyn Fn(&str) -> bool,
+    ) -> Result<Self, LineError> {
         let (mut bytes, mut rows) = (Vec::new(), Vec::new());
         content.read_to_end(&mut bytes).map_err(|error| (1, error.to_string()))?;
         // The parser's position precedes the line ends that it has skipped.
@@ -76,7 +80,7 @@ impl Table {
             rows.push(Row { line: line_of(record.position()), cells });
         }
         rows.retain(|row| row.filled().next().is_some());
-        let above = rows.iter().take_while(|row| !row.is_reading());
+        let above = rows.iter().take_while(|row| !row.is_reading(is_time));
         let names =
             above.filter(|row| row.filled().count() > 1 && !row.filled().any(|it| is_time(it) || is_number(it)));
         let header = names.min_by_key(|row| std::cmp::Reverse(row.filled().count()));

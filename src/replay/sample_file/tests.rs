@@ -1,3 +1,5 @@
+use hotspare_windows::settings::Semantics;
+
 use super::*;
 
 /// The record values of `pump.csv` for these `[input]` settings.

@@ -34,7 +34,7 @@ impl OrderedSettings {
 pub(crate) struct Totals {
     sums: OrderedTotals,
     /// Below 0 if a restart of an earlier stretch was taken back.
-    pub(super) restarts: i64,
+    pub(crate) restarts: i64,
 }
 
 impl From<OrderedTotals> for Totals {

@@ -1,7 +1,8 @@
 //! The `raise` and `clear` expressions of a rule, and their variables.
 
-use hotspare_readings::expression::{Budget, Evaluated, Expression, Failure, Scope, Value};
+use hotspare_readings::expression::{Budget, Evaluated, Expression, Failure, RecordBudget, Scope, Value};
 use hotspare_readings::scan::is_equal;
+use jiff::tz::TimeZone;
 
 use crate::aggregates::Point;
 
@@ -54,6 +55,11 @@ impl<'a> Inputs<'a> {
         self.window.iter().find(|(name, _)| is_equal(name.as_bytes(), field.as_bytes())).map(|(_, value)| *value)
     }
 
+    fn has_too_few_readings(&self, variable: &str) -> bool {
+        let needed = if matches!(variable, "window.variance" | "window.stddev") { 2.0 } else { 1.0 };
+        self.window_value("count").is_some_and(|count| count < needed)
+    }
+
     #[inline]
     fn double(&self, variable: &Variable) -> Option<f64> {
         match variable {
@@ -77,14 +83,37 @@ impl<'a> Inputs<'a> {
     }
 }
 
-impl<'a> Scope<'a, Variable> for Inputs<'a> {
+/// What the rules version and the recorded zone data mean for conditions.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Dialect {
+    /// From rules version 4 on, a division by zero fails, and the conditions on a record share a budget.
+    pub(crate) is_strict: bool,
+    pub(crate) zones: Vec<TimeZone>,
+}
+
+/// All that the evaluation of a condition needs.
+pub(super) struct Evaluation<'a> {
+    pub(super) inputs: Inputs<'a>,
+    pub(super) dialect: &'a Dialect,
+    pub(super) budget: &'a RecordBudget,
+}
+
+impl<'a> Scope<'a, Variable> for Evaluation<'a> {
     fn get(&self, variable: &Variable, budget: &mut Budget) -> Option<Evaluated<'a>> {
-        let value = self.value(variable)?;
+        let value = self.inputs.value(variable)?;
         Some(budget.spend_on_bytes(value.text_bytes()).map(|()| value))
     }
 
     fn has(&self, variable: &Variable) -> bool {
-        self.value(variable).is_some()
+        self.inputs.value(variable).is_some()
+    }
+
+    fn zones(&self) -> &[TimeZone] {
+        &self.dialect.zones
+    }
+
+    fn refuses_zero_divisor(&self) -> bool {
+        self.dialect.is_strict
     }
 }
 
@@ -96,43 +125,54 @@ pub(crate) struct Conditions {
 
 /// What the conditions say about one reading or window.
 #[derive(Debug)]
-pub(super) struct Verdict {
+pub(crate) struct Verdict {
     /// `None` if `raise` is neither true nor false.
-    pub(super) raises: Option<bool>,
+    pub(crate) raises: Option<bool>,
     pub(super) clears: bool,
     /// Why a condition has no result. Every series begins without a previous reading, so that is left out.
-    pub(super) failure: Option<Failure>,
+    pub(crate) failure: Option<Failure>,
+    /// Whether the window lacks a field only because it has too few readings, which is no fault of the rule.
+    pub(crate) is_excused: bool,
 }
 
-#[inline]
-pub(super) fn holds(condition: &Expression<Variable>, inputs: &Inputs<'_>) -> Result<bool, Failure> {
-    condition.compare(|variable| inputs.double(variable)).map_or_else(|| evaluate(condition, inputs), Ok)
-}
+impl Evaluation<'_> {
+    #[inline]
+    fn holds(&self, condition: &Expression<Variable>) -> Result<bool, Failure> {
+        condition.compare(|variable| self.inputs.double(variable)).map_or_else(|| self.evaluate(condition), Ok)
+    }
 
-fn evaluate(condition: &Expression<Variable>, inputs: &Inputs<'_>) -> Result<bool, Failure> {
-    match condition.evaluate(inputs)? {
-        Value::Bool(holds) => Ok(holds),
-        other => Err(Failure::invalid(format_args!("the result is {other}, not true or false"))),
+    fn evaluate(&self, condition: &Expression<Variable>) -> Result<bool, Failure> {
+        let evaluate = |budget: &mut Budget| condition.evaluate(self, budget);
+        let result =
+            if self.dialect.is_strict { self.budget.for_condition(evaluate) } else { evaluate(&mut Budget::default()) };
+        match result? {
+            Value::Bool(holds) => Ok(holds),
+            other => Err(Failure::invalid(format_args!("the result is {other}, not true or false"))),
+        }
     }
 }
 
 impl Conditions {
-    pub(super) fn texts(&self) -> impl Iterator<Item = &str> {
-        [&self.raise].into_iter().chain(&self.clear).map(Expression::text)
+    /// Each condition with its key.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&'static str, &Expression<Variable>)> {
+        [("raise", &self.raise)].into_iter().chain(self.clear.iter().map(|clear| ("clear", clear)))
     }
 
     /// Evaluates `clear` only if the alarm may be open.
     #[inline]
-    pub(super) fn judge(&self, inputs: &Inputs<'_>, may_be_open: bool) -> Verdict {
-        let raise = holds(&self.raise, inputs);
+    pub(super) fn judge(&self, evaluation: &Evaluation<'_>, may_be_open: bool) -> Verdict {
+        let raise = evaluation.holds(&self.raise);
         let raises = raise.as_ref().ok().copied();
         let clear = match &self.clear {
-            Some(clear) if may_be_open && raises != Some(true) => holds(clear, inputs),
+            Some(clear) if may_be_open && raises != Some(true) => evaluation.holds(clear),
             Some(_) => Ok(false),
             None => Ok(raises == Some(false)),
         };
         let is_expected = |failure: &Failure| matches!(failure, Failure::Absent(name) if name.starts_with("previous."));
         let clears = clear == Ok(true);
-        Verdict { raises, clears, failure: raise.err().or(clear.err()).filter(|failure| !is_expected(failure)) }
+        let failure = raise.err().or(clear.err()).filter(|failure| !is_expected(failure));
+        let is_excused =
+            matches!(&failure, Some(Failure::Absent(name)) if evaluation.inputs.has_too_few_readings(name));
+        Verdict { raises, clears, failure, is_excused }
     }
 }

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use hotspare_readings::canonical::{Canonical, signed};
+use hotspare_readings::expression::Expression;
 use hotspare_readings::scan::is_equal;
 use hotspare_types::InputPartition;
 
-use super::condition::Conditions;
+use super::condition::{Conditions, Dialect, Variable};
 
 /// Without `retention`, a subject is forgotten this long after its last alarm could have been raised.
 const KEPT_MS: i64 = 30 * 86_400_000;
@@ -50,6 +51,15 @@ impl Rule {
         }
     }
 
+    pub(super) fn conditions(&self) -> impl Iterator<Item = (&'static str, &Expression<Variable>)> {
+        self.conditions.iter().flat_map(Conditions::iter)
+    }
+
+    /// Describes what the conditions use that needs rules version 4.
+    pub(crate) fn extensions(&self) -> impl Iterator<Item = String> {
+        self.conditions().filter_map(|(key, it)| Some(format!("{} in alarm.{}.{key}", it.extension()?, self.name)))
+    }
+
     fn has_deadline(&self) -> bool {
         self.wait_ms > 0 && !matches!(self.kind, Kind::Windows(_))
     }
@@ -77,6 +87,7 @@ pub struct Alarms {
     pub(crate) kept_ms: i64,
     /// A longer gap in log time is an outage for some rule. `None` if no rule waits for log time.
     pub(crate) outage_min_ms: Option<i64>,
+    pub(crate) dialect: Dialect,
 }
 
 impl Alarms {
@@ -91,8 +102,19 @@ impl Alarms {
         let on_series = rules.iter().filter(|rule| !rule.watches(None));
         let watched_metrics =
             on_series.map(|rule| rule.metrics.clone()).collect::<Option<Vec<_>>>().map(|all| all.concat());
-        let mut alarms =
-            Self { rules, has_device_rule, watched_metrics, labels, source: None, metrics, kept_ms: 0, outage_min_ms };
+        let zones = rules.iter().flat_map(Rule::conditions).flat_map(|(_, it)| it.zones()).cloned().collect();
+        let dialect = Dialect { is_strict: true, zones };
+        let mut alarms = Self {
+            rules,
+            has_device_rule,
+            watched_metrics,
+            labels,
+            source: None,
+            metrics,
+            kept_ms: 0,
+            outage_min_ms,
+            dialect,
+        };
         alarms.kept_ms = retention_ms.unwrap_or(KEPT_MS + alarms.longest_wait_ms());
         alarms
     }
@@ -148,7 +170,10 @@ impl Alarms {
             canonical.number("alarm.wait", *wait_ms, 0);
             canonical.number("alarm.metrics", metrics.as_ref().map_or(0, |names| signed(names.len())), 0);
             metrics.iter().flatten().for_each(|metric| canonical.text("alarm.metric", metric));
-            conditions.iter().flat_map(Conditions::texts).for_each(|text| canonical.text("alarm.condition", text));
+            conditions
+                .iter()
+                .flat_map(Conditions::iter)
+                .for_each(|(_, it)| canonical.text("alarm.condition", it.text()));
         }
     }
 }

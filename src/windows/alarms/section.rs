@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use hotspare_readings::checks::Errors;
-use hotspare_readings::expression::{Expression, Value};
+use hotspare_readings::expression::{Budget, Expression, RecordBudget, Value};
 use serde::{Deserialize, Serialize};
 
-use super::condition::{Conditions, Inputs, Variable};
+use super::condition::{Conditions, Dialect, Evaluation, Inputs, Variable};
 use super::rules::{Alarms, Kind, Rule};
 use crate::aggregates::{Aggregates, Point};
 
@@ -106,7 +106,7 @@ impl AlarmSection {
 
     /// The error holds the key at fault.
     fn kind(&self, conditions: &Conditions, context: &Context<'_>) -> Result<Kind, (&'static str, String)> {
-        let variables = || [&conditions.raise].into_iter().chain(&conditions.clear).flat_map(Expression::variables);
+        let variables = || conditions.iter().flat_map(|(_, condition)| condition.variables());
         if !variables().any(|variable| variable.window_field().is_some()) {
             let unused = "has no effect, because no condition reads a window; use a field such as window.mean";
             return if self.window.is_some() { Err(("window", unused.to_owned())) } else { Ok(Kind::Readings) };
@@ -134,7 +134,11 @@ impl Context<'_> {
         let point = Some(Point { time_ms: 0, value: 1.0 });
         let window: Vec<_> = condition.variables().iter().filter_map(|it| Some((it.window_field()?, 1.0))).collect();
         let inputs = Inputs { reading: point, previous: point, window: &window, ..Inputs::default() };
-        if condition.evaluate(&inputs).is_ok_and(|result| !matches!(result, Value::Bool(_) | Value::Null)) {
+        let trial = Evaluation { inputs, dialect: &Dialect::default(), budget: &RecordBudget::default() };
+        if condition
+            .evaluate(&trial, &mut Budget::default())
+            .is_ok_and(|result| !matches!(result, Value::Bool(_) | Value::Null))
+        {
             return Err("must give true or false; compare it with a limit, as in \"value > 30\"".to_owned());
         }
         Ok(condition)

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use compact_str::CompactString;
 use hotspare_readings::Reading;
-use hotspare_readings::expression::Failure;
+use hotspare_readings::expression::RecordBudget;
 use hotspare_readings::scan::is_equal;
 
-use super::condition::{Inputs, Verdict};
+use super::condition::{Evaluation, Inputs, Verdict};
 use super::event::Event;
 use super::order::{Disorder, Followed, Heard, Order};
 use super::rules::{Alarms, Kind, Rule};
@@ -68,8 +68,7 @@ pub(crate) enum Deadline {
 pub(crate) trait Observer {
     fn event(&mut self, event: &Event<'_>);
 
-    /// A condition was neither true nor false.
-    fn failure(&mut self, rule: &Rule, failure: &Failure);
+    fn verdict(&mut self, rule: &Rule, subject: SubjectKey<'_>, verdict: &Verdict);
 
     /// Explains why a reading has caused no event.
     fn note(&mut self, rule: &Rule, text: &'static str);
@@ -95,10 +94,12 @@ impl ClosedWindow {
         rules.peek()?;
         let (WindowView { device, metric, bounds, .. }, labels, window) = (*view, view.labels(), &view.numbers());
         let inputs = Inputs { device, metric, labels, window, ..Inputs::default() };
+        // A timer can close the window as well as a record, and the verdict must be the same.
+        let evaluation = Evaluation { inputs, dialect: &alarms.dialect, budget: &RecordBudget::default() };
         let verdicts = rules.filter_map(|(index, rule)| {
             let conditions = rule.conditions.as_ref()?;
             let field = conditions.raise.variables().iter().find_map(|variable| variable.window_field());
-            Some((index, conditions.judge(&inputs, true), field.and_then(|field| inputs.window_value(field))))
+            Some((index, conditions.judge(&evaluation, true), field.and_then(|field| inputs.window_value(field))))
         });
         let verdicts = verdicts.collect();
         Some(Self { device: device.into(), metric: metric.into(), bounds, labels: labels.into(), verdicts })
@@ -219,6 +220,7 @@ pub(crate) struct Watch<'a, O> {
     pub(crate) key: SubjectKey<'a>,
     pub(crate) subject: &'a mut Subject,
     pub(crate) alarms: &'a Alarms,
+    pub(crate) budget: &'a RecordBudget,
     pub(crate) observer: &'a mut O,
 }
 
@@ -253,7 +255,8 @@ impl<O: Observer> Watch<'_, O> {
                     }
                     let reading = Some(Point { time_ms, value });
                     let inputs = Inputs { device, metric, labels, reading, previous, window: &[] };
-                    let verdict = conditions.judge(&inputs, self.subject.is_open(rule));
+                    let evaluation = Evaluation { inputs, dialect: &self.alarms.dialect, budget: self.budget };
+                    let verdict = conditions.judge(&evaluation, self.subject.is_open(rule));
                     self.apply(rule, &verdict, time_ms, cause);
                 }
                 (Kind::Readings, _) => self.observer.note(rule, "ignores a reading that is repeated or out of order"),
@@ -281,7 +284,7 @@ impl<O: Observer> Watch<'_, O> {
     /// Applies the verdict on a reading or a window that begins at `begin_ms`.
     #[inline]
     fn apply(&mut self, rule: &Rule, verdict: &Verdict, begin_ms: i64, cause: Cause<'_>) {
-        verdict.failure.iter().for_each(|failure| self.observer.failure(rule, failure));
+        self.observer.verdict(rule, self.key, verdict);
         if self.subject.is_open(rule) {
             return if verdict.clears {
                 self.clear(&rule.name, "condition", cause)

@@ -283,6 +283,7 @@ mod tests {
             degrees: false,
             radians: false,
         });
+        aggregate.histogram().expect("a histogram").widen_fully();
         let points = aggregate.parts.as_mut().and_then(|parts| parts.timeline.as_mut()).expect("points");
         points.precede(Point { time_ms: START_MS - 100, value: 20.0 });
         let (bounds, rules) = (Bounds { start_ms: START_MS, end_ms: START_MS + 3_600_000 }, OrderedSettings::default());

@@ -19,6 +19,8 @@ pub(crate) struct UnfinishedRecord {
     pub(crate) outcomes: Vec<Outcome>,
     /// Also for the dead letter. Always empty before rules version 4.
     pub(crate) idle_losses: IdleLosses,
+    /// What the conditions have spent of the record's budget. Always 0 before rules version 4.
+    pub(crate) alarm_steps: usize,
     /// Always empty before rules version 3.
     pub(crate) revisions: Vec<Revision>,
 }
@@ -35,6 +37,8 @@ pub(crate) struct Revision {
 const REVISION: u8 = 0xff;
 /// The tag byte of the optional last field, `idle_losses`.
 const IDLE_LOSSES: u8 = 0xfe;
+/// The tag byte of the optional field before it, `alarm_steps`.
+const ALARM_STEPS: u8 = 0xfd;
 
 /// All outcomes, in the order of their stored codes.
 fn outcomes() -> impl Iterator<Item = Outcome> {
@@ -56,6 +60,10 @@ impl UnfinishedRecord {
             write_signed(&mut out, *first_ms);
             write_signed(&mut out, *last_ms);
         }
+        if self.alarm_steps > 0 {
+            out.push(ALARM_STEPS);
+            write_varint(&mut out, self.alarm_steps as u64);
+        }
         if !self.idle_losses.is_empty() {
             out.push(IDLE_LOSSES);
             write_varint(&mut out, self.idle_losses.readings);
@@ -74,7 +82,11 @@ impl UnfinishedRecord {
                 ..Self::default()
             };
             while let Some(code) = reader.byte() {
-                if code == REVISION {
+                if record.alarm_steps > 0 && code != IDLE_LOSSES {
+                    return None;
+                } else if code == ALARM_STEPS {
+                    record.alarm_steps = reader.varint().filter(|steps| *steps > 0)?.try_into().ok()?;
+                } else if code == REVISION {
                     let (definition, first_ms, last_ms) = (reader.byte()?, reader.signed()?, reader.signed()?);
                     record.revisions.push(Revision { definition, first_ms, last_ms });
                 } else if code == IDLE_LOSSES {

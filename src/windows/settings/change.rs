@@ -117,7 +117,7 @@ impl Semantics {
             return Vec::new();
         }
         let (old, new) = (self.own_tables(), wanted.tables_of(&self.topic));
-        with_compatible_changes(&old, &new, self.configured_metrics().as_ref()).differences(&new)
+        with_compatible_changes(&old, &new, self.tables().input.fixed_metrics().as_ref()).differences(&new)
     }
 
     /// Fails if an existing state cannot adopt `wanted`, or not before an upgrade of its rules.

@@ -3,9 +3,10 @@
 //!
 //! Commits record the rules, so all releases compute the same results regardless of their bundled zone database.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use hotspare_readings::RULES_VERSION;
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -13,11 +14,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::window::{WindowRules, ZoneEra};
 use super::{Change, ReconfigureError, Semantics, level_4, zones};
+use crate::alarms::Rule;
 use crate::window::Shape;
-
-/// The newest version of the computation. To correct a rule, raise this number and [`RULES_FORMAT_LEVEL`], and branch on
-/// [`Semantics::rules_version`]. The old branch stays, for running clusters and for `verify`.
-const RULES_VERSION: u32 = 4;
 
 /// The cluster-wide format level required to switch to this release's computation version and time zone data. Releases that lack
 /// them cannot join at that level.
@@ -149,8 +147,21 @@ impl Semantics {
             if input.max_outage.is_some() || input.overrides.values().any(|table| table.contains_key("max_outage")) {
                 unknown.push("input.max_outage".to_owned());
             }
+            unknown.extend(self.expression_extensions());
         }
         if unknown.is_empty() { Ok(()) } else { Err(ReconfigureError::RulesVersion(unknown)) }
+    }
+
+    /// Describes what the expressions of any topic use that needs rules version 4.
+    fn expression_extensions(&self) -> BTreeSet<String> {
+        let mut found = BTreeSet::new();
+        for own in self.settings_of_topics() {
+            for setting in own.input.rules.expressions() {
+                found.extend(setting.expression.extension().map(|name| format!("{name} in {}", setting.key)));
+            }
+            found.extend(own.alarms.rules().iter().flat_map(Rule::extensions));
+        }
+        found
     }
 
     /// Describes the current rules, such as `rules version 1, zone data 2027a`.
@@ -194,7 +205,8 @@ impl Semantics {
             Shape::Calendar(calendar) => Some(&calendar.zone),
             _ => None,
         });
-        calendars.chain(&self.input.rules.time.zone).filter_map(zones::name_of)
+        let named = self.input.rules.expression_zones.iter().chain(&self.alarms.dialect.zones);
+        calendars.chain(&self.input.rules.time.zone).chain(named).filter_map(zones::name_of)
     }
 
     /// Replaces the computation version and time zone data of settings without a change history. Returns `None` if this release
@@ -210,7 +222,8 @@ impl Semantics {
             Shape::Calendar(calendar) => Some(&mut calendar.zone),
             _ => None,
         });
-        for zone in calendars.chain(&mut self.input.rules.time.zone) {
+        let named = self.input.rules.expression_zones.iter_mut().chain(&mut self.alarms.dialect.zones);
+        for zone in calendars.chain(&mut self.input.rules.time.zone).chain(named) {
             *zone = zones::load(zone, rules.data_of(zone))?;
         }
         self.record_rules(rules);
@@ -223,7 +236,8 @@ impl Semantics {
         let own = |source| xxh3_64_with_seed(json!(source).to_string().as_bytes(), self.settings_hash);
         self.hash = self.source.as_ref().map_or(self.settings_hash, own);
         self.input.rules.time.always_earlier = rules.version == 1;
-        self.input.rules.limits_repetition = rules.version > 1;
+        self.input.rules.version = rules.version;
+        self.alarms.dialect.is_strict = rules.version >= 4;
         if rules == Rules::default() && self.rules == rules {
             return;
         }

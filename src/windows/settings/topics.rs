@@ -94,6 +94,24 @@ impl Semantics {
         if self.has_several_topics { tables.for_topic(topic).unwrap_or(tables) } else { tables }
     }
 
+    /// The tables of one topic for each mapping that can apply.
+    pub(super) fn tables_of_topics(&self) -> Vec<Tables> {
+        let tables = self.tables();
+        if !self.has_several_topics {
+            return vec![tables];
+        }
+        // A retired topic may stand for others with the same mapping, which have the alarms.
+        let of_topic = |topic| Some(Tables { alarm: tables.alarm.clone(), ..tables.for_topic(topic).ok()? });
+        tables.input.sample_topics().into_iter().filter_map(of_topic).collect()
+    }
+
+    pub(super) fn settings_of_topics(&self) -> Vec<Self> {
+        if !self.has_several_topics {
+            return vec![self.clone()];
+        }
+        self.tables_of_topics().iter().filter_map(|tables| tables.compile().ok()).collect()
+    }
+
     /// The settings of a partition that reads this input, without a change history. An error explains the refusal.
     pub fn for_input(self: &Arc<Self>, input: &InputPartition) -> Result<Arc<Self>, String> {
         let (tables, topic) = (self.tables(), &input.topic);

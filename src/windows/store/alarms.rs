@@ -1,13 +1,16 @@
 //! Passes readings, windows, deadlines and changes of settings to the subjects of alarms. SEMANTICS 11.
 
 mod emitter;
+mod failures;
 
 use std::cmp::Reverse;
 
+use hotspare_readings::expression::RecordBudget;
 use hotspare_readings::{Candidate, Outcome, Reading};
 use hotspare_types::PartitionId;
 
-use self::emitter::{Diagnostics, Emitter};
+use self::emitter::{Diagnostics, Emitter, Matches};
+use self::failures::Failures;
 use super::open_batch::OpenBatch;
 use super::tables::digest::Digest;
 use super::tables::series::SeriesTable;
@@ -24,6 +27,7 @@ pub(crate) struct AlarmState {
     /// The subjects that have yet to follow the last change of settings, in reverse order. `None` until they are looked for.
     changing: Option<Vec<SubjectId>>,
     diagnostics: Diagnostics,
+    budget: RecordBudget,
     /// Buffers for hashing a restored subject.
     old_value: Vec<u8>,
     scratch: Vec<u8>,
@@ -35,6 +39,7 @@ impl AlarmState {
             subjects: Subjects::new(),
             changing: None,
             diagnostics: Diagnostics::default(),
+            budget: RecordBudget::default(),
             old_value: Vec::new(),
             scratch: Vec::new(),
         }
@@ -55,8 +60,31 @@ impl AlarmState {
         self.changing = None;
     }
 
-    /// How often a condition of this rule was neither true nor false, and the first reason.
-    pub(crate) fn failures(&self, rule: &str) -> Option<&(u64, String)> {
+    /// The steps that conditions have spent on the current record.
+    #[inline]
+    pub(crate) fn spent_steps(&self) -> usize {
+        self.budget.spent()
+    }
+
+    #[inline]
+    pub(crate) fn set_spent_steps(&mut self, steps: usize) {
+        self.budget = RecordBudget::with_spent(steps);
+    }
+
+    pub(crate) fn count_matches(&mut self) {
+        self.diagnostics.matches.get_or_insert_default();
+    }
+
+    pub(crate) fn matches(&self, rule: &str) -> Matches {
+        self.diagnostics.matches.as_ref().and_then(|all| all.get(rule).copied()).unwrap_or_default()
+    }
+
+    /// New settings may have repaired the rules.
+    pub(crate) fn end_failure_streaks(&mut self) {
+        self.diagnostics.failures.values_mut().for_each(Failures::end_all_streaks);
+    }
+
+    pub(crate) fn failures(&self, rule: &str) -> Option<&Failures> {
         self.diagnostics.failures.get(rule)
     }
 
@@ -95,11 +123,12 @@ pub(crate) struct AlarmRunner<'a> {
 impl AlarmRunner<'_> {
     #[inline]
     fn watch(&mut self, id: SubjectId, change: impl FnOnce(&mut Watch<'_, Emitter<'_>>)) {
-        let AlarmState { subjects, diagnostics, .. } = self.state;
+        let AlarmState { subjects, diagnostics, budget, .. } = self.state;
         let alarms = self.semantics.alarms();
         let (key, subject) = subjects.change(id, self.open);
-        let observer = &mut Emitter { alarms, partition: self.partition, open: self.open, diagnostics };
-        change(&mut Watch { key, subject, alarms, observer });
+        let observer =
+            &mut Emitter { alarms, partition: self.partition, time: self.time, open: self.open, diagnostics };
+        change(&mut Watch { key, subject, alarms, budget, observer });
     }
 
     /// Shows a candidate to the alarms, and then the windows that it has closed. Returns the number of events.

@@ -215,6 +215,7 @@ impl Engine {
             entries: self.open.entries.max(self.series.touched().len()),
             bytes: self.open.bytes,
             records: self.open.records,
+            steps: self.open.steps,
         }
     }
 

@@ -39,6 +39,8 @@ pub(crate) struct OpenBatch {
     pub(crate) dead_letters: Vec<Arc<DeadLetter>>,
     pub(crate) records: u64,
     pub(crate) bytes: usize,
+    /// What the expressions on these records have spent.
+    pub(crate) steps: usize,
     /// The progress record that is ready to commit. Set by `batch()` and cleared by any later change.
     pub(crate) prepared: Option<Progress>,
     /// The previous values of the entries that the last batch wrote.
@@ -90,6 +92,7 @@ impl OpenBatch {
         self.entries = 0;
         self.records = 0;
         self.bytes = 0;
+        self.steps = 0;
         self.prepared = None;
     }
 }

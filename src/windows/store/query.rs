@@ -153,15 +153,10 @@ impl Store {
         let counts = self.semantics.alarms().rules().iter().map(|rule| AlarmCount {
             rule: rule.name.clone(),
             open: alarms.subjects().open_alarms(&rule.name),
-            failures: alarms.failures(&rule.name).map_or(0, |(count, _)| *count),
+            failures: alarms.failures(&rule.name).map_or(0, |failures| failures.count),
+            failing: alarms.failures(&rule.name).and_then(|failures| failures.ongoing(self.log_time_ms())),
         });
         counts.collect()
-    }
-
-    /// Why a condition of this rule was first neither true nor false.
-    #[must_use]
-    pub fn first_alarm_failure(&self, rule: &str) -> Option<&str> {
-        self.engine.alarms().failures(rule).map(|(_, reason)| reason.as_str())
     }
 
     fn find_alarms(&self, query: &Query, rule: Option<&str>, begin: u32) -> ScanResult {

@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use hotspare_types::Offset;
 use hotspare_types::bytes::{Reader, write_bytes};
 use hotspare_types::changelog::{VERSION, strip_version};
-use hotspare_types::{Offset, PartitionId};
 
 use super::Store;
 use super::tables::Table as _;
 use crate::changelog::ChangelogError;
-use hotspare_readings::{InputRecord, Review, SchemaBundle, SchemaId, SchemaKind, Schemas};
+use hotspare_readings::{InputRecord, SchemaBundle, SchemaId, SchemaKind, Schemas};
 
 /// A partition accepts no further schema once its schemas have this size.
 const SCHEMAS_BYTES_MAX: usize = 32 << 20;
@@ -38,11 +38,6 @@ impl StoredSchemas {
 }
 
 impl Store {
-    /// Adds a record to the review of a sample, with the schemas of this store.
-    pub fn review(&mut self, review: &mut Review, partition: PartitionId, record: &InputRecord<'_>) {
-        review.add(&mut self.reader, self.semantics.input(), partition, record);
-    }
-
     /// Whether the settings take schemas from a registry.
     #[must_use]
     pub fn uses_registry(&self) -> bool {

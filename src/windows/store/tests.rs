@@ -242,7 +242,7 @@ fn window_sizes_match_the_docs() {
         "[[input.label]]\nname = \"site\"\npointer = \"/device_id\"\n",
     ]
     .map(bytes);
-    assert_eq!(found, [44, 62, 44, 44, 96, 47]);
+    assert_eq!(found, [44, 62, 44, 44, 109, 47]);
 }
 
 #[test]

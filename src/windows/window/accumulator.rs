@@ -1,5 +1,6 @@
 //! The aggregate state of one open window.
 
+use crate::aggregates::percentiles::Histogram;
 use crate::aggregates::{Basic, PartSet, Parts, Point, Sample, Timeline};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -48,9 +49,13 @@ impl Accumulator {
 
     /// Bounds the size of the encoded state.
     pub(crate) fn collapse(&mut self) {
-        if let Some(histogram) = self.parts.as_mut().and_then(|parts| parts.histogram.as_mut()) {
+        if let Some(histogram) = self.histogram() {
             histogram.collapse();
         }
+    }
+
+    pub(crate) fn histogram(&mut self) -> Option<&mut Histogram> {
+        self.parts.as_mut()?.histogram.as_mut()
     }
 
     /// The encoded labels of the latest reading.

@@ -248,6 +248,14 @@ groups:
         annotations:
           summary: An input topic of {{ $labels.cluster }} had steady traffic, and now gets no record.
           runbook_url: http://localhost:7401/runbooks#hotspareinputsilent
+      - alert: HotspareAlarmRuleFailing
+        expr: |
+          max by (cluster, alarm, error) (max_over_time(hotspare_alarm_failures_ongoing[2m])) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: The alarm rule {{ $labels.alarm }} of {{ $labels.cluster }} keeps failing ({{ $labels.error }}).
+          runbook_url: http://localhost:7401/runbooks#hotsparealarmrulefailing
       - alert: HotspareKafkaUnreachable
         expr: |
           timestamp(hotspare_kafka_last_contact_timestamp_seconds) - hotspare_kafka_last_contact_timestamp_seconds > 10

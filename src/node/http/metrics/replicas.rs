@@ -178,6 +178,13 @@ fn alarms(page: &mut Page, facts: &ScrapeInput<'_>) {
             series.add(&[&partition.to_string(), &count.rule], number(count.open));
         }
     });
+    page.fill(&all::ALARM_FAILURES_ONGOING, |series| {
+        for (partition, _, count) in counts().filter(|(_, role, _)| *role == Role::Active) {
+            if let Some(failing) = &count.failing {
+                series.add(&[&partition.to_string(), &count.rule, &failing.summary], number(failing.series));
+            }
+        }
+    });
     page.fill(&all::ALARM_FAILURES, |series| {
         counts().for_each(|(partition, _, it)| series.add(&[&partition.to_string(), &it.rule], number(it.failures)));
     });

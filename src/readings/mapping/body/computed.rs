@@ -3,14 +3,14 @@
 use super::{BodyContext, BodyFields, RawValue};
 use crate::InputRecord;
 use crate::decode::value::{self, Content, ValueError};
-use crate::expression::{Failure, Value};
+use crate::expression::{Expression, Failure, Value};
 use crate::mapping::evidence::{Candidate, Evidence, Metric, SourceDescription, Sources, ValueEvidence, ValueLocation};
 use crate::mapping::fields::Body;
 use crate::mapping::scope::{self, BodyScope};
 use crate::mapping::{event_time, explain};
 use crate::outcome::{Outcome, Reason};
 use crate::scalar::Scalar;
-use crate::settings::rules::{Computation, InputRules, Source, TimeSource};
+use crate::settings::rules::{Computation, FilterRules, InputRules, NumberRules, Source, TimeSource};
 use crate::settings::variable::{Root, Variable};
 
 impl<'d> BodyFields<'_, 'd> {
@@ -50,7 +50,7 @@ impl<'d> BodyFields<'_, 'd> {
         visit: &mut impl FnMut(Candidate<'_>),
     ) {
         let Some(source) = &computation.time else { return self.emit_evaluated(of, computation, field, visit) };
-        let time_ms = event_time::time(of.rules, source, of.record, &of.body);
+        let time_ms = event_time::time(source, of);
         BodyFields { time_ms, sources: &OwnTime(of, source), ..self.clone() }.emit_evaluated(
             of,
             computation,
@@ -67,7 +67,7 @@ impl<'d> BodyFields<'_, 'd> {
         (written, has_field): (&RawValue<'_>, bool),
         visit: &mut impl FnMut(Candidate<'_>),
     ) {
-        let (mut scope, mut written) = (BodyScope::new(of.record, &of.body), *written);
+        let (mut scope, mut written) = (BodyScope::new(of), *written);
         scope.value_name = written.metric.text();
         let mut expression = computation.value.as_ref();
         if has_field {
@@ -77,6 +77,11 @@ impl<'d> BodyFields<'_, 'd> {
                 (Ok(_) | Err(ValueError::Boolean | ValueError::Text | ValueError::NumberText), content) => {
                     scope.value = scope::to_value(content.clone());
                 }
+                (Err(error), Content::Text(text))
+                    if of.rules.version >= 4 && expression.is_some_and(|it| reads_as_text(it, text, error)) =>
+                {
+                    scope.value = Value::text(&**text);
+                }
                 // The field is missing or unusable, and that is the outcome.
                 (Err(_), _) => expression = None,
             }
@@ -84,7 +89,7 @@ impl<'d> BodyFields<'_, 'd> {
         let name;
         if let Some(expression) = &computation.name {
             // Falling back to `name` after a failure would merge series.
-            name = match expression.evaluate(&scope).and_then(scope::to_name) {
+            name = match scope.evaluate(expression).and_then(scope::to_name) {
                 Ok(name) => name,
                 Err(failure) => return self.emit_failure(written, expression.text(), &failure, visit),
             };
@@ -92,7 +97,7 @@ impl<'d> BodyFields<'_, 'd> {
         }
         let Some(expression) = expression else { return self.emit(&written, visit) };
         scope.numbers = Some(written.numbers);
-        let content = match expression.evaluate(&scope) {
+        let content = match scope.evaluate(expression) {
             Ok(value) => &scope::to_content(value),
             Err(Failure::Null) => &Content::Null,
             Err(failure) => return self.emit_failure(written, expression.text(), &failure, visit),
@@ -129,6 +134,18 @@ impl<'d> BodyFields<'_, 'd> {
     }
 }
 
+/// Whether an expression gets a string that would be an unusable number, such as the hex digits `0167e10268`.
+fn reads_as_text(expression: &Expression<Variable>, text: &str, error: ValueError) -> bool {
+    match error {
+        ValueError::Overflow => true,
+        // Devices write the largest float with a point, and hex digits have none.
+        ValueError::LargestFloat => !text.contains('.'),
+        // Otherwise `value != 0` would count the `nan` of a broken probe as true.
+        ValueError::NonFiniteText => expression.quotes(value::trim(text)),
+        _ => false,
+    }
+}
+
 /// The sources of a value that has its own time.
 struct OwnTime<'c, 'a, 'd, B>(&'c BodyContext<'a, 'd, B>, &'c TimeSource);
 
@@ -154,7 +171,15 @@ impl<'d, B: Body<'d>> Sources for OwnTime<'_, '_, 'd, B> {
     }
 
     fn raw_time(&self) -> Result<i64, Reason> {
-        event_time::raw_time(self.0.rules, self.1, self.0.record, &self.0.body)
+        self.0.budget.refunded(|| event_time::raw_time(self.1, self.0))
+    }
+
+    fn matches(&self, filter: &FilterRules) -> bool {
+        self.0.matches(filter)
+    }
+
+    fn read(&self, variable: &Variable, numbers: Option<&NumberRules>, visit: &mut dyn FnMut(&Value<'_>)) {
+        self.0.read(variable, numbers, visit);
     }
 
     fn failure(&self) -> Option<String> {

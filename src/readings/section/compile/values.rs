@@ -1,5 +1,7 @@
 //! Validates and compiles the `[[input.value]]` tables.
 
+use std::collections::BTreeSet;
+
 use super::{SourceKeys, compile_segment, unsupported};
 use crate::checks::Errors;
 use crate::section::InputSection;
@@ -11,13 +13,14 @@ use crate::settings::variable::{Root, Variable};
 pub(super) fn compile_values(input: &InputSection, errors: &mut Errors) -> Option<Vec<ValueRules>> {
     let sections = input.values();
     let mut values = Vec::with_capacity(sections.len());
+    let mut names = BTreeSet::new();
     for (index, section) in sections.iter().enumerate() {
         let name = section.name.as_str();
         if section.members {
             errors.out_of_place(&value_key(index, "name"), !name.is_empty(), "values without members");
         } else if name.is_empty() {
             errors.add(&value_key(index, "name"), "is required: the name of the metric");
-        } else if sections.iter().take(index).any(|other| other.name == name) {
+        } else if !names.insert(name) {
             errors.add(&value_key(index, "name"), format!("{name:?} is used twice; names must be unique"));
         }
         for (key, number) in [("scale", section.scale), ("offset", section.offset)] {

@@ -160,3 +160,41 @@ fn settings_that_older_versions_cannot_read_need_the_newest_rules_and_have_their
         );
     }
 }
+
+#[test]
+fn expressions_use_the_recorded_zone_data() {
+    let text = r#"[input]
+        topic = "t"
+        time.from = "record"
+        value = [{ name = "hour", expression = 'timestamp.getHours("Europe/Berlin")' }]
+        [[alarm]]
+        name = "agrees"
+        raise = 'time_ms.getHours("Europe/Berlin") == value'"#;
+    for (rules, hour) in [(Rules::default(), 14), (early_winter(), 13)] {
+        let settings = Semantics::from_toml(text).unwrap().with_rules(Rules { version: 4, ..rules }).unwrap();
+        assert!(settings.describe_rules().contains("zone data"));
+        let restored = Semantics::from_serialized(settings.serialized()).unwrap();
+        let mut store = crate::store::Store::new(restored.into(), hotspare_types::PartitionId(0));
+        let mut record = hotspare_readings::testing::record(br#"{"device_id":"a"}"#);
+        record.timestamp_ms = october(15, 12);
+        store.apply(&record);
+        let batch = store.batch(hotspare_types::Epoch(1), Offset(1));
+        assert_eq!(serde_json::from_slice::<Value>(batch.alarms().next().unwrap().value).unwrap()["value"], hour);
+    }
+}
+
+#[test]
+fn expressions_that_released_versions_cannot_compile_wait_for_the_upgrade() {
+    let sum = ["1"; 100].join(" + ");
+    for expression in ["[1].sum()", "cel.bind(a, 1, a)", "size(b\"a\")", "(1).getHours()", &sum, "1 + 1"] {
+        let mapping = format!("override.b.value = [{{ name = 'v', expression = '{expression}' }}]");
+        for setting in [mapping, format!("[[alarm]]\nname = 'r'\nraise = 'value > {expression}'")] {
+            let settings = Arc::new(Semantics::from_toml(&format!("[input]\ntopics = ['a', 'b']\n{setting}")).unwrap());
+            assert_eq!(
+                [6, 7].map(|level| settings.at_format_level(level).is_ok()),
+                [expression == "1 + 1", true],
+                "{setting}"
+            );
+        }
+    }
+}

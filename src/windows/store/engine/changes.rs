@@ -21,6 +21,7 @@ impl Engine {
             self.set_back_slot = 0;
         }
         let Some(reset) = semantics.predecessor().and_then(|before| before.reset.as_ref()) else {
+            self.alarms.end_failure_streaks();
             return self.alarm_runner(semantics).begin_change();
         };
         self.alarm_runner(semantics).reset_device(&reset.device, reset.to_ms);

@@ -68,11 +68,13 @@ impl Engine {
             }
         };
         read(semantics, reader, decoded, visit);
+        self.open.steps += reader.spent_steps() + self.alarms.spent_steps();
         match self.unfinished.get_mut() {
             Some(unfinished) => {
                 unfinished.record_hash = hash_of(record);
                 unfinished.outcomes.clone_from(&self.record.outcomes);
                 unfinished.idle_losses = self.record.idle_losses;
+                unfinished.alarm_steps = self.alarms.spent_steps();
             }
             None => self.end_record(semantics, record, dead_letter),
         }
@@ -104,6 +106,10 @@ impl Engine {
         self.alarms.keep_notes();
     }
 
+    pub(crate) fn count_matches(&mut self) {
+        self.alarms.count_matches();
+    }
+
     /// Advances log time, before a record is decoded.
     #[inline(always)]
     pub(crate) fn begin_record(&mut self, semantics: &Semantics, record: &InputRecord<'_>) {
@@ -112,6 +118,7 @@ impl Engine {
         self.move_log_time(semantics, self.time.proven_by(record.timestamp_ms), usize::MAX);
         self.time.begin_record(semantics, record.timestamp_ms);
         self.record.idle_losses = IdleLosses::default();
+        self.alarms.set_spent_steps(0);
     }
 
     /// Counts the record, and adds its dead letter, if any, to the open batch.
@@ -160,6 +167,7 @@ impl Engine {
         if unfinished.record_hash == hash_of(record) {
             self.record.outcomes = unfinished.outcomes;
             self.record.idle_losses = unfinished.idle_losses;
+            self.alarms.set_spent_steps(unfinished.alarm_steps);
         }
         if let Some(id) = self.series.find(&unfinished.device, &unfinished.metric) {
             self.touch_series(id, semantics);

@@ -151,8 +151,11 @@ impl Series {
         if self.add_to_existing(id, semantics, reading, open) {
             return;
         }
-        let accumulator =
+        let mut accumulator =
             Accumulator::new(Point::of(reading), reading.labels, semantics.parts_at(id.1, reading.metric));
+        if let Some(histogram) = accumulator.histogram().filter(|_| semantics.rules_version() < 4) {
+            histogram.widen_fully();
+        }
         self.insert_marked(id, Value::Window(accumulator), open);
         // The windows that this entry opens end after the reading.
         self.due_ms = self.due_ms.min(reading.time_ms + 1);

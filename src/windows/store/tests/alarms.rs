@@ -183,3 +183,82 @@ proptest! {
         prop_assert_eq!(open(&pair.standby), open(&pair.active));
     }
 }
+
+#[test]
+fn a_division_by_zero_fails_from_rules_version_4_on() {
+    for raise in ["1 / value > 5", "math.abs(1 / value) > 5", "1 % value != 5"] {
+        let found = [3, 4].map(|version| {
+            let rules = Semantics::clone(&semantics(&format!("[[alarm]]\nname = 'r'\nraise = '{raise}'")));
+            let mut pair = Pair::new(&Arc::new(rules.with_rules_version(version).unwrap()));
+            pair.apply(&reading("d", 0, "0"));
+            (events(&pair.commit()).len(), pair.active.alarm_counts()[0].failures)
+        });
+        assert_eq!(found, [(1, 0), (0, 1)], "{raise}");
+    }
+}
+
+#[test]
+fn a_rule_keeps_failing_until_its_series_succeed_or_are_gone() {
+    let mut pair = Pair::new(&semantics("[[alarm]]\nname = 'r'\nraise = '1 / value > 5'"));
+    let mut failing_after = |device: &str, minute, value| {
+        pair.apply(&reading(device, minute, value));
+        pair.commit();
+        pair.active.alarm_counts()[0].failing.as_ref().map_or(0, |failing| failing.series)
+    };
+    let among_healthy = [(0, "0"), (1, "1"), (2, "0"), (3, "0"), (4, "0")].map(|(hour, value)| {
+        failing_after("healthy", hour * 60, "1");
+        failing_after("odd", hour * 60, value)
+    });
+    assert_eq!(among_healthy, [0, 0, 0, 0, 1]);
+    assert_eq!([419, 420].map(|minute| failing_after("healthy", minute, "1")), [1, 0]);
+    assert_eq!((0..10).map(|device| failing_after(&device.to_string(), 421, "0")).sum::<u64>(), 10);
+    assert_eq!(failing_after("0", 422, "1"), 0);
+}
+
+#[test]
+fn filled_windows_do_not_make_a_rule_a_failing_one() {
+    let rules =
+        "[window]\nsize = '1m'\nidle_close = '1m'\nfill = '1h'\n[[alarm]]\nname = 'r'\nraise = 'window.mean > 5'";
+    let mut pair = Pair::new(&semantics(rules));
+    pair.apply(&reading("d", 0, "1"));
+    pair.apply(&reading("other", 20, "1"));
+    let count = &pair.active.alarm_counts()[0];
+    assert!(count.failures > 10 && count.failing.is_none(), "{count:?}");
+}
+
+#[test]
+fn the_budget_of_a_record_survives_a_failover_and_spares_simple_rules() {
+    let costly = format!("{:?}.all(limit, value > limit)", [0; 800]);
+    let text = format!(
+        "[input]\ntopic = 't'\neach = '/*'\ntime.from = 'record'\n[[alarm]]\nname = 'costly'\nraise = '{costly}'\n\
+         [[alarm]]\nname = 'simple'\nraise = 'value > 0 && device != \"\"'"
+    );
+    let rules = Arc::new(Semantics::from_toml(&text).unwrap());
+    let batch = Value::from_iter((0..300).map(|device| serde_json::json!({"device_id": device, "value": 1})));
+    let record = Record { timestamp_ms: BASE_MS, value: Some(batch.to_string()) };
+    let [whole, in_parts] = [u64::MAX, 50].map(|windows_max| {
+        let mut pair = Pair::new(&rules);
+        let mut all = Vec::new();
+        while all.is_empty() || pair.active.is_mid_record() {
+            pair.active.apply_part(&record.borrowed(0), windows_max);
+            all.extend(events(&pair.commit()));
+            std::mem::swap(&mut pair.active, &mut pair.standby);
+        }
+        all
+    });
+    assert_eq!(whole, in_parts);
+    let raised = ["costly", "simple"].map(|rule| whole.iter().filter(|event| event.starts_with(rule)).count());
+    assert!(matches!(raised, [50..150, 300]), "{raised:?}");
+}
+
+#[test]
+fn a_batch_counts_the_steps_of_its_records() {
+    let costly = format!("[[input.keep]]\nexpression = '{:?}.all(limit, body.a > limit)'", [0; 100]);
+    let mut pair = Pair::new(&semantics(&costly));
+    let [one, two] = [0, 1].map(|minute| {
+        pair.apply(&reading("d", minute, "1"));
+        pair.active.pending().steps
+    });
+    pair.commit();
+    assert!(one > 500 && two == 2 * one && pair.active.pending().steps == 0, "{one} {two}");
+}

@@ -21,6 +21,16 @@ fn texts(batch: &Batch) -> Vec<String> {
     batch.outputs().map(|output| String::from_utf8_lossy(output.value).into_owned()).collect()
 }
 
+/// The outputs, each with the class of its median under rules version 3 instead of the median. Version 4 is more precise.
+fn with_coarse_median(batch: &Batch) -> Vec<String> {
+    let coarsen = |text: &String| {
+        let (before, rest) = text.split_once("\"p50\":").expect("a median");
+        let (median, after) = rest.split_once(',').expect("a further field");
+        format!("{before}{},{after}", median.parse::<f64>().expect("a number").to_bits() >> 45)
+    };
+    texts(batch).iter().map(coarsen).collect()
+}
+
 /// A gauge `a` and a sound counter `b`.
 fn sample(logged_ms: i64, time_ms: i64, gauge: i64) -> Record {
     let (ts, counter) = (BASE_MS + time_ms, 1_000_000_000 + time_ms);
@@ -72,7 +82,7 @@ proptest! {
             minute += pause;
             // No reading is on an edge, where the versions differ on purpose.
             let record = sample(minute * MINUTE_MS, (minute - delay) * MINUTE_MS + 1, gauge);
-            prop_assert_eq!(texts(&commit(&mut old, &record)), texts(&commit(&mut new, &record)));
+            prop_assert_eq!(with_coarse_median(&commit(&mut old, &record)), with_coarse_median(&commit(&mut new, &record)));
         }
         prop_assert_eq!((old.open_windows(), old.counters()), (new.open_windows(), new.counters()));
     }

@@ -2,15 +2,39 @@
 
 use jiff::Timestamp;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
+use serde::{Deserialize, Serialize};
 
 use crate::number;
-use crate::settings::tables::TimeUnit;
-use crate::settings::time_format::WrittenTime;
 
 /// The earliest supported time, 0001-01-01T00:00:00Z.
 pub(crate) const TIME_MIN_MS: i64 = -62_135_596_800_000;
 /// The latest supported time, 9998-12-31T23:59:59.999Z.
 pub(crate) const TIME_MAX_MS: i64 = 253_370_764_799_999;
+
+/// The unit of numeric times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum TimeUnit {
+    /// Seconds.
+    S,
+    /// Milliseconds.
+    Ms,
+    /// Microseconds.
+    Us,
+    /// Nanoseconds.
+    Ns,
+    /// Inferred from the magnitude: seconds below 1e11, milliseconds below 1e14, microseconds below 1e17, otherwise
+    /// nanoseconds.
+    Auto,
+}
+
+/// A time as it is written.
+pub(crate) struct WrittenTime {
+    /// The date and time of day, in Unix milliseconds as if they were UTC.
+    pub(crate) local_ms: i64,
+    pub(crate) offset_ms: Option<i64>,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TimeError {
@@ -262,8 +286,8 @@ impl Scanner<'_> {
 
 #[cfg(test)]
 mod tests {
+    use super::TimeUnit;
     use super::{TIME_MAX_MS, TIME_MIN_MS, TimeError, from_iso, from_number};
-    use crate::TimeUnit;
 
     const BASE: i64 = 1_704_067_200_000;
 

@@ -1,0 +1,113 @@
+//! Finds settings that are valid, but hardly do what their author meant. Released versions accepted them, so they are no errors.
+
+use std::collections::BTreeSet;
+
+use hotspare_readings::expression::Names;
+use hotspare_readings::{Review, check_expressions};
+
+use super::Semantics;
+use crate::alarms;
+
+impl Semantics {
+    /// The names of the metrics of all topics, or `None` if names can come from the data.
+    fn configured_metrics(&self) -> Option<BTreeSet<String>> {
+        let of_topics: Option<Vec<_>> = self.tables_of_topics().iter().map(|it| it.input.fixed_metrics()).collect();
+        Some(of_topics?.into_iter().flatten().collect())
+    }
+
+    /// The warnings about all topics. `seen` holds the metrics that the data has named, if it is known.
+    #[must_use]
+    pub fn warnings(&self, seen: Option<BTreeSet<String>>) -> Vec<String> {
+        let input = self.input_section();
+        let mut warnings = Vec::new();
+        for own in self.settings_of_topics() {
+            let found = check_expressions(&own.input.rules, &input.topic_names());
+            warnings.extend(found.into_iter().map(|warning| input.attribute(&own.topic, warning).to_string()));
+            warnings.extend(own.input_section().warnings());
+            warnings.extend(self.result_warnings(&own, seen.clone(), None));
+        }
+        let mut known = BTreeSet::new();
+        warnings.retain(|warning| known.insert(warning.clone()));
+        warnings
+    }
+
+    /// The warnings about the topic of a sample, with the types that the sample has.
+    pub(crate) fn sample_warnings(&self, sample: &Review) -> Vec<String> {
+        let input = self.input_section();
+        let found = sample.check_expressions(&input.topic_names()).into_iter();
+        let found = found.map(|warning| input.attribute(&self.topic, warning).to_string());
+        found
+            .chain(self.own_tables().input.warnings())
+            .chain(self.result_warnings(self, sample.metrics(), Some(sample)))
+            .collect()
+    }
+
+    /// Checks `[output]`, and the rules of one topic's settings.
+    fn result_warnings(&self, own: &Self, seen: Option<BTreeSet<String>>, sample: Option<&Review>) -> Vec<String> {
+        // Another topic may have further metrics.
+        let metrics = self.configured_metrics().or(seen.filter(|_| !self.has_several_topics));
+        let metrics = metrics.map(|listed| Names { title: "the metrics", listed, pattern: None });
+        let mut warnings = Vec::new();
+        for (aggregate, table) in self.settings_json()["output"].as_object().into_iter().flatten() {
+            for name in table["metrics"].as_array().into_iter().flatten().filter_map(|name| name.as_str()) {
+                warnings.extend(metrics.iter().filter(|metrics| !metrics.contains(name)).map(|metrics| {
+                    format!(
+                        "output.{aggregate}.metrics: {name:?} matches no metric, so it adds {aggregate} to no window: {metrics}. \
+                         Repair: correct the name"
+                    )
+                }));
+            }
+        }
+        let topics = self.input_section().topic_names();
+        warnings
+            .extend(own.alarms.rules().iter().flat_map(|rule| alarms::check(rule, &topics, metrics.as_ref(), sample)));
+        warnings
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn warnings(text: &str) -> Vec<String> {
+        Semantics::from_toml(&format!("[input]\n{text}")).unwrap().warnings(None)
+    }
+
+    #[test]
+    fn a_misspelt_metric_is_named_beside_the_real_ones() {
+        let with =
+            |input: &str| warnings(&format!("topic = 't'\n{input}\n[output.increase]\nmetrics = ['value', 'kWh']"));
+        assert!(
+            matches!(&with("")[..], [one] if one.starts_with("output.increase.metrics: \"kWh\"") && one.contains("[\"value\"]"))
+        );
+        for input in ["format = 'senml'", "value = [{ pointer = '/v', members = true }]"] {
+            assert_eq!(with(input), [""; 0]);
+        }
+    }
+
+    #[test]
+    fn names_are_checked_against_all_topics_and_each_mapping_is_checked() {
+        let found = warnings(
+            r#"topics = ["a", "b"]
+            topic_pattern = "site-.*"
+            override.b.value = [{ name = "celsius", expression = "body.f * (5 / 9)" }]
+            [[alarm]]
+            name = "right"
+            raise = 'topic in ["b", "site-7"] && metric == "celsius"'
+            [[alarm]]
+            name = "wrong"
+            metrics = ["value", "valeu"]
+            raise = 'topic == "site7" || metric == "celsius"'"#,
+        );
+        let wanted = [
+            "alarm.wrong.metrics: \"valeu\" matches no metric",
+            "topic is never \"site7\"",
+            "metric is never \"celsius\": the rule's metrics",
+            "input.override.b.value[0].expression: column 13",
+        ];
+        assert!(
+            found.len() == 4 && found.iter().zip(wanted).all(|(found, wanted)| found.contains(wanted)),
+            "{found:#?}"
+        );
+    }
+}

@@ -1,0 +1,221 @@
+//! Ordinary mistakes in mappings and rules, and what `try` and `config init` say about them.
+
+use serde_json::json;
+
+use super::payloads::{readings, records, warnings, windows};
+use super::propose::proposed;
+use super::{tried, with_files};
+
+/// One record every ten minutes.
+fn sample(count: i64, payload: impl Fn(i64) -> String) -> String {
+    let payloads: Vec<_> = (0..count).map(payload).collect();
+    records((0..).step_by(600).zip(payloads.iter().map(String::as_str)), 1)
+}
+
+/// Like [`sample`], for the further members of readings of device `m`.
+fn members(count: i64, members: impl Fn(i64) -> String) -> String {
+    sample(count, |n| format!(r#"{{"device_id":"m","ts":TS,{}}}"#, members(n)))
+}
+
+fn proposal(records: &str) -> String {
+    proposed(records).replacen("[input]\ntopic = \"iot\"", "", 1)
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in:\n{text}");
+}
+
+#[test]
+fn the_table_accounts_for_the_whole_sample() {
+    let config = "[input]\ntopic = 't'\ndrop = [{ pointer = '/test', equals = [true] }]\n\
+        label = [{ name = 'site', pointer = '/site' }]\n[output.increase]\n[[alarm]]\nname = 'high'\nraise = 'value > 990'";
+    let records = members(1500, |n| match n {
+        5 => r#""value":0,"test":true"#.to_owned(),
+        1499 => r#""value":500,"site":"north","temp\n":"4.5""#.to_owned(),
+        _ => format!(r#""value":{}"#, n % 1000 + 1),
+    });
+    let (_, report) = with_files(config, &records, hotspare_replay::sample::run);
+    assert_eq!(
+        report.table,
+        [
+            "KIND     NAME         IN THE SAMPLE",
+            "field    /device_id   1500 read; string",
+            "field    /site        1 read; string",
+            "field    /temp\\u000a  1 unread; number in quotes",
+            "field    /test        1 read; bool",
+            "field    /ts          1500 read; number",
+            "field    /value       1500 read; number",
+            "filter   drop[0]      matches 1 of 1500",
+            "label    site         set in 1 of 1499 readings, such as \"north\"",
+            "metric   value        1499 of 1500 valid, from 1 to 1000",
+            "counter  value        1 restarts and 0 dropped steps in 1 series",
+            "rule     high         1 raised; matches 10 of 1499 readings, fails on 0",
+        ]
+    );
+    assert!(
+        matches!(&report.warnings[..], [one] if one.starts_with("unread fields look like measurements: \"/temp\\n\""))
+    );
+}
+
+#[test]
+fn the_sample_gives_the_fields_their_types() {
+    let records = members(6, |n| format!(r#""value":1,"a":"{n}","b":"10","faulty":false"#));
+    for (settings, wanted) in [
+        ("value = [{ name = 'sum', expression = 'body.a + body.b' }]", "input.value[0].expression: column 8"),
+        ("value = [{ name = 'on', pointer = '/a', expression = 'value == 1' }]", "double(value)"),
+        ("drop = [{ expression = 'body.a > body.b' }]", "input.drop[0].expression: column 8"),
+        ("drop = [{ expression = 'body.fautly' }]", "no record has the field \"/fautly\", but \"/faulty\" is unread"),
+        ("keep = [{ pointer = '/b', equals = [10] }]", "input.keep[0] leaves out every reading"),
+        ("label = [{ name = 'site', pointer = '/site' }]", "null in every reading"),
+    ] {
+        assert_has(&warnings(settings, &records), wanted);
+    }
+}
+
+#[test]
+fn several_meters_in_one_series_and_one_meter_in_several_are_reported() {
+    let site = members(30, |n| format!(r#""value":{}"#, [700, 90, 4100][n as usize % 3] + n));
+    assert_has(&warnings("[output.increase]", &site), "3 counters seem to be interleaved");
+    let tariffs = r#"value = [{ name = "total", pointer = "/value", name_expression = 'timestamp.getHours("Asia/Tokyo") < 7 ? "night" : "day"' }]
+        [output.increase]"#;
+    assert_has(
+        &warnings(tariffs, &members(200, |n| format!(r#""value":{}"#, 100 + n))),
+        "interleaved parts of one counter",
+    );
+    // Starts, frequent restarts, small dips, false zeros and spikes.
+    let single: [fn(i64) -> i64; 5] = [
+        |n| n / 2 % 2,
+        |n| n % 5 * (10 + n % 7),
+        |n| 9000 + n / 2 * 5 - n % 2,
+        |n| (500 + n) * (n % 4).min(1),
+        |n| if n % 9 == 8 { 65535 } else { 500 + n },
+    ];
+    for value in single {
+        assert_eq!(warnings("[output.increase]", &members(60, |n| format!(r#""value":{}"#, value(n)))), "");
+    }
+}
+
+#[test]
+fn sensors_behind_one_receiver_are_told_apart_and_their_repeats_count_once() {
+    let records = sample(12, |n| {
+        json!({"model": "TH", "id": 7 + n / 2 % 2, "time": 1_704_103_200 + n / 2, "temp": n / 2}).to_string()
+    });
+    let by_key = "device.from = 'key'\ntime.pointer = '/time'\nvalue = [{ name = 't', pointer = '/temp' }]";
+    assert_has(&warnings(by_key, &records), "the unread field \"/id\" alternates");
+    assert_eq!(windows(&proposal(&records), &records, "sum"), ["TH/7 temp 0 6", "TH/8 temp 0 9"]);
+}
+
+#[test]
+fn lists_of_names_and_values_and_labels_are_proposed() {
+    for name in ["value_type", "sensor", "what"] {
+        let list = |n| json!([{name: "dust", "value": format!("{n}.5")}, {name: "noise", "value": "40"}]);
+        let records =
+            sample(6, |n| json!({"chipid": format!("5100{}", n % 2), "site": "yard", "list": list(n)}).to_string());
+        let settings = proposal(&records);
+        let wanted = ["51000 dust 0 2.5", "51000 noise 0 40", "51001 dust 0 3.5", "51001 noise 0 40"];
+        assert_eq!(windows(&settings, &records, "mean"), wanted, "{settings}");
+        assert_eq!(windows(&settings, &records, "site")[0], "51000 dust 0 \"yard\"");
+        assert_has(&settings, "# label    site");
+    }
+    let channels = members(6, |n| format!(r#""phases":[{{"phase":1,"volts":23{n}}},{{"phase":2,"volts":220}}]"#));
+    assert_eq!(windows(&proposal(&channels), &channels, "max"), ["m volts.1 0 235", "m volts.2 0 220"]);
+}
+
+#[test]
+fn a_wide_record_gets_one_table_for_all_its_fields() {
+    let records = members(2, |_| Vec::from_iter((0..3000).map(|n| format!(r#""f{n}":{n}.5"#))).join(","));
+    let settings = proposal(&records);
+    assert_eq!((settings.matches("[[input.value]]").count(), windows(&settings, &records, "sum").len()), (1, 3000));
+}
+
+#[test]
+fn a_proposal_that_may_merge_series_is_marked() {
+    let proposal = |payload: fn(i64) -> String| proposed(&members(12, payload));
+    assert_has(
+        &proposal(|n| format!(r#""probe":{},"temp":{n}.5"#, n % 2)),
+        "# UNSURE: several sensors seem to be merged",
+    );
+    assert_has(
+        &proposal(|n| format!(r#""register":"R{}","value":{n}"#, n % 2)),
+        "UNSURE: if this string names the metric",
+    );
+    assert!(!proposal(|n| format!(r#""channel":{},"rssi":-80,"temp":{n}.5"#, n % 2)).contains("UNSURE:"));
+}
+
+#[test]
+fn bare_words_are_read_and_proposed() {
+    let records = sample(4, |n| ["ON", "OFF\n", "ON", "unavailable"][n as usize].to_owned());
+    assert_eq!(windows(&proposal(&records), &records, "sum"), ["k value 0 2"]);
+}
+
+#[test]
+fn only_the_result_of_an_expression_is_judged_as_a_number() {
+    let value =
+        |expression: &str| format!("value = [{{ name = 'v', pointer = '/data', expression = '{expression}' }}]");
+    let hex = members(2, |n| format!(r#""data":"0200{}0999""#, ["e5", "d1"][n as usize]));
+    assert_eq!(windows(&value("hex(value.substring(2, 6))"), &hex, "sum"), ["m v 0 438"]);
+    assert_has(&proposed(&hex), "hex.decode(value)");
+    let broken = members(1, |_| r#""data":"NaN""#.to_owned());
+    assert_eq!(windows(&value(r#"value == "NaN""#), &broken, "sum"), ["m v 0 1"]);
+    assert_has(&tried(&format!("[input]\ntopic = 't'\n{}", value("value != 0")), &broken), "not_finite");
+}
+
+#[test]
+fn the_percentiles_of_the_mains_frequency_are_exact() {
+    let values = Vec::from_iter((0..100).map(|n| (n, (49_951 + n * 37 % 100) as f64 / 1000.0)));
+    for window in ["", "[window]\nkind = 'hopping'\nsize = '1h'\nadvance = '10s'\ngrace = '1h'"] {
+        let found = windows(&format!("{window}\n[output.percentiles]\nof = [95]"), &readings(&values), "p95");
+        assert!(found.contains(&"m value 0 50.045".to_owned()), "{found:?}");
+    }
+}
+
+#[test]
+fn a_batch_shares_its_lists_and_its_budget() {
+    let batch = members(1, |_| format!(r#""a":{}"#, json!(vec![json!({"v": 1}); 8192])));
+    let settings = |expression| {
+        format!(
+            "each = '/a/*'\ndevice.from = 'document'\ntime.from = 'record'\nvalue = [{{ name = 'v', expression = '{expression}' }}]"
+        )
+    };
+    assert_eq!(windows(&settings("body.v / size(document.a)"), &batch, "sum"), ["m v 0 1"]);
+    assert_has(&warnings(&settings("document.a.map(e, e.v).sum()"), &batch), "the record has used up its budget");
+}
+
+#[test]
+fn a_table_is_read_with_expressions_and_time_formats() {
+    let power = "value = [{ name = 'p', expression = 'body.u * body.load.i' }]";
+    let joined = r#"time = { expression = 'body.day + " " + body.at', format = "%d/%m/%Y %H:%M", zone = "Europe/Paris" }
+        device.expression = 'body.kind.lowerAscii()'"#;
+    let hex = "value = [{ name = 'p', pointer = '/raw', expression = 'hex(value) - 4086' }]";
+    for (settings, table) in [
+        (power.to_owned(), "time,sensor,u,i\n2024-01-01 10:00,m,4,2.5\n"),
+        (
+            format!("{power}\ntime = {{ format = '%d %b %Y %H:%M', zone = 'UTC' }}"),
+            "when;name;U;I\n01 Jan 2024 10:00;m;4;2,5\n",
+        ),
+        (
+            format!("{power}\ntime = {{ format = '%Y%m%d%H%M', zone = 'UTC' }}"),
+            "ts,device_id,u,i\n202401011000,m,4,2.5\n",
+        ),
+        (format!("{power}\n{joined}"), "day,at,kind,other,u,i\n01/01/2024,11:00,M,x,4,2.5\n"),
+        (hex.to_owned(), "ts,sensor,raw\n1704103200,m,1000\n1704103201,m,0ff6\n"),
+    ] {
+        assert_eq!(windows(&format!("limits.max_past = 'off'\n{settings}"), table, "sum"), ["m p 0 10"], "{table}");
+    }
+}
+
+#[test]
+fn the_rules_of_the_guide_get_no_warning_and_do_not_fail() {
+    let rows = include_str!("../../docs/guide/alarms.md").lines().filter(|line| line.starts_with("| a "));
+    let rules: Vec<_> = rows.filter_map(|row| row.split('`').nth(1)).collect();
+    assert_eq!(rules.len(), 5);
+    let payload = r#"{"device_id":"m","ts":TS,"value":20,"limit":"5"}"#;
+    let records = records([(0, payload), (0, &*payload.replace("20", "20.01")), (4000, payload)], 1);
+    for rule in rules {
+        let settings = format!(
+            "time.from = 'record'\nlabel = [{{ name = 'limit', pointer = '/limit' }}]\n[[alarm]]\nname = 'r'\nraise = '{rule}'"
+        );
+        assert_eq!(warnings(&settings, &records), "");
+    }
+}
