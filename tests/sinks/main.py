@@ -86,7 +86,7 @@ def is_equal(recipe: Recipe, program: Path, config: Path, count: int) -> bool:
         wait_for(f"equal windows in {recipe.heading}", WITHIN_S, compare)
         if {key.topic for key, window in state["database"].items() if window.count == 0} != set(recipe.topics):
             raise RuntimeError("a topic has no filled window")
-        key = next(key for key, window in state["topic"].items() if window.final)
+        key = next(key for key, window in state["topic"].items() if window.count == 0)
         rows = recipe.last_day(key.device, key.metric)
         wanted = sum(window.final for other, window in state["topic"].items() if other[:2] == key[:2])
         if rows < wanted:
