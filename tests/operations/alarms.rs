@@ -226,8 +226,12 @@ fn a_rule_that_keeps_failing_is_named_until_it_works() {
     let config = cluster.nodes[0].config.to_str().unwrap().to_owned();
     let (_, _, err) = tokens.run(&cluster, "root", &["config", "apply", "--config", &config]);
     assert!(err.contains("warning: alarm.ratio.raise: column 25"), "{err}");
-    let (code, out, _) = tokens.run(&cluster, "", &["config", "check", "--strict", "--config", &config]);
-    assert!(code == 1 && out.contains("warning: alarm.ratio.raise: column 25"), "{out}");
+    let checked = Command::new(env!("CARGO_BIN_EXE_hotspare"))
+        .args(["config", "check", "--strict", "--config", &config])
+        .output()
+        .unwrap();
+    let is_reported = String::from_utf8_lossy(&checked.stdout).contains("warning: alarm.ratio.raise: column 25");
+    assert!(checked.status.code() == Some(1) && is_reported, "{checked:?}");
     let findings_after = |cluster: &TestCluster<'_>, value| {
         [(0, "a"), (1, "b")].into_iter().for_each(|(partition, device)| send(cluster, partition, device, value));
         let status = cluster.nodes[0].status()?;

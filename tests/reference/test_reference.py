@@ -216,13 +216,17 @@ class Percentiles(unittest.TestCase):
     def test_numbers(self):
         values = [float(2**i) for i in range(10)]
         for percentage, wanted in ((1, 1), (10, 1), (10.1, 2), (50, 16), (90, 256), (99.9, 512), (100, 512)):
-            # The middle of the class is above the value, by 1/256 of it; the largest value is a limit.
-            self.assertEqual(percentile(values, percentage), min(512, wanted * 257 / 256))
+            self.assertEqual(percentile(values, percentage), wanted)
+
+    def test_budget(self):
+        values = [1024.0 + i for i in range(257)]
+        self.assertEqual([percentile(values[:256], 50), percentile(values, 1)], [1151, 1027])
 
     def test_classes(self):
+        wide = [sign * 2.0**exponent for sign in (-1, 1) for exponent in range(10, 210)]
         for value, middle in ((1.0, 1.00390625), (1.0078, 1.00390625), (1.0078125, 1.01171875), (-1.0, -1.00390625),
                               (0.0, 0.0), (5e-324, 0.0), (-5e-324, 0.0), (2.0**-1029, 2.0**-1029 + 2.0**-1030)):
-            self.assertEqual(percentile([-1e300, value, 1e300], 50), middle)
+            self.assertEqual(percentile([*wide, value], 50), middle)
         self.assertEqual([percentile([value], 50) for value in (5e-324, -1.0, 1.0078)], [5e-324, -1.0, 1.0078])
 
 

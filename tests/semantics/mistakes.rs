@@ -170,6 +170,13 @@ fn the_percentiles_of_the_mains_frequency_are_exact() {
     }
 }
 
+/// The reference has the same example.
+#[test]
+fn one_value_beyond_the_budget_joins_neighbours() {
+    let values = readings(&Vec::from_iter((0..257).map(|n| (n, 1024.0 + n as f64))));
+    assert_eq!(windows("[output.percentiles]\nof = [1]", &values, "p1"), ["m value 0 1027"]);
+}
+
 #[test]
 fn a_batch_shares_its_lists_and_its_budget() {
     let batch = members(1, |_| format!(r#""a":{}"#, json!(vec![json!({"v": 1}); 8192])));

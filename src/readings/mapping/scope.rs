@@ -120,6 +120,9 @@ impl<'a, 'd, B: Body<'d>> Scope<'a, Variable> for BodyScope<'a, 'd, B> {
                 Content::Container => self.container(*root, pointer, budget),
                 content => self.scalar(content, budget),
             }),
+            Variable::Value if let Value::Double(number) = self.value => {
+                Some(budget.spend(1).map(|()| Value::Double(number)))
+            }
             _ => self.other(variable, budget),
         }
     }

@@ -205,7 +205,7 @@ catalogue! {
     DEAD_LETTERS = "dead_letters_total", Counter, Progress, ["partition": ANY], "Dead letters.";
     ALARMS_OPEN = "alarms_open", GaugeSum, Node, ["partition": ANY, "alarm": ANY], "Open alarms of each rule at the last commit. Only the active exports it.";
     ALARM_FAILURES = "alarm_failures_total", Counter, Node, ["partition": ANY, "alarm": ANY], "Readings and windows for which a condition of the rule was neither true nor false.";
-    ALARM_FAILURES_ONGOING = "alarm_failures_ongoing", Gauge, Node, ["partition": ANY, "alarm": ANY, "error": ANY], "Series for which the rule keeps failing, up to 1,000. Only from the active, and only while there are any.";
+    ALARM_FAILURES_ONGOING = "alarm_failures_ongoing", Gauge, Node, ["partition": ANY, "alarm": ANY, "error": ANY], "Series for which the rule keeps failing, up to 1,000. Only from the active. The error is empty at 0.";
     CONSUMED = "consumed_total", Counter, Progress, ["partition": ANY], "Readings (valid or not) and null records consumed; equals the sum of readings_total.";
     READINGS = "readings_total", Counter, Progress, ["partition": ANY, "outcome": OUTCOMES], "Consumed readings by outcome; each has exactly one.";
     READINGS_REJECTED = "readings_rejected_total", Counter, Progress, ["partition": ANY, "reason": ANY], "Rejections by the reasons of docs/reference/semantics.md.";

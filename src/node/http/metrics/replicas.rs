@@ -180,9 +180,8 @@ fn alarms(page: &mut Page, facts: &ScrapeInput<'_>) {
     });
     page.fill(&all::ALARM_FAILURES_ONGOING, |series| {
         for (partition, _, count) in counts().filter(|(_, role, _)| *role == Role::Active) {
-            if let Some(failing) = &count.failing {
-                series.add(&[&partition.to_string(), &count.rule, &failing.summary], number(failing.series));
-            }
+            let (error, failing) = count.failing.as_ref().map_or(("", 0), |it| (&it.summary, it.series));
+            series.add(&[&partition.to_string(), &count.rule, error], number(failing));
         }
     });
     page.fill(&all::ALARM_FAILURES, |series| {

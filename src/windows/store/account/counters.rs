@@ -73,9 +73,11 @@ pub(super) fn warnings(review: &Review, semantics: &Semantics) -> impl Iterator<
 fn merged(Counter { device, metric, points }: &Counter<'_>) -> Option<String> {
     // Zeros are restarts or glitches.
     let values: Vec<_> = points.iter().map(|point| point.value).filter(|value| *value > 0.0).collect();
+    // What precedes the first fall would make a rising run of a recurring error value.
+    let values = &values[values.windows(2).position(|pair| pair[0] > pair[1])?..];
     let mut runs: Vec<Vec<f64>> = Vec::new();
     // The ends of the runs descend, so the first one that fits is the nearest.
-    for value in &values {
+    for value in values {
         match runs.iter().position(|run| run[run.len() - 1] <= *value) {
             Some(index) => runs[index].push(*value),
             None if runs.len() < INTERLEAVED_MAX => runs.push(vec![*value]),
@@ -86,7 +88,6 @@ fn merged(Counter { device, metric, points }: &Counter<'_>) -> Option<String> {
     let steps: Vec<_> = runs.iter().flat_map(|run| run.windows(2).map(|pair| pair[1] - pair[0])).collect();
     let is_regular = falls.len() >= 3 && falls.len() * runs.len() * 5 >= values.len() && runs.len() * 3 <= values.len();
     let rises = |run: &&Vec<f64>| run.windows(2).filter(|pair| pair[0] < pair[1]).count() * 4 >= run.len();
-    // An error value that recurs is a run too.
     let is_rising = runs.iter().filter(rises).count() >= 2;
     // Once all counters have appeared, no further run begins. Noise and restarts keep needing new ones.
     let is_settled = runs.iter().all(|run| run.len() * runs.len() * 3 >= values.len());
