@@ -151,7 +151,7 @@ impl Input {
         fields.map(|(root, pointer, _)| (pointer.text().to_owned(), root != Root::Document)).collect()
     }
 
-    /// Whether `input.time.format` is set, and reads this text.
+    /// Whether `input.time.format` is set and parses this text.
     pub fn has_time_format_of(&self, text: &str) -> bool {
         self.rules.time.format.as_ref().is_some_and(|format| format.parse(text).is_some())
     }

@@ -11,6 +11,7 @@ pub(crate) mod hints;
 pub(crate) mod identity;
 pub(crate) mod influx;
 pub(crate) mod input_format;
+mod inspect;
 pub(crate) mod repetition;
 pub(crate) mod scope;
 pub(crate) mod senml;
@@ -20,7 +21,7 @@ pub(crate) mod unnest;
 use crate::InputRecord;
 use crate::canonical::Canonical;
 use crate::checks::Errors;
-use crate::decode::codec::{self, Codec, Pass, Schemas};
+use crate::decode::codec::{self, Codec, Pass};
 use crate::decode::document::{DecodeRules, Document, NodeId, Projection, bare_text, quote_non_finite};
 use crate::decode::fault::{Fault, Position, RecordPart};
 use crate::expression::RecordBudget;
@@ -158,33 +159,6 @@ impl Mapping {
         [self.value.schema_id(record, may_be_gzip), self.key.as_ref().and_then(|key| key.schema_id(record, false))]
     }
 
-    /// Decodes the bytes of a record's value or key to JSON.
-    pub(crate) fn to_json(
-        &self,
-        scratch: &mut Scratch,
-        schemas: &Schemas,
-        part: RecordPart,
-        record: &InputRecord<'_>,
-    ) -> Option<serde_json::Value> {
-        if part == RecordPart::Value && self.has_many_documents() {
-            let bytes_max = self.container_bytes_max.unwrap_or(0);
-            let (mut datums, input) = (Vec::new(), (record, record.value?));
-            let visit = &mut |document: &Document<'_>| datums.push(document.to_json(NodeId::ROOT));
-            self.value
-                .for_each_document(&mut scratch.value, input, self.decode.as_ref(), Pass::First { bytes_max }, visit)
-                .ok()?;
-            return Some(datums.into());
-        }
-        let (codec, decode) =
-            if part == RecordPart::Key { (self.key.as_ref()?, None) } else { (&self.value, self.decode.as_ref()) };
-        Some(
-            codec
-                .decode(&mut scratch.value, schemas, (record, part.of(record)?), (decode, None))
-                .ok()?
-                .to_json(NodeId::ROOT),
-        )
-    }
-
     /// Reads concatenated JSON documents or an Avro container. Validates all documents before it emits the first candidate.
     #[inline(never)]
     fn read_many(
@@ -248,49 +222,6 @@ impl Mapping {
             return serde_json::to_vec(text).ok();
         }
         self.allows_nan.then(|| quote_non_finite(value))?
-    }
-
-    /// The documents of a record's uncompressed value, as JSON.
-    pub(crate) fn documents(
-        &self,
-        scratch: &mut Scratch,
-        schemas: &Schemas,
-        rules: &InputRules,
-        record: &InputRecord<'_>,
-    ) -> Option<Vec<serde_json::Value>> {
-        let json = self.to_json(scratch, schemas, RecordPart::Value, record).or_else(|| {
-            let quoted = self.quoted(rules, record.value?)?;
-            self.to_json(scratch, schemas, RecordPart::Value, &InputRecord { value: Some(&quoted), ..record.clone() })
-        })?;
-        Some(match json {
-            serde_json::Value::Array(documents) if self.has_many_documents() => documents,
-            document => vec![document],
-        })
-    }
-
-    /// The paths in a document to which a pointer can lead, with `*` for the levels of a batch.
-    pub(crate) fn paths_of(&self, root: Root, pointer: &Pointer) -> Vec<Vec<String>> {
-        let mut own = pointer.path();
-        let each = self.each.as_ref().map(Pointer::path).unwrap_or_default();
-        let mut prefixes = match (root, &self.records) {
-            (Root::Key, _) => Vec::new(),
-            (Root::Document, _) => vec![Vec::new()],
-            (Root::Parent(level), _) => {
-                vec![each.split_inclusive(|step| step == "*").take(level + 1).flatten().cloned().collect()]
-            }
-            (Root::Body, None) => vec![each],
-            (Root::Body, Some(RecordsRules { pointer, takes_object, .. })) => {
-                let elements = [pointer.path(), vec!["*".to_owned()]].concat();
-                [elements].into_iter().chain(takes_object.then(|| pointer.path())).collect()
-            }
-        };
-        if let Some(array) =
-            self.unnest.iter().find(|it| root == Root::Body && pointer.tokens().starts_with(it.tokens()))
-        {
-            own.insert(array.tokens().len(), "*".to_owned());
-        }
-        prefixes.iter_mut().for_each(|path| path.extend_from_slice(&own));
-        prefixes
     }
 
     #[inline]

@@ -324,7 +324,7 @@ impl Review {
         self.tally.series.cutoff()
     }
 
-    /// The number of repeated readings, if they are many and nothing removes them.
+    /// The number of duplicate readings, if duplicates are frequent and `input.dedup` is not set.
     pub fn frequent_repeats(&self) -> Option<usize> {
         self.tally.series.frequent_repeats().filter(|_| self.input.rules.dedup.is_none())
     }

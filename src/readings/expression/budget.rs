@@ -12,7 +12,7 @@ const MAPPING_STEPS_MAX: usize = 1_000_000;
 /// The two shares of a record's budget. They are separate, so that no alarm rule can change a window.
 const MAPPING_SHARE: usize = 4_000_000;
 const ALARM_SHARE: usize = 1_000_000;
-/// The record does not pay for these first steps of a condition, so that a costly rule cannot blind the simple ones.
+/// The record does not pay for these first steps of a condition, so that a costly rule cannot starve the simple ones.
 pub(super) const FREE_STEPS: usize = 32;
 
 /// The steps that an evaluation has left.

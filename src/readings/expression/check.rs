@@ -1,4 +1,4 @@
-//! The type pass: finds what is valid CEL, but hardly what its author meant. It never changes a result.
+//! The type pass: finds expressions that are valid CEL, but probably mistakes. It never changes a result.
 //!
 //! It learns what an operation takes and gives by running it on one specimen of each kind, so it cannot disagree with the evaluator.
 

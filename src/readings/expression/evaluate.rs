@@ -12,7 +12,7 @@ use super::value::{Evaluated, Failure, Value};
 
 /// Parsing a time and finding its offset take as long as this many steps.
 const TIME_FIELD_STEPS: usize = 4;
-/// So does the message of a failure.
+/// The cost of formatting a failure's message, in steps.
 const FAILURE_STEPS: usize = 32;
 
 /// Supplies the variables of an expression.
@@ -45,7 +45,7 @@ impl<'a, 'b, V> Evaluator<'a, 'b, V> {
 
     fn pair(&mut self, [left, right]: &'a [Node<V>; 2]) -> Result<[Value<'a>; 2], Failure> {
         let left = self.evaluate(left)?;
-        // Most right operands are literals, which need no call.
+        // Fast path: the right operand is usually a literal.
         let Node::Literal(right) = right else { return Ok([left, self.evaluate(right)?]) };
         self.budget.spend(1)?;
         Ok([left, right.borrowed()])

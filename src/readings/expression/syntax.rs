@@ -91,7 +91,7 @@ impl Position<'_> {
 
 /// The full name of a function, and its arguments. A method takes its target as the first argument.
 pub(super) fn callee(call: &CallExpr, is_local: impl Fn(&str) -> bool) -> (String, Vec<&IdedExpr>) {
-    // Released settings may have a loop variable with the name of a later namespace.
+    // For backward compatibility, a loop variable shadows every namespace except `math`.
     let is_namespace = |name: &str| name == "math" || NAMESPACES.contains(&name) && !is_local(name);
     match call.target.as_deref() {
         Some(IdedExpr { expr: Expr::Ident(name), .. }) if is_namespace(name) => {

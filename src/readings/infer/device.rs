@@ -159,7 +159,7 @@ fn without_element_names<'f>(view: &View<'_>, mut all: Vec<DeviceCandidate<'f>>)
     all
 }
 
-/// Whether the name of a field suggests that it tells sensors apart. Gateways may take turns for one sensor.
+/// Whether the name of a field suggests that it tells sensors apart. Several gateways may forward for one sensor.
 pub(crate) fn names_a_sensor(pointer: &str) -> bool {
     let name = normalized(&last_token(pointer));
     let is_named = has_word(DEVICES, &name) || has_word("id uid model probe probeid phase channel address addr", &name);

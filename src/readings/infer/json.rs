@@ -156,7 +156,7 @@ fn merges_elements(view: &View<'_>, device: &Device, time: &Time, values: &Value
     })
 }
 
-/// Points out a string that takes turns for each device, beside a value whose name says nothing.
+/// Suggests a string field as the metric name if it alternates within each device, and the value has a generic name.
 fn write_possible_name(writer: &mut TomlWriter, view: &View<'_>, device: &Device) {
     let devices: Vec<_> = view.bodies.iter().map(|body| device.identity(body)).collect();
     let takes_turns = |(pointer, field): &(&str, &Field)| {

@@ -136,7 +136,8 @@ fn text_time(rules: &InputRules, record: &InputRecord<'_>, text: &str) -> Result
 fn instant_of(rules: &InputRules, record: &InputRecord<'_>, mut written: WrittenTime) -> Result<i64, Reason> {
     written.offset_ms = written.offset_ms.filter(|offset_ms| *offset_ms != 0 || !rules.time.is_local);
     let (earlier_ms, later_ms) = timestamp::meanings(written, rules.time.zone.as_ref()).map_err(reason_of)?;
-    if earlier_ms == later_ms || rules.time.always_earlier || record.timestamp_ms < 0 {
+    // Rules version 1 resolves an ambiguous local time to the earlier instant, regardless of the Kafka timestamp.
+    if earlier_ms == later_ms || rules.version == 1 || record.timestamp_ms < 0 {
         return Ok(earlier_ms);
     }
     // A reading can be long under way, but the clock of its device is at most a little ahead.

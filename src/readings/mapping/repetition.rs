@@ -5,8 +5,8 @@
 
 use crate::InputRecord;
 use crate::decode::fault::{Fault, Position};
+use crate::decode::value::Content;
 use crate::mapping::fields::Body;
-use crate::mapping::source::SourceValue;
 use crate::outcome::Reason;
 use crate::settings::rules::{DedupBy, InputRules, Source};
 
@@ -31,7 +31,7 @@ pub(crate) fn record_bytes<'d>(rules: &InputRules, record: &InputRecord<'d>, bod
     let bytes = rules.sources().map(|source| match source {
         Source::Header(name) => header(name),
         Source::Key => record.key.map_or(0, <[u8]>::len),
-        Source::KeyField(pointer) => body.get_in_key(pointer).map(SourceValue::Content).map_or(0, length),
+        Source::KeyField(pointer) => body.get_in_key(pointer).map_or(0, length),
         _ => 0,
     });
     id + bytes.sum::<usize>()
@@ -42,7 +42,7 @@ pub(crate) fn document_bytes<'d>(rules: &InputRules, body: &impl Body<'d>) -> us
     let pointers =
         rules.sources().filter_map(|it| if let Source::Document(pointer) = it { Some(pointer) } else { None });
     let fields = pointers.chain(rules.period_pointer()).filter_map(|pointer| body.get_in_document(pointer));
-    fields.map(SourceValue::Content).map(length).sum()
+    fields.map(length).sum()
 }
 
 /// The bytes that a row of `input.unnest` reads from the fields around its arrays.
@@ -50,9 +50,9 @@ pub(crate) fn row_bytes<'d>(rules: &InputRules, row: &impl Body<'d>) -> usize {
     let pointers = rules.sources().filter_map(|it| if let Source::Body(pointer) = it { Some(pointer) } else { None });
     let shared =
         pointers.chain(rules.id_pointer()).chain(rules.period_pointer()).filter(|pointer| row.is_repeated(pointer));
-    shared.filter_map(|pointer| row.get(pointer)).map(SourceValue::Content).map(length).sum()
+    shared.filter_map(|pointer| row.get(pointer)).map(length).sum()
 }
 
-fn length(found: SourceValue<'_>) -> usize {
+fn length(found: Content<'_>) -> usize {
     found.into_text().map_or(0, |text| text.len())
 }

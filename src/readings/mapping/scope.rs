@@ -133,7 +133,7 @@ impl<'a, 'd, B: Body<'d>> Scope<'a, Variable> for BodyScope<'a, 'd, B> {
 
     fn has(&self, variable: &Variable) -> bool {
         match variable {
-            // Reading a long string would take time for each body of the batch.
+            // Checks presence only, to avoid decoding a long shared string once per batch element.
             Variable::Field(root, pointer) if self.of.containers.is_some() => {
                 self.of.body.locate(*root, pointer).is_some()
             }

@@ -13,7 +13,7 @@ use crate::{infer, number};
 const WILDCARD: &str = "*";
 const FIELDS_MAX: usize = 10_000;
 const ID_FIELDS_MAX: usize = 8;
-/// So many different numbers of a field decide whether it looks like a measurement.
+/// The number of distinct values kept per field, to decide whether it looks like a measurement.
 const NUMBERS_MAX: usize = 8;
 /// A warning lists this many fields, and this many settings are compared with all fields.
 const LISTED_MAX: usize = 10;

@@ -183,7 +183,6 @@ fn compile_time(input: &InputSection, errors: &mut Errors) -> Option<TimeRules> 
         unit: section.unit.unwrap_or(profile.time_unit),
         zone_name: zone.as_ref().and_then(|zone| zone.iana_name().map(str::to_owned)),
         zone,
-        always_earlier: false,
         record_time_if_implausible: section.on_implausible == TimeFallback::RecordTime,
     })
 }

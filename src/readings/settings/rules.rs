@@ -226,8 +226,6 @@ pub struct TimeRules {
     pub shift_ms: i64,
     pub period: Option<PeriodRules>,
     pub zone: Option<TimeZone>,
-    /// Rules version 1: a local time that occurs twice means the earlier instant, whatever the Kafka timestamp is.
-    pub always_earlier: bool,
     /// The IANA name of the time zone, for the settings hash.
     pub zone_name: Option<String>,
     pub record_time_if_implausible: bool,

@@ -1,4 +1,4 @@
-//! Finds rules that are valid, but hardly do what their author meant.
+//! Finds rules that are valid, but probably mistakes.
 
 use hotspare_readings::Review;
 use hotspare_readings::expression::{Kind, Names, Purpose, Type};

@@ -235,7 +235,6 @@ impl Semantics {
         // Partitions must not take each other's settings for their own.
         let own = |source| xxh3_64_with_seed(json!(source).to_string().as_bytes(), self.settings_hash);
         self.hash = self.source.as_ref().map_or(self.settings_hash, own);
-        self.input.rules.time.always_earlier = rules.version == 1;
         self.input.rules.version = rules.version;
         self.alarms.dialect.is_strict = rules.version >= 4;
         if rules == Rules::default() && self.rules == rules {

@@ -1,4 +1,4 @@
-//! Finds settings that are valid, but hardly do what their author meant. Released versions accepted them, so they are no errors.
+//! Finds settings that are valid, but probably mistakes. Released versions accepted them, so they are only warnings.
 
 use std::collections::BTreeSet;
 

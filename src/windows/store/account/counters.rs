@@ -106,7 +106,7 @@ fn median(mut numbers: Vec<f64>) -> f64 {
     *numbers.select_nth_unstable_by(middle, f64::total_cmp).1
 }
 
-/// Finds one counter in two series: they take turns, and each continues where the other has stopped.
+/// Detects a counter that is split across two series: they alternate, and each resumes from the other's last value.
 fn split(one: &Counter<'_>, other: &Counter<'_>) -> Option<String> {
     let mut points: Vec<_> =
         [one, other].iter().flat_map(|it| it.points.iter().map(|point| (*point, it.metric))).collect();
