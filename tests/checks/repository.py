@@ -92,11 +92,16 @@ def check_skips(skips: str) -> Iterator[str]:
             yield f"{line}. Make it run, or list it with a reason in tests/checks/allowed-skips.txt"
 
 
+def run_installer(*command: str | Path) -> None:
+    """Calls a function of deploy/install-tools."""
+    subprocess.run(["bash", "-c", '. deploy/install-tools && "$@"', "checks", *command], check=True)
+
+
 def install_linters() -> Path:
     cache = Path(os.getenv("HOTSPARE_CACHE") or Path(os.getenv("XDG_CACHE_HOME") or Path.home() / ".cache", "hotspare"))
     folder = cache / "-".join([*LINTERS, sys.implementation.cache_tag]).replace("==", "-")
     if not (folder / "installed").exists():
-        subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", "--upgrade", "--target", folder, *LINTERS], check=True)
+        run_installer("with_retries", "300", sys.executable, "-m", "pip", "install", "--quiet", "--upgrade", "--target", folder, *LINTERS)
         (folder / "installed").touch()
     return folder
 
@@ -130,7 +135,7 @@ def check_python(texts: Texts) -> Iterator[str]:
 def check_javascript(texts: Texts) -> Iterator[str]:
     found = {path for path in texts if path.suffix in {".js", ".mjs", ".cjs"}}
     files = yield from without_exempt(found, "javascript-exempt.txt")
-    subprocess.run(["npm", "ci", "--silent", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=HERE, check=True)
+    run_installer("npm_install", "tests/checks")
     eslint = [f"{HERE}/node_modules/.bin/eslint", f"--config={HERE}/eslint.config.js", "--max-warnings=0"]
     if subprocess.run([*eslint, *files], check=False).returncode:
         yield "ESLint found problems"

@@ -38,3 +38,11 @@ class Scripts(unittest.TestCase):
         self.assertEqual(result.returncode, 1)
         self.assertRegex(result.stderr, "(?s)Java 17 or newer.*OpenSSL.*compiler")
         self.assertNotRegex(result.stderr, "apt|-dev|build-essential|headless|not found")
+
+    def test_a_download_that_hangs_is_ended_and_tried_again(self):
+        with tempfile.TemporaryDirectory() as folder:
+            hangs_once = f"sh -c 'mkdir {folder}/tried && exec sleep infinity; echo done'"
+            self.assertEqual(bash(f". deploy/install-tools; with_retries 10 {hangs_once}").stdout, "done\n")
+        result = bash(". deploy/install-tools; with_retries 0.1 sleep infinity")
+        self.assertNotEqual(result.returncode, 0)
+        self.assertIn("sleep did not finish within 0.1 s (attempt 3 of 3)", result.stderr)
