@@ -11,7 +11,7 @@ use hotspare_types::testing::repository_root;
 use serde_json::Value;
 
 /// Each crate, and the crates that it may import. The rule also covers its tests.
-const IMPORTS: [(&str, &str); 15] = [
+const IMPORTS: [(&str, &str); 16] = [
     ("types", ""),
     ("system", ""),
     ("readings", "types"),
@@ -19,14 +19,15 @@ const IMPORTS: [(&str, &str); 15] = [
     ("kafka", "types system"),
     ("replica", "types system kafka"),
     ("cluster", "types system"),
-    ("config", "types windows kafka"),
+    ("config", "types system windows kafka"),
     ("registry", "types system readings windows replica config"),
     ("api", "types cluster"),
+    ("delivery", "types system windows kafka config api"),
     ("admin", "types system readings windows kafka replica cluster config registry api"),
-    ("node", "types system readings windows kafka replica cluster config registry api admin"),
+    ("node", "types system readings windows kafka replica cluster config registry api delivery admin"),
     ("replay", "types system readings windows kafka replica config registry"),
     ("drill", "types system readings windows kafka replica cluster config registry api replay"),
-    ("cli", "types system readings windows kafka replica cluster config registry api admin node replay drill"),
+    ("cli", "types system readings windows kafka replica cluster config registry api delivery admin node replay drill"),
 ];
 
 fn cargo(arguments: &str) -> String {
@@ -99,7 +100,7 @@ fn no_folder_has_an_import_cycle() {
 #[test]
 fn a_node_starts_its_tasks_and_threads_only_as_services() {
     let crates = crates();
-    let all = ["kafka", "replica", "cluster", "registry", "admin", "node"]
+    let all = ["kafka", "replica", "cluster", "registry", "delivery", "admin", "node"]
         .into_iter()
         .flat_map(|name| files(crates[name].clone()));
     let is_test = |file: &Path| file.ancestors().take(2).any(|part| stem(part) == "tests");

@@ -2,7 +2,9 @@
 
 mod alarms;
 mod dead_letters;
+mod delivery;
 mod input;
+mod moves;
 mod one_address;
 mod past;
 mod rules;

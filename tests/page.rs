@@ -64,10 +64,13 @@ fn the_page_shows_and_does_what_operators_need() {
     };
     let dir = tempfile::tempdir().expect("a folder");
     let tokens = dir.path().join("tokens");
-    std::fs::write(&tokens, format!("alice operate {TOKEN}\n")).expect("a file");
+    std::fs::write(&tokens, format!("alice admin {TOKEN}\n")).expect("a file");
+    let webhook = hotspare_harness::webhook::Webhook::start();
     let mut cluster = TestCluster::of(Broker::shared(), 3, 3)
         .config(&format!("[auth]\ntokens_file = {tokens:?}\n[replication]\nstandbys = 2\n[planner]\nrebalance = false"))
         .config("[cluster]\nname = \"plant\"\n[window]\nsize = \"1h\"")
+        .config("[output.increase]\n[[alarm]]\nname = 'warm'\nraise = 'value > 25'\nsummary = 'Check the door.'")
+        .config(&format!("delivery.webhook.url = {:?}", webhook.url()))
         .start();
     let now_s = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs();
     let reading = |second: u64| {

@@ -34,12 +34,23 @@ pub struct Assignment {
     /// The partition was added after the cluster was formed, so its input is read from the beginning.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopted: bool,
+    /// Whether the partition was adopted as part of a new topic.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub starts_topic: bool,
     /// A promotion of this partition has succeeded, so its changelog once held a commit. Never reset.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub had_state: bool,
     /// What the partition reads, in a cluster with several input topics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub input: Option<InputPartition>,
+}
+
+impl Assignment {
+    /// Whether the cluster was reading the topic before this partition was added.
+    #[must_use]
+    pub fn extends_topic(&self) -> bool {
+        self.adopted && !self.starts_topic
+    }
 }
 
 /// Describes the decision to promote a node.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use hotspare_types::release::{DeviceMove, NameHash, ReleaseKind};
 use hotspare_types::{
     CheckpointChunk, ChunkRequest, Epoch, FORMAT_LEVEL, IncidentKind, InputPosition, NodeId, Offset, OperationId,
     PartitionId, PromotionPhases, Slot, WallTime,
@@ -204,6 +205,15 @@ fn operations() -> Vec<OperationKind> {
         OperationKind::RestartInput { which: which.clone(), from: InputPosition::Start },
         OperationKind::ResetDevice { device: "meter-7".into(), time: Some(WallTime(0)) },
         OperationKind::ResetLogTime,
+        OperationKind::ForgetDevice { device: "meter-7".into() },
+        OperationKind::ReleaseDevices {
+            moves: vec![DeviceMove {
+                from: PartitionId(1),
+                name: NameHash::of("meter-7", None),
+                kind: ReleaseKind::Alarms,
+                newest_ms: 5,
+            }],
+        },
         OperationKind::AdoptPartitions { count: 14, inputs: Vec::new() },
         OperationKind::Drill { scenarios: vec!["kill".into()], for_ms: 30_000 },
         OperationKind::TargetDrill { drill: OperationId(812), slots: vec![slot()] },
@@ -307,6 +317,7 @@ fn notices() -> Vec<Notice> {
         order: None,
         revision: 9,
         adopted: true,
+        starts_topic: false,
         had_state: true,
         input: None,
     };

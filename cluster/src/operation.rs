@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use hotspare_types::release::DeviceMove;
 use hotspare_types::{Epoch, InputPartition, InputPosition, NodeId, OperationId, PartitionId, Slot, WallTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -125,6 +126,13 @@ pub enum OperationKind {
     },
     /// Sets log time back to the real time in each partition where it is ahead.
     ResetLogTime,
+    /// Clears the alarms of a scrapped device, publishes its open windows and removes its state.
+    ForgetDevice { device: String },
+    /// Releases devices from their old partitions after a topic has grown. Only the Raft leader requests it.
+    ReleaseDevices {
+        /// Empty once the operation has ended.
+        moves: Vec<DeviceMove>,
+    },
     /// Starts consuming partitions that were added to the input.
     AdoptPartitions {
         /// The new total number of partitions.
@@ -158,6 +166,7 @@ impl OperationKind {
     pub(crate) fn format_level(&self) -> u32 {
         match self {
             Self::TargetDrill { .. } => DRILL_TARGETS_SINCE,
+            Self::ForgetDevice { .. } | Self::ReleaseDevices { .. } => 7,
             Self::ResetLogTime => 6,
             Self::AdoptPartitions { inputs, .. } if !inputs.is_empty() => 6,
             Self::ResetDevice { .. } => 5,
@@ -188,12 +197,27 @@ impl OperationKind {
         )
     }
 
+    /// The operation without the arguments that concern only other partitions.
+    pub(crate) fn share_of(&self, partition: PartitionId) -> Self {
+        match self {
+            Self::ReleaseDevices { moves } => {
+                Self::ReleaseDevices { moves: moves.iter().filter(|it| it.from == partition).copied().collect() }
+            }
+            other => other.clone(),
+        }
+    }
+
     /// Whether each partition's active carries out the operation as a [`Task`].
     #[must_use]
     pub fn runs_on_actives(&self) -> bool {
         matches!(
             self,
-            Self::Configure { .. } | Self::ResetDevice { .. } | Self::ResetLogTime | Self::RestartInput { .. }
+            Self::Configure { .. }
+                | Self::ResetDevice { .. }
+                | Self::ResetLogTime
+                | Self::RestartInput { .. }
+                | Self::ForgetDevice { .. }
+                | Self::ReleaseDevices { .. }
         )
     }
 }

@@ -1,5 +1,6 @@
 //! Reports from the data plane to the control plane.
 
+use hotspare_types::delivery::DeliveryReport;
 use hotspare_types::{
     CheckpointChunk, ChunkRequest, Epoch, IncidentReport, InputPartition, NodeId, Offset, PartitionId, Problem,
     ProblemReport, PromotionPhases, ReplicaReport,
@@ -107,6 +108,12 @@ pub struct NodeReport {
     /// The recent readings of the node's actives. Programs before format level 5 do not report them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub readings: Option<RecentReadings>,
+    /// The names of the alarm rules in effect. Programs before format level 7 do not report them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alarm_rules: Vec<String>,
+    /// One report for each configured receiver of alarms.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub delivery: Vec<DeliveryReport>,
     /// Problems that do not stop the node, such as a slow disk or a limit that is nearly reached.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<ProblemReport>,

@@ -102,6 +102,9 @@ pub(crate) struct Partition {
     /// Whether the partition was added after the cluster was formed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) adopted: bool,
+    /// Whether the partition was adopted as part of a new topic.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) starts_topic: bool,
     /// Whether a promotion of this partition has ever succeeded. See [`Assignment::had_state`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) had_state: bool,
@@ -157,6 +160,7 @@ impl Partition {
             order: self.order.clone(),
             revision: self.revision,
             adopted: self.adopted,
+            starts_topic: self.starts_topic,
             had_state: self.had_state,
             input: self.input.clone(),
         }

@@ -212,6 +212,8 @@ def pipeline():
         .with_row(db.Row("Alarms"))
         .with_panel(lines("Open alarms", "By rule. Empty without an [[alarm]].", (f'sum by (alarm) (max by (partition, alarm) (hotspare_alarms_open{{{C}}}))', "{{alarm}}"), stack=True))
         .with_panel(lines("Conditions without a result", "These readings raise and clear nothing.", (f'sum by (alarm) (rate(hotspare_alarm_failures_total{{{C}}}[$__rate_interval]))', "{{alarm}}"), unit="ops"))
+        .with_panel(lines("Delivery lag", "The age of the oldest event that waits. Empty without [delivery].", (f'max by (receiver) (hotspare_delivery_lag_seconds{{{C}}})', "{{receiver}}"), unit="s"))
+        .with_panel(lines("Delivery", "Events by outcome, and failed requests.", (f'sum by (receiver, outcome) (rate(hotspare_delivery_events_total{{{C}}}[$__rate_interval]))', "{{receiver}} {{outcome}}"), (f'sum by (receiver) (rate(hotspare_delivery_failures_total{{{C}}}[$__rate_interval]))', "{{receiver}} failed requests"), unit="ops"))
         .with_row(db.Row("Commits"))
         .with_panel(lines("Transactions", "By result.", (f'sum by (result) (rate(hotspare_commits_total{{{CS}}}[$__rate_interval]))', "{{result}}"), unit="ops"))
         .with_panel(lines("Commit interval", "The longest in force, by its reason.", (f'max by (reason) (hotspare_commit_interval_seconds{{{CS}}})', "{{reason}}"), unit="s"))

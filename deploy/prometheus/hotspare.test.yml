@@ -373,6 +373,30 @@ tests:
       - {series: 'hotspare_silent_inputs{cluster="a",slot="s1"}', values: '1x5 0x20'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareInputSilent",alertstate="firing"}', eval_time: 150s}
+  - name: 'HotspareDeliveryFailing fires across the gap of a failover'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_delivery_failing{cluster="a",slot="s1",receiver="webhook"}', values: '1x8 0 0 1x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareDeliveryFailing",alertstate="firing"}', eval_time: 180s, exp_samples: [{labels: 'ALERTS{alertname="HotspareDeliveryFailing",alertstate="firing",cluster="a",receiver="webhook",severity="critical"}', value: 1}]}
+  - name: 'HotspareDeliveryFailing does not fire for a restart of the receiver'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_delivery_failing{cluster="a",slot="s1",receiver="webhook"}', values: '0x9 1 1 1 0x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareDeliveryFailing",alertstate="firing"}', eval_time: 180s}
+  - name: 'HotspareDeliveryDropped fires for a refused event'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_delivery_events_total{outcome="refused",cluster="a",slot="s1",receiver="webhook"}', values: '0x5 1x15'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareDeliveryDropped",alertstate="firing"}', eval_time: 180s, exp_samples: [{labels: 'ALERTS{alertname="HotspareDeliveryDropped",alertstate="firing",cluster="a",receiver="webhook",severity="warning"}', value: 1}]}
+  - name: 'HotspareDeliveryDropped does not fire for delivered events'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_delivery_events_total{outcome="delivered",cluster="a",slot="s1",receiver="webhook"}', values: '0x5 1x15'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareDeliveryDropped",alertstate="firing"}', eval_time: 180s}
   - name: 'HotspareAlarmRuleFailing fires once with the error, also across a failover'
     interval: 10s
     input_series:

@@ -256,6 +256,21 @@ groups:
         annotations:
           summary: The alarm rule {{ $labels.alarm }} of {{ $labels.cluster }} keeps failing ({{ $labels.error }}).
           runbook_url: http://localhost:7401/runbooks#hotsparealarmrulefailing
+      - alert: HotspareDeliveryFailing
+        expr: |
+          max by (cluster, receiver) (max_over_time(hotspare_delivery_failing[1m])) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The alarms of {{ $labels.cluster }} do not reach {{ $labels.receiver }} in time.
+          runbook_url: http://localhost:7401/runbooks#hotsparedeliveryfailing
+      - alert: HotspareDeliveryDropped
+        expr: |
+          sum by (cluster, receiver) (increase(hotspare_delivery_events_total{outcome!="delivered"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Some alarm events of {{ $labels.cluster }} will never reach {{ $labels.receiver }}.
+          runbook_url: http://localhost:7401/runbooks#hotsparedeliverydropped
       - alert: HotspareKafkaUnreachable
         expr: |
           timestamp(hotspare_kafka_last_contact_timestamp_seconds) - hotspare_kafka_last_contact_timestamp_seconds > 10

@@ -6,6 +6,7 @@ use std::ops::Deref;
 
 pub use hotspare_cluster::PartitionState;
 use hotspare_cluster::{NodeView, Operation, Outage, Pause, WithheldView};
+use hotspare_types::delivery::DeliveryReport;
 use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Problem, Role, Severity, Slot, Wait, WallTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -79,6 +80,12 @@ pub struct StatusDoc {
     /// The number of open alarms; null without an `[[alarm]]`.
     #[serde(default)]
     pub open_alarms: Option<u64>,
+    /// The names of the alarm rules, as far as nodes report them.
+    #[serde(default)]
+    pub alarm_rules: Vec<String>,
+    /// The receivers of alarms, each with the worst that any node reports.
+    #[serde(default)]
+    pub delivery: Vec<DeliveryReport>,
     /// The partitions that are not known to process their input. Their windows and alarms may be out of date.
     #[serde(default)]
     pub outdated_partitions: Vec<PartitionId>,

@@ -41,7 +41,7 @@ macro_rules! operations {
 }
 
 operations! {
-    commands: Switchover, Failover, Drain, Undrain, Pause, Resume, RestartInput, ResetDevice, ResetLogTime, Replace, Remove;
+    commands: Switchover, Failover, Drain, Undrain, Pause, Resume, RestartInput, ResetDevice, ForgetDevice, ResetLogTime, Replace, Remove;
     others: Finalize, Configure, AdoptPartitions, StartDrill, TargetDrill, FinishDrill;
 }
 
@@ -293,6 +293,23 @@ impl Request for ResetDevice {
     fn resolve(self, _: &View) -> Result<OperationKind, String> {
         check_length("device", &self.device)?;
         Ok(OperationKind::ResetDevice { device: self.device, time: self.time })
+    }
+}
+
+/// Forget a scrapped device: clear its alarms, publish its open windows and remove its state.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema, clap::Args)]
+pub struct ForgetDevice {
+    /// Name of the device, as in the outputs.
+    pub device: String,
+}
+
+impl Request for ForgetDevice {
+    const PATH: &str = "/v1/forget-device";
+    const ROLE: TokenRole = TokenRole::Admin;
+
+    fn resolve(self, _: &View) -> Result<OperationKind, String> {
+        check_length("device", &self.device)?;
+        Ok(OperationKind::ForgetDevice { device: self.device })
     }
 }
 

@@ -115,6 +115,9 @@ pub struct WindowDoc {
     pub max: f64,
     pub last: f64,
     pub last_ms: i64,
+    /// The increase of a counter. It is provisional unless the window is final.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub increase: Option<f64>,
     #[serde(rename = "final")]
     pub is_final: bool,
 }
@@ -170,7 +173,16 @@ pub struct AlarmDoc {
     pub since_ms: i64,
     pub raised_ms: i64,
     pub value: Option<f64>,
+    /// The labels of the input and of the rule.
     pub labels: BTreeMap<String, Option<String>>,
+    /// The labels of the `raised` event, if they differ.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub raised_labels: Option<BTreeMap<String, Option<String>>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
+    /// Whether the event comes from records that are older than the cluster's start on their topic.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub history: bool,
 }
 
 /// The response of `/v1/alarms`.

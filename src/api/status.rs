@@ -1,5 +1,6 @@
 //! Computes the status document as a pure function of a snapshot.
 
+mod delivery;
 mod kafka;
 pub mod prediction;
 mod readings;
@@ -72,6 +73,8 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         ongoing_outage: ongoing_outage(view, snapshot.at),
         readings: readings::readings(view),
         open_alarms: readings::open_alarms(view),
+        alarm_rules: readings::alarm_rules(view),
+        delivery: delivery::receivers(view),
         outdated_partitions: view.partitions.iter().filter(is_outdated).map(|it| it.partition).collect(),
         settings: snapshot.settings,
         has_quorum: has_quorum(view),

@@ -9,6 +9,7 @@ use hotspare_api::client::{Client, ClientArgs, ClientError, Format, error_doc};
 use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::{AlarmDoc, AlarmsDoc};
 use hotspare_config::Config;
+use hotspare_delivery::Receiver;
 use hotspare_kafka::Topic;
 use hotspare_types::units::age;
 use hotspare_types::{PartitionId, Problem, WallTime, printable};
@@ -36,6 +37,30 @@ pub(crate) struct AlarmsArgs {
     /// Show only this device.
     #[arg(long, value_name = "NAME")]
     pub device: Option<String>,
+    /// Instead of the open alarms, print the events that were published since then: a duration before now such as 2h, a date
+    /// (UTC), or a time.
+    #[arg(long, value_name = "TIME", value_parser = hotspare_api::time::parse)]
+    pub since: Option<WallTime>,
+    /// Send a test event from this machine to each receiver of the configuration.
+    #[arg(long, conflicts_with_all = ["follow", "alarm", "device", "since"])]
+    pub send_test: bool,
+}
+
+impl AlarmsArgs {
+    fn selects(&self, event: &AlarmDoc) -> bool {
+        self.alarm.iter().all(|name| *name == event.alarm) && self.device.iter().all(|name| *name == event.device)
+    }
+
+    /// Fails if `--alarm` names no rule. Older nodes do not report their rules.
+    fn check_rule(&self, status: &StatusDoc) -> Result<(), Failure> {
+        let rules = &status.alarm_rules;
+        match self.alarm.as_ref().filter(|name| !rules.is_empty() && !rules.contains(name)) {
+            Some(name) => {
+                Err(Failure::other(format!("there is no alarm rule {name:?}. The rules are: {}", rules.join(", "))))
+            }
+            None => Ok(()),
+        }
+    }
 }
 
 /// An event, and its text.
@@ -51,7 +76,27 @@ struct AlarmList {
     age_ms: u64,
 }
 
-/// `config` is given with `--follow`, if there is one.
+pub(crate) fn send_test(config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
+    let receivers = Receiver::all(config);
+    if receivers.is_empty() {
+        return Err(Failure::other(
+            "no receiver is configured. Repair: set delivery.alertmanager.url or delivery.webhook.url",
+        ));
+    }
+    let mut exit = Exit::Done;
+    for receiver in receivers {
+        match receiver.send_test() {
+            Ok(()) => writeln!(out, "{} has accepted the test event", receiver.name())?,
+            Err(why) => {
+                writeln!(err, "error: {}: {why}", receiver.name())?;
+                exit = Exit::Error;
+            }
+        }
+    }
+    Ok(exit)
+}
+
+/// `config` is given with `--follow` or `--since`, if there is one.
 pub(crate) fn run(
     args: &AlarmsArgs,
     config: Option<&Config>,
@@ -59,6 +104,11 @@ pub(crate) fn run(
     err: &mut dyn Write,
 ) -> CommandResult {
     let status: StatusDoc = Client::new(&args.client).get("/v1/status")?.document()?;
+    let config = config.filter(|config| config.cluster.name == status.cluster);
+    if let Some(since) = args.since {
+        return look_back(args, open_topic(args, config, Start::Since(since))?, &status, out, err);
+    }
+    args.check_rule(&status)?;
     if status.open_alarms.is_none() && status.outdated_partitions.len() < status.partitions.len() {
         writeln!(err, "the cluster reports no alarm rule. To add one, see docs/guide/alarms.md")?;
         return Ok(Exit::Error);
@@ -67,8 +117,7 @@ pub(crate) fn run(
         writeln!(err, "warning: {}", finding.text)?;
     }
     // Find the end of the topic first, so that no event falls between the list and the stream.
-    let config = config.filter(|config| config.cluster.name == status.cluster);
-    let tail = args.follow.then(|| open_topic(args, config)).transpose()?;
+    let tail = args.follow.then(|| open_topic(args, config, Start::Latest)).transpose()?;
     if tail.is_some() {
         std::thread::sleep(AGE_MAX);
     }
@@ -81,20 +130,49 @@ pub(crate) fn run(
     doubts.iter().try_for_each(|doubt| writeln!(err, "warning: {doubt}; `hotspare status` says why"))?;
     let mut open = found.open;
     open.sort_by(|(a, _), (b, _)| (a.time_ms, &a.alarm, &a.device).cmp(&(b.time_ms, &b.alarm, &b.device)));
-    match args.client.format {
-        Format::Json => open.iter().try_for_each(|(_, text)| writeln!(out, "{text}"))?,
-        _ if open.is_empty() && doubts.is_empty() => writeln!(err, "no open alarm")?,
-        _ if open.is_empty() => writeln!(err, "it is not known whether an alarm is open")?,
-        _ => {
-            let rows: Vec<_> = open.iter().map(|(alarm, _)| row(alarm)).collect();
-            out.write_all(table(&COLUMNS.map(|title| (title, Align::Left)), &rows).as_bytes())?;
-        }
+    print(args, &open, out)?;
+    if open.is_empty() && args.client.format != Format::Json {
+        writeln!(
+            err,
+            "{}",
+            if doubts.is_empty() { "no open alarm" } else { "it is not known whether an alarm is open" }
+        )?;
     }
     if !is_current {
         return Ok(Exit::Error);
     }
     let ids = open.into_iter().map(|(alarm, _)| alarm.id).collect();
-    tail.map_or(Ok(Exit::Done), |tail| follow(args, tail, ids, out, err))
+    tail.map_or(Ok(Exit::Done), |tail| follow(args, tail, Some(ids), out, err))
+}
+
+/// Prints the events up to the end of the topic, by time.
+fn look_back(
+    args: &AlarmsArgs,
+    mut tail: Box<dyn Tail>,
+    status: &StatusDoc,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> CommandResult {
+    let mut events = Vec::new();
+    while !tail.has_reached_end() {
+        tail.poll(&mut |_, value| events.extend(parse(value).filter(|(event, _)| args.selects(event))))?;
+    }
+    if events.is_empty() {
+        // A rule that was removed can still have events.
+        args.check_rule(status)?;
+        writeln!(err, "no alarm event in that time")?;
+    }
+    events.sort_by_key(|(event, _)| event.time_ms);
+    print(args, &events, out)?;
+    if args.follow { follow(args, tail, None, out, err) } else { Ok(Exit::Done) }
+}
+
+fn print(args: &AlarmsArgs, events: &[Alarm], out: &mut dyn Write) -> std::io::Result<()> {
+    if args.client.format == Format::Json || events.is_empty() {
+        return events.iter().try_for_each(|(_, text)| writeln!(out, "{text}"));
+    }
+    let rows: Vec<_> = events.iter().map(|(event, _)| row(event)).collect();
+    out.write_all(table(&COLUMNS.map(|title| (title, Align::Left)), &rows).as_bytes())
 }
 
 /// The reasons why the list may not show the present.
@@ -156,38 +234,41 @@ fn parse(text: &[u8]) -> Option<Alarm> {
 fn row(alarm: &AlarmDoc) -> Vec<String> {
     let AlarmDoc { alarm: rule, state, reason, device, metric, value, .. } = alarm;
     let (time, value) = (WallTime(alarm.time_ms).to_string(), value.map(|value| value.to_string()));
+    let heard = if reason == "silence" { format!(", last heard {}", WallTime(alarm.since_ms)) } else { String::new() };
+    let reason = &format!("{reason}{heard}{}", if alarm.history { " (history)" } else { "" });
     let cells = [Some(&time), Some(state), Some(rule), Some(device), metric.as_ref(), value.as_ref(), Some(reason)];
     cells.map(|cell| printable(cell.map_or("-", String::as_str)).into_owned()).into()
 }
 
-/// Opens the alarm topic at its end. Kafka comes first, because that stream outlasts any node.
-fn open_topic(args: &AlarmsArgs, config: Option<&Config>) -> Result<Box<dyn Tail>, Failure> {
-    let kafka = config.map(|config| KafkaTail::open(config, Topic::Alarms, Start::Latest)).transpose();
+/// Opens the alarm topic. Kafka comes first, because that stream outlasts any node.
+fn open_topic(args: &AlarmsArgs, config: Option<&Config>, start: Start) -> Result<Box<dyn Tail>, Failure> {
+    let kafka = config.map(|config| KafkaTail::open(config, Topic::Alarms, start)).transpose();
     if let Ok(Some(Some(tail))) = kafka {
         return Ok(Box::new(tail));
     }
-    match NodeTail::open(&args.client, Topic::Alarms, Start::Latest) {
+    match NodeTail::open(&args.client, Topic::Alarms, start) {
         Ok(tail) => Ok(Box::new(tail)),
         Err(error) => Err(kafka.err().map_or_else(|| error.into(), Failure::from)),
     }
 }
 
-/// Prints the events that change the set of open alarms. The first few may already be part of the list.
+/// Prints each new event. The first few may already be part of a list of the `open` alarms, and are then left out.
 fn follow(
     args: &AlarmsArgs,
     mut tail: Box<dyn Tail>,
-    mut open: BTreeSet<String>,
+    mut open: Option<BTreeSet<String>>,
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> CommandResult {
-    let is_wanted = |wanted: &Option<String>, name: &String| wanted.as_ref().is_none_or(|wanted| wanted == name);
     loop {
         out.flush()?;
         let mut events = Vec::new();
         let polled = tail.poll(&mut |_, value| events.extend(parse(value)));
-        events.retain(|(event, _)| is_wanted(&args.alarm, &event.alarm) && is_wanted(&args.device, &event.device));
+        events.retain(|(event, _)| args.selects(event));
         for (event, text) in events {
-            let is_news = if event.state == "raised" { open.insert(event.id.clone()) } else { open.remove(&event.id) };
+            let is_news = open.as_mut().is_none_or(|open| {
+                if event.state == "raised" { open.insert(event.id.clone()) } else { open.remove(&event.id) }
+            });
             if is_news {
                 writeln!(out, "{}", if args.client.format == Format::Json { text } else { row(&event).join("  ") })?;
             }

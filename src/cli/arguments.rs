@@ -66,7 +66,7 @@ pub(crate) enum Command {
     },
     /// Show the open windows of a device.
     Windows(crate::windows::WindowsArgs),
-    /// Show the open alarms, and follow their events.
+    /// Show the open alarms or their events, or test their delivery.
     Alarms {
         #[command(flatten)]
         config: ConfigArguments,

@@ -58,7 +58,9 @@ pub(crate) fn run(args: &CheckArgs, config: &Config, out: &mut dyn Write) -> Com
     for setting in config.without_effect() {
         writeln!(out, "{}: {} has no effect; remove it", setting.origin, setting.key)?;
     }
-    let risks = config.risks();
+    let mut risks = config.risks();
+    risks.extend(hotspare_delivery::Receiver::all(config).iter().filter_map(|receiver| receiver.check_files().err()));
+    risks.dedup();
     risks.iter().try_for_each(|risk| writeln!(out, "warning: {risk}"))?;
     out.write_all(estimate(&args.fleet, config).unwrap_or_default().as_bytes())?;
     if cluster.voters == 1 || standbys == 0 {

@@ -10,7 +10,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Test", &["demo", "generate", "drill", "verify"]),
     ("Move partitions", &["switchover", "failover", "drain", "undrain", "pause", "resume"]),
     ("Change the cluster", &["can-stop", "upgrade", "adopt-partitions", "remove", "replace", "join"]),
-    ("Correct results", &["recompute", "reset-device", "reset-log-time"]),
+    ("Correct results", &["recompute", "reset-device", "forget-device", "reset-log-time"]),
     ("Back up and recover", &["state", "restart-input", "unsafe-recover"]),
 ];
 
@@ -36,6 +36,8 @@ hotspare outputs --device meter-17 --since 2h -n 10
 hotspare outputs --server http://node-1:7401 --follow
 hotspare windows meter-17 --metric energy
 hotspare alarms --device freezer-7
+hotspare alarms --since 12h --alarm too-warm
+hotspare alarms --send-test --config hotspare.toml
 hotspare alarms --follow --config hotspare.toml -o json
 hotspare dead-letters --config hotspare.toml --since 1h
 hotspare dead-letters --device meter-17 --reason late -n 100 -o json
@@ -67,6 +69,7 @@ hotspare state inspect backup
 hotspare state import backup --config new.toml
 hotspare recompute --config corrected.toml --since 2026-03-01T06:00Z --until 2026-03-01T12:00Z --out corrected.jsonl
 hotspare reset-device meter-7 --token-file admin.token
+hotspare forget-device freezer-7 --reason scrapped --token-file admin.token
 hotspare reset-log-time --token-file admin.token
 hotspare restart-input --all --from start --token-file oncall.token
 hotspare unsafe-recover --config hotspare.toml --lost node-2=2 --lost node-3=3 --reason disks-lost";

@@ -10,7 +10,9 @@ use hotspare_api::client::{Client, ClientArgs, Reply};
 use hotspare_api::document::{OngoingOutage, StatusDoc};
 use hotspare_api::responses::HistoryDoc;
 use hotspare_api::{Exit, time};
-use hotspare_cluster::{CandidateReason, HistoryEvent, Incident, Operation, Outage, OutageKind, Phases, Standstill};
+use hotspare_cluster::{
+    CandidateReason, HistoryEvent, Incident, Operation, OperationKind, Outage, OutageKind, Phases, Standstill,
+};
 use hotspare_drill::html;
 use hotspare_types::printable;
 use hotspare_types::units::age;
@@ -109,7 +111,8 @@ fn describe_partitions(partitions: &[PartitionId]) -> String {
 }
 
 fn operation_lines(Operation { id, kind, by, reason, state, changes, .. }: &Operation, verbose: bool) -> String {
-    let line = format!("operation   {id}  {}  by {by}  {}  {reason}", kind.name(), json_name(state));
+    let device = if let OperationKind::ForgetDevice { device } = kind { format!(" {device}") } else { String::new() };
+    let line = format!("operation   {id}  {}{device}  by {by}  {}  {reason}", kind.name(), json_name(state));
     let changes = changes.iter().filter(|_| verbose).map(|change| format!("\n       {}", printable(change)));
     printable(line.trim_end()).into_owned() + &changes.collect::<String>()
 }

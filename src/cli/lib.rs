@@ -75,9 +75,13 @@ fn run(arguments: Arguments, mut parser: clap::Command, out: &mut dyn Write, err
             }
         },
         Command::Windows(args) => windows::run(&args, out, err),
+        Command::Alarms { config, command } if command.send_test => alarms::send_test(&config.load()?, out, err),
         Command::Alarms { config, command } => alarms::run(
             &command,
-            (command.follow && !config.is_absent()).then(|| config.load()).transpose()?.as_ref(),
+            ((command.follow || command.since.is_some()) && !config.is_absent())
+                .then(|| config.load())
+                .transpose()?
+                .as_ref(),
             out,
             err,
         ),

@@ -165,6 +165,18 @@ fn watch(
         match reply.and_then(|reply| Ok((reply.document::<Operation>()?, reply))) {
             Ok((operation, reply)) if !operation.is_running() => {
                 print_reply(&reply, args.client.format, out, render)?;
+                if let OperationKind::ForgetDevice { device } = &operation.kind
+                    && operation
+                        .steps
+                        .iter()
+                        .all(|step| step.detail.as_ref().is_some_and(|it| it.starts_with("has no device")))
+                {
+                    writeln!(
+                        err,
+                        "warning: no partition knows {device:?}{}",
+                        crate::windows::similar_devices(&args.client, device)
+                    )?;
+                }
                 return Ok(if operation.state == OperationState::Done { Exit::Done } else { Exit::Error });
             }
             Ok((operation, _)) => {

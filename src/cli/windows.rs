@@ -70,7 +70,7 @@ pub(crate) fn warn_if_unknown(client: &ClientArgs, device: &str, err: &mut dyn W
 }
 
 /// A sentence with the most similar names on the first page of open windows, or nothing.
-fn similar_devices(client: &ClientArgs, device: &str) -> String {
+pub(crate) fn similar_devices(client: &ClientArgs, device: &str) -> String {
     let partitions = get_windows(client, "/v1/windows?max_age=1h").map(|found| found.partitions).unwrap_or_default();
     let windows =
         partitions.iter().flat_map(|it| &it.windows).filter_map(|it| serde_json::from_str::<WindowDoc>(it.get()).ok());
@@ -94,7 +94,7 @@ fn find(args: &WindowsArgs) -> Result<WindowsDoc, ClientError> {
 /// Renders the windows sorted by metric and start time.
 fn render(found: &WindowsDoc) -> serde_json::Result<String> {
     use Align::{Left, Right};
-    let columns = [
+    let mut columns = [
         ("METRIC", Left),
         ("WINDOW", Left),
         ("FROM", Left),
@@ -117,6 +117,10 @@ fn render(found: &WindowsDoc) -> serde_json::Result<String> {
     rows.sort_by(|(a, _), (b, _)| {
         (&a.metric, &a.window, a.window_start_ms).cmp(&(&b.metric, &b.window, b.window_start_ms))
     });
+    if rows.iter().any(|(window, _)| window.increase.is_some()) {
+        let has_means = rows.iter().any(|(window, _)| window.increase.is_none());
+        columns[5].0 = if has_means { "MEAN OR INCREASE" } else { "INCREASE" };
+    }
     let row = |(window, age_ms): &(WindowDoc, u64)| {
         vec![
             window.metric.clone(),
@@ -124,7 +128,10 @@ fn render(found: &WindowsDoc) -> serde_json::Result<String> {
             WallTime(window.window_start_ms).to_string(),
             WallTime(window.window_end_ms).to_string(),
             window.count.to_string(),
-            or_unknown(window.mean, |mean| mean.to_string()),
+            match window.increase {
+                Some(increase) => format!("{increase:+} (provisional)"),
+                None => or_unknown(window.mean, |mean| mean.to_string()),
+            },
             window.min.to_string(),
             window.max.to_string(),
             window.last.to_string(),

@@ -1,6 +1,7 @@
 //! Loads the configuration from a TOML file, environment variables and flags, and reports all errors at once.
 
 mod error;
+mod http_client;
 mod kafka_options;
 mod read;
 mod risks;
@@ -24,6 +25,7 @@ pub use error::{ConfigError, ConfigErrors, Origin};
 pub use hotspare_types::units::{ByteSize, Timespan, UnitError};
 use hotspare_types::{InputPartition, PartitionId, text_file};
 use hotspare_windows::settings::Semantics;
+pub use http_client::{FileError, HttpClient, read_setting_file};
 pub use rules::PropertyValidator;
 pub use sections::{KafkaSection, Properties, Property, SecretError, Sections};
 use serde::Serialize;

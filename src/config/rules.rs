@@ -27,7 +27,7 @@ pub(super) struct Violation {
 pub type PropertyValidator = fn(name: &str, value: &str) -> Result<(), String>;
 
 pub(super) fn check(sections: &Sections, validator: PropertyValidator) -> Vec<Violation> {
-    let mut violations = Violations(check_registry(sections));
+    let mut violations = Violations(check_endpoints(sections));
     cluster(sections, &mut violations);
     network::addresses(sections, &mut violations);
     kafka(sections, validator, &mut violations);
@@ -39,9 +39,10 @@ pub(super) fn check(sections: &Sections, validator: PropertyValidator) -> Vec<Vi
     violations.0
 }
 
-pub(super) fn check_registry(sections: &Sections) -> Vec<Violation> {
+pub(super) fn check_endpoints(sections: &Sections) -> Vec<Violation> {
     let mut violations = Violations(Vec::new());
     network::registry(&sections.schema_registry, &mut violations);
+    network::delivery(&sections.delivery, &mut violations);
     violations.0
 }
 

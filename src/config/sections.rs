@@ -4,16 +4,16 @@
 
 mod cluster;
 mod data;
+mod endpoint;
 mod kafka;
-mod registry;
 mod service;
 
 pub use cluster::{ClusterSection, FailoverSection, Fencing, NodeSection, PeersSection, PlannerSection, RaftSection};
 pub use data::{ActiveSection, CheckpointSection, ReplicationSection, StateSection, TopicsSection};
+pub use endpoint::{DeliverySection, EndpointSection, authority};
 use hotspare_windows::settings::{AlarmSection, InputSection, OutputSection, WindowsSection};
 pub(crate) use kafka::RESERVED_PROPERTIES;
 pub use kafka::{KafkaSection, Properties, Property, SecretError};
-pub use registry::SchemaRegistrySection;
 use serde::{Deserialize, Serialize};
 pub use service::{
     Access, AuthSection, Certificate, DrillSection, HttpSection, LogFormat, LogSection, MetricsSection, TlsSection,
@@ -57,7 +57,7 @@ pub struct Sections {
     /// The Kafka client.
     pub kafka: KafkaSection,
     /// The schema registry for Avro and Protobuf input.
-    pub schema_registry: SchemaRegistrySection,
+    pub schema_registry: EndpointSection,
     /// The topics that hotspare writes.
     pub topics: TopicsSection,
     /// The input topic and how its records become readings.
@@ -68,6 +68,8 @@ pub struct Sections {
     pub output: OutputSection,
     /// Rules that raise and clear alarms.
     pub alarm: Vec<AlarmSection>,
+    /// Where alarms are sent.
+    pub delivery: DeliverySection,
     /// The active replica of a partition.
     pub active: ActiveSection,
     /// Standby replicas.

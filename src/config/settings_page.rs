@@ -97,7 +97,7 @@ fn tables() -> Vec<Table> {
     let schema = sections_schema();
     let mut tables = Vec::new();
     for (name, section) in schema["definitions"]["Sections"]["properties"].as_object().unwrap() {
-        add(&mut tables, &schema["definitions"], name, definition(&schema["definitions"], section).unwrap(), false);
+        add(&mut tables, &schema["definitions"], name, section, false);
     }
     tables
 }
@@ -109,18 +109,18 @@ fn definition<'a>(definitions: &'a Value, property: &Value) -> Option<&'a Value>
     Some(&definitions[name]).filter(|found| found["properties"].is_object())
 }
 
-fn add(tables: &mut Vec<Table>, definitions: &Value, name: &str, section: &Value, is_list: bool) {
+fn add(tables: &mut Vec<Table>, definitions: &Value, name: &str, property: &Value, is_list: bool) {
+    let section = definition(definitions, property).unwrap();
+    // Several tables share this type, so only the property says what each is for.
+    let purpose = if *section == definitions["EndpointSection"] { meaning(property) + " " } else { String::new() };
     let index = tables.len();
     let brackets = if is_list { format!("[[{name}]]") } else { format!("[{name}]") };
-    tables.push(Table { name: brackets, meaning: meaning(section), settings: Vec::new() });
+    tables.push(Table { name: brackets, meaning: purpose + &meaning(section), settings: Vec::new() });
     for (key, property) in section["properties"].as_object().unwrap() {
         let key = format!("{name}.{key}");
-        match definition(definitions, property) {
-            Some(inner) if !WITHOUT_EFFECT.contains(&key.as_str()) => {
-                add(tables, definitions, &key, inner, property["type"] == "array");
-                continue;
-            }
-            _ => {}
+        if definition(definitions, property).is_some() && !WITHOUT_EFFECT.contains(&key.as_str()) {
+            add(tables, definitions, &key, property, property["type"] == "array");
+            continue;
         }
         let default = match &property["default"] {
             Value::Null => String::new(),

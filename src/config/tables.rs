@@ -24,7 +24,7 @@ pub fn parse_tables(
     for read::InvalidValue { key, span, message } in invalid_values {
         errors.push(ConfigError { origin: sources.origin(&span), key, message });
     }
-    for rules::Violation { key, message, .. } in rules::check_registry(&sections) {
+    for rules::Violation { key, message, .. } in rules::check_endpoints(&sections) {
         errors.push(ConfigError { origin: sources.origin_of(&key), key, message });
     }
     errors.retain(|error| tables.iter().any(|table| error.key.starts_with(table)));

@@ -5,6 +5,7 @@ mod faults;
 mod options;
 mod report;
 mod screen;
+mod webhook;
 
 use std::io;
 use std::sync::Arc;
@@ -151,12 +152,15 @@ fn run_drill(
         verify = verify::run(config, &check)?;
         Ok(verify.unverified() == 0)
     })?;
+    drill
+        .wait(CATCH_UP_TIMEOUT, |drill| Ok(drill.target.webhook.received().events >= report::alarm_events(&verify)))?;
     drop(drill);
     cluster.screen.event(format!("verified: {}", verify.counts()));
 
     cluster.screen.event("SIGTERM to all nodes");
     let exit_codes = shut_down(&mut cluster.local.nodes);
-    Ok(Report { options: options.clone(), plan, kills, broker_restarts, load, verify, exit_codes, kept: None })
+    let webhook = cluster.webhook.received();
+    Ok(Report { options: options.clone(), plan, kills, broker_restarts, load, verify, webhook, exit_codes, kept: None })
 }
 
 #[cfg(test)]

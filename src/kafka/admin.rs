@@ -13,14 +13,15 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
-    IncrementalAlterConfigsRequest, OffsetFetchRequest,
+    IncrementalAlterConfigsRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 
 use crate::auth::access::Access;
 use crate::error::{LogError, RequestError, check, check_with_message};
 use crate::properties::{ClientKind, PropertySource};
-use crate::wire::brokers::{Brokers, CoordinatorType, topic_name};
+use crate::wire::brokers::{Brokers, topic_name};
+use crate::wire::groups;
 use crate::wire::versions::SupportedRequest;
 
 const RESOURCE_TYPE_TOPIC: i8 = 2;
@@ -162,27 +163,11 @@ impl Admin {
     pub fn group_offsets(&self, group: &str, topic: &str) -> Result<BTreeMap<PartitionId, Offset>, LogError> {
         let deadline = Instant::now() + self.timeout;
         loop {
-            match self.fetch_offsets(group, topic) {
+            match block_on(groups::fetch(&self.brokers, group, topic)) {
                 Err(error) if error.is_retriable() && Instant::now() < deadline => std::thread::sleep(RETRY_AFTER),
-                result => return Ok(result?),
+                result => return Ok(result?.into_iter().map(|(partition, it)| (partition, it.next)).collect()),
             }
         }
-    }
-
-    fn fetch_offsets(&self, group: &str, topic: &str) -> Result<BTreeMap<PartitionId, Offset>, RequestError> {
-        let refused = |error| RequestError::Refused { what: "FindCoordinator", of: group.to_owned(), error };
-        let coordinator = block_on(self.brokers.find_coordinator(CoordinatorType::Group, group))?.map_err(refused)?;
-        let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(None);
-        let response = block_on(self.brokers.call(&coordinator, &request))?;
-        check("OffsetFetch", group, response.error_code)?;
-        let mut offsets = BTreeMap::new();
-        for found in response.topics.iter().filter(|found| **found.name == *topic).flat_map(|found| &found.partitions) {
-            check("OffsetFetch", group, found.error_code)?;
-            if found.committed_offset >= 0 {
-                offsets.insert(PartitionId(found.partition_index.unsigned_abs()), Offset(found.committed_offset));
-            }
-        }
-        Ok(offsets)
     }
 
     /// Creates topics, or only validates the request. Returns one result for each topic: `false` if it already exists.

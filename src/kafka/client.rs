@@ -30,6 +30,7 @@ use crate::producer::transaction::{TransactionWriter, WRITTEN_TOPICS, is_fence_c
 use crate::properties::{ClientKind, ignored_properties};
 use crate::record::{InputMap, Topic};
 use crate::wire::brokers::CoordinatorType;
+use crate::wire::groups::{self, GroupOffset};
 use crate::wire::metadata::topic_metadata;
 use crate::wire::offsets::{OffsetLookup, bounds};
 use crate::wire::partition_index;
@@ -80,6 +81,23 @@ impl KafkaLog {
         }
         spawn_io(ClientFactory::watch_connections(Arc::downgrade(&clients)));
         Ok(Self { clients, warming: Arc::default() })
+    }
+
+    /// The committed offset of [`KafkaOptions::group_id`] in one of the cluster's own topics.
+    pub async fn group_offset(&self, topic: Topic, partition: PartitionId) -> Result<Option<GroupOffset>, LogError> {
+        let ClientFactory { options, reading, .. } = &*self.clients;
+        Ok(groups::fetch(reading, &options.group_id, options.topics.of(topic)).await?.remove(&partition))
+    }
+
+    pub async fn commit_group_offset(
+        &self,
+        topic: Topic,
+        partition: PartitionId,
+        offset: GroupOffset,
+    ) -> Result<(), LogError> {
+        let ClientFactory { options, reading, .. } = &*self.clients;
+        let offsets = [(options.topics.of(topic).to_owned(), [(partition_index(partition), offset)].into())].into();
+        Ok(groups::commit(reading, &options.group_id, &offsets).await?)
     }
 
     async fn lookup<const N: usize>(

@@ -29,3 +29,4 @@ pub use log::{
 pub use properties::{ClientKind, Properties, PropertySource};
 pub use record::{InputMap, Message, OwnedRecord, Producer, Record, Topic, TopicNames};
 pub use wire::cut::cut;
+pub use wire::groups::GroupOffset;

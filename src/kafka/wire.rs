@@ -7,6 +7,7 @@ mod buffer;
 pub(crate) mod connection;
 pub(crate) mod cut;
 mod decompress;
+pub(crate) mod groups;
 mod legacy_messages;
 pub(crate) mod merger;
 pub(crate) mod metadata;

@@ -1,7 +1,7 @@
 //! Detects split devices: devices that appear on more than one partition, each of which then computes partial windows
 //! (`docs/reference/semantics.md`, section 1). The usual cause is a producer that does not use the device as the record key.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
@@ -37,6 +37,8 @@ struct DeviceIndex {
     /// For devices on several partitions, all partitions but the first.
     others: HashMap<u64, Vec<Placement>>,
     names: HashMap<u64, String>,
+    /// For each partition, the number of its recorded releases and their devices.
+    released: HashMap<PartitionNumber, (usize, HashSet<u64>)>,
     /// A random multiplier for device hashes, so that crafted names cannot make the hashes' leading bits collide. It is odd, so
     /// distinct hashes stay distinct.
     factor: u64,
@@ -84,6 +86,7 @@ impl Default for DeviceIndex {
             first: Table::default(),
             others: HashMap::new(),
             names: HashMap::new(),
+            released: HashMap::new(),
             factor,
             metrics: MetricWatch::default(),
         }
@@ -101,6 +104,7 @@ impl Devices {
         for warning in self.lock().metrics.record(store, &events) {
             tracing::warn!(event = "metric_unmatched", "{warning}");
         }
+        self.lock().note_releases(store);
         if events.is_empty() {
             return Vec::new();
         }
@@ -132,6 +136,7 @@ impl Devices {
     fn forget(&self, partition: PartitionId) {
         let partition = number_of(partition);
         let mut index = self.lock();
+        index.released.remove(&partition);
         let hashes: Vec<u64> = index
             .placements()
             .filter(|placement| placement.partition == partition)
@@ -146,9 +151,12 @@ impl Devices {
     #[must_use]
     pub fn split(&self) -> (usize, Vec<SplitDevice>) {
         let index = self.lock();
-        let mut named: Vec<_> = index.names.keys().filter_map(|hash| index.split(*hash)).collect();
+        let mut named: Vec<_> =
+            index.names.keys().filter(|hash| !index.has_moved(**hash)).filter_map(|hash| index.split(*hash)).collect();
         named.sort_by(|a, b| a.device.cmp(&b.device));
-        (index.others.len(), named)
+        let moved =
+            if index.released.is_empty() { 0 } else { index.others.keys().filter(|it| index.has_moved(**it)).count() };
+        (index.others.len() - moved, named)
     }
 }
 
@@ -177,6 +185,23 @@ impl StateObserver<Store> for Devices {
 impl DeviceIndex {
     fn hash(&self, device_hash: u64) -> u64 {
         device_hash.wrapping_mul(self.factor)
+    }
+
+    fn note_releases(&mut self, store: &Store) {
+        let partition = number_of(store.partition());
+        let releases = store.releases();
+        if releases.len() != self.released.get(&partition).map_or(0, |(count, _)| *count) {
+            let devices = releases.keys().map(|release| self.hash(release.name.device)).collect();
+            self.released.insert(partition, (releases.len(), devices));
+        }
+    }
+
+    /// Whether all partitions but one have released the device, and only wait for the end of its last windows.
+    fn has_moved(&self, hash: u64) -> bool {
+        let placements = self.first(hash).into_iter().chain(self.others.get(&hash).into_iter().flatten());
+        let is_home =
+            |partition: &PartitionNumber| !self.released.get(partition).is_some_and(|(_, all)| all.contains(&hash));
+        placements.map(|placement| placement.partition).filter(is_home).count() == 1
     }
 
     fn placements(&self) -> impl Iterator<Item = &Placement> {

@@ -50,7 +50,7 @@ use hotspare_replica::queries::QueryError;
 use hotspare_types::metrics::Meters;
 use hotspare_types::{OperationId, PartitionId, Slot};
 use hotspare_windows::settings::Semantics;
-use hotspare_windows::store::{Query, Store};
+use hotspare_windows::store::{HoldingsPage, Query, Store};
 pub use options::ServerOptions;
 pub(crate) use options::advertised_url;
 pub use readiness::ReadyLimits;
@@ -103,6 +103,8 @@ pub trait Source: Send + Sync + 'static {
     fn inject(&self, slot: Slot, drill: OperationId, fault: Fault, token: Option<TokenHash>) -> InjectFuture<'_>;
     /// Queries a local replica for open windows. Fails if the replica's state is staler than `max_age`.
     fn windows(&self, partition: PartitionId, query: Query, max_age: Duration) -> QueryFuture<'_>;
+    /// Lists the series and devices of a local replica, from a cursor on.
+    fn holdings(&self, partition: PartitionId, from: u32) -> BoxFuture<'_, Option<HoldingsPage>>;
     /// Sends a query to a peer, for that node's replicas.
     fn forward(&self, slot: Slot, query: PeerQuery) -> BoxFuture<'_, PeerQueryResult>;
     /// Starts receiving the queries that peers forward.
@@ -176,6 +178,10 @@ impl Source for App {
     fn windows(&self, partition: PartitionId, query: Query, max_age: Duration) -> QueryFuture<'_> {
         let read = move |store: &Store| store.find_open(&query).map_err(|_| QueryError::OtherState);
         Box::pin(self.statuses.query(self.log(), partition, read, max_age))
+    }
+
+    fn holdings(&self, partition: PartitionId, from: u32) -> BoxFuture<'_, Option<HoldingsPage>> {
+        Box::pin(crate::move_watch::local_page(&self.statuses, partition, from))
     }
 
     fn forward(&self, slot: Slot, query: PeerQuery) -> BoxFuture<'_, PeerQueryResult> {

@@ -1,5 +1,6 @@
 //! A node: wires the replicas, the control plane and the servers together, and shuts them down in order.
 
+mod alarm_source;
 mod capacity;
 pub mod certificates;
 mod closed_windows;
@@ -12,6 +13,7 @@ mod input_watch;
 mod kafka_watch;
 mod memory;
 mod metric_watch;
+mod move_watch;
 mod options;
 mod path_watch;
 mod peers;
@@ -30,6 +32,7 @@ use hotspare_cluster::tls::{PeerTls, TlsError};
 use hotspare_cluster::{Cluster, Fault, NodeReport, RecentReadings, Replicas, StartError, TokenHash};
 use hotspare_config::Config;
 use hotspare_config::sections::DrillSection;
+use hotspare_delivery::Delivery;
 use hotspare_kafka::{KafkaLog, Log, LogError};
 use hotspare_replica::checkpoint::CheckpointServer;
 use hotspare_system::failpoints;
@@ -92,6 +95,7 @@ struct Reporter {
     drill: DrillSection,
     http_address: Option<String>,
     auth: Auth,
+    delivery: Delivery,
 }
 
 impl Replicas for Reporter {
@@ -99,12 +103,16 @@ impl Replicas for Reporter {
         let (mut replicas, mut limits, mut in_force) = (Vec::new(), Vec::new(), BTreeSet::new());
         let (kafka_problem, mut disk_failed, mut sizes) = (self.watch.problem(), None, capacity::Sizes::default());
         let now = Instant::now();
+        let mut alarm_rules = Vec::new();
         self.statuses.for_each(|partition, status| {
             replicas.push(status.report(partition, now));
             limits.extend(status.limit.filter(|_| status.role == Role::Active).map(|limit| (partition, limit)));
             in_force.extend(status.settings_hash);
             disk_failed = disk_failed.take().or_else(|| status.checkpoint_problem.clone());
             sizes.add(status);
+            if alarm_rules.is_empty() {
+                alarm_rules.extend(status.alarms.iter().map(|count| count.rule.to_string()));
+            }
         });
         if kafka_problem.as_ref().is_some_and(|problem| problem.code == Problem::KafkaThrottled) {
             let waits = replicas.iter_mut().filter_map(|replica| replica.waiting_on.as_mut());
@@ -142,6 +150,8 @@ impl Replicas for Reporter {
             disk_failed,
             http_address: self.http_address.clone(),
             readings: Some(self.readings.lock().clone()),
+            alarm_rules,
+            delivery: self.delivery.reports(),
             paths: Some(self.paths.lock().report(now)),
             // The control plane adds what it knows about its peers.
             ..NodeReport::default()
@@ -214,6 +224,7 @@ async fn run(config: Config) -> Result<(), NodeError> {
     let meters = parts.context.statuses.meters().clone();
     let certificates = certificates::Watch::new(&config, tls, http_tls, Arc::clone(&health), meters);
     services::spawn("certificates", certificates.run(hangup));
+    services::spawn("move-watch", move_watch::run(cluster.clone(), parts.context.statuses.clone()));
     config_watch::start(Arc::clone(&config), Arc::clone(&health))?;
     services::spawn("liveness", record_runtime_ticks(Arc::clone(&health), http_ended));
     health.set_started();
@@ -240,7 +251,9 @@ async fn start_control_plane(
     let findings: SharedFindings =
         Arc::new(Mutex::new(config.semantics().has_several_topics().then(InputFindings::default)));
     health.set_configured_hash(config.semantics().settings_hash());
+    let alarms = Arc::new(alarm_source::AlarmSource { statuses: statuses.clone(), log: Arc::clone(&log) });
     let reporter = Reporter {
+        delivery: Delivery::start(config, alarms, statuses.meters())?,
         slot: config.node.slot.to_string(),
         statuses: statuses.clone(),
         readings: reading_watch::start(statuses.clone()),

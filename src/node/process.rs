@@ -91,7 +91,8 @@ fn run_on_runtime(config: Config) -> Result<(), NodeError> {
 }
 
 fn log_to_stderr(config: &Config) {
-    let filter = EnvFilter::try_new(format!("{},openraft=error", translate_targets(&config.log.level)))
+    // The HTTP client would trace the bytes of its requests, including credentials.
+    let filter = EnvFilter::try_new(format!("{},openraft=error,ureq=off", translate_targets(&config.log.level)))
         .unwrap_or_else(|_| EnvFilter::new("info,openraft=error"));
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| LogSink);
     match config.log.format {

@@ -13,6 +13,7 @@ use hotspare_cluster::{Assignment, Assignments, Cluster, EventKind, Liveness, Op
 use hotspare_replica::context::Context;
 use hotspare_replica::control::{Duty, Order, PartitionEvent, StartPosition, Task, TaskKind};
 use hotspare_replica::partition::PartitionHandle;
+use hotspare_types::release::ReleaseRequest;
 use hotspare_types::state_machine::{DeviceReset, SettingsRequest};
 use hotspare_types::{Epoch, NodeId, PartitionId};
 use hotspare_windows::settings::{RULES_FORMAT_LEVEL, program_rules};
@@ -202,6 +203,7 @@ impl Supervisor {
             cluster_id: Arc::clone(cluster_id),
             had_state: assignment.had_state,
             input_start: if assignment.adopted { StartPosition::Earliest } else { self.input_start },
+            extends_topic: assignment.extends_topic(),
             has_predecessor: from.is_some_and(|from| from != self.me),
             stalled_for: Duration::from_millis(
                 assignment.order.as_ref().and_then(|order| order.waited_ms).unwrap_or(0),
@@ -250,6 +252,8 @@ fn replica_task(hotspare_cluster::Task { operation, by, kind }: hotspare_cluster
             TaskKind::ResetDevice(DeviceReset { operation, device, to_ms })
         }
         OperationKind::ResetLogTime => TaskKind::ResetLogTime,
+        OperationKind::ForgetDevice { device } => TaskKind::Release(ReleaseRequest::Device(device)),
+        OperationKind::ReleaseDevices { moves } => TaskKind::Release(ReleaseRequest::Moves(moves)),
         // The active has no part in other operations.
         _ => return None,
     };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use hotspare_config::sections::SchemaRegistrySection;
+use hotspare_config::sections::EndpointSection;
 use hotspare_readings::{SchemaBundle, SchemaId, SchemaKind};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -31,7 +31,7 @@ pub(crate) fn subject(topic: &str, id: SchemaId, [of_value, _]: [Option<SchemaId
 
 /// Tries the instances of the registry in order, until one has the schema. An instance may lag behind the others, so the id is
 /// unknown only if all of them say so.
-pub(crate) fn fetch(settings: &SchemaRegistrySection, id: SchemaId, subject: &str) -> Result<Lookup, RegistryError> {
+pub(crate) fn fetch(settings: &EndpointSection, id: SchemaId, subject: &str) -> Result<Lookup, RegistryError> {
     let client = Client::new(settings)?;
     let (mut unknown, mut failure) = (None, None);
     for url in settings.urls() {

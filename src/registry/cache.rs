@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_config::sections::SchemaRegistrySection;
+use hotspare_config::sections::EndpointSection;
 use hotspare_readings::{SchemaBundle, SchemaId};
 use hotspare_system::sync::Mutex;
 use hotspare_system::thread;
@@ -22,7 +22,7 @@ pub(crate) type LookupResult = Result<Option<Arc<SchemaBundle>>, RegistryError>;
 
 /// A registry to which this process sends one request at a time.
 pub struct Registry {
-    settings: SchemaRegistrySection,
+    settings: EndpointSection,
     recent: Mutex<RecentLookups>,
     /// Runs the lookups of all partitions, which block.
     pub(crate) workers: Workers,
@@ -37,7 +37,7 @@ struct RecentLookups {
 
 impl Registry {
     #[must_use]
-    pub fn new(settings: &SchemaRegistrySection) -> Self {
+    pub fn new(settings: &EndpointSection) -> Self {
         Self { settings: settings.clone(), recent: Mutex::default(), workers: Workers::new("registry", 2) }
     }
 

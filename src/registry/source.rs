@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use hotspare_config::sections::SchemaRegistrySection;
+use hotspare_config::sections::EndpointSection;
 use hotspare_readings::{SchemaBundle, SchemaId};
 use hotspare_types::Offset;
 use hotspare_types::record::InputRecord;
@@ -24,7 +24,7 @@ pub struct SchemaSource {
 
 impl SchemaSource {
     #[must_use]
-    pub fn new(settings: &SchemaRegistrySection, stored: StoredSchemas) -> Self {
+    pub fn new(settings: &EndpointSection, stored: StoredSchemas) -> Self {
         Self { stored, registry: Registry::new(settings), unknown: UnknownIds::default(), highest_known: None }
     }
 

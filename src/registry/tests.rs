@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hotspare_config::sections::SchemaRegistrySection;
+use hotspare_config::sections::EndpointSection;
 use hotspare_readings::SchemaId::{Guid, Number};
 use hotspare_replica::context::{GateState, InputGate as _};
 use hotspare_system::sync::Mutex;
@@ -34,7 +34,7 @@ struct Mock {
 }
 
 impl Mock {
-    fn start(tls: Option<ServerConfig>) -> (Arc<Self>, SchemaRegistrySection) {
+    fn start(tls: Option<ServerConfig>) -> (Arc<Self>, EndpointSection) {
         let (listener, mock) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(Self::default()));
         let url = format!("{}://{}/", if tls.is_some() { "https" } else { "http" }, listener.local_addr().unwrap());
         let (server, tls) = (Arc::clone(&mock), tls.map(Arc::new));
@@ -46,7 +46,7 @@ impl Mock {
                 }
             }
         });
-        (mock, SchemaRegistrySection { url, timeout: "60s".parse().unwrap(), ..Default::default() })
+        (mock, EndpointSection { url, timeout: "60s".parse().unwrap(), ..Default::default() })
     }
 
     fn serve(&self, mut stream: impl Read + Write) {
@@ -87,7 +87,7 @@ fn apply(gate: &mut SchemaGate, store: &mut Store, offset: i64) -> Result<(), St
     Ok(())
 }
 
-fn gate(settings: &SchemaRegistrySection) -> SchemaGate {
+fn gate(settings: &EndpointSection) -> SchemaGate {
     let mut gate = SchemaGate::new(Arc::new(Registry::new(settings)), || Some(Offset(1000)));
     gate.ends.lag_max = Duration::ZERO;
     gate
@@ -184,7 +184,7 @@ fn a_failing_registry_holds_the_record() {
         assert!(problem.contains(&format!("status {status}")), "{problem}");
         assert_eq!(problem.contains("rejects the credentials"), matches!(status, 401 | 403));
     }
-    let problem = apply(&mut gate(&SchemaRegistrySection::default()), &mut store(), 0).unwrap_err();
+    let problem = apply(&mut gate(&EndpointSection::default()), &mut store(), 0).unwrap_err();
     assert!(problem.contains("set schema_registry.url"), "{problem}");
 }
 
@@ -219,7 +219,7 @@ fn logins_and_certificates_are_read_from_files() {
         std::fs::write(folder.path().join(name), text).unwrap();
         folder.path().join(name)
     };
-    let error = |settings: &SchemaRegistrySection| fetch(settings, Number(1), "t-value").unwrap_err().to_string();
+    let error = |settings: &EndpointSection| fetch(settings, Number(1), "t-value").unwrap_err().to_string();
     assert!(error(&settings).contains("invalid peer certificate"));
     settings.ca_file = file("ca", &server.cert.pem());
     settings.certificate_file = file("certificate", &client.cert.pem());
@@ -227,7 +227,7 @@ fn logins_and_certificates_are_read_from_files() {
     assert!(error(&settings).contains("schema_registry.key_file"));
     file("key", &client.signing_key.serialize_pem());
 
-    let sends = |settings: &SchemaRegistrySection, login: &str| {
+    let sends = |settings: &EndpointSection, login: &str| {
         assert!(fetch(settings, Number(1), "t-value").is_ok());
         mock.requests.lock().pop().unwrap().contains(&format!("authorization: {login}"))
     };

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use hotspare_types::Offset;
+use hotspare_types::state_machine::StateMachine as _;
 use hotspare_windows::changelog::{Fact, Timestamps};
 use hotspare_windows::store::Store;
 
@@ -13,6 +14,9 @@ pub enum TimeFact {
     Arrival(Timestamps),
     /// Holds the start and the end.
     Outage(i64, i64),
+    /// Holds the offset at which the history is to end.
+    HistoryBegins(Offset),
+    HistoryEnds,
 }
 
 impl TimeFact {
@@ -27,6 +31,11 @@ impl TimeFact {
                 }
                 has_caught_up
             }
+            Self::HistoryBegins(until) => {
+                store.begin_history(until);
+                true
+            }
+            Self::HistoryEnds => store.end_history(before, timers_max),
             Self::Outage(from_ms, to_ms) => {
                 store.record_outage(before, from_ms, to_ms);
                 true
@@ -42,10 +51,13 @@ pub(crate) fn recorded_facts(state: &Store) -> VecDeque<(Offset, TimeFact)> {
         Fact::LogTime(before) if value <= state.log_time_ms() => Some((before, TimeFact::LogTime(value))),
         Fact::Arrival(from) => Some((from, TimeFact::Arrival(Timestamps::from_value(value)))),
         Fact::Outage(from_ms, before) => Some((before, TimeFact::Outage(from_ms, value))),
+        Fact::HistoryUntil | Fact::HistoryEnded => Some((Offset(0), TimeFact::HistoryBegins(Offset(value)))),
         _ => None,
     });
-    let mut facts: Vec<_> = facts.collect();
+    let ended = state.facts().find(|(fact, _)| *fact == Fact::HistoryEnded);
+    let mut facts: Vec<_> = facts.chain(ended.map(|(_, before)| (Offset(before), TimeFact::HistoryEnds))).collect();
     facts.sort_by_key(|(offset, fact)| match *fact {
+        TimeFact::HistoryBegins(_) | TimeFact::HistoryEnds => (*offset, i64::MIN, false),
         TimeFact::LogTime(time_ms) => (*offset, time_ms, false),
         TimeFact::Outage(from_ms, _) => (*offset, from_ms, true),
         TimeFact::Arrival(_) => (*offset, i64::MAX, true),

@@ -110,6 +110,8 @@ struct ActiveLoop<M: StateMachine> {
     done: Option<OperationId>,
     /// The operation whose task waits for the end of the input, because it retires the topic.
     retiring: Option<OperationId>,
+    /// When the release of moved devices began to wait for the unread input.
+    releasing_since: Option<Instant>,
     /// Whether the tenure has looked for newer computation rules under the current settings.
     has_checked_rules: bool,
     /// Whether the gate holds the next record.

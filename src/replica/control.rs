@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hotspare_types::release::ReleaseRequest;
 use hotspare_types::state_machine::{DeviceReset, SettingsRequest};
 use hotspare_types::{Epoch, InputPosition, Offset, OperationId, PromotionPhases};
 use tokio::sync::watch;
@@ -51,6 +52,8 @@ pub struct Order {
     pub had_state: bool,
     /// Where to start reading the input if the changelog has no commit.
     pub input_start: StartPosition,
+    /// Whether the cluster was reading the topic before this partition was added, so that its records are no history.
+    pub extends_topic: bool,
     /// In a switchover, the old active keeps working until this node is ready.
     pub has_predecessor: bool,
     /// How long the old active had been waiting, if it was replaced for that.
@@ -85,6 +88,7 @@ pub enum TaskKind {
     Configure(SettingsRequest),
     ResetDevice(DeviceReset),
     ResetLogTime,
+    Release(ReleaseRequest),
     /// Resume at this position if the committed input offset no longer exists.
     RestartInput(InputPosition),
 }

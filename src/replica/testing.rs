@@ -138,6 +138,7 @@ pub(crate) fn order(epoch: u64, cluster_id: &str) -> Order {
         cluster_id,
         had_state: epoch > 1,
         input_start,
+        extends_topic: false,
         has_predecessor: false,
         stalled_for: Duration::ZERO,
     }

@@ -38,6 +38,7 @@ pub fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 /// A cursor over a byte slice.
+#[derive(Clone)]
 pub struct Reader<'a> {
     rest: &'a [u8],
 }

@@ -4,6 +4,7 @@ pub mod batch;
 pub mod bytes;
 pub mod changelog;
 mod chunk;
+pub mod delivery;
 mod huge_pages;
 mod ids;
 mod input;
@@ -16,6 +17,7 @@ mod problem;
 mod recent_max;
 pub mod record;
 pub mod rejection;
+pub mod release;
 mod report;
 pub mod state_machine;
 pub mod table;
@@ -53,5 +55,6 @@ pub use wall_time::WallTime;
 ///   programs reject writes those records.
 /// - 5: reseeded changelogs, versioned rules, and incidents in the history.
 /// - 6: rules version 3, with its changelog entries and the operation `reset_log_time`; alarms; several input topics.
-/// - 7: rules version 4, with its facts, counters and longer entries; `input.max_outage`; finer percentiles; more functions in expressions.
+/// - 7: rules version 4, with its facts, counters and longer entries; `input.max_outage`; finer percentiles; more functions in expressions;
+///   the operations `forget_device` and `release_devices`.
 pub const FORMAT_LEVEL: u32 = 7;

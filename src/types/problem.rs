@@ -75,6 +75,8 @@ problems! {
     InputRefused: Degraded, "hotsparereadingsrefused";
     InputSilent: Degraded, "hotspareinputsilent";
     AlarmRuleFailing: Degraded, "hotsparealarmrulefailing";
+    DeliveryFailing: Degraded, "hotsparedeliveryfailing";
+    DeliveryDropped: Degraded, "hotsparedeliverydropped";
     IdleCloseTooShort: Degraded, "hotsparereadingsrefused";
     LogTimeAhead: Degraded, "log-time-is-ahead";
     OutputsLost: Degraded, "hotspareoutputslost";

@@ -9,6 +9,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::batch::{Batch, BatchSize};
 use crate::changelog::{ChangelogError, Progress, ProgressCounters, RestoreOutcome};
 use crate::record::InputRecord;
+use crate::release::{ReleaseRequest, Released};
 use crate::{Epoch, InputPartition, InputSilence, Offset, OperationId, PartitionId};
 
 /// The deterministic state of one partition, stored as key-value entries.
@@ -111,6 +112,24 @@ pub trait StateMachine: Send + Sized + 'static {
     fn plan_set_back(&self, _offset: Offset, _now_ms: i64) -> SettingsPlan<Self::Settings> {
         Err("this state has no log time".to_owned())
     }
+
+    /// Removes devices just before an input offset, until the open batch has about `entries_max` entries. The batch must be empty,
+    /// and no timer overdue. Unless the result says that it is done, the caller commits and calls again.
+    fn release(
+        &mut self,
+        _request: &ReleaseRequest,
+        _before: Offset,
+        _now_ms: i64,
+        _entries_max: usize,
+    ) -> Result<Released, String> {
+        Err("this state has no devices".to_owned())
+    }
+
+    /// Notes in an empty state that the input records before this offset are history: they are older than the partition.
+    fn begin_history(&mut self, _until: Offset) {}
+
+    /// Notes the end of the input, which is below the end of the history if the input has lost records.
+    fn limit_history(&mut self, _input_end: Offset) {}
 
     /// Plans a switch to the newest computation rules of this release, if the settings were recorded with older rules.
     fn plan_upgrade(&self, _offset: Offset) -> Option<SettingsPlan<Self::Settings>> {

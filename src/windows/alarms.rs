@@ -7,6 +7,7 @@ mod rules;
 mod section;
 mod subject;
 mod warnings;
+mod watch;
 
 pub(crate) use condition::Verdict;
 pub(crate) use event::Event;
@@ -16,5 +17,6 @@ pub(crate) use rules::{Kind, Rule};
 pub use section::AlarmSection;
 pub(crate) use section::{Context, compile};
 pub use subject::SubjectKey;
-pub(crate) use subject::{Alarm, ClosedWindow, Deadline, Observer, Raised, Subject, Watch};
+pub(crate) use subject::{Alarm, Deadline, Raised, Subject};
 pub(crate) use warnings::check;
+pub(crate) use watch::{ClosedWindow, Observer, Watch};

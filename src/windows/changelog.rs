@@ -15,6 +15,7 @@
 //! | 19 clock | a number | a time or an offset that holds for the whole partition (`fact.rs`) |
 //! | 20 subject | device, and for a series its metric | signs of life, open alarms and running durations (`subject.rs`) |
 //! | 21 outage | input offset, the start | the end of a time in which the input was not known to be readable (`fact.rs`) |
+//! | 22 release | input offset, log time, hashes of device and metric | when an operation removed a series or its alarms (`fact.rs`) |
 //!
 //! Variable-length integers use the shortest LEB128 form, and all other numbers are big-endian. Every state has exactly
 //! one encoding, and decoders refuse all others.
@@ -39,7 +40,7 @@ pub(crate) use auxiliary::{Bookmark, Codec, FoldState, PendingPoint, Subtotal};
 pub use counters::{Counters, RejectionCounts};
 pub use entry::{EntryKey, WindowKey};
 pub(crate) use entry::{decode_window, last_ms_of, read_window_value, write_window_value};
-pub use fact::{Fact, Timestamps};
+pub use fact::{Fact, Release, ReleasePoint, Timestamps};
 pub use hotspare_types::changelog::{ChangelogError, Headers, Origin, Receipt, Receipts, VERSION};
 pub use progress::Progress;
 pub(crate) use series::{
@@ -67,6 +68,7 @@ pub mod kind {
     /// A series or device that alarms watch.
     pub const SUBJECT: u8 = 20;
     pub const OUTAGE: u8 = 21;
+    pub const RELEASE: u8 = 22;
 }
 
 /// The version byte of window, series and subject values that do not fit format version 1.

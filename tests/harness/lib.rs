@@ -7,6 +7,7 @@
 //! `HOTSPARE_TEST_KEEP=1` keeps the configurations and logs of clusters. `HOTSPARE_TEST_NODE` selects another node executable.
 #![allow(clippy::print_stderr, reason = "failed tests print diagnostics")]
 
+pub mod alertmanager;
 pub mod broker;
 pub mod brokers;
 pub mod clock;
@@ -16,6 +17,7 @@ mod deliveries;
 pub mod disk;
 pub mod network;
 pub mod node;
+pub mod webhook;
 pub mod ports {
     pub use hotspare_drill::local::Port;
 }

@@ -11,7 +11,7 @@ const WANTED: &str = "NoActive ClusterGone NodeDown NoPromotableStandby Redundan
     TwoActiveClaims StandbyLag InputLag ReadingsRefused InputSilent KafkaUnreachable TopicSettingWrong NoQuorum RaftLeaderChanges \
     RaftFsyncSlow CheckpointOld StateMemory IdentityRejected ConfigMismatch PausedTooLong DrillOverdue DrillFailed \
     OutputsLost KafkaIncident RaftStopped PartitionStalled StateLimit MemoryLow CertificateExpiring LeaderNotScraped \
-    AlarmRuleFailing";
+    AlarmRuleFailing DeliveryFailing DeliveryDropped";
 
 pub fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("deploy")

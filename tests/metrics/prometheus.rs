@@ -129,7 +129,9 @@ fn kills_fire_the_alerts_that_they_should_and_every_expression_gives_data() {
     if Command::new("prometheus").arg("--version").output().is_err() {
         return skip("alerts and dashboards on a real Prometheus", "prometheus is missing");
     }
+    let webhook = hotspare_harness::webhook::Webhook::start();
     let mut cluster = TestCluster::of(Broker::shared(), 3, 2)
+        .config(&format!("delivery.webhook.url = {:?}", webhook.url()))
         .config(MESSY)
         .config("[replication]\nstandbys = 2\n[checkpoint]\ninterval = \"1s\"\n[node]\nstate_bytes_max = \"1GiB\"")
         .config("[input.limits]\nmax_series = 1000\n[[alarm]]\nname = 'high'\nraise = 'value > 1e9'")

@@ -4,7 +4,12 @@
 pub(super) const CHECKS: &[(&str, &str, &str)] = &[
     ("alarms_open", "tests/operations/alarms.rs", "rules_are_added_to_a_running_cluster_shown_exported_and_removed"),
     ("alarm_failures_ongoing", "tests/operations/alarms.rs", "a_rule_that_keeps_failing_is_named_until_it_works"),
-    ("alarm_failures_total", "tests/operations/alarms.rs", "the_recipe_of_the_guide_keeps_alertmanager_in_step"),
+    ("alarm_failures_total", "tests/operations/alarms.rs", "a_rule_that_keeps_failing_is_named_until_it_works"),
+    (
+        "delivery_events_total delivery_failing delivery_failures_total delivery_lag_seconds",
+        "tests/operations/delivery.rs",
+        "a_failing_webhook_is_reported_and_misses_only_what_it_refuses_or_kafka_deletes",
+    ),
     (
         "partition_input_info",
         "tests/operations/topics.rs",

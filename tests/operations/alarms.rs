@@ -1,32 +1,30 @@
-//! Alarms on real nodes: under kills, through an outage of Kafka, as operators change rules, and into Alertmanager.
+//! Alarms on real nodes: under kills, through an outage of Kafka, and as operators change rules.
 
-use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::{Child, Stdio};
 use std::sync::Mutex;
 
 use hotspare_devices::ledger::fleet::Fleet;
 use hotspare_devices::ledger::{Ledger, Sent, Stage, alarms};
-use hotspare_harness::ports::Port;
-use hotspare_harness::{budget, skip, wait_until};
+use hotspare_harness::alertmanager::Alertmanager;
+use hotspare_harness::budget;
+use hotspare_harness::webhook::{Reply, Webhook};
 use hotspare_system::wall_clock_ms;
 
 use super::*;
 
-const GUIDE: &str = include_str!("../../docs/guide/alarms.md");
-const HIGH: &str = "[[alarm]]\nname = 'high'\nraise = 'value > 5'\n";
+pub(super) const HIGH: &str = "[[alarm]]\nname = 'high'\nraise = 'value > 5'\n";
 
-fn events(cluster: &TestCluster<'_>) -> Vec<Value> {
+pub(super) fn events(cluster: &TestCluster<'_>) -> Vec<Value> {
     let records = cluster.broker.read_committed(&cluster.alarm_topic());
     records.iter().map(|record| record.text().parse().expect("JSON")).collect()
 }
 
-fn send(cluster: &TestCluster<'_>, partition: i32, device: &str, value: i64) {
+pub(super) fn send(cluster: &TestCluster<'_>, partition: i32, device: &str, value: i64) {
     let body = format!(r#"{{"device":"{device}","ts":{},"value":{value}}}"#, wall_clock_ms());
     cluster.broker.produce(&cluster.topic, &[Rec::new(partition, device, body)]);
 }
 
-fn wait_for_events(cluster: &mut TestCluster<'_>, count: usize) -> Vec<Value> {
+pub(super) fn wait_for_events(cluster: &mut TestCluster<'_>, count: usize) -> Vec<Value> {
     cluster.wait_until(&format!("{count} events"), WITHIN, |it| Some(events(it)).filter(|all| all.len() >= count))
 }
 
@@ -60,9 +58,27 @@ fn with_fleet(cluster: &mut TestCluster<'static>, then: impl FnOnce(&mut TestClu
     sent.into_inner().expect("no panic")
 }
 
+fn by_alarm(events: &[Value]) -> std::collections::BTreeMap<String, Vec<&Value>> {
+    let mut groups = std::collections::BTreeMap::<_, Vec<_>>::new();
+    events.iter().for_each(|it| groups.entry(format!("{}{}", it["alarm"], it["device"])).or_default().push(it));
+    groups
+}
+
 #[test]
 fn no_event_is_lost_repeated_or_out_of_order_whatever_dies() {
-    let plan = TestCluster::of(Broker::shared(), 3, 3).config(MESSY).config(alarms::RULES);
+    let Some(mut alertmanager) = Alertmanager::start() else { return };
+    let webhook = Webhook::start();
+    let faults = [Reply::Cut, Reply::AcceptAndCut, Reply::Status(500), Reply::Status(503)];
+    let mut replies = faults.into_iter().flat_map(|fault| [fault].into_iter().chain([Reply::Status(200); 9])).cycle();
+    let is_down = std::sync::Arc::new(AtomicBool::new(false));
+    let is_cut = std::sync::Arc::clone(&is_down);
+    webhook.reply(move |_| replies.next().filter(|_| !is_cut.load(Ordering::Relaxed)).unwrap_or(Reply::Cut));
+    let delivery = format!(
+        "[delivery]\nresend_interval = '2s'\nwebhook.url = {:?}\nalertmanager.url = {:?}",
+        webhook.url(),
+        alertmanager.url()
+    );
+    let plan = TestCluster::of(Broker::shared(), 3, 3).config(MESSY).config(alarms::RULES).config(&delivery);
     let mut cluster =
         plan.config("[drill]\nenabled = true\n[replication]\nstandbys = 2\n[planner]\nrebalance_after = '1s'").start();
     let sent = with_fleet(&mut cluster, |cluster| {
@@ -70,6 +86,12 @@ fn no_event_is_lost_repeated_or_out_of_order_whatever_dies() {
         let points = ["after_decode", "mid_produce", "before_commit", "after_commit"];
         for (kill, point) in (0..budget(4, 200)).zip(points.into_iter().cycle()) {
             let node = kill % 3;
+            is_down.store(kill % 4 == 1, Ordering::Relaxed);
+            match kill % 4 {
+                2 => alertmanager.kill(),
+                3 => alertmanager.restart(),
+                _ => {}
+            }
             cluster.nodes[node].kill9();
             cluster.nodes[node].start_with_env(&[("HOTSPARE_FAILPOINTS", &format!("{point}=kill@{}", 3 + kill % 7))]);
             cluster.wait_until(&format!("node {node} dies at {point}"), WITHIN, |it| {
@@ -91,9 +113,19 @@ fn no_event_is_lost_repeated_or_out_of_order_whatever_dies() {
     cluster.wait_until("all devices are offline", WITHIN, is_silent);
     let mut ledger = Ledger::for_alarms();
     sent.into_iter().for_each(|sent| ledger.record(sent));
-    for record in cluster.broker.read_committed(&cluster.alarm_topic()) {
-        ledger.publish_alarm(&record.value.unwrap_or_default()).unwrap();
-    }
+    let published = events(&cluster);
+    let received = cluster.wait_until("the webhook has all events", WITHIN, |_| {
+        Some(webhook.events()).filter(|all| all.len() >= published.len())
+    });
+    assert!(by_alarm(&received) == by_alarm(&published), "the webhook has other events than the topic");
+    received.iter().for_each(|event| ledger.publish_alarm(event.to_string().as_bytes()).unwrap());
+    let open =
+        by_alarm(&received).into_values().filter_map(|mut events| events.pop_if(|last| last["state"] == "raised"));
+    let mut open: Vec<_> = open.filter_map(|event| event["id"].as_str()).collect();
+    open.sort_unstable();
+    cluster.wait_until("the firing alerts are the open alarms", WITHIN, |_| {
+        alertmanager.firing("id").filter(|ids| *ids == open)
+    });
     (0..3).for_each(|partition| ledger.check(partition, Stage::Silent).unwrap());
     let verified: u64 = cluster.wait_clean().partitions.iter().map(|part| part.alarm_events).sum();
     assert!(
@@ -249,74 +281,11 @@ fn a_rule_that_keeps_failing_is_named_until_it_works() {
         let is_shown = matches!(&found[..], [text] if is_named(text)) && gauges.sum::<f64>() == 2.0;
         (is_shown && is_named(&tokens.run(cluster, "", &["alarms"]).2)).then_some(())
     });
+    let failures =
+        cluster.nodes.iter().filter_map(|node| node.metric("hotspare_alarm_failures_total", "alarm=\"ratio\""));
+    let sent = cluster.broker.read_committed(&cluster.topic).len();
+    assert!((6.0..=sent as f64).contains(&failures.sum()), "{sent} readings");
     cluster.wait_until("the rule works", WITHIN, |cluster| findings_after(cluster, 9).filter(Vec::is_empty));
     cluster.wait_clean();
     assert_eq!(events(&cluster), [""; 0]);
-}
-
-/// A process group that ends with the test.
-struct Group(Child);
-
-impl Group {
-    fn start(command: &mut Command) -> std::io::Result<Self> {
-        command.process_group(0).stdout(Stdio::null()).spawn().map(Self)
-    }
-}
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        Command::new("sh").args(["-c", &format!("kill -s KILL -- -{}", self.0.id())]).status().ok();
-        self.0.wait().ok();
-    }
-}
-
-#[test]
-fn the_recipe_of_the_guide_keeps_alertmanager_in_step() {
-    let mut cluster =
-        TestCluster::start(1, 1, &format!("{HIGH}[[alarm]]\nname = 'broken'\nraise = 'double(device) > 1'"));
-    let (port, folder) = (Port::reserve(), cluster.dir().to_owned());
-    let address = port.address();
-    std::fs::write(folder.join("am.yml"), "route: {receiver: none}\nreceivers: [{name: none}]").unwrap();
-    let mut command = Command::new("prometheus-alertmanager");
-    command.args(["--config.file=am.yml", "--storage.path=am", "--cluster.listen-address=", "--log.level=warn"]);
-    let Ok(_alertmanager) = Group::start(command.arg(format!("--web.listen-address={address}")).current_dir(&folder))
-    else {
-        return skip("the recipe for Alertmanager", "prometheus-alertmanager is not installed");
-    };
-    let firing = || {
-        let output = Command::new("curl")
-            .args(["-sf", "--noproxy", "*", &format!("http://{address}/api/v2/alerts")])
-            .output()
-            .ok()?;
-        let alerts: Vec<Value> = serde_json::from_slice(&output.stdout).ok()?;
-        let mut devices: Vec<_> = alerts.iter().filter_map(|alert| alert["labels"]["device"].as_str()).collect();
-        devices.sort_unstable();
-        Some(devices.join(" "))
-    };
-    send(&cluster, 0, "earlier", 9);
-    wait_for_events(&mut cluster, 1);
-
-    let recipe = GUIDE.split("```").find(|block| block.contains("api/v2/alerts")).unwrap().trim_start_matches("sh");
-    let programs = Path::new(env!("CARGO_BIN_EXE_hotspare")).parent().unwrap();
-    let mut command = Command::new("sh");
-    command
-        .args(["-c", &recipe.replace("alertmanager:9093", &address)])
-        .current_dir(cluster.nodes[0].config.parent().unwrap());
-    command.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap())).env("NO_PROXY", "*");
-    let _recipe = Group::start(command.env("HOTSPARE_SERVER", format!("http://{}", cluster.nodes[0].http))).unwrap();
-    for (reading, wanted) in [(None, "earlier"), (Some(("later", 9)), "earlier later"), (Some(("earlier", 1)), "later")]
-    {
-        reading.into_iter().for_each(|(device, value)| send(&cluster, 0, device, value));
-        wait_until(&format!("Alertmanager has {wanted:?}"), WITHIN, || firing().filter(|found| found == wanted));
-    }
-    cluster.wait_until("each reading has failed the broken rule", WITHIN, |it| {
-        (it.nodes[0].metric("hotspare_alarm_failures_total", "alarm=\"broken\"") == Some(3.0)).then_some(())
-    });
-
-    // The alarm topic grows whenever the cluster adopts partitions.
-    let mut event = events(&cluster).swap_remove(0);
-    event["device"] = "adopted".into();
-    cluster.broker.add_partitions(&cluster.alarm_topic(), 2);
-    cluster.broker.produce(&cluster.alarm_topic(), &[Rec::new(1, "adopted", event.to_string())]);
-    wait_until("the new partition is followed", WITHIN, || firing().filter(|found| found == "adopted later"));
 }

@@ -109,6 +109,29 @@ const scenarios = [
     },
   ],
   [
+    "a device shows its increase and its alarm events, and can be forgotten",
+    async () => {
+      const page = await open();
+      await page.goto(address(0));
+      await page.getByText("Delivery to webhook: No event waits.").waitFor();
+      await page.getByText("Check the door.").waitFor();
+      await page.getByRole("button", { name: DEVICE }).click();
+      await page.getByText("provisional").first().waitFor();
+      const events = page.locator("#device-events");
+      await events.getByText("raised").waitFor();
+      await accessible(page, "alarm events");
+      await page.getByRole("button", { name: "Forget this device" }).click();
+      const dialog = page.getByRole("dialog");
+      await dialog.getByLabel("Your token").fill(TOKEN);
+      await dialog.getByLabel("To confirm").fill(DEVICE);
+      await dialog.getByRole("button", { name: "Forget" }).click();
+      await dialog.getByRole("button", { name: "Close" }).click();
+      await events.getByText("forgotten").waitFor();
+      await page.getByText("No alarm is open.").waitFor();
+      await close(page);
+    },
+  ],
+  [
     "a switchover by mouse",
     async () => {
       const page = await open();

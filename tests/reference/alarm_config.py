@@ -1,7 +1,7 @@
 """[[alarm]]."""
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from conditions import Condition
 from input_config import Input
@@ -23,6 +23,11 @@ class AlarmRule:
     clears: Condition | None = None
     for_ms: int = 0
     definition: int | None = None  # the position of the [[window]], for a rule on windows
+    clear_for_ms: int = 0
+    only: Condition | None = None
+    labels: dict[str, str] = field(default_factory=dict)
+    summary: str | None = None
+    texts: tuple[str | None, ...] = ()  # of its conditions
 
     def kind(self) -> str | int:
         if self.definition is not None:
@@ -58,6 +63,11 @@ def _rule(table: Table, known: set[str], windows: list[WindowRule]) -> AlarmRule
         table.refuse("name: 1 to 64 of A-Z a-z 0-9 _ - .")
     if rule.metrics == []:
         table.refuse("metrics: at least one")
+    rule.texts = tuple(table.content.get(key) for key in ("raise", "clear", "only"))
+    rule.clear_for_ms = table.duration("clear_for", None) or 0
+    rule.only = Condition(table.take("only")) if "only" in table.content else None
+    rule.labels = dict(sorted(table.take("labels", {}).items()))
+    rule.summary = table.take("summary")
     if not rule.silent_ms:
         _read_conditions(rule, table, known, windows)
     elif not MIN_SILENT_MS <= rule.silent_ms < (windows[0].retention_ms or float("inf")):

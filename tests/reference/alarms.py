@@ -1,4 +1,4 @@
-"""The alarms of one partition (docs/reference/semantics.md, section 11), without resets and set-backs."""
+"""The alarms of one partition (docs/reference/semantics.md, section 11), without history, resets, releases and set-backs."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -21,6 +21,7 @@ class Open(NamedTuple):
     id: str
     since_ms: int
     raised_ms: int
+    labels: Labels
 
 
 @dataclass
@@ -33,7 +34,8 @@ class Subject:
     unfollowed: Unfollowed = field(default_factory=Unfollowed)
     raised: int = 0  # how many alarms it has raised
     open: dict[str, Open] = field(default_factory=dict)  # by the name of the rule
-    durations: dict[str, int] = field(default_factory=dict)  # S of each closed alarm whose duration is running
+    durations: dict[str, int] = field(default_factory=dict)  # the start of each running `for`, or `clear_for` if the alarm is open
+    heard_ms: int | None = None
 
     def order(self) -> tuple[bytes, bool, bytes]:
         return self.device, self.metric is not None, (self.metric or "").encode()
@@ -63,7 +65,10 @@ class Alarms:
         has_labels = not reading.is_missing and (order in FOLLOWED or (previous and previous.time_ms == reading.time_ms))
         labels = reading.labels if has_labels else subject.labels
         if order != "repeated":
-            subject.active_ms = reading.arrival_ms
+            for rule in rules:
+                if 0 < rule.silent_ms <= reading.arrival_ms - subject.active_ms:
+                    subject.durations.pop(rule.name, None)
+            subject.active_ms, subject.heard_ms = reading.arrival_ms, None
         if previous and order == "step":
             step_ms = reading.time_ms - reading.elapsed(previous) - previous.time_ms
             for name in running:
@@ -72,8 +77,9 @@ class Alarms:
         elif previous and order == "stuck" and running:
             reading = reading._replace(arrival_ms=previous.arrival_ms)
         for rule in rules:
-            if rule.kind() == "silence" and order != "repeated":
-                self._clear(subject, rule.name, "sign_of_life", reading.time_ms, reading.value, labels)
+            if rule.kind() == "silence" and order != "repeated" and rule.name in subject.open:
+                if max(reading.arrival_ms - subject.durations.setdefault(rule.name, reading.arrival_ms), 0) >= rule.clear_for_ms:
+                    self._clear(subject, rule.name, "sign_of_life", reading.time_ms, reading.value, labels)
             elif rule.kind() == "readings" and order in FOLLOWED:
                 self._judge_reading(subject, rule, reading, previous)
         subject.labels = labels
@@ -81,26 +87,36 @@ class Alarms:
             subject.followed, subject.unfollowed = reading, Unfollowed()
 
     def _judge_reading(self, subject: Subject, rule: AlarmRule, reading: Seen, previous: Seen | None) -> None:
-        if rule.name in subject.durations and subject.durations[rule.name] + rule.for_ms <= reading.time_ms:
+        if rule.name in subject.durations and _duration_end(subject, rule) <= reading.time_ms:
             self._complete_duration(subject, rule)
         variables: dict[str, Value] = {"value": reading.value, "time_ms": reading.time_ms}
         if previous:
             variables |= {"previous.value": previous.value, "previous.time_ms": previous.time_ms}
-        raises, clears = _verdict(rule, subject, reading.labels, variables)
-        if rule.name in subject.open:
-            if clears:
-                self._clear(subject, rule.name, "condition", reading.time_ms, reading.value, reading.labels)
-        elif raises and not rule.for_ms:
-            self._raise(subject, rule, reading.time_ms, reading.time_ms, reading.value, reading.labels)
-        elif raises:
-            subject.durations.setdefault(rule.name, reading.time_ms)
-        elif raises is False:
+        self._judge(subject, rule, (reading.time_ms, reading.time_ms), reading.value, reading.labels, variables)
+
+    def _judge(
+        self, subject: Subject, rule: AlarmRule, span: tuple[int, int], value: float | None, labels: Labels, numbers: Variables
+    ) -> None:
+        start, end = span
+        raises, clears = _verdict(rule, _variables(subject, labels) | dict(numbers))
+        is_open = rule.name in subject.open
+        changes = clears if is_open else _selects(rule, subject, labels) and raises
+        if changes:
+            since_ms = subject.durations.setdefault(rule.name, start)
+            if is_open and max(end - since_ms, 0) >= rule.clear_for_ms:
+                self._clear(subject, rule.name, "condition", end, value, labels)
+            elif not is_open and since_ms + rule.for_ms <= end:
+                self._raise(subject, rule, since_ms, end, value, labels)
+        elif changes is False:
             subject.durations.pop(rule.name, None)
 
     def _complete_duration(self, subject: Subject, rule: AlarmRule) -> None:
         assert subject.followed
-        since_ms = subject.durations[rule.name]
-        self._raise(subject, rule, since_ms, since_ms + rule.for_ms, subject.followed.value, subject.labels)
+        end_ms = _duration_end(subject, rule)
+        if rule.name in subject.open:
+            self._clear(subject, rule.name, "condition", end_ms, subject.followed.value, subject.labels)
+        else:
+            self._raise(subject, rule, subject.durations[rule.name], end_ms, subject.followed.value, subject.labels)
 
     def see_window(self, device: bytes, metric: str, definition: int, fields: dict[str, object], labels: Labels, closed_ms: int) -> None:
         """A final output."""
@@ -112,16 +128,7 @@ class Alarms:
             assert rule.raises
             subject = self.subjects.setdefault((device, metric), Subject(device, metric, closed_ms, labels))
             value = next((numbers.get(name) for name in rule.raises.names if name.startswith("window.")), None)
-            raises, clears = _verdict(rule, subject, labels, numbers)
-            if rule.name in subject.open:
-                if clears:
-                    self._clear(subject, rule.name, "condition", end, value, labels)
-            elif raises:
-                since_ms = subject.durations.setdefault(rule.name, start)
-                if since_ms + rule.for_ms <= end:
-                    self._raise(subject, rule, since_ms, end, value, labels)
-            elif raises is False:
-                subject.durations.pop(rule.name, None)
+            self._judge(subject, rule, (start, end), value, labels, numbers)
 
     def pass_deadlines(self, until_ms: int) -> None:
         """Those up to and including this time."""
@@ -132,22 +139,27 @@ class Alarms:
                     self._clear(subject, each.name, "forgotten", deadline_ms, None, subject.labels)
                 del self.subjects[subject.device, subject.metric]
             elif rule.silent_ms:
-                self._raise(subject, rule, subject.active_ms, deadline_ms, subject.followed and subject.followed.value, subject.labels)
+                since_ms = subject.active_ms if subject.heard_ms is None else min(subject.heard_ms, subject.active_ms)
+                self._raise(subject, rule, since_ms, deadline_ms, subject.followed and subject.followed.value, subject.labels)
             else:
                 self._complete_duration(subject, rule)
 
     def _deadlines(self, subject: Subject) -> Iterator[tuple[int, Subject, AlarmRule | None]]:
         """Those of the rules in their order, then that of forgetting."""
         for rule in self._rules(subject.metric):
-            if rule.kind() == "silence" and rule.name not in subject.open:
+            if rule.kind() == "silence" and rule.name not in subject.open and _selects(rule, subject, subject.labels):
                 yield wait_end(self.outages, subject.active_ms, rule.silent_ms), subject, rule
             elif rule.kind() == "readings" and rule.name in subject.durations and (last := subject.followed):
-                yield wait_end(self.outages, last.arrival_ms, subject.durations[rule.name] + rule.for_ms - last.time_ms), subject, rule
-        longest_ms = max(rule.silent_ms or rule.for_ms for rule in self.config.alarms)
-        yield wait_end(self.outages, subject.active_ms, self.config.windows[0].retention_ms or FORGET_MS + longest_ms), subject, None
+                yield wait_end(self.outages, last.arrival_ms, _duration_end(subject, rule) - last.time_ms), subject, rule
+        longest_ms = max(max(rule.silent_ms, rule.for_ms, rule.clear_for_ms) for rule in self.config.alarms)
+        kept_ms = self.config.windows[0].retention_ms or 0
+        if not kept_ms or subject.raised or any(it.kind() == "readings" and it.name in subject.durations for it in self.config.alarms):
+            kept_ms += FORGET_MS + longest_ms
+        yield wait_end(self.outages, subject.active_ms, kept_ms), subject, None
 
-    def change(self, config: Config, log_time_ms: int) -> None:
-        """Go on by other settings."""
+    def change(self, config: Config, log_time_ms: int, known: list[tuple[int, bytes, str, Labels]]) -> None:
+        """Continues with other settings. `known` has the watermark, device, metric and labels of each series."""
+        before = self.config.alarms
         old = {(rule.name, rule.kind()) for rule in self.config.alarms}
         self.config = config
         values = config.input.values
@@ -159,8 +171,29 @@ class Alarms:
             for name in sorted(subject.open.keys() - kept):
                 self._clear(subject, name, "rule_removed", max(log_time_ms, subject.active_ms), None, subject.labels)
             subject.durations = {name: since_ms for name, since_ms in subject.durations.items() if name in kept}
+            for rule in rules:
+                if not any(
+                    it.watches(subject.metric) and (it.name, it.kind(), it.texts) == (rule.name, rule.kind(), rule.texts) for it in before
+                ):
+                    self._judge_held(subject, rule, log_time_ms)
             if not rules:
                 del self.subjects[subject.device, subject.metric]
+        for heard_ms, device, name, labels in sorted(known, reverse=True):
+            for metric in (None, name):
+                is_gone = names_all and metric not in (None, *(value.name for value in values))
+                if not is_gone and any(it.silent_ms for it in self._rules(metric)) and not any(it.watches(metric) for it in before):
+                    self.subjects.setdefault((device, metric), Subject(device, metric, log_time_ms, labels, heard_ms=heard_ms))
+
+    def _judge_held(self, subject: Subject, rule: AlarmRule, now_ms: int) -> None:
+        if not _selects(rule, subject, subject.labels):
+            self._clear(subject, rule.name, "rule_removed", max(now_ms, subject.active_ms), None, subject.labels)
+        elif rule.kind() == "readings" and (held := subject.followed):
+            time_ms = held.time_ms + max(now_ms - held.arrival_ms, 0)
+            self._judge(subject, rule, (time_ms, time_ms), held.value, subject.labels, {"value": held.value, "time_ms": held.time_ms})
+
+    def _all_labels(self, name: str, labels: Labels) -> Labels:
+        own = {label.name: labels.get(label.name) for label in self.config.input.labels}
+        return own | next((rule.labels for rule in self.config.alarms if rule.name == name), {})
 
     def _rules(self, metric: str | None) -> list[AlarmRule]:
         return [rule for rule in self.config.alarms if rule.watches(metric)]
@@ -169,17 +202,19 @@ class Alarms:
         subject.raised += 1
         subject.durations.pop(rule.name, None)
         identity = json_text.write([rule.name, subject.device.decode(), subject.metric, self.partition, time_ms, subject.raised])
-        subject.open[rule.name] = Open(sha256(identity.encode()).hexdigest()[:32], since_ms, time_ms)
+        subject.open[rule.name] = Open(sha256(identity.encode()).hexdigest()[:32], since_ms, time_ms, self._all_labels(rule.name, labels))
         self._publish(subject, rule.name, "raised", "silence" if rule.silent_ms else "condition", time_ms, value, labels)
 
     def _clear(self, subject: Subject, name: str, reason: str, time_ms: int, value: float | None, labels: Labels) -> None:
-        """Does nothing to a closed alarm."""
+        """Ends a duration, and clears an open alarm."""
+        subject.durations.pop(name, None)
         if name in subject.open:
             self._publish(subject, name, "cleared", reason, time_ms, value, labels)
             del subject.open[name]
 
     def _publish(self, subject: Subject, name: str, state: str, reason: str, time_ms: int, value: float | None, labels: Labels) -> None:
         alarm = subject.open[name]
+        labels = self._all_labels(name, labels)
         event = {
             "id": alarm.id,
             "alarm": name,
@@ -194,13 +229,30 @@ class Alarms:
             "value": None if value is None or subject.metric is None else json_text.NumberText(shortest(value)),
             "labels": labels,
         }
+        if list(labels.items()) != list(alarm.labels.items()):
+            event["raised_labels"] = alarm.labels
+        event |= {"summary": rule.summary for rule in self.config.alarms if rule.name == name and rule.summary is not None}
         self.events.append(json_text.write(event))
 
 
-def _verdict(rule: AlarmRule, subject: Subject, labels: Labels, numbers: Variables) -> tuple[bool | None, bool]:
-    """What `raise` gives, and whether the verdict is to clear."""
-    assert rule.raises and subject.metric is not None
-    variables: dict[str, Value] = {"device": subject.device.decode(), "metric": subject.metric, **numbers}
-    variables |= {f"labels.{name}": label for name, label in labels.items() if label is not None}
+def _duration_end(subject: Subject, rule: AlarmRule) -> int:
+    return subject.durations[rule.name] + (rule.clear_for_ms if rule.name in subject.open else rule.for_ms)
+
+
+def _variables(subject: Subject, labels: Labels) -> dict[str, Value]:
+    names: dict[str, Value] = {"device": subject.device.decode(), "metric": subject.metric or ""}
+    return names | {f"labels.{name}": label for name, label in labels.items() if label is not None}
+
+
+def _selects(rule: AlarmRule, subject: Subject, labels: Labels) -> bool | None:
+    """The result of `only`. The reference takes every failure for an absent label."""
+    return rule.only.truth(_variables(subject, labels)) if rule.only else True
+
+
+def _verdict(rule: AlarmRule, variables: Variables) -> tuple[bool | None, bool | None]:
+    """Whether to raise, and whether to clear. None is neither true nor false."""
+    assert rule.raises
     raises = rule.raises.truth(variables)
-    return raises, not raises and (rule.clears.truth(variables) is True if rule.clears else raises is False)
+    if rule.clears and not raises:
+        return raises, rule.clears.truth(variables)
+    return raises, None if raises is None else not raises

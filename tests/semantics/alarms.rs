@@ -31,6 +31,10 @@ const NAMES: [&str; 6] = ["e", "b.2", "F", "a-1", "d_", "c"];
 const METRICS: [&str; 4] = ["", "", "metrics = ['v']\n", "metrics = ['v', 'u']\n"];
 const SILENCES: [&str; 4] = ["silent = '20s'\n", "silent = '2m'\n", "silent = '5m'\n", "silent = '10m'\n"];
 const DURATIONS: [&str; 5] = ["", "", "for = '30s'\n", "for = '2m'\n", "for = '8m'\n"];
+const CLEAR_DELAYS: [&str; 4] = ["", "", "clear_for = '30s'\n", "clear_for = '4m'\n"];
+const FILTERS: [&str; 4] = ["", "", "only = 'device != \"ab\"'\n", "only = 'labels.limit != \"3\"'\n"];
+const ROUTING: [&str; 3] =
+    ["", "labels.severity = 'page'\n", "labels = { team = 'a', severity = 'low' }\nsummary = 'Too \"warm\"'\n"];
 const ON_READINGS: [&str; 9] = [
     "raise = 'value > 5'\n",
     "raise = 'value > 6'\nclear = 'value < 4'\n",
@@ -87,7 +91,8 @@ fn rule(random: &mut ChaCha8Rng, name: &str, windows: usize) -> String {
         1 => format!("{}{duration}", pick(random, &ON_READINGS)),
         _ => format!("{}{duration}window = 'w{window}'\n", pick(random, &ON_WINDOWS)),
     };
-    format!("[[alarm]]\nname = '{name}'\n{metrics}{keys}")
+    let more = [pick(random, &CLEAR_DELAYS), pick(random, &FILTERS), pick(random, &ROUTING)].concat();
+    format!("[[alarm]]\nname = '{name}'\n{metrics}{keys}{more}")
 }
 
 /// Adds, replaces and removes rules. `rules` has a text for each name. The first is never empty.

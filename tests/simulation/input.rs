@@ -39,7 +39,7 @@ value = [{ name = "value", expression = 'cel.bind(v, body.value, [v].map(x, x * 
 "#;
 
 /// Rules of every kind. The timestamps of plain records are a day old, and they come ten times as fast as their times say.
-const ALARMS: [&str; 6] = [
+const ALARMS: [&str; 8] = [
     "[[alarm]]\nname = 'high'\nraise = 'value > 500'\nclear = 'value < 200'\n",
     "[[alarm]]\nname = 'rising'\nraise = 'value > previous.value'\nfor = '3s'\n",
     "[[alarm]]\nname = 'offline'\nsilent = '10s'\n",
@@ -47,6 +47,8 @@ const ALARMS: [&str; 6] = [
     "[[alarm]]\nname = 'sparse'\nraise = 'window.count < 3'\n",
     // It fails on a false zero.
     "[[alarm]]\nname = 'local'\nraise = '9000 / value > time_ms.getSeconds(\"Asia/Kolkata\")'\n",
+    "[[alarm]]\nname = 'calm'\nraise = 'value > 600'\nclear_for = '2s'\nlabels.severity = 'page'\nsummary = 'High'\n",
+    "[[alarm]]\nname = 'some'\nsilent = '10s'\nclear_for = '1s'\nonly = 'device < \"d3\"'\n",
 ];
 
 /// Hourly windows with final outputs, so that most commits have nothing for a consumer.

@@ -63,6 +63,11 @@ pub fn draw(seed: u64, shape: Shape) -> Vec<(Duration, Deed)> {
         };
         drawn.push((at, deed));
     }
+    let mut dice = Dice::new(seed, 79);
+    for _ in 0..dice.below(3) {
+        let kind = OperationKind::ForgetDevice { device: format!("d{}", dice.below(6)) };
+        drawn.push((dice.time(STORM_BEGIN, STORM_END), Deed::Ask(host(&mut dice, shape), kind)));
+    }
     drawn.sort_by_key(|(at, _)| *at);
     drawn
 }
@@ -73,6 +78,7 @@ pub fn other_settings(mut settings: Value, number: u64) -> String {
         0 => settings["input"]["value"] = json!([{ "name": "value", "pointer": "/value", "scale": 0.1 }]),
         1 => settings["output"]["increase"] = json!({ "restarts": true }),
         2 => settings["output"]["percentiles"] = json!({ "of": [90] }),
+        3 => settings["input"]["label"] = json!([{ "name": "sender", "from": "key" }]),
         _ => {}
     }
     // Rules come, change and go, together with the other changes.

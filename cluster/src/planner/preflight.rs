@@ -67,6 +67,14 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, kind: &OperationKind) 
         OperationKind::ResetLogTime => {
             exclusive_tasks(state, "partitions whose log time is ahead reset it to the current time")
         }
+        OperationKind::ForgetDevice { device } => {
+            let detail = format!("the alarms of {device:?} are cleared, and its open windows are published as final");
+            tasks(state, &Vec::from_iter(state.partitions.keys().copied()), &detail)
+        }
+        OperationKind::ReleaseDevices { moves } => {
+            let old = state.partitions.keys().filter(|partition| moves.iter().any(|it| it.from == **partition));
+            tasks(state, &Vec::from_iter(old.copied()), "the old partitions release the devices that have moved")
+        }
         OperationKind::RestartInput { which, .. } => restart_input(facts, state, which),
         OperationKind::AdoptPartitions { count, inputs } => {
             check_exclusive(state)?;

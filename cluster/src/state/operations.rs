@@ -18,6 +18,9 @@ const KEPT_MAX: usize = 1_000;
 /// The maximum number of concurrent operations.
 pub(crate) const RUNNING_MAX: usize = 100;
 
+/// A grown topic can cause many releases, which must not displace what operators have done.
+const RELEASES_KEPT_MAX: usize = 10;
+
 /// The running and recently finished operations.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Operations {
@@ -59,6 +62,12 @@ impl Operations {
     }
 
     fn push(&mut self, operation: Operation) {
+        let is_release = |it: &Operation| !it.is_running() && matches!(it.kind, OperationKind::ReleaseDevices { .. });
+        if self.kept.iter().filter(|it| is_release(it)).count() >= RELEASES_KEPT_MAX
+            && let Some(oldest) = self.kept.iter().position(is_release)
+        {
+            self.kept.remove(oldest);
+        }
         self.kept.push_back(operation);
         while self.kept.len() > KEPT_MAX {
             match self.kept.iter().position(|operation| !operation.is_running()) {
@@ -84,7 +93,7 @@ impl Operations {
         for Operation { id, by, kind, steps, .. } in self.running().filter(|operation| operation.kind.runs_on_actives())
         {
             for step in steps.iter().filter(|step| step.state == StepState::Waiting) {
-                let task = || Task { operation: *id, by: by.clone(), kind: kind.clone() };
+                let task = || Task { operation: *id, by: by.clone(), kind: kind.share_of(step.partition) };
                 tasks.entry(step.partition).or_insert_with(task);
             }
         }
@@ -121,6 +130,9 @@ impl Operations {
             operation.state = if failed == 0 { OperationState::Done } else { OperationState::Failed };
             operation.detail = (failed > 0).then(|| format!("{failed} of {} not done", operation.steps.len()));
             operation.ended_at = Some(at);
+            if let OperationKind::ReleaseDevices { moves } = &mut operation.kind {
+                *moves = Vec::new();
+            }
         }
     }
 }
@@ -201,6 +213,8 @@ impl State {
             | OperationKind::Configure { .. }
             | OperationKind::ResetDevice { .. }
             | OperationKind::ResetLogTime
+            | OperationKind::ForgetDevice { .. }
+            | OperationKind::ReleaseDevices { .. }
             | OperationKind::RestartInput { .. } => {}
             OperationKind::AdoptPartitions { count, inputs } => self.adopt(id, count, inputs, at),
             OperationKind::Pause { partition, for_ms } => self.pause(id, partition, for_ms, at),
@@ -305,8 +319,13 @@ impl State {
         let Ok(adopted) = self.check_adoption(count, &inputs) else {
             return self.end(id, OperationState::Failed, Some(format!("there are {known} partitions")), at);
         };
-        self.partitions
-            .extend((known..count).map(|p| (PartitionId(p), Partition { adopted: true, ..Partition::default() })));
+        for number in known..count {
+            let is_read = |new: &InputPartition| inputs.iter().take(known as usize).any(|old| old.topic == new.topic);
+            // Older programs would not store the flag.
+            let starts_topic = self.format_level >= 7 && !inputs.get(number as usize).is_none_or(is_read);
+            self.partitions
+                .insert(PartitionId(number), Partition { adopted: true, starts_topic, ..Partition::default() });
+        }
         self.record_inputs(inputs);
         self.end(id, OperationState::Done, Some(format!("{adopted} are read too")), at);
     }

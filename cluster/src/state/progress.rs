@@ -60,10 +60,7 @@ impl State {
                     (true, true) => None,
                 }
             }
-            OperationKind::Configure { .. }
-            | OperationKind::ResetDevice { .. }
-            | OperationKind::ResetLogTime
-            | OperationKind::RestartInput { .. } => {
+            kind if kind.runs_on_actives() => {
                 Some(format!("waits for the active of {}", listed(&of(StepState::Waiting))))
             }
             _ => None,

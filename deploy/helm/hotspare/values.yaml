@@ -103,6 +103,8 @@ secrets:
   kafka: ""
   # Secret whose keys are files in /etc/hotspare/registry, for config.schema_registry. Empty: none.
   registry: ""
+  # Secret whose keys are files in /etc/hotspare/delivery, for config.delivery. Empty: none.
+  delivery: ""
   # Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it, for TLS between the nodes. The certificate has the DNS name
   # POD.RELEASE-peers of each pod (no wildcard), for servers and for clients. Empty: see config.peers.plaintext.
   peers: ""
@@ -164,6 +166,8 @@ networkPolicy:
   traces: []
   # The same for config.schema_registry.url.
   registry: []
+  # The same for the URLs in config.delivery.
+  delivery: []
   # Ports of the pods that answer DNS. OpenShift: 5353.
   dnsPorts: [53]
   # Further egress rules of the nodes and the Jobs, in the form of Kubernetes. A sidecar may need them.

@@ -40,6 +40,7 @@ fn every_flag_is_sent_as_in_version_0_1_and_accepted() {
         ("resume", Operate, json!({})),
         ("resume --partition 0", Operate, json!({"partition": 0})),
         ("reset-log-time", Admin, json!({})),
+        ("forget-device meter-7", Admin, json!({"device": "meter-7"})),
         ("reset-device meter-7", Admin, json!({"device": "meter-7"})),
         ("restart-input 0 --from end", Operate, json!({"partitions": [0], "from": "end"})),
         ("restart-input --all --from start", Operate, json!({"all": true, "from": "start"})),

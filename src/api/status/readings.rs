@@ -84,3 +84,8 @@ fn refusals(sample: &ReadingCounts) -> Option<RefusalsDoc> {
         repair: repair(reason).to_owned(),
     })
 }
+
+pub(super) fn alarm_rules(view: &View) -> Vec<String> {
+    let names = view.live_nodes().filter_map(|node| node.report.as_ref()).flat_map(|report| &report.alarm_rules);
+    std::collections::BTreeSet::from_iter(names).into_iter().cloned().collect()
+}

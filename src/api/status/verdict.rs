@@ -75,6 +75,8 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     kafka::report(&snapshot.view, &mut findings);
     findings.extend(readings::silent_inputs(&snapshot.view).map(|text| Finding::new(Problem::InputSilent, text)));
     findings.extend(readings::failing_rules(&snapshot.view).map(|text| Finding::new(Problem::AlarmRuleFailing, text)));
+    findings
+        .extend(document.delivery.iter().flat_map(super::delivery::problems).map(|it| Finding::new(it.code, it.text)));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.health));
     let mut seen = std::collections::BTreeSet::new();
     findings.retain(|finding| seen.insert(finding.text.clone()));

@@ -20,6 +20,15 @@ pub(crate) fn render(status: &StatusDoc) -> String {
     text.extend(status.readings.as_ref().map(readings));
     let doubt = outdated(&status.outdated_partitions).map(|doubt| format!(" ({doubt})")).unwrap_or_default();
     text.extend(status.open_alarms.map(|open| format!("Open alarms{doubt}: {open}\n")));
+    for delivery in &status.delivery {
+        let state = match (&delivery.failure, delivery.lag_ms) {
+            (None, 0) => "no event waits".to_owned(),
+            (None, lag_ms) => format!("{} behind", age(lag_ms)),
+            (Some(_), 0) => "failing".to_owned(),
+            (Some(_), lag_ms) => format!("failing, {} behind", age(lag_ms)),
+        };
+        writeln!(text, "Delivery to {}: {state}", delivery.receiver).ok();
+    }
     if let Some(outage) = &status.ongoing_outage {
         writeln!(text, "Outage now: {}", describe_ongoing(outage)).ok();
     } else if let Some(outage) = status.last_outages.iter().find(|outage| outage.kind != OutageKind::Switchover) {

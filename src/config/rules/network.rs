@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use super::Violations;
-use crate::sections::{Access, SchemaRegistrySection, Sections};
+use crate::sections::{Access, DeliverySection, EndpointSection, Sections, authority};
 
 pub(super) fn addresses(sections: &Sections, violations: &mut Violations) {
     for (key, text) in [
@@ -51,7 +51,7 @@ pub(super) fn addresses(sections: &Sections, violations: &mut Violations) {
     all_or_none(&peers_tls, "peers use mutual TLS", violations);
 }
 
-pub(super) fn registry(registry: &SchemaRegistrySection, violations: &mut Violations) {
+pub(super) fn registry(registry: &EndpointSection, violations: &mut Violations) {
     if registry.url.contains('@') {
         violations.add(
             "schema_registry.url",
@@ -60,18 +60,47 @@ pub(super) fn registry(registry: &SchemaRegistrySection, violations: &mut Violat
     } else if let Some(url) = registry.urls().find(|url| !url.starts_with("http://") && !url.starts_with("https://")) {
         violations.add("schema_registry.url", format!("\"{url}\" must begin with http:// or https://"));
     }
-    if registry.username.is_empty() == is_set(&registry.password_file) {
-        violations.add("schema_registry.password_file", "and schema_registry.username must be set together");
+    credentials("schema_registry", registry, violations);
+}
+
+/// The messages leave the URLs out, because the path of a webhook can be a secret.
+pub(super) fn delivery(delivery: &DeliverySection, violations: &mut Violations) {
+    let webhook = Vec::from_iter(Some(delivery.webhook.url.as_str()).filter(|url| !url.is_empty()));
+    for (table, endpoint, urls) in [
+        ("delivery.alertmanager", &delivery.alertmanager, delivery.alertmanager.urls().collect()),
+        ("delivery.webhook", &delivery.webhook, webhook),
+    ] {
+        let mut seen = std::collections::BTreeSet::new();
+        for url in urls {
+            let message = match authority(url) {
+                None => "must be a URL that begins with http:// or https://",
+                Some(host) if host.contains('@') => "must not contain credentials; set username and password_file",
+                Some(host) if !seen.insert(host.clone()) => {
+                    "names the same host and port twice; list each instance once"
+                }
+                Some(_) => continue,
+            };
+            violations.add(&format!("{table}.url"), message);
+        }
+        if endpoint.url.is_empty() && *endpoint != EndpointSection::default() {
+            violations.add(&format!("{table}.url"), "is required, because other keys of this table are set");
+        }
+        credentials(table, endpoint, violations);
     }
-    if is_set(&registry.token_file) && is_set(&registry.password_file) {
-        violations.add("schema_registry.token_file", "excludes schema_registry.password_file; remove one of them");
+    violations.positive("delivery.resend_interval", delivery.resend_interval);
+}
+
+fn credentials(table: &str, endpoint: &EndpointSection, violations: &mut Violations) {
+    let key = |name: &str| format!("{table}.{name}");
+    if endpoint.username.is_empty() == is_set(&endpoint.password_file) {
+        violations.add(&key("password_file"), format!("and {table}.username must be set together"));
     }
-    let identity = [
-        ("schema_registry.certificate_file", &registry.certificate_file),
-        ("schema_registry.key_file", &registry.key_file),
-    ];
+    if is_set(&endpoint.token_file) && is_set(&endpoint.password_file) {
+        violations.add(&key("token_file"), format!("excludes {table}.password_file; remove one of them"));
+    }
+    let identity = [(&*key("certificate_file"), &endpoint.certificate_file), (&*key("key_file"), &endpoint.key_file)];
     all_or_none(&identity, "the node presents a client certificate", violations);
-    violations.positive("schema_registry.timeout", registry.timeout);
+    violations.positive(&key("timeout"), endpoint.timeout);
 }
 
 /// Requires that either all of the files are set or none.

@@ -9,6 +9,7 @@ use toml::toml;
 
 use super::options::Options;
 use super::screen::Screen;
+use super::webhook::Webhook;
 use crate::drill::DrillError;
 use crate::drill::engine::Target;
 use crate::drill::preflight::live_slots;
@@ -22,10 +23,11 @@ pub(super) struct DemoCluster<'a> {
     pub(super) local: LocalCluster,
     pub(super) load: Option<Worker<Result<FeedReport, FeedError>>>,
     pub(super) screen: Screen,
+    pub(super) webhook: Webhook,
 }
 
 impl<'a> DemoCluster<'a> {
-    /// Writes the configuration files for windows of the given size. Starts nothing.
+    /// Writes the configuration files for windows of the given size. Starts no node.
     pub(super) fn prepare(options: &'a Options, window: &str) -> io::Result<Self> {
         let properties = options.kafka.properties.iter();
         let properties = properties.map(|(name, property)| property.read(name).map(|value| (name.to_owned(), value)));
@@ -38,6 +40,7 @@ impl<'a> DemoCluster<'a> {
             voters: [5, 3].into_iter().find(|voters| *voters <= options.nodes as usize).unwrap_or(1),
             hosts: Vec::new(),
         };
+        let webhook = Webhook::start()?;
         let settings = toml! {
             // All nodes stop together, so waiting for a handover is pointless.
             node.shutdown_timeout = "2s"
@@ -49,13 +52,14 @@ impl<'a> DemoCluster<'a> {
             input.value = [{ name = "temp", pointer = "/data/temp" }, { name = "humidity", pointer = "/data/humidity" }]
             window.size = window
             output.emit = "changes"
+            delivery.webhook.url = (webhook.url.as_str())
             alarm = [
                 { name = "warm", metrics = ["temp"], raise = "value > 22.05", clear = "value < 21.95" },
                 { name = "unsteady", metrics = ["humidity"], raise = "window.max - window.min > 1" },
             ]
         };
         let local = LocalCluster::prepare(&cluster, |_, config| merge(config, settings.clone()))?;
-        Ok(Self { options, local, load: None, screen: Screen::new() })
+        Ok(Self { options, local, load: None, screen: Screen::new(), webhook })
     }
 
     /// Describes the first node that is not ready. Fails if a node has exited.

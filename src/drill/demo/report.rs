@@ -10,6 +10,7 @@ use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
 use super::options::{LoadPlan, Options};
+use super::webhook::Received;
 use crate::drill::engine::Times;
 use crate::drill::report::Sample;
 use crate::outage::Summary;
@@ -91,13 +92,23 @@ pub struct Report {
     pub(super) broker_restarts: Vec<BrokerRestart>,
     pub(super) load: FeedReport,
     pub(super) verify: verify::Report,
+    pub(super) webhook: Received,
     /// The exit code of each node after SIGTERM, or `None` if the node had to be killed.
     pub(super) exit_codes: Vec<Option<i32>>,
     /// The folder with the nodes' files and logs, if it was kept.
     pub(super) kept: Option<PathBuf>,
 }
 
+pub(super) fn alarm_events(verify: &verify::Report) -> u64 {
+    verify.partitions.iter().map(|part| part.alarm_events).sum()
+}
+
 impl Report {
+    fn delivery(&self) -> String {
+        let Received { events, repeats } = self.webhook;
+        format!("the webhook received {events} of {} alarm events, and {repeats} repeats", alarm_events(&self.verify))
+    }
+
     #[must_use]
     pub fn is_pass(&self) -> bool {
         self.failures().is_empty()
@@ -108,6 +119,7 @@ impl Report {
         let input: u64 = verify.partitions.iter().map(|part| part.input_end.0.unsigned_abs()).sum();
         let checks = [
             (!verify.is_clean(), verify.counts()),
+            (self.webhook.events != alarm_events(verify), self.delivery()),
             (*failed > 0, format!("{failed} records of the load were not acknowledged")),
             (verify.unverified() > 0, format!("{} records of the input were not consumed", verify.unverified())),
             (input < *acknowledged, format!("the input holds {input} records, but {acknowledged} were acknowledged")),
@@ -137,7 +149,7 @@ impl Report {
 
     #[must_use]
     pub fn to_json(&self) -> Value {
-        let Self { options, plan, kills, broker_restarts, load, verify, exit_codes, kept } = self;
+        let Self { options, plan, kills, broker_restarts, load, verify, webhook, exit_codes, kept } = self;
         let settings = json!({
             "nodes": options.nodes, "partitions": options.partitions, "standbys": options.standbys,
             "kill_every_s": options.kill_every.as_secs_f64(), "seed": options.seed, "command": options.command(),
@@ -160,6 +172,7 @@ impl Report {
             "outages": self.outages(), "phases_median_ms": self.phase_medians(),
             "kills": kills, "broker_restarts": broker_restarts, "load": load, "verify": verify, "exit_codes": exit_codes,
             "kept": kept.as_ref().map(|path| path.to_string_lossy()), "settings": settings, "machine": machine,
+            "webhook": webhook,
         })
     }
 
@@ -183,6 +196,7 @@ impl Report {
         writeln!(out, "load: {acknowledged} records in {elapsed_s:.1} s, {rate:.0} a second")?;
         let login = self.options.kafka_property("sasl.mechanism").map(|mechanism| format!(", login by {mechanism}"));
         writeln!(out, "kafka: {}{}", self.options.security(), login.unwrap_or_default())?;
+        writeln!(out, "{}", self.delivery())?;
         verify::show(&self.verify, out)?;
         for failure in self.failures() {
             writeln!(out, "FAILED: {failure}")?;
@@ -225,6 +239,7 @@ mod tests {
         assert!(report.is_pass());
         (report.verify.lost, report.load.failed, report.load.acknowledged) = (1, 2, 3);
         report.exit_codes.extend([Some(1), None]);
-        assert_eq!(report.failures().len(), 5, "{:?}", report.failures());
+        report.webhook.events = 1;
+        assert_eq!(report.failures().len(), 6, "{:?}", report.failures());
     }
 }

@@ -13,6 +13,8 @@ const DATA_PROBLEMS: &[Problem] = &[
     Problem::InputRefused,
     Problem::InputSilent,
     Problem::AlarmRuleFailing,
+    Problem::DeliveryFailing,
+    Problem::DeliveryDropped,
     Problem::IdleCloseTooShort,
 ];
 

@@ -18,6 +18,7 @@ use crate::producer::coordinator::Coordinator;
 use crate::properties::ClientKind;
 use crate::record::Topic;
 use crate::wire::brokers::Brokers;
+use crate::wire::groups;
 
 /// How long the watch of the connections keeps a dropped client alive.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -74,7 +75,7 @@ impl ClientFactory {
             clients.reading.measure_round_trips().await;
             let progress = std::mem::take(&mut *clients.progress.lock());
             if !progress.is_empty()
-                && let Err(error) = clients.reading.commit_offsets(&clients.options.group_id, &progress).await
+                && let Err(error) = groups::commit(&clients.reading, &clients.options.group_id, &progress).await
                 && !std::mem::replace(&mut has_logged, true)
             {
                 tracing::info!(%error, "cannot commit input offsets for lag monitoring");

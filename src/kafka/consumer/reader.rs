@@ -19,6 +19,7 @@ use super::session::{Input, Session};
 use super::subscription::{AssignmentId, Delivery, Fetched, Inbox, Subscription};
 use crate::error::LogError;
 use crate::log::{Event, FetchStatus, OffsetSpec, Reader, Sink};
+use crate::wire::groups::{GroupOffset, GroupOffsets};
 use crate::wire::offsets::bounds;
 use crate::wire::partition_index;
 
@@ -26,7 +27,7 @@ use crate::wire::partition_index;
 const EVENTS_MAX: usize = 1024;
 
 /// The input offsets to commit for lag monitoring, by topic and partition.
-pub(crate) type ConsumedOffsets = Arc<Mutex<BTreeMap<String, BTreeMap<i32, i64>>>>;
+pub(crate) type ConsumedOffsets = Arc<Mutex<GroupOffsets>>;
 
 /// The memory limits of one reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -273,7 +274,7 @@ impl Reader for SessionReader {
             .lock()
             .entry(self.inbox.topic.to_string())
             .or_default()
-            .insert(partition_index(partition), next.0);
+            .insert(partition_index(partition), GroupOffset { next, metadata: String::new() });
     }
 
     fn topic_id(&self) -> String {

@@ -10,10 +10,7 @@ use hotspare_system::task;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_protocol::messages::{
-    FindCoordinatorRequest, MetadataRequest, MetadataResponse, OffsetCommitRequest, TopicName,
-};
+use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use rand::seq::SliceRandom as _;
 use tokio::sync::mpsc::unbounded_channel;
@@ -33,8 +30,6 @@ use crate::log::OffsetSpec;
 const HEDGE_AFTER: Duration = Duration::from_millis(250);
 /// The shorter response timeout that applies when the request can be retried at another broker.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Offsets are committed only for monitoring, so it does no harm to notice a new group coordinator this late.
-const GROUP_COORDINATOR_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// Bits of `topic_authorized_operations`, and its value if the broker does not report permissions.
 const MAY_READ: i32 = 1 << 3;
@@ -331,28 +326,6 @@ impl Brokers {
         let address = address(&response.host, response.port);
         self.cache.lock().coordinators.insert((of, key.to_owned()), (address.clone(), Instant::now()));
         Ok(Ok(address))
-    }
-
-    pub(crate) async fn commit_offsets(
-        self: &Arc<Self>,
-        group: &str,
-        offsets: &BTreeMap<String, BTreeMap<i32, i64>>,
-    ) -> Result<(), RequestError> {
-        let found = self.coordinator(CoordinatorType::Group, group, GROUP_COORDINATOR_AGE_MAX).await?;
-        let Ok(coordinator) = found else { return Ok(()) };
-        let entry = |(partition, offset): (&i32, &i64)| {
-            OffsetCommitRequestPartition::default().with_partition_index(*partition).with_committed_offset(*offset)
-        };
-        let topics = offsets.iter().map(|(topic, offsets)| {
-            let partitions = offsets.iter().map(entry).collect();
-            OffsetCommitRequestTopic::default().with_name(topic_name(topic)).with_partitions(partitions)
-        });
-        let request = OffsetCommitRequest::default()
-            .with_group_id(StrBytes::from_string(group.to_owned()).into())
-            .with_topics(topics.collect());
-        let response = self.call(&coordinator, &request).await?;
-        let mut codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|found| found.error_code);
-        check("OffsetCommit", group, codes.find(|code| *code != 0).unwrap_or(0))
     }
 
     /// Measures the round-trip time to each broker.

@@ -255,6 +255,10 @@ impl Source for Fake {
         Box::pin(async { answer })
     }
 
+    fn holdings(&self, _: PartitionId, _: u32) -> BoxFuture<'_, Option<hotspare_windows::store::HoldingsPage>> {
+        Box::pin(async { None })
+    }
+
     fn forward(&self, _: Slot, query: PeerQuery) -> BoxFuture<'_, PeerQueryResult> {
         let queries = self.peer.lock().as_ref().and_then(|peer| peer.queries.lock().clone());
         Box::pin(async move {

@@ -47,7 +47,11 @@ pub(super) async fn history(
     operations.retain(|it| {
         matches!(
             it.kind,
-            OperationKind::Configure { .. } | OperationKind::AdoptPartitions { .. } | OperationKind::Finalize { .. }
+            OperationKind::Configure { .. }
+                | OperationKind::AdoptPartitions { .. }
+                | OperationKind::Finalize { .. }
+                | OperationKind::ForgetDevice { .. }
+                | OperationKind::ReleaseDevices { .. }
         )
     });
     let operations = operations.into_iter().rev().take(limit).collect();

@@ -12,9 +12,10 @@ use super::error::HttpError;
 const HTML: &str = include_str!("page/assets/index.html");
 
 /// The files served under `/assets/`.
-const ASSETS: [(&str, &str); 19] = [
+const ASSETS: [(&str, &str); 20] = [
     ("actions.js", include_str!("page/assets/actions.js")),
     ("alarms.js", include_str!("page/assets/alarms.js")),
+    ("alarm-events.js", include_str!("page/assets/alarm-events.js")),
     ("api.js", include_str!("page/assets/api.js")),
     ("banner.js", include_str!("page/assets/banner.js")),
     ("change.js", include_str!("page/assets/change.js")),

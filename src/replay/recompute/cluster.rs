@@ -103,7 +103,9 @@ impl Cluster {
         restore(config, input, &mut store, |key| {
             matches!(EntryKey::decode(key), Some(EntryKey::Fact(_) | EntryKey::Progress))
         })?;
-        let facts = recorded_facts(&store).into_iter();
+        let facts = recorded_facts(&store)
+            .into_iter()
+            .filter(|(_, fact)| !matches!(fact, TimeFact::HistoryBegins(_) | TimeFact::HistoryEnds));
         Ok(facts.skip_while(|(_, fact)| matches!(fact, TimeFact::LogTime(_))).collect())
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use hotspare_readings::InputRecord;
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset};
+use hotspare_windows::changelog::Release;
 use hotspare_windows::settings::{Change, Emit, Semantics};
 use hotspare_windows::store::{Batch, Store, StoredSchemas};
 
@@ -24,6 +25,8 @@ pub(super) struct CleanRun {
     facts: VecDeque<(Offset, TimeFact)>,
     /// Settings changes that are not applied yet, oldest first.
     changes: VecDeque<(Change, Arc<Semantics>)>,
+    /// Pending releases, each with its real time.
+    releases: VecDeque<(Release, i64)>,
 }
 
 impl CleanRun {
@@ -31,7 +34,10 @@ impl CleanRun {
         let begin = store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
         let mut facts = recorded_facts(cluster);
         facts.retain(|(before, _)| *before >= begin);
-        Self { store, schemas: StoredSchemas::default(), facts, changes: VecDeque::new() }
+        let is_pending =
+            |(release, _): &(Release, _)| release.point.before >= begin && !store.releases().contains_key(release);
+        let releases = cluster.releases().clone().into_iter().filter(is_pending).collect();
+        Self { store, schemas: StoredSchemas::default(), facts, releases, changes: VecDeque::new() }
     }
 
     /// Schedules every settings change between the store's settings and `settings`.
@@ -44,8 +50,24 @@ impl CleanRun {
         self
     }
 
-    /// Applies the next settings change if it is due at `offset`, and returns whether it was.
+    /// Applies the releases up to `offset` that happened under the current settings.
+    fn apply_due_releases(&mut self, offset: Offset, sink: &mut dyn FnMut(&Batch)) {
+        while let Some(&(Release { point, kind, .. }, _)) = self.releases.front()
+            && point.before <= offset
+            && point.changes <= self.store.semantics().changes()
+        {
+            let next = || self.releases.pop_front_if(|(it, _)| it.point == point && it.kind == kind);
+            let releases: Vec<_> = std::iter::from_fn(next).collect();
+            self.facts_until(point.before, Some(point.log_time_ms), sink);
+            self.in_steps(point.before, sink, |store, limit| store.raise_log_time(point.log_time_ms, limit));
+            self.store.replay_releases(&releases);
+            sink(&self.commit(point.before));
+        }
+    }
+
+    /// Applies the due releases, and then the next settings change if it is due at `offset`. Returns whether it was.
     pub(super) fn apply_due_change(&mut self, offset: Offset, sink: &mut dyn FnMut(&Batch)) -> bool {
+        self.apply_due_releases(offset, sink);
         let Some((change, settings)) = self.changes.pop_front_if(|(change, _)| change.offset <= offset) else {
             return false;
         };

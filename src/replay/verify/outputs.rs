@@ -127,6 +127,10 @@ impl OutputCheck {
         Self { format, rows, published: Filter(vec![0; (FILTER_BITS / 8) as usize]), recomputed: 0, comparison }
     }
 
+    pub(super) fn allow_repeats(&mut self) {
+        self.comparison.may_repeat = true;
+    }
+
     /// Records an output from the topic.
     pub(super) fn read(&mut self, offset: i64, key: Option<&[u8]>, value: Option<&[u8]>, findings: &mut Findings) {
         let offset = offset.cast_unsigned();

@@ -174,6 +174,10 @@ impl<'a> Check<'a> {
         let mut replayed = self.changelog(input_begin)?;
         let mut arrivals = ArrivalCheck::new(self.partition, std::mem::take(&mut replayed.commits_ahead));
         let start = self.start(replayed.replay_begin(input_begin), &replayed)?;
+        if !replayed.store.releases().is_empty() {
+            // A released device that sends again reopens its window.
+            self.outputs.allow_repeats();
+        }
         let progress = replayed.store.progress().cloned();
         let had_overdue_timers = self.fire_overdue(&mut replayed.store);
         let changelog = &replayed.store;

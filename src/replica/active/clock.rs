@@ -102,6 +102,11 @@ impl InputClock {
         }
     }
 
+    /// Whether all records that the input had at this moment are before `next`.
+    pub(super) fn has_consumed_as_of(&self, moment: Instant, next: Offset) -> bool {
+        self.reached.is_some_and(|reached| reached.sent_at >= moment && reached.end <= next)
+    }
+
     /// Returns the log time to advance to before offset `next`, if any.
     pub(super) fn tick(&mut self, clock: Clock, next: Offset, now: Now) -> Option<i64> {
         let newest_ms = self.timestamp_ms.map_or(clock.log_time_ms, |timestamp_ms| timestamp_ms.max(clock.log_time_ms));

@@ -245,6 +245,10 @@ impl<M: StateMachine> Tenure<M> {
             // Record that the state does not cover the input from offset 0, so that verification starts at this commit.
             origin.begun_anew_at = 1;
         }
+        let input_end = replica.publisher.replay_end;
+        if replica.progress().is_none() && next_input < input_end && !self.order.extends_topic {
+            replica.state_mut().begin_history(input_end);
+        }
         if let Some((operation, restart)) = &promotion.restarted {
             origin.restarted_by = Some(*operation);
             let lost = restart.record(&mut origin, replica.next_commit());
@@ -272,6 +276,7 @@ impl<M: StateMachine> Tenure<M> {
             catch_up: super::CatchUp::default(),
             done: None,
             retiring: None,
+            releasing_since: None,
             has_checked_rules: false,
             is_held: false,
             oldest_ms: None,

@@ -118,6 +118,7 @@ impl<M: StateMachine> ActiveLoop<M> {
             Event::End(_, end) => {
                 *next_input = (*next_input).max(end);
                 *position = ReadPosition::AtEnd;
+                applier.replica.state_mut().limit_history(*next_input);
                 status.update(|status| {
                     status.input_lag_records = Some(0);
                     status.waiting.set_unread(false, Instant::now());

@@ -1,14 +1,19 @@
-//! Work that an active does between commits: changing settings, resetting devices or log time, and upgrading the rules.
+//! Work that an active does between commits: changing settings, resetting or releasing devices, resetting log time, and upgrading the rules.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use hotspare_kafka::{LogError, NoInput};
 use hotspare_types::IncidentKind;
+use hotspare_types::release::ReleaseRequest;
 use hotspare_types::state_machine::{DeviceReset, MachineSettings, SettingsChange, SettingsRequest, StateMachine};
 
 use super::clock::Now;
 use super::{ActiveLoop, GateState, ReadPosition, Tenure, TenureEnd, fire_timers};
 use crate::control::{Task, TaskKind, TenureEvent};
+
+/// How long the release of moved devices waits for the active to catch up. Other tasks wait behind it.
+const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 
 impl<M: StateMachine> Tenure<M> {
     /// Whether the task of the directive retires the partition's topic.
@@ -39,8 +44,17 @@ impl<M: StateMachine> ActiveLoop<M> {
             self.retiring = Some(task.operation);
             return Ok(());
         }
+        // A device that has moved may still have unread records here.
+        let is_behind = matches!(task.kind, TaskKind::Release(ReleaseRequest::Moves(_)))
+            && !self.clock.has_consumed_as_of(*self.releasing_since.get_or_insert_with(Instant::now), self.next_input);
+        if is_behind && self.releasing_since.is_some_and(|since| since.elapsed() < CATCH_UP_MAX) {
+            return Ok(());
+        }
+        self.releasing_since = None;
         self.done = Some(task.operation);
         let result = match &task.kind {
+            TaskKind::Release(_) if is_behind => Ok("postponed until the partition has caught up".to_owned()),
+            TaskKind::Release(request) => self.release(request).await?,
             TaskKind::Configure(request) => self.configure(request, allows_new_rules).await?,
             TaskKind::ResetDevice(reset) => self.reset(Some(reset), &task).await?,
             TaskKind::ResetLogTime => self.reset(None, &task).await?,
@@ -112,6 +126,31 @@ impl<M: StateMachine> ActiveLoop<M> {
             self.commit_changes().await?;
         }
         Ok(plan.map(|change| change.description))
+    }
+
+    /// Removes devices at the next input offset, in commits of their own.
+    async fn release(&mut self, request: &ReleaseRequest) -> Result<Result<String, String>, TenureEnd> {
+        self.commit_changes().await?;
+        let now_ms = self.clock.real_time_ms(Now::read());
+        let offset = self.next_input;
+        let mut count = 0;
+        loop {
+            let entries_max = self.tenure.context.options.commit_entries_max;
+            let released = match self.replica().state_mut().release(request, offset, now_ms, entries_max) {
+                Ok(released) => released,
+                Err(refusal) => return Ok(Err(refusal)),
+            };
+            self.settle(released.count > 0).await?;
+            count += released.count;
+            if released.is_done {
+                break;
+            }
+        }
+        Ok(Ok(match request {
+            ReleaseRequest::Device(device) if count == 0 => format!("has no device {device:?}"),
+            ReleaseRequest::Device(device) => format!("{device:?} was forgotten at input offset {offset}"),
+            ReleaseRequest::Moves(_) => format!("{count} series and devices were released at input offset {offset}"),
+        }))
     }
 
     /// Switches to the newest computation rules of this release, starting at the next input offset.

@@ -204,6 +204,10 @@ catalogue! {
     ALARM_IGNORED = "alarm_ignored_readings_total", Counter, Progress, ["partition": ANY], "Readings that the conditions of alarms did not see: repeated, out of order, or beyond a limit of the state.";
     DEAD_LETTERS = "dead_letters_total", Counter, Progress, ["partition": ANY], "Dead letters.";
     ALARMS_OPEN = "alarms_open", GaugeSum, Node, ["partition": ANY, "alarm": ANY], "Open alarms of each rule at the last commit. Only the active exports it.";
+    DELIVERY_EVENTS = "delivery_events_total", Counter, Node, ["receiver": ANY, "outcome": ["delivered", "refused", "expired"]], "Alarm events by outcome. For `expired`, each gap that retention has left counts once.";
+    DELIVERY_FAILURES = "delivery_failures_total", Counter, Node, ["receiver": ANY], "Requests that the receiver did not accept.";
+    DELIVERY_FAILING = "delivery_failing", Gauge, Node, ["receiver": ANY], "1 if delivery has been failing for 10 seconds, or is more than a minute behind.";
+    DELIVERY_LAG = "delivery_lag_seconds", Gauge, Node, ["receiver": ANY], "Age of the oldest alarm event that this node has yet to deliver.";
     ALARM_FAILURES = "alarm_failures_total", Counter, Node, ["partition": ANY, "alarm": ANY], "Readings and windows for which a condition of the rule was neither true nor false.";
     ALARM_FAILURES_ONGOING = "alarm_failures_ongoing", Gauge, Node, ["partition": ANY, "alarm": ANY, "error": ANY], "Series for which the rule keeps failing, up to 1,000. Only from the active. The error is empty at 0.";
     CONSUMED = "consumed_total", Counter, Progress, ["partition": ANY], "Readings (valid or not) and null records consumed; equals the sum of readings_total.";
@@ -265,6 +269,10 @@ pub const RECORDED: &[&Metric] = &[
     &HTTP_REQUESTS,
     &HTTP_REQUEST_SECONDS,
     &INCIDENTS,
+    &DELIVERY_EVENTS,
+    &DELIVERY_FAILING,
+    &DELIVERY_FAILURES,
+    &DELIVERY_LAG,
     &KAFKA_ERRORS,
     &KAFKA_RTT,
     &PEER_RTT,

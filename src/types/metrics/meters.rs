@@ -74,6 +74,11 @@ impl Meters {
         self.0.counters[metric.name].with_label_values(labels).inc();
     }
 
+    /// Starts a series of a counter at zero, so that `increase` sees its first event.
+    pub fn declare(&self, metric: &Metric, labels: &[&str]) {
+        self.0.counters[metric.name].with_label_values(labels);
+    }
+
     pub fn set(&self, metric: &Metric, labels: &[&str], to: f64) {
         self.0.gauges[metric.name].with_label_values(labels).set(to);
     }

@@ -86,7 +86,8 @@ impl<'a> Inputs<'a> {
 /// What the rules version and the recorded zone data mean for conditions.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Dialect {
-    /// From rules version 4 on, a division by zero fails, and the conditions on a record share a budget.
+    /// From rules version 4 on, a division by zero fails, the conditions on a record share a budget, and alarms outlast
+    /// `retention` and keep the labels with which they were raised.
     pub(crate) is_strict: bool,
     pub(crate) zones: Vec<TimeZone>,
 }
@@ -128,11 +129,24 @@ pub(crate) struct Conditions {
 pub(crate) struct Verdict {
     /// `None` if `raise` is neither true nor false.
     pub(crate) raises: Option<bool>,
-    pub(super) clears: bool,
+    /// `None` if the conditions say neither that the cause has gone, nor that it remains.
+    pub(super) clears: Option<bool>,
     /// Why a condition has no result. Every series begins without a previous reading, so that is left out.
     pub(crate) failure: Option<Failure>,
     /// Whether the window lacks a field only because it has too few readings, which is no fault of the rule.
     pub(crate) is_excused: bool,
+}
+
+impl Dialect {
+    /// Evaluates `only`. `None` if it reads an absent label. Any other failure counts as true, so that a mistake hides no alarm.
+    #[cold]
+    pub(super) fn selects(&self, only: &Expression<Variable>, inputs: Inputs<'_>) -> Option<bool> {
+        // Deadlines depend on the result, so it cannot share the budget of a record.
+        match (Evaluation { inputs, dialect: self, budget: &RecordBudget::default() }).evaluate(only) {
+            Err(Failure::Absent(_)) => None,
+            result => Some(result.unwrap_or(true)),
+        }
+    }
 }
 
 impl Evaluation<'_> {
@@ -169,7 +183,7 @@ impl Conditions {
             None => Ok(raises == Some(false)),
         };
         let is_expected = |failure: &Failure| matches!(failure, Failure::Absent(name) if name.starts_with("previous."));
-        let clears = clear == Ok(true);
+        let clears = clear.as_ref().ok().copied().filter(|_| raises.is_some() || self.clear.is_some());
         let failure = raise.err().or(clear.err()).filter(|failure| !is_expected(failure));
         let is_excused =
             matches!(&failure, Some(Failure::Absent(name)) if evaluation.inputs.has_too_few_readings(name));

@@ -7,7 +7,7 @@ use hotspare_types::PartitionId;
 use sha2::{Digest as _, Sha256};
 
 use super::condition::label_values;
-use super::rules::Alarms;
+use super::rules::{Alarms, Rule};
 
 /// The length of an id before it is written in hexadecimal.
 const ID_BYTES: usize = 16;
@@ -26,6 +26,21 @@ pub(crate) struct Event<'a> {
     pub(super) number: u64,
     pub(super) value: Option<f64>,
     pub(super) labels: &'a [u8],
+    /// The JSON object of the labels in the `raised` event, if it is known.
+    pub(super) raised_labels: Option<&'a str>,
+}
+
+/// Writes the labels of the input and then those of the rule, as a JSON object.
+pub(super) fn write_labels(text: &mut Vec<u8>, alarms: &Alarms, rule: Option<&Rule>, values: &[u8]) {
+    let fixed = rule.into_iter().flat_map(|rule| &rule.labels).map(|(name, value)| (name, Some(value.as_str())));
+    text.push(b'{');
+    for (index, (name, value)) in alarms.labels.iter().zip(label_values(values)).chain(fixed).enumerate() {
+        text.extend((index > 0).then_some(b','));
+        write_string(text, name);
+        text.push(b':');
+        write_optional(text, value);
+    }
+    text.push(b'}');
 }
 
 fn write_optional(text: &mut Vec<u8>, content: Option<&str>) {
@@ -51,7 +66,7 @@ impl Event<'_> {
     }
 
     /// Writing to memory does not fail.
-    pub(crate) fn write(&self, text: &mut Vec<u8>, partition: PartitionId, alarms: &Alarms) {
+    pub(crate) fn write(&self, text: &mut Vec<u8>, partition: PartitionId, alarms: &Alarms, is_history: bool) {
         let (Self { rule, reason, .. }, id, state) = (self, self.id(partition), self.state());
         _ = write!(text, r#"{{"id":"{id:032x}","alarm":"{rule}","state":"{state}","reason":"{reason}","device":"#);
         write_string(text, self.device);
@@ -67,13 +82,20 @@ impl Event<'_> {
             Some(value) => write_double(text, value),
             None => write_optional(text, None),
         }
-        text.extend_from_slice(b",\"labels\":{");
-        for (index, (name, value)) in alarms.labels.iter().zip(label_values(self.labels)).enumerate() {
-            text.extend((index > 0).then_some(b','));
-            write_string(text, name);
-            text.push(b':');
-            write_optional(text, value);
+        text.extend_from_slice(b",\"labels\":");
+        let rule = alarms.rule(rule);
+        let labels_from = text.len();
+        write_labels(text, alarms, rule, self.labels);
+        if let Some(labels) = self.raised_labels.filter(|labels| *labels.as_bytes() != text[labels_from..]) {
+            _ = write!(text, r#","raised_labels":{labels}"#);
         }
-        text.extend_from_slice(b"}}");
+        if let Some(summary) = rule.and_then(|rule| rule.summary.as_ref()) {
+            text.extend_from_slice(b",\"summary\":");
+            write_string(text, summary);
+        }
+        if is_history {
+            text.extend_from_slice(b",\"history\":true");
+        }
+        text.push(b'}');
     }
 }

@@ -19,6 +19,8 @@ pub(crate) struct Heard<'a> {
     pub(crate) arrival_ms: i64,
     /// A reading with a later time is ahead.
     pub(crate) plausible_until_ms: i64,
+    /// Whether the record was in the topic before the partition started, so that its arrival says nothing about the device.
+    pub(crate) is_history: bool,
     pub(crate) is_duplicate: bool,
     pub(crate) is_missing: bool,
     /// Whether the reading's time was rejected, so that its arrival stands in.

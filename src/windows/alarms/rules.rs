@@ -1,6 +1,6 @@
 //! The compiled `[[alarm]]` tables.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hotspare_readings::canonical::{Canonical, signed};
@@ -10,7 +10,7 @@ use hotspare_types::InputPartition;
 
 use super::condition::{Conditions, Dialect, Variable};
 
-/// Without `retention`, a subject is forgotten this long after its last alarm could have been raised.
+/// A subject is forgotten this long after its last alarm could have been raised, unless `retention` applies.
 const KEPT_MS: i64 = 30 * 86_400_000;
 /// A failover and the steps of log time take less than this, so a shorter gap is never an outage.
 const OUTAGE_MIN_MS: i64 = 5_000;
@@ -34,6 +34,11 @@ pub(crate) struct Rule {
     pub(crate) conditions: Option<Conditions>,
     /// The value of `silent` or `for`, or 0.
     pub(super) wait_ms: i64,
+    /// The value of `clear_for`, or 0.
+    pub(super) clear_wait_ms: i64,
+    pub(super) only: Option<Expression<Variable>>,
+    pub(super) labels: BTreeMap<String, String>,
+    pub(super) summary: Option<String>,
 }
 
 #[inline(always)]
@@ -52,20 +57,42 @@ impl Rule {
     }
 
     pub(super) fn conditions(&self) -> impl Iterator<Item = (&'static str, &Expression<Variable>)> {
-        self.conditions.iter().flat_map(Conditions::iter)
+        self.conditions.iter().flat_map(Conditions::iter).chain(self.only.iter().map(|only| ("only", only)))
     }
 
-    /// Describes what the conditions use that needs rules version 4.
+    /// Whether the rule already had this kind and these conditions for the metric.
+    pub(crate) fn is_unchanged(&self, before: &Alarms, metric: Option<&str>) -> bool {
+        fn texts(rule: &Rule) -> impl Iterator<Item = (&'static str, &str)> {
+            rule.conditions().map(|(key, condition)| (key, condition.text()))
+        }
+        before.watching(metric).any(|old| old.name == self.name && old.kind == self.kind && texts(old).eq(texts(self)))
+    }
+
+    /// Describes what the rule uses that needs rules version 4.
     pub(crate) fn extensions(&self) -> impl Iterator<Item = String> {
-        self.conditions().filter_map(|(key, it)| Some(format!("{} in alarm.{}.{key}", it.extension()?, self.name)))
+        let keys = [
+            ("clear_for", self.clear_wait_ms > 0),
+            ("only", self.only.is_some()),
+            ("labels", !self.labels.is_empty()),
+            ("summary", self.summary.is_some()),
+        ];
+        let keys = keys.into_iter().filter(|(_, is_set)| *is_set).map(|(key, _)| format!("alarm.{}.{key}", self.name));
+        self.conditions()
+            .filter_map(|(key, it)| Some(format!("{} in alarm.{}.{key}", it.extension()?, self.name)))
+            .chain(keys)
+    }
+
+    /// The values of `silent`, `for` and `clear_for` that are set.
+    fn waits_ms(&self) -> impl Iterator<Item = i64> + use<> {
+        [self.wait_ms, self.clear_wait_ms].into_iter().filter(|wait_ms| *wait_ms > 0)
     }
 
     fn has_deadline(&self) -> bool {
-        self.wait_ms > 0 && !matches!(self.kind, Kind::Windows(_))
+        self.waits_ms().next().is_some() && !matches!(self.kind, Kind::Windows(_))
     }
 
     pub(crate) fn outage_min_ms(&self) -> i64 {
-        (self.wait_ms / OUTAGE_DIVISOR).max(OUTAGE_MIN_MS)
+        (self.waits_ms().min().unwrap_or(0) / OUTAGE_DIVISOR).max(OUTAGE_MIN_MS)
     }
 }
 
@@ -83,8 +110,10 @@ pub struct Alarms {
     pub(crate) source: Option<InputPartition>,
     /// All metrics, if the mapping names them.
     metrics: Option<BTreeSet<String>>,
-    /// How long a silent subject is kept.
-    pub(crate) kept_ms: i64,
+    retention_ms: Option<i64>,
+    longest_wait_ms: i64,
+    /// Whether some rule has `only`.
+    pub(crate) has_filters: bool,
     /// A longer gap in log time is an outage for some rule. `None` if no rule waits for log time.
     pub(crate) outage_min_ms: Option<i64>,
     pub(crate) dialect: Dialect,
@@ -104,19 +133,36 @@ impl Alarms {
             on_series.map(|rule| rule.metrics.clone()).collect::<Option<Vec<_>>>().map(|all| all.concat());
         let zones = rules.iter().flat_map(Rule::conditions).flat_map(|(_, it)| it.zones()).cloned().collect();
         let dialect = Dialect { is_strict: true, zones };
-        let mut alarms = Self {
+        Self {
+            longest_wait_ms: rules.iter().flat_map(Rule::waits_ms).max().unwrap_or(0),
+            has_filters: rules.iter().any(|rule| rule.only.is_some()),
             rules,
             has_device_rule,
             watched_metrics,
             labels,
             source: None,
             metrics,
-            kept_ms: 0,
+            retention_ms,
             outage_min_ms,
             dialect,
-        };
-        alarms.kept_ms = retention_ms.unwrap_or(KEPT_MS + alarms.longest_wait_ms());
-        alarms
+        }
+    }
+
+    /// How long a silent subject is kept.
+    pub(crate) fn kept_ms(&self, has_alarms: bool) -> i64 {
+        match self.retention_ms {
+            Some(retention_ms) if !has_alarms || !self.dialect.is_strict => retention_ms,
+            retention_ms => retention_ms.unwrap_or(0) + KEPT_MS + self.longest_wait_ms,
+        }
+    }
+
+    pub(super) fn rule(&self, name: &str) -> Option<&Rule> {
+        self.rules.iter().find(|rule| *rule.name == *name)
+    }
+
+    /// Whether a `silent` rule watches subjects with this metric that no rule watched before.
+    pub(crate) fn adds_silence(&self, before: &Self, metric: Option<&str>) -> bool {
+        self.watches(metric) && !before.has_rule_for(metric) && self.watching(metric).any(|it| it.kind == Kind::Silence)
     }
 
     #[inline]
@@ -156,15 +202,15 @@ impl Alarms {
     }
 
     pub(crate) fn shortest_wait_ms(&self) -> Option<i64> {
-        self.rules.iter().map(|rule| rule.wait_ms).filter(|wait_ms| *wait_ms > 0).min()
+        self.rules.iter().flat_map(Rule::waits_ms).min()
     }
 
     pub(crate) fn longest_wait_ms(&self) -> i64 {
-        self.rules.iter().map(|rule| rule.wait_ms).max().unwrap_or(0)
+        self.longest_wait_ms
     }
 
     pub(crate) fn fingerprint(&self, canonical: &mut Canonical) {
-        for Rule { name, kind, metrics, conditions, wait_ms } in &self.rules {
+        for Rule { name, kind, metrics, conditions, wait_ms, clear_wait_ms, only, labels, summary } in &self.rules {
             canonical.text("alarm.name", name);
             canonical.number("alarm.kind", kind.code().into(), -1);
             canonical.number("alarm.wait", *wait_ms, 0);
@@ -174,6 +220,10 @@ impl Alarms {
                 .iter()
                 .flat_map(Conditions::iter)
                 .for_each(|(_, it)| canonical.text("alarm.condition", it.text()));
+            canonical.number("alarm.clear_for", *clear_wait_ms, 0);
+            only.iter().for_each(|only| canonical.text("alarm.only", only.text()));
+            labels.iter().for_each(|(name, value)| canonical.text("alarm.label", &format!("{name}={value}")));
+            summary.iter().for_each(|summary| canonical.text("alarm.summary", summary));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The `[[alarm]]` tables and their validation.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hotspare_readings::checks::Errors;
 use hotspare_readings::expression::{Budget, Expression, RecordBudget, Value};
@@ -12,6 +12,8 @@ use crate::aggregates::{Aggregates, Point};
 
 const RULES_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 64;
+/// The limit for the summary, and for all fixed labels together. Every event repeats them.
+const TEXT_BYTES_MAX: usize = 1024;
 /// A shorter silence could be an outage that is too short to be noticed.
 const SILENT_MIN_MS: i64 = 10_000;
 
@@ -40,6 +42,18 @@ pub struct AlarmSection {
     /// Instead of `raise`: raises the alarm after this long without a reading. At least 10s.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub silent: Option<String>,
+    /// How long the alarm stays open after its cause has gone. Stops flapping.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clear_for: Option<String>,
+    /// Limits the rule by `topic`, `device`, `metric` or `labels.NAME`, such as `labels.site == "north"`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub only: Option<String>,
+    /// Fixed labels for routing, such as `{ severity = "critical" }`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// A sentence for the person who is notified.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
 }
 
 /// The other settings to which rules refer.
@@ -78,7 +92,19 @@ pub(crate) fn compile(sections: &[AlarmSection], context: &Context<'_>, errors: 
 
 impl AlarmSection {
     fn compile(&self, key: &dyn Fn(&str) -> String, context: &Context<'_>, errors: &mut Errors) -> Option<Rule> {
-        let (name, metrics) = (self.name.as_str().into(), self.metrics.clone());
+        self.check_texts(key, context, errors);
+        let only = self.only.as_ref().map(|text| context.filter(text));
+        let rule = Rule {
+            name: self.name.as_str().into(),
+            kind: Kind::Silence,
+            metrics: self.metrics.clone(),
+            conditions: None,
+            wait_ms: 0,
+            clear_wait_ms: self.clear_for.as_ref().and_then(|it| errors.length_ms(&key("clear_for"), it)).unwrap_or(0),
+            only: only.and_then(|only| only.map_err(|message| errors.add(&key("only"), message)).ok()),
+            labels: self.labels.clone(),
+            summary: self.summary.clone(),
+        };
         if let Some(silent) = &self.silent {
             let others = [("raise", &self.raise), ("clear", &self.clear), ("for", &self.duration)];
             for (name, value) in others.into_iter().chain([("window", &self.window)]) {
@@ -90,7 +116,7 @@ impl AlarmSection {
             } else if context.retention_ms.is_some_and(|retention_ms| retention_ms <= wait_ms) {
                 errors.add(&key("silent"), "must be below window.retention, after which a silent device is forgotten");
             }
-            return Some(Rule { name, kind: Kind::Silence, metrics, conditions: None, wait_ms });
+            return Some(Rule { wait_ms, ..rule });
         }
         if self.raise.is_none() {
             errors.add(&key("raise"), "is required without silent: write a condition such as \"value > 30\"");
@@ -101,7 +127,25 @@ impl AlarmSection {
         });
         let conditions = Conditions { raise: raise?, clear };
         let kind = self.kind(&conditions, context).map_err(|(name, message)| errors.add(&key(name), message)).ok()?;
-        Some(Rule { name, kind, metrics, conditions: Some(conditions), wait_ms })
+        Some(Rule { kind, conditions: Some(conditions), wait_ms, ..rule })
+    }
+
+    fn check_texts(&self, key: &dyn Fn(&str) -> String, context: &Context<'_>, errors: &mut Errors) {
+        for name in self.labels.keys() {
+            let is_legal = name.starts_with(|it: char| it.is_ascii_alphabetic())
+                && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+            if !is_legal {
+                errors.add(&key("labels"), format!("{name:?} must be a letter followed by letters, digits or '_'"));
+            } else if context.aggregates.labels.iter().any(|label| label.plain == *name) {
+                errors.add(&key("labels"), format!("{name:?} is also an [[input.label]]; rename one of them"));
+            }
+        }
+        let label_bytes = self.labels.iter().map(|(name, value)| name.len() + value.len()).sum();
+        for (name, bytes) in [("labels", label_bytes), ("summary", self.summary.as_ref().map_or(0, String::len))] {
+            if bytes > TEXT_BYTES_MAX {
+                errors.add(&key(name), format!("has {bytes} bytes; shorten it to {TEXT_BYTES_MAX}"));
+            }
+        }
     }
 
     /// The error holds the key at fault.
@@ -128,6 +172,14 @@ impl AlarmSection {
 }
 
 impl Context<'_> {
+    fn filter(&self, text: &str) -> Result<Expression<Variable>, String> {
+        let filter = self.condition(text)?;
+        if filter.variables().iter().any(|it| it.is_of_reading() || it.window_field().is_some()) {
+            return Err("can use only topic, device, metric and labels.NAME; put the rest into raise".to_owned());
+        }
+        Ok(filter)
+    }
+
     fn condition(&self, text: &str) -> Result<Expression<Variable>, String> {
         let condition = Expression::compile(text, &|name, path| self.variable(name, path))?;
         // A trial finds the most common mistake, a formula without a comparison.

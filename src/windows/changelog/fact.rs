@@ -1,6 +1,7 @@
 //! The entries that record what the active knew about time. Each value is one number. SEMANTICS 7.
 
 use hotspare_types::Offset;
+use hotspare_types::release::{NameHash, ReleaseKind};
 
 use super::kind;
 
@@ -34,6 +35,50 @@ pub enum Fact {
     SteadyAt,
     /// The longest recent gap in that traffic.
     UsualGap,
+    /// The end of the input when the partition started. It exists until the records before that offset are consumed.
+    HistoryUntil,
+    /// The input offset just before which [`Self::HistoryUntil`] was removed.
+    HistoryEnded,
+    /// The real time of a release.
+    Release(Release),
+}
+
+/// Records that an operation removed a series or a subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Release {
+    pub point: ReleasePoint,
+    pub kind: ReleaseKind,
+    pub name: NameHash,
+}
+
+/// Where a replay has to repeat a release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ReleasePoint {
+    pub before: Offset,
+    /// The number of changes that the settings had had.
+    pub changes: u64,
+    pub log_time_ms: i64,
+}
+
+impl Release {
+    /// Writes all but the offset.
+    fn write(self, out: &mut Vec<u8>) {
+        let numbers = [self.point.changes, self.point.log_time_ms.cast_unsigned(), self.name.device, self.name.metric];
+        out.extend(numbers.into_iter().flat_map(u64::to_be_bytes).chain([self.kind as u8]));
+    }
+
+    fn read(before: Offset, bytes: &[u8]) -> Option<Self> {
+        let (&[changes, log_time, device, metric], &[code]) = bytes.as_chunks() else { return None };
+        Some(Self {
+            point: ReleasePoint {
+                before,
+                changes: u64::from_be_bytes(changes),
+                log_time_ms: i64::from_be_bytes(log_time),
+            },
+            kind: ReleaseKind::ALL.into_iter().find(|kind| *kind as u8 == code)?,
+            name: NameHash { device: u64::from_be_bytes(device), metric: u64::from_be_bytes(metric) },
+        })
+    }
 }
 
 impl Fact {
@@ -42,7 +87,7 @@ impl Fact {
         [Self::ReadableAt, Self::LastRecordAt, Self::TrafficSince, Self::SteadyAt, Self::UsualGap];
 
     /// The facts without an offset. The index of each is part of its key.
-    pub(crate) const SINGLE: [Self; 11] = [
+    pub(crate) const SINGLE: [Self; 13] = [
         Self::ActiveSince,
         Self::ForgottenEnd,
         Self::ReplayFrom,
@@ -54,6 +99,8 @@ impl Fact {
         Self::TrafficSince,
         Self::SteadyAt,
         Self::UsualGap,
+        Self::HistoryUntil,
+        Self::HistoryEnded,
     ];
 
     /// The position in [`Self::SINGLE`].
@@ -71,7 +118,11 @@ impl Fact {
             Self::TrafficSince => 8,
             Self::SteadyAt => 9,
             Self::UsualGap => 10,
-            Self::LogTime(_) | Self::Arrival(_) | Self::Outage(..) => unreachable!("a fact with an offset"),
+            Self::HistoryUntil => 11,
+            Self::HistoryEnded => 12,
+            Self::LogTime(_) | Self::Arrival(_) | Self::Outage(..) | Self::Release(_) => {
+                unreachable!("a fact with an offset")
+            }
         }
     }
 
@@ -80,12 +131,15 @@ impl Fact {
             Self::LogTime(offset) => (kind::LOG_TIME, offset.0),
             Self::Arrival(offset) => (kind::ARRIVAL, offset.0),
             Self::Outage(_, offset) => (kind::OUTAGE, offset.0),
+            Self::Release(release) => (kind::RELEASE, release.point.before.0),
             single => (kind::CLOCK, single.index() as i64),
         };
         out.push(kind);
         out.extend_from_slice(&number.to_be_bytes());
-        if let Self::Outage(from_ms, _) = self {
-            out.extend_from_slice(&from_ms.to_be_bytes());
+        match self {
+            Self::Outage(from_ms, _) => out.extend_from_slice(&from_ms.to_be_bytes()),
+            Self::Release(release) => release.write(out),
+            _ => {}
         }
     }
 
@@ -94,6 +148,7 @@ impl Fact {
         let number = Some(i64::from_be_bytes(*number)).filter(|number| *number >= 0)?;
         match kind {
             kind::OUTAGE => Some(Self::Outage(i64::from_be_bytes(rest.try_into().ok()?), Offset(number))),
+            kind::RELEASE => Release::read(Offset(number), rest).map(Self::Release),
             _ if !rest.is_empty() => None,
             kind::LOG_TIME => Some(Self::LogTime(Offset(number))),
             kind::ARRIVAL => Some(Self::Arrival(Offset(number))),
@@ -166,7 +221,9 @@ mod tests {
             (Fact::LastRecordAt, 19, 7),
             (Fact::TrafficSince, 19, 8),
             (Fact::SteadyAt, 19, 9),
-            (Fact::UsualGap, 19, 10i64),
+            (Fact::UsualGap, 19, 10),
+            (Fact::HistoryUntil, 19, 11),
+            (Fact::HistoryEnded, 19, 12i64),
         ] {
             let mut key = Vec::new();
             fact.write_key(&mut key);
@@ -175,6 +232,10 @@ mod tests {
         }
         let outage = [&[21][..], &9i64.to_be_bytes(), &7i64.to_be_bytes()].concat();
         assert_eq!(EntryKey::decode(&outage), Some(EntryKey::Fact(Fact::Outage(7, Offset(9)))));
+        let point = ReleasePoint { before: Offset(9), changes: 1, log_time_ms: 7 };
+        let release = Release { point, kind: ReleaseKind::Forgotten, name: NameHash { device: 5, metric: 6 } };
+        let key = [&[22][..], &[9i64, 1, 7, 5, 6].map(i64::to_be_bytes).concat(), &[2]].concat();
+        assert_eq!(EntryKey::decode(&key), Some(EntryKey::Fact(Fact::Release(release))));
         assert_eq!(Fact::read_key(kind::LOG_TIME, &(-1i64).to_be_bytes()), None);
         for (arrival, value) in [
             (Timestamps::Broker(0), -1),

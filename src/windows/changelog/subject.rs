@@ -11,6 +11,11 @@ use crate::alarms::{Alarm, Behind, Disorder, Followed, Kind, Raised, Subject, Su
 /// Event times are far closer to 1970, so sums with durations cannot overflow.
 const TIME_MAX_MS: u64 = 1 << 60;
 
+/// From format level 7 on, these tags announce further fields. They precede an option, whose own tags are 0 and 1.
+const HEARD: u8 = 2;
+const RAISED_LABELS: u8 = 3;
+const CLEARING: u8 = 4;
+
 /// Writes the kind, the device and, for a series, the metric.
 pub(super) fn write_key(out: &mut Vec<u8>, SubjectKey { device, metric }: SubjectKey<'_>) {
     out.push(kind::SUBJECT);
@@ -37,6 +42,25 @@ fn read_option<'a, T>(reader: &mut Reader<'a>, read: impl FnOnce(&mut Reader<'a>
         1 => read(reader).map(Some),
         _ => None,
     }
+}
+
+fn write_tagged<T>(out: &mut Vec<u8>, tag: u8, content: Option<T>, write: impl FnOnce(&mut Vec<u8>, T)) {
+    if let Some(content) = content {
+        out.push(tag);
+        write(out, content);
+    }
+}
+
+fn read_tagged<'a, T>(
+    reader: &mut Reader<'a>,
+    tag: u8,
+    read: impl FnOnce(&mut Reader<'a>) -> Option<T>,
+) -> Option<Option<T>> {
+    if reader.clone().byte()? != tag {
+        return Some(None);
+    }
+    reader.byte()?;
+    read(reader).map(Some)
 }
 
 /// Times are written relative to `base_ms`.
@@ -89,6 +113,7 @@ pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
         }
     }
     write_signed(out, subject.active_ms);
+    write_tagged(out, HEARD, subject.heard_ms, write_signed);
     write_option(out, subject.followed, |out, followed| write_reading(out, followed, subject.active_ms));
     write_bytes(out, &subject.labels);
     write_varint(out, subject.raises);
@@ -96,10 +121,12 @@ pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
         write_bytes(out, rule.as_bytes());
         out.push(kind.code());
         write_signed(out, *since_ms);
-        write_option(out, *raised, |out, Raised { time_ms, number, value }| {
-            write_signed(out, time_ms);
-            write_varint(out, number);
-            write_option(out, value, write_f64);
+        write_option(out, raised.as_ref(), |out, Raised { time_ms, number, value, labels, clearing_ms }| {
+            write_signed(out, *time_ms);
+            write_varint(out, *number);
+            write_tagged(out, RAISED_LABELS, labels.as_deref().map(str::as_bytes), write_bytes);
+            write_tagged(out, CLEARING, *clearing_ms, write_signed);
+            write_option(out, *value, write_f64);
         });
     }
 }
@@ -107,6 +134,7 @@ pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
 fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> {
     let disorder = if has_disorder { Some(read_disorder(reader)?) } else { None };
     let active_ms = reader.signed()?;
+    let heard_ms = read_tagged(reader, HEARD, Reader::signed)?;
     let followed = read_option(reader, |reader| read_reading(reader, active_ms))?;
     let (labels, raises) = (reader.bytes()?.into(), reader.varint().filter(|raises| *raises <= COUNTER_MAX)?);
     let mut alarms = Vec::new();
@@ -117,6 +145,10 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
             Some(Raised {
                 time_ms: reader.signed()?,
                 number: reader.varint()?,
+                labels: read_tagged(reader, RAISED_LABELS, |reader| {
+                    str::from_utf8(reader.bytes()?).ok().map(Into::into)
+                })?,
+                clearing_ms: read_tagged(reader, CLEARING, Reader::signed)?,
                 value: read_option(reader, Reader::double)?,
             })
         })?;
@@ -124,6 +156,7 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
     }
     alarms.is_sorted_by(|a, b| a.rule < b.rule).then_some(Subject {
         active_ms,
+        heard_ms,
         followed,
         disorder,
         labels,
@@ -150,9 +183,10 @@ mod tests {
     }
 
     fn sample() -> Subject {
-        let raised = Some(Raised { time_ms: 3, number: 1, value: None });
+        let raised = Some(Raised { time_ms: 3, number: 1, value: None, labels: None, clearing_ms: None });
         Subject {
             active_ms: 10,
+            heard_ms: None,
             followed: Some(Followed { time_ms: 9, value: 2.0, arrival_ms: 10 }),
             disorder: None,
             labels: b"n".as_slice().into(),
@@ -188,11 +222,25 @@ mod tests {
         assert_eq!(decode_subject(&[kind::SUBJECT], &bytes), Ok(disordered()));
     }
 
+    fn tagged() -> Subject {
+        let mut subject = Subject { heard_ms: Some(5), followed: None, ..sample() };
+        let labels = Some("{}".into());
+        subject.alarms[0].raised = Some(Raised { time_ms: 3, number: 1, value: None, labels, clearing_ms: Some(7) });
+        subject
+    }
+
+    #[test]
+    fn the_bytes_of_tagged_fields_stay() {
+        let bytes = [1, 20, 2, 10, 0, 1, b'n', 1, 1, b'a', 3, 4, 1, 6, 1, 3, 2, b'{', b'}', 4, 14, 0];
+        assert_eq!(encoded(&tagged()), bytes);
+        assert_eq!(decode_subject(&[kind::SUBJECT], &bytes), Ok(tagged()));
+    }
+
     proptest! {
         #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn a_changed_byte_round_trips_or_is_refused(at in any::<prop::sample::Index>(), byte in any::<u8>()) {
-            for mut bytes in [encoded(&sample()), encoded(&disordered())] {
+            for mut bytes in [encoded(&sample()), encoded(&disordered()), encoded(&tagged())] {
                 *at.get_mut(&mut bytes) = byte;
                 if let Ok(subject) = decode_subject(&[kind::SUBJECT], &bytes) {
                     prop_assert_eq!(encoded(&subject), bytes);

@@ -23,7 +23,7 @@ pub struct Change {
     /// The log time after the change, if the change sets log time back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set_back_ms: Option<i64>,
-    /// The real time, if the change brings the first timeout of a series. Log time may be far behind it.
+    /// The real time, if the change may start the wait of a series or an alarm. Log time may be far behind it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub idle_since_ms: Option<i64>,
 }
@@ -81,6 +81,12 @@ impl Semantics {
         self.predecessor.as_ref()
     }
 
+    /// The number of changes that led to these settings.
+    #[must_use]
+    pub fn changes(&self) -> u64 {
+        self.changes as u64
+    }
+
     /// Iterates over these settings and their predecessors, newest first.
     pub fn lineage(self: &Arc<Self>) -> impl Iterator<Item = &Arc<Self>> {
         std::iter::successors(Some(self), |settings| settings.predecessor.as_ref().map(|before| &before.settings))
@@ -130,6 +136,9 @@ impl Semantics {
             return Err(ReconfigureError::Settings(refused));
         }
         wanted.check_rules_version(self.rules_version())?;
+        if !self.has_own_times() && wanted.tables_of(&self.topic).input.label.len() > self.aggregates().labels.len() {
+            return Err(ReconfigureError::RulesVersion(vec!["an added input.label".to_owned()]));
+        }
         let newer = with_basic_changes(&self.tables(), &wanted.tables()).differences(&wanted.tables());
         if self.rules_version() == 1 && !newer.is_empty() {
             return Err(ReconfigureError::RulesVersion(

@@ -18,6 +18,9 @@ pub(super) struct EraTables {
     mappings: Vec<(i64, InputSection)>,
     /// Each table applies to the windows that start at or before the given time.
     outputs: Vec<(i64, OutputSection)>,
+    /// The number of labels in the windows that start at or before the given time. `outputs` has each of these times too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    labels: Vec<(i64, usize)>,
 }
 
 /// The compiled form of [`EraTables`].
@@ -32,7 +35,9 @@ pub(super) struct Eras {
 
 /// Returns `base` with the settings of `mapping` that say where device, time and values are.
 pub(super) fn with_mapping(base: &InputSection, mapping: &InputSection) -> InputSection {
-    let has_same_labels = base.label.iter().map(|it| &it.name).eq(mapping.label.iter().map(|it| &it.name));
+    // The state stores labels by position, so they can only be appended.
+    let has_same_order = base.label.iter().zip(&mapping.label).all(|(one, other)| one.name == other.name);
+    let labels = mapping.label.iter().chain(base.label.iter().skip(mapping.label.len())).cloned().collect();
     let (base, mapping) = (base.clone(), mapping.clone());
     InputSection {
         records: mapping.records,
@@ -49,15 +54,16 @@ pub(super) fn with_mapping(base: &InputSection, mapping: &InputSection) -> Input
         time: mapping.time,
         value: mapping.value,
         senml: mapping.senml,
-        label: if has_same_labels { mapping.label } else { base.label },
+        label: if has_same_order { labels } else { base.label },
         ..base
     }
 }
 
-/// Whether `new` changes the mapping in any other way than by a further value.
+/// Whether `new` changes the mapping in any other way than by a further value or label.
 fn is_remapped(old: &InputSection, new: &InputSection) -> bool {
     let mut extended = old.clone();
     extended.apply_compatible_changes(new, true);
+    extended.label.extend(new.label.iter().skip(old.label.len()).cloned());
     with_mapping(&extended, new) != extended
 }
 
@@ -112,7 +118,11 @@ impl Semantics {
             eras.mappings.drain(..eras.mappings.len().saturating_sub(MAPPINGS_MAX));
         }
         let output = OutputSection { emit: new.output.emit, dead_letter: new.output.dead_letter.clone(), ..old.output };
-        if output != new.output {
+        let adds_labels = old.input.label.len() < new.input.label.len();
+        if adds_labels {
+            push_era(&mut eras.labels, newest_ms, old.input.label.len());
+        }
+        if output != new.output || adds_labels {
             push_era(&mut eras.outputs, newest_ms, output);
         }
         eras
@@ -146,7 +156,10 @@ impl Semantics {
             eras.breaks.extend(rescaled_metrics(mapping, successor).into_iter().map(|metric| (*until_ms, metric)));
         }
         for (until_ms, output) in &tables.outputs {
-            let earlier = Tables { output: output.clone(), ..current.clone() };
+            let mut earlier = Tables { output: output.clone(), ..current.clone() };
+            if let Some((_, count)) = tables.labels.iter().find(|(last_ms, _)| until_ms <= last_ms) {
+                earlier.input.label.truncate(*count);
+            }
             eras.aggregates
                 .push((*until_ms, earlier.compile().ok()?.with_rules(self.rules.clone())?.output.aggregates));
         }

@@ -48,6 +48,6 @@ impl Semantics {
     /// The longest configured wait of a series or a subject.
     pub(crate) fn longest_wait_ms(&self) -> i64 {
         let fills_ms = self.windows.iter().filter_map(|rules| rules.fill_ms);
-        self.window_timeouts_ms().chain(fills_ms).fold(self.alarms.kept_ms, i64::max)
+        self.window_timeouts_ms().chain(fills_ms).fold(self.alarms.kept_ms(!self.alarms.is_empty()), i64::max)
     }
 }

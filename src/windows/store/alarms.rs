@@ -1,9 +1,8 @@
 //! Passes readings, windows, deadlines and changes of settings to the subjects of alarms. SEMANTICS 11.
 
+mod changes;
 mod emitter;
 mod failures;
-
-use std::cmp::Reverse;
 
 use hotspare_readings::expression::RecordBudget;
 use hotspare_readings::{Candidate, Outcome, Reading};
@@ -17,7 +16,7 @@ use super::tables::series::SeriesTable;
 use super::tables::subjects::{SubjectId, Subjects};
 use super::time::Time;
 use crate::alarms::{Deadline, Heard, Kind, Order, Subject, SubjectKey, Watch};
-use crate::changelog::{Counters, Fact, write_subject};
+use crate::changelog::{Counters, write_subject};
 use crate::settings::Semantics;
 
 /// What a store keeps for its alarms.
@@ -26,6 +25,8 @@ pub(crate) struct AlarmState {
     subjects: Subjects,
     /// The subjects that have yet to follow the last change of settings, in reverse order. `None` until they are looked for.
     changing: Option<Vec<SubjectId>>,
+    /// The series below this slot have the subjects that a new `silent` rule needs.
+    covered_slots: u32,
     diagnostics: Diagnostics,
     budget: RecordBudget,
     /// Buffers for hashing a restored subject.
@@ -38,6 +39,7 @@ impl AlarmState {
         Self {
             subjects: Subjects::new(),
             changing: None,
+            covered_slots: 0,
             diagnostics: Diagnostics::default(),
             budget: RecordBudget::default(),
             old_value: Vec::new(),
@@ -58,6 +60,7 @@ impl AlarmState {
     /// Has an unfinished change look for its subjects again, because a rollback may have restored some.
     pub(crate) fn restart_change(&mut self) {
         self.changing = None;
+        self.covered_slots = 0;
     }
 
     /// The steps that conditions have spent on the current record.
@@ -151,6 +154,7 @@ impl AlarmRunner<'_> {
             reading,
             arrival_ms: self.time.arrival_ms(),
             plausible_until_ms: self.time.plausible_until_ms(),
+            is_history: self.time.is_history(),
             is_duplicate: outcome == Outcome::Duplicate,
             is_missing: false,
             is_untimed: false,
@@ -222,6 +226,7 @@ impl AlarmRunner<'_> {
             } else {
                 heard.order_by_time(watch.subject.followed)
             };
+            keeps_timer &= !watch.alarms.has_filters || *watch.subject.labels == *heard.reading.labels;
             watch.hear(heard, order);
             keeps_timer &= watch.subject.alarms.is_empty();
         });
@@ -257,7 +262,7 @@ impl AlarmRunner<'_> {
     pub(crate) fn subject_deadline(&self, id: SubjectId) -> Option<(i64, Deadline)> {
         let semantics = self.semantics;
         let (key, subject) = self.state.subjects.get(id)?;
-        Some(subject.deadline(semantics.alarms(), key.metric, |rule, start_ms, wait_ms| match rule {
+        Some(subject.deadline(semantics.alarms(), key, |rule, start_ms, wait_ms| match rule {
             _ if semantics.has_own_times() => self.time.facts().wait_end_ms(start_ms, wait_ms),
             Some(rule) => self.time.facts().restarted_wait_end_ms(start_ms, wait_ms, rule.outage_min_ms()),
             None => start_ms.saturating_add(wait_ms),
@@ -272,78 +277,14 @@ impl AlarmRunner<'_> {
 
     pub(crate) fn pass_deadline(&mut self, id: SubjectId, deadline: Deadline, due_ms: i64) {
         let semantics = self.semantics;
-        let Deadline::Raise(index) = deadline else {
-            self.watch(id, |watch| watch.forget(due_ms));
-            return self.state.subjects.remove(id);
-        };
+        let Deadline::Rule(index) = deadline else { return self.remove(id, "forgotten", due_ms) };
         self.watch(id, |watch| watch.pass_deadline(&semantics.alarms().rules()[index], due_ms));
     }
 
-    /// The subjects that match, in reverse order.
-    fn select_subjects(&self, is_selected: impl Fn(SubjectKey<'_>, &Subject) -> bool) -> Vec<SubjectId> {
-        let mut selected: Vec<_> = self.state.subjects.iter().filter(|(_, key, it)| is_selected(*key, it)).collect();
-        selected.sort_unstable_by_key(|(_, key, _)| Reverse(*key));
-        selected.into_iter().map(|(id, ..)| id).collect()
-    }
-
-    pub(crate) fn reset_device(&mut self, device: &str, to_ms: i64) {
-        let is_ahead = |subject: &Subject| subject.followed.is_some_and(|followed| followed.time_ms > to_ms);
-        for id in self.select_subjects(|key, subject| key.device == device && is_ahead(subject)).into_iter().rev() {
-            self.watch(id, |watch| watch.reset(to_ms));
-        }
-    }
-
-    /// Lets the subjects follow a change of settings or a set-back, in as many commits as the limits require.
-    pub(crate) fn begin_change(&mut self) {
-        if self.state.subjects.len() > 0 {
-            self.time.facts_mut().change(Fact::SubjectsChanging, Some(0), self.open);
-            self.state.changing = None;
-        }
-    }
-
-    /// Lets up to `actions_max` subjects follow the last change. Returns false if more remain.
-    #[inline]
-    pub(crate) fn continue_change(&mut self, actions_max: usize) -> bool {
-        self.time.facts().get(Fact::SubjectsChanging).is_none() || self.change_subjects(actions_max)
-    }
-
-    /// Changes nothing the second time, so a successor can look for the remaining subjects again.
-    #[cold]
-    fn change_subjects(&mut self, actions_max: usize) -> bool {
-        let semantics = self.semantics;
-        let alarms = semantics.alarms();
-        let log_time_ms = self.time.log_time_ms();
-        let latest_ms = semantics.predecessor().and_then(|before| before.change.set_back_ms).unwrap_or(i64::MAX);
-        let mut changing = self.state.changing.take().unwrap_or_else(|| {
-            self.select_subjects(|key, subject| {
-                let is_ahead =
-                    subject.active_ms > latest_ms || subject.followed.is_some_and(|it| it.arrival_ms > latest_ms);
-                is_ahead || !alarms.watches(key.metric) || subject.has_removed_rules(alarms, key.metric)
-            })
-        });
-        self.open.has_clock_changes = true;
-        for id in std::iter::from_fn(|| changing.pop()).take(actions_max) {
-            let mut is_gone = false;
-            self.watch(id, |watch| {
-                is_gone = !alarms.watches(watch.key.metric);
-                watch.subject.active_ms = watch.subject.active_ms.min(latest_ms);
-                watch.subject.followed.iter_mut().for_each(|it| it.arrival_ms = it.arrival_ms.min(latest_ms));
-                if let Some(disorder) = &mut watch.subject.disorder {
-                    disorder.behind.take_if(|behind| behind.anchor.arrival_ms > latest_ms);
-                }
-                watch.drop_removed_rules(is_gone, log_time_ms);
-            });
-            if is_gone {
-                self.state.subjects.remove(id);
-            }
-            self.schedule_subject(id);
-        }
-        if changing.is_empty() {
-            self.time.facts_mut().change(Fact::SubjectsChanging, None, self.open);
-            return true;
-        }
-        self.state.changing = Some(changing);
-        false
+    /// Clears the alarms of a subject, and removes it.
+    pub(crate) fn remove(&mut self, id: SubjectId, reason: &'static str, time_ms: i64) {
+        self.watch(id, |watch| watch.clear_all(reason, time_ms));
+        self.state.subjects.remove(id);
     }
 
     /// Whether a reading that no window takes may create a subject. A series has up to two: its own and that of its device.

@@ -76,6 +76,17 @@ impl Store {
         self.engine.change_time(|time, open| time.record_outage(&self.semantics, before, from_ms..to_ms, open));
     }
 
+    /// Whether any alarm event of the history may have yet to be committed.
+    #[must_use]
+    pub fn is_history(&self) -> bool {
+        self.engine.time().is_history() || self.engine.time().facts().is_changed(Fact::HistoryUntil)
+    }
+
+    /// Ends the history just before an input offset. The result is as for [`Store::raise_log_time`].
+    pub fn end_history(&mut self, before: Offset, steps_max: usize) -> bool {
+        self.engine.end_history(&self.semantics, before, steps_max)
+    }
+
     /// Copies what only an active can know from the state that this one replays.
     pub fn copy_observations(&mut self, original: &Self) {
         for fact in Fact::OBSERVATIONS {

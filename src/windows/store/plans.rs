@@ -71,8 +71,11 @@ impl Store {
         let (clock, log_time_ms) = (self.clock(), self.log_time_ms());
         let expires_the_present = |settings: &Semantics| settings.oldest_end_ms(log_time_ms) > now_ms;
         if !clock.is_ahead(now_ms) {
-            let is_first = self.semantics.has_own_times() && wanted.has_expiry() && !self.semantics.has_expiry();
-            Ok(Change { idle_since_ms: is_first.then_some(now_ms), ..self.change_at(offset) })
+            let starts_waits = (wanted.has_expiry() && !self.semantics.has_expiry()) || !wanted.alarms().is_empty();
+            Ok(Change {
+                idle_since_ms: (starts_waits && self.semantics.has_own_times()).then_some(now_ms),
+                ..self.change_at(offset)
+            })
         } else if !clock.is_used && wanted.uses_log_time() {
             self.set_back_at(offset, now_ms)
         } else if expires_the_present(wanted) && !expires_the_present(&self.semantics) {

@@ -8,6 +8,7 @@ use hotspare_types::state_machine::AlarmCount;
 
 use super::series::Series;
 use super::series::definition::Definition;
+use super::series::fold::Fold;
 use super::tables::series::SeriesTable;
 use super::{SeriesId, Store};
 use crate::settings::Semantics;
@@ -70,13 +71,24 @@ pub struct OpenWindow {
 
 impl QueryPage {
     pub fn windows(&self) -> impl Iterator<Item = OpenWindow> + '_ {
-        self.series.iter().flat_map(|series| {
-            views(&self.semantics, self.partition, series, |view| OpenWindow {
-                start_ms: view.bounds.start_ms,
-                end_ms: view.bounds.end_ms,
-                text: as_string(|text| OutputFormat::Json.write(text, view)),
-            })
-        })
+        let of_series = move |series| Definition::all(&self.semantics).flat_map(move |it| self.render(series, it));
+        self.series.iter().flat_map(of_series)
+    }
+
+    /// Includes the aggregates in order of time, as if the windows closed now.
+    fn render(&self, series: &Series, definition: Definition<'_>) -> Vec<OpenWindow> {
+        let windows: Vec<_> = series.open_windows(definition, i64::MIN).collect();
+        let totals = Fold::of(definition, series.key().metric)
+            .map(|fold| fold.provisional(series, &windows))
+            .unwrap_or_default();
+        let rendered = windows.iter().enumerate().filter_map(|(index, bounds)| {
+            let accumulator = series.window(definition, bounds.start_ms)?;
+            let view = series.view(definition, self.partition, *bounds, Content::Readings(&accumulator));
+            let text =
+                as_string(|text| OutputFormat::Json.write(text, &WindowView { totals: totals.get(index), ..view }));
+            Some(OpenWindow { start_ms: bounds.start_ms, end_ms: bounds.end_ms, text })
+        });
+        rendered.collect()
     }
 }
 
@@ -171,7 +183,7 @@ impl Store {
                 let events = subject.alarms.iter().filter_map(|alarm| subject.event(key, alarm));
                 let events = events.filter(|event| is_wanted(rule, Some(event.rule)));
                 let (partition, alarms) = (self.partition(), self.semantics.alarms());
-                found.alarms.extend(events.map(|event| as_string(|text| event.write(text, partition, alarms))));
+                found.alarms.extend(events.map(|event| as_string(|text| event.write(text, partition, alarms, false))));
             }
         }
         found

@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use hotspare_types::release::{ReleaseRequest, Released};
 use hotspare_types::state_machine::{
     AlarmCount, Arrival, Clock, DeviceReset, InputObservation, MachineSettings, SettingsChange, SettingsPlan,
     SettingsRequest, StateMachine, Summary,
@@ -190,6 +191,29 @@ impl StateMachine for Store {
         self.clock()
     }
 
+    fn release(
+        &mut self,
+        request: &ReleaseRequest,
+        before: Offset,
+        now_ms: i64,
+        entries_max: usize,
+    ) -> Result<Released, String> {
+        self.release(request, before, now_ms, entries_max)
+    }
+
+    fn begin_history(&mut self, until: Offset) {
+        let has_ended = self.engine.time().facts().get(Fact::HistoryEnded).is_some();
+        if self.semantics.has_own_times() && self.semantics.has_alarms() && !has_ended {
+            self.engine.change_time(|time, open| time.set_history(Some(until), open));
+        }
+    }
+
+    fn limit_history(&mut self, input_end: Offset) {
+        if self.engine.time().facts().get(Fact::HistoryUntil) > Some(input_end.0) {
+            self.engine.change_time(|time, open| time.set_history(Some(input_end), open));
+        }
+    }
+
     fn observe_input(&mut self, next_input: Offset, observation: InputObservation) -> Option<InputSilence> {
         self.engine.input_watch(&self.semantics).observe_input(next_input, observation)
     }
@@ -200,6 +224,9 @@ impl StateMachine for Store {
     }
 
     fn tick(&mut self, next_input: Offset, log_time_ms: i64, timers_max: usize) -> bool {
+        if !self.engine.pass_history(&self.semantics, next_input, timers_max) {
+            return false;
+        }
         let log_time_ms = self.engine.input_watch(&self.semantics).hold_log_time(log_time_ms);
         self.engine.input_watch(&self.semantics).note_readable(next_input, log_time_ms);
         self.engine.tick(&self.semantics, next_input, log_time_ms, timers_max)
@@ -233,6 +260,7 @@ impl StateMachine for Store {
                 return Some(format!("log-time fact before input offset {before}"));
             }
             EntryKey::Fact(Fact::Arrival(from)) => return Some(format!("arrival fact at input offset {from}")),
+            EntryKey::Fact(Fact::Release(_)) => return Some("release of a device".to_owned()),
             EntryKey::Fact(_) => return Some("clock of the partition".to_owned()),
             EntryKey::UnfinishedRecord => return Some("unfinished record".to_owned()),
             EntryKey::Schema(_) => return Some("schema".to_owned()),

@@ -159,6 +159,17 @@ impl Time {
         }
     }
 
+    /// Whether the partition is reading the records that its input held when it started.
+    #[inline(always)]
+    pub(crate) fn is_history(&self) -> bool {
+        self.facts.get(Fact::HistoryUntil).is_some()
+    }
+
+    pub(crate) fn set_history(&mut self, until: Option<Offset>, open: &mut OpenBatch) {
+        open.has_clock_changes = true;
+        self.facts.change(Fact::HistoryUntil, until.map(|until| until.0), open);
+    }
+
     /// Whether the state holds only a part of the effects of the last log-time fact or set-back.
     pub(crate) fn is_mid_change(&self) -> bool {
         self.facts.last_log_time_ms() > Some(self.log_time_ms)
@@ -176,11 +187,11 @@ impl Time {
         self.facts.producer_arrival_ms().map_or(0, |_| ARRIVAL_TOLERANCE_MS)
     }
 
-    fn drop_old_facts(&mut self, now_ms: i64, open: &mut OpenBatch) {
+    pub(crate) fn drop_old_facts(&mut self, now_ms: i64, open: &mut OpenBatch) {
         while let Some((fact, offset)) = self.facts.expired(now_ms.saturating_sub(FACTS_KEPT_MS)) {
             self.facts.change(fact, None, open);
             // A broker's timestamps repeat what the facts said. A producer's do not.
-            if self.facts.get(Fact::ActiveSince).is_some() {
+            if self.facts.get(Fact::ActiveSince).is_some() || matches!(fact, Fact::Release(_)) {
                 self.facts.raise(Fact::ReplayFrom, offset.0.saturating_add(1), open);
             }
         }
@@ -307,6 +318,7 @@ impl Time {
         let outages: Vec<_> = self.facts.outages().collect();
         self.facts.delete(open, |fact, _| {
             matches!(fact, Fact::LogTime(_) | Fact::Arrival(_) | Fact::Outage(..) | Fact::ReplayFrom)
+                || matches!(fact, Fact::HistoryUntil | Fact::HistoryEnded | Fact::Release(_))
         });
         self.facts.change(Fact::Arrival(Offset(0)), arrival.map(Timestamps::value), open);
         for (from_ms, to_ms) in outages {

@@ -89,6 +89,7 @@ fn order() -> Duty {
         cluster_id: "plant".into(),
         had_state: false,
         input_start: StartPosition::Earliest,
+        extends_topic: false,
         has_predecessor: false,
         stalled_for: Duration::ZERO,
     })

@@ -421,7 +421,7 @@ hotspare.toml: |
 {{- if le (mul 1000 (int64 .Values.terminationGracePeriodSeconds)) $needed }}
 {{- fail (printf "terminationGracePeriodSeconds is %d, which does not exceed config.node.shutdown_timeout (%s) + shutdown_linger (%s): pods would be killed in the middle of the handover. Repair: at least %d, or shorter times" (int .Values.terminationGracePeriodSeconds) $timeout $linger (add1 (div $needed 1000))) }}
 {{- end }}
-{{- range list "kafka" "registry" }}
+{{- range list "kafka" "registry" "delivery" }}
 {{- $folder := printf "/etc/hotspare/%s" . }}
 {{- if and (not (get $.Values.secrets .)) (contains (printf "%s/" $folder) (toJson $config)) (not (contains (printf "\"%s" $folder) (toJson $.Values.extraVolumeMounts))) }}
 {{- fail (printf "config names files in %[1]s, but secrets.%[2]s is empty. Repair: kubectl create secret generic hotspare-%[2]s --from-file=..., and secrets.%[2]s: hotspare-%[2]s" $folder .) }}

@@ -64,7 +64,9 @@ spec:
         - protocol: TCP
           port: 7400
     {{- include "hotspare.kafkaAndNames" . | nindent 4 }}
-    {{- range $server, $urls := dict "traces" (dig "traces" "endpoint" "" .Values.config) "registry" (dig "schema_registry" "url" "" .Values.config) }}
+    {{- $webhook := dig "delivery" "webhook" "url" "" .Values.config | splitList "," | first }}
+    {{- $receivers := printf "%s,%s" (dig "delivery" "alertmanager" "url" "" .Values.config) $webhook }}
+    {{- range $server, $urls := dict "delivery" $receivers "traces" (dig "traces" "endpoint" "" .Values.config) "registry" (dig "schema_registry" "url" "" .Values.config) }}
     {{- range nospace $urls | splitList "," | compact }}
     - ports:
         - protocol: TCP

@@ -1,6 +1,6 @@
 {{- include "hotspare.check" . }}
 {{- /* Each Secret's folder in /etc/hotspare. */}}
-{{- $folders := dict "tokens" "auth" "kafka" "kafka" "registry" "registry" "peers" "peers" "http" "http" }}
+{{- $folders := dict "tokens" "auth" "kafka" "kafka" "registry" "registry" "delivery" "delivery" "peers" "peers" "http" "http" }}
 {{- $peers := include "hotspare.peers" . | fromYaml }}
 {{- $secrets := set (deepCopy .Values.secrets) "peers" $peers.secret }}
 {{- $probes := dict

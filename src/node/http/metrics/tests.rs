@@ -7,8 +7,9 @@ use hotspare_replica::pacer::{Interval, Rule};
 use hotspare_types::invariants::Invariant;
 use hotspare_types::metrics::catalogue::{
     ALL, CERTIFICATE_EXPIRY, CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS,
-    END_TO_END, FAILOVER_REASONS, FAILOVERS_BLOCKED_NO_QUORUM, FENCED, HTTP_REQUEST_SECONDS, HTTP_REQUESTS,
-    KAFKA_ERRORS, KAFKA_RTT, PEER_RTT, RAFT_ELECTIONS, RAFT_LEADER_CHANGES, RESTORE_SECONDS, TOPIC_SETTING_WRONG,
+    DELIVERY_EVENTS, DELIVERY_FAILING, DELIVERY_FAILURES, DELIVERY_LAG, END_TO_END, FAILOVER_REASONS,
+    FAILOVERS_BLOCKED_NO_QUORUM, FENCED, HTTP_REQUEST_SECONDS, HTTP_REQUESTS, KAFKA_ERRORS, KAFKA_RTT, PEER_RTT,
+    RAFT_ELECTIONS, RAFT_LEADER_CHANGES, RESTORE_SECONDS, TOPIC_SETTING_WRONG,
 };
 use hotspare_types::metrics::{
     Kind, Meters, SERIES_FIXED, SERIES_OF_PARTITION, SERIES_OF_PEER, SERIES_OF_ROUTE_AND_CODE,
@@ -92,6 +93,10 @@ fn see_everything(scene: &mut Scene) {
     scene.meters.observe(&PEER_RTT, &["hotspare-0"], 0.1);
     scene.meters.set(&TOPIC_SETTING_WRONG, &["t", "exists"], 0.0);
     scene.meters.replace(&CERTIFICATE_EXPIRY, [("peers", 2e9), ("http", 2e9), ("kafka", 2e9)].into_iter());
+    scene.meters.count(&DELIVERY_EVENTS, &["webhook", "delivered"]);
+    scene.meters.count(&DELIVERY_FAILURES, &["webhook"]);
+    scene.meters.set(&DELIVERY_FAILING, &["webhook"], 0.0);
+    scene.meters.set(&DELIVERY_LAG, &["webhook"], 0.0);
     scene.meters.replace(&KAFKA_RTT, [("1", 0.0004)].into_iter());
     scene.view.partitions[0].pause = Some(pause(NOW.0 + 60_000));
     scene.view.recent_incidents = incidents();

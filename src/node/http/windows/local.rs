@@ -102,6 +102,11 @@ pub(in crate::http) async fn serve_peers(shared: &Arc<Shared>) {
 
 /// Applies this node's own access rules and limits.
 async fn serve_peer(shared: &Shared, forwarded: PeerQuery) -> PeerQueryResult {
+    if let Some((partition, from)) = crate::move_watch::parse_query(&forwarded) {
+        // The leader has no token, and gets neither names nor values.
+        return serde_json::to_string(&shared.source.holdings(partition, from).await)
+            .map_err(|error| error.to_string());
+    }
     let (options, detail) = (&shared.options, |error: HttpError| error.0.detail);
     if !options.read_open {
         shared.auth.check_hash(forwarded.token, None, TokenRole::Read).map_err(detail)?;

@@ -63,7 +63,7 @@ pub(crate) struct Emitter<'a> {
 
 impl Observer for Emitter<'_> {
     fn event(&mut self, event: &Event<'_>) {
-        let write = |text: &mut Vec<u8>| event.write(text, self.partition, self.alarms);
+        let write = |text: &mut Vec<u8>| event.write(text, self.partition, self.alarms, self.time.is_history());
         self.open.bytes += self.open.alarms.put(event.device.as_bytes(), write).len();
         if let Some(matches) = &mut self.diagnostics.matches {
             matches.entry(event.rule.into()).or_default().raised += u64::from(event.is_raised);

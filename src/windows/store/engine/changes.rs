@@ -1,9 +1,13 @@
-//! Carries out changes of settings, resets of devices and set-backs of log time. SEMANTICS 10.
+//! Carries out changes of settings, resets and releases of devices, and set-backs of log time. SEMANTICS 10.
+
+use hotspare_types::release::ReleaseKind;
 
 use super::Engine;
-use crate::changelog::Fact;
+use crate::changelog::{Fact, Release};
 use crate::settings::Semantics;
 use crate::store::ids::SeriesId;
+use crate::store::series::definition::Definition;
+use crate::store::tables::subjects::SubjectId;
 
 impl Engine {
     /// Switches to compatible new settings. There must be no open batch.
@@ -38,6 +42,35 @@ impl Engine {
                 self.schedule(semantics, id);
             }
         }
+    }
+
+    /// Carries out a release at the real time `now_ms`, and records it.
+    pub(crate) fn release(
+        &mut self,
+        semantics: &Semantics,
+        release: Release,
+        now_ms: i64,
+        series: Option<SeriesId>,
+        subject: Option<SubjectId>,
+    ) {
+        self.open.has_clock_changes = true;
+        self.time.drop_old_facts(release.point.log_time_ms, &mut self.open);
+        self.time.facts_mut().change(Fact::Release(release), Some(now_ms), &mut self.open);
+        if let Some(id) = subject {
+            let reason = if release.kind == ReleaseKind::Forgotten { "forgotten" } else { "moved" };
+            self.alarm_runner(semantics).remove(id, reason, now_ms);
+        }
+        let Some(id) = series.filter(|_| release.kind != ReleaseKind::Alarms) else { return };
+        self.touch_series(id, semantics);
+        let Some(series) = self.series.get_mut(id) else { return };
+        for definition in Definition::all(semantics) {
+            while let Some(window) = series.next_to_close(definition).filter(|_| series.has_open_windows(definition)) {
+                series.close(definition, window, self.partition, &mut self.open, &mut self.counters);
+            }
+        }
+        // Nothing would ever clear an alarm that these windows raised.
+        self.open.closed_windows.clear();
+        self.discard(id);
     }
 
     /// Lets about `actions_max` entries follow an unfinished set-back. Returns false if more remain.

@@ -168,7 +168,7 @@ impl Engine {
     }
 
     /// Removes all state of a touched series, without an output.
-    fn discard(&mut self, id: SeriesId) {
+    pub(super) fn discard(&mut self, id: SeriesId) {
         let Some(series) = self.series.get_mut(id) else { return };
         series.clear(&mut self.open);
         self.open.discarded.insert(id);

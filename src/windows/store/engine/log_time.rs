@@ -120,7 +120,8 @@ impl Engine {
     /// more than `steps_max` steps have to come before the record.
     #[inline]
     pub(crate) fn await_record(&mut self, semantics: &Semantics, arrival: Arrival, steps_max: usize) -> bool {
-        if !self.note_arrival(semantics, arrival, steps_max) {
+        if !self.pass_history(semantics, arrival.offset, steps_max) || !self.note_arrival(semantics, arrival, steps_max)
+        {
             return false;
         }
         if arrival.is_append_time {
@@ -128,6 +129,24 @@ impl Engine {
         }
         self.move_log_time(semantics, self.time.proven_by(arrival.timestamp_ms), steps_max)
             && self.fire_share(semantics, steps_max)
+    }
+
+    /// Ends the history if it has no record from `next` on. Otherwise as [`Self::end_history`].
+    #[inline(always)]
+    pub(crate) fn pass_history(&mut self, semantics: &Semantics, next: Offset, steps_max: usize) -> bool {
+        self.time.facts().get(Fact::HistoryUntil).is_none_or(|until| next.0 < until)
+            || self.end_history(semantics, next, steps_max)
+    }
+
+    /// The overdue timers belong to the history, so they fire first. Returns false if that takes more than `steps_max` steps.
+    #[cold]
+    pub(crate) fn end_history(&mut self, semantics: &Semantics, before: Offset, steps_max: usize) -> bool {
+        let has_caught_up = self.raise_log_time(semantics, i64::MIN, steps_max);
+        if has_caught_up && self.time.is_history() {
+            self.time.set_history(None, &mut self.open);
+            self.time.facts_mut().change(Fact::HistoryEnded, Some(before.0), &mut self.open);
+        }
+        has_caught_up
     }
 
     /// Records an arrival fact unless the fact in force describes the next record. The timers that it would move fire first.

@@ -8,7 +8,7 @@ use hotspare_types::Offset;
 
 use super::digest::EntryWriter;
 use super::{EntryVisitor, Table};
-use crate::changelog::{EntryKey, Fact, Timestamps, log_time_value};
+use crate::changelog::{EntryKey, Fact, Release, Timestamps, log_time_value};
 use crate::store::open_batch::OpenBatch;
 
 /// How long producers may take to reconnect after an outage.
@@ -20,6 +20,7 @@ pub(crate) struct Facts {
     log_times: BTreeMap<Offset, i64>,
     arrivals: BTreeMap<Offset, i64>,
     outages: BTreeMap<(i64, Offset), i64>,
+    releases: BTreeMap<Release, i64>,
     single: [Option<i64>; Fact::SINGLE.len()],
     /// The committed values of the facts that the open batch has changed.
     committed: BTreeMap<Fact, Option<i64>>,
@@ -40,6 +41,7 @@ impl Facts {
             Fact::LogTime(offset) => self.log_times.get(&offset),
             Fact::Arrival(offset) => self.arrivals.get(&offset),
             Fact::Outage(from_ms, offset) => self.outages.get(&(from_ms, offset)),
+            Fact::Release(release) => self.releases.get(&release),
             single => self.single[single.index()].as_ref(),
         }
         .copied()
@@ -53,6 +55,11 @@ impl Facts {
             first_change.insert(old);
             open.count_entry(0);
         }
+    }
+
+    /// Whether the open batch has changed a fact.
+    pub(crate) fn is_changed(&self, fact: Fact) -> bool {
+        self.committed.contains_key(&fact)
     }
 
     /// Raises a fact to at least `value`.
@@ -83,6 +90,7 @@ impl Facts {
             Fact::Outage(from_ms, offset) => {
                 replace(&mut self.outages, (from_ms, offset), value).inspect(|_| self.outage_version += 1)
             }
+            Fact::Release(release) => replace(&mut self.releases, release, value),
             single => std::mem::replace(&mut self.single[single.index()], value),
         }
     }
@@ -92,7 +100,12 @@ impl Facts {
         let arrivals = self.arrivals.iter().map(|(offset, value)| (Fact::Arrival(*offset), *value));
         let outages = self.outages.iter().map(|((from_ms, offset), to_ms)| (Fact::Outage(*from_ms, *offset), *to_ms));
         let single = Fact::SINGLE.into_iter().zip(self.single).filter_map(|(fact, value)| Some((fact, value?)));
-        log_times.chain(arrivals).chain(outages).chain(single)
+        let releases = self.releases.iter().map(|(release, time_ms)| (Fact::Release(*release), *time_ms));
+        log_times.chain(arrivals).chain(outages).chain(single).chain(releases)
+    }
+
+    pub(crate) fn releases(&self) -> &BTreeMap<Release, i64> {
+        &self.releases
     }
 
     /// The start and the end of each outage, in order.
@@ -157,7 +170,10 @@ impl Facts {
         let is_expired = |value: i64| self.arrivals.len() > 1 && Timestamps::from_value(value).time_ms() <= until_ms;
         let arrival = self.arrivals.first_key_value().filter(|(_, value)| is_expired(**value));
         let log_time = log_time.map(|(offset, _)| (Fact::LogTime(*offset), *offset));
-        log_time.or(arrival.map(|(offset, _)| (Fact::Arrival(*offset), *offset)))
+        log_time.or(arrival.map(|(offset, _)| (Fact::Arrival(*offset), *offset))).or_else(|| {
+            let (release, _) = self.releases.first_key_value().filter(|(_, time_ms)| **time_ms <= until_ms)?;
+            Some((Fact::Release(*release), release.point.before))
+        })
     }
 }
 
@@ -184,5 +200,6 @@ impl Table for Facts {
 
     fn bytes(&self) -> usize {
         (self.log_times.len() + self.arrivals.len()) * 2 * size_of::<(Offset, i64)>()
+            + self.releases.len() * 2 * size_of::<(Release, i64)>()
     }
 }

@@ -56,7 +56,8 @@ impl Slot {
         let names: usize = names.map(CompactString::capacity).sum();
         subject.map_or(0, |subject| {
             let disorder = subject.disorder.as_ref().map_or(0, |disorder| disorder.heap_bytes());
-            names + disorder + subject.labels.len() + size_of_val(subject.alarms.as_slice())
+            let raised = subject.alarms.iter().filter_map(|alarm| Some(alarm.raised.as_ref()?.labels.as_ref()?.len()));
+            names + disorder + raised.sum::<usize>() + subject.labels.len() + size_of_val(subject.alarms.as_slice())
         })
     }
 }
@@ -112,9 +113,14 @@ impl Subjects {
         &self.timers
     }
 
+    /// An exclusive upper bound on the ids.
+    pub(crate) fn slots(&self) -> u32 {
+        self.slots.len().try_into().unwrap_or(u32::MAX)
+    }
+
     /// Has all deadlines computed again.
     pub(crate) fn recheck_timers(&mut self) {
-        self.timers.recheck_all(self.slots.len().try_into().unwrap_or(u32::MAX));
+        self.timers.recheck_all(self.slots());
     }
 
     #[inline]

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use hotspare_types::release::{DeviceMove, NameHash, ReleaseKind, ReleaseRequest};
 use hotspare_types::state_machine::{Arrival, DeviceReset, StateMachine};
-use hotspare_types::{Epoch, Offset, OperationId};
+use hotspare_types::{Epoch, Offset, OperationId, PartitionId};
 use proptest::prelude::*;
 use serde_json::Value;
 
@@ -144,6 +145,110 @@ fn a_late_reading_raises_an_alarm_and_queries_show_it_only_after_the_commit() {
     assert_eq!([open(&pair.active), open(&pair.standby)], [1, 1]);
 }
 
+fn apply_settings(pair: &mut Pair, text: &str) {
+    let next = pair.active.plan_reconfiguration(&semantics(text), Offset(pair.cost.records.try_into().unwrap()));
+    change(pair, next.unwrap());
+}
+
+fn documents(batch: &Batch) -> Vec<Value> {
+    batch.alarms().map(|event| serde_json::from_slice(event.value).unwrap()).collect()
+}
+
+#[test]
+fn retention_forgets_a_quiet_device_but_clears_no_alarm() {
+    let mut pair = Pair::new(&semantics(&format!("[window]\nretention = '1h'\n{HIGH}for = '3h'")));
+    pair.apply(&reading("warm", 0, "9"));
+    pair.apply(&reading("cold", 0, "1"));
+    assert_eq!(tick_minutes(&mut pair, 1..=600).concat(), ["high warm raised condition"]);
+    assert_eq!(pair.standby.holdings(0).holdings.len(), 1);
+}
+
+#[test]
+fn a_first_rule_on_silence_covers_the_known_devices_across_a_takeover() {
+    let mut pair = Pair::new(&semantics(""));
+    (0..200).for_each(|device| pair.apply(&reading(&format!("d{device}"), 0, "1")));
+    pair.commit();
+    apply_settings(&mut pair, OFFLINE);
+    assert!(!pair.active.tick(Offset(200), BASE_MS, 50));
+    pair.commit();
+    std::mem::swap(&mut pair.active, &mut pair.standby);
+    assert_eq!([1..=29, 30..=30].map(|minutes| tick_minutes(&mut pair, minutes).concat().len()), [0, 200]);
+}
+
+#[test]
+fn a_changed_limit_judges_the_held_value() {
+    let mut pair = Pair::new(&semantics(HIGH));
+    pair.apply(&reading("d", 0, "7"));
+    pair.commit();
+    for (limit, wanted) in [("8", "high d cleared condition"), ("6", "high d raised condition"), ("4", "")] {
+        apply_settings(&mut pair, &HIGH.replace('5', limit));
+        assert_eq!(tick(&mut pair, BASE_MS).concat().concat(), wanted);
+    }
+}
+
+#[test]
+fn history_is_marked_up_to_its_offset_and_silence_begins_at_its_last_reading() {
+    let mut pair = Pair::new(&semantics(&format!("{HIGH}{OFFLINE}")));
+    pair.active.begin_history(Offset(1));
+    for (offset, device) in [(0, "old"), (1, "delayed")] {
+        let arrival = Arrival {
+            offset: Offset(offset),
+            timestamp_ms: BASE_MS,
+            is_append_time: false,
+            now_ms: BASE_MS + 1_000 * MINUTE_MS,
+        };
+        assert!(pair.active.advance_time(arrival, 50));
+        pair.apply(&reading(device, 0, "9"));
+        assert_eq!(documents(&pair.commit())[0]["history"] == true, device == "old");
+        std::mem::swap(&mut pair.active, &mut pair.standby);
+    }
+    pair.active.record_log_time(Offset(2), BASE_MS + 1_030 * MINUTE_MS, 50);
+    let offline = documents(&pair.commit()).pop().unwrap();
+    assert!(offline["device"] == "old" && offline["since_ms"] == BASE_MS && offline["history"].is_null(), "{offline}");
+}
+
+#[test]
+fn a_moved_series_loses_its_alarms_first_and_its_window_later_unless_it_has_sent_again() {
+    let mut pair = Pair::new(&semantics(HIGH));
+    pair.apply(&reading("d", 1, "9"));
+    pair.commit();
+    let mut release = |kind, minute: i64| {
+        let moved = DeviceMove {
+            from: PartitionId(0),
+            name: NameHash::of("d", Some("a")),
+            kind,
+            newest_ms: BASE_MS + minute * MINUTE_MS,
+        };
+        pair.active.release(&ReleaseRequest::Moves(vec![moved]), Offset(1), BASE_MS, 50).unwrap();
+        let batch = pair.commit();
+        (events(&batch).concat(), batch.outputs().count())
+    };
+    assert_eq!(release(ReleaseKind::Series, 0), (String::new(), 0));
+    assert_eq!(release(ReleaseKind::Alarms, 1), ("high d cleared moved".to_owned(), 0));
+    assert_eq!(release(ReleaseKind::Series, 1), (String::new(), 1));
+    assert_eq!(pair.standby.recompute_digest(), pair.active.digest());
+}
+
+#[test]
+fn an_added_label_is_in_the_next_event_and_in_the_windows_that_have_not_begun() {
+    for window in ["size = '10m'", "kind = 'hopping'\nsize = '20m'\nadvance = '5m'", "kind = 'session'\ngap = '2m'"] {
+        let settings = format!("[window]\n{window}\n{HIGH}");
+        let mut pair = Pair::new(&semantics(&settings));
+        pair.apply(&reading("d", 0, "9"));
+        pair.commit();
+        apply_settings(&mut pair, &format!("{settings}[[input.label]]\nname = 'site'\nexpression = '\"north\"'"));
+        [1, 12, 60].into_iter().for_each(|minute| pair.apply(&reading("d", minute, "1")));
+        let batch = pair.commit();
+        let cleared = &documents(&batch)[0];
+        assert!(cleared["labels"]["site"] == "north" && cleared["raised_labels"] == serde_json::json!({}), "{cleared}");
+        assert!(batch.outputs().count() >= 2);
+        for output in batch.outputs().map(|output| serde_json::from_slice::<Value>(output.value).unwrap()) {
+            let is_new = output["window_start_ms"].as_i64() > Some(BASE_MS);
+            assert_eq!(output.get("site").cloned(), is_new.then(|| "north".into()), "{output}");
+        }
+    }
+}
+
 proptest! {
     #![proptest_config(hotspare_types::testing::cases(96))]
 
@@ -151,7 +256,7 @@ proptest! {
     #[test]
     fn rollbacks_and_takeovers_change_no_event(steps in prop::collection::vec((0..3u8, -3..25i64, 0..10u8, 0..6u8), 1..80)) {
         let rules = semantics(&format!(
-            "[window]\nsize = '10m'\nidle_close = '15m'\nretention = '45m'\n{HIGH}for = '7m'\n{OFFLINE}\
+            "[window]\nsize = '10m'\nidle_close = '15m'\nretention = '45m'\n{HIGH}for = '7m'\nclear_for = '4m'\n{OFFLINE}\
              [[alarm]]\nname = 'mean'\nraise = 'window.mean > 6'\nclear = 'window.mean < 3'\n"
         ));
         let (mut whole, mut pair, mut minute, mut found) = (store(&rules), Pair::new(&rules), 0, Vec::new());

@@ -9,7 +9,7 @@ import { shown, took, words } from "./text.js";
 /**
  * @typedef {import("hotspare-api").Preflight} Preflight
  * @typedef {import("hotspare-api").Operation} Operation
- * @typedef {"switchover" | "drain" | "undrain" | "pause" | "resume"} Name
+ * @typedef {"switchover" | "drain" | "undrain" | "pause" | "resume" | "forget-device"} Name
  */
 
 const TITLES = {
@@ -18,6 +18,7 @@ const TITLES = {
   undrain: "Undrain",
   pause: "Pause automatic failovers",
   resume: "Resume automatic failovers",
+  "forget-device": "Forget",
 };
 const EFFECTS = {
   switchover: "The active works until the new one is ready.",
@@ -25,6 +26,7 @@ const EFFECTS = {
   undrain: "The node takes part again.",
   pause: "Until the end of the pause, nobody replaces an active that dies.",
   resume: "Actives that die are replaced again.",
+  "forget-device": "Use this for a scrapped device. If it sends again, it starts as a new one.",
 };
 const PAUSES = ["15m", "1h", "4h", "24h"];
 /** How soon what was refused is asked for again. */
@@ -76,6 +78,7 @@ function body({ name, on, to, lasts, reason }) {
     undrain: { slot: on },
     pause: { for: lasts },
     resume: {},
+    "forget-device": { device: on },
   }[name];
   return { ...fields, ...(reason && { reason }) };
 }
@@ -91,6 +94,7 @@ async function look(act) {
     undrain: { slot: act.on },
     pause: { for: act.lasts },
     resume: {},
+    "forget-device": { device: act.on },
   })[act.name];
   const [to, lasts] = [act.to, act.lasts];
   /** @type {[Preflight | null, string]} */
@@ -128,6 +132,7 @@ function commands(act) {
     undrain: ` ${quoted(act.on)}`,
     pause: ` --for ${act.lasts}`,
     resume: "",
+    "forget-device": ` ${quoted(act.on)}`,
   }[act.name];
   const server = location.origin === "http://127.0.0.1:7401" ? "" : ` --server ${location.origin}`;
   const curl = `curl -X POST ${location.origin}/v1/${act.name} -H 'Content-Type: application/json' -H ${quoted(`Hotspare-Cluster: ${act.cluster}`)} -H "Authorization: Bearer $TOKEN" -d ${quoted(JSON.stringify(body(act)))}`;
@@ -163,7 +168,7 @@ async function submit(event) {
   const fields = new FormData(/** @type {HTMLFormElement} */ (event.target));
   const token = String(fields.get("token") ?? "");
   if (token) setToken(token);
-  if (String(fields.get("typed")).trim() !== act.on) {
+  if (String(fields.get("typed")).trim() !== act.on.trim()) {
     act.problem = `Type ${shown(act.on)} to confirm.`;
     return show();
   }
@@ -201,6 +206,7 @@ function drawDialog() {
     undrain: shown(act.on),
     pause: "",
     resume: "",
+    "forget-device": shown(act.on),
   }[name];
   const isDone = operation !== null && operation.state !== "running";
   const close = h("button", { type: "button", onclick: () => dialog().close() }, isDone ? "Close" : "Cancel");
@@ -360,7 +366,7 @@ function questions(act) {
       h(
         "label",
         null,
-        "Your token (role operate; forgotten when you leave this page)",
+        `Your token (role ${act.name === "forget-device" ? "admin" : "operate"}; forgotten when you leave this page)`,
         h("input", { name: "token", type: "password", required: true, autocomplete: "off" }),
       ),
     h(

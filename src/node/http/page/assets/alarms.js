@@ -55,11 +55,11 @@ export function alarms(status) {
   const newest = answer.alarms.toSorted((a, b) => b.raised_ms - a.raised_ms).slice(0, SHOWN_MAX);
   const rows = newest.map((alarm) =>
     row(alarm.id, HEADS, [
-      shown(alarm.alarm),
+      [shown(alarm.alarm), h("small", null, shown(alarm.summary ?? ""))],
       shown(alarm.device),
       shown(alarm.metric ?? "all"),
       clock(new Date(alarm.raised_ms).toISOString()),
-      alarm.reason === "silence" ? "silent" : String(alarm.value ?? ""),
+      alarm.reason === "silence" ? `last heard ${clock(alarm.since_ms)}` : String(alarm.value ?? ""),
     ]),
   );
   const links = answer.elsewhere.flatMap((address) => {
@@ -73,4 +73,13 @@ export function alarms(status) {
   const ageMs = answer.age_ms ?? 0;
   if (ageMs > FRESH_MS) warnings.push(warning(`This is the last known state, up to ${span(ageMs)} old.`));
   return [...warnings, total, ...(rows.length > 0 ? [table("Open alarms", HEADS, rows)] : [])];
+}
+
+/** @param {import("hotspare-api").DeliveryReport} report */
+export function delivery({ receiver, lag_ms: lagMs, failure, dropped }) {
+  const name = `Delivery to ${shown(receiver)}`;
+  const lag = lagMs > 0 ? `The oldest event has waited for ${span(lagMs)}.` : "";
+  if (failure) return warning(`${name} is failing ${shown(failure)}. ${lag}`);
+  if (dropped) return warning(`${name} has missed ${shown(dropped)}. ${lag}`);
+  return h("p", { class: "quiet" }, `${name}: ${lag || "No event waits."}`);
 }

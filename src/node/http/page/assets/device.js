@@ -158,15 +158,18 @@ function notFound({ complete, missing, elsewhere }, status) {
  */
 function series(metric, list, answer, nowMs) {
   const of = answer.partitions.find((partition) => partition.windows.includes(/** @type {Window} */ (list[0])))?.as_of;
+  const isMeter = list.some((window) => window.increase !== undefined);
+  const heads = isMeter ? HEADS.with(2, "Increase") : HEADS;
   const rows = list.map((window) => {
     const left = window.window_end_ms - Math.max(nowMs, window.last_ms);
-    return row(`${window.window}${window.window_start_ms}`, HEADS, [
+    return row(`${window.window}${window.window_start_ms}`, heads, [
       [
         `${clock(window.window_start_ms)} to ${clock(window.window_end_ms)}`,
         h("small", null, left > 0 ? `so far; ${span(left)} to go` : "has ended; waits for late readings"),
       ],
       whole(window.count),
-      ...[window.mean, window.min, window.max].map(value),
+      isMeter ? [value(window.increase ?? null), h("small", null, "provisional")] : value(window.mean),
+      ...[window.min, window.max].map(value),
       [value(window.last), h("small", null, clock(window.last_ms))],
     ]);
   });
@@ -185,7 +188,7 @@ function series(metric, list, answer, nowMs) {
         ),
     ),
     chart(metric, [...closedBefore(list), ...list]),
-    table(`Open windows of ${shown(metric)}`, HEADS, rows),
+    table(`Open windows of ${shown(metric)}`, heads, rows),
   );
 }
 
@@ -224,7 +227,7 @@ function chart(metric, list) {
     const [left, right] = [x(window.window_start_ms), x(window.window_end_ms)];
     const now = window.final ? right : x(window.last_ms);
     const [top, bottom] = [Number(y(window.max ?? high)) - 1, Number(y(window.min ?? low)) + 1];
-    const mean = window.mean === null ? null : y(window.mean);
+    const mean = window.mean === null || window.increase !== undefined ? null : y(window.mean);
     return [
       h("path", { class: "rest", d: `M${left} ${top}H${right}V${bottom}H${left}z` }),
       h("path", { class: "range", d: `M${left} ${top}H${now}V${bottom}H${left}z` }),

@@ -1,7 +1,8 @@
 // Draws what is known, again and again.
 
 import { act, isActing } from "./actions.js";
-import { alarms, fetchAlarms, mayHaveAlarms } from "./alarms.js";
+import { deviceEvents, fetchEvents } from "./alarm-events.js";
+import { alarms, delivery, fetchAlarms, mayHaveAlarms } from "./alarms.js";
 import { Refused, hasToken, setToken } from "./api.js";
 import { banner, origin, others, spoken, tiles, verdict } from "./banner.js";
 import { lastChange } from "./change.js";
@@ -65,6 +66,7 @@ function show() {
   draw(byId("readings"), readings(status));
   byId("alarms-box").hidden = !mayHaveAlarms(status);
   draw(byId("alarms"), alarms(status));
+  draw(byId("delivery"), status.delivery.map(delivery));
   draw(byId("others"), others(status, state.drills?.[0]));
   byId("others-box").hidden = !byId("others").hasChildNodes();
   const latest = Math.max(0, ...state.changes.keys());
@@ -82,6 +84,8 @@ function show() {
   draw(byId("drills"), drills(state.drills));
   draw(byId("views"), views(status));
   draw(byId("device"), device(status));
+  draw(byId("device-events"), deviceEvents());
+  byId("forget").hidden = !place("device") || !status.has_quorum;
   draw(byId("about"), about(status));
   if (before.scrolled) scrollTo(0, before.scrolled);
   before.scrolled = 0;
@@ -134,7 +138,11 @@ byId("token").onsubmit = (event) => {
   askAgain();
 };
 
-const look = () => lookUp(place("device"), place("metric")).then(changed);
+function look() {
+  fetchEvents(state.status?.alarm_rules.length ? place("device") : "").then(changed);
+  return lookUp(place("device"), place("metric")).then(changed);
+}
+byId("forget").onclick = () => state.status && act(state.status, "forget-device", place("device"));
 input("device-name").value = place("device");
 input("metric-name").value = place("metric");
 byId("device-form").onsubmit = (event) => {

@@ -1,0 +1,114 @@
+//! Finds the devices that have moved to another partition of a grown topic, and has their old partitions release them.
+//!
+//! No node needs to hold both partitions, so the Raft leader compares the holdings of all actives.
+
+mod plan;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+
+use hotspare_cluster::{Cluster, OperationKind, OperationRequest, PeerQuery, View};
+use hotspare_system::wall_clock_ms;
+use hotspare_types::PartitionId;
+use hotspare_windows::settings::RULES_FORMAT_LEVEL;
+use hotspare_windows::store::{HoldingsPage, Store};
+use plan::{Held, Planner};
+use tokio::time::{sleep, timeout};
+
+use crate::replication::Statuses;
+
+const SCAN_INTERVAL_MIN: Duration = Duration::from_secs(2);
+const SCAN_INTERVAL_MAX: Duration = Duration::from_mins(2);
+/// The pause grows with the size of the topics, which bounds the share of the processor that scans take.
+const PAUSE_PER_HOLDING: Duration = Duration::from_micros(200);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(5);
+const OPERATION_POLL: Duration = Duration::from_millis(100);
+/// Bounds the size of a Raft entry.
+const MOVES_PER_OPERATION: usize = 2_000;
+const QUERY_PREFIX: &str = "holdings?from=";
+
+pub(crate) async fn run(cluster: Cluster, statuses: Statuses) -> Infallible {
+    let mut planners = BTreeMap::<String, Planner>::new();
+    let mut pause = Duration::ZERO;
+    loop {
+        sleep(std::mem::take(&mut pause).clamp(SCAN_INTERVAL_MIN, SCAN_INTERVAL_MAX)).await;
+        for (topic, partitions) in grown_topics(&cluster) {
+            let view = cluster.view();
+            if !view.is_leader || view.format_level < RULES_FORMAT_LEVEL {
+                planners.clear();
+                break;
+            }
+            let mut held = Vec::new();
+            // A partition that does not respond is left out, which can only postpone a release.
+            for partition in partitions {
+                read_holdings(&cluster, &statuses, &view, partition, &mut held).await;
+            }
+            pause += PAUSE_PER_HOLDING.saturating_mul(held.len().try_into().unwrap_or(u32::MAX));
+            let mut planner = planners.remove(&topic).unwrap_or_default();
+            let plan = move || (planner.plan(held, wall_clock_ms(), Instant::now()), planner);
+            let Ok((moves, planner)) = tokio::task::spawn_blocking(plan).await else { continue };
+            planners.insert(topic, planner);
+            for moves in moves.chunks(MOVES_PER_OPERATION) {
+                release(&cluster, &view, OperationKind::ReleaseDevices { moves: moves.to_vec() }).await;
+            }
+        }
+    }
+}
+
+/// All partitions of the topics that have grown while the cluster was reading them.
+fn grown_topics(cluster: &Cluster) -> BTreeMap<String, Vec<PartitionId>> {
+    let assignments = cluster.assignments();
+    let assignments = &assignments.borrow().by_partition;
+    let mut topics = BTreeMap::<_, Vec<_>>::new();
+    for (partition, assignment) in assignments {
+        topics.entry(assignment.input.as_ref().map_or("", |input| &input.topic)).or_default().push(*partition);
+    }
+    topics.retain(|_, partitions| partitions.iter().any(|partition| assignments[partition].extends_topic()));
+    topics.into_iter().map(|(topic, partitions)| (topic.to_owned(), partitions)).collect()
+}
+
+async fn read_holdings(
+    cluster: &Cluster,
+    statuses: &Statuses,
+    view: &View,
+    partition: PartitionId,
+    held: &mut Vec<Held>,
+) -> Option<()> {
+    let active = view.node(view.partitions.iter().find(|it| it.partition == partition)?.active?)?;
+    let mut next = Some(0);
+    while let Some(from) = next {
+        let page: HoldingsPage = if active.node_id == view.node_id {
+            local_page(statuses, partition, from).await?
+        } else {
+            let query = PeerQuery { target: format!("{QUERY_PREFIX}{from}"), partitions: vec![partition], token: None };
+            serde_json::from_str(&timeout(PAGE_TIMEOUT, cluster.query(&active.slot, query)).await.ok()?.ok()?).ok()?
+        };
+        held.extend(page.holdings.into_iter().map(|(name, holding)| Held { name, partition, holding }));
+        next = page.next;
+    }
+    Some(())
+}
+
+/// The partition and the cursor, if a peer asks for holdings.
+pub(crate) fn parse_query(query: &PeerQuery) -> Option<(PartitionId, u32)> {
+    Some((*query.partitions.first()?, query.target.strip_prefix(QUERY_PREFIX)?.parse().ok()?))
+}
+
+/// A stale page is harmless, because the active checks each move against its state.
+pub(crate) async fn local_page(statuses: &Statuses, partition: PartitionId, from: u32) -> Option<HoldingsPage> {
+    let read = move |store: &Store| Ok(store.holdings(from));
+    statuses.query(None, partition, read, Duration::MAX).await.ok().map(|response| response.found)
+}
+
+/// Returns once no release is running. A later scan repeats one that has failed.
+async fn release(cluster: &Cluster, view: &View, kind: OperationKind) {
+    let reason = "the topic has grown".to_owned();
+    let request =
+        OperationRequest { kind, by: view.slot.clone(), reason, request_id: None, dry_run: false, changes: Vec::new() };
+    let result = cluster.submit(request, None).await;
+    tracing::info!(?result, "releasing devices that have moved");
+    while cluster.tasks().values().any(|task| matches!(task.kind, OperationKind::ReleaseDevices { .. })) {
+        sleep(OPERATION_POLL).await;
+    }
+}

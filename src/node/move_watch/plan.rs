@@ -1,0 +1,122 @@
+//! Decides which partitions release a series or device that several of them hold. SEMANTICS 10.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use hotspare_types::PartitionId;
+use hotspare_types::release::{DeviceMove, NameHash, ReleaseKind};
+use hotspare_windows::store::Holding;
+
+/// A reading that is further ahead does not show where its device is.
+const AHEAD_MAX_MS: i64 = 60_000;
+/// Records without a key make a device hop for ever, and each release restarts its alarms. So the pause between them doubles.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_hours(24);
+
+pub(super) struct Held {
+    pub(super) name: NameHash,
+    pub(super) partition: PartitionId,
+    pub(super) holding: Holding,
+}
+
+#[derive(Default)]
+pub(super) struct Planner {
+    /// The time of each name's last release, and the pause that follows it.
+    released: BTreeMap<NameHash, (Instant, Duration)>,
+}
+
+impl Planner {
+    /// Takes the holdings of one topic.
+    pub(super) fn plan(&mut self, mut held: Vec<Held>, now_ms: i64, now: Instant) -> Vec<DeviceMove> {
+        self.released.retain(|_, (at, _)| now - *at < 2 * BACKOFF_MAX);
+        // The holding with the subject includes the series.
+        held.sort_unstable_by_key(|it| (it.name, it.partition, Reverse(it.holding.active_ms)));
+        held.dedup_by_key(|it| (it.name, it.partition));
+        let mut moves = Vec::new();
+        for holders in held.chunk_by(|one, other| one.name == other.name).filter(|holders| holders.len() > 1) {
+            let name = holders[0].name;
+            let last = self.released.get(&name).copied();
+            if last.is_some_and(|(at, pause)| now - at < pause) {
+                continue;
+            }
+            let count = moves.len();
+            for old in holders {
+                let kind = holders.iter().filter_map(|new| release_kind(&old.holding, &new.holding, now_ms)).max();
+                // Without a subject, the first release only records that the device has moved.
+                let kind = kind
+                    .filter(|kind| *kind == ReleaseKind::Series || old.holding.active_ms.is_some() || last.is_none());
+                moves.extend(kind.map(|kind| DeviceMove {
+                    from: old.partition,
+                    name,
+                    kind,
+                    newest_ms: old.holding.newest_ms,
+                }));
+            }
+            if moves.len() > count {
+                self.released.insert(name, (now, last.map_or(BACKOFF_MIN, |(_, pause)| (2 * pause).min(BACKOFF_MAX))));
+            }
+        }
+        moves.sort_by_key(|it| it.from);
+        moves
+    }
+}
+
+/// What `old` has to release, if the device has moved on to `new`.
+fn release_kind(old: &Holding, new: &Holding, now_ms: i64) -> Option<ReleaseKind> {
+    let is_ahead = |holding: &Holding| holding.newest_ms > now_ms + AHEAD_MAX_MS;
+    // A backlog makes old readings arrive late, and a wrong clock makes them look new. So both times have to agree.
+    let has_moved = match (is_ahead(old), is_ahead(new)) {
+        (true, false) => new.active_ms > old.active_ms,
+        (false, true) if new.active_ms <= old.active_ms => false,
+        _ => new.newest_ms > old.newest_ms && new.active_ms >= old.active_ms,
+    };
+    // Otherwise a freezer that is still warm would seem to recover for the length of `for`.
+    let awaits_alarm = old.has_open_alarm && new.is_raising;
+    let has_passed_windows = old.closes_ms.is_some_and(|closes_ms| closes_ms <= new.newest_ms);
+    (has_moved && !awaits_alarm).then_some(if has_passed_windows { ReleaseKind::Series } else { ReleaseKind::Alarms })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(time_ms: i64) -> Holding {
+        Holding { newest_ms: time_ms, closes_ms: Some(time_ms + 100), active_ms: Some(time_ms), ..Holding::default() }
+    }
+
+    fn plan(planner: &mut Planner, holdings: [Holding; 2], now: Instant) -> Vec<(u32, ReleaseKind)> {
+        let held = |(number, holding)| Held { name: NameHash::of("d", None), partition: PartitionId(number), holding };
+        planner
+            .plan((0..).zip(holdings).map(held).collect(), 1_000, now)
+            .iter()
+            .map(|it| (it.from.0, it.kind))
+            .collect()
+    }
+
+    #[test]
+    fn only_the_partition_that_the_device_has_left_releases_it() {
+        let alarms = Some(ReleaseKind::Alarms);
+        for (case, old, new, wanted) in [
+            ("within the window", at(0), at(99), alarms),
+            ("after the window", at(0), at(100), Some(ReleaseKind::Series)),
+            ("the same reading", at(0), at(0), None),
+            ("a backlog in the old partition", Holding { active_ms: Some(500), ..at(0) }, at(100), None),
+            ("a clock that was ahead", Holding { active_ms: Some(0), ..at(9_000_000) }, at(100), alarms),
+            ("still warm", Holding { has_open_alarm: true, ..at(0) }, Holding { is_raising: true, ..at(1) }, None),
+        ] {
+            let found = plan(&mut Planner::default(), [old, new], Instant::now());
+            assert_eq!(found, Vec::from_iter(wanted.map(|kind| (0, kind))), "{case}");
+        }
+    }
+
+    #[test]
+    fn a_device_that_keeps_hopping_is_released_ever_more_rarely() {
+        let mut planner = Planner::default();
+        let start = Instant::now();
+        let hop = |second: u32| {
+            plan(&mut planner, [at(1), at(i64::from(second % 2 * 2))], start + Duration::from_secs(second.into()))
+        };
+        assert_eq!((0..3_600).flat_map(hop).count(), 12);
+    }
+}

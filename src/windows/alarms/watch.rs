@@ -1,0 +1,309 @@
+//! How readings, windows, log time and new rules change the alarms of a subject.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use compact_str::CompactString;
+use hotspare_readings::Reading;
+use hotspare_readings::expression::RecordBudget;
+use hotspare_readings::scan::is_equal;
+use hotspare_readings::text::as_string;
+
+use super::condition::{Evaluation, Inputs, Verdict};
+use super::event::{Event, write_labels};
+use super::order::{Heard, Order};
+use super::rules::{Alarms, Kind, Rule};
+use super::subject::{Alarm, Raised, Subject, SubjectKey};
+use crate::aggregates::{Bounds, Point};
+use crate::window::WindowView;
+
+pub(crate) trait Observer {
+    fn event(&mut self, event: &Event<'_>);
+
+    fn verdict(&mut self, rule: &Rule, subject: SubjectKey<'_>, verdict: &Verdict);
+
+    /// Explains why a reading has caused no event.
+    fn note(&mut self, rule: &Rule, text: &'static str);
+}
+
+/// What the rules say about a final output.
+#[derive(Debug)]
+pub(crate) struct ClosedWindow {
+    device: CompactString,
+    metric: CompactString,
+    bounds: Bounds,
+    pub(crate) labels: Box<[u8]>,
+    /// The index of each rule, its verdict and the value for its event.
+    verdicts: Vec<(usize, Verdict, Option<f64>)>,
+}
+
+impl ClosedWindow {
+    /// Returns `None` if no rule watches the window.
+    pub(crate) fn judge(alarms: &Alarms, definition: u8, view: &WindowView<'_>) -> Option<Self> {
+        let is_watching =
+            |(_, rule): &(_, &Rule)| rule.kind == Kind::Windows(definition) && rule.watches(Some(view.metric));
+        let mut rules = alarms.rules().iter().enumerate().filter(is_watching).peekable();
+        rules.peek()?;
+        let (WindowView { device, metric, bounds, .. }, labels, window) = (*view, view.labels(), &view.numbers());
+        let inputs = Inputs { device, metric, labels, window, ..Inputs::default() };
+        // A timer can close the window as well as a record, and the verdict must be the same.
+        let evaluation = Evaluation { inputs, dialect: &alarms.dialect, budget: &RecordBudget::default() };
+        let verdicts = rules.filter_map(|(index, rule)| {
+            let conditions = rule.conditions.as_ref()?;
+            let field = conditions.raise.variables().iter().find_map(|variable| variable.window_field());
+            Some((index, conditions.judge(&evaluation, true), field.and_then(|field| inputs.window_value(field))))
+        });
+        let verdicts = verdicts.collect();
+        Some(Self { device: device.into(), metric: metric.into(), bounds, labels: labels.into(), verdicts })
+    }
+
+    pub(crate) fn key(&self) -> SubjectKey<'_> {
+        SubjectKey { device: &self.device, metric: Some(&self.metric) }
+    }
+}
+
+/// The time, value and labels of an event. Without labels, those of the subject apply.
+#[derive(Clone, Copy)]
+struct Cause<'a> {
+    time_ms: i64,
+    value: Option<f64>,
+    labels: Option<&'a [u8]>,
+}
+
+impl Cause<'_> {
+    fn at(time_ms: i64) -> Self {
+        Self { time_ms, value: None, labels: None }
+    }
+}
+
+/// A subject that is being changed.
+pub(crate) struct Watch<'a, O> {
+    pub(crate) key: SubjectKey<'a>,
+    pub(crate) subject: &'a mut Subject,
+    pub(crate) alarms: &'a Alarms,
+    pub(crate) budget: &'a RecordBudget,
+    pub(crate) observer: &'a mut O,
+}
+
+impl<O: Observer> Watch<'_, O> {
+    /// Applies a reading as far as its order allows.
+    #[inline]
+    pub(crate) fn hear(&mut self, heard: &Heard<'_>, order: Order) {
+        let Reading { device, metric, time_ms, value, labels, .. } = *heard.reading;
+        let mut next = heard.as_followed();
+        match (order, self.subject.followed) {
+            (Order::Stepped, _) => self.subject.step_clock(heard),
+            // Otherwise a clock that stands still would restart the wait with each reading.
+            (Order::Stuck, Some(last)) if self.subject.alarms.iter().any(Alarm::is_waiting) => {
+                next.arrival_ms = last.arrival_ms;
+            }
+            _ => {}
+        }
+        let previous = self.subject.followed.map(|it| Point { time_ms: it.time_ms, value: it.value });
+        let has_same_time = previous.is_some_and(|previous| previous.time_ms == time_ms);
+        let previous = previous.filter(|_| order != Order::Stepped || !has_same_time);
+        let is_followed = order.is_followed();
+        let has_labels = (is_followed || has_same_time) && !heard.is_missing && !heard.is_duplicate;
+        let cause = Cause { time_ms, value: self.key.metric.and(Some(value)), labels: has_labels.then_some(labels) };
+        for rule in self.alarms.watching(self.key.metric) {
+            match (rule.kind, &rule.conditions) {
+                (Kind::Silence, _) if order != Order::Repeated && self.subject.is_open(rule) => {
+                    if heard.arrival_ms.saturating_sub(self.subject.active_ms) >= rule.wait_ms {
+                        self.stop_clearing(rule);
+                    }
+                    self.clear_after_delay(rule, "sign_of_life", heard.arrival_ms..heard.arrival_ms, cause);
+                }
+                (Kind::Readings, Some(conditions)) if is_followed => {
+                    if self.subject.duration_end_ms(rule).is_some_and(|end_ms| end_ms <= time_ms) {
+                        self.end_duration(rule);
+                    }
+                    if self.skips(rule, labels) {
+                        continue;
+                    }
+                    let reading = Some(Point { time_ms, value });
+                    let inputs = Inputs { device, metric, labels, reading, previous, window: &[] };
+                    let evaluation = Evaluation { inputs, dialect: &self.alarms.dialect, budget: self.budget };
+                    let verdict = conditions.judge(&evaluation, self.subject.is_open(rule));
+                    self.apply(rule, &verdict, time_ms, cause);
+                }
+                (Kind::Readings, _) => self.observer.note(rule, "ignores a reading that is repeated or out of order"),
+                _ => {}
+            }
+        }
+        if order != Order::Repeated {
+            self.subject.active_ms = heard.arrival_ms;
+            self.subject.heard_ms = heard.is_history.then(|| self.subject.heard_ms.unwrap_or(time_ms).max(time_ms));
+        }
+        if is_followed {
+            self.subject.followed = Some(next);
+        }
+        if has_labels && !is_equal(&self.subject.labels, labels) {
+            self.subject.labels = labels.into();
+        }
+    }
+
+    pub(crate) fn close_window(&mut self, window: &ClosedWindow) {
+        for (index, verdict, value) in &window.verdicts {
+            let cause = Cause { time_ms: window.bounds.end_ms, value: *value, labels: Some(&window.labels) };
+            let rule = &self.alarms.rules()[*index];
+            if !self.skips(rule, &window.labels) {
+                self.apply(rule, verdict, window.bounds.start_ms, cause);
+            }
+        }
+    }
+
+    /// Whether `only` keeps a closed alarm from being judged. If it is false, it also ends the duration.
+    #[inline]
+    fn skips(&mut self, rule: &Rule, labels: &[u8]) -> bool {
+        let is_selected = self.key.is_selected(self.alarms, rule, labels);
+        if is_selected == Some(true) || self.subject.is_open(rule) {
+            return false;
+        }
+        if is_selected == Some(false) {
+            self.subject.alarms.retain(|alarm| alarm.rule != rule.name);
+        }
+        self.observer.note(rule, "does not apply, because of its key \"only\"");
+        true
+    }
+
+    /// Applies the rules that differ from `before` to the value and the labels that the subject holds at log time `now_ms`.
+    pub(crate) fn judge_again(&mut self, before: &Alarms, now_ms: i64) {
+        let Self { key, alarms, .. } = *self;
+        let labels = &self.subject.labels.clone();
+        for rule in alarms.watching(key.metric).filter(|rule| !rule.is_unchanged(before, key.metric)) {
+            if key.is_selected(alarms, rule, labels) != Some(true) {
+                self.clear(&rule.name, "rule_removed", Cause::at(now_ms.max(self.subject.active_ms)));
+            } else if let (Kind::Readings, Some(conditions)) = (rule.kind, &rule.conditions)
+                && let Some((metric, held)) = key.metric.zip(self.subject.followed)
+            {
+                let reading = Some(Point { time_ms: held.time_ms, value: held.value });
+                let inputs = Inputs { device: key.device, metric, labels, reading, ..Inputs::default() };
+                let evaluation = Evaluation { inputs, dialect: &alarms.dialect, budget: &RecordBudget::default() };
+                let verdict = conditions.judge(&evaluation, self.subject.is_open(rule));
+                let time_ms = held.time_ms.saturating_add(held.elapsed_ms(now_ms));
+                self.apply(rule, &verdict, time_ms, Cause { value: Some(held.value), ..Cause::at(time_ms) });
+            }
+        }
+    }
+
+    /// Notes that the cause of an open alarm was gone in this span, and clears the alarm if that completes `clear_for`.
+    fn clear_after_delay(&mut self, rule: &Rule, reason: &'static str, span_ms: Range<i64>, cause: Cause<'_>) {
+        let Some(raised) = self.subject.raised_mut(rule) else { return };
+        let since_ms = *raised.clearing_ms.get_or_insert(span_ms.start);
+        if span_ms.end.saturating_sub(since_ms).max(0) >= rule.clear_wait_ms {
+            self.clear(&rule.name, reason, cause);
+        } else {
+            self.observer.note(rule, "waits for clear_for");
+        }
+    }
+
+    fn stop_clearing(&mut self, rule: &Rule) {
+        if let Some(raised) = self.subject.raised_mut(rule) {
+            raised.clearing_ms = None;
+        }
+    }
+
+    /// Applies the verdict on a reading or a window that begins at `begin_ms`.
+    #[inline]
+    fn apply(&mut self, rule: &Rule, verdict: &Verdict, begin_ms: i64, cause: Cause<'_>) {
+        self.observer.verdict(rule, self.key, verdict);
+        if self.subject.is_open(rule) {
+            match verdict.clears {
+                Some(true) => return self.clear_after_delay(rule, "condition", begin_ms..cause.time_ms, cause),
+                Some(false) => self.stop_clearing(rule),
+                None => {}
+            }
+            return self.observer.note(rule, "stays open");
+        }
+        match (verdict.raises, self.subject.pending_since_ms(rule)) {
+            (Some(true), since_ms) => {
+                let since_ms = since_ms.unwrap_or(begin_ms);
+                let is_over = since_ms + rule.wait_ms <= cause.time_ms;
+                self.set(rule, since_ms, is_over.then_some(cause));
+            }
+            (Some(false), Some(_)) => self.subject.alarms.retain(|alarm| alarm.rule != rule.name),
+            _ => {}
+        }
+    }
+
+    /// Raises or clears the alarm of a rule whose deadline is `due_ms`.
+    pub(crate) fn pass_deadline(&mut self, rule: &Rule, due_ms: i64) {
+        if rule.kind != Kind::Silence {
+            return self.end_duration(rule);
+        }
+        let value = self.key.metric.and(self.subject.followed).map(|followed| followed.value);
+        let since_ms = self.subject.heard_ms.unwrap_or(i64::MAX).min(self.subject.active_ms);
+        self.set(rule, since_ms, Some(Cause { value, ..Cause::at(due_ms) }));
+    }
+
+    fn end_duration(&mut self, rule: &Rule) {
+        let Some(end_ms) = self.subject.duration_end_ms(rule) else { return };
+        let cause = Cause { value: self.subject.followed.map(|followed| followed.value), ..Cause::at(end_ms) };
+        match self.subject.pending_since_ms(rule) {
+            Some(since_ms) => self.set(rule, since_ms, Some(cause)),
+            None => self.clear(&rule.name, "condition", cause),
+        }
+    }
+
+    /// Raises an alarm, or without a cause lets its duration run.
+    fn set(&mut self, rule: &Rule, since_ms: i64, cause: Option<Cause<'_>>) {
+        let subject = &mut *self.subject;
+        subject.raises += u64::from(cause.is_some());
+        let raised = cause.map(|Cause { time_ms, value, labels }| {
+            let write = |text: &mut _| write_labels(text, self.alarms, Some(rule), labels.unwrap_or(&subject.labels));
+            let labels = self.alarms.dialect.is_strict.then(|| as_string(write).into());
+            Raised { time_ms, number: subject.raises, value, labels, clearing_ms: None }
+        });
+        let alarm = Alarm { rule: Arc::clone(&rule.name), kind: rule.kind, since_ms, raised };
+        match subject.event(self.key, &alarm).zip(cause) {
+            Some((event, cause)) => {
+                self.observer.event(&Event { labels: cause.labels.unwrap_or(event.labels), ..event })
+            }
+            None => self.observer.note(rule, "waits for its duration"),
+        }
+        match subject.alarms.binary_search_by(|other| other.rule.cmp(&rule.name)) {
+            Ok(index) => subject.alarms[index] = alarm,
+            Err(index) => subject.alarms.insert(index, alarm),
+        }
+    }
+
+    fn clear(&mut self, rule: &str, reason: &'static str, cause: Cause<'_>) {
+        self.clear_where(reason, |alarm| (*alarm.rule == *rule).then_some(cause));
+    }
+
+    /// Clears the open alarms and ends the durations for which `cause` returns one.
+    fn clear_where<'c>(&mut self, reason: &'static str, cause: impl Fn(&Alarm) -> Option<Cause<'c>>) {
+        for alarm in &self.subject.alarms {
+            if let Some((raised, Cause { time_ms, value, labels })) =
+                self.subject.event(self.key, alarm).zip(cause(alarm))
+            {
+                let (time_ms, labels) = (time_ms.max(raised.raised_ms), labels.unwrap_or(raised.labels));
+                self.observer.event(&Event { is_raised: false, reason, time_ms, value, labels, ..raised });
+            }
+        }
+        self.subject.alarms.retain(|alarm| cause(alarm).is_none());
+    }
+
+    pub(crate) fn clear_all(&mut self, reason: &'static str, time_ms: i64) {
+        self.clear_where(reason, |_| Some(Cause::at(time_ms)));
+    }
+
+    /// Clears the alarms whose rules no longer watch the subject, or all if it `is_gone`.
+    pub(crate) fn drop_removed_rules(&mut self, is_gone: bool, log_time_ms: i64) {
+        let (cause, alarms, metric) =
+            (Cause::at(log_time_ms.max(self.subject.active_ms)), self.alarms, self.key.metric);
+        self.clear_where("rule_removed", |alarm| {
+            (is_gone || !Subject::is_watched(alarm, alarms, metric)).then_some(cause)
+        });
+    }
+
+    /// Takes back what readings after `to_ms` have caused.
+    pub(crate) fn reset(&mut self, to_ms: i64) {
+        let is_ahead =
+            |alarm: &Alarm| alarm.kind != Kind::Silence && alarm.raised.as_ref().is_none_or(|it| it.time_ms > to_ms);
+        self.clear_where("device_reset", |alarm| is_ahead(alarm).then_some(Cause::at(i64::MIN)));
+        self.alarms.watching(self.key.metric).for_each(|rule| self.stop_clearing(rule));
+        self.subject.followed = None;
+        self.subject.disorder = None;
+    }
+}
