@@ -17,6 +17,7 @@ mod outputs;
 mod partition;
 mod print;
 pub(crate) mod reader;
+mod resume;
 pub(crate) mod sorter;
 mod start;
 mod state;
@@ -73,8 +74,8 @@ pub struct Options {
     pub since_ms: Option<i64>,
     /// Folder of saved partition states. The recomputation resumes from them, and a successful verification replaces them.
     pub states: Option<PathBuf>,
-    /// For each partition, an offset of the output topic from which all outputs are newer than the saved state. Without it, a
-    /// resumed run can report a foreign output only after the first recomputed one.
+    /// For each partition, an offset of the output topic from which all outputs are newer than the saved state. Without it or a
+    /// usable receipt, a resumed run can report a foreign output only after the first recomputed one.
     pub outputs_from: BTreeMap<PartitionId, Offset>,
     pub against: ComparedTopics,
     /// The id of each input topic that exists, if known.

@@ -15,7 +15,8 @@ use xxhash_rust::xxh3::Xxh3Default;
 const FOREIGN_RECORDS_MAX: usize = 50_000;
 
 /// The hash by which a receipt identifies a record.
-pub(super) fn hash(message: &Message<'_>) -> u64 {
+#[must_use]
+pub fn hash(message: &Message<'_>) -> u64 {
     let mut hasher = Xxh3Default::new();
     let headers = message.headers.iter().flat_map(|(name, value)| [Some(name.as_bytes()), value.as_deref()]);
     for part in [message.key, message.value].into_iter().chain(headers) {

@@ -33,3 +33,5 @@ pub mod status;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod transaction;
+
+pub use audit::hash as receipt_hash;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hotspare_config::Config;
 use hotspare_kafka::model::{Kafka, ModelLog, ModelOptions, NewRecord, SeededWorld, TopicConfig, World};
-use hotspare_kafka::{Log, Message, Topic, TopicNames};
+use hotspare_kafka::{Log, Message, Topic, TopicNames, Topics as _};
 use hotspare_readings::InputRecord;
 use hotspare_replay::verify;
 use hotspare_replay::verify::{Options, PartitionReport, VerifyError};
@@ -14,8 +14,9 @@ use hotspare_replica::machine::Replica;
 use hotspare_replica::reseed::{Limits, reseed_offline};
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_system::task::block_on;
-use hotspare_types::changelog::RESEED_KEY;
-use hotspare_types::{Epoch, Offset, PartitionId};
+use hotspare_types::changelog::{RESEED_KEY, Receipt};
+use hotspare_types::state_machine::{DeviceReset, StateMachine as _};
+use hotspare_types::{Epoch, Offset, OperationId, PartitionId};
 use hotspare_windows::changelog::{Origin, Progress};
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
@@ -129,6 +130,12 @@ impl Partition {
         let batch = self.store.batch(self.epoch, Offset(self.next));
         self.store.committed();
         self.origin.semantics = self.store.semantics().serialized().to_owned();
+        if let Some((receipt, last)) = self.origin.receipts.output.as_mut().zip(batch.outputs().last()) {
+            let last = Message { topic: Topic::Output, key: Some(last.key), value: Some(last.value), headers: &[] };
+            receipt.from = self.log.bounds(Topic::Output, P0).unwrap().1;
+            receipt.records = batch.outputs().count();
+            receipt.last_hash = hotspare_replica::receipt_hash(&last);
+        }
         let (progress, headers) = (batch.progress.encode(), self.origin.headers());
         let message = |topic, key, value, headers| Message { topic, key, value, headers };
         let mut all = Vec::new();
@@ -373,5 +380,46 @@ fn the_windows_of_overdue_timers_are_not_lost_until_their_timers_have_fired() {
         assert!(partition.store.raise_log_time(i64::MIN, usize::MAX));
         partition.commit();
         assert_eq!(partition.verify().unwrap().lost, u64::from(is_muted));
+    }
+}
+
+/// A partition with receipts, whose next verification resumes from a saved state.
+fn resumed() -> Partition {
+    let mut partition = Partition::new();
+    partition.origin.receipts.output = Some(Receipt::default());
+    partition.feed(20);
+    partition.options.states = Some(partition.folder.path().join("states"));
+    partition.assert_verified(0..45);
+    partition
+}
+
+#[test]
+fn a_resumed_run_finds_a_foreign_output_before_its_first_own_one() {
+    let mut partition = resumed();
+    let foreign = partition.store.open_windows()[0].replace("\"count\":", "\"count\":9");
+    let message = Message { topic: Topic::Output, key: Some(b"other"), value: Some(foreign.as_bytes()), headers: &[] };
+    block_on(block_on(partition.log.fence(P0)).unwrap().writer.transact(&[message])).unwrap();
+    partition.feed(2);
+    assert_eq!(partition.verify().unwrap().wrong, 1);
+}
+
+#[test]
+fn a_resumed_run_does_not_take_an_earlier_output_for_the_one_that_a_reset_repeats() {
+    for muted in [vec![], vec![Topic::Output]] {
+        let mut partition = resumed();
+        let window: serde_json::Value = partition.store.open_windows()[0].parse().unwrap();
+        let reset =
+            DeviceReset { operation: OperationId(1), device: window["device"].as_str().unwrap().to_owned(), to_ms: 0 };
+        let settings = partition.store.plan_reset(&reset, Offset(partition.next)).unwrap().settings.unwrap();
+        partition.config = partition.config.with_semantics(Arc::clone(&settings));
+        partition.store.apply_change(settings);
+        partition.commit();
+        partition.muted.clone_from(&muted);
+        let again = partition.input.clone();
+        partition.kafka().append("input", 0, &again).unwrap();
+        partition.input.extend(again);
+        partition.read(45..90);
+        let report = partition.verify().unwrap();
+        assert_eq!((report.lost >= 4, report.is_clean()), (!muted.is_empty(), muted.is_empty()), "{report:#?}");
     }
 }

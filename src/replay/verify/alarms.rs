@@ -29,7 +29,7 @@ struct Event {
     state: String,
 }
 
-/// Collects the published and the recomputed events. They are unique, so they are compared by their bytes.
+/// Collects the published and the recomputed events. They are compared by their bytes.
 pub(super) struct AlarmCheck {
     partition: PartitionId,
     /// The columns are the hash of an event, its source, and its offset in the topic.
@@ -83,7 +83,9 @@ impl AlarmCheck {
                 }
                 _ => {}
             }
-            published.for_each(|offset| {
+            // A forgotten device that repeats its last reading raises the same event again.
+            let recomputed = rows.iter().filter(|row| matches!(row[1], RECOMPUTED | UNCHECKED)).count();
+            published.skip(recomputed.saturating_sub(1)).for_each(|offset| {
                 findings.duplicated(|| example(Some(offset), None, "the event is already in the topic"))
             });
         })?;

@@ -10,7 +10,7 @@ use hotspare_config::Config;
 use hotspare_kafka::{Topic, Topics};
 use hotspare_types::state_machine::StateMachine as _;
 use hotspare_types::{Epoch, Offset, PartitionId};
-use hotspare_windows::changelog::{Counters, Progress};
+use hotspare_windows::changelog::{Counters, Origin, Progress, Receipts};
 use hotspare_windows::settings::Emit;
 use hotspare_windows::store::{Batch, Store};
 use serde::Serialize;
@@ -116,7 +116,7 @@ pub(super) fn save_state(
     let mut check = Check::new(config, log, options, partition);
     let replayed = check.changelog(Offset(0))?;
     match &options.states {
-        Some(folder) => start::save(folder, config, options, &replayed.store, replayed.end),
+        Some(folder) => start::save(folder, config, options, &replayed),
         None => Ok(()),
     }
 }
@@ -184,20 +184,11 @@ impl<'a> Check<'a> {
         let (end, reaches_newest) = self.end_of_run(progress.as_ref());
         // The clean run has no state that matches a commit within a record.
         let reaches_newest = reaches_newest && !changelog.is_mid_record();
-        let since_ms = start.as_ref().map(|start| start.at_ms);
-        // After a reseed from an older state, the active reprocesses input whose results were published before the reseed. Read
-        // back to the state's log time to find those results.
-        let published_ms = start.as_ref().map(|start| match replayed.reseeded_ms {
-            Some(_) => start.at_ms.min(start.store.log_time_ms()),
-            None => start.at_ms,
-        });
-        let restarted_ms = replayed.restarted_ms.min(since_ms);
-        let start_ms = start.as_ref().filter(|start| start.is_from_changelog).map(|start| start.at_ms);
-        let (outputs, last_output_ms) =
-            self.read_outputs(published_ms, start_ms, restarted_ms.min(replayed.reseeded_ms))?;
-        self.read_letters(published_ms, restarted_ms)?;
-        let (alarm_events, judged_from) =
-            self.read_alarms(published_ms, since_ms, restarted_ms.min(replayed.reseeded_ms))?;
+        let topics_begin = self.find_begin(start.as_ref(), &replayed)?;
+        let since_ms = topics_begin.state_ms;
+        let (outputs, last_output_ms) = self.read_outputs(&topics_begin)?;
+        self.read_letters(&topics_begin)?;
+        let (alarm_events, judged_from) = self.read_alarms(&topics_begin)?;
         let is_replaying =
             end < initial_input_end && replayed.reseeded_ms.is_some_and(|reseeded_ms| last_output_ms <= reseeded_ms);
         let input_end = self.reader(Topic::Input).bounds()?.1;
@@ -239,14 +230,14 @@ impl<'a> Check<'a> {
             let judged_end = if reaches_newest && !is_replaying { covered_alarm_end.0 } else { 0 };
             alarms.finish(judged_from.0..judged_end, &mut findings).map_err(VerifyError::Scratch)?;
         }
-        published::check_deleted(&readers, against, published_ms, findings.lost - lost_entries)?;
+        published::check_deleted(&readers, against, topics_begin.published_ms, findings.lost - lost_entries)?;
         published::load_examples(&readers, &mut findings)?;
         if let Some(folder) = options
             .states
             .as_ref()
             .filter(|_| against.changelog && reaches_newest && !had_overdue_timers && findings.is_clean())
         {
-            start::save(folder, config, options, changelog, replayed.end)?;
+            start::save(folder, config, options, &replayed)?;
         }
         let (counters, before) = (clean.counters(), &begin.counters);
         let report = PartitionReport {
@@ -321,11 +312,15 @@ impl<'a> Check<'a> {
         };
         let mut store = Store::new(start::settings_of(self.config, commit.semantics_hash), partition);
         let (begin, _) = self.reader(Topic::Changelog).bounds()?;
+        let mut receipts = Receipts::default();
         self.reader(Topic::Changelog).read(begin, commit.end, |record| {
+            if record.offset.0 + 1 == commit.end.0 {
+                receipts = Origin::from_headers(&record.headers()).unwrap_or_default().receipts;
+            }
             // Ignore unreadable records. This commit's digest matched in the first read, so they are not part of its state.
             store.apply_changelog(record.key.unwrap_or_default(), record.value).ok();
         })?;
-        Ok(Some(StartState { store, at_ms: commit.at_ms, is_from_changelog: true }))
+        Ok(Some(StartState { store, at_ms: commit.at_ms, is_from_changelog: true, receipts }))
     }
 
     /// Counts the records in this input range that no commit covers. Waits up to `catch_up_timeout` for the cluster to

@@ -9,6 +9,7 @@ use hotspare_config::Config;
 use hotspare_kafka::LogIdentity;
 use hotspare_replica::checkpoint::{Directory, DirectoryOptions, Header, Requirements};
 use hotspare_replica::restore;
+use hotspare_types::changelog::Receipts;
 use hotspare_types::{Offset, PartitionId, WallTime};
 use hotspare_windows::changelog::Counters;
 use hotspare_windows::settings::Semantics;
@@ -55,6 +56,8 @@ pub(super) struct StartState {
     pub(super) at_ms: i64,
     /// Whether that is the timestamp of a changelog record. A saved state has the time of the machine that saved it.
     pub(super) is_from_changelog: bool,
+    /// Empty if an older release has written the commit or saved the state.
+    pub(super) receipts: Receipts,
 }
 
 /// The partition state that an earlier verification saved when it ended.
@@ -94,7 +97,8 @@ pub(super) fn load(folder: &Path, config: &Config, partition: PartitionId) -> Op
     let found = directory.newest_valid(&expect, |mut loaded| {
         let mut store = Store::new(settings_of(config, loaded.header.semantics_hash), partition);
         restore::load_checkpoint(&mut store, &mut loaded)?;
-        let start = StartState { store, at_ms: loaded.header.created_at_ms, is_from_changelog: false };
+        let receipts = loaded.header.origin.take().unwrap_or_default().receipts;
+        let start = StartState { store, at_ms: loaded.header.created_at_ms, is_from_changelog: false, receipts };
         Ok(SavedState { start, changelog_topic_id: loaded.header.changelog_topic_id.clone() })
     });
     let (start, refused) = found.ok()?;
@@ -115,12 +119,13 @@ pub(super) fn save(
     folder: &Path,
     config: &Config,
     options: &Options,
-    store: &Store,
-    changelog_end: Offset,
+    changelog: &Changelog,
 ) -> Result<(), VerifyError> {
+    let store = &changelog.store;
     let Some(progress) = store.progress() else { return Ok(()) };
     let identity = LogIdentity { changelog_topic_id: options.changelog_topic_id.clone(), ..LogIdentity::default() };
-    let header = Header::new(&config.cluster.name, &identity, store.partition(), changelog_end, progress);
+    let header = Header::new(&config.cluster.name, &identity, store.partition(), changelog.end, progress);
+    let header = Header { origin: Some(changelog.origin.clone()), ..header };
     let settings = DirectoryOptions { keep: 1, bytes_per_s_max: 0 };
     let written = Directory::open::<Counters>(folder.join(store.partition().to_string()), settings)
         .and_then(|directory| directory.write(&header, |sink| store.for_each_entry(sink)));

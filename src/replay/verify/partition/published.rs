@@ -4,32 +4,72 @@ use hotspare_kafka::Topic;
 use hotspare_types::Offset;
 
 use super::Check;
+use crate::verify::changelog::Changelog;
 use crate::verify::findings::lossy_text;
 use crate::verify::reader::{CLOCK_SKEW_MAX_MS, RangeReader};
+use crate::verify::resume::first_offset;
+use crate::verify::start::StartState;
 use crate::verify::{ComparedTopics, Findings, VerifyError};
 
+/// Where the results of the recomputation begin in the published topics. An empty start has no bounds.
+#[derive(Default)]
+pub(super) struct Begin {
+    /// These offsets come from receipts, and are exact. The times apply without them.
+    output: Option<Offset>,
+    alarms: Option<Offset>,
+    /// The time of the start state.
+    pub(super) state_ms: Option<i64>,
+    /// The same, if it is a timestamp of the broker.
+    commit_ms: Option<i64>,
+    /// The records since this time are read.
+    pub(super) published_ms: Option<i64>,
+    /// Dead letters up to this time predate a reset of the input offset, so their input offsets may have been reused.
+    restarted_ms: Option<i64>,
+    /// Records up to this time predate `hotspare state import` or `discard`, and are not checked.
+    replaced_ms: Option<i64>,
+}
+
 impl Check<'_> {
-    /// Reads the output topic, and returns the number of outputs and the timestamp of the last one. Outputs up to `replaced_ms`
-    /// predate `hotspare state import` or `discard` and are not checked.
-    pub(super) fn read_outputs(
-        &mut self,
-        since_ms: Option<i64>,
-        start_ms: Option<i64>,
-        replaced_ms: Option<i64>,
-    ) -> Result<(u64, i64), VerifyError> {
+    pub(super) fn find_begin(&self, start: Option<&StartState>, changelog: &Changelog) -> Result<Begin, VerifyError> {
+        let Some(StartState { store, at_ms, is_from_changelog, receipts }) = start else { return Ok(Begin::default()) };
+        // After a reseed from an older state, the active reprocesses input whose results were published before the reseed. Read
+        // back to the state's log time to find those results.
+        let published_ms = changelog.reseeded_ms.map_or(*at_ms, |_| store.log_time_ms().min(*at_ms));
+        let restarted_ms = changelog.restarted_ms.min(Some(*at_ms));
+        let follows_reseed = changelog.reseeded_ms < Some(*at_ms)
+            && store.progress().is_some_and(|it| it.commit > changelog.origin.reseeded_at);
+        let find = |topic, is_compared: bool, start: &Option<_>, newest: &Option<_>| {
+            first_offset(&self.reader(topic), start.as_ref().filter(|_| is_compared && follows_reseed), newest.as_ref())
+        };
+        let newest = &changelog.origin.receipts;
+        Ok(Begin {
+            output: find(Topic::Output, self.options.against.output, &receipts.output, &newest.output)?,
+            alarms: find(Topic::Alarms, self.alarms.is_some(), &receipts.alarms, &newest.alarms)?,
+            state_ms: Some(*at_ms),
+            commit_ms: is_from_changelog.then_some(*at_ms),
+            published_ms: Some(published_ms),
+            restarted_ms,
+            replaced_ms: restarted_ms.min(changelog.reseeded_ms),
+        })
+    }
+
+    /// Reads the output topic, and returns the number of outputs and the timestamp of the last one.
+    pub(super) fn read_outputs(&mut self, begin: &Begin) -> Result<(u64, i64), VerifyError> {
         if !self.options.against.output {
             return Ok((0, i64::MIN));
         }
         let (mut count, mut last_ms) = (0, i64::MIN);
         let reader = self.reader(Topic::Output);
-        let (from, end, _) = reader.since(since_ms)?;
-        reader.read(from, end, |record| {
+        let (from, end, _) = reader.since(begin.published_ms)?;
+        reader.read(begin.output.unwrap_or(from), end, |record| {
             count += 1;
             last_ms = record.timestamp_ms;
-            if start_ms.is_some_and(|start_ms| last_ms > start_ms.saturating_add(CLOCK_SKEW_MAX_MS)) {
+            if begin.output.is_some()
+                || begin.commit_ms.is_some_and(|start_ms| last_ms > start_ms.saturating_add(CLOCK_SKEW_MAX_MS))
+            {
                 self.outputs.judge_from(record.offset.0);
             }
-            if replaced_ms.is_some_and(|replaced_ms| record.timestamp_ms <= replaced_ms) {
+            if begin.replaced_ms.is_some_and(|replaced_ms| record.timestamp_ms <= replaced_ms) {
                 self.outputs.read_earlier(record.key, record.value);
             } else {
                 self.outputs.read(record.offset.0, record.key, record.value, &mut self.findings);
@@ -38,16 +78,14 @@ impl Check<'_> {
         Ok((count, last_ms))
     }
 
-    /// Reads the dead-letter topic. Records up to `restarted_ms` predate a reset of the input offset and are not checked, because
-    /// their input offsets may have been reused.
-    pub(super) fn read_letters(&mut self, since_ms: Option<i64>, restarted_ms: Option<i64>) -> Result<(), VerifyError> {
+    pub(super) fn read_letters(&mut self, begin: &Begin) -> Result<(), VerifyError> {
         if !self.options.against.dead_letters {
             return Ok(());
         }
         let reader = self.reader(Topic::DeadLetters);
-        let (from, end, _) = reader.since(since_ms)?;
+        let (from, end, _) = reader.since(begin.published_ms)?;
         reader.read(from, end, |record| {
-            if restarted_ms.is_some_and(|restarted_ms| record.timestamp_ms <= restarted_ms) {
+            if begin.restarted_ms.is_some_and(|restarted_ms| record.timestamp_ms <= restarted_ms) {
                 self.letters.read_earlier((record.key, record.value), &record.headers());
             } else {
                 self.letters.read(record.offset.0, (record.key, record.value), &record.headers(), &mut self.findings);
@@ -66,23 +104,24 @@ impl Check<'_> {
         Ok(self.reader(Topic::Alarms).bounds()?.1)
     }
 
-    /// Reads the alarm topic. Returns the number of events, and the offset from which all are newer than the state at `start_ms`.
-    pub(super) fn read_alarms(
-        &mut self,
-        since_ms: Option<i64>,
-        start_ms: Option<i64>,
-        replaced_ms: Option<i64>,
-    ) -> Result<(u64, Offset), VerifyError> {
+    /// Reads the alarm topic. Returns the number of events, and the offset from which all are newer than the start state.
+    pub(super) fn read_alarms(&mut self, begin: &Begin) -> Result<(u64, Offset), VerifyError> {
         let reader = self.reader(Topic::Alarms);
         let Some(check) = &mut self.alarms else { return Ok((0, Offset(0))) };
-        let (mut judged_from, end, _) = reader.since(since_ms)?;
+        let (from, end, _) = reader.since(begin.published_ms)?;
+        let mut judged_from = begin.alarms.unwrap_or(from);
+        let start_ms = begin.state_ms.filter(|_| begin.alarms.is_none());
         let mut count = 0;
         reader.read(judged_from, end, |record| {
             count += 1;
             if start_ms.is_some_and(|start_ms| record.timestamp_ms <= start_ms.saturating_add(CLOCK_SKEW_MAX_MS)) {
                 judged_from = Offset(record.offset.0 + 1);
             }
-            check.read(record.offset.0, record.value.unwrap_or_default(), Some(record.timestamp_ms) > replaced_ms);
+            check.read(
+                record.offset.0,
+                record.value.unwrap_or_default(),
+                Some(record.timestamp_ms) > begin.replaced_ms,
+            );
         })?;
         Ok((count, judged_from))
     }
