@@ -99,7 +99,8 @@ impl<'a> Courier<'a> {
         let known = if position.is_some() { position } else { Position::load(log, partition).await? };
         let mut read = match known {
             Some(position) => position,
-            None => Position::first(log, partition, route.started_ms).await?,
+            // Without it, a successor that started later would withhold the end of an alarm that this node has announced.
+            None => Position::first(log, partition, route.started_ms).await?.store(log, partition).await?,
         };
         let source = Arc::new(Source {
             cluster: route.receiver.cluster.clone(),

@@ -161,11 +161,16 @@ impl<'b> ClusterBuilder<'b> {
 
     /// Starts all nodes and waits until they are ready and each partition has an active.
     pub fn start(self) -> TestCluster<'b> {
+        let delivers = self.config.contains_key("delivery");
         let mut cluster = self.prepare();
         cluster.nodes.iter_mut().for_each(Node::start);
         cluster.wait_ready();
         for partition in 0..cluster.partitions.unsigned_abs() {
             cluster.wait_active(partition, READY_WITHIN);
+            if delivers {
+                // Readings that arrive during the first promotion are history.
+                cluster.wait_until("the first commit", READY_WITHIN, |it| it.progress(partition.cast_signed()).pop());
+            }
         }
         cluster
     }

@@ -60,6 +60,10 @@ impl Webhook {
         self.state.lock().events.clone()
     }
 
+    pub fn has(&self, event: &Value) -> bool {
+        self.state.lock().ids.contains(&format!("{}-{}", event["id"], event["state"]).replace('"', ""))
+    }
+
     pub fn last_headers(&self) -> BTreeMap<String, String> {
         self.state.lock().last_headers.clone()
     }

@@ -82,6 +82,11 @@ fn no_event_is_lost_repeated_or_out_of_order_whatever_dies() {
     let mut cluster =
         plan.config("[drill]\nenabled = true\n[replication]\nstandbys = 2\n[planner]\nrebalance_after = '1s'").start();
     let sent = with_fleet(&mut cluster, |cluster| {
+        for partition in 0..3 {
+            cluster.wait_until("the webhook has a position", WITHIN, |_| {
+                webhook.events().into_iter().find(|event| event["partition"] == partition)
+            });
+        }
         // Each of these points lies between a reading and the commit of its event, or just after it.
         let points = ["after_decode", "mid_produce", "before_commit", "after_commit"];
         for (kill, point) in (0..budget(4, 200)).zip(points.into_iter().cycle()) {
@@ -114,9 +119,10 @@ fn no_event_is_lost_repeated_or_out_of_order_whatever_dies() {
     let mut ledger = Ledger::for_alarms();
     sent.into_iter().for_each(|sent| ledger.record(sent));
     let published = events(&cluster);
-    let received = cluster.wait_until("the webhook has all events", WITHIN, |_| {
-        Some(webhook.events()).filter(|all| all.len() >= published.len())
-    });
+    for event in &published {
+        cluster.wait_until(&format!("the webhook has {event}"), WITHIN, |_| webhook.has(event).then_some(()));
+    }
+    let received = webhook.events();
     assert!(by_alarm(&received) == by_alarm(&published), "the webhook has other events than the topic");
     received.iter().for_each(|event| ledger.publish_alarm(event.to_string().as_bytes()).unwrap());
     let open =
