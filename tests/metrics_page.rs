@@ -34,7 +34,7 @@ fn series_counts() -> String {
 ## How many series
 
 A node exports at most {fixed} fixed series, {partition} per replica, {peer} per peer, {route} per HTTP route and status code, one per broker
-and checked topic setting, and `process_*`. Each alarm rule adds two per replica, and several topics add one per partition. With 96 replicas in a cluster of 12 nodes, that is {large} series plus HTTP. With
+and checked topic setting, and `process_*`. Each alarm rule adds two per replica, each receiver of alarms adds six, and several topics add one per partition. With 96 replicas in a cluster of 12 nodes, that is {large} series plus HTTP. With
 `metrics.per_partition = false`, the number does not grow with the replicas.
 ",
         fixed = SERIES_FIXED,

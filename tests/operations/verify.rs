@@ -396,7 +396,7 @@ fn resumed() -> Partition {
 #[test]
 fn a_resumed_run_finds_a_foreign_output_before_its_first_own_one() {
     let mut partition = resumed();
-    let foreign = partition.store.open_windows()[0].replace("\"count\":", "\"count\":9");
+    let foreign = partition.store.open_windows()[0].replace("\"a\"", "\"other\"");
     let message = Message { topic: Topic::Output, key: Some(b"other"), value: Some(foreign.as_bytes()), headers: &[] };
     block_on(block_on(partition.log.fence(P0)).unwrap().writer.transact(&[message])).unwrap();
     partition.feed(2);
