@@ -119,6 +119,7 @@ def storm(probe: Probe, storms: "Queue[float]") -> dict[str, int]:
     for number in range(STORM_DEVICES):
         device = f"storm-{number}"
         probe.producer.produce(probe.source, json.dumps({"device_id": device, "ts": int(time.time() * 1000), "value": 1}), device)
+        probe.producer.poll(0)
     probe.producer.flush()
     probe.webhook_ms.clear()
     wait_for("the storm's last event", 300, lambda: probe.delay_ms() and not storms.empty())
