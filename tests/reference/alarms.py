@@ -231,7 +231,9 @@ class Alarms:
         }
         if list(labels.items()) != list(alarm.labels.items()):
             event["raised_labels"] = alarm.labels
-        event |= {"summary": rule.summary for rule in self.config.alarms if rule.name == name and rule.summary is not None}
+        summary = next((rule.summary for rule in self.config.alarms if rule.name == name), None)
+        if summary is not None:
+            event["summary"] = summary
         self.events.append(json_text.write(event))
 
 
