@@ -152,7 +152,8 @@ impl OutputCheck {
 
     /// Notes that the output at this offset is newer than the start of the recomputation.
     pub(super) fn judge_from(&mut self, offset: i64) {
-        self.comparison.first_later = self.comparison.first_later.min(offset.cast_unsigned());
+        let offset = offset.cast_unsigned().max(self.comparison.own_from);
+        self.comparison.first_later = self.comparison.first_later.min(offset);
     }
 
     fn add_published(&mut self, row: Row) {

@@ -29,6 +29,13 @@ pub(super) struct Begin {
     replaced_ms: Option<i64>,
 }
 
+impl Begin {
+    /// The first offset to read. `--since` leaves out older foreign records, also if no own record has followed them.
+    fn offset(&self, by_receipt: Option<Offset>, by_time: Offset) -> Offset {
+        by_receipt.filter(|offset| self.commit_ms.is_none() || *offset > by_time).unwrap_or(by_time)
+    }
+}
+
 impl Check<'_> {
     pub(super) fn find_begin(&self, start: Option<&StartState>, changelog: &Changelog) -> Result<Begin, VerifyError> {
         let Some(StartState { store, at_ms, is_from_changelog, receipts }) = start else { return Ok(Begin::default()) };
@@ -61,7 +68,7 @@ impl Check<'_> {
         let (mut count, mut last_ms) = (0, i64::MIN);
         let reader = self.reader(Topic::Output);
         let (from, end, _) = reader.since(begin.published_ms)?;
-        reader.read(begin.output.unwrap_or(from), end, |record| {
+        reader.read(begin.offset(begin.output, from), end, |record| {
             count += 1;
             last_ms = record.timestamp_ms;
             if begin.output.is_some()
@@ -109,8 +116,10 @@ impl Check<'_> {
         let reader = self.reader(Topic::Alarms);
         let Some(check) = &mut self.alarms else { return Ok((0, Offset(0))) };
         let (from, end, _) = reader.since(begin.published_ms)?;
-        let mut judged_from = begin.alarms.unwrap_or(from);
-        let start_ms = begin.state_ms.filter(|_| begin.alarms.is_none());
+        let mut judged_from = begin.offset(begin.alarms, from);
+        // A drill is not blamed for foreign events that precede it.
+        let is_drill = !self.options.outputs_from.is_empty();
+        let start_ms = begin.state_ms.filter(|_| begin.alarms.is_none() || is_drill);
         let mut count = 0;
         reader.read(judged_from, end, |record| {
             count += 1;
