@@ -69,7 +69,7 @@ fn observe(cluster: &mut TestCluster<'_>, cause: &str, fault: impl FnOnce(&mut T
     };
     let (before, start) = (faults(cluster).len(), Instant::now());
     let down = fault(cluster);
-    let status = wait_status(cluster, &format!("the status has the outage {cause}"), |status| {
+    wait_status(cluster, &format!("the status has the outage {cause}"), |status| {
         let outage = &status["last_outages"][0];
         let is_whole =
             outage["partitions"][1] == 1 && (cause == "kafka_unreachable" || outage["events"][1].is_number());
@@ -78,7 +78,11 @@ fn observe(cluster: &mut TestCluster<'_>, cause: &str, fault: impl FnOnce(&mut T
     let (waited, outages) = (start.elapsed(), faults(cluster));
     let duration = Duration::from_secs_f64(number(&outages[0]["duration_ms"]) / 1000.0);
     assert!((down..=waited + LAST_SIGN).contains(&duration), "{down:?} to {waited:?}: {}", outages[0]);
-    assert_eq!((outages.len(), &status["last_outages"][0]["at"]), (before + 1, &outages[0]["at"]), "{outages:?}");
+    assert_eq!(outages.len(), before + 1, "{outages:?}");
+    // A further report of the outage may move its start between two requests.
+    cluster.wait_until("the status and the history agree on the start", WITHIN, |cluster| {
+        (cluster.nodes[2].status()?["last_outages"][0]["at"] == faults(cluster)[0]["at"]).then_some(())
+    });
     outages[0].clone()
 }
 
