@@ -37,7 +37,7 @@ def examples() -> Iterator[tuple[str, Any]]:
                 if (values := yaml.safe_load(source)).keys() & known:
                     yield location, values
             elif config := {name: table for name, table in tomllib.loads(source).items() if name in SECTIONS}:
-                yield location, {"config": config, "secrets": {"kafka": "a", "registry": "b"}}
+                yield location, {"config": config, "secrets": {"kafka": "a", "registry": "b", "delivery": "c"}}
     for window in ({"kind": "session", "gap": "5m"}, {"kind": "calendar", "unit": "month"}):
         yield window["kind"], {"config": {"window": window}}
     schema = json.dumps({"type": "record", "name": "Reading", "fields": [{"name": "value", "type": "double"}]})
