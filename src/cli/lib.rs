@@ -76,15 +76,11 @@ fn run(arguments: Arguments, mut parser: clap::Command, out: &mut dyn Write, err
         },
         Command::Windows(args) => windows::run(&args, out, err),
         Command::Alarms { config, command } if command.send_test => alarms::send_test(&config.load()?, out, err),
-        Command::Alarms { config, command } => alarms::run(
-            &command,
-            ((command.follow || command.since.is_some()) && !config.is_absent())
-                .then(|| config.load())
-                .transpose()?
-                .as_ref(),
-            out,
-            err,
-        ),
+        Command::Alarms { config, command } => {
+            let reads_topic = command.follow || command.since.is_some();
+            let config = (reads_topic && !config.is_absent()).then(|| config.load()).transpose()?;
+            alarms::run(&command, config.as_ref(), out, err)
+        }
         Command::Status(args) => status::run(&args, out, err),
         Command::Members(args) => members::run(&args, out),
         Command::History(args) => history::run(&args, out),

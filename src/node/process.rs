@@ -92,8 +92,9 @@ fn run_on_runtime(config: Config) -> Result<(), NodeError> {
 
 fn log_to_stderr(config: &Config) {
     // The HTTP client would trace the bytes of its requests, including credentials.
-    let filter = EnvFilter::try_new(format!("{},openraft=error,ureq=off", translate_targets(&config.log.level)))
-        .unwrap_or_else(|_| EnvFilter::new("info,openraft=error"));
+    let libraries = "openraft=error,ureq=off";
+    let filter = EnvFilter::try_new(format!("{},{libraries}", translate_targets(&config.log.level)))
+        .unwrap_or_else(|_| EnvFilter::new(format!("info,{libraries}")));
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| LogSink);
     match config.log.format {
         LogFormat::Json => log.json().flatten_event(true).init(),
