@@ -269,7 +269,7 @@ impl<'a> Courier<'a> {
         }
     }
 
-    /// Ends a history that no live event follows.
+    /// Polls the replica for the end of the history, in case no live event arrives to mark it.
     fn check_history(&mut self) {
         if self.history_end.take_if(|end| *end <= self.read.next).is_some() {
             self.history.end(wall_clock_ms(), &mut self.queue);

@@ -10,7 +10,7 @@ use hotspare_types::delivery::DeliveryReport;
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::{DELIVERY_EVENTS, DELIVERY_FAILING, DELIVERY_FAILURES, DELIVERY_LAG};
 
-/// Shorter trouble is not reported.
+/// A failure is reported only after it has lasted this long.
 const TROUBLE_MIN: Duration = Duration::from_secs(10);
 const LAG_MAX_MS: i64 = 60_000;
 const DROP_SHOWN_FOR: Duration = Duration::from_mins(15);

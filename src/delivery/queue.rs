@@ -145,7 +145,7 @@ impl Queue {
         batch.numbers.iter().filter_map(|number| self.entries.remove(number)?.origin).count()
     }
 
-    /// Returns the event that is given up, if any. `accepted` counts the requests that the receiver has accepted so far.
+    /// Schedules a retry, or drops the event and returns it. `accepted` counts the requests that the receiver has accepted so far.
     pub(crate) fn fail(&mut self, batch: &Batch, failure: &Failure, accepted: u64, now: Instant) -> Option<Arc<Event>> {
         self.last_failure = Some(failure.text.clone());
         let is_unavailable = matches!(failure.status, None | Some(408 | 429 | 502..=504));

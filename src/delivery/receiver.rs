@@ -35,7 +35,7 @@ pub(crate) enum Kind {
     Webhook,
 }
 
-/// Its requests block. Their errors hold neither the URL nor the response, because both may contain secrets.
+/// A blocking client for one receiver. Its errors include neither the URL nor the response, because both may contain secrets.
 pub struct Receiver {
     pub(crate) kind: Kind,
     pub(crate) cluster: String,
@@ -131,7 +131,7 @@ impl Receiver {
         })
     }
 
-    /// The alerts of a source that Alertmanager holds, including silenced ones.
+    /// Fetches this source's firing alerts from Alertmanager, including silenced ones.
     pub(crate) fn firing(&self, source: &Source) -> Result<Vec<Alert>, Failure> {
         let filters = source.selector().into_iter().map(|(name, value)| ("filter", format!("{name}={value:?}")));
         let mut response = self.check(self.client()?.http.get(&self.url).query_pairs(filters).call())?;

@@ -18,14 +18,14 @@ use crate::queue::{Failure, Queue};
 use crate::receiver::{ALERTS_PER_REQUEST, Kind, Receiver};
 use crate::replicas::Replicas;
 
-/// Listing is costly for Alertmanager, so after the first two rounds only one in this many does it.
+/// Listing alerts is expensive for Alertmanager, so it happens in the first two rounds and then only every Nth round.
 const ROUNDS_PER_LISTING: u64 = 5;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 enum Stage {
     Waiting(Instant),
     Listing(JoinHandle<Result<Vec<Alert>, Failure>>),
-    /// Holds the alerts for which no page has had an open alarm so far.
+    /// The cursor, and the firing alerts that no open alarm has matched yet.
     Paging(Option<Cursor>, BTreeMap<Labels, Alert>),
 }
 
