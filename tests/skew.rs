@@ -158,9 +158,9 @@ fn the_format_level_is_raised_when_every_node_knows_it_and_from_then_on_older_pr
     };
     std::fs::remove_dir_all(cluster.dir().join("hotspare-0/data")).expect("the volume is lost");
     kept_out(&mut cluster, "run a newer version there");
-    // A node three minor versions ahead is refused, whatever its format level.
-    pretends(&mut cluster, 0, Some(&format!("version=0.{}.0;format_level={next}", minor + 4)));
-    kept_out(&mut cluster, "more than two minor versions apart");
+    // A node with another major version is refused, whatever its format level.
+    pretends(&mut cluster, 0, Some(&format!("version=1.0.0;format_level={next}")));
+    kept_out(&mut cluster, "their major versions differ");
     pretends(&mut cluster, 0, known);
     cluster.nodes[0].start();
     cluster.wait_ready();

@@ -40,32 +40,25 @@ pub(crate) fn level_at_handshake(reported: u32) -> u32 {
     if reported == 0 { HANDSHAKE_LEVEL_SINCE - 1 } else { reported }
 }
 
-/// Programs work together if they are at most this many minor versions apart.
-pub(crate) const MINORS_APART_MAX: u64 = 2;
+/// Versions 0.1 and 0.2 refuse peers that are two minor versions ahead, and can be part of a cluster below this format level.
+const REAL_VERSION_SINCE: u32 = 6;
+const ACCEPTED_BY_ALL: &str = "0.2.0+";
 
-/// Version 0.1 refuses peers after 0.2, and can be part of a cluster below this format level.
-const WITHOUT_0_1_SINCE: u32 = 5;
-const FOR_0_1: &str = "0.2.0+";
-
-/// The version to send to peers. While one of them may have version 0.1, 0.3.0 is sent as `0.2.0+0.3.0`.
+/// The version to send to peers. While one of them may have version 0.1 or 0.2, 0.4.0 is sent as `0.2.0+0.4.0`.
 pub(crate) fn announced_version(version: &str, cluster_level: u32) -> String {
-    let prefix =
-        if cluster_level < WITHOUT_0_1_SINCE && major_and_minor(version) == Some((0, 3)) { FOR_0_1 } else { "" };
-    format!("{prefix}{version}")
+    let may_be_refused = cluster_level < REAL_VERSION_SINCE && matches!(major_and_minor(version), Some((0, 3..)));
+    format!("{}{version}", if may_be_refused { ACCEPTED_BY_ALL } else { "" })
 }
 
 /// Undoes [`announced_version`].
 pub(crate) fn real_version(announced: &str) -> &str {
-    announced.strip_prefix(FOR_0_1).unwrap_or(announced)
+    announced.strip_prefix(ACCEPTED_BY_ALL).unwrap_or(announced)
 }
 
-/// Whether two versions differ in the major number or are too many minor versions apart. Unparsable versions count as
-/// compatible.
-pub(crate) fn versions_incompatible(one: &str, other: &str) -> bool {
-    match (major_and_minor(real_version(one)), major_and_minor(real_version(other))) {
-        (Some(one), Some(other)) => one.0 != other.0 || one.1.abs_diff(other.1) > MINORS_APART_MAX,
-        _ => false,
-    }
+/// Whether `version` is a major version behind `other`. Within a major version, the format level alone decides which programs
+/// work together. Unparsable versions count as compatible.
+pub(crate) fn is_too_old(version: &str, other: &str) -> bool {
+    major_and_minor(version).zip(major_and_minor(other)).is_some_and(|(version, other)| version.0 < other.0)
 }
 
 /// Parses the major and minor numbers of a version.
@@ -79,14 +72,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_that_are_three_minor_versions_apart_are_incompatible() {
-        for (one, other) in
-            [("1.4.0", "1.4.9"), ("1.4.0", "1.3.2"), ("0.1.0", "0.3.0"), ("simulated", "1.0.0"), ("", "1.9.0")]
-        {
-            assert!(!versions_incompatible(one, other), "{one} {other}");
+    fn only_an_earlier_major_version_is_too_old() {
+        for (version, other) in [("0.1.0", "0.4.0"), ("2.0.0", "1.0.0"), ("simulated", "1.0.0"), ("", "1.9.0")] {
+            assert!(!is_too_old(version, other), "{version} {other}");
         }
-        for (one, other) in [("1.4.0", "1.1.9"), ("0.2.0+0.3.0", "0.0.1"), ("1.0.0", "2.0.0")] {
-            assert!(versions_incompatible(one, other), "{one} {other}");
-        }
+        assert!(is_too_old("0.2.0+0.4.0", "1.0.0"));
+    }
+
+    #[test]
+    fn the_real_version_is_announced_once_no_peer_can_refuse_it() {
+        assert_eq!([5, 6].map(|level| announced_version("0.4.0", level)), ["0.2.0+0.4.0", "0.4.0"]);
+        assert_eq!(real_version("0.2.0+0.4.0"), "0.4.0");
     }
 }

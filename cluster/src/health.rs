@@ -5,7 +5,7 @@ use hotspare_types::{Epoch, Offset, PartitionId, ProblemReport, ReplicaReport, R
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::compat::{MINORS_APART_MAX, major_and_minor};
+use crate::compat::is_too_old;
 use crate::history::CandidateReason;
 use crate::kafka_outage::KafkaOutage;
 use crate::quorum::are_cut_off;
@@ -80,14 +80,6 @@ impl<'a> Host<'a> {
             return Err(CandidateReason::VersionTooOld);
         }
         Ok(report)
-    }
-}
-
-/// Whether `version` is at least three minor versions behind the active, and so may be unable to read its records.
-fn is_too_old(version: &str, active: &str) -> bool {
-    match (major_and_minor(active), major_and_minor(version)) {
-        (Some(active), Some(here)) => here.0 < active.0 || (here.0 == active.0 && here.1 + MINORS_APART_MAX < active.1),
-        _ => false,
     }
 }
 

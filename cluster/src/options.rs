@@ -39,7 +39,7 @@ pub struct Options {
     pub preferred: bool,
     /// Mutual TLS for peer connections, or `None` for plaintext.
     pub tls: Option<Arc<PeerTls>>,
-    /// Version of the program; peers that are three minor versions away are refused.
+    /// Version of the program; peers with another major version are refused.
     pub version: String,
     /// The highest supported format level. Only tests use a value other than [`FORMAT_LEVEL`](hotspare_types::FORMAT_LEVEL).
     pub format_level: u32,

@@ -175,10 +175,9 @@ fn wrong_version(new: &Hello, old: &Hello) -> Option<String> {
             old.slot, old.version, new.slot, new.cluster_level
         ));
     }
-    compat::versions_incompatible(&new.version, &old.version).then(|| {
+    compat::is_too_old(&old.version, &new.version).then(|| {
         format!(
-            "{} has version {}, {} has {}: they are more than two minor versions apart; upgrade the older one to a version in \
-             between first",
+            "{} has version {}, {} has {}: their major versions differ; run the same major version on all nodes",
             old.slot, old.version, new.slot, new.version
         )
     })
@@ -242,7 +241,7 @@ mod tests {
         let version = Err(RefusalReason::Version);
         assert_eq!(both(with("1.5.2", 4, 3)), Ok(1));
         assert_eq!(both(with("1.3.0", 3, 0)), Ok(1));
-        assert_eq!(both(with("1.1.9", 3, 3)), version);
+        assert_eq!(both(with("0.9.0", 3, 3)), version);
         assert_eq!(both(with("1.5.0", 4, 4)), version, "its cluster writes what this one cannot read");
         assert_eq!(both(with("1.3.0", 2, 2)), version);
         assert_eq!(both(with("", 0, 0)), version, "one that tells nothing knows level 2 at most");

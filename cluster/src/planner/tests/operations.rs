@@ -91,8 +91,8 @@ fn a_refusal_names_every_candidate_with_reason_and_numbers() {
         ("draining", "by alice: \"kernel\"", drain),
         ("stopping", "shutting down", |w, id| w.nodes.get_mut(&NodeId(id)).unwrap().report.stopping = true),
         ("nofailover", "node.nofailover", |w, id| w.nodes.get_mut(&NodeId(id)).unwrap().nofailover = true),
-        ("version_too_old", "version 0.1.0, the active has 0.4.0", |w, id| {
-            w.nodes.values_mut().for_each(|node| node.version = "0.4.0".into());
+        ("version_too_old", "version 0.1.0, the active has 1.0.0", |w, id| {
+            w.nodes.values_mut().for_each(|node| node.version = "1.0.0".into());
             w.nodes.get_mut(&NodeId(id)).unwrap().version = "0.1.0".into();
         }),
         ("cold", "5000 ms behind; warm is at most 1000 ms", |w, id| w.replica(id, 0).lag_ms = 5_000),
