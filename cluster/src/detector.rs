@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use hotspare_types::Slot;
+use hotspare_types::{Slot, Wait};
 
 use self::timeout::SilenceTimeout;
 use crate::history::{Evidence, Symptom};
@@ -185,11 +185,12 @@ impl Detector {
             Observation::Connected { incarnation } => self.on_message(slot, incarnation, true, now),
             Observation::Heard { incarnation } => self.on_message(slot, incarnation, false, now),
             Observation::Reset { incarnation } => {
+                let reset_at = self.frozen_since(now).unwrap_or(now);
                 if let Some(peer) = self.peers.get_mut(slot)
                     && peer.incarnation == incarnation
                     && !matches!(peer.status, Status::Gone(_))
                 {
-                    peer.reset_at = Some(now);
+                    peer.reset_at = Some(reset_at);
                 }
                 Vec::new()
             }
@@ -203,6 +204,14 @@ impl Detector {
             Observation::Goodbye { incarnation } => self.on_goodbye(slot, incarnation, now),
             Observation::Reported { reporter, view } => self.on_peer_view(slot, &reporter, view, now),
         }
+    }
+
+    /// The start of a long pause from which this node is just resuming. What it observes now may be that old.
+    fn frozen_since(&self, now: Moment) -> Option<Moment> {
+        let unnoticed = Pause { length: now.saturating_sub(self.ticked?), ended_at: now };
+        let is_ending =
+            |pause: &Pause| ms(pause.length) >= Wait::OUTAGE_MS && now <= pause.ended_at + self.settings.own_stall_max;
+        [self.own_pause, unnoticed].into_iter().find(is_ending).map(|pause| pause.ended_at - pause.length)
     }
 
     fn on_message(&mut self, slot: &Slot, incarnation: u64, handshake: bool, now: Moment) -> Vec<Finding> {

@@ -28,7 +28,7 @@ pub use statistics::{Statistics, TypicalFailover};
 pub use totals::{LastChange, Totals, phases_by_name};
 
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
-fn whole_ms(ms: f64) -> u64 {
+pub(crate) fn whole_ms(ms: f64) -> u64 {
     ms as u64
 }
 

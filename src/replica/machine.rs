@@ -36,6 +36,8 @@ pub struct Replica<M: StateMachine> {
     origin: Option<Arc<Origin>>,
     /// The broker's timestamp of the last progress record that the replica has followed.
     pub(super) followed_commit_ms: Option<i64>,
+    /// The same for the last one that consumed input.
+    pub(super) followed_input_ms: Option<i64>,
     /// The origin to record in this tenure's commits.
     pub(crate) tenure_origin: Origin,
     observer: Option<Arc<dyn StateObserver<M>>>,
@@ -123,6 +125,7 @@ impl<M: StateMachine> Replica<M> {
             checks: DigestChecks::default(),
             origin: None,
             followed_commit_ms: None,
+            followed_input_ms: None,
             tenure_origin: Origin::default(),
             observer: None,
             poisoned: BTreeSet::new(),

@@ -289,10 +289,15 @@ fn apply<M: StateMachine>(
     if record.key == Some(RESEED_KEY) && record.value.is_some() && retention::is_best_copy(replica, retained) {
         return Err(FollowError::Discontinuity("the changelog is being reseeded".to_owned()));
     }
+    let next_input = |replica: &Replica<M>| replica.progress().map(|progress| progress.next_input_offset);
+    let next_input_before = next_input(replica);
     if !replica.follow(record.offset, record.key, record.value, || Origin::from_headers(&record.headers()))? {
         return Ok(());
     }
     replica.followed_commit_ms = record.is_append_time.then_some(record.timestamp_ms);
+    if next_input(replica) != next_input_before {
+        replica.followed_input_ms = replica.followed_commit_ms;
+    }
     if retained.is_none() && replica.is_settled() {
         checkpoints.take_if_due(replica, gives_way);
         status.queries.serve(replica);

@@ -9,7 +9,7 @@ use super::last_run;
 use super::snapshot::{Context, Snapshot};
 use crate::compat::STANDSTILLS_SINCE;
 use crate::detector::{Moment, ms, ms_between};
-use crate::history::{EventKind, HistoryEvent, Phases, Reason, StandstillCause, StandstillReport};
+use crate::history::{EventKind, HistoryEvent, Phases, Reason, StandstillCause, StandstillReport, whole_ms};
 use crate::report::{PromotionOutcome, PromotionResult};
 use crate::state::{Command, State, Timing};
 use crate::transport::Report;
@@ -78,7 +78,8 @@ fn promotion(known: &Snapshot, cx: &Context<'_>, outcome: PromotionOutcome, age:
     }
     let timing = Some(Timing { phases_ms, total_ms: outcome.pause_ms.unwrap_or(total_ms) });
     let stop = stop.filter(|_| outcome.result == PromotionResult::Ok).and_then(|run| {
-        let partitions = vec![(partition, at.ms_since(run.until))];
+        let for_ms = at.ms_since(run.until).min(outcome.since_commit_ms.map_or(u64::MAX, whole_ms));
+        let partitions = vec![(partition, for_ms)];
         note(cx.state, StandstillReport { at, cause: StandstillCause::NoProgress, stop: Some(run.stop), partitions })
     });
     stop.into_iter().chain([Command::Outcome { outcome, timing, at }]).collect()

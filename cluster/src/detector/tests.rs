@@ -236,3 +236,15 @@ fn a_node_that_stalls_every_second_still_reaches_a_long_timeout() {
     assert_eq!((0..60).find(suspects), Some(6));
     assert_eq!(d.liveness(&slot("c")), Liveness::Live);
 }
+
+#[test]
+fn a_death_during_a_freeze_of_this_node_is_dated_to_the_start_of_the_freeze() {
+    for (reset_ms, last_sign_ms) in [(9_000, 1_000), (9_010, 1_000), (9_500, 9_500)] {
+        let mut d = connected();
+        run(&mut d, 0, 1_000, &[("b", 7), ("c", 8)]);
+        run(&mut d, 9_010, reset_ms, &[("b", 7), ("c", 8)]);
+        let _ = d.observe(&slot("b"), Observation::Reset { incarnation: 7 }, ms(reset_ms));
+        let _ = d.observe(&slot("b"), Observation::Refused, ms(reset_ms));
+        assert_eq!(d.verdict(&slot("b"), 7).unwrap().last_sign, ms(last_sign_ms));
+    }
+}

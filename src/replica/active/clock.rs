@@ -11,6 +11,8 @@ const REPLICATION_MS: i64 = 250;
 /// Longer than a usual failover, so that a busy partition pays no extra commit.
 const CONFIRMED_FOR_MS: i64 = 2_000;
 
+/// How far the clocks of two brokers usually differ at most.
+const BROKER_SKEW_MS: u64 = 250;
 /// If two clocks differ by more, one of them is wrong.
 const AHEAD_MAX_MS: i64 = 10_000;
 
@@ -89,6 +91,13 @@ impl InputClock {
         let read = |broker: BrokerTime| extrapolate(broker.time_ms, broker.seen_at, now.instant);
         let own_ms = self.first_broker.map_or(now.wall_ms, |first| read(first).max(now.wall_ms));
         self.broker.map(read).filter(|broker_ms| *broker_ms <= own_ms.saturating_add(AHEAD_MAX_MS)).unwrap_or(own_ms)
+    }
+
+    /// An upper bound of the time since a broker set this timestamp. It does not depend on the wall clock of any node.
+    pub(super) fn at_most_since(&self, timestamp_ms: i64, now: Instant) -> Option<Duration> {
+        let broker = self.broker?;
+        let since_ms = extrapolate(broker.time_ms, broker.seen_at, now).saturating_sub(timestamp_ms);
+        Some(Duration::from_millis(u64::try_from(since_ms).ok()? + BROKER_SKEW_MS))
     }
 
     /// Notes the newest end that a fetch has found, and the next input offset.
@@ -172,6 +181,14 @@ mod tests {
         fn proven(&mut self, now: Now, next: i64) -> Option<i64> {
             self.clock.tick(CLOCK, Offset(next), now).map(|ms| (ms + REPLICATION_MS - BEGIN_MS) / 1000)
         }
+    }
+
+    #[test]
+    fn the_age_of_a_commit_is_bounded_by_the_brokers_clock_unless_that_went_back() {
+        let Active { begin, clock } = Active::new();
+        let since = |timestamp_ms| clock.at_most_since(timestamp_ms, begin + Duration::from_secs(1));
+        assert_eq!(since(BEGIN_MS - 2_000), Some(Duration::from_millis(3_250)));
+        assert_eq!(since(BEGIN_MS + 2_000), None);
     }
 
     #[test]
