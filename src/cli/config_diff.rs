@@ -1,20 +1,26 @@
 //! `hotspare config show`, `diff` and `apply`.
 
 use std::io::{self, IsTerminal as _, Write};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use hotspare_admin::maintenance::settings::{
     Comparison, create_alarm_topic, differences, in_effect, plan_apply, read_settings,
 };
 use hotspare_api::Exit;
 use hotspare_api::client::Client;
+use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::OperationList;
 use hotspare_cluster::Operation;
 use hotspare_config::Config;
-use hotspare_windows::settings::InputSection;
+use hotspare_windows::settings::{InputSection, RULES_FORMAT_LEVEL, Semantics};
 
 use crate::failure::{CommandResult, Failure};
 use crate::operate::OperationArgs;
 use crate::table::{Align, list, table};
+
+const NEW_RULES_WITHIN: Duration = Duration::from_secs(10);
+const NEW_RULES_POLL: Duration = Duration::from_millis(200);
 
 pub(crate) fn show(config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
     let mut found = in_effect(config)?;
@@ -60,7 +66,7 @@ pub(crate) fn apply(
     confirm: impl Fn(&str) -> bool,
 ) -> CommandResult {
     config.semantics().warnings(None).iter().try_for_each(|warning| writeln!(err, "warning: {warning}"))?;
-    let outdated = read_settings(config)?.outdated()?;
+    let outdated = outdated_settings(config, args)?;
     let Some(cluster) = outdated.first() else {
         writeln!(err, "cluster {}", config.cluster.name)?;
         writeln!(out, "nothing to change: the cluster has these settings")?;
@@ -88,6 +94,21 @@ pub(crate) fn apply(
         return Ok(exit);
     }
     crate::topics::adopt(config, &args.next_request(), out, err)
+}
+
+/// The settings to replace. Right after `upgrade finalize`, this waits for the partitions to switch to the new rules.
+fn outdated_settings(config: &Config, args: &OperationArgs) -> Result<Vec<Arc<Semantics>>, Failure> {
+    let status = || Client::new(&args.client).get("/v1/status").ok()?.document::<StatusDoc>().ok();
+    let deadline = Instant::now() + NEW_RULES_WITHIN;
+    loop {
+        let outdated = read_settings(config)?.outdated()?;
+        let is_switching = outdated.iter().any(|it| it.rules_version() < config.semantics().rules_version())
+            && status().is_some_and(|status| status.format_level >= RULES_FORMAT_LEVEL);
+        if !is_switching || Instant::now() >= deadline {
+            return Ok(outdated);
+        }
+        std::thread::sleep(NEW_RULES_POLL);
+    }
 }
 
 /// The operation that has replaced the settings of this file, if any. The submission reports an unreachable cluster.
