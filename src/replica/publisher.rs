@@ -2,11 +2,13 @@
 //! records that are ahead of the state are not published twice when the input is replayed.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use hotspare_kafka::{Chunk, LogError, Message, OwnedRecord, Topic, Writer};
 use hotspare_system::wall_clock_ms;
 use hotspare_types::changelog::{Receipt, Receipts};
+use hotspare_types::state_machine::Clock;
 use hotspare_types::{IncidentKind, Offset, WallTime};
 
 use crate::audit::{Auditor, Outcome, hash, is_replaced, receipt_of};
@@ -16,12 +18,16 @@ use crate::transaction::Transaction;
 const JOURNAL_BYTES_MAX: usize = 2 << 20;
 /// How many offsets before a loss are searched for the last commit that survived.
 const LOOK_BACK: i64 = 1_000;
+/// Bounds the deduplication after a replay, because each promotion has to read the published records meanwhile.
+const AHEAD_FOR_MAX_MS: i64 = 2 * 86_400_000;
+/// Every commit carries the abandoned ranges.
+const ABANDONED_MAX: usize = 4;
 
 /// The kind of an incident, and its description for the operator.
 pub(super) type Finding = (IncidentKind, String);
 
-/// Returns the deduplication key and the version of an output, as the state machine's settings define them.
-pub(super) type IdentifyOutput = Arc<dyn Fn(&[u8]) -> Option<(u128, u64)> + Send + Sync>;
+/// Returns the deduplication key and the version of an output or alarm event, as the state machine's settings define them.
+pub(super) type IdentifyOutput = Arc<dyn Fn(&Message<'_>) -> Option<(u128, u64)> + Send + Sync>;
 
 /// What the recovery of all topics has in common.
 pub(super) struct Recovery<'a> {
@@ -29,6 +35,7 @@ pub(super) struct Recovery<'a> {
     /// Whether the changelog lacks the last commit.
     pub(super) is_detached: bool,
     pub(super) identify: IdentifyOutput,
+    pub(super) clock: Clock,
     pub(super) findings: Vec<Finding>,
 }
 
@@ -36,8 +43,10 @@ pub(super) struct Recovery<'a> {
 pub(super) struct Publisher {
     /// The alarm topic comes last, while it is in use.
     topics: Vec<TopicPublisher>,
-    /// Deduplication of replayed outputs ends when an input record at or after this offset is committed, and no timer is overdue.
+    /// The replay ends when an input record at or after this offset is committed, and no timer is overdue.
     pub(super) replay_end: Offset,
+    /// The log time of the last transaction.
+    log_time_ms: i64,
 }
 
 struct TopicPublisher {
@@ -54,7 +63,7 @@ struct TopicPublisher {
 impl Default for Publisher {
     fn default() -> Self {
         let topics = [Topic::Output, Topic::DeadLetters].map(|topic| TopicPublisher::new(topic, Receipt::default()));
-        Self { topics: topics.into(), replay_end: Offset(0) }
+        Self { topics: topics.into(), replay_end: Offset(0), log_time_ms: i64::MAX }
     }
 }
 
@@ -107,7 +116,10 @@ impl Publisher {
     }
 
     /// Adds the missing records to a transaction, and removes those that are already published.
-    pub(super) fn prepare(&mut self, transaction: &mut Transaction, uses_alarms: bool, has_overdue_timers: bool) {
+    pub(super) fn prepare(&mut self, transaction: &mut Transaction, uses_alarms: bool, clock: Clock) {
+        let before_ms = std::mem::replace(&mut self.log_time_ms, clock.log_time_ms);
+        // A larger rise may be an outage, in which timers wait.
+        let waited_ms = clock.log_time_ms.saturating_sub(before_ms).clamp(0, 2 * clock.step_ms);
         if !uses_alarms && transaction.published(Topic::Alarms).next().is_none() {
             // From here on, the operator may delete the topic.
             self.topics.retain(|own| own.topic != Topic::Alarms || !own.missing.is_empty());
@@ -117,8 +129,11 @@ impl Publisher {
             if let Some(ahead) = &own.ahead {
                 transaction.suppress(own.topic, |message| ahead.covers(message));
             }
-            if transaction.commit.next_input > self.replay_end && !has_overdue_timers {
-                (own.ahead, own.receipt.ahead_from) = (None, None);
+            if transaction.commit.next_input > self.replay_end && !clock.has_overdue_timers {
+                own.receipt.ahead_for_ms = (own.receipt.ahead_for_ms - waited_ms).max(0);
+                if own.receipt.ahead_for_ms == 0 || !clock.is_used {
+                    (own.ahead, own.receipt.ahead_from) = (None, None);
+                }
             }
             transaction.rewritten.extend(own.missing.drain(..).map(|record| (own.topic, record)));
             *receipt_of(&mut transaction.origin.receipts, own.topic) = Some(own.receipt.clone());
@@ -192,6 +207,7 @@ impl TopicPublisher {
                  are not published again"
             );
             with.findings.push((IncidentKind::OutputsAhead, detail));
+            self.abandon(from..fresh.from, with.clock);
         }
         if let Some(from) = self.receipt.ahead_from {
             auditor
@@ -203,9 +219,23 @@ impl TopicPublisher {
         let ahead_from = self.receipt.ahead_from.or(is_ahead.then_some(self.receipt.from));
         (self.ahead, self.is_denied) = (ahead_from.map(|_| published), false);
         if is_ahead || !is_kept || self.receipt.records == 0 {
-            self.receipt = Receipt { ahead_from, ..fresh };
+            let Receipt { ahead_for_ms, abandoned, .. } = std::mem::take(&mut self.receipt);
+            self.receipt = Receipt { ahead_from, ahead_for_ms, abandoned, ..fresh };
         }
         Ok(())
+    }
+
+    /// Notes the records of lost commits. A replayed reading starts its series' silence again, so a timer of those commits can fire a
+    /// second time after the replay. It has waited at most since the log time of the state.
+    fn abandon(&mut self, offsets: Range<Offset>, clock: Clock) {
+        if !clock.is_used || self.topic == Topic::DeadLetters {
+            return;
+        }
+        let Receipt { ahead_for_ms, abandoned, .. } = &mut self.receipt;
+        let lost_ms = wall_clock_ms().saturating_sub(clock.log_time_ms).clamp(0, AHEAD_FOR_MAX_MS);
+        *ahead_for_ms = (*ahead_for_ms).max(lost_ms + 4 * clock.step_ms + clock.tolerance_ms);
+        abandoned.push(offsets);
+        abandoned.drain(..abandoned.len().saturating_sub(ABANDONED_MAX));
     }
 
     /// Returns the lost records of which the active still has copies. Reports an incident if older records are lost too.
@@ -305,8 +335,7 @@ impl PublishedSet {
     }
 
     fn identify(&self, message: &Message<'_>) -> (u128, u64) {
-        let output = message.value.filter(|_| message.topic == Topic::Output);
-        output.and_then(|value| (self.identify)(value)).unwrap_or_else(|| (hash(message).into(), u64::MAX))
+        (self.identify)(message).unwrap_or_else(|| (hash(message).into(), u64::MAX))
     }
 
     fn insert(&mut self, message: &Message<'_>) {

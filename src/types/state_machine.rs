@@ -246,6 +246,11 @@ pub trait MachineSettings: Send + Sync + Sized + 'static {
     fn identify_output(&self, _value: &[u8]) -> Option<(u128, u64)> {
         None
     }
+
+    /// The deduplication key of an alarm event. With `None`, the event is deduplicated by its bytes.
+    fn identify_alarm(&self, _value: &[u8]) -> Option<u128> {
+        None
+    }
 }
 
 /// The digest and statistics of a state.

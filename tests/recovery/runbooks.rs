@@ -3,7 +3,9 @@
 use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::Node;
+use hotspare_harness::records::Rec;
 use hotspare_replica::checkpoint::{CheckpointFile, Directory};
+use hotspare_system::wall_clock_ms;
 use hotspare_windows::changelog::Counters;
 
 use super::WITHIN;
@@ -138,4 +140,34 @@ fn restart_input_counts_lost_records_while_the_nodes_are_stopped() {
     cluster.nodes[0].start();
     readings.assert_exact(&mut cluster, &[]);
     assert_eq!(cluster.progress(0).last().map(|progress| progress.counters.lost), Some(1));
+}
+
+#[test]
+fn timers_that_fired_after_the_backup_publish_nothing_twice_after_the_replay() {
+    let mut operator = Operator::new();
+    let settings = "window = { size = '1s', grace = '2s', idle_close = '4s' }\noutput.emit = 'on_time'\n\
+        [[alarm]]\nname = 'high'\nraise = 'value > 5'\nfor = '3s'";
+    let mut cluster = operator.plan(Broker::shared(), 1).config(settings).start();
+    operator.connect(&cluster, "hotspare.toml");
+    let send = |cluster: &mut TestCluster<'_>, device: &str, value: i64| {
+        let reading = serde_json::json!({"device": device, "ts": wall_clock_ms(), "value": value}).to_string();
+        cluster.broker.produce(&cluster.topic, &[0, 1].map(|partition| Rec::new(partition, device, reading.clone())));
+    };
+    let finals = |cluster: &TestCluster<'_>, device: &str| {
+        let outputs = cluster.broker.read_committed(&cluster.output_topic());
+        outputs.iter().map(Rec::text).filter(|it| it.contains(device) && it.contains("\"final\":true")).count()
+    };
+    send(&mut cluster, "early", 1);
+    cluster.wait_consumed();
+    operator.run("hotspare state export backup --config hotspare.toml", 0, &[]);
+    send(&mut cluster, "dying", 9);
+    cluster.wait_until("its windows are closed", WITHIN, |it| (finals(it, "dying") == 2).then_some(()));
+    lose_changelog_while_stopped(&mut cluster);
+    operator.run("hotspare state reseed backup --config hotspare.toml", 0, &[]);
+    cluster.wait_consumed();
+    // This reading ends the replay, and its timers are the last to fire.
+    send(&mut cluster, "later", 1);
+    cluster.wait_until("all windows are closed", WITHIN, |it| (finals(it, "later") == 2).then_some(()));
+    assert_eq!((finals(&cluster, "dying"), cluster.broker.read_committed(&cluster.alarm_topic()).len()), (2, 2));
+    operator.run("hotspare verify --config hotspare.toml", 0, &[]);
 }

@@ -1,6 +1,6 @@
 //! Compares the alarm topic with the events recomputed from the input.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 
@@ -18,15 +18,33 @@ const PUBLISHED: u64 = 1;
 const RECOMPUTED: u64 = 2;
 /// Recomputed from input that the user excluded from the check.
 const UNCHECKED: u64 = 3;
+/// Stands for the state of an abandoned event, which any state may follow.
+const ANY_STATE: u64 = 2;
 /// This many recomputed events are kept for the examples of a report.
 const TEXTS_MAX: usize = 1_000;
 
 #[derive(Deserialize)]
 struct Event {
+    #[serde(default)]
+    id: String,
     alarm: String,
     device: String,
     metric: Option<String>,
     state: String,
+}
+
+impl Event {
+    fn of(value: &[u8]) -> Option<Self> {
+        serde_json::from_slice(value).ok()
+    }
+
+    fn identity(&self) -> u64 {
+        xxh3_64([&*self.id, &*self.state].concat().as_bytes())
+    }
+
+    fn subject(&self) -> u64 {
+        xxh3_64(serde_json::json!([self.alarm, self.device, self.metric]).to_string().as_bytes())
+    }
 }
 
 /// Collects the published and the recomputed events. They are compared by their bytes.
@@ -37,27 +55,50 @@ pub(super) struct AlarmCheck {
     /// The columns are the hash of a rule with its subject, the offset of a published event, and whether it is `raised`.
     order: Sorter<3>,
     texts: BTreeMap<u64, String>,
+    /// The identities of the events that lost commits have published.
+    abandoned: BTreeSet<u64>,
+    /// The offsets at which one of them was published again.
+    repeated: Vec<u64>,
 }
 
 impl AlarmCheck {
     pub(super) fn new(partition: PartitionId, folder: PathBuf) -> Self {
-        Self { partition, rows: Sorter::new(folder.clone()), order: Sorter::new(folder), texts: BTreeMap::new() }
+        Self {
+            partition,
+            rows: Sorter::new(folder.clone()),
+            order: Sorter::new(folder),
+            texts: BTreeMap::new(),
+            abandoned: BTreeSet::new(),
+            repeated: Vec::new(),
+        }
     }
 
     /// Records an event from the topic. Unless it `is_compared`, it only proves that a recomputed event is not lost.
     pub(super) fn read(&mut self, offset: i64, value: &[u8], is_compared: bool) {
         let offset = offset.cast_unsigned();
         self.rows.push([xxh3_64(value), if is_compared { PUBLISHED } else { OUTSIDE }, offset]);
-        if is_compared && let Ok(Event { alarm, device, metric, state }) = serde_json::from_slice(value) {
-            let subject = xxh3_64(serde_json::json!([alarm, device, metric]).to_string().as_bytes());
-            self.order.push([subject, offset, u64::from(state == "raised")]);
+        if is_compared && let Some(event) = Event::of(value) {
+            self.order.push([event.subject(), offset, u64::from(event.state == "raised")]);
+            self.repeated.extend(self.abandoned.contains(&event.identity()).then_some(offset));
         }
+    }
+
+    /// Records an event of a lost commit. Its timers are not recomputed, so only its id and state can be compared.
+    pub(super) fn read_abandoned(&mut self, offset: i64, value: &[u8]) {
+        if let Some(event) = Event::of(value) {
+            self.order.push([event.subject(), offset.cast_unsigned(), ANY_STATE]);
+            self.abandoned.insert(event.identity());
+        }
+    }
+
+    fn is_abandoned(&self, value: &[u8]) -> bool {
+        !self.abandoned.is_empty() && Event::of(value).is_some_and(|event| self.abandoned.contains(&event.identity()))
     }
 
     /// Records a recomputed event. The topic must contain it if `is_checked`.
     pub(super) fn expect(&mut self, value: &[u8], is_checked: bool) {
         let hash = xxh3_64(value);
-        self.rows.push([hash, if is_checked { RECOMPUTED } else { UNCHECKED }, 0]);
+        self.rows.push([hash, if is_checked && !self.is_abandoned(value) { RECOMPUTED } else { UNCHECKED }, 0]);
         if self.texts.len() < TEXTS_MAX {
             self.texts.insert(hash, lossy_text(value));
         }
@@ -65,12 +106,15 @@ impl AlarmCheck {
 
     /// Reports all differences. An event that was not recomputed is wrong only if its offset is in `judged`.
     pub(super) fn finish(self, judged: std::ops::Range<i64>, findings: &mut Findings) -> io::Result<()> {
-        let Self { partition, rows, order, texts } = self;
+        let Self { partition, rows, order, texts, repeated, .. } = self;
         let example = |offset: Option<u64>, expected: Option<&String>, note| {
             let (offset, expected) = (offset.map(u64::cast_signed), expected.cloned());
             Example { partition, what: "alarm", offset, expected, found: None, note }
         };
         let differences = findings.lost + findings.duplicated + findings.wrong;
+        for offset in repeated {
+            findings.duplicated(|| example(Some(offset), None, "the event is already in the topic"));
+        }
         rows.for_each(1, |rows| {
             let (Some(&[_, first, _]), Some(&[hash, last, _])) = (rows.first(), rows.last()) else { return };
             let mut published = rows.iter().filter(|row| row[1] == PUBLISHED).map(|row| row[2]);
@@ -95,7 +139,10 @@ impl AlarmCheck {
         }
         order.for_each(1, |rows| {
             let starts_open = rows.first().is_some_and(|row| row[2] == 0) && judged.start == 0;
-            let repeated = rows.windows(2).filter(|pair| pair[0][2] == pair[1][2]).map(|pair| pair[1][1]);
+            let repeated = rows
+                .windows(2)
+                .filter(|pair| pair[0][2] == pair[1][2] && pair[0][2] != ANY_STATE)
+                .map(|pair| pair[1][1]);
             for offset in starts_open.then(|| rows[0][1]).into_iter().chain(repeated) {
                 findings.wrong(|| example(Some(offset), None, "raised and cleared do not alternate"));
             }

@@ -186,9 +186,9 @@ impl<'a> Check<'a> {
         let reaches_newest = reaches_newest && !changelog.is_mid_record();
         let topics_begin = self.find_begin(start.as_ref(), &replayed)?;
         let since_ms = topics_begin.state_ms;
-        let (outputs, last_output_ms) = self.read_outputs(&topics_begin)?;
+        let (outputs, last_output_ms) = self.read_outputs(&topics_begin, &replayed.origin.receipts)?;
         self.read_letters(&topics_begin)?;
-        let (alarm_events, judged_from) = self.read_alarms(&topics_begin)?;
+        let (alarm_events, judged_from) = self.read_alarms(&topics_begin, &replayed.origin.receipts)?;
         let is_replaying =
             end < initial_input_end && replayed.reseeded_ms.is_some_and(|reseeded_ms| last_output_ms <= reseeded_ms);
         let input_end = self.reader(Topic::Input).bounds()?.1;

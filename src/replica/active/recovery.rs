@@ -142,8 +142,13 @@ impl<M: StateMachine> Tenure<M> {
             return Ok(found);
         }
         let settings = Arc::clone(replica.settings());
-        let identify: IdentifyOutput = Arc::new(move |value| settings.identify_output(value));
-        let recovery = Recovery { auditor, is_detached, identify, findings: Vec::new() };
+        let identify: IdentifyOutput = Arc::new(move |message| match message.topic {
+            Topic::Output => settings.identify_output(message.value?),
+            Topic::Alarms => Some((settings.identify_alarm(message.value?)?, u64::MAX)),
+            _ => None,
+        });
+        let recovery =
+            Recovery { auditor, is_detached, identify, clock: replica.state().clock(), findings: Vec::new() };
         found.findings = replica.publisher.recover(recovery, chunks).await?;
         let has_lost_outputs = found.findings.iter().any(|(kind, _)| *kind == IncidentKind::OutputsLost);
         facts.can_replay_outputs = has_lost_outputs && self.can_replay(replica, replay_from).await?;

@@ -1,5 +1,7 @@
 //! Receipts let a replica check that the output, dead-letter and alarm topics still hold the committed records.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 use crate::Offset;
@@ -32,6 +34,13 @@ pub struct Receipt {
     /// During a replay: from this offset on, the topic holds records that the replay will produce again.
     #[serde(skip_serializing_if = "is_default")]
     pub ahead_from: Option<Offset>,
+    /// For how much log time after the replay timers can still produce those records again.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ahead_for_ms: i64,
+    /// The records of the last few runs of commits that the state has lost. Their timers cannot be replayed exactly, because the
+    /// log-time facts were lost with them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub abandoned: Vec<Range<Offset>>,
 }
 
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -1,7 +1,11 @@
 //! Reads what the cluster published for one partition: outputs, dead letters and alarm events.
 
+use std::ops::Range;
+
 use hotspare_kafka::Topic;
 use hotspare_types::Offset;
+use hotspare_types::changelog::{Receipt, Receipts};
+use hotspare_windows::window::OutputKey;
 
 use super::Check;
 use crate::verify::changelog::Changelog;
@@ -27,6 +31,8 @@ pub(super) struct Begin {
     restarted_ms: Option<i64>,
     /// Records up to this time predate `hotspare state import` or `discard`, and are not checked.
     replaced_ms: Option<i64>,
+    /// The receipts of the start state.
+    receipts: Receipts,
 }
 
 impl Begin {
@@ -34,6 +40,21 @@ impl Begin {
     fn offset(&self, by_receipt: Option<Offset>, by_time: Offset) -> Offset {
         by_receipt.filter(|offset| self.commit_ms.is_none() || *offset > by_time).unwrap_or(by_time)
     }
+}
+
+/// Whether a commit that the state has lost published this offset.
+fn is_abandoned(newest: Option<&Receipt>, offset: Offset) -> bool {
+    newest.is_some_and(|receipt| receipt.abandoned.iter().any(|offsets| offsets.contains(&offset)))
+}
+
+/// The records before `first` that were still ahead of the start state, so that the active has not published them again.
+fn ahead_of_start(
+    reader: &RangeReader<'_>,
+    start: Option<&Receipt>,
+    first: Offset,
+) -> Result<Range<Offset>, VerifyError> {
+    let Some(from) = start.and_then(|receipt| receipt.ahead_from) else { return Ok(first..first) };
+    Ok(from.max(reader.bounds()?.0)..first)
 }
 
 impl Check<'_> {
@@ -57,18 +78,22 @@ impl Check<'_> {
             published_ms: Some(published_ms),
             restarted_ms,
             replaced_ms: restarted_ms.min(changelog.reseeded_ms),
+            receipts: receipts.clone(),
         })
     }
 
     /// Reads the output topic, and returns the number of outputs and the timestamp of the last one.
-    pub(super) fn read_outputs(&mut self, begin: &Begin) -> Result<(u64, i64), VerifyError> {
+    pub(super) fn read_outputs(&mut self, begin: &Begin, newest: &Receipts) -> Result<(u64, i64), VerifyError> {
         if !self.options.against.output {
             return Ok((0, i64::MIN));
         }
         let (mut count, mut last_ms) = (0, i64::MIN);
         let reader = self.reader(Topic::Output);
         let (from, end, _) = reader.since(begin.published_ms)?;
-        reader.read(begin.offset(begin.output, from), end, |record| {
+        let (first, format) = (begin.offset(begin.output, from), self.config.semantics().output().format);
+        let ahead = ahead_of_start(&reader, begin.receipts.output.as_ref(), first)?;
+        reader.read(ahead.start, ahead.end, |record| self.outputs.read_earlier(record.key, record.value))?;
+        reader.read(first, end, |record| {
             count += 1;
             last_ms = record.timestamp_ms;
             if begin.output.is_some()
@@ -76,7 +101,10 @@ impl Check<'_> {
             {
                 self.outputs.judge_from(record.offset.0);
             }
-            if begin.replaced_ms.is_some_and(|replaced_ms| record.timestamp_ms <= replaced_ms) {
+            // Timers decide which states of an open window are published. A final output must be right in any case.
+            let is_abandoned_state = is_abandoned(newest.output.as_ref(), record.offset)
+                && OutputKey::of(format, record.value.unwrap_or_default()).is_some_and(|key| !key.is_final);
+            if is_abandoned_state || begin.replaced_ms.is_some_and(|replaced_ms| record.timestamp_ms <= replaced_ms) {
                 self.outputs.read_earlier(record.key, record.value);
             } else {
                 self.outputs.read(record.offset.0, record.key, record.value, &mut self.findings);
@@ -112,7 +140,7 @@ impl Check<'_> {
     }
 
     /// Reads the alarm topic. Returns the number of events, and the offset from which all are newer than the start state.
-    pub(super) fn read_alarms(&mut self, begin: &Begin) -> Result<(u64, Offset), VerifyError> {
+    pub(super) fn read_alarms(&mut self, begin: &Begin, newest: &Receipts) -> Result<(u64, Offset), VerifyError> {
         let reader = self.reader(Topic::Alarms);
         let Some(check) = &mut self.alarms else { return Ok((0, Offset(0))) };
         let (from, end, _) = reader.since(begin.published_ms)?;
@@ -120,17 +148,22 @@ impl Check<'_> {
         // A drill is not blamed for foreign events that precede it.
         let is_drill = !self.options.outputs_from.is_empty();
         let start_ms = begin.state_ms.filter(|_| begin.alarms.is_none() || is_drill);
+        let ahead = ahead_of_start(&reader, begin.receipts.alarms.as_ref(), judged_from)?;
+        reader.read(ahead.start, ahead.end, |record| {
+            check.read_abandoned(record.offset.0, record.value.unwrap_or_default())
+        })?;
         let mut count = 0;
         reader.read(judged_from, end, |record| {
             count += 1;
             if start_ms.is_some_and(|start_ms| record.timestamp_ms <= start_ms.saturating_add(CLOCK_SKEW_MAX_MS)) {
                 judged_from = Offset(record.offset.0 + 1);
             }
-            check.read(
-                record.offset.0,
-                record.value.unwrap_or_default(),
-                Some(record.timestamp_ms) > begin.replaced_ms,
-            );
+            let value = record.value.unwrap_or_default();
+            if is_abandoned(newest.alarms.as_ref(), record.offset) {
+                check.read_abandoned(record.offset.0, value);
+            } else {
+                check.read(record.offset.0, value, Some(record.timestamp_ms) > begin.replaced_ms);
+            }
         })?;
         Ok((count, judged_from))
     }
