@@ -103,16 +103,16 @@ class Brokers:
 class Turn:
     """One program in one case: its cluster, and its row of the table."""
 
-    def __init__(self, options: argparse.Namespace, brokers: Brokers, program: Path, partitions: int, nodes: int = 3, **more: str) -> None:
+    def __init__(self, options: argparse.Namespace, brokers: Brokers, program: Path, partitions: int, nodes: int = 3) -> None:
         self.options, self.brokers, self.partitions = options, brokers, partitions
         work = Path(tempfile.mkdtemp(prefix="nodes.", dir=brokers.work))
-        overrides = f"kafka.properties = {toml_value(brokers.properties)}\n{more.pop('overrides', '')}"
+        overrides = f"kafka.properties = {toml_value(brokers.properties)}\noutput.emit = 'final'"
         name = f"scale-{len(list(brokers.work.glob('nodes.*')))}"
         # No commit interval is set: a program may treat one that is set differently from its default.
-        self.cluster = Cluster(program, work, "", partitions, nodes, 2, None, copies=brokers.count, name=name, overrides=overrides, **more)
+        self.cluster = Cluster(program, work, "", partitions, nodes, 1, None, "1h", copies=brokers.count, name=name, overrides=overrides)
         self.row = {"program": str(program), "partitions": str(partitions)}
         self.load: Load | None = None
-        self.outages_ms: list[float] = []
+        self.outages_ms: dict[signal.Signals, list[float]] = {signal.SIGKILL: [], signal.SIGSTOP: []}
         self.verdict = "not verified"
 
     @contextmanager
@@ -168,8 +168,8 @@ class Turn:
         actives = Counter(self.cluster.actives().values())
         return "/".join(str(actives[node.slot]) for node in self.cluster.nodes)
 
-    def kill(self) -> list[dict[str, Any]]:
-        """Kills the node with most actives, and starts it when they are back. Gives the failovers."""
+    def kill(self, fault: signal.Signals) -> list[dict[str, Any]]:
+        """Kills or freezes the node with most actives, and restarts it when they are back. Gives the failovers."""
         assert self.load
         self.load.check()
         cluster, before, actives = self.cluster, self.last_event(), self.cluster.actives()
@@ -178,10 +178,10 @@ class Turn:
         # Each partition gets a reading at the kill, so that the outage does not include a wait for the load's next one.
         readings = {p: batch(json.dumps({"device_id": f"at-kill-{p}", "ts": now_ms(), "value": 1}).encode()) for p in partitions}
         leaders = connect(self.brokers.direct, cluster.input, partitions)
-        watcher = Watcher(self.brokers.direct, cluster.output, partitions)
+        watcher = Watcher(self.brokers.direct, f"{cluster.name}-changelog", partitions)
         began = time.monotonic()
-        victim.send(signal.SIGKILL)
-        # A node commits only what the broker has acknowledged. So a committed output that was appended later is a successor's.
+        victim.send(fault)
+        # A node commits only what the broker has acknowledged. So a committed record that was appended later is a successor's.
         dead_ms = now_ms()
         for connection, led in leaders.items():
             connection.request(Api.Produce, 3, produce(cluster.input, {p: readings[p] for p in led}))
@@ -190,13 +190,14 @@ class Turn:
             with connection:
                 connection.produced()
         if missing := len(partitions) - len(seen):
-            raise RuntimeError(f"{missing} of {len(partitions)} partitions are not back {self.options.back_within:g} s after a kill")
+            raise RuntimeError(f"{missing} of {len(partitions)} partitions are not back {self.options.back_within:g} s after {fault.name}")
         first_ms, last_ms = ((pick(seen.values()) - began) * 1000 for pick in (min, max))
-        self.outages_ms.append(last_ms)
-        self.row["kills"] = str(len(self.outages_ms))
-        self.row["outage in ms: min, median, max"] = " / ".join(f"{pick(self.outages_ms):.0f}" for pick in (min, statistics.median, max))
-        say(f"killed {victim.slot} with {len(partitions)} actives: the first is back after {first_ms:.0f} ms, all after {last_ms:.0f} ms")
-        victim.process.wait(timeout=60)
+        outages_ms = self.outages_ms[fault]
+        outages_ms.append(last_ms)
+        self.row[f"{fault.name}: times"] = str(len(outages_ms))
+        self.row[f"{fault.name}: min, median, max in ms"] = " / ".join(f"{pick(outages_ms):.0f}" for pick in (min, statistics.median, max))
+        say(f"{fault.name} of {victim.slot} with {len(partitions)} actives: back after {first_ms:.0f} to {last_ms:.0f} ms")
+        victim.end()
         victim.start()
         self.whole()
         time.sleep(self.options.rest)
@@ -206,8 +207,11 @@ class Turn:
         say(f"  whole again after {len(failovers)} failovers ({reasons}); actives {self.spread()}")
         return failovers
 
-    def kills(self, default_count: int) -> None:
-        failovers = [event for _ in range(self.options.kills or default_count) for event in self.kill()]
+    def median_kill_ms(self) -> float:
+        return statistics.median(self.outages_ms[signal.SIGKILL])
+
+    def kills(self, default_count: int, fault: signal.Signals = signal.SIGKILL) -> None:
+        failovers = [event for _ in range(self.options.kills or default_count) for event in self.kill(fault)]
         phases: dict[str, list[float]] = {}
         for event in failovers:
             for phase, ms in event["phases_ms"].items():
@@ -227,7 +231,7 @@ def case_partitions(options: argparse.Namespace, ends: ExitStack, work: Path) ->
     brokers = Brokers(ends, work, is_secured=True, rtt_ms=options.rtt_ms)
     rows: list[Row] = []
     medians_ms: dict[int, float] = {}
-    for index, partitions in enumerate(options.partitions or [4, 96]):
+    for index, partitions in enumerate(options.partitions or [4, 96, 480]):
         for number, program in enumerate(options.program):
             turn = Turn(options, brokers, program, partitions)
             with turn.running(rows):
@@ -235,10 +239,11 @@ def case_partitions(options: argparse.Namespace, ends: ExitStack, work: Path) ->
                 turn.whole()
                 turn.warm_up(options.rate or 2000)
                 turn.kills(5)
+                turn.kills(5, signal.SIGSTOP)
                 if index == 0:
-                    medians_ms[number] = statistics.median(turn.outages_ms)
+                    medians_ms[number] = turn.median_kill_ms()
                 elif number in medians_ms:
-                    turn.row["times the first size"] = f"{statistics.median(turn.outages_ms) / medians_ms[number]:.1f}"
+                    turn.row["times the first size"] = f"{turn.median_kill_ms() / medians_ms[number]:.1f}"
                 turn.verify()
     return rows
 
@@ -260,7 +265,7 @@ def case_traffic(options: argparse.Namespace, ends: ExitStack, work: Path) -> li
     rows: list[Row] = []
     for partitions in options.partitions or [16]:
         for program in options.program:
-            turn = Turn(options, brokers, program, partitions, window="1h", overrides='output.emit = "final"')
+            turn = Turn(options, brokers, program, partitions)
             with turn.running(rows):
                 turn.start()
                 turn.whole()
@@ -347,7 +352,7 @@ def case_floor(options: argparse.Namespace, ends: ExitStack, work: Path) -> list
                 time.sleep(options.rest)
                 floor_ms = measure_floor(brokers, successors)
                 turn.row["floor"] = f"{floor_ms:.1f} ms"
-                turn.row["times the floor"] = f"{statistics.median(turn.outages_ms) / floor_ms:.1f}"
+                turn.row["times the floor"] = f"{turn.median_kill_ms() / floor_ms:.1f}"
                 turn.row["round trip"] = f"{statistics.median(successors[0].round_trip_ms() for _ in range(FLOOR_TIMES)):.1f} ms"
     return rows
 
@@ -371,7 +376,7 @@ def parse_options() -> argparse.Namespace:
     add = parser.add_argument
     add("--program", type=Path, action="append", required=True, help="the nodes; may be repeated. The first one also sends the load")
     add("--only", type=lambda text: text.split(","), default=list(CASES), metavar="NAME,...", help=f"of {','.join(CASES)}")
-    add("--partitions", type=numbers, metavar="N,...", help="default by case: 4,96; 16; 480; 4")
+    add("--partitions", type=numbers, metavar="N,...", help="default by case: 4,96,480; 16; 480; 4")
     add("--kills", type=int, metavar="N", help="default: 5, and 2 in `many`")
     add("--rate", type=int, metavar="N", help="readings a second; default: 2000, and 160 in `traffic`")
     add("--rtt-ms", type=float, metavar="MS", help="round trip from nodes to brokers, not in `traffic`; default: 2 in `floor`, else none")
