@@ -41,6 +41,8 @@ struct Partition {
     next: i64,
     /// Commits leave out the records for these topics.
     muted: Vec<Topic>,
+    /// The next output that contains this text is published twice.
+    doubled: Option<&'static str>,
 }
 
 impl Partition {
@@ -75,6 +77,7 @@ impl Partition {
             input: Vec::new(),
             next: 0,
             muted: Vec::new(),
+            doubled: None,
             kafka,
             world,
             config,
@@ -140,7 +143,11 @@ impl Partition {
         let message = |topic, key, value, headers| Message { topic, key, value, headers };
         let mut all = Vec::new();
         all.extend(batch.entries().map(|it| message(Topic::Changelog, Some(it.key), it.value, &[][..])));
-        all.extend(batch.outputs().map(|it| message(Topic::Output, Some(it.key), Some(it.value), &[])));
+        for output in batch.outputs() {
+            let doubled = self.doubled.take_if(|text| String::from_utf8_lossy(output.value).contains(*text));
+            let published = || message(Topic::Output, Some(output.key), Some(output.value), &[]);
+            all.extend(doubled.map(|_| published()).into_iter().chain([published()]));
+        }
         all.extend(
             batch.dead_letters.iter().map(|it| message(Topic::DeadLetters, None, it.value.as_deref(), &it.headers)),
         );
@@ -157,7 +164,11 @@ impl Partition {
     }
 
     fn configure(&mut self, more: &str) {
-        let wanted = Semantics::from_toml(&format!("{CONFIG}{more}")).unwrap();
+        self.apply(&format!("{CONFIG}{more}"));
+    }
+
+    fn apply(&mut self, config: &str) {
+        let wanted = Semantics::from_toml(config).unwrap();
         self.store.reconfigure_in_batch(self.store.plan_reconfiguration(&wanted, Offset(self.next)).unwrap());
         self.commit();
     }
@@ -405,7 +416,7 @@ fn a_resumed_run_finds_a_foreign_output_before_its_first_own_one() {
 
 #[test]
 fn a_resumed_run_does_not_take_an_earlier_output_for_the_one_that_a_reset_repeats() {
-    for muted in [vec![], vec![Topic::Output]] {
+    for (muted, doubled) in [(vec![], None), (vec![Topic::Output], None), (vec![], Some("\"final\":true"))] {
         let mut partition = resumed();
         let window: serde_json::Value = partition.store.open_windows()[0].parse().unwrap();
         let reset =
@@ -415,11 +426,34 @@ fn a_resumed_run_does_not_take_an_earlier_output_for_the_one_that_a_reset_repeat
         partition.store.apply_change(settings);
         partition.commit();
         partition.muted.clone_from(&muted);
+        partition.doubled = doubled;
         let again = partition.input.clone();
         partition.kafka().append("input", 0, &again).unwrap();
         partition.input.extend(again);
         partition.read(45..90);
         let report = partition.verify().unwrap();
-        assert_eq!((report.lost >= 4, report.is_clean()), (!muted.is_empty(), muted.is_empty()), "{report:#?}");
+        assert_eq!((report.lost >= 4, report.duplicated), (!muted.is_empty(), doubled.is_some().into()), "{report:#?}");
+        assert_eq!(report.is_clean(), muted.is_empty() && doubled.is_none(), "{report:#?}");
+    }
+}
+
+#[test]
+fn a_resumed_run_finds_a_doubled_revision_of_a_window_that_was_published_on_time() {
+    for doubled in [None, Some("\"final\":false")] {
+        let mut partition = resumed();
+        partition.apply(&(CONFIG.replace("changes", "on_time") + "grace = \"1d\""));
+        partition.feed(30);
+        assert!(partition.verify().unwrap().is_clean());
+        partition.doubled = doubled;
+        let late = partition.input[61].clone();
+        partition.kafka().append("input", 0, std::slice::from_ref(&late)).unwrap();
+        partition.input.push(late);
+        partition.read(75..76);
+        let report = partition.verify().unwrap();
+        assert_eq!(
+            (report.duplicated, report.is_clean()),
+            (doubled.is_some().into(), doubled.is_none()),
+            "{report:#?}"
+        );
     }
 }
