@@ -11,6 +11,7 @@ mod load;
 mod meters;
 mod schedule;
 mod site;
+mod soak;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -189,20 +190,25 @@ fn run(scene: &mut Scene<'_>, load: &Load, tally: &mut Tally) {
     tally.failovers = Some(history.iter().filter(|event| event["kind"] == "failover").count());
 }
 
+/// Records a skip if this machine cannot make network namespaces.
+fn network(brokers: usize) -> Option<(Network, Places)> {
+    let made = Network::new().and_then(|mut network| {
+        let places = Places::in_network(&mut network, brokers)?;
+        Ok((network, places))
+    });
+    if let Err(reason) = &made {
+        assert!(variable("REQUIRED").is_none(), "no network can be made for the nemesis: {reason}");
+        skip("the nemesis", reason);
+    }
+    made.ok()
+}
+
 #[test]
 fn whatever_fails_the_result_is_that_of_a_clean_run() {
     let seed = number("SEED", 1);
     let brokers = usize::try_from(number("BROKERS", 1)).expect("few");
     assert!(brokers == 1 || brokers == 3, "HOTSPARE_NEMESIS_BROKERS={brokers}: it must be 1 or 3");
-    let made = Network::new().and_then(|mut network| {
-        let places = Places::in_network(&mut network, brokers)?;
-        Ok((network, places))
-    });
-    let (network, places) = match made {
-        Ok(made) => made,
-        Err(reason) if variable("REQUIRED").is_none() => return skip("the nemesis", &reason),
-        Err(reason) => panic!("no network can be made for the nemesis: {reason}"),
-    };
+    let Some((network, places)) = network(brokers) else { return };
     let running = start_brokers(&places);
     let semantics = meters::settings(seed).toml();
     let (cluster, disks) = start_nodes(&running, &places, &semantics);

@@ -1,7 +1,7 @@
 //! Recovery from the loss of most or all disks, and from actives that hang.
 
 mod backup;
-mod operator;
+pub mod operator;
 mod runbooks;
 
 use std::process::Command;

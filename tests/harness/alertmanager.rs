@@ -1,4 +1,4 @@
-//! A real Alertmanager on loopback that notifies nobody.
+//! A real Alertmanager that notifies nobody.
 
 use std::process::{Child, Command, Stdio};
 
@@ -9,29 +9,35 @@ use crate::ports::Port;
 pub struct Alertmanager {
     command: Command,
     process: Child,
-    port: Port,
+    address: String,
+    _port: Port,
     _folder: tempfile::TempDir,
 }
 
 impl Alertmanager {
     /// Records a skip if it is not installed.
     pub fn start() -> Option<Self> {
+        Self::start_at("127.0.0.1")
+    }
+
+    pub fn start_at(host: &str) -> Option<Self> {
         let port = Port::reserve();
+        let address = format!("{host}:{}", port.number);
         let folder = tempfile::tempdir().expect("a folder");
         std::fs::write(folder.path().join("am.yml"), "route: {receiver: none}\nreceivers: [{name: none}]")
             .expect("a file");
         let mut command = Command::new("prometheus-alertmanager");
         command.args(["--config.file=am.yml", "--storage.path=am", "--cluster.listen-address=", "--log.level=warn"]);
-        command.arg(format!("--web.listen-address={}", port.address())).current_dir(&folder).stdout(Stdio::null());
+        command.arg(format!("--web.listen-address={address}")).current_dir(&folder).stdout(Stdio::null());
         let process = command
             .spawn()
             .map_err(|_| crate::skip("Alertmanager", "prometheus-alertmanager is not installed"))
             .ok()?;
-        Some(Self { command, process, port, _folder: folder })
+        Some(Self { command, process, address, _port: port, _folder: folder })
     }
 
     pub fn url(&self) -> String {
-        format!("http://{}", self.port.address())
+        format!("http://{}", self.address)
     }
 
     pub fn kill(&mut self) {

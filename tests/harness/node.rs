@@ -43,7 +43,7 @@ impl DerefMut for Node {
     }
 }
 
-pub(crate) fn node_program() -> String {
+pub fn node_program() -> String {
     std::env::var("HOTSPARE_TEST_NODE").unwrap_or_else(|_| crate::program())
 }
 

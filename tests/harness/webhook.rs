@@ -34,7 +34,11 @@ pub struct Webhook {
 
 impl Webhook {
     pub fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        Self::start_at("127.0.0.1")
+    }
+
+    pub fn start_at(host: &str) -> Self {
+        let listener = TcpListener::bind((host, 0)).expect("a port");
         let webhook = Self { address: listener.local_addr().expect("an address"), state: Arc::default() };
         let state = Arc::downgrade(&webhook.state);
         std::thread::spawn(move || {

@@ -80,6 +80,12 @@ impl Scene<'_> {
         Ok(self.cluster.nodes[victim].slot.clone())
     }
 
+    /// Starts a stopped node with another program.
+    pub fn start_program(&mut self, node: usize, program: &str) {
+        self.cluster.nodes[node].command[self.places.nodes[node].prefix().len()] = program.to_owned();
+        self.cluster.nodes[node].start();
+    }
+
     fn hit_all(&mut self, step: &Step) {
         match step.kind {
             Kind::CutKafkaAll => {

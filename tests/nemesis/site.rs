@@ -30,6 +30,7 @@ commit_interval = "100ms"
 pub struct Places {
     pub brokers: Vec<NetworkHost>,
     pub nodes: Vec<NetworkHost>,
+    pub client: NetworkHost,
 }
 
 impl Places {
@@ -38,8 +39,9 @@ impl Places {
         let brokers =
             (1..=brokers).map(|number| network.add_host(&format!("kafka{number}"))).collect::<Result<_, _>>()?;
         let nodes = (0..NODES).map(|number| network.add_host(&format!("node{number}"))).collect::<Result<_, _>>()?;
-        network.add_host("client")?.enter()?;
-        Ok(Places { brokers, nodes })
+        let client = network.add_host("client")?;
+        client.enter()?;
+        Ok(Places { brokers, nodes, client })
     }
 
     /// Ends all cuts and delays.
@@ -53,6 +55,13 @@ impl Places {
 pub struct Disks {
     pub full: Result<Disk, String>,
     pub breaks: Result<Disk, String>,
+}
+
+impl Disks {
+    pub fn none() -> Self {
+        let absent = || Err("the nodes have ordinary folders".to_owned());
+        Self { full: absent(), breaks: absent() }
+    }
 }
 
 /// A single broker gets an authorizer. Several would need a super user to elect a controller, and no ACL restricts that user.
