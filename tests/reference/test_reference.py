@@ -4,6 +4,7 @@ import itertools
 import json
 import math
 import random
+import re
 import unittest
 from fractions import Fraction
 from pathlib import Path
@@ -309,9 +310,15 @@ class Whole(unittest.TestCase):
                 self.assertEqual(windows.differences(path.read_text(encoding="utf-8")), [])
 
     def test_defaults_are_those_of_the_page(self):
-        page = (Path(__file__).parents[2] / "docs/reference/semantics.md").read_text(encoding="utf-8")
-        block = page.split("```toml\n")[1].split("```")[0]
-        self.assertEqual(configuration.read(block), configuration.read('[input]\ntopic = "iot"\n'))
+        page = (Path(__file__).parents[2] / "docs/reference/settings.md").read_text(encoding="utf-8")
+        # The reference does not decode binary data, and the other tables exist only if they are configured.
+        unknown = "start`|encoding|compression|connect_decimals|max_decompressed_bytes"
+        key = rf"(?:window|output|input(?:\.(?:device|time|limits|dedup))?)\.(?!{unknown})\w+"
+        rows = re.findall(rf"^\| `({key})` \| `(.+?)` \|", page, re.MULTILINE)
+        self.assertGreater(len(rows), 20)
+        lines = [f"{key} = {value if re.fullmatch('true|false|[0-9]+|.*]', value) else json.dumps(value)}\n" for key, value in rows]
+        topic = 'input.topic = "iot"\n'
+        self.assertEqual(configuration.read(topic + "".join(lines)), configuration.read(topic))
 
     def test_configurations_that_the_page_refuses(self):
         for refused in json.loads((Path(__file__).parent / "refused.json").read_text(encoding="utf-8")):

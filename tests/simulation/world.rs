@@ -305,7 +305,7 @@ impl World {
         }
     }
 
-    /// P18: the history agrees with the observer, once the last reports have arrived.
+    /// P19: the history agrees with the observer, once the last reports have arrived.
     fn check_downtime(&mut self) {
         let config = &self.configs[0];
         let interval =
