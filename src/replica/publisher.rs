@@ -20,7 +20,7 @@ const JOURNAL_BYTES_MAX: usize = 2 << 20;
 const LOOK_BACK: i64 = 1_000;
 /// Bounds the deduplication after a replay, because each promotion has to read the published records meanwhile.
 const AHEAD_FOR_MAX_MS: i64 = 2 * 86_400_000;
-/// Every commit carries the abandoned ranges.
+/// Limits the size of the receipts, which every progress record includes.
 const ABANDONED_MAX: usize = 4;
 
 /// The kind of an incident, and its description for the operator.
@@ -118,7 +118,7 @@ impl Publisher {
     /// Adds the missing records to a transaction, and removes those that are already published.
     pub(super) fn prepare(&mut self, transaction: &mut Transaction, uses_alarms: bool, clock: Clock) {
         let before_ms = std::mem::replace(&mut self.log_time_ms, clock.log_time_ms);
-        // A larger rise may be an outage, in which timers wait.
+        // Cap the step, because a larger jump may be an outage, which pauses the timers.
         let waited_ms = clock.log_time_ms.saturating_sub(before_ms).clamp(0, 2 * clock.step_ms);
         if !uses_alarms && transaction.published(Topic::Alarms).next().is_none() {
             // From here on, the operator may delete the topic.

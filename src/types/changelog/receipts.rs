@@ -34,10 +34,10 @@ pub struct Receipt {
     /// During a replay: from this offset on, the topic holds records that the replay will produce again.
     #[serde(skip_serializing_if = "is_default")]
     pub ahead_from: Option<Offset>,
-    /// For how much log time after the replay timers can still produce those records again.
+    /// The remaining log time for which deduplication continues after the replay.
     #[serde(skip_serializing_if = "is_default")]
     pub ahead_for_ms: i64,
-    /// The records of the last few runs of commits that the state has lost. Their timers cannot be replayed exactly, because the
+    /// The latest offset ranges whose commits are missing from the changelog. Their timers cannot be replayed exactly, because the
     /// log-time facts were lost with them.
     #[serde(skip_serializing_if = "is_default")]
     pub abandoned: Vec<Range<Offset>>,

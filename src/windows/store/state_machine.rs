@@ -346,7 +346,7 @@ impl MachineSettings for Semantics {
         Some((xxh3_128(key.window.concat().as_bytes()), if key.is_final { u64::MAX } else { key.count }))
     }
 
-    /// The other fields can differ in a replay, in which a reading ends a duration that a timer had ended.
+    /// Uses only `id` and `state`. A replay can trigger the event by a reading instead of a timer, which changes other fields.
     fn identify_alarm(&self, value: &[u8]) -> Option<u128> {
         let event: serde_json::Value = serde_json::from_slice(value).ok()?;
         Some(xxh3_128([event["id"].as_str()?, event["state"].as_str()?].concat().as_bytes()))

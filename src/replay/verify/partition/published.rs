@@ -42,7 +42,7 @@ impl Begin {
     }
 }
 
-/// Whether a commit that the state has lost published this offset.
+/// Whether the record at this offset belongs to a commit that is missing from the changelog.
 fn is_abandoned(newest: Option<&Receipt>, offset: Offset) -> bool {
     newest.is_some_and(|receipt| receipt.abandoned.iter().any(|offsets| offsets.contains(&offset)))
 }
