@@ -124,7 +124,13 @@ impl ModelReader {
         if !pause.is_zero() {
             return sleep(self.link.world.wait(timeout.min(pause))).await;
         }
-        if !self.deliver(sink).await && !timeout.is_zero() {
+        let begin_ms = self.link.world.now_ms();
+        if self.deliver(sink).await || timeout.is_zero() {
+            return;
+        }
+        // The real consumer fetches in the background, so a slow broker must not block the caller for a second fetch.
+        let waited = Duration::from_millis(self.link.world.now_ms().abs_diff(begin_ms));
+        if waited <= timeout.max(POLL_INTERVAL_MAX) {
             sleep(self.link.world.wait(timeout.min(POLL_INTERVAL_MAX))).await;
             self.deliver(sink).await;
         }
