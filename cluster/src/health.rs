@@ -309,6 +309,56 @@ pub(crate) fn downtime_ms(view: &View, partition: &PartitionView) -> Option<u64>
     let loop_age_ms = replica.filter(|it| it.role == Role::Active).map(|it| it.loop_age_ms);
     let waiting_ms = replica.and_then(ReplicaReport::wait).map(|wait| wait.for_ms).max(loop_age_ms);
     let waiting_ms = waiting_ms.filter(|ms| *ms >= USUAL_WAIT_MS_MAX);
-    let without_active = (state_on(node, partition) != PartitionState::Active).then_some(0);
-    waiting_ms.max(without_active).max(unavailable_for_ms(view, partition))
+    // A Kafka outage is dated by the last contact of the live nodes, but an earlier active may have worked for longer than that.
+    // So the outage dates only the stall of a running active, back to its last commit.
+    if state_on(node, partition) != PartitionState::Active {
+        return waiting_ms.or(Some(0));
+    }
+    let commit_age_ms = replica.and_then(|it| it.commit_age_ms).unwrap_or(0);
+    waiting_ms.max(unavailable_for_ms(view, partition).map(|ms| ms.min(commit_age_ms)))
+}
+
+#[cfg(test)]
+mod tests {
+    use hotspare_types::{NodeId, WallTime};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_standby_that_lost_kafka_first_does_not_date_the_downtime_of_any_active() {
+        let node = |id: u64, kafka_age_ms, kafka_heard_ms| {
+            let fields = json!({
+                "node_id": id, "slot": format!("n{id}"), "address": "", "zone": "", "state": "live", "last_heard_ms": 0,
+                "voter": true, "draining": false, "stopping": false,
+            });
+            let report = Some(NodeReport { kafka_age_ms, kafka_heard_ms, ..NodeReport::default() });
+            NodeView { report, ..serde_json::from_value(fields).unwrap() }
+        };
+        let nodes = vec![node(1, 4_000, 0), node(2, 600_000, 1_000)];
+        let mut view = View { nodes, voters: [1, 2, 3].map(NodeId).into(), ..View::default() };
+        let mut partition = PartitionView {
+            partition: PartitionId(0),
+            input: None,
+            epoch: Epoch(1),
+            active: Some(NodeId(1)),
+            standbys: vec![NodeId(2)],
+            since: WallTime(0),
+            confirmed: true,
+            handover_from: None,
+            pause: None,
+            failovers_recent: 0,
+            next_failover_held_ms: 0,
+        };
+        assert_eq!(KafkaOutage::of(&view), Some(KafkaOutage::Ongoing { for_ms: 600_000 }));
+        assert_eq!(downtime_ms(&view, &partition), Some(0), "the active has restarted");
+
+        let promoted = json!({
+            "partition": 0, "role": "active", "epoch": 2, "applied": 9, "lso": 9, "lag_records": 0, "lag_ms": 0, "commit": 3,
+            "commit_age_ms": 7, "loop_age_ms": 1,
+        });
+        view.nodes[1].report.as_mut().unwrap().replicas.push(serde_json::from_value(promoted).unwrap());
+        partition.active = Some(NodeId(2));
+        assert_eq!(downtime_ms(&view, &partition), Some(7), "the standby commits before its next poll of Kafka");
+    }
 }
