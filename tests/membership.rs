@@ -101,7 +101,7 @@ fn from_three_nodes_to_five_and_back_nothing_is_lost_and_a_removed_volume_comes_
             &[0, 1, 2],
             &["drain", &slot, "--evacuate", "--reason", "scale down", "--wait", "60s"],
         );
-        operator.done(&mut cluster, &[0, 1, 2], &["remove", &slot, "--reason", "scale down"]);
+        operator.done(&mut cluster, &[node], &["remove", &slot, "--reason", "scale down"]);
     }
     let ready = cluster.wait_until("the removed one says so", WITHIN, |cluster| {
         let answer = cluster.nodes[4].http_get("/readyz?verbose").ok()?;

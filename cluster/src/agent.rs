@@ -250,15 +250,17 @@ impl Cluster {
     /// All retained operations, oldest first.
     #[must_use]
     pub fn operations(&self) -> Vec<Operation> {
+        let stored = self.node.storage.current();
         let state = self.node.replicated.read();
-        state.operations.iter().map(|operation| state.with_progress(operation)).collect()
+        let all = state.operations.iter().chain(stored.removal.as_deref());
+        let by_id = BTreeMap::from_iter(all.map(|operation| (operation.id, operation)));
+        by_id.into_values().map(|operation| state.with_progress(operation)).collect()
     }
 
     /// Looks up an operation in this node's copy of the replicated state.
     #[must_use]
     pub fn operation(&self, id: OperationId) -> Option<Operation> {
-        let state = self.node.replicated.read();
-        state.operations.get(id).map(|operation| state.with_progress(operation))
+        self.operations().into_iter().find(|operation| operation.id == id)
     }
 
     /// Rejoins under a new id after this node was removed or its cluster was replaced. Returns the folder that now

@@ -73,7 +73,8 @@ async fn voters_grow_and_shrink_and_a_removed_node_rejoins_only_on_request() {
         let refused = submit(&nodes[0], OperationKind::Remove { slot: Slot(slot.into()) }).await.unwrap_err();
         assert!(refused.contains("is live"), "{refused}");
         submit(&nodes[0], OperationKind::Drain { slot: Slot(slot.into()), evacuate: true }).await.unwrap();
-        submit(&nodes[0], OperationKind::Remove { slot: Slot(slot.into()) }).await.unwrap();
+        // The removed node also learns how the operation has ended.
+        submit(&gone, OperationKind::Remove { slot: Slot(slot.into()) }).await.unwrap();
         wait("it is out, and knows", || {
             let view = nodes[0].view();
             let out = view.tombstones.contains(&id) && view.nodes.len() == left && voters(&nodes[0]).len() == left;

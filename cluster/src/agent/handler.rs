@@ -15,7 +15,9 @@ use super::{bootstrap, heartbeat, outcome};
 use crate::compat;
 use crate::detector::{Cause, Observation};
 use crate::drill::Fault;
-use crate::operation::{ForwardedRequest, OperationError, OperationRequest, OperationResponse, TokenHash};
+use crate::operation::{
+    ForwardedRequest, OperationError, OperationKind, OperationRequest, OperationResponse, OperationState, TokenHash,
+};
 use crate::query::{IncomingQuery, PeerQuery, PeerQueryResult};
 use crate::raft::ProposeError;
 use crate::state::{Batch, Command, NewNode};
@@ -41,7 +43,15 @@ impl Handler for Server {
             let store_uuid = state.nodes.get(&theirs.node_id).map(|n| n.store_uuid.clone());
             MemberRecord { store_uuid, tombstoned: state.tombstones.contains_key(&theirs.node_id) }
         };
-        crate::transport::check(&self.hello(), theirs, &known)
+        crate::transport::check(&self.hello(), theirs, &known).map_err(|mut refusal| {
+            if refusal.reason == RefusalReason::Tombstoned {
+                let state = self.0.replicated.read();
+                let kind = OperationKind::Remove { slot: theirs.slot.clone() };
+                let removal = state.operations.iter().rfind(|it| it.kind == kind && it.state == OperationState::Done);
+                refusal.removal = removal.cloned().map(Box::new);
+            }
+            refusal
+        })
     }
 
     async fn observe(&self, slot: &Slot, seen: Observation) {

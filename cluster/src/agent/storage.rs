@@ -12,6 +12,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use crate::assignment::AssignmentPublisher;
 use crate::identity::{self, Identity, Lock};
+use crate::operation::Operation;
 use crate::options::Options;
 use crate::raft::{self, Group, SharedState};
 use crate::state::State;
@@ -42,6 +43,8 @@ pub(crate) struct Stored {
     pub(crate) group: Option<Group>,
     /// The message with which a peer has refused this node's cluster id, if any.
     pub(crate) foreign: Option<String>,
+    /// The operation that has removed this node, as a peer has reported it.
+    pub(crate) removal: Option<Box<Operation>>,
 }
 
 pub(crate) enum Job {
@@ -128,7 +131,12 @@ impl Storage {
             replicated: Arc::new(SharedState::new(publisher, options.settings.history_events_max)),
             links: Arc::new(Links::new(options.meters.clone())),
             options: Arc::new(options),
-            stored: watch::Sender::new(Arc::new(Stored { identity: identity.clone(), group: None, foreign: None })),
+            stored: watch::Sender::new(Arc::new(Stored {
+                identity: identity.clone(),
+                group: None,
+                foreign: None,
+                removal: None,
+            })),
             _lock: lock,
         };
         if identity.removed {
@@ -271,7 +279,10 @@ impl Storage {
         match refusal.reason {
             // A late refusal of the identity from before a rejoin.
             _ if store_uuid != identity.store_uuid => {}
-            RefusalReason::Tombstoned if !identity.removed => self.retire(identity, &refusal.detail).await,
+            RefusalReason::Tombstoned if !identity.removed => {
+                self.publish(|stored| stored.removal = refusal.removal);
+                self.retire(identity, &refusal.detail).await;
+            }
             // The peer may be the one in the wrong cluster, so an operator must decide.
             RefusalReason::ClusterId => self.publish(|stored| stored.foreign = Some(refusal.detail)),
             _ => {}
@@ -310,7 +321,7 @@ impl Storage {
         tracing::info!(aside = %aside.display(), "state_discarded");
         self.replicated.replace(State::default(), 0);
         self.replicated.assignments.set_me(identity.node_id);
-        self.publish(|stored| *stored = Stored { identity, group: None, foreign: None });
+        self.publish(|stored| *stored = Stored { identity, group: None, foreign: None, removal: None });
         self.replicated.assignments.reset();
         Ok(aside)
     }

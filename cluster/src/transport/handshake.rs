@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use strum::AsRefStr;
 
 use crate::compat;
+use crate::operation::Operation;
 
 /// Distinguishes hotspare peers from other clients.
 pub(crate) const MAGIC: &str = "hotspare-peer";
@@ -49,7 +50,7 @@ impl Hello {
 }
 
 /// The server's handshake response.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Welcome {
     Welcome { protocol: u16, hello: Hello },
@@ -57,11 +58,14 @@ pub(crate) enum Welcome {
 }
 
 /// Why a peer is refused.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Refusal {
     pub(crate) reason: RefusalReason,
     /// An explanation for the operator.
     pub(crate) detail: String,
+    /// The last `remove` of a removed peer's slot. Raft stops replicating to the peer before that operation ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) removal: Option<Box<Operation>>,
 }
 
 /// The reason for refusing a handshake. The variant names are sent to peers and used as metric labels.
@@ -91,7 +95,7 @@ impl Refusal {
     }
 
     pub(crate) fn new(reason: RefusalReason, detail: String) -> Self {
-        Self { reason, detail }
+        Self { reason, detail, removal: None }
     }
 }
 

@@ -80,7 +80,7 @@ async fn connection<H: Handler>(
         (Kind::Hello, Ok(hello)) => hello,
         _ => {
             let reason = RefusalReason::Magic;
-            handler.refused(&Refusal { reason, detail: "a client that is not a hotspare peer connected".into() });
+            handler.refused(&Refusal::new(reason, "a client that is not a hotspare peer connected".into()));
             return Ok(());
         }
     };
