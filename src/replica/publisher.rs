@@ -7,12 +7,16 @@ use std::sync::Arc;
 
 use hotspare_kafka::{Chunk, LogError, Message, OwnedRecord, Topic, Writer};
 use hotspare_system::wall_clock_ms;
+use hotspare_types::alarm_event::ReplayStage;
 use hotspare_types::changelog::{Receipt, Receipts};
-use hotspare_types::state_machine::Clock;
+use hotspare_types::state_machine::{Clock, StateMachine};
 use hotspare_types::{IncidentKind, Offset, WallTime};
 
+use self::orphans::Orphans;
 use crate::audit::{Auditor, Outcome, hash, is_replaced, receipt_of};
 use crate::transaction::Transaction;
+
+mod orphans;
 
 /// An active keeps this many bytes of its newest records for each topic, in case the topic loses its tail.
 const JOURNAL_BYTES_MAX: usize = 2 << 20;
@@ -45,8 +49,8 @@ pub(super) struct Publisher {
     topics: Vec<TopicPublisher>,
     /// The replay ends when an input record at or after this offset is committed, and no timer is overdue.
     pub(super) replay_end: Offset,
-    /// The log time of the last transaction.
-    log_time_ms: i64,
+    /// [`Clock::waited_until_ms`] at the last transaction.
+    waited_until_ms: i64,
 }
 
 struct TopicPublisher {
@@ -57,13 +61,14 @@ struct TopicPublisher {
     missing: Vec<OwnedRecord>,
     /// While input is replayed, the records that the topic already holds and that must not be published again.
     ahead: Option<PublishedSet>,
+    orphans: Orphans,
     is_denied: bool,
 }
 
 impl Default for Publisher {
     fn default() -> Self {
         let topics = [Topic::Output, Topic::DeadLetters].map(|topic| TopicPublisher::new(topic, Receipt::default()));
-        Self { topics: topics.into(), replay_end: Offset(0), log_time_ms: i64::MAX }
+        Self { topics: topics.into(), replay_end: Offset(0), waited_until_ms: i64::MAX }
     }
 }
 
@@ -116,26 +121,31 @@ impl Publisher {
     }
 
     /// Adds the missing records to a transaction, and removes those that are already published.
-    pub(super) fn prepare(&mut self, transaction: &mut Transaction, uses_alarms: bool, clock: Clock) {
-        let before_ms = std::mem::replace(&mut self.log_time_ms, clock.log_time_ms);
+    pub(super) fn prepare(&mut self, transaction: &mut Transaction, state: &impl StateMachine) {
+        let clock = state.clock();
+        let before_ms = std::mem::replace(&mut self.waited_until_ms, clock.waited_until_ms);
         // Cap the step, because a larger jump may be an outage, which pauses the timers.
-        let waited_ms = clock.log_time_ms.saturating_sub(before_ms).clamp(0, 2 * clock.step_ms);
-        if !uses_alarms && transaction.published(Topic::Alarms).next().is_none() {
+        let waited_ms = clock.waited_until_ms.saturating_sub(before_ms).clamp(0, 2 * clock.step_ms);
+        if !state.uses_alarms() && transaction.published(Topic::Alarms).next().is_none() {
             // From here on, the operator may delete the topic.
-            self.topics.retain(|own| own.topic != Topic::Alarms || !own.missing.is_empty());
+            self.topics.retain(|own| own.topic != Topic::Alarms || !own.missing.is_empty() || !own.orphans.is_empty());
             transaction.origin.receipts.alarms = None;
         }
         for own in &mut self.topics {
             if let Some(ahead) = &own.ahead {
                 transaction.suppress(own.topic, |message| ahead.covers(message));
             }
-            if transaction.commit.next_input > self.replay_end && !clock.has_overdue_timers {
+            let stage = if transaction.commit.next_input > self.replay_end && !clock.has_overdue_timers {
                 own.receipt.ahead_for_ms = (own.receipt.ahead_for_ms - waited_ms).max(0);
-                if own.receipt.ahead_for_ms == 0 || !clock.is_used {
-                    (own.ahead, own.receipt.ahead_from) = (None, None);
-                }
-            }
+                if own.receipt.ahead_for_ms == 0 || !clock.is_used { ReplayStage::Done } else { ReplayStage::Timers }
+            } else {
+                ReplayStage::Input
+            };
             transaction.rewritten.extend(own.missing.drain(..).map(|record| (own.topic, record)));
+            own.orphans.clear(transaction, state, stage);
+            if stage == ReplayStage::Done && own.orphans.is_empty() {
+                (own.ahead, own.receipt.ahead_from) = (None, None);
+            }
             *receipt_of(&mut transaction.origin.receipts, own.topic) = Some(own.receipt.clone());
         }
     }
@@ -155,7 +165,15 @@ impl Publisher {
 impl TopicPublisher {
     fn new(topic: Topic, receipt: Receipt) -> Self {
         let journal = Journal::after(receipt.clone());
-        Self { topic, receipt, journal, missing: Vec::new(), ahead: None, is_denied: false }
+        Self {
+            topic,
+            receipt,
+            journal,
+            missing: Vec::new(),
+            ahead: None,
+            orphans: Orphans::default(),
+            is_denied: false,
+        }
     }
 
     async fn recover(&mut self, with: &mut Recovery<'_>, chunk: Chunk) -> Result<(), LogError> {
@@ -184,7 +202,12 @@ impl TopicPublisher {
             return Ok(());
         }
         let mut published = PublishedSet::new(&with.identify);
-        let outcome = auditor.outcome(topic, &self.receipt, chunk, &mut |message| published.insert(message)).await?;
+        self.orphans = Orphans::default();
+        let mut read_ahead = |message: &Message<'_>| {
+            published.insert(message);
+            self.orphans.read(message);
+        };
+        let outcome = auditor.outcome(topic, &self.receipt, chunk, &mut read_ahead).await?;
         let (is_ahead, is_kept) = (!published.versions.is_empty(), outcome == Outcome::Kept);
         self.missing = match outcome {
             Outcome::Kept => Vec::new(),
@@ -212,7 +235,10 @@ impl TopicPublisher {
         if let Some(from) = self.receipt.ahead_from {
             auditor
                 .for_each_commit(topic, from, &mut |transaction| {
-                    transaction.records.iter().for_each(|record| published.insert(&record.message(topic)));
+                    for message in transaction.records.iter().map(|record| record.message(topic)) {
+                        published.insert(&message);
+                        self.orphans.read(&message);
+                    }
                 })
                 .await?;
         }
@@ -226,13 +252,13 @@ impl TopicPublisher {
     }
 
     /// Notes the records of lost commits. A replayed reading starts its series' silence again, so a timer of those commits can fire a
-    /// second time after the replay. It has waited at most since the log time of the state.
+    /// second time after the replay. It has waited for at most the age of the state.
     fn abandon(&mut self, offsets: Range<Offset>, clock: Clock) {
         if !clock.is_used || self.topic == Topic::DeadLetters {
             return;
         }
         let Receipt { ahead_for_ms, abandoned, .. } = &mut self.receipt;
-        let lost_ms = wall_clock_ms().saturating_sub(clock.log_time_ms).clamp(0, AHEAD_FOR_MAX_MS);
+        let lost_ms = wall_clock_ms().saturating_sub(clock.waited_until_ms).clamp(0, AHEAD_FOR_MAX_MS);
         *ahead_for_ms = (*ahead_for_ms).max(lost_ms + 4 * clock.step_ms + clock.tolerance_ms);
         abandoned.push(offsets);
         abandoned.drain(..abandoned.len().saturating_sub(ABANDONED_MAX));

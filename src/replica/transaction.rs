@@ -20,7 +20,7 @@ const PUBLISHED: [Topic; 3] = [Topic::Output, Topic::Alarms, Topic::DeadLetters]
 pub struct Transaction {
     /// Keys of unreadable changelog records, with their right values.
     repaired: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    /// Published records of earlier commits that Kafka did not keep.
+    /// Published records of earlier commits that Kafka did not keep, and the events that clear the alarms of lost commits.
     pub(super) rewritten: Vec<(Topic, OwnedRecord)>,
     buffers: BatchBuffers,
     dead_letters: Vec<Arc<DeadLetter>>,

@@ -1,5 +1,6 @@
 //! The types that the data plane and the control plane share. This crate imports no other hotspare crate.
 
+pub mod alarm_event;
 pub mod batch;
 pub mod bytes;
 pub mod changelog;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::alarm_event::{AlarmEvent, AlarmMatch, ReplayStage};
 use crate::batch::{Batch, BatchSize};
 use crate::changelog::{ChangelogError, Progress, ProgressCounters, RestoreOutcome};
 use crate::record::InputRecord;
@@ -72,6 +73,11 @@ pub trait StateMachine: Send + Sized + 'static {
 
     fn alarm_counts(&self) -> Vec<AlarmCount> {
         Vec::new()
+    }
+
+    /// Looks for an alarm that a lost commit may have raised.
+    fn match_alarm(&self, _raised: &AlarmEvent, _stage: ReplayStage) -> AlarmMatch {
+        AlarmMatch::Orphaned
     }
 
     /// Closes the open batch as the next commit, and opens a new batch.
@@ -246,11 +252,6 @@ pub trait MachineSettings: Send + Sync + Sized + 'static {
     fn identify_output(&self, _value: &[u8]) -> Option<(u128, u64)> {
         None
     }
-
-    /// The deduplication key of an alarm event. With `None`, the event is deduplicated by its bytes.
-    fn identify_alarm(&self, _value: &[u8]) -> Option<u128> {
-        None
-    }
 }
 
 /// The digest and statistics of a state.
@@ -316,6 +317,8 @@ pub struct InputObservation {
 pub struct Clock {
     /// Log time, including the open batch.
     pub log_time_ms: i64,
+    /// How far the timers are known to have waited. With producers' timestamps, log time stays behind this until one fires.
+    pub waited_until_ms: i64,
     /// Whether any result depends on log time.
     pub is_used: bool,
     /// Whether log time may have passed timers that have yet to fire.

@@ -20,6 +20,7 @@ mod plans;
 mod query;
 mod records;
 mod releases;
+mod restored_alarms;
 mod schemas;
 mod series;
 mod sizing;
@@ -66,6 +67,8 @@ pub struct Store {
     /// The previous settings, if the open batch changes the settings.
     previous_settings: Option<Arc<Semantics>>,
     previous_commit: Option<PreviousCommit>,
+    /// The time of the latest complete tick in this process. It is not part of the state.
+    ticked_ms: Option<i64>,
 }
 
 /// The data needed to revert the last commit, apart from the old entries, which [`open_batch::OpenBatch`] keeps.
@@ -94,6 +97,7 @@ impl Store {
             progress: None,
             previous_settings: None,
             previous_commit: None,
+            ticked_ms: None,
         }
     }
 

@@ -7,7 +7,6 @@ mod fleet;
 mod troubles;
 mod windows;
 
-use std::ops::Range;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
@@ -20,7 +19,6 @@ use hotspare_harness::webhook::Webhook;
 use hotspare_harness::{release, verdict};
 use hotspare_system::sync::Mutex;
 use hotspare_system::wall_clock_ms;
-use serde_json::Value;
 use troubles::Trouble;
 
 use super::faults::Scene;
@@ -46,8 +44,6 @@ struct Day<'a> {
     webhook: Webhook,
     alertmanager: Alertmanager,
     downtime: Downtime,
-    /// The time between the backup and the loss of the state.
-    lost_ms: Range<i64>,
 }
 
 impl Day<'_> {
@@ -74,18 +70,9 @@ impl Day<'_> {
     fn with_unplugged_freezer(&mut self, trouble: impl FnOnce(&mut Self)) {
         let device = self.fleet.lock().unplug();
         trouble(self);
-        self.eventually(|day| deliveries::check_offline(&device, "raised", &day.delivered()));
+        self.eventually(|day| deliveries::check_offline(&device, "raised", &day.webhook.events()));
         self.fleet.lock().plug_in();
-        self.eventually(|day| deliveries::check_offline(&device, "cleared", &day.delivered()));
-    }
-
-    /// The events at the webhook. The restored state does not know the silences that were reported after the backup, and reports
-    /// them again as new alarms. The guide names this limit, so the first reports are left out.
-    fn delivered(&self) -> Vec<Value> {
-        let is_lost = |event: &Value| {
-            event["reason"] == "silence" && event["raised_ms"].as_i64().is_some_and(|ms| self.lost_ms.contains(&ms))
-        };
-        self.webhook.events().into_iter().filter(|event| !is_lost(event)).collect()
+        self.eventually(|day| deliveries::check_offline(&device, "cleared", &day.webhook.events()));
     }
 
     fn check_health(&self) -> Result<(), String> {
@@ -104,7 +91,7 @@ impl Day<'_> {
         self.say(&format!("{windows} outputs agree with the devices"));
         self.fleet.lock().stop_probes();
         let alarms = self.eventually(|day| {
-            let (series, events) = (day.fleet.lock().series(), day.delivered());
+            let (series, events) = (day.fleet.lock().series(), day.webhook.events());
             deliveries::check_firing(&events, &day.alertmanager)?;
             deliveries::check(&series, &events, upgraded_ms)
         });
@@ -195,7 +182,7 @@ fn a_day_of_mixed_trouble_agrees_with_the_ledgers() {
     let begin_ms = wall_clock_ms();
     let fleet = &Mutex::new(Fleet::new(seed, begin_ms));
     let downtime = Downtime::default();
-    let mut day = Day { seed, begin_ms, scene, fleet, operator, webhook, alertmanager, downtime, lost_ms: 0..0 };
+    let mut day = Day { seed, begin_ms, scene, fleet, operator, webhook, alertmanager, downtime };
     day.say(&windows::settings(seed).toml().replace('\n', "; "));
     std::thread::scope(|scope| {
         let (_running, end) = mpsc::channel();

@@ -142,6 +142,19 @@ fn restart_input_counts_lost_records_while_the_nodes_are_stopped() {
     assert_eq!(cluster.progress(0).last().map(|progress| progress.counters.lost), Some(1));
 }
 
+fn reading(partition: i32, device: &str, value: i64) -> Rec {
+    Rec::new(
+        partition,
+        device,
+        serde_json::json!({"device": device, "ts": wall_clock_ms(), "value": value}).to_string(),
+    )
+}
+
+/// Sends a current reading to both partitions.
+fn send(cluster: &TestCluster<'_>, device: &str, value: i64) {
+    cluster.broker.produce(&cluster.topic, &[0, 1].map(|partition| reading(partition, device, value)));
+}
+
 #[test]
 fn timers_that_fired_after_the_backup_publish_nothing_twice_after_the_replay() {
     let mut operator = Operator::new();
@@ -149,25 +162,89 @@ fn timers_that_fired_after_the_backup_publish_nothing_twice_after_the_replay() {
         [[alarm]]\nname = 'high'\nraise = 'value > 5'\nfor = '3s'";
     let mut cluster = operator.plan(Broker::shared(), 1).config(settings).start();
     operator.connect(&cluster, "hotspare.toml");
-    let send = |cluster: &mut TestCluster<'_>, device: &str, value: i64| {
-        let reading = serde_json::json!({"device": device, "ts": wall_clock_ms(), "value": value}).to_string();
-        cluster.broker.produce(&cluster.topic, &[0, 1].map(|partition| Rec::new(partition, device, reading.clone())));
-    };
     let finals = |cluster: &TestCluster<'_>, device: &str| {
         let outputs = cluster.broker.read_committed(&cluster.output_topic());
         outputs.iter().map(Rec::text).filter(|it| it.contains(device) && it.contains("\"final\":true")).count()
     };
-    send(&mut cluster, "early", 1);
+    send(&cluster, "early", 1);
     cluster.wait_consumed();
     operator.run("hotspare state export backup --config hotspare.toml", 0, &[]);
-    send(&mut cluster, "dying", 9);
+    send(&cluster, "dying", 9);
     cluster.wait_until("its windows are closed", WITHIN, |it| (finals(it, "dying") == 2).then_some(()));
     lose_changelog_while_stopped(&mut cluster);
     operator.run("hotspare state reseed backup --config hotspare.toml", 0, &[]);
     cluster.wait_consumed();
     // This reading ends the replay, and its timers are the last to fire.
-    send(&mut cluster, "later", 1);
+    send(&cluster, "later", 1);
     cluster.wait_until("all windows are closed", WITHIN, |it| (finals(it, "later") == 2).then_some(()));
     assert_eq!((finals(&cluster, "dying"), cluster.broker.read_committed(&cluster.alarm_topic()).len()), (2, 2));
+    operator.run("hotspare verify --config hotspare.toml", 0, &[]);
+}
+
+#[test]
+fn silences_that_were_reported_after_the_backup_are_cleared_in_turn() {
+    let mut operator = Operator::new();
+    let mut cluster = operator.plan(Broker::shared(), 1).config("[[alarm]]\nname = 'offline'\nsilent = '10s'").start();
+    operator.connect(&cluster, "hotspare.toml");
+    let wait_for_events = |cluster: &mut TestCluster<'_>, device: &str, count: usize| {
+        cluster.wait_until(&format!("{count} events of {device}"), WITHIN, |cluster| {
+            let records = cluster.broker.read_committed(&cluster.alarm_topic());
+            let events = records.iter().map(|it| it.text().parse::<serde_json::Value>().expect("JSON"));
+            let own = Vec::from_iter(events.filter(|it| it["device"] == device && it["partition"] == 0));
+            (own.len() >= count).then_some(own)
+        })
+    };
+    send(&cluster, "early", 1);
+    cluster.wait_consumed();
+    operator.run("hotspare state export backup --config hotspare.toml", 0, &[]);
+    send(&cluster, "repaired", 1);
+    send(&cluster, "scrapped", 1);
+    wait_for_events(&mut cluster, "scrapped", 1);
+    lose_changelog_while_stopped(&mut cluster);
+    send(&cluster, "repaired", 2);
+    operator.run("hotspare state reseed backup --config hotspare.toml", 0, &[]);
+    wait_for_events(&mut cluster, "repaired", 2);
+    // The next active has to find the remaining alarm again.
+    cluster.nodes[0].kill9();
+    cluster.nodes[0].start();
+    for device in ["scrapped", "repaired"] {
+        let events = wait_for_events(&mut cluster, device, 3);
+        assert_eq!(Vec::from_iter(events.iter().map(|it| &it["reason"])), ["silence", "restored", "silence"]);
+        assert!(events[1]["state"] == "cleared" && events[1]["id"] == events[0]["id"], "{events:?}");
+    }
+    operator.run("hotspare verify --config hotspare.toml", 0, &[]);
+}
+
+#[test]
+fn thousands_of_alarms_of_a_rule_that_the_backup_lacks_are_cleared_once() {
+    const DEVICES: usize = 2_500;
+    let rule =
+        |name: &str, limit: i64| format!("\n[[alarm]]\nname = '{name}'\nraise = 'value > {limit}'\nfor = '1s'\n");
+    let mut operator = Operator::new();
+    let mut cluster =
+        operator.plan(Broker::shared(), 1).config("output.emit = 'changes'").config(&rule("kept", 5)).start();
+    operator.connect(&cluster, "hotspare.toml");
+    let count = |cluster: &TestCluster<'_>, fields: &str| {
+        cluster.broker.read_committed(&cluster.alarm_topic()).iter().filter(|it| it.text().contains(fields)).count()
+    };
+    send(&cluster, "early", 6);
+    cluster.wait_until("a timer has dated the state", WITHIN, |it| (count(it, "early") == 2).then_some(()));
+    operator.run("hotspare state export backup --config hotspare.toml", 0, &[]);
+    let config = std::fs::read_to_string(operator.path("hotspare.toml")).expect("a file");
+    std::fs::write(operator.path("changed.toml"), config + &rule("added", 7)).expect("a file");
+    operator.run("hotspare config apply --config changed.toml --wait 60s", 0, &[]);
+    cluster
+        .broker
+        .produce(&cluster.topic, &Vec::from_iter((0..DEVICES).map(|it| reading(0, &format!("freezer-{it}"), 9))));
+    cluster.wait_until("all are raised", WITHIN, |it| (count(it, "freezer") == 2 * DEVICES).then_some(()));
+    lose_changelog_while_stopped(&mut cluster);
+    operator.run("hotspare state reseed backup --config hotspare.toml", 0, &[]);
+    cluster.wait_until("those of the lost rule are cleared", WITHIN, |cluster| {
+        // The wait and the clearing advance with the commits.
+        send(cluster, "early", 6);
+        (count(cluster, r#""added","state":"cleared","reason":"restored""#) == DEVICES).then_some(())
+    });
+    cluster.wait_consumed();
+    assert_eq!(count(&cluster, "freezer"), 3 * DEVICES, "the alarms of the other rule stay open");
     operator.run("hotspare verify --config hotspare.toml", 0, &[]);
 }

@@ -147,6 +147,7 @@ mod tests {
     const BEGIN_MS: i64 = 1_000_000;
     const CLOCK: Clock = Clock {
         log_time_ms: 500_000,
+        waited_until_ms: 500_000,
         is_used: true,
         has_overdue_timers: false,
         is_real_time: true,

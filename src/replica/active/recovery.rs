@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Chunk, Event, LogError, Topic, Writer};
 use hotspare_system::task;
+use hotspare_types::alarm_event::AlarmEvent;
 use hotspare_types::changelog::Origin;
 use hotspare_types::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{IncidentKind, Offset, Problem};
@@ -144,7 +145,7 @@ impl<M: StateMachine> Tenure<M> {
         let settings = Arc::clone(replica.settings());
         let identify: IdentifyOutput = Arc::new(move |message| match message.topic {
             Topic::Output => settings.identify_output(message.value?),
-            Topic::Alarms => Some((settings.identify_alarm(message.value?)?, u64::MAX)),
+            Topic::Alarms => Some((AlarmEvent::parse(message.value?)?.identity(), u64::MAX)),
             _ => None,
         });
         let recovery =

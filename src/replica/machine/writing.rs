@@ -72,7 +72,7 @@ impl<M: StateMachine> Replica<M> {
         let repaired = self.repair(&batch);
         self.phase = Phase::InFlight;
         let mut transaction = Transaction::new(batch, repaired, origin);
-        self.publisher.prepare(&mut transaction, self.state.uses_alarms(), self.state.clock());
+        self.publisher.prepare(&mut transaction, &self.state);
         transaction
     }
 

@@ -34,7 +34,7 @@ pub struct Receipt {
     /// During a replay: from this offset on, the topic holds records that the replay will produce again.
     #[serde(skip_serializing_if = "is_default")]
     pub ahead_from: Option<Offset>,
-    /// The remaining log time for which deduplication continues after the replay.
+    /// The remaining time for which deduplication continues after the replay.
     #[serde(skip_serializing_if = "is_default")]
     pub ahead_for_ms: i64,
     /// The latest offset ranges whose commits are missing from the changelog. Their timers cannot be replayed exactly, because the

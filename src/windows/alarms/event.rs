@@ -21,7 +21,7 @@ pub(crate) struct Event<'a> {
     pub(crate) metric: Option<&'a str>,
     pub(super) time_ms: i64,
     pub(super) since_ms: i64,
-    pub(super) raised_ms: i64,
+    pub(crate) raised_ms: i64,
     /// The alarm's position among those that its subject has raised.
     pub(super) number: u64,
     pub(super) value: Option<f64>,
@@ -55,7 +55,7 @@ impl Event<'_> {
         if self.is_raised { "raised" } else { "cleared" }
     }
 
-    fn id(&self, partition: PartitionId) -> u128 {
+    pub(crate) fn id(&self, partition: PartitionId) -> u128 {
         let mut text = b"[".to_vec();
         for name in [Some(self.rule), Some(self.device), self.metric] {
             write_optional(&mut text, name);

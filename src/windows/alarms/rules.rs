@@ -156,7 +156,7 @@ impl Alarms {
         }
     }
 
-    pub(super) fn rule(&self, name: &str) -> Option<&Rule> {
+    pub(crate) fn rule(&self, name: &str) -> Option<&Rule> {
         self.rules.iter().find(|rule| *rule.name == *name)
     }
 

@@ -112,8 +112,10 @@ impl Store {
         let (semantics, facts) = (&self.semantics, self.engine.time().facts());
         // With producers' timestamps, every step of log time is a fact, so the steps are as coarse as the settings allow.
         let is_coarse = facts.producer_arrival_ms().is_some() && semantics.emit() != Emit::OnTime;
+        let watched_ms = self.ticked_ms.max(facts.get(Fact::ReadableAt)).unwrap_or(i64::MIN);
         Clock {
             log_time_ms: self.log_time_ms(),
+            waited_until_ms: self.log_time_ms().max(watched_ms),
             is_used: semantics.uses_log_time() || !self.engine.alarms().subjects().is_unused(),
             has_overdue_timers: self.engine.has_overdue_timers(semantics),
             is_real_time: facts.last_arrival().is_some(),

@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use hotspare_types::alarm_event::{AlarmEvent, AlarmMatch, ReplayStage};
 use hotspare_types::release::{ReleaseRequest, Released};
 use hotspare_types::state_machine::{
     AlarmCount, Arrival, Clock, DeviceReset, InputObservation, MachineSettings, SettingsChange, SettingsPlan,
@@ -100,6 +101,10 @@ impl StateMachine for Store {
 
     fn alarm_counts(&self) -> Vec<AlarmCount> {
         self.alarm_counts()
+    }
+
+    fn match_alarm(&self, raised: &AlarmEvent, stage: ReplayStage) -> AlarmMatch {
+        self.match_alarm(raised, stage)
     }
 
     fn seal(&mut self, epoch: Epoch, next_input: Offset) -> Batch {
@@ -229,7 +234,9 @@ impl StateMachine for Store {
         }
         let log_time_ms = self.engine.input_watch(&self.semantics).hold_log_time(log_time_ms);
         self.engine.input_watch(&self.semantics).note_readable(next_input, log_time_ms);
-        self.engine.tick(&self.semantics, next_input, log_time_ms, timers_max)
+        let is_done = self.engine.tick(&self.semantics, next_input, log_time_ms, timers_max);
+        self.ticked_ms = self.ticked_ms.max(is_done.then_some(log_time_ms));
+        is_done
     }
 
     fn flush(&mut self) {
@@ -344,11 +351,5 @@ impl MachineSettings for Semantics {
     fn identify_output(&self, value: &[u8]) -> Option<(u128, u64)> {
         let key = OutputKey::of(self.output().format, value)?;
         Some((xxh3_128(key.window.concat().as_bytes()), if key.is_final { u64::MAX } else { key.count }))
-    }
-
-    /// Uses only `id` and `state`. A replay can trigger the event by a reading instead of a timer, which changes other fields.
-    fn identify_alarm(&self, value: &[u8]) -> Option<u128> {
-        let event: serde_json::Value = serde_json::from_slice(value).ok()?;
-        Some(xxh3_128([event["id"].as_str()?, event["state"].as_str()?].concat().as_bytes()))
     }
 }

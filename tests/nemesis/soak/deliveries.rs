@@ -70,6 +70,8 @@ pub fn check(all: &[Series], events: &[Value], upgraded_ms: i64) -> Result<BTree
 struct Alarms {
     since_ms: Vec<i64>,
     is_open: bool,
+    /// Whether a restore has cleared one. If its silence lasted, the restored state has raised another in its place.
+    has_orphan: bool,
 }
 
 impl Alarms {
@@ -82,11 +84,13 @@ impl Alarms {
             }
             since_ms.extend(pair[0]["since_ms"].as_i64());
         }
-        Ok(Self { since_ms, is_open: events.len() % 2 == 1 })
+        let has_orphan = events.iter().any(|it| it["reason"] == "restored");
+        Ok(Self { since_ms, has_orphan, is_open: events.len() % 2 == 1 })
     }
 
     fn check(&self, rule: &str, series: &Series, upgraded_ms: i64) -> Result<usize, String> {
         let (count, is_open) = match (rule, series.kind) {
+            (OFFLINE, _) if self.has_orphan && self.since_ms.len() > series.failures => (series.failures + 1, true),
             (OFFLINE, _) => (series.failures, series.failures > 0),
             (TOO_WARM, Kind::Mild) => (1, true),
             _ => {

@@ -92,29 +92,29 @@ impl Day<'_> {
             Trouble::Import => {
                 self.back_up();
                 self.downtime.read_history(&self.scene.cluster);
-                self.lose_changelog("data");
+                let killed_ms = self.lose_changelog("data");
                 self.operate("state import backup --config hotspare.toml");
                 self.scene.cluster.nodes.iter_mut().for_each(Node::start);
-                self.downtime.ignore(self.lost_ms.end..wall_clock_ms());
+                self.downtime.ignore(killed_ms..wall_clock_ms());
             }
         }
     }
 
     fn back_up(&mut self) {
-        self.lost_ms.start = wall_clock_ms();
         self.operate("state export backup --config hotspare.toml");
         std::thread::sleep(BACKUP_AGE);
     }
 
-    /// Kills all nodes, and deletes the changelog and this folder of each node.
-    fn lose_changelog(&mut self, folder: &str) {
+    /// Kills all nodes, and deletes the changelog and this folder of each node. Returns the time of the kill.
+    fn lose_changelog(&mut self, folder: &str) -> i64 {
         let cluster = &mut self.scene.cluster;
         cluster.nodes.iter_mut().for_each(Node::kill9);
-        self.lost_ms.end = wall_clock_ms();
+        let killed_ms = wall_clock_ms();
         cluster.broker.delete_topic(&cluster.changelog_topic());
         for folder in cluster.nodes.iter().map(|node| node.config.with_file_name(folder)).filter(|it| it.exists()) {
             std::fs::remove_dir_all(folder).expect("the folder can be removed");
         }
+        killed_ms
     }
 
     fn apply(&mut self, changes: &str) {

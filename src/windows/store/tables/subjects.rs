@@ -165,16 +165,18 @@ impl Subjects {
         // For another device, a look at the next slot would only cost a cache miss.
         let is_near = self.key(self.last).is_some_and(|last| is_equal(last.device.as_bytes(), key.device.as_bytes()));
         let next = SeriesId(self.last.0 + 1);
-        self.last = if is_near && is_at(&next) {
-            next
-        } else {
-            let hash = hash(self.seed, key.device.as_bytes(), key.metric);
-            SeriesId(self.index.find(hash, |it| self.slots[it.slot as usize].has_key(key))?.slot)
-        };
+        self.last = if is_near && is_at(&next) { next } else { self.look_up(key)? };
         if key.metric.is_none() {
             self.last_device = self.last;
         }
         Some(self.last)
+    }
+
+    /// Like [`Self::find`], without the shortcuts for consecutive readings.
+    #[inline(always)]
+    pub(crate) fn look_up(&self, key: SubjectKey<'_>) -> Option<SubjectId> {
+        let hash = hash(self.seed, key.device.as_bytes(), key.metric);
+        Some(SeriesId(self.index.find(hash, |it| self.slots[it.slot as usize].has_key(key))?.slot))
     }
 
     /// The subject of this device, if it was looked up last.

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use hotspare_types::alarm_event::AlarmMatch::{Open, Orphaned, Undecided};
+use hotspare_types::alarm_event::{AlarmEvent, ReplayStage};
 use hotspare_types::release::{DeviceMove, NameHash, ReleaseKind, ReleaseRequest};
 use hotspare_types::state_machine::{Arrival, DeviceReset, StateMachine};
 use hotspare_types::{Epoch, Offset, OperationId, PartitionId};
@@ -107,6 +109,31 @@ fn an_outage_is_no_silence_whether_a_tick_or_a_record_ends_it() {
         assert_eq!(tick_minutes(&mut pair, 83..=89).concat(), [""; 0]);
         assert_eq!(tick_minutes(&mut pair, 90..=90).concat(), ["offline dead raised silence"]);
     }
+}
+
+#[test]
+fn an_alarm_of_a_lost_commit_is_orphaned_once_the_replay_cannot_raise_it() {
+    let replay = |readings: &[(i64, &str)]| {
+        let mut pair = Pair::new(&semantics(HIGH));
+        readings.iter().for_each(|(minute, value)| pair.apply(&reading("d", *minute, value)));
+        (pair.commit(), pair.active)
+    };
+    let (lost, _) = replay(&[(5, "9")]);
+    let text = lost.alarms().next().unwrap().value;
+    let raised = AlarmEvent::parse(text).unwrap();
+    for (readings, wanted) in [
+        (&[][..], [Undecided, Undecided, Orphaned]),
+        (&[(4, "9")], [Undecided, Undecided, Orphaned]),
+        (&[(5, "9"), (6, "9")], [Open; 3]),
+        (&[(6, "1")], [Undecided, Orphaned, Orphaned]),
+        (&[(1, "9"), (2, "1"), (5, "9")], [Undecided, Orphaned, Orphaned]),
+    ] {
+        let (_, restored) = replay(readings);
+        let stages = [ReplayStage::Input, ReplayStage::Timers, ReplayStage::Done];
+        assert_eq!(stages.map(|stage| restored.match_alarm(&raised, stage)), wanted, "{readings:?}");
+    }
+    let cleared = AlarmEvent::parse(&raised.cleared_by_restore(text)).unwrap();
+    assert!(cleared.is_cleared_by_restore() && cleared.id == raised.id);
 }
 
 #[test]

@@ -1,0 +1,72 @@
+//! What replication and `verify` read of a published alarm event.
+
+use serde::Deserialize;
+use xxhash_rust::xxh3::xxh3_128;
+
+/// The reason with which an alarm is cleared that only a lost state knew.
+const RESTORED: &str = "restored";
+
+#[derive(Debug, Deserialize)]
+pub struct AlarmEvent {
+    pub id: String,
+    pub alarm: String,
+    pub device: String,
+    pub metric: Option<String>,
+    pub raised_ms: i64,
+    state: String,
+    reason: String,
+}
+
+impl AlarmEvent {
+    #[must_use]
+    pub fn parse(value: &[u8]) -> Option<Self> {
+        serde_json::from_slice(value).ok()
+    }
+
+    #[must_use]
+    pub fn is_raised(&self) -> bool {
+        self.state == "raised"
+    }
+
+    #[must_use]
+    pub fn is_cleared_by_restore(&self) -> bool {
+        !self.is_raised() && self.reason == RESTORED
+    }
+
+    /// The deduplication key. A replay can trigger the event by a reading instead of a timer, which changes the other fields.
+    #[must_use]
+    pub fn identity(&self) -> u128 {
+        xxh3_128([&*self.id, &*self.state].concat().as_bytes())
+    }
+
+    /// Turns the text of this `raised` event into the event that clears it after a restore. All other fields keep their bytes.
+    #[must_use]
+    pub fn cleared_by_restore(&self, value: &[u8]) -> Vec<u8> {
+        let fields = |state: &str, reason: &str| format!(r#""state":"{state}","reason":"{reason}""#);
+        String::from_utf8_lossy(value)
+            .replacen(&fields(&self.state, &self.reason), &fields("cleared", RESTORED), 1)
+            .replace(r#","history":true}"#, "}")
+            .into_bytes()
+    }
+}
+
+/// How far a restored state has repeated the work of the lost commits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplayStage {
+    /// Their input is being read again.
+    Input,
+    /// Their timers may still fire again.
+    Timers,
+    Done,
+}
+
+/// What a restored state knows of an alarm that is open in the topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AlarmMatch {
+    /// It is open in the state too, which will clear it.
+    Open,
+    /// The state may yet raise it, or its cause may still hold.
+    Undecided,
+    /// The state will neither raise nor clear it.
+    Orphaned,
+}
