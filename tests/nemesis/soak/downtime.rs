@@ -59,10 +59,12 @@ impl Downtime {
             if outage.partitions.contains(partition) { shared_ms(gap, &outage.period()) } else { 0 }
         };
         for gap @ (partition, period) in &gaps {
-            let recorded_ms: i64 = outages.iter().map(|outage| overlap_ms(gap, outage)).sum();
+            // An outage can begin in an ignored time, just before the last event of a probe.
+            let recorded_ms: i64 = self.outages.iter().map(|outage| overlap_ms(gap, outage)).sum();
             if period.end - period.start - recorded_ms > UNRECORDED_MAX_MS {
                 return Err(format!(
-                    "partition {partition} stood still during {period:?}; the history has {recorded_ms} ms of it: {outages:?}"
+                    "partition {partition} stood still during {period:?}; the history has {recorded_ms} ms of it: {:?}",
+                    self.outages
                 ));
             }
         }
