@@ -40,7 +40,9 @@ class Unfollowed:
         if reading.is_untimed or last.is_untimed:
             return "step"
         if reading.time_ms > last.time_ms:
-            return "step" if last.time_ms + reading.elapsed(last) <= reading.plausible_until < reading.time_ms else "next"
+            expected = last.time_ms + reading.elapsed(last)
+            has_jumped = reading.time_ms - expected > STEP_MIN_MS
+            return "step" if has_jumped and expected <= reading.plausible_until < reading.time_ms else "next"
         has_new_value = is_device and reading.arrival_ms != last.arrival_ms and self._has_new_value(reading)
         order = self._order_of_older(last, reading, is_device)
         return "old" if order == "repeated" and has_new_value else order

@@ -103,8 +103,13 @@ impl Heard<'_> {
             Some(last) if time_ms <= last.time_ms => self.order_of_older(last, disorder, is_device),
             Some(_) if time_ms <= self.plausible_until_ms => Order::Next,
             Some(last) => {
-                let was_ahead = last.time_ms.saturating_add(last.elapsed_ms(self.arrival_ms)) > self.plausible_until_ms;
-                if was_ahead { Order::Next } else { Order::Stepped }
+                let expected_ms = last.time_ms.saturating_add(last.elapsed_ms(self.arrival_ms));
+                let was_ahead = expected_ms > self.plausible_until_ms;
+                if was_ahead || time_ms.saturating_sub(expected_ms) <= STEP_MIN_MS {
+                    Order::Next
+                } else {
+                    Order::Stepped
+                }
             }
         };
         if order.is_followed() {

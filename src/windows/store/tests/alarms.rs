@@ -136,6 +136,23 @@ fn an_alarm_of_a_lost_commit_is_orphaned_once_the_replay_cannot_raise_it() {
     assert!(cleared.is_cleared_by_restore() && cleared.id == raised.id);
 }
 
+/// After a freeze, an active takes the arrivals to be some seconds earlier than they are.
+#[test]
+fn a_reading_that_is_seconds_ahead_ends_a_duration_and_a_stepped_clock_does_not() {
+    for (later_ms, raised) in [(3_000, 1), (10_000, 1), (10_001, 0)] {
+        let mut pair = Pair::new(&semantics(&format!("[input.limits]\nmax_future = '1s'\n{HIGH}for = '2s'")));
+        for (index, timestamp_ms) in [BASE_MS, BASE_MS + later_ms].into_iter().enumerate() {
+            let value = Some(format!(r#"{{"device_id":"d","ts":{timestamp_ms},"a":9}}"#));
+            let record = Record { timestamp_ms, value };
+            let record = record.borrowed(index);
+            let arrival = Arrival { offset: record.offset, timestamp_ms, is_append_time: false, now_ms: BASE_MS };
+            assert!(pair.active.advance_time(arrival, 50));
+            pair.active.apply(&record);
+        }
+        assert_eq!(events(&pair.commit()).len(), raised, "{later_ms} ms later");
+    }
+}
+
 #[test]
 fn a_reset_clears_what_a_wrong_clock_has_raised_and_later_readings_count_again() {
     let mut pair = Pair::new(&semantics(HIGH));
