@@ -309,8 +309,8 @@ pub(crate) fn downtime_ms(view: &View, partition: &PartitionView) -> Option<u64>
     let loop_age_ms = replica.filter(|it| it.role == Role::Active).map(|it| it.loop_age_ms);
     let waiting_ms = replica.and_then(ReplicaReport::wait).map(|wait| wait.for_ms).max(loop_age_ms);
     let waiting_ms = waiting_ms.filter(|ms| *ms >= USUAL_WAIT_MS_MAX);
-    // A Kafka outage is dated by the last contact of the live nodes, but an earlier active may have worked for longer than that.
-    // So the outage dates only the stall of a running active, back to its last commit.
+    // A Kafka outage is measured from the live nodes' last contact, but a previous active may have committed since.
+    // Use that duration only for a running active, and cap it at the age of its last commit.
     if state_on(node, partition) != PartitionState::Active {
         return waiting_ms.or(Some(0));
     }

@@ -142,7 +142,7 @@ impl Publisher {
                 ReplayStage::Input
             };
             transaction.rewritten.extend(own.missing.drain(..).map(|record| (own.topic, record)));
-            own.orphans.clear(transaction, state, stage);
+            own.orphans.clear_due(transaction, state, stage);
             if stage == ReplayStage::Done && own.orphans.is_empty() {
                 (own.ahead, own.receipt.ahead_from) = (None, None);
             }

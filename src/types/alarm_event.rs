@@ -1,9 +1,9 @@
-//! What replication and `verify` read of a published alarm event.
+//! Parses published alarm events for the publisher and `verify`.
 
 use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_128;
 
-/// The reason with which an alarm is cleared that only a lost state knew.
+/// The `reason` of a `cleared` event for an alarm that the restored state does not have.
 const RESTORED: &str = "restored";
 
 #[derive(Debug, Deserialize)]
@@ -39,7 +39,7 @@ impl AlarmEvent {
         xxh3_128([&*self.id, &*self.state].concat().as_bytes())
     }
 
-    /// Turns the text of this `raised` event into the event that clears it after a restore. All other fields keep their bytes.
+    /// Builds the `cleared` event from the JSON of this `raised` event: replaces `state` and `reason`, and drops `history`.
     #[must_use]
     pub fn cleared_by_restore(&self, value: &[u8]) -> Vec<u8> {
         let fields = |state: &str, reason: &str| format!(r#""state":"{state}","reason":"{reason}""#);

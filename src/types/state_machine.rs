@@ -75,7 +75,7 @@ pub trait StateMachine: Send + Sized + 'static {
         Vec::new()
     }
 
-    /// Looks for an alarm that a lost commit may have raised.
+    /// Checks whether this state has, or may still raise, an alarm that is open in the topic.
     fn match_alarm(&self, _raised: &AlarmEvent, _stage: ReplayStage) -> AlarmMatch {
         AlarmMatch::Orphaned
     }
@@ -317,7 +317,7 @@ pub struct InputObservation {
 pub struct Clock {
     /// Log time, including the open batch.
     pub log_time_ms: i64,
-    /// How far the timers are known to have waited. With producers' timestamps, log time stays behind this until one fires.
+    /// The time up to which timers have been checked. With producers' timestamps, log time stays behind this until one fires.
     pub waited_until_ms: i64,
     /// Whether any result depends on log time.
     pub is_used: bool,

@@ -43,7 +43,7 @@ pub(crate) struct Stored {
     pub(crate) group: Option<Group>,
     /// The message with which a peer has refused this node's cluster id, if any.
     pub(crate) foreign: Option<String>,
-    /// The operation that has removed this node, as a peer has reported it.
+    /// The completed `remove` of this node, received in a peer's refusal. Not persisted.
     pub(crate) removal: Option<Box<Operation>>,
 }
 

@@ -8,7 +8,7 @@ use hotspare_types::state_machine::StateMachine;
 
 use crate::transaction::Transaction;
 
-/// Limits a transaction when all remaining alarms are due. Those with a successor or a newer reading never wait, to keep the order.
+/// The maximum number of expired alarms cleared per transaction. Superseded alarms are exempt, to preserve event order.
 const CLEARED_MAX: usize = 1_000;
 
 /// The alarms that are open in the topic and not known to be open in the state, by id. Each has the record that would clear it.
@@ -33,7 +33,7 @@ impl Orphans {
     }
 
     /// Adds the `cleared` events that are due. They precede the batch's events, which may raise a successor.
-    pub(super) fn clear(&mut self, transaction: &mut Transaction, state: &impl StateMachine, stage: ReplayStage) {
+    pub(super) fn clear_due(&mut self, transaction: &mut Transaction, state: &impl StateMachine, stage: ReplayStage) {
         if self.is_empty() {
             return;
         }

@@ -18,12 +18,12 @@ impl Store {
         // A replayed reading can arrive long after it was sent, so its own time must be later too.
         let is_heard = subject.and_then(|it| Some(it.followed?.time_ms.min(it.active_ms))) > Some(raised.raised_ms);
         let is_orphaned = match (self.semantics.alarms().rule(&raised.alarm).map(|rule| rule.kind), stage) {
-            // Delivery would take the event for the end of the history.
+            // Wait, because delivery treats any event without `history` as the end of the history.
             _ if self.engine.time().is_history() => false,
             (_, ReplayStage::Done) => true,
             (Some(Kind::Silence), _) | (Some(Kind::Readings), ReplayStage::Timers) => has_successor || is_heard,
             (_, ReplayStage::Timers) => has_successor,
-            // Unlike log time, a device's clock can step back in the rest of the input.
+            // Event time can go backwards, so the remaining input may still raise this alarm.
             (_, ReplayStage::Input) => false,
         };
         if is_orphaned { AlarmMatch::Orphaned } else { AlarmMatch::Undecided }

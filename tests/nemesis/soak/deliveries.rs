@@ -70,7 +70,7 @@ pub fn check(all: &[Series], events: &[Value], upgraded_ms: i64) -> Result<BTree
 struct Alarms {
     since_ms: Vec<i64>,
     is_open: bool,
-    /// Whether a restore has cleared one. If its silence lasted, the restored state has raised another in its place.
+    /// Whether an alarm was cleared as `restored`. A device that is still silent then gets a second alarm.
     has_orphan: bool,
 }
 

@@ -77,7 +77,8 @@ impl Device {
     fn upload(&mut self) -> &[Reading] {
         let buffered = &self.series.readings[self.uploaded..];
         // A repaired device reports at once. After a silence of `idle_close`, a reading that waits for longer than the grace is late.
-        let is_back = matches!(&self.series.readings[self.uploaded.saturating_sub(1)..], [a, b, ..] if b.time_ms - a.time_ms > self.period_ms());
+        let from_last_upload = &self.series.readings[self.uploaded.saturating_sub(1)..];
+        let is_back = matches!(from_last_upload, [a, b, ..] if b.time_ms - a.time_ms > self.period_ms());
         if self.is_on && !is_back && buffered.len() < self.batch {
             return &[];
         }
