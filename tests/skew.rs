@@ -13,6 +13,7 @@ use hotspare_harness::records::Rec;
 use hotspare_harness::release;
 use hotspare_harness::workload::{MESSY, Workload};
 use hotspare_types::FORMAT_LEVEL;
+use hotspare_windows::settings::RULES_FORMAT_LEVEL;
 
 /// Each round causes a failover, which must not trigger the anti-flap backoff.
 const MANY_FAILOVERS: &str = "[replication]\nstandbys = 2\n\
@@ -194,12 +195,20 @@ fn a_rolling_upgrade_from_format_level_5_changes_no_output() {
     }
 }
 
+const ALARMS: &str = "[[alarm]]\nname = 'rising'\nraise = 'value > previous.value'\nfor = '1s'\n\
+    [[alarm]]\nname = 'offline'\nsilent = '10s'";
+
 #[test]
 fn a_rolling_upgrade_from_format_level_6_changes_no_output() {
     if let Some(old) = release("38ce555") {
-        let alarms = "[[alarm]]\nname = 'rising'\nraise = 'value > previous.value'\nfor = '1s'\n\
-            [[alarm]]\nname = 'offline'\nsilent = '10s'";
-        rolling_upgrade(&old, 6, &format!("{ALL_KINDS}\n{alarms}"));
+        rolling_upgrade(&old, 6, &format!("{ALL_KINDS}\n{ALARMS}"));
+    }
+}
+
+#[test]
+fn a_rolling_upgrade_from_format_level_7_changes_no_output() {
+    if let Some(old) = release("0a5705a") {
+        rolling_upgrade(&old, 7, &format!("{ALL_KINDS}\n{ALARMS}"));
     }
 }
 
@@ -276,7 +285,7 @@ fn tumbling_windows_and_sessions_of_format_level_3_stay_open_through_the_upgrade
 
 #[test]
 fn an_empty_partition_below_the_newest_format_level_starts_with_the_rules_of_the_release() {
-    for (commit, level) in [("7219f4c", 4), ("2286ae0", 5), ("38ce555", 6)] {
+    for (commit, level) in [("7219f4c", 4), ("2286ae0", 5), ("38ce555", 6), ("0a5705a", 7)] {
         let Some(old) = release(commit) else { return };
         let plan = TestCluster::of(Broker::shared(), 1, 2).config(ALL_KINDS).config("[drill]\nenabled = true");
         let mut cluster = plan.env("HOTSPARE_PRETEND", &format!("format_level={level}")).start();
@@ -353,7 +362,14 @@ fn rolling_upgrade(old: &str, level: u32, settings: &str) {
     assert!(has_level(&cluster, level));
     // The running processes keep their failpoint.
     cluster.nodes.iter_mut().for_each(|node| drop(node.env.remove("HOTSPARE_FAILPOINTS")));
-    finalize(&mut cluster, &token);
+    if level < RULES_FORMAT_LEVEL {
+        finalize(&mut cluster, &token);
+    } else {
+        cluster.wait_until("the level is raised", WITHIN, |cluster| {
+            upgrade(cluster, &token, &["finalize", "--reason", "calm for a day"]);
+            has_level(cluster, FORMAT_LEVEL).then_some(())
+        });
+    }
     cluster.wait_until("the killed actives are back", WITHIN, |cluster| {
         revive(&mut cluster.nodes);
         (cluster.nodes.iter().all(Node::is_ready) && has_level(cluster, FORMAT_LEVEL)).then_some(())
