@@ -7,6 +7,7 @@
 mod agent;
 mod assignment;
 mod can_stop;
+mod capacity;
 mod compat;
 mod detector;
 mod drill;
@@ -38,6 +39,7 @@ mod view;
 pub use agent::{Cluster, HandoverSummary, JoinError, StartError};
 pub use assignment::{Assignment, Assignments, Order};
 pub use can_stop::can_stop;
+pub use capacity::{Capacity, Limit};
 pub use drill::{DRILL_MS_MAX, DrillTotals, Fault, Verdict};
 pub use health::{
     InputStall, PartitionState, active_wait, input_stall, kafka_obstacle, partition_problem, partition_state,

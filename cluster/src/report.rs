@@ -7,6 +7,7 @@ use hotspare_types::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::capacity::Capacity;
 use crate::drill::Fault;
 use crate::operation::TokenHash;
 use crate::paths::{BrokenPath, Paths};
@@ -120,6 +121,12 @@ pub struct NodeReport {
     /// Programs before format level 7 do not probe their paths.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paths: Option<Paths>,
+    /// Absent before format level 8. Such a node does not report the sizes of its replicas either.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capacity: Option<Capacity>,
+    /// `node.machine`, if it is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine: Option<String>,
     /// The members that this node does not hear, or cannot connect to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unheard: Vec<NodeId>,

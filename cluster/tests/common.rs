@@ -237,6 +237,7 @@ fn replica(partition: PartitionId, role: Role, epoch: Epoch) -> ReplicaReport {
         last_record_s: None,
         input_silence: None,
         unreadable_ms: 0,
+        bytes: 0,
     }
 }
 

@@ -62,6 +62,7 @@ fn report(partition: u32, role: Role, applied: i64, lso: i64) -> ReplicaReport {
         last_record_s: None,
         input_silence: None,
         unreadable_ms: 0,
+        bytes: 0,
     }
 }
 

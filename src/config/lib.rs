@@ -381,6 +381,8 @@ fn fill_derived_defaults(sections: &mut Sections, env: &[(String, String)]) {
     or(&mut kafka.group_id, cluster.name.clone());
     or(&mut node.slot, host_name(env));
     or(&mut node.zone, node.zones.get(&node.slot).cloned().unwrap_or_default());
+    // The chart cannot use HOTSPARE_NODE__MACHINE, because an image before 0.5.0 rejects that key.
+    or(&mut node.machine, variable(env, "HOTSPARE_MACHINE").unwrap_or_default());
     let peers_port = peers.listen.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(PEERS_PORT);
     or(&mut peers.advertise, format!("{}:{peers_port}", node.slot));
     or(&mut http.metrics_listen, http.listen.clone());
@@ -389,10 +391,13 @@ fn fill_derived_defaults(sections: &mut Sections, env: &[(String, String)]) {
     }
 }
 
+fn variable(env: &[(String, String)], wanted: &str) -> Option<String> {
+    env.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone())
+}
+
 fn host_name(env: &[(String, String)]) -> String {
     let from_kernel = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
-    let from_env = || env.iter().find(|(name, _)| name == "HOSTNAME").map(|(_, value)| value.clone());
-    from_kernel.or_else(from_env).unwrap_or_default().trim().to_owned()
+    from_kernel.or_else(|| variable(env, "HOSTNAME")).unwrap_or_default().trim().to_owned()
 }
 
 fn list_settings(sections: &Sections, sources: &Sources<'_>) -> Vec<EffectiveSetting> {

@@ -1,13 +1,16 @@
-//! Warns before a partition reaches a limit of its state or the process runs out of memory, and returns freed memory.
+//! Watches the memory: reports its limits to the planner, warns before one is reached, and returns freed memory.
 
 use std::path::Path;
 use std::time::Duration;
 use std::{fs, io, thread};
 
+use hotspare_cluster::{Capacity, Limit};
+use hotspare_config::Config;
+use hotspare_replica::scheduler::CHECKPOINTS_MAX;
 use hotspare_system::services;
 use hotspare_system::sync::Mutex;
 use hotspare_types::state_machine::LimitUsage;
-use hotspare_types::{PartitionId, Problem, ProblemReport};
+use hotspare_types::{PartitionId, Problem, ProblemReport, Role};
 use rustix::process::{Resource, getrlimit};
 
 use crate::memory;
@@ -15,6 +18,7 @@ use crate::replication::ReplicaStatus;
 
 /// The alerts use the same threshold.
 const WARNING_PERCENT: u64 = 80;
+const MACHINE: &str = "the machine";
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The heap is trimmed when the memory outside the states has grown by this much.
 const TRIM_STEP_BYTES: i64 = 16 << 20;
@@ -23,10 +27,30 @@ const TRIM_STEP_BYTES: i64 = 16 << 20;
 struct Sample {
     /// The tightest memory limit of the process.
     memory: Option<LimitUsage>,
-    state_bytes: u64,
+    /// The same for the planner, unless only the machine limits the process.
+    limit: Option<Limit>,
+    sizes: Option<Sizes>,
 }
 
-static SAMPLE: Mutex<Sample> = Mutex::new(Sample { memory: None, state_bytes: 0 });
+static SAMPLE: Mutex<Sample> = Mutex::new(Sample { memory: None, limit: None, sizes: None });
+
+impl Sample {
+    fn record(&mut self, memory: Option<LimitUsage>) {
+        self.memory = memory;
+        let before = self.limit.take();
+        let Some(memory) = memory.filter(|memory| memory.key != MACHINE) else { return };
+        let sizes = self.sizes.unwrap_or_default();
+        let measured = memory.used.saturating_sub(sizes.stored_bytes + sizes.copied_bytes);
+        let overhead_bytes = match before {
+            // A replica takes memory before it reports its size, and the planner has already counted that size.
+            Some(before) if sizes.is_restoring => before.overhead_bytes,
+            // A copy is freed while it is written.
+            Some(before) if sizes.copied_bytes > 0 => measured.max(before.overhead_bytes),
+            _ => measured,
+        };
+        self.limit = Some(Limit { max_bytes: memory.max, overhead_bytes });
+    }
+}
 
 /// Starts a thread that watches the memory for the life of the process.
 pub(crate) fn watch_memory() -> io::Result<()> {
@@ -35,7 +59,7 @@ pub(crate) fn watch_memory() -> io::Result<()> {
         loop {
             let root = Path::new("/");
             let resident = || proc_bytes(root, "self/status", "RssAnon:").unwrap_or(0).cast_signed();
-            let state_bytes = SAMPLE.lock().state_bytes.cast_signed();
+            let state_bytes = SAMPLE.lock().sizes.unwrap_or_default().state_bytes.cast_signed();
             let excess = resident() - state_bytes;
             if excess > trimmed_excess + TRIM_STEP_BYTES {
                 memory::trim_heap();
@@ -43,7 +67,7 @@ pub(crate) fn watch_memory() -> io::Result<()> {
             }
             trimmed_excess = trimmed_excess.min(excess);
             let memory = tightest_limit(root, getrlimit(Resource::Data).current);
-            SAMPLE.lock().memory = memory;
+            SAMPLE.lock().record(memory);
             thread::sleep(SAMPLE_INTERVAL);
         }
     };
@@ -78,7 +102,7 @@ fn cgroup_limit(root: &Path) -> Option<u64> {
 fn tightest_limit(root: &Path, data_limit: Option<u64>) -> Option<LimitUsage> {
     let resident = proc_bytes(root, "self/status", "RssAnon:");
     let limits = [
-        ("the machine", resident, proc_bytes(root, "meminfo", "MemTotal:")),
+        (MACHINE, resident, proc_bytes(root, "meminfo", "MemTotal:")),
         ("the cgroup", resident, cgroup_limit(root)),
         ("ulimit -d", proc_bytes(root, "self/status", "VmData:"), data_limit),
     ];
@@ -87,16 +111,20 @@ fn tightest_limit(root: &Path, data_limit: Option<u64>) -> Option<LimitUsage> {
 }
 
 /// The sizes of a node's replicas.
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Sizes {
+    is_restoring: bool,
     state_bytes: u64,
+    stored_bytes: u64,
     copied_bytes: u64,
     largest_bytes: u64,
 }
 
 impl Sizes {
     pub(crate) fn add(&mut self, status: &ReplicaStatus) {
+        self.is_restoring |= status.role == Role::Restoring && status.problem.is_none();
         self.state_bytes += status.state_bytes;
+        self.stored_bytes += status.stored_bytes;
         self.copied_bytes += status.snapshot_bytes;
         self.largest_bytes = self.largest_bytes.max(status.state_bytes).max(status.checkpoint_bytes.unwrap_or(0));
     }
@@ -104,8 +132,25 @@ impl Sizes {
     /// The memory that the process needs for its next checkpoint, which copies the state of a partition.
     pub(crate) fn memory_usage(&self) -> Option<LimitUsage> {
         let (mut sample, next_bytes) = (SAMPLE.lock(), self.largest_bytes.saturating_sub(self.copied_bytes));
-        sample.state_bytes = self.state_bytes;
+        sample.sizes = Some(*self);
         sample.memory.map(|memory| LimitUsage { used: memory.used + next_bytes, ..memory })
+    }
+
+    /// Whether the copies for several checkpoints at a time would take the process near its limit.
+    pub(crate) fn is_memory_tight(&self) -> bool {
+        let further_bytes = u64::from(CHECKPOINTS_MAX - 1) * self.largest_bytes;
+        let Some(memory) = self.memory_usage() else { return false };
+        LimitUsage { used: memory.used + further_bytes, ..memory }.percent() >= WARNING_PERCENT
+    }
+
+    pub(crate) fn capacity(&self, config: &Config) -> Capacity {
+        let max_bytes = config.node.state_bytes_max.get();
+        let overhead_bytes = self.state_bytes.saturating_sub(self.stored_bytes);
+        Capacity {
+            // A state on disk may be larger than the memory.
+            memory: if config.state.on_disk { None } else { SAMPLE.lock().limit },
+            state: (max_bytes > 0).then_some(Limit { max_bytes, overhead_bytes }),
+        }
     }
 }
 
@@ -157,6 +202,22 @@ mod tests {
         write("sys/fs/cgroup/memory/memory.limit_in_bytes", "409600\n");
         assert_eq!(found(None), Some(("the cgroup", 25)));
         assert_eq!(found(Some(409_600)), Some(("ulimit -d", 75)));
+    }
+
+    #[test]
+    fn restores_and_checkpoints_do_not_distort_the_overhead() {
+        let mut sample = Sample { memory: None, limit: None, sizes: None };
+        let mut overhead = |key, used, sizes| {
+            sample.sizes = Some(Sizes { stored_bytes: 300, ..sizes });
+            sample.record(Some(LimitUsage { key, used, max: 1_000 }));
+            sample.limit.map(|limit| limit.overhead_bytes)
+        };
+        let idle = Sizes::default();
+        assert_eq!(overhead("the cgroup", 380, idle), Some(80));
+        assert_eq!(overhead("the cgroup", 470, Sizes { is_restoring: true, ..idle }), Some(80));
+        assert_eq!(overhead("the cgroup", 410, Sizes { copied_bytes: 100, ..idle }), Some(80));
+        assert_eq!(overhead("the cgroup", 360, idle), Some(60));
+        assert_eq!(overhead(MACHINE, 360, idle), None);
     }
 
     #[test]

@@ -31,7 +31,6 @@ use std::time::{Duration, Instant};
 use hotspare_cluster::tls::{PeerTls, TlsError};
 use hotspare_cluster::{Cluster, Fault, NodeReport, RecentReadings, Replicas, StartError, TokenHash};
 use hotspare_config::Config;
-use hotspare_config::sections::DrillSection;
 use hotspare_delivery::Delivery;
 use hotspare_kafka::{KafkaLog, Log, LogError};
 use hotspare_replica::checkpoint::CheckpointServer;
@@ -83,7 +82,7 @@ pub enum NodeError {
 
 /// The control plane's access to this node's replicas.
 struct Reporter {
-    slot: String,
+    config: Config,
     statuses: Statuses,
     watch: Arc<KafkaWatch>,
     paths: Arc<Mutex<PathWatch>>,
@@ -92,7 +91,6 @@ struct Reporter {
     health: Arc<Health>,
     config_hash: u64,
     checkpoint_server: CheckpointServer,
-    drill: DrillSection,
     http_address: Option<String>,
     auth: Auth,
     delivery: Delivery,
@@ -118,6 +116,8 @@ impl Replicas for Reporter {
             let waits = replicas.iter_mut().filter_map(|replica| replica.waiting_on.as_mut());
             waits.filter(|on| on.depends_on_node()).for_each(|on| *on = WaitingOn::Quota);
         }
+        self.statuses.set_memory_tight(sizes.is_memory_tight());
+        let machine = &self.config.node.machine;
         let configured_hash = self.health.configured_hash();
         let settings_differ = in_force.iter().any(|hash| *hash != configured_hash);
         let inputs = self.inputs.lock().clone();
@@ -125,7 +125,7 @@ impl Replicas for Reporter {
             inputs.unwrap_or_else(|| InputFindings { partitions: self.watch.partitions(), ..InputFindings::default() });
         NodeReport {
             warnings: [
-                capacity::warnings(&self.slot, limits.into_iter(), sizes.memory_usage()),
+                capacity::warnings(&self.config.node.slot, limits.into_iter(), sizes.memory_usage()),
                 inputs.warnings,
                 self.health.certificate_problems(),
             ]
@@ -153,6 +153,8 @@ impl Replicas for Reporter {
             alarm_rules,
             delivery: self.delivery.reports(),
             paths: Some(self.paths.lock().report(now)),
+            capacity: Some(sizes.capacity(&self.config)),
+            machine: (!machine.is_empty()).then(|| machine.clone()),
             // The control plane adds what it knows about its peers.
             ..NodeReport::default()
         }
@@ -171,7 +173,7 @@ impl Replicas for Reporter {
     }
 
     fn inject(&self, fault: &Fault) -> Result<u64, String> {
-        faults::inject(fault, &self.drill)
+        faults::inject(fault, &self.config.drill)
     }
 
     fn authorize(&self, token: TokenHash, operation: &str) -> Result<String, String> {
@@ -254,7 +256,7 @@ async fn start_control_plane(
     let alarms = Arc::new(alarm_source::AlarmSource { statuses: statuses.clone(), log: Arc::clone(&log) });
     let reporter = Reporter {
         delivery: Delivery::start(config, alarms, statuses.meters())?,
-        slot: config.node.slot.to_string(),
+        config: config.clone(),
         statuses: statuses.clone(),
         readings: reading_watch::start(statuses.clone()),
         watch: KafkaWatch::start(
@@ -273,7 +275,6 @@ async fn start_control_plane(
         health: Arc::clone(health),
         config_hash: config.cluster_wide_hash(),
         checkpoint_server: options::checkpoint_server(config),
-        drill: config.drill.clone(),
         http_address: http::advertised_url(config),
         auth: Auth::new(&config.auth.tokens_file, config.auth.failures_per_s_max),
     };

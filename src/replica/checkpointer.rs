@@ -143,7 +143,8 @@ impl<M: StateMachine> Checkpointer<M> {
         replica: &Replica<M>,
         gives_way: impl Fn() -> bool,
     ) -> Option<Task<Result<WrittenFile, CheckpointError>>> {
-        let (turn, mut header) = (self.context.scheduler.checkpoint_turn()?, self.header(replica)?);
+        let turn = self.context.scheduler.checkpoint_turn(self.status.node.is_memory_tight())?;
+        let mut header = self.header(replica)?;
         header.origin.take_if(|_| self.status.node.format_level() < ORIGIN_FORMAT_LEVEL);
         let (workers, mut snapshot) = (&self.context.scheduler.workers, Snapshot::default());
         let mut entries = 0_u64;
@@ -237,6 +238,18 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let checkpoints = checkpointer(&folder);
         assert_eq!([8 * ENTRIES - 1, 8 * ENTRIES].map(|next| checkpoints.is_due(&replica(next))), [false, true]);
+    }
+
+    #[test]
+    fn a_second_copy_waits_while_memory_is_tight() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut checkpoints = checkpointer(&folder);
+        let _other_partition = checkpoints.context.scheduler.checkpoint_turn(false).unwrap();
+        for is_tight in [true, false] {
+            checkpoints.context.statuses.set_memory_tight(is_tight);
+            checkpoints.take_if_due(&replica(8 * ENTRIES), || false);
+            assert_eq!(checkpoints.writing.is_none(), is_tight);
+        }
     }
 
     #[test]

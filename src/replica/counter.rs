@@ -79,6 +79,7 @@ impl StateMachine for Counter {
             consumed: *records,
             keys: sums.len(),
             bytes: 0,
+            stored_bytes: 0,
             limit: None,
             settings_hash: 0,
         }

@@ -14,9 +14,10 @@ use crate::status::RECENT_PERIOD;
 
 /// The range of the number of workers, which follows the processors. A few partitions that hang leave enough for the others.
 const WORKERS: (usize, usize) = (4, 16);
-/// How many restores and reseeds, and how many checkpoints, may each block a further thread at a time.
+/// How many restores and reseeds may each block a further thread at a time.
 const BLOCKING_MAX: usize = 6;
-const CHECKPOINTS_MAX: usize = 4;
+/// How many checkpoints a node writes at a time, each from a copy of the state.
+pub const CHECKPOINTS_MAX: u32 = 4;
 
 pub(crate) type Turn = OwnedSemaphorePermit;
 
@@ -43,7 +44,7 @@ impl Scheduler {
             workers: Workers::new("replica", task::cores().clamp(WORKERS.0, WORKERS.1)),
             queue_delay: Arc::new(Mutex::new(RecentMax::new(RECENT_PERIOD, Instant::now()))),
             blocking: Semaphore::new(BLOCKING_MAX),
-            checkpoints: Arc::new(Semaphore::new(CHECKPOINTS_MAX)),
+            checkpoints: Arc::new(Semaphore::new(CHECKPOINTS_MAX as usize)),
             promotions: Arc::new(Semaphore::new(pacer.promotions_max())),
             pacer: Mutex::new(pacer),
         }
@@ -66,8 +67,9 @@ impl Scheduler {
     }
 
     /// Permits one checkpoint, unless too many are being written. That also bounds the memory of their copies.
-    pub(crate) fn checkpoint_turn(&self) -> Option<Turn> {
-        Arc::clone(&self.checkpoints).try_acquire_owned().ok()
+    pub(crate) fn checkpoint_turn(&self, is_memory_tight: bool) -> Option<Turn> {
+        let permits = if is_memory_tight { CHECKPOINTS_MAX } else { 1 };
+        Arc::clone(&self.checkpoints).try_acquire_many_owned(permits).ok()
     }
 
     /// Waits until a promotion may fence. Returns `None` if it is to go ahead without a turn.

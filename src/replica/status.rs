@@ -46,8 +46,8 @@ impl<M: StateMachine> Clone for Statuses<M> {
 
 impl<M: StateMachine> Default for Statuses<M> {
     fn default() -> Self {
-        let (replicas, checks_before, meters, format_level, incidents) = Default::default();
-        Self(Arc::new(Shared { replicas, checks_before, meters, format_level, incidents }))
+        let (replicas, checks_before, meters, format_level, is_memory_tight, incidents) = Default::default();
+        Self(Arc::new(Shared { replicas, checks_before, meters, format_level, is_memory_tight, incidents }))
     }
 }
 
@@ -57,6 +57,7 @@ struct Shared<M: StateMachine> {
     checks_before: Mutex<BTreeMap<PartitionId, DigestChecks>>,
     meters: Meters,
     format_level: Mutex<Option<u32>>,
+    is_memory_tight: Mutex<bool>,
     incidents: Mutex<Vec<IncidentReport>>,
 }
 
@@ -169,6 +170,15 @@ impl<M: StateMachine> Statuses<M> {
     /// Sets the format level of the cluster. The control plane calls this before any replica starts.
     pub fn set_format_level(&self, level: u32) {
         *self.0.format_level.lock() = Some(level);
+    }
+
+    pub(crate) fn is_memory_tight(&self) -> bool {
+        *self.0.is_memory_tight.lock()
+    }
+
+    /// While memory is tight, the node copies only one state at a time for a checkpoint.
+    pub fn set_memory_tight(&self, is_tight: bool) {
+        *self.0.is_memory_tight.lock() = is_tight;
     }
 
     /// Passes each replica the time at which its input topic last got a record.

@@ -1,40 +1,41 @@
-//! The maximum of recently measured durations.
+//! The maximum of recent measurements.
 
 use std::ops::Sub;
 use std::time::Duration;
 
-/// Tracks the longest recent duration in two rotating buckets, so a sample expires after one to two `keep` periods. `T`
+/// Tracks the largest recent value in two rotating buckets, so a sample expires after one to two `keep` periods. `T`
 /// is a point in time: an [`Instant`](std::time::Instant), or a [`Duration`] since a fixed origin.
 #[derive(Debug, Clone, Copy)]
-pub struct RecentMax<T> {
+pub struct RecentMax<T, V = Duration> {
     keep: Duration,
     begin: T,
-    current: Duration,
-    before: Duration,
+    current: V,
+    before: V,
 }
 
-impl<T: Copy + PartialOrd + Sub<Output = Duration>> RecentMax<T> {
+impl<T: Copy + PartialOrd + Sub<Output = Duration>, V: Copy + Default + Ord> RecentMax<T, V> {
     #[must_use]
     pub fn new(keep: Duration, now: T) -> Self {
-        Self { keep, begin: now, current: Duration::ZERO, before: Duration::ZERO }
+        Self { keep, begin: now, current: V::default(), before: V::default() }
     }
 
     fn rotated(mut self, now: T) -> Self {
         let passed = if now > self.begin { now - self.begin } else { Duration::ZERO };
         if passed >= self.keep {
-            self.before = if passed < 2 * self.keep { self.current } else { Duration::ZERO };
-            (self.begin, self.current) = (now, Duration::ZERO);
+            self.before = if passed < 2 * self.keep { self.current } else { V::default() };
+            self.begin = now;
+            self.current = V::default();
         }
         self
     }
 
-    pub fn record(&mut self, now: T, took: Duration) {
+    pub fn record(&mut self, now: T, value: V) {
         *self = self.rotated(now);
-        self.current = self.current.max(took);
+        self.current = self.current.max(value);
     }
 
     #[must_use]
-    pub fn get(&self, now: T) -> Duration {
+    pub fn get(&self, now: T) -> V {
         let turned = self.rotated(now);
         turned.current.max(turned.before)
     }

@@ -51,6 +51,9 @@ pub struct ReplicaReport {
     /// The reading rate over the last full minute, or 0 if unknown.
     #[serde(default)]
     pub readings_per_s: u64,
+    /// The most memory that the stored state has taken in the last one to two hours. 0 before format level 8.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub bytes: u64,
     /// The number of open alarms, if the settings have rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_alarms: Option<u64>,

@@ -272,6 +272,8 @@ pub struct Summary {
     pub keys: usize,
     /// The approximate memory use.
     pub bytes: u64,
+    /// The part of `bytes` that every replica needs, without the working copies and buffers of an active.
+    pub stored_bytes: u64,
     /// The limit of the state that is nearest to being reached.
     pub limit: Option<LimitUsage>,
     /// The hash of the settings without their history, which is comparable with a configuration file.

@@ -292,6 +292,7 @@ fn replica(partition: PartitionId) -> ReplicaReport {
         last_record_s: None,
         input_silence: None,
         unreadable_ms: 0,
+        bytes: 0,
     }
 }
 

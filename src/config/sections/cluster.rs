@@ -44,6 +44,9 @@ section! {
         pub zone: String = String::new(),
         /// Failure zones of all nodes by slot, so that all nodes can have the same file.
         pub zones: BTreeMap<String, String> = BTreeMap::new(),
+        /// The machine that this node runs on. Nodes with the same machine count as one failure, and hold no replicas
+        /// of the same partition if that can be avoided. Default: the environment variable `HOTSPARE_MACHINE`.
+        pub machine: String = String::new(),
         /// `false` makes this node a witness: it votes and confirms failures, but holds no state.
         pub replicas: bool = true,
         /// `true` prevents automatic promotion of this node. An operator can still promote it.

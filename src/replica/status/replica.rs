@@ -18,6 +18,8 @@ use crate::rate::Rate;
 const PROBLEM_CHARS_MAX: usize = 1_000;
 /// An active queues for a thread when its input arrives, when its commit ends, and when it yields.
 const WAITS_PER_LOOP: u32 = 3;
+/// A state grows and shrinks with its windows, so the planner gets its peak of at least this long.
+const SIZE_PERIOD: Duration = Duration::from_hours(1);
 
 /// The status that a replica's task last published.
 #[derive(Debug, Clone, Default)]
@@ -48,6 +50,9 @@ pub struct ReplicaStatus<C> {
     pub series: usize,
     /// About how many bytes of memory the state takes.
     pub state_bytes: u64,
+    /// The same without the working copies and buffers, and its recent peak.
+    pub stored_bytes: u64,
+    pub stored_bytes_peak: Option<RecentMax<Instant, u64>>,
     /// The size of the copy of the state from which a checkpoint is being written, or 0.
     pub snapshot_bytes: u64,
     /// The limit of the state that is nearest to being reached.
@@ -163,11 +168,17 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
         self.lso = self.lso.max(self.applied);
         self.series = summary.keys;
         self.state_bytes = summary.bytes;
+        self.record_size(summary.stored_bytes, Instant::now());
         self.limit = summary.limit;
         self.digest_equal = replica.digest_equal();
         self.checks = replica.checks();
         self.unreadable_records = replica.unreadable_records();
         self.activity.looped_at = Instant::now();
+    }
+
+    fn record_size(&mut self, stored_bytes: u64, now: Instant) {
+        self.stored_bytes = stored_bytes;
+        self.stored_bytes_peak.get_or_insert_with(|| RecentMax::new(SIZE_PERIOD, now)).record(now, stored_bytes);
     }
 
     /// The replica's most important problem.
@@ -234,6 +245,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             unreadable_ms: ms(self.input.unreadable_for()),
             next_input: self.progress.as_ref().map(|progress| progress.next_input_offset),
             readings_per_s: self.rate.per_s,
+            bytes: self.stored_bytes_peak.map_or(0, |peak| peak.get(now)).max(self.stored_bytes),
             open_alarms: self.alarms.iter().map(|count| count.open).reduce(u64::saturating_add),
             problem_code: problem.as_ref().map(|problem| problem.code),
             problem: problem.map(|problem| problem.text.chars().take(PROBLEM_CHARS_MAX).collect()),
@@ -248,5 +260,23 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
                 .filter(|_| self.role == Role::Active)
                 .map(|(offset, since)| OpenTransaction { offset, for_ms: age_ms(since) }),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::counter::Counter;
+
+    #[test]
+    fn a_state_that_swings_with_each_hour_reports_a_steady_size() {
+        let mut status = ReplicaStatus::<<Counter as StateMachine>::Counters>::default();
+        let begin = Instant::now();
+        for minute in 0..300 {
+            let now = begin + Duration::from_mins(minute);
+            status.record_size(if minute % 60 < 5 { 2_000 } else { 1_000 }, now);
+            assert_eq!(status.report(PartitionId(0), now).bytes, 2_000, "minute {minute}");
+        }
+        assert_eq!(status.report(PartitionId(0), begin + Duration::from_hours(8)).bytes, 1_000);
     }
 }

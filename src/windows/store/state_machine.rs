@@ -47,6 +47,7 @@ impl StateMachine for Store {
             consumed: self.consumed(),
             keys: self.series(),
             bytes: self.bytes(),
+            stored_bytes: self.engine.bytes(),
             limit: self.nearest_limit(),
             settings_hash: self.semantics().settings_hash(),
         }
