@@ -29,7 +29,7 @@ mod tests;
 mod withhold;
 
 use candidates::{Choice, choose};
-pub(crate) use facts::{Facts, NodeFacts};
+pub(crate) use facts::{Facts, LastReport, NodeFacts};
 use loads::Loads;
 pub(crate) use membership::{MembershipChange, next_change};
 pub(crate) use preflight::preflight;
@@ -207,7 +207,7 @@ fn register_nodes(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
             continue;
         };
         // Wait for a heartbeat: until then, the connected process may belong to a different disk in the same slot.
-        if seen.report.is_none() {
+        if seen.report().is_none() {
             continue;
         }
         let level = seen.format_level;
@@ -300,7 +300,7 @@ fn find_trigger(
         Stage::Ordered => {
             let since = facts.ordered_at.get(&partition).filter(|(epoch, _)| *epoch == entry.epoch);
             let over = since.is_some_and(|(_, at)| facts.now.saturating_sub(*at) >= settings.promote_timeout);
-            let replica = seen.report.and_then(|report| report.replica(partition));
+            let replica = seen.report().and_then(|report| report.replica(partition));
             // The report of the outcome may still be on its way.
             let has_committed =
                 replica.is_some_and(|it| it.role == Role::Active && it.epoch == entry.epoch && !it.awaits_first_commit);
@@ -318,7 +318,7 @@ fn find_trigger(
         return Some(Trigger { intent, ..Trigger::new(EventKind::Switchover, Reason::Operator) });
     }
     let node = state.nodes.get(&active)?;
-    if node.stopping || seen.report.is_some_and(|r| r.stopping) {
+    if node.stopping || seen.report().is_some_and(|r| r.stopping) {
         return Some(Trigger::new(EventKind::Switchover, Reason::Shutdown));
     }
     if node.drain.is_some() && entry.stage == Stage::Confirmed {

@@ -60,7 +60,7 @@ pub(crate) fn choose(
     loads: &Loads,
 ) -> Choice {
     let judge = Evaluator { facts, state, partition, entry, trigger };
-    let mut choice = Choice { highest_epoch: judge.highest_epoch(), ..Choice::default() };
+    let mut choice = Choice { highest_epoch: facts.highest_epoch(partition), ..Choice::default() };
     let mut good = Vec::new();
     for (position, node) in judge.candidates().into_iter().enumerate() {
         match judge.evaluate(node) {
@@ -70,8 +70,7 @@ pub(crate) fn choose(
         }
     }
     let planned = trigger.kind == EventKind::Switchover;
-    let commit =
-        |node: NodeId| facts.nodes.get(&node).and_then(|it| it.report?.replica(partition)).map_or(0, |it| it.commit);
+    let commit = |node: NodeId| facts.replica(partition, node).map_or(0, |it| it.commit);
     let (highest, newest) = good.iter().map(|(node, applied, _)| (*applied, commit(*node))).max().unwrap_or_default();
     let best = good.iter().max_by_key(|&&(node, applied, position)| {
         let is_warm = judge.is_warm(node);
@@ -156,11 +155,6 @@ impl Evaluator<'_> {
         seen.is_some_and(|seen| seen.incarnation == Some(self.entry.active_incarnation))
     }
 
-    fn highest_epoch(&self) -> Epoch {
-        let replicas = self.facts.nodes.values().filter_map(|n| n.report?.replica(self.partition));
-        replicas.map(|r| r.epoch).max().unwrap_or_default()
-    }
-
     /// The changelog offset of an eligible replica, or why it is not eligible.
     fn evaluate(&self, node: NodeId) -> Result<i64, CandidateReason> {
         let initial = self.trigger.kind == EventKind::Initial;
@@ -173,7 +167,7 @@ impl Evaluator<'_> {
             nofailover: seen.nofailover,
             replicas_here: seen.replicas_here,
             version: &seen.version,
-            report: seen.report,
+            report: seen.report(),
         };
         host.check_live()?;
         let again = self.entry.active == Some(node) && self.is_ordered_process(node);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hotspare_types::{Epoch, NodeId, PartitionId, Wait, WallTime};
+use hotspare_types::{Epoch, NodeId, Offset, PartitionId, ReplicaReport, Wait, WallTime};
 
 use crate::detector::{Moment, Verdict};
 use crate::health;
@@ -45,9 +45,24 @@ pub(crate) struct Facts<'a> {
 }
 
 impl Facts<'_> {
+    /// The report of a replica on a live node.
+    pub(super) fn replica(&self, partition: PartitionId, node: NodeId) -> Option<&ReplicaReport> {
+        self.nodes.get(&node)?.report()?.replica(partition)
+    }
+
+    /// What each node, live or not, has last reported of a partition.
+    pub(super) fn last_known(&self, partition: PartitionId) -> impl Iterator<Item = LastKnown> {
+        let replicas = self.nodes.values().filter_map(move |node| node.last_report.0?.replica(partition));
+        replicas.map(|replica| LastKnown { epoch: replica.epoch, next_input: replica.next_input, bytes: replica.bytes })
+    }
+
+    pub(super) fn highest_epoch(&self, partition: PartitionId) -> Epoch {
+        self.last_known(partition).map(|known| known.epoch).max().unwrap_or_default()
+    }
+
     /// What the replica that was ordered to be active waits for.
     pub(super) fn wait(&self, partition: PartitionId, entry: &Partition) -> Option<Wait> {
-        self.nodes.get(&entry.active?)?.report?.replica(partition)?.wait()
+        self.replica(partition, entry.active?)?.wait()
     }
 
     /// Whether another node would have the same wait as the active.
@@ -56,16 +71,15 @@ impl Facts<'_> {
     }
 
     pub(super) fn live_reports(&self) -> impl Iterator<Item = &NodeReport> + Clone {
-        self.nodes.values().filter(|node| node.liveness == Liveness::Live).filter_map(|node| node.report)
+        self.nodes.values().filter_map(NodeFacts::report)
     }
 
     pub(super) fn broken_path(&self, node: NodeId, partition: PartitionId) -> Option<&BrokenPath> {
-        self.nodes.get(&node)?.report?.broken_path(partition)
+        self.nodes.get(&node)?.report()?.broken_path(partition)
     }
 
     pub(super) fn is_warm(&self, partition: PartitionId, node: NodeId) -> bool {
-        let replica = self.nodes.get(&node).and_then(|node| node.report?.replica(partition));
-        replica.is_some_and(health::is_warm) && self.broken_path(node, partition).is_none()
+        self.replica(partition, node).is_some_and(health::is_warm) && self.broken_path(node, partition).is_none()
     }
 
     pub(super) fn is_on_probation(&self, node: NodeId) -> bool {
@@ -91,7 +105,7 @@ pub(crate) struct NodeFacts<'a> {
     pub(crate) liveness: Liveness,
     /// The incarnation (random process id) of the node's latest known process.
     pub(crate) incarnation: Option<u64>,
-    pub(crate) report: Option<&'a NodeReport>,
+    pub(crate) last_report: LastReport<'a>,
     pub(crate) replicas_here: bool,
     pub(crate) nofailover: bool,
     /// Whether the node is preferred for actives.
@@ -111,22 +125,44 @@ pub(crate) struct NodeFacts<'a> {
     pub(crate) shut_down: BTreeSet<u64>,
 }
 
-impl NodeFacts<'_> {
+/// A node's newest report. Its content is private, because the report of a dead node would show warm replicas for ever.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LastReport<'a>(Option<&'a NodeReport>);
+
+impl<'a> LastReport<'a> {
+    pub(crate) fn new(report: &'a NodeReport) -> Self {
+        Self(Some(report))
+    }
+}
+
+/// What a report says about a partition rather than about its replica, and so stays true when the node has died.
+pub(super) struct LastKnown {
+    pub(super) epoch: Epoch,
+    pub(super) next_input: Option<Offset>,
+    pub(super) bytes: u64,
+}
+
+impl<'a> NodeFacts<'a> {
+    /// The node's report, if the node is live.
+    pub(crate) fn report(&self) -> Option<&'a NodeReport> {
+        if self.liveness == Liveness::Live { self.last_report.0 } else { None }
+    }
+
     /// Whether the node has reported that it holds no replicas. A node can be live before its first heartbeat arrives.
     pub(super) fn is_witness(&self) -> bool {
-        self.liveness == Liveness::Live && self.report.is_some() && !self.replicas_here
+        self.report().is_some() && !self.replicas_here
     }
 
     /// Time since Kafka last responded to the node, if known.
     pub(super) fn kafka_age(&self) -> Option<Duration> {
-        self.report.map(|report| Duration::from_millis(report.kafka_age_ms))
+        self.report().map(|report| Duration::from_millis(report.kafka_age_ms))
     }
 
     /// Whether Kafka has been responding to the node for at least `stalled_after`. The delay matters because nodes
     /// reconnect at different times after an outage.
     pub(super) fn reaches_kafka(&self, stalled_after: Duration) -> bool {
-        let heard = self.report.map_or(Duration::ZERO, |report| Duration::from_millis(report.kafka_heard_ms));
+        let heard = self.report().map_or(Duration::ZERO, |report| Duration::from_millis(report.kafka_heard_ms));
         let answers = self.kafka_age().is_some_and(|age| age <= stalled_after / 2);
-        self.liveness == Liveness::Live && answers && heard >= stalled_after
+        answers && heard >= stalled_after
     }
 }

@@ -22,7 +22,8 @@ fn hosts(facts: &Facts<'_>, state: &State) -> Vec<NodeId> {
         let known = state.nodes.get(id).is_some_and(|n| !n.stopping && n.drain.is_none() && n.leaving.is_none());
         let seen = facts.nodes.get(id);
         known
-            && seen.is_some_and(|n| n.liveness == Liveness::Live && n.replicas_here && !n.report.is_some_and(is_unfit))
+            && seen
+                .is_some_and(|n| n.liveness == Liveness::Live && n.replicas_here && !n.report().is_some_and(is_unfit))
     };
     state.nodes.keys().copied().filter(fit).collect()
 }
@@ -83,7 +84,7 @@ pub(super) fn initial(
             loads.add_standby(Some(target), standby);
             standbys.push(standby);
         }
-        let highest = facts.nodes.values().filter_map(|n| n.report?.replica(partition)).map(|r| r.epoch.0).max();
+        let highest = facts.nodes.values().filter_map(|n| n.report()?.replica(partition)).map(|r| r.epoch.0).max();
         let epoch = Epoch(highest.unwrap_or(0) + 1);
         let entry = Partition { standbys, ..Partition::default() };
         push_order(facts, partition, &entry, target, epoch, (EventKind::Initial, Reason::Initial), settings, plan);
@@ -190,7 +191,7 @@ const WEIGHT: u64 = 1_000;
 /// The load-balancing weight of each partition: a constant plus a share proportional to its input rate.
 fn weights(facts: &Facts<'_>, state: &State) -> BTreeMap<PartitionId, u64> {
     let rate = |partition: PartitionId, entry: &Partition| {
-        let measured = |node: &NodeId| Some(facts.nodes.get(node)?.report?.replica(partition)?.readings_per_s);
+        let measured = |node: &NodeId| Some(facts.nodes.get(node)?.report()?.replica(partition)?.readings_per_s);
         // A replica reports 0 for its first minute, and a restarted node gets its actives back earlier.
         entry.active.iter().chain(&entry.standbys).filter_map(measured).find(|rate| *rate > 0)
     };

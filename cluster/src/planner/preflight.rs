@@ -150,7 +150,7 @@ fn exclusive_tasks(state: &State, detail: &str) -> Result<Approval, OperationErr
 /// working partition would lose or repeat readings.
 fn restart_input(facts: &Facts<'_>, state: &State, which: &PartitionSelector) -> Result<Approval, OperationError> {
     let is_blocked = |partition: &PartitionId| {
-        let reports = facts.nodes.values().filter_map(|seen| seen.report?.replica(*partition));
+        let reports = facts.nodes.values().filter_map(|seen| seen.report()?.replica(*partition));
         reports.into_iter().any(|replica| replica.barred || replica.problem.is_some())
     };
     let partitions: Vec<PartitionId> = match which {

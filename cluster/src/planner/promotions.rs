@@ -8,7 +8,6 @@ use hotspare_types::{NodeId, PartitionId, Role};
 use super::{Facts, Plan};
 use crate::history::EventKind;
 use crate::state::{Partition, Stage, State};
-use crate::view::Liveness;
 
 /// New standbys stop waiting for the promotions of a node that has completed none for this long.
 const STANDBY_DELAY_MAX: Duration = Duration::from_secs(2);
@@ -19,8 +18,10 @@ pub(super) fn is_ordered(entry: &Partition, kind: EventKind) -> bool {
 
 /// The live nodes that have a promotion waiting for Kafka.
 pub(super) fn busy_nodes(facts: &Facts<'_>) -> BTreeSet<NodeId> {
-    let live = facts.nodes.iter().filter(|(_, node)| node.liveness == Liveness::Live);
-    live.filter_map(|(id, node)| node.report?.replicas.iter().any(|it| it.role == Role::Promoting).then_some(*id))
+    facts
+        .nodes
+        .iter()
+        .filter_map(|(id, node)| node.report()?.replicas.iter().any(|it| it.role == Role::Promoting).then_some(*id))
         .collect()
 }
 
@@ -32,7 +33,7 @@ pub(super) fn is_starting(
     entry: &Partition,
     busy: &BTreeSet<NodeId>,
 ) -> bool {
-    let role = |node: &NodeId| Some(facts.nodes.get(node)?.report?.replica(partition)?.role);
+    let role = |node: &NodeId| Some(facts.replica(partition, *node)?.role);
     is_ordered(entry, EventKind::Initial)
         && (entry.active.iter().chain(&entry.standbys).filter_map(role).all(|role| role == Role::Restoring)
             || (!entry.standbys.is_empty() && entry.standbys.iter().all(|node| busy.contains(node))))

@@ -31,7 +31,7 @@ pub(super) fn find_trigger(
     }
     let id = entry.active?;
     let node = facts.nodes.get(&id)?;
-    let active = Active { facts, state, partition, entry, id, node, report: node.report? };
+    let active = Active { facts, state, partition, entry, id, node, report: node.report()? };
     active.cut_off().or_else(|| active.stuck()).or_else(|| active.stalled())
 }
 
@@ -106,7 +106,7 @@ impl Active<'_> {
             .nodes
             .iter()
             .filter(|(id, node)| **id != self.id && node.reaches_kafka(self.facts.stalled_after));
-        connected.filter_map(|(id, node)| Some((*id, node.report?)))
+        connected.filter_map(|(id, node)| Some((*id, node.report()?)))
     }
 
     /// The longest recent time between two responses of Kafka, on the other node that fares best.
@@ -170,7 +170,8 @@ pub(super) fn still_commits(
     let after = last_sign + 2 * settings.heartbeat_interval;
     let seen = |standby: &NodeId| {
         let node = facts.nodes.get(standby)?;
-        let replica = node.report?.replica(partition).filter(|r| r.role == Role::Standby && r.epoch == entry.epoch)?;
+        let replica =
+            node.report()?.replica(partition).filter(|r| r.role == Role::Standby && r.epoch == entry.epoch)?;
         let age = Duration::from_millis(replica.commit_age_ms?.saturating_add(node.last_heard_ms?));
         let at = facts.now.checked_sub(age).filter(|at| *at >= after)?;
         let (seen_by, what) = (state.slot_of(*standby), Symptom::StillCommits.as_ref().to_owned());

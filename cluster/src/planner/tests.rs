@@ -103,7 +103,7 @@ impl World {
                 liveness: sim.liveness,
                 shut_down: Default::default(),
                 incarnation: Some(sim.incarnation),
-                report: Some(&sim.report),
+                last_report: LastReport::new(&sim.report),
                 replicas_here: !sim.witness,
                 nofailover: sim.nofailover,
                 preferred: sim.preferred,

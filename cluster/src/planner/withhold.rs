@@ -145,8 +145,7 @@ pub(super) fn is_crash_looping(state: &State, partition: PartitionId) -> bool {
 
 /// The input offset at which the next active would start.
 fn next_input(facts: &Facts<'_>, partition: PartitionId) -> Option<Offset> {
-    let reports = facts.nodes.values().filter_map(|node| node.report);
-    reports.filter_map(|report| report.replica(partition)?.next_input).max()
+    facts.last_known(partition).filter_map(|known| known.next_input).max()
 }
 
 /// A silence or a stall that lasts this long is no flap, so the backoff holds its failover no longer.
@@ -207,7 +206,7 @@ fn promotion_backoff(facts: &Facts<'_>, state: &State, partition: PartitionId, s
     let Some(passed) = last.map(|last| u64::try_from(facts.wall.0.saturating_sub(last.0)).unwrap_or(0)) else {
         return Backoff::default();
     };
-    let heard_ms = facts.nodes.values().filter_map(|node| Some(node.report?.kafka_heard_ms)).max().unwrap_or(0);
+    let heard_ms = facts.nodes.values().filter_map(|node| Some(node.report()?.kafka_heard_ms)).max().unwrap_or(0);
     if recent < RETRIES_WITHOUT_BACKOFF || heard_ms < passed {
         return Backoff { recent, ..Backoff::default() };
     }

@@ -72,7 +72,8 @@ fn check_quorum_without(
     if !facts.voters.contains(&node) {
         return allowed(format!("{slot} leaves the cluster and node id {node} is never used again; it has no vote"));
     }
-    let stopped = |id: &NodeId| facts.nodes.get(id).and_then(|seen| seen.report).is_some_and(NodeReport::raft_stopped);
+    let stopped =
+        |id: &NodeId| facts.nodes.get(id).and_then(|seen| seen.report()).is_some_and(NodeReport::raft_stopped);
     let live = |id: &NodeId| liveness(facts, *id) == Liveness::Live && !stopped(id);
     let spare = |id: &NodeId| {
         let stays = state.nodes.get(id).is_some_and(|n| n.leaving.is_none() && n.replaces.is_none());

@@ -160,7 +160,7 @@ impl MoveCheck<'_> {
         reason: Option<&CandidateReason>,
     ) -> String {
         let seen = self.facts.nodes.get(&node);
-        let report = seen.and_then(|seen| seen.report);
+        let report = seen.and_then(|seen| seen.report());
         let replica = report.and_then(|report| report.replica(partition));
         let active = entry.active.and_then(|id| self.facts.nodes.get(&id));
         match reason {
@@ -172,7 +172,7 @@ impl MoveCheck<'_> {
                 Some(drain) => format!("since {} by {}: \"{}\"", drain.at, drain.by, drain.reason),
                 None => String::new(),
             },
-            Some(CandidateReason::Divergent) => match (replica, active.and_then(|a| a.report?.replica(partition))) {
+            Some(CandidateReason::Divergent) => match (replica, active.and_then(|a| a.report()?.replica(partition))) {
                 (Some(here), Some(active)) => {
                     format!(
                         "digest differs at commit {}, active is at {}; the replica is being rebuilt",

@@ -55,7 +55,7 @@ pub(super) fn finalize_obstacle(facts: &Facts<'_>, state: &State, wanted: u32) -
 
 fn describe_node(seen: Option<&NodeFacts<'_>>) -> String {
     match seen {
-        Some(seen) if seen.liveness == Liveness::Live && seen.report.is_some() => {
+        Some(seen) if seen.liveness == Liveness::Live && seen.report().is_some() => {
             format!("(version {}) knows level {}", seen.version, level(seen.format_level))
         }
         Some(seen) if seen.liveness == Liveness::Live => "has not reported its level yet".to_owned(),

@@ -11,7 +11,7 @@ use crate::agent::snapshot::{Context, Snapshot};
 use crate::compat;
 use crate::detector::{Cause, ms};
 use crate::history::Stop;
-use crate::planner::{Facts, NodeFacts};
+use crate::planner::{Facts, LastReport, NodeFacts};
 use crate::probation::Probation;
 use crate::state::State;
 use crate::transport::Heartbeat;
@@ -70,7 +70,7 @@ fn shut_down(known: &Snapshot, cx: &Context<'_>, id: NodeId, slot: &Slot) -> BTr
 fn reported_facts(heartbeat: &Heartbeat) -> NodeFacts<'_> {
     NodeFacts {
         liveness: Liveness::Live,
-        report: Some(&heartbeat.report),
+        last_report: LastReport::new(&heartbeat.report),
         replicas_here: heartbeat.replicas_here,
         nofailover: heartbeat.nofailover,
         preferred: heartbeat.preferred,
@@ -100,7 +100,11 @@ fn peer_facts<'a>(known: &'a Snapshot, cx: &Context<'_>, id: NodeId, slot: &Slot
         liveness: if is_replaced && liveness == Liveness::Live { Liveness::Dead } else { liveness },
         incarnation,
         // Ignore a report from the node's previous process.
-        report: Some(&peer.heartbeat.report).filter(|_| incarnation == Some(peer.incarnation)),
+        last_report: if incarnation == Some(peer.incarnation) {
+            LastReport::new(&peer.heartbeat.report)
+        } else {
+            LastReport::default()
+        },
         last_heard_ms,
         verdicts,
         ..reported_facts(&peer.heartbeat)
@@ -110,10 +114,14 @@ fn peer_facts<'a>(known: &'a Snapshot, cx: &Context<'_>, id: NodeId, slot: &Slot
 /// The processes that were counted `before`, or that report all their assigned replicas as restored.
 pub(super) fn counted(facts: &Facts<'_>, state: &State, before: &BTreeSet<u64>) -> BTreeSet<u64> {
     let counted = facts.nodes.iter().filter_map(|(id, node)| {
-        let (incarnation, report) = node.incarnation.zip(node.report)?;
+        let incarnation = node.incarnation?;
+        if before.contains(&incarnation) {
+            return Some(incarnation);
+        }
+        let report = node.report()?;
         let mut assigned = state.partitions.iter().filter(|(_, it)| it.active == Some(*id) || it.standbys.contains(id));
         let is_restored = |partition| report.replica(partition).is_some_and(|replica| replica.role != Role::Restoring);
-        (before.contains(&incarnation) || assigned.all(|(partition, _)| is_restored(*partition))).then_some(incarnation)
+        assigned.all(|(partition, _)| is_restored(*partition)).then_some(incarnation)
     });
     counted.collect()
 }
@@ -123,7 +131,7 @@ fn active_claims<'a>(
     nodes: &'a BTreeMap<NodeId, NodeFacts<'_>>,
 ) -> impl Iterator<Item = (PartitionId, Epoch, NodeId)> + use<'a> {
     nodes.iter().flat_map(|(id, facts)| {
-        let replicas = facts.report.iter().flat_map(|report| &report.replicas);
+        let replicas = facts.report().into_iter().flat_map(|report| &report.replicas);
         replicas.filter(|r| r.role == Role::Active).map(|r| (r.partition, r.epoch, *id))
     })
 }
