@@ -1,6 +1,10 @@
 //! How much state a node can hold.
 
+use hotspare_types::{NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
+
+/// The alert on `node.state_bytes_max` uses the same threshold.
+const STATE_PERCENT: u64 = 90;
 
 /// The limits of a node. Without any, every replica fits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,4 +22,50 @@ pub struct Limit {
     pub max_bytes: u64,
     /// What counts towards the limit besides the stored states and their copies for checkpoints.
     pub overhead_bytes: u64,
+}
+
+/// Why a node should hold a replica, which decides how full the node may get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// The move only evens the load, so it must not cause the warning of low memory.
+    Balance,
+    /// The partition lacks a standby.
+    Standby,
+    /// The partition lacks an active, or the node has been assigned the replica already.
+    Essential,
+}
+
+impl Limit {
+    fn allows(self, bytes: u64, percent: u64) -> bool {
+        self.overhead_bytes.saturating_add(bytes).saturating_mul(100) <= self.max_bytes.saturating_mul(percent)
+    }
+}
+
+impl Capacity {
+    /// Whether states of `bytes` in all fit, together with a copy of the largest one for its checkpoint.
+    pub(crate) fn holds(self, bytes: u64, largest_bytes: u64, need: Need) -> bool {
+        let percent = match need {
+            Need::Balance => 80,
+            Need::Standby => 85,
+            Need::Essential => 95,
+        };
+        let fits_memory = self.memory.is_none_or(|limit| limit.allows(bytes.saturating_add(largest_bytes), percent));
+        let stays_ready = self.state.is_none_or(|limit| limit.allows(bytes, STATE_PERCENT));
+        fits_memory && (stays_ready || need == Need::Essential)
+    }
+
+    /// The lower of the two limits.
+    pub(crate) fn max_bytes(self) -> Option<u64> {
+        [self.memory, self.state].into_iter().flatten().map(|limit| limit.max_bytes).min()
+    }
+}
+
+/// The replicas that fit on no node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shortfall {
+    /// Empty if the replicas are missing now. Otherwise they would be missing if these nodes failed, which share a machine.
+    pub without: Vec<NodeId>,
+    pub partitions: Vec<PartitionId>,
+    /// The size of one replica of each of those partitions, added up.
+    pub bytes: u64,
 }

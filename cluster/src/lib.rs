@@ -39,7 +39,7 @@ mod view;
 pub use agent::{Cluster, HandoverSummary, JoinError, StartError};
 pub use assignment::{Assignment, Assignments, Order};
 pub use can_stop::can_stop;
-pub use capacity::{Capacity, Limit};
+pub use capacity::{Capacity, Limit, Shortfall};
 pub use drill::{DRILL_MS_MAX, DrillTotals, Fault, Verdict};
 pub use health::{
     InputStall, PartitionState, active_wait, input_stall, kafka_obstacle, partition_problem, partition_state,

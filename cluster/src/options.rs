@@ -104,7 +104,7 @@ pub struct Settings {
     pub rebalance_after: Duration,
     /// `planner.moves_max`: the maximum number of concurrent switchovers.
     pub moves_max: usize,
-    /// `planner.replace_after`: how long a dead node keeps its standby assignments.
+    /// `planner.replace_after`: how long a node that is down keeps its standbys. After a shutdown, they get no substitutes until then.
     pub replace_after: Duration,
     /// How long a new leader waits for missing nodes before it places the partitions of a new cluster.
     pub placement_wait: Duration,
@@ -145,7 +145,7 @@ impl Default for Settings {
             rpc_timeout: ms(2_000),
             frame_bytes_max: 8 * 1024 * 1024,
             rebalance: true,
-            rebalance_after: ms(300_000),
+            rebalance_after: ms(30_000),
             moves_max: 2,
             replace_after: ms(600_000),
             placement_wait: ms(3_000),

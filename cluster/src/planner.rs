@@ -32,6 +32,7 @@ use candidates::{Choice, choose};
 pub(crate) use facts::{Facts, LastReport, NodeFacts};
 use loads::Loads;
 pub(crate) use membership::{MembershipChange, next_change};
+pub(crate) use placement::shortfall;
 pub(crate) use preflight::preflight;
 pub(crate) use withhold::failover_backoff;
 
@@ -175,7 +176,12 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
                 withhold::record(facts, state, &trigger, &choice, &withheld, settings, &mut plan);
                 plan.withheld.push(withheld);
             }
-            None => order(facts, *partition, entry, trigger, choice, settings, &mut loads, &mut plan),
+            None => {
+                if let Some(target) = choice.target {
+                    loads.move_active(entry.active, target);
+                }
+                order(facts, *partition, entry, trigger, choice, settings, &mut plan);
+            }
         }
     }
     operations::finish_drains(facts, state, &mut plan);
@@ -184,10 +190,7 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
         || promotions::is_failing_over(facts, state, &plan);
     let paused = settings.observe_only || state.blocking_pause(None, facts.wall).is_some();
     if !busy && !paused {
-        placement::standbys(facts, state, settings, &mut loads, &mut plan);
-    }
-    if plan.commands.is_empty() && plan.withheld.is_empty() && !busy && !paused && facts.kafka_outage().is_none() {
-        placement::rebalance(facts, state, settings, &loads, &mut plan);
+        placement::reconcile(facts, state, settings, &mut plan);
     }
     plan.commands.truncate(COMMANDS_MAX);
     plan
@@ -226,7 +229,7 @@ fn place_new_partitions(facts: &Facts<'_>, state: &State, settings: &Settings, p
     };
     if !state.partitions.is_empty() {
         let new = state.partitions.iter().filter(|(_, entry)| entry.is_new()).map(|(partition, _)| *partition);
-        return placement::initial(facts, state, new, settings, plan);
+        return placement::initial(facts, state, &Vec::from_iter(new), settings, plan);
     }
     if count > crate::state::PARTITIONS_MAX {
         let text = format!("the input topic has {count} partitions, more than {}", crate::state::PARTITIONS_MAX);
@@ -241,7 +244,7 @@ fn place_new_partitions(facts: &Facts<'_>, state: &State, settings: &Settings, p
     let inputs = facts.proposed_inputs.to_vec();
     let count = if inputs.is_empty() { count } else { u32::try_from(inputs.len()).unwrap_or(count) };
     plan.commands.push(Command::CreatePartitions { count, inputs });
-    placement::initial(facts, state, (0..count).map(PartitionId), settings, plan);
+    placement::initial(facts, state, &Vec::from_iter((0..count).map(PartitionId)), settings, plan);
 }
 
 /// Returns the reason why a partition needs a new promotion order, if it does.
@@ -332,7 +335,6 @@ fn millis(duration: Duration) -> i64 {
 }
 
 /// Adds the promotion order for the chosen node to the plan.
-#[allow(clippy::too_many_arguments)] // one call, and a struct for it would only repeat these names
 fn order(
     facts: &Facts<'_>,
     partition: PartitionId,
@@ -340,7 +342,6 @@ fn order(
     trigger: Trigger,
     choice: Choice,
     settings: &Settings,
-    loads: &mut Loads,
     plan: &mut Plan,
 ) {
     let Some(target) = choice.target else { return };
@@ -351,7 +352,6 @@ fn order(
     standbys.retain(|s| *s != target);
     let (evidence, phases_ms, last_sign) = timing(facts, partition, &trigger);
     let inherits_wait = matches!(trigger.reason, Reason::Stalled | Reason::PromotionFailed);
-    loads.move_active(entry.active, target);
     plan.last_signs.insert((partition, epoch), last_sign);
     plan.commands.push(Command::Order(Box::new(OrderCommand {
         partition,

@@ -83,6 +83,9 @@ pub(crate) struct Partition {
     /// The process that was promoted. A restarted process on the same node is not the active.
     pub(crate) active_incarnation: u64,
     pub(crate) standbys: Vec<NodeId>,
+    /// The standby that was the active until its node was shut down or drained. Versions before format level 8 forget it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) returns_to: Option<NodeId>,
     pub(crate) since: WallTime,
     pub(crate) order: Option<Order>,
     pub(crate) stage: Stage,
@@ -164,6 +167,11 @@ impl Partition {
             had_state: self.had_state,
             input: self.input.clone(),
         }
+    }
+
+    /// The nodes of the active and the standbys.
+    pub(crate) fn holders(&self) -> impl Iterator<Item = NodeId> {
+        self.active.iter().chain(&self.standbys).copied()
     }
 
     /// Whether the partition has never been assigned.
@@ -331,6 +339,7 @@ impl State {
         match self.partitions.get_mut(&partition) {
             Some(entry) if entry.revision == revision && known => {
                 entry.standbys = standbys.into_iter().filter(|s| Some(*s) != entry.active).collect();
+                entry.returns_to.take_if(|node| !entry.standbys.contains(node));
                 entry.revision = index;
                 invariants::uphold(invariants::active_is_no_standby(entry.active, &entry.standbys), Some(partition));
                 vec![Effect::Assigned(partition)]

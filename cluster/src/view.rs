@@ -6,6 +6,7 @@ use hotspare_types::{Epoch, InputPartition, NodeId, Offset, PartitionId, Problem
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::capacity::Shortfall;
 use crate::history::{Incident, RejectedCandidate, Statistics, Totals};
 use crate::operation::{Drain, Operation, Pause};
 use crate::report::NodeReport;
@@ -51,6 +52,8 @@ pub struct View {
     pub partitions_of_input: Option<u32>,
     /// Changes of active that are needed but currently blocked. Only the Raft leader knows them.
     pub withheld: Vec<WithheldView>,
+    /// The replicas that do not fit, or would not after a failure, according to the Raft leader.
+    pub shortfall: Option<Shortfall>,
     /// The cluster-wide pause of automatic changes, if any.
     pub pause: Option<Pause>,
     /// Running operations, oldest first.

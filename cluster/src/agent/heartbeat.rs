@@ -56,6 +56,7 @@ pub(crate) fn heartbeat(known: &Snapshot, cx: &Context<'_>) -> Heartbeat {
         suspect_after_ms: known.detector.timeouts_ms(cx.now),
         pending_incidents: known.pending_incidents.newest_of_each_kind(),
         counted: cx.raft.is_leader.then(|| known.findings.counted.clone()),
+        shortfall: known.findings.shortfall.clone(),
     }
 }
 

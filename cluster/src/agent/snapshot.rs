@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use hotspare_types::{Epoch, NodeId, PartitionId, ProblemReport, Slot, WallTime};
 
+use crate::capacity::Shortfall;
 use crate::compat;
 use crate::detector::{Detector, Moment};
 use crate::history::{Incidents, Phases, Statistics};
@@ -80,6 +81,7 @@ pub(crate) struct Findings {
     pub(crate) problems: Vec<ProblemReport>,
     /// See [`Heartbeat::counted`].
     pub(crate) counted: BTreeSet<u64>,
+    pub(crate) shortfall: Option<Shortfall>,
 }
 
 /// Cheap to clone: whatever is large is shared.

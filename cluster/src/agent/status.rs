@@ -98,6 +98,7 @@ fn build(known: &Snapshot, cx: &Context<'_>, foreign: Option<&str>) -> View {
         nodes,
         partitions: partitions(state, &cx.options.settings, cx.wall),
         withheld: withheld.collect(),
+        shortfall: leader.and_then(|leader| leader.shortfall.clone()),
         pause: state.paused(None, cx.wall).cloned(),
         operations: state.operations.running().map(|operation| state.with_progress(operation)).collect(),
         replaced_settings: state.operations.replaced_settings().map(str::to_owned).collect(),

@@ -55,6 +55,7 @@ impl State {
                 continue;
             }
             entry.standbys.retain(|s| *s != node);
+            entry.returns_to.take_if(|standby| *standby == node);
             if entry.active == Some(node) {
                 entry.active = None;
             }

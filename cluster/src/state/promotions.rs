@@ -83,6 +83,12 @@ impl State {
             entry.unproven_failovers.extend((order.reason != Reason::ProcessDead).then_some(order.at));
             entry.unproven_failovers.retain(|at| entry.failovers.contains(at));
         }
+        entry.returns_to = match order.reason {
+            Reason::Shutdown | Reason::Drain => entry.returns_to.or(entry.active),
+            Reason::Operator | Reason::Rebalance => None,
+            _ => entry.returns_to,
+        };
+        entry.returns_to.take_if(|node| *node == order.target);
         let before = entry.epoch;
         entry.order =
             Some(Order { seq, kind: order.kind, reason: order.reason, from: entry.active, waited_ms: order.waited_ms });

@@ -6,6 +6,7 @@ use hotspare_types::{CheckpointChunk, ChunkRequest, Epoch, NodeId, OperationId, 
 use serde::{Deserialize, Serialize};
 
 use crate::assignment::Assignment;
+use crate::capacity::Shortfall;
 use crate::detector::PeerView;
 use crate::drill::Fault;
 use crate::history::{Incident, StandstillCause, Stop};
@@ -79,6 +80,9 @@ pub(crate) struct Heartbeat {
     /// The incarnations that have reported all their replicas as restored. Only a leader that supports format level 7 sends this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) counted: Option<BTreeSet<u64>>,
+    /// Only a leader that supports format level 8 sends this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) shortfall: Option<Shortfall>,
 }
 
 /// How a node's previous process ended, and when the current one started, by the node's wall clock.

@@ -58,7 +58,8 @@ section! {
         pub shutdown_timeout: Timespan = Timespan::from_secs(25),
         /// How long the node keeps serving HTTP after the handover. It reports "not ready" during this time.
         pub shutdown_linger: Timespan = Timespan::from_secs(5),
-        /// The node reports "not ready" if its state exceeds this size. `0` means no limit.
+        /// The node reports "not ready" if its state exceeds this size, and gets no standby that would take it beyond
+        /// 90 % of it. `0` means no limit.
         ///
         /// Set it to about two thirds of the memory limit of the process.
         pub state_bytes_max: ByteSize = ByteSize::from_bytes(0),
@@ -176,13 +177,14 @@ section! {
 section! {
     /// `[planner]`: replica placement. Must be the same on all nodes.
     pub struct PlannerSection {
-        /// Whether actives are moved to balance the load between nodes.
+        /// Whether actives and standbys are moved to balance the load between nodes.
         pub rebalance: bool = true,
-        /// How long the cluster must be stable before actives are rebalanced.
+        /// How long the cluster must be stable before replicas are rebalanced.
         pub rebalance_after: Timespan = Timespan::from_secs(30),
         /// The maximum number of partitions that move at the same time.
         pub moves_max: u32 = 2,
-        /// How long a node must be silent before its replicas are rebuilt on other nodes.
+        /// How long a node may stay away after a graceful shutdown before its standbys are rebuilt on other nodes. The
+        /// standbys of a failed node are rebuilt at once, but stay assigned to it too for this long.
         pub replace_after: Timespan = Timespan::from_secs(600),
     }
 }

@@ -11,7 +11,7 @@ use crate::agent::messages::Action;
 use crate::agent::snapshot::{Context, Findings, OrderTiming, Snapshot};
 use crate::compat;
 use crate::detector::Moment;
-use crate::planner::{Plan, next_change, plan};
+use crate::planner::{Plan, next_change, plan, shortfall};
 use crate::state::{Command, NewNode, Partition, Stage, State};
 
 mod facts;
@@ -26,6 +26,8 @@ const REST_PER_PARTITION: Duration = Duration::from_micros(100);
 const NO_QUORUM_AFTER: Duration = Duration::from_millis(500);
 /// A learner may become a voter if it lags by at most this many log entries.
 const CAUGHT_UP_ENTRIES: u64 = 100;
+/// The forecast of memory places the replicas once for each machine, so it does not run in every round.
+const FORECAST_INTERVAL: Duration = Duration::from_secs(1);
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// In-memory state that is used only while this node is the Raft leader.
@@ -38,6 +40,7 @@ pub(super) struct Leader {
     proposing: Option<Vec<PartitionId>>,
     is_changing_members: bool,
     members_at: Moment,
+    forecast_at: Moment,
     /// When the next planning round is due, and how far a change of the state may bring it forward.
     plan_at: Moment,
     plan_at_earliest: Moment,
@@ -144,12 +147,19 @@ impl Leader {
             let counted = facts::counted(facts, cx.state, &known.findings.counted);
             (amend(plan(facts, cx.state, &cx.options.settings)), counted)
         });
+        let shortfall = if plan.commands.is_empty() && cx.now >= self.forecast_at {
+            self.forecast_at = cx.now + FORECAST_INTERVAL;
+            self.with_facts(known, cx, |facts| shortfall(facts, cx.state, &cx.options.settings))
+        } else {
+            known.findings.shortfall.clone()
+        };
         let since = |partition| known.findings.withheld_since.get(&partition).copied().unwrap_or(cx.now);
         known.findings = Arc::new(Findings {
             withheld_since: plan.withheld.iter().map(|it| (it.partition, since(it.partition))).collect(),
             withheld: plan.withheld.clone(),
             problems: plan.problems.clone(),
             counted,
+            shortfall,
         });
         plan
     }

@@ -54,11 +54,15 @@ fn the_first_placement_spreads_actives_and_standbys() {
     }
 }
 
+/// How many partitions of `active` have a standby on `node`.
+fn backed(world: &World, active: NodeId, node: NodeId) -> usize {
+    world.state.actives_on(active).filter(|partition| world.entry(partition.0).standbys.contains(&node)).count()
+}
+
 /// The largest difference between the numbers of one node's actives that two other nodes back.
 fn standby_skew(world: &World) -> usize {
-    let loads = Loads::of(&world.state);
     let skew = |active: &NodeId| {
-        let backed = || world.nodes.keys().filter(|it| *it != active).map(|it| loads.backed(Some(*active), *it));
+        let backed = || world.nodes.keys().filter(|it| *it != active).map(|it| backed(world, *active, *it));
         backed().max().unwrap() - backed().min().unwrap()
     };
     world.nodes.keys().map(skew).max().unwrap()
@@ -83,7 +87,7 @@ fn standbys_that_crowd_one_node_are_spread_without_moving_an_active_or_leaving_a
         world.follow();
         assert_eq!((standby_skew(&world), rebalance_fully(&mut world), standby_skew(&world)), (8, 0, skew));
         assert!(world.state.partitions.values().all(|entry| entry.standbys.len() == 1));
-        assert_eq!(Loads::of(&world.state).backed(Some(NodeId(3)), NodeId(2)), 4);
+        assert_eq!(backed(&world, NodeId(3), NodeId(2)), 4);
     }
 }
 

@@ -1,0 +1,192 @@
+//! An assignment of replicas to nodes, and what a standby costs in it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hotspare_types::{NodeId, PartitionId};
+
+use super::inventory::{Inventory, Status};
+use crate::capacity::Need;
+
+/// A node may hold this much more than its fair share at no cost. Small states are thus placed by their number.
+const TOLERANCE_PERCENT: u64 = 15;
+const TOLERANCE_BYTES_MIN: u64 = 8 << 20;
+
+/// The nodes of a partition's replicas.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Holders {
+    pub(super) active: Option<NodeId>,
+    pub(super) standbys: Vec<NodeId>,
+}
+
+impl Holders {
+    pub(super) fn all(&self) -> impl Iterator<Item = NodeId> + Clone {
+        self.active.iter().chain(&self.standbys).copied()
+    }
+
+    pub(super) fn contains(&self, node: NodeId) -> bool {
+        self.all().any(|holder| holder == node)
+    }
+}
+
+/// What a node holds.
+#[derive(Clone, Debug, Default)]
+struct Usage {
+    /// The replicas, ordered by their size.
+    replicas: BTreeSet<(u64, PartitionId)>,
+    bytes: u64,
+    /// The number of standbys, by the node of their active.
+    backed: BTreeMap<Option<NodeId>, usize>,
+}
+
+impl Usage {
+    fn largest_bytes(&self) -> u64 {
+        self.replicas.last().map_or(0, |(bytes, _)| *bytes)
+    }
+}
+
+/// What one more standby on a node adds to the cost of a layout. Earlier fields decide first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Cost {
+    is_unavailable: bool,
+    /// The partition's other replicas on the same machine, and in the same zone.
+    on_machine: usize,
+    in_zone: usize,
+    /// The part of the replica that exceeds the node's fair share and its tolerance.
+    pub(super) excess_bytes: u64,
+    /// The node's other standbys whose active is on the same node. If these are even, a failed node's actives spread evenly.
+    backed: usize,
+    replicas: usize,
+}
+
+/// How full a node is assumed to be. A move must be useful with an emptier source and a fuller target, so that a small change of the
+/// sizes does not undo it.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Estimate {
+    Emptier,
+    Reported,
+    Fuller,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Layout<'a> {
+    pub(super) inventory: &'a Inventory<'a>,
+    partitions: BTreeMap<PartitionId, Holders>,
+    nodes: BTreeMap<NodeId, Usage>,
+}
+
+impl<'a> Layout<'a> {
+    /// The assigned replicas, without those that need a substitute.
+    pub(super) fn current(inventory: &'a Inventory<'a>) -> Self {
+        let nodes = inventory.hosts.keys().map(|node| (*node, Usage::default())).collect();
+        let mut layout = Self { inventory, partitions: BTreeMap::new(), nodes };
+        for (&partition, entry) in &inventory.state.partitions {
+            layout.insert(partition, entry.active.filter(|node| inventory.counts(partition, *node)));
+            for &standby in entry.standbys.iter().filter(|node| inventory.counts(partition, **node)) {
+                layout.add_standby(partition, standby);
+            }
+        }
+        layout
+    }
+
+    pub(super) fn holders(&self, partition: PartitionId) -> &Holders {
+        &self.partitions[&partition]
+    }
+
+    pub(super) fn copies(&self, partition: PartitionId) -> usize {
+        self.holders(partition).all().count()
+    }
+
+    /// The partitions that have a standby on a node, smallest first.
+    pub(super) fn standbys_on(&self, node: NodeId) -> impl Iterator<Item = PartitionId> {
+        let partitions = self.nodes[&node].replicas.iter().map(|(_, partition)| *partition);
+        partitions.filter(move |partition| self.holders(*partition).active != Some(node))
+    }
+
+    /// Adds a partition that has no replicas in this layout.
+    pub(super) fn insert(&mut self, partition: PartitionId, active: Option<NodeId>) {
+        self.partitions.insert(partition, Holders { active, standbys: Vec::new() });
+        if let Some(node) = active {
+            self.occupy(partition, node);
+        }
+    }
+
+    fn occupy(&mut self, partition: PartitionId, node: NodeId) -> &mut Usage {
+        let bytes = self.inventory.bytes(partition);
+        let usage = self.nodes.entry(node).or_default();
+        usage.replicas.insert((bytes, partition));
+        usage.bytes += bytes;
+        usage
+    }
+
+    pub(super) fn add_standby(&mut self, partition: PartitionId, node: NodeId) {
+        let holders = self.partitions.entry(partition).or_default();
+        holders.standbys.push(node);
+        let active = holders.active;
+        *self.occupy(partition, node).backed.entry(active).or_default() += 1;
+    }
+
+    pub(super) fn remove_standby(&mut self, partition: PartitionId, node: NodeId) {
+        let holders = self.partitions.entry(partition).or_default();
+        holders.standbys.retain(|standby| *standby != node);
+        let bytes = self.inventory.bytes(partition);
+        let usage = self.nodes.entry(node).or_default();
+        usage.replicas.remove(&(bytes, partition));
+        usage.bytes -= bytes;
+        usage.backed.entry(holders.active).and_modify(|count| *count -= 1);
+    }
+
+    /// Whether a further replica fits on a node. A replica of unknown size always does.
+    pub(super) fn fits(&self, partition: PartitionId, node: NodeId, need: Need) -> bool {
+        let bytes = self.inventory.bytes(partition);
+        bytes == 0 || self.has_memory(node, bytes, need)
+    }
+
+    pub(super) fn has_memory(&self, node: NodeId, further_bytes: u64, need: Need) -> bool {
+        let usage = &self.nodes[&node];
+        let capacity = self.inventory.hosts[&node].capacity.unwrap_or_default();
+        capacity.holds(usage.bytes + further_bytes, usage.largest_bytes().max(further_bytes), need)
+    }
+
+    /// The available nodes without a replica of the partition.
+    pub(super) fn free_nodes(&self, partition: PartitionId) -> impl Iterator<Item = NodeId> {
+        let holders = self.holders(partition);
+        self.inventory.available_nodes().filter(|node| !holders.contains(*node))
+    }
+
+    /// The cheapest node on which a further standby fits.
+    pub(super) fn best_node(&self, partition: PartitionId, need: Need) -> Option<NodeId> {
+        let fitting = self.free_nodes(partition).filter(|node| self.fits(partition, *node, need));
+        fitting.min_by_key(|node| self.cost(partition, *node, *node, Estimate::Reported))
+    }
+
+    /// The cost of a standby on `node`, if the partition had no replica on `instead_of`.
+    pub(super) fn cost(&self, partition: PartitionId, node: NodeId, instead_of: NodeId, estimate: Estimate) -> Cost {
+        let hosts = &self.inventory.hosts;
+        let host = &hosts[&node];
+        let usage = &self.nodes[&node];
+        let holders = self.holders(partition);
+        let others = holders.all().filter(|other| *other != instead_of);
+        let bytes = self.inventory.bytes(partition);
+        let is_held = holders.contains(node);
+        let total_bytes = if is_held { usage.bytes } else { usage.bytes + bytes };
+        let backed = usage.backed.get(&holders.active).copied().unwrap_or(0);
+        Cost {
+            is_unavailable: host.status != Status::Available,
+            on_machine: others.clone().filter(|other| self.inventory.share_machine(node, *other)).count(),
+            in_zone: others.filter(|other| hosts[other].zone == host.zone).count(),
+            excess_bytes: host.share_bytes.map_or(0, |share| excess(total_bytes, share, estimate).min(bytes)),
+            backed: backed.saturating_sub(usize::from(is_held)),
+            replicas: usage.replicas.len() - usize::from(is_held),
+        }
+    }
+}
+
+fn excess(bytes: u64, share_bytes: u64, estimate: Estimate) -> u64 {
+    let tolerance = (share_bytes / 100 * TOLERANCE_PERCENT).max(TOLERANCE_BYTES_MIN);
+    let tolerance = match estimate {
+        Estimate::Emptier => tolerance + tolerance / 3,
+        Estimate::Reported => tolerance,
+        Estimate::Fuller => tolerance - tolerance / 3,
+    };
+    bytes.saturating_sub(share_bytes + tolerance)
+}

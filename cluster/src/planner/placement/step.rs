@@ -1,0 +1,98 @@
+//! Takes a safe step towards the wanted layout. A replica is added only if it fits beside all that its node still holds, and
+//! dropped only if enough others are warm.
+
+use std::collections::BTreeMap;
+
+use hotspare_types::{NodeId, PartitionId};
+
+use super::balance::Switchover;
+use super::inventory::{Inventory, Status};
+use super::layout::Layout;
+use super::wanted::Wanted;
+use crate::capacity::Need;
+use crate::history::{EventKind, Reason};
+use crate::planner::{Choice, Plan, Trigger, order};
+use crate::state::Command;
+
+/// A node restores this many replicas at a time. It restores more if they are small, because each round waits for a heartbeat.
+const RESTORES_MAX: usize = 3;
+const SMALL_RESTORES_BYTES_MAX: u64 = 64 << 20;
+
+pub(super) fn towards(wanted: &Wanted<'_>, mut current: Layout<'_>, may_balance: bool, plan: &mut Plan) {
+    let inventory = current.inventory;
+    let Inventory { facts, state, settings, .. } = inventory;
+    if let Some(Switchover { partition, to }) = wanted.switchover
+        && current.holders(partition).contains(to)
+        && inventory.is_warm(partition, to)
+    {
+        let trigger = Trigger::new(EventKind::Switchover, Reason::Rebalance);
+        let choice = Choice { target: Some(to), ..Choice::default() };
+        return order(facts, partition, &state.partitions[&partition], trigger, choice, settings, plan);
+    }
+    for &(partition, node) in &wanted.urgent {
+        current.add_standby(partition, node);
+    }
+    let lacks_memory = start_restores(wanted, &mut current);
+    // A surplus standby saves a restore if a node fails again, or if an active is still to move.
+    let drops_surplus = lacks_memory || (may_balance && wanted.switchover.is_none());
+    for (partition, entry) in inventory.unpaused() {
+        let mut standbys = entry.standbys.clone();
+        standbys.retain(|node| !may_drop(wanted, partition, *node, drops_surplus));
+        standbys.extend(current.holders(partition).standbys.iter().filter(|node| !entry.standbys.contains(node)));
+        if standbys != entry.standbys {
+            plan.commands.push(Command::SetStandbys { partition, revision: entry.revision, standbys });
+        }
+    }
+}
+
+/// Adds the wanted standbys that can be restored now. Returns whether one waits for memory that a surplus standby holds.
+fn start_restores(wanted: &Wanted<'_>, current: &mut Layout<'_>) -> bool {
+    let inventory = current.inventory;
+    let mut missing = Vec::new();
+    for (partition, _) in inventory.unpaused() {
+        let new = wanted.layout.holders(partition).all().filter(|node| !current.holders(partition).contains(*node));
+        missing.extend((current.copies(partition)..).zip(new).map(|(copies, node)| (copies, partition, node)));
+    }
+    // The partitions with the fewest copies go first.
+    missing.sort_unstable();
+    let mut restoring: BTreeMap<NodeId, Vec<u64>> = BTreeMap::new();
+    let mut lacks_memory = false;
+    for (_, partition, node) in missing {
+        let sizes = restoring.entry(node).or_insert_with(|| {
+            let standbys = current.standbys_on(node).filter(|other| inventory.is_restoring(*other, node));
+            standbys.map(|other| inventory.bytes(other)).collect()
+        });
+        let bytes = inventory.bytes(partition);
+        if !current.fits(partition, node, Need::Standby) {
+            lacks_memory = true;
+        } else if sizes.len() < RESTORES_MAX || sizes.iter().sum::<u64>() + bytes <= SMALL_RESTORES_BYTES_MAX {
+            sizes.push(bytes);
+            current.add_standby(partition, node);
+        }
+    }
+    lacks_memory
+}
+
+fn may_drop(wanted: &Wanted<'_>, partition: PartitionId, node: NodeId, drops_surplus: bool) -> bool {
+    let inventory = wanted.layout.inventory;
+    let staying = &wanted.layout.holders(partition).standbys;
+    if staying.contains(&node) {
+        return false;
+    }
+    // A node may still report a replica that it has just been told to drop.
+    let assigned = &inventory.state.partitions[&partition].standbys;
+    let warm = staying.iter().filter(|other| assigned.contains(other) && inventory.is_warm(partition, **other));
+    let standbys = inventory.facts.standbys as usize;
+    match inventory.status(node) {
+        _ if wanted.evicted.contains(&(partition, node)) => true,
+        Status::Excluded => true,
+        Status::Expired => warm.count() >= standbys,
+        Status::Evacuating => {
+            let possible = inventory.available_nodes().count().saturating_sub(1);
+            warm.count() >= standbys.min(possible.max(1))
+        }
+        // A node that is cut off keeps its replica, because its probes then show when it has recovered.
+        _ if !inventory.counts(partition, node) => false,
+        _ => drops_surplus && warm.filter(|other| !inventory.facts.is_on_probation(**other)).count() >= standbys,
+    }
+}
