@@ -63,8 +63,15 @@ pub struct StatusDoc {
     /// The current problems with code, severity and runbook, worst first.
     #[serde(default)]
     pub findings: Vec<Finding>,
-    /// How many arbitrary nodes can fail without losing the quorum or a partition; null if unknown.
+    /// Risks that do not affect the health.
+    #[serde(default)]
+    pub notes: Vec<Finding>,
+    /// How many arbitrary machines can fail without losing the quorum or a partition; null if unknown. A node without
+    /// `node.machine` counts as a machine.
     pub tolerance: Option<u32>,
+    /// The same for single nodes, whichever machines they share.
+    #[serde(default)]
+    pub node_tolerance: Option<u32>,
     /// The predicted duration of a failover or switchover now; null if unknown.
     #[serde(default)]
     pub predicted_ms: Option<PredictedDoc>,
@@ -311,6 +318,9 @@ pub struct NodeDoc {
     /// The URL of the node's HTTP server, such as `http://hotspare-1:7401`; null if other hosts cannot reach it.
     #[serde(default)]
     pub http_address: Option<String>,
+    /// `node.machine`; null if it is not set.
+    #[serde(default)]
+    pub machine: Option<String>,
     /// Number of partitions for which the node is the active.
     pub actives: u32,
     /// Number of partitions for which the node is a standby.

@@ -4,6 +4,7 @@ mod delivery;
 mod kafka;
 pub mod prediction;
 mod readings;
+mod redundancy;
 mod verdict;
 
 #[cfg(test)]
@@ -65,8 +66,9 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         summary: String::new(),
         problems: Vec::new(),
         findings: Vec::new(),
-        // Without Kafka no standby can take over.
-        tolerance: verdict::tolerance(view, &partitions).filter(|_| !is_kafka_down(view)),
+        notes: Vec::new(),
+        tolerance: redundancy::tolerance(view, &partitions, redundancy::by_machine),
+        node_tolerance: redundancy::tolerance(view, &partitions, redundancy::by_node),
         predicted_ms: prediction::predict(view, &partitions, &snapshot.settings)
             .filter(|_| !is_majority_stopped(view) && !is_kafka_down(view)),
         last_outages,
@@ -149,6 +151,7 @@ fn node_doc(node: &NodeView, view: &View) -> NodeDoc {
         kafka_problem_code: report.and_then(|report| report.kafka_problem_code),
         disk_problem_code: report.and_then(|report| report.disk_problem()),
         http_address: report.and_then(|report| report.http_address.clone()),
+        machine: report.and_then(|report| report.machine.clone()),
         actives: count(&|partition| partition.active == Some(node.node_id)),
         standbys: count(&|partition| partition.standbys.contains(&node.node_id)),
         lag_records: worst(&|replica| replica.lag_records),

@@ -67,6 +67,8 @@ problems! {
     StateTooLarge: Degraded, "hotsparestatememory";
     StateLimit: Degraded, "hotsparestatelimit";
     MemoryLow: Degraded, "hotsparememorylow";
+    ReplicaDoesNotFit: Degraded, "hotsparememorylow";
+    MachineShared: Degraded, "hotspareredundancyreduced";
     ChangelogDamaged: Degraded, "the-changelog-lost-records-or-was-deleted";
     ChangelogLost: Degraded, "the-changelog-is-lost-and-no-active-is-left";
     ChangelogForeign: Degraded, "replaced-topics-clusters-and-folders";

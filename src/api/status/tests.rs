@@ -446,3 +446,38 @@ fn the_lag_of_a_dead_node_is_unknown() {
     let status = status_after(|s| s.view.nodes[1].state = Liveness::Dead);
     assert_eq!((status.nodes[1].lag_ms, status.partitions[1].standbys[0].lag_records), (None, None));
 }
+
+#[test]
+fn nodes_on_one_machine_fail_together() {
+    let on = |machines: [Option<&str>; 3]| {
+        let mut view = healthy_view();
+        for (node, machine) in view.nodes.iter_mut().zip(machines) {
+            node.report.as_mut().unwrap().machine = machine.map(str::to_owned);
+        }
+        status(&snapshot(view))
+    };
+    for apart in [[Some("a"), Some("b"), Some("c")], [Some("a"), None, None]] {
+        assert_eq!((on(apart).tolerance, on(apart).notes), (Some(1), Vec::new()));
+    }
+    let shared = on([Some("a"), Some("b"), Some("a")]);
+    assert_eq!((shared.health, shared.tolerance, shared.node_tolerance), (HealthState::Ok, Some(0), Some(1)));
+    let note = &shared.notes[0].text;
+    assert!(note.contains("hotspare-0, hotspare-2 on a.") && note.ends_with("spread.minDomains to 3"), "{note}");
+}
+
+#[test]
+fn a_lack_of_memory_is_a_note_before_the_failure_and_a_problem_after_it() {
+    let lacking = |without| {
+        let mut view = healthy_view();
+        view.shortfall =
+            Some(hotspare_cluster::Shortfall { without, partitions: vec![PartitionId(1)], bytes: 40 << 20 });
+        status(&snapshot(view))
+    };
+    let before = lacking(vec![healthy_view().nodes[0].node_id]);
+    assert_eq!(before.health, HealthState::Ok);
+    assert!(before.summary.contains("a failure would leave too little memory"), "{}", before.summary);
+    assert!(before.notes[0].text.starts_with("if hotspare-0 failed, no node would have the memory"));
+    let after = lacking(Vec::new());
+    assert_eq!((after.health, after.notes.len()), (HealthState::Degraded, 0));
+    assert!(after.summary.starts_with("no node has the memory for a standby of partition 1 (40 MiB in all)"));
+}

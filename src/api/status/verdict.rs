@@ -1,14 +1,14 @@
-//! Derives the problems, health, failure tolerance and summary of a status.
+//! Derives the problems, health and summary of a status.
 
 use std::collections::BTreeMap;
 
 use hotspare_cluster::{
     Incident, InputStall, Liveness, PartitionView, Pause, View, active_wait, are_cut_off, has_quorum, input_stall,
-    is_majority_stopped, judge_voters, partition_problem, partition_state, reseeding_node,
+    is_majority_stopped, partition_problem, partition_state, reseeding_node,
 };
 use hotspare_types::{IncidentKind, PartitionId, Problem, ProblemReport, Wait};
 
-use super::{Snapshot, is_kafka_down, kafka, readings};
+use super::{Snapshot, is_kafka_down, kafka, readings, redundancy};
 use crate::document::{Finding, HealthState, NodeDoc, PartitionDoc, PartitionState, PredictedDoc, StatusDoc};
 use crate::health::KAFKA_AGE_MAX;
 
@@ -36,28 +36,10 @@ fn losses(view: &View, findings: &mut Vec<Finding>) {
     }
 }
 
-/// How many arbitrary nodes can fail while a quorum remains and every partition keeps an active or a promotable
-/// standby. `None` until voters and partitions are known.
-pub(super) fn tolerance(view: &View, partitions: &[PartitionDoc]) -> Option<u32> {
-    if view.voters.is_empty() || partitions.is_empty() {
-        return None;
-    }
-    let live = judge_voters(view, view.nodes.iter()).iter().filter(|(_, obstacle)| obstacle.is_none()).count();
-    let quorum = view.voters.len() / 2 + 1;
-    let copies = |partition: &PartitionDoc| {
-        let active = partition.active.as_ref().and_then(|active| view.node(active.node_id));
-        let is_cut_off = active.is_some_and(|node| node.has_broken_path(partition.partition));
-        u32::from(partition.state == PartitionState::Active && !is_cut_off)
-            .saturating_add(partition.promotable)
-            .saturating_sub(1)
-    };
-    let voters = u32::try_from(live.saturating_sub(quorum)).unwrap_or(u32::MAX);
-    partitions.iter().map(copies).chain([voters]).min()
-}
-
 /// Fills in health, problems and summary.
 pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     let mut findings: Vec<Finding> = Vec::new();
+    findings.extend(redundancy::problem(&snapshot.view));
     partitions(document, snapshot, &mut findings);
     control_plane(document, snapshot, &mut findings);
     nodes(document, &mut findings);
@@ -80,7 +62,8 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.health));
     let mut seen = std::collections::BTreeSet::new();
     findings.retain(|finding| seen.insert(finding.text.clone()));
-    for finding in &mut findings {
+    document.notes = redundancy::notes(document, &snapshot.view);
+    for finding in findings.iter_mut().chain(&mut document.notes) {
         finding.runbook_url = finding.code.map(|code| format!("{}#{}", snapshot.runbooks_url, code.runbook()));
     }
 
@@ -94,7 +77,9 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
         Some(count) => format!("; survives {count} failures"),
         None => String::new(),
     };
-    document.summary = format!("{what}{survives}{}", predicted(document));
+    let would_lack_memory = document.notes.iter().any(|note| note.code == Some(Problem::ReplicaDoesNotFit));
+    let memory = if would_lack_memory { "; a failure would leave too little memory for standbys" } else { "" };
+    document.summary = format!("{what}{survives}{memory}{}", predicted(document));
     document.problems = findings.iter().map(|finding| finding.text.clone()).collect();
     document.findings = findings;
 }

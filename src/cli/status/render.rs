@@ -45,6 +45,9 @@ pub(crate) fn render(status: &StatusDoc) -> String {
     for problem in status.problems.iter().skip(1) {
         writeln!(text, "! {}", printable(problem)).ok();
     }
+    for note in &status.notes {
+        writeln!(text, "Note: {}", printable(&note.text)).ok();
+    }
     text
 }
 

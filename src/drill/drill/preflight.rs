@@ -57,7 +57,8 @@ pub(super) fn objections(status: &StatusDoc, scenarios: &[Scenario], partition: 
         reasons.push(format!("there is no partition {partition}; there are {}", status.partitions.len()));
     }
     let fails = scenarios.iter().any(|scenario| scenario.nodes_down() > 0);
-    if fails && status.tolerance.unwrap_or(0) == 0 {
+    // A drill fails processes, not machines.
+    if fails && status.node_tolerance.or(status.tolerance).unwrap_or(0) == 0 {
         reasons.push("no node may fail now without an outage: see hotspare status".to_owned());
     }
     for part in status.partitions.iter().filter(|part| part.promotable == 0) {
@@ -156,10 +157,12 @@ mod tests {
     #[test]
     fn only_a_healthy_cluster_may_be_drilled() {
         assert_eq!(objections(&healthy(), &[Scenario::Kill], None), Vec::<String>::new());
+        let on_one_machine = StatusDoc { tolerance: Some(0), ..healthy() };
+        assert_eq!(objections(&on_one_machine, &[Scenario::Kill], None), Vec::<String>::new());
         type Spoil = fn(&mut StatusDoc);
         let spoilt: [(Spoil, &str); 4] = [
             (|status| status.health = HealthState::Degraded, "is not healthy"),
-            (|status| status.tolerance = Some(0), "no node may fail now"),
+            (|status| status.node_tolerance = Some(0), "no node may fail now"),
             (|status| status.partitions[1].promotable = 0, "partition 1 has no standby"),
             (
                 |status| {

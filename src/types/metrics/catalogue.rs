@@ -151,7 +151,7 @@ catalogue! {
     PARTITION_INPUT = "partition_input_info", Gauge, Leader, ["partition": ANY, "topic": ANY, "topic_partition": ANY], "What each partition reads, in a cluster with several input topics. Always 1.";
     SILENT_INPUTS = "silent_inputs", Gauge, Leader, [], "Input topics that had steady traffic and now get no record. Always 0 without timeouts.";
     UNDER_REPLICATED = "under_replicated_partitions", Gauge, Leader, [], "Partitions with fewer promotable standbys than configured.";
-    FAILURE_TOLERANCE = "failure_tolerance", Gauge, Leader, [], "How many arbitrary nodes can fail without losing the quorum or a partition.";
+    FAILURE_TOLERANCE = "failure_tolerance", Gauge, Leader, [], "How many arbitrary machines can fail without losing the quorum or a partition. A node without node.machine counts as a machine.";
 
     FAILOVER_PREDICTED = "failover_predicted_seconds", Gauge, Leader, ["scenario": ["killed", "silent", "switchover"]], "Predicted time to replace the active of the slowest partition; +Inf if a partition has no standby that could take over.";
     FAILOVER_PREDICTION_SAMPLES = "failover_prediction_samples", Gauge, Leader, [], "Failovers of this cluster that the prediction is based on; 0 while it uses built-in times.";

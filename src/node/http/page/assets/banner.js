@@ -266,17 +266,18 @@ export function now(state) {
 }
 
 /**
- * All problems but the worst, which the banner tells, a failed drill, and what operators have asked for and goes on.
+ * All problems but the worst, which the banner tells, the notes, a failed drill, and what operators have asked for and goes on.
  * @param {Status} status
  * @param {import("hotspare-api").Operation | undefined} drill the newest
  */
-export function others({ findings, operations }, drill) {
+export function others({ findings, notes = [], operations }, drill) {
   const failure = drill?.detail?.match(/^fail: (.*)/s)?.[1];
   const drills = failure
     ? [h("li", null, sign("degraded"), h("span", null, h("b", null, "The last drill has failed. "), shown(failure)))]
     : [];
   const problems = findings
     .slice(1)
+    .concat(notes)
     .map((finding) => h("li", null, sign(finding.health), h("span", null, sentence(finding.text)), runbook(finding)));
   const acts = operations
     .filter((operation) => operation.state === "running")
