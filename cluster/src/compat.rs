@@ -1,5 +1,8 @@
 //! Format levels and version compatibility, which make rolling upgrades and rollbacks safe.
 
+/// The first format level whose history records when the cluster was protected again.
+pub(crate) const PROTECTION_SINCE: u32 = 8;
+
 /// The first format level at which every node reports the standstills of its actives, and when they have caught up with the input.
 pub(crate) const DOWNTIME_REPORTS_SINCE: u32 = 7;
 

@@ -287,6 +287,7 @@ fn commands() -> Vec<Command> {
         Command::Fenced { partition: P, node: NodeId(3), epoch: Epoch(43) },
         Command::FalsePositive { node: NodeId(3), incarnation: 77 },
         Command::CaughtUp { partition: P, epoch: Epoch(43), resumed_at: AT, took_ms: 120 },
+        Command::Protected { at: AT },
         Command::Note { seq: 118, text: "rack power".into(), incident: None, standstill: None },
         Command::Note {
             standstill: None,
@@ -399,7 +400,7 @@ fn the_state_survives_its_own_commands_of_every_kind() {
         let name = serde_json::to_value(&command).unwrap()["do"].as_str().unwrap().to_owned();
         applied.insert(name, state.apply(index, command, 100));
     }
-    assert_eq!(applied.len(), 19, "{:?}", applied.keys());
+    assert_eq!(applied.len(), 20, "{:?}", applied.keys());
     let json = serde_json::to_string(&state).unwrap();
     assert_eq!(serde_json::from_str::<crate::state::State>(&json).unwrap(), state);
 }

@@ -50,6 +50,9 @@ pub(crate) struct History {
     pub incidents: Incidents,
     #[serde(default, skip_serializing_if = "Standstills::is_empty")]
     pub standstills: Standstills,
+    /// The first promotion since which the cluster has not been protected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unprotected_from: Option<u64>,
 }
 
 impl History {
@@ -125,6 +128,15 @@ impl History {
             event.input_catch_up_ms.get_or_insert(took_ms);
         }
         self.standstills.record_catch_up(partition, resumed_at, took_ms);
+    }
+
+    /// Notes at each promotion that waited for it that the cluster is protected again.
+    pub(crate) fn record_protection(&mut self, at: WallTime) {
+        let Some(first) = self.unprotected_from.take() else { return };
+        let events = self.events.iter_mut().rev().take_while(|event| event.seq >= first);
+        for event in events.filter(|event| event.downtime_ms().is_some()) {
+            event.protected_at = Some(at);
+        }
     }
 
     /// Adds a finished event to the counters.

@@ -192,6 +192,11 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
     if !busy && !paused {
         placement::reconcile(facts, state, settings, &mut plan);
     }
+    let awaits_protection = state.history.unprotected_from.is_some() && facts.standbys > 0;
+    if awaits_protection && !busy && placement::is_protected(facts, state, settings) {
+        // It goes first, because it does not cover a switchover in the same plan.
+        plan.commands.insert(0, Command::Protected { at: facts.wall });
+    }
     plan.commands.truncate(COMMANDS_MAX);
     plan
 }

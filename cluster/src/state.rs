@@ -244,6 +244,10 @@ impl State {
                 self.history.record_catch_up(partition, epoch, resumed_at, took_ms);
                 Vec::new()
             }
+            Command::Protected { at } => {
+                self.history.record_protection(at);
+                Vec::new()
+            }
             Command::Note { incident: Some(incident), .. } => {
                 self.history.incidents.insert(incident);
                 Vec::new()

@@ -210,6 +210,7 @@ pub fn events() -> Vec<HistoryEvent> {
         pause_ms: None,
         resumed_at: None,
         input_catch_up_ms: None,
+        protected_at: None,
         records_caught_up: 0,
         readings_replayed: 0,
         passed_over: Vec::new(),

@@ -86,8 +86,9 @@ pub(crate) fn describe_outage(outage: &Outage) -> String {
     let node = outage.node.as_ref().map(|node| format!("{node}: ")).unwrap_or_default();
     let partitions = describe_partitions(&Vec::from_iter(outage.partitions.iter().copied()));
     let caught_up = outage.caught_up_ms.map(|ms| format!("  input caught up after {}", took(ms))).unwrap_or_default();
+    let protected = outage.protected_ms.map(|ms| format!("  protected after {}", took(ms))).unwrap_or_default();
     let drill = if outage.drill { "  drill" } else { "" };
-    format!("{}  {}  {node}{cause}  {partitions}{caught_up}{drill}", took(*ms), outage.kind.name())
+    format!("{}  {}  {node}{cause}  {partitions}{caught_up}{protected}{drill}", took(*ms), outage.kind.name())
 }
 
 /// For example `nothing is processed on partition 0, 1, for 12s so far`.

@@ -216,6 +216,14 @@ fn differences(cluster: &TestCluster<'_>, prometheus: &Prometheus) -> Vec<String
             1e-6,
         ),
         ("max(hotspare_outage_last_caught_up_seconds{kind=\"failover\"})".to_owned(), caught_up_s, 1e-6),
+        (
+            format!(
+                "{} and on (kind) hotspare_outage_last_seconds{{kind=\"failover\"}}",
+                panel("Protected again after")
+            ),
+            failover["protected_ms"].as_f64().unwrap_or(f64::NAN) / 1000.0,
+            1e-6,
+        ),
         (format!("sum({})", panel("Failovers and switchovers in the last hour")), promotions.map(|_| 1.0).sum(), 0.0),
         (format!("{} * 60", panel("A death, against its objective")), slowest_s, 0.05),
         (format!("sum({})", panel("Partition-time lost")), lost_s, 1e-4),

@@ -88,7 +88,7 @@ pub(super) const CHECKS: &[(&str, &str, &str)] = &[
     ("raft_stopped", "tests/faults/disks.rs", "a_full_disk_stops_checkpoints_and_raft_there_and_nothing_else"),
     ("kafka_rtt_seconds", "src/node/http/metrics/tests.rs", "a_broker_that_is_gone_has_no_round_trip"),
     (
-        "outage_last_seconds outage_last_caught_up_seconds",
+        "outage_last_seconds outage_last_caught_up_seconds outage_last_protected_seconds",
         "tests/metrics/dashboards.rs",
         "all_surfaces_show_the_outages_of_a_kill_a_kafka_outage_and_stopped_nodes",
     ),

@@ -256,6 +256,9 @@ pub struct HistoryEvent {
     /// From the new active's first commit until it had read the input to its end. Absent until then, and before format level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub input_catch_up_ms: Option<u64>,
+    /// When all partitions had warm standbys again, by the leader's wall clock. Absent until then, and before format level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protected_at: Option<WallTime>,
     /// Changelog records that the new active applied during its promotion.
     pub records_caught_up: u64,
     /// Input records that were read again because the old active had not committed them.

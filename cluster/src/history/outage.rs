@@ -47,6 +47,9 @@ pub struct Outage {
     /// From the start until the partitions had read their input to its end, in milliseconds. Null until one of them has.
     #[serde(default)]
     pub caught_up_ms: Option<f64>,
+    /// From the start until all partitions had warm standbys again, in milliseconds. Null until then, and if no active was replaced.
+    #[serde(default)]
+    pub protected_ms: Option<f64>,
     pub kind: OutageKind,
     /// The `cause` of the events. For a standstill: `kafka_unreachable`, `no_progress`, `planned_stop` or `nodes_down`.
     pub cause: String,
@@ -101,6 +104,7 @@ impl Outage {
             until: at.after(super::whole_ms(duration_ms)),
             duration_ms,
             caught_up_ms: event.input_catch_up_ms.map(|ms| duration_ms + float_ms(ms)),
+            protected_ms: event.protected_at.map(|protected_at| float_ms(protected_at.ms_since(at)).max(duration_ms)),
             kind: if event.kind == EventKind::Switchover { OutageKind::Switchover } else { OutageKind::Failover },
             cause: event.cause().to_owned(),
             reason: Some(event.reason),
@@ -125,6 +129,7 @@ impl Outage {
             until: standstill.until,
             duration_ms,
             caught_up_ms: standstill.input_catch_up_ms.map(|ms| duration_ms + float_ms(ms)),
+            protected_ms: None,
             kind: OutageKind::Standstill,
             cause: cause.to_owned(),
             reason: None,
@@ -165,7 +170,18 @@ impl Outage {
         self.caught_up_ms = self.caught_up_ms.map(|ms| ms.max(self.duration_ms));
     }
 
+    /// When both outages had their standbys back, counted from the earlier start.
+    fn joint_protected_ms(&self, other: &Self) -> Option<f64> {
+        let at = self.at.min(other.at);
+        let mut times_ms = Vec::new();
+        for part in [self, other].into_iter().filter(|part| !part.events.is_empty()) {
+            times_ms.push(part.protected_ms? + float_ms(part.at.ms_since(at)));
+        }
+        times_ms.into_iter().reduce(f64::max)
+    }
+
     fn add(&mut self, mut other: Self) {
+        self.protected_ms = self.joint_protected_ms(&other);
         if other.duration_ms > self.duration_ms {
             self.duration_ms = other.duration_ms;
             std::mem::swap(&mut self.events, &mut other.events);
@@ -263,6 +279,19 @@ mod tests {
         assert_eq!(Outage::all(&kill, &[])[0].caught_up_ms, Some(170.0));
         assert_eq!(Outage::all(&kill, &[standstill(1_000, 9_050, None)])[0].caught_up_ms, Some(8_170.0));
         assert_eq!(Outage::all(&[caught_up(1, 0, 9_000, None)], &[])[0].caught_up_ms, None);
+    }
+
+    #[test]
+    fn the_time_until_the_cluster_is_protected_counts_from_the_start_of_the_outage() {
+        let protected = |partition, at_ms, protected_ms: Option<i64>| HistoryEvent {
+            protected_at: protected_ms.map(WallTime),
+            ..event(u64::from(partition), partition, "process_dead", at_ms, 50.0)
+        };
+        let mut kill = [protected(0, 9_000, Some(9_700)), protected(1, 9_020, Some(9_700))];
+        assert_eq!(Outage::all(&kill, &[])[0].protected_ms, Some(700.0));
+        assert_eq!(Outage::all(&kill, &[standstill(1_000, 9_050, None)])[0].protected_ms, Some(8_700.0));
+        kill[1].protected_at = None;
+        assert_eq!(Outage::all(&kill, &[])[0].protected_ms, None);
     }
 
     #[test]

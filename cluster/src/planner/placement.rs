@@ -11,7 +11,7 @@ use super::{Choice, Facts, Loads, Plan, Trigger, order};
 use crate::capacity::{Need, Shortfall};
 use crate::history::{EventKind, Reason};
 use crate::options::Settings;
-use crate::state::{Partition, State};
+use crate::state::{Partition, Stage, State};
 
 mod balance;
 mod inventory;
@@ -55,6 +55,18 @@ pub(super) fn initial(facts: &Facts<'_>, state: &State, new: &[PartitionId], set
             Choice { target: holders.active, highest_epoch: facts.highest_epoch(partition), ..Choice::default() };
         order(facts, partition, &entry, Trigger::new(EventKind::Initial, Reason::Initial), choice, settings, plan);
     }
+}
+
+/// Whether each partition has a working active, and as many warm standbys as it should have and the running nodes allow.
+pub(super) fn is_protected(facts: &Facts<'_>, state: &State, settings: &Settings) -> bool {
+    let inventory = Inventory::new(facts, state, settings);
+    state.partitions.iter().all(|(&partition, entry)| {
+        let is_drained = |node: &NodeId| state.nodes.get(node).is_some_and(|known| known.drain.is_some());
+        let warm = entry.standbys.iter().filter(|node| inventory.is_warm(partition, **node) && !is_drained(node));
+        entry.stage == Stage::Confirmed
+            && !inventory.lacks_active(partition, entry)
+            && warm.count() >= inventory.possible_standbys()
+    })
 }
 
 /// The replicas that do not fit now, or else after the worst failure of one machine.

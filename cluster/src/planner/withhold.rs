@@ -88,6 +88,7 @@ pub(super) fn record(
         pause_ms: None,
         resumed_at: None,
         input_catch_up_ms: None,
+        protected_at: None,
         records_caught_up: 0,
         readings_replayed: 0,
         passed_over: withheld.candidates.clone(),

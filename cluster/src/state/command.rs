@@ -112,6 +112,8 @@ pub(crate) enum Command {
     FalsePositive { node: NodeId, incarnation: u64 },
     /// An active has read its input to the end, `took_ms` after an outage. All nodes must support format level 7.
     CaughtUp { partition: PartitionId, epoch: Epoch, resumed_at: WallTime, took_ms: u64 },
+    /// All partitions have warm standbys again. All nodes must support format level 8.
+    Protected { at: WallTime },
     /// Attaches a note to a history event, or records an incident or a standstill.
     Note {
         seq: u64,

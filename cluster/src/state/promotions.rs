@@ -52,6 +52,7 @@ impl State {
             pause_ms: None,
             resumed_at: None,
             input_catch_up_ms: None,
+            protected_at: None,
             records_caught_up: 0,
             readings_replayed: 0,
             passed_over: order.passed_over,
@@ -67,6 +68,9 @@ impl State {
             invariants::uphold(event.respects_pause(), Some(order.partition));
         }
         let seq = self.history.push(event, events_max);
+        if order.kind != EventKind::Initial && self.has_format_level(compat::PROTECTION_SINCE) {
+            self.history.unprotected_from.get_or_insert(seq);
+        }
         // A drill's failovers do not count towards the anti-flap backoff. At lower format levels they cannot be told from others.
         let drilled = drill || (!self.has_format_level(DRILL_TARGETS_SINCE) && self.running_drill().is_some());
         let Some(entry) = self.partitions.get_mut(&order.partition) else {

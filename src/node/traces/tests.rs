@@ -35,6 +35,7 @@ fn event() -> HistoryEvent {
         pause_ms: None,
         resumed_at: None,
         input_catch_up_ms: None,
+        protected_at: None,
         records_caught_up: 1,
         readings_replayed: 2,
         passed_over: Vec::new(),

@@ -134,6 +134,7 @@ catalogue! {
     FAILOVER_LAST_TIMESTAMP = "failover_last_timestamp_seconds", Gauge, History, ["kind": KINDS], "When that outage began.";
     OUTAGE_LAST = "outage_last_seconds", Gauge, History, ["kind": ["failover", "switchover", "standstill"], "cause": ANY], "Duration of the newest outage of each kind in the retained history.";
     OUTAGE_LAST_CAUGHT_UP = "outage_last_caught_up_seconds", Gauge, History, ["kind": ["failover", "switchover", "standstill"]], "Time from the start of that outage until its partitions had caught up with the input. Absent while that is unknown.";
+    OUTAGE_LAST_PROTECTED = "outage_last_protected_seconds", Gauge, History, ["kind": ["failover", "switchover", "standstill"]], "Time from the start of that outage until all partitions had warm standbys again. Absent until then, and if no active was replaced.";
     UNAVAILABLE = "unavailable_seconds_total", Counter, History, ["kind": ["failover", "switchover", "standstill"]], "Partition-seconds without a working active. Time in which a failover and a standstill overlap counts once.";
     AVAILABILITY = "availability_ratio", Gauge, History, [], "Fraction of the time without an outage, averaged over all partitions. Covers 30 days, or the retained history if that is shorter.";
     FAILOVER_RECENT = "failover_recent_seconds", Gauge, History, ["reason": FAILOVER_REASONS, "statistic": ["p50_30d", "p99_30d", "max_30d", "max_15m", "drill_max_15m"]], "Exact outage durations of the failovers in the retained history; max_15m excludes drills. Absent if there was no failover.";

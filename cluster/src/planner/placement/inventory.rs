@@ -110,6 +110,12 @@ impl<'a> Inventory<'a> {
         1 + self.facts.standbys as usize
     }
 
+    /// The wanted number of standbys, or as many as the available nodes allow. A lack of nodes never excuses the first one.
+    pub(super) fn possible_standbys(&self) -> usize {
+        let other_nodes = self.available_nodes().count().saturating_sub(1);
+        other_nodes.max(1).min(self.facts.standbys as usize)
+    }
+
     /// The size of one replica, or 0 if it is unknown.
     pub(super) fn bytes(&self, partition: PartitionId) -> u64 {
         self.sizes.get(&partition).copied().unwrap_or(0)

@@ -87,10 +87,7 @@ fn may_drop(wanted: &Wanted<'_>, partition: PartitionId, node: NodeId, drops_sur
         _ if wanted.evicted.contains(&(partition, node)) => true,
         Status::Excluded => true,
         Status::Expired => warm.count() >= standbys,
-        Status::Evacuating => {
-            let possible = inventory.available_nodes().count().saturating_sub(1);
-            warm.count() >= standbys.min(possible.max(1))
-        }
+        Status::Evacuating => warm.count() >= inventory.possible_standbys(),
         // A node that is cut off keeps its replica, because its probes then show when it has recovered.
         _ if !inventory.counts(partition, node) => false,
         _ => drops_surplus && warm.filter(|other| !inventory.facts.is_on_probation(**other)).count() >= standbys,

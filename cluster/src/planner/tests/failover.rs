@@ -328,7 +328,7 @@ fn an_epoch_in_the_changelog_is_jumped_over_by_the_same_node() {
     assert_eq!((orders(&plan)[0].target, orders(&plan)[0].epoch), (NodeId(active), Epoch(42)));
     world.commit(plan);
     world.confirm_all();
-    assert!(world.plan().commands.is_empty());
+    assert_eq!(world.plan().commands, [Command::Protected { at: world.wall }]);
     let other = world.entry(0).standbys[0].0;
     world.replica(other, 0).epoch = Epoch(77);
     world.die(active, Cause::ProcessDead);

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use hotspare_api::document::{PartitionState, PredictedDoc};
 use hotspare_api::status::{LOSSES_SHOWN_MAX, is_kafka_down, recent_losses};
-use hotspare_cluster::{LastChange, Liveness, Operation, OutageKind, View, can_stop, has_quorum, unavailable_for_ms};
+use hotspare_cluster::{
+    LastChange, Liveness, Operation, Outage, OutageKind, View, can_stop, has_quorum, unavailable_for_ms,
+};
 use hotspare_types::metrics::catalogue::{FAILOVER_REASONS, SWITCHOVER_REASONS};
 use hotspare_types::metrics::{Histogram, Metric, catalogue as all};
 use hotspare_types::{Problem, WaitingOn};
@@ -204,9 +206,16 @@ fn last_outages(page: &mut Page, view: &View) {
     page.fill(&all::OUTAGE_LAST, |series| {
         statistics.last.values().for_each(|it| series.add(&[it.kind.name(), &it.cause], it.duration_ms / 1000.0));
     });
-    page.fill(&all::OUTAGE_LAST_CAUGHT_UP, |series| {
-        for (kind, ms) in statistics.last.iter().filter_map(|(kind, it)| Some((kind, it.caught_up_ms?))) {
-            series.add(&[kind.name()], ms / 1000.0);
+    recovery_times(page, &all::OUTAGE_LAST_CAUGHT_UP, view, |outage| outage.caught_up_ms);
+    recovery_times(page, &all::OUTAGE_LAST_PROTECTED, view, |outage| outage.protected_ms);
+}
+
+fn recovery_times(page: &mut Page, metric: &Metric, view: &View, time_ms: fn(&Outage) -> Option<f64>) {
+    page.fill(metric, |series| {
+        for (kind, outage) in &view.statistics.last {
+            if let Some(ms) = time_ms(outage) {
+                series.add(&[kind.name()], ms / 1000.0);
+            }
         }
     });
 }

@@ -146,7 +146,10 @@ fn every_metric_of_the_catalogue_is_exported_and_no_other_with_its_labels_and_va
     let lines = lines(|scene| {
         see_everything(scene);
         scene.view.partitions[0].input = Some(hotspare_types::InputPartition::new("pumps", 3));
-        scene.view.statistics.last.values_mut().for_each(|outage| outage.caught_up_ms = Some(900.0));
+        for outage in scene.view.statistics.last.values_mut() {
+            outage.caught_up_ms = Some(900.0);
+            outage.protected_ms = Some(1_200.0);
+        }
         let failing =
             Some(hotspare_types::FailingRule { series: 1, summary: "division by zero".into(), ..Default::default() });
         let alarms = hotspare_types::state_machine::AlarmCount { rule: "high".into(), open: 2, failures: 1, failing };

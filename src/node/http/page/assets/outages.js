@@ -78,6 +78,7 @@ export function outageTable(outages) {
       [
         took(outage.duration_ms),
         outage.caught_up_ms !== null && h("small", null, `caught up: ${took(outage.caught_up_ms)}`),
+        typeof outage.protected_ms === "number" && h("small", null, `protected: ${took(outage.protected_ms)}`),
       ],
     ]),
   );
