@@ -216,6 +216,21 @@ fn drills_in_any_order_reach_a_verdict_right_after_a_restart() {
 }
 
 #[test]
+fn a_drill_keeps_a_node_away_and_judges_the_time_until_the_standbys_are_back() {
+    // The short timer keeps the absence short.
+    let mut cluster = start_cluster("replication.standbys = 1\nplanner.rebalance_after = '2s'");
+    let (code, printed) = Drill::start(&cluster, &["stay-away", "--protected-within", "1h"]).end(&mut cluster);
+    assert!(code == 3 && printed.contains("would freeze a node for 3610 s"), "{code} {printed}");
+
+    let out = cluster.dir().join("drill");
+    let (code, printed) = Drill::start(&cluster, &["stay-away", "--out", &out.display().to_string()]).end(&mut cluster);
+    assert!(code == 0 && printed.contains("protected again after"), "{code} {printed}");
+    let sample = &report(&out)["scenarios"][0]["samples"][0];
+    let [outage, protected, judged] = ["outage_ms", "protected_ms", "time_ms"].map(|it| sample[it].as_f64().expect(it));
+    assert!(outage <= protected && protected <= judged, "{sample}");
+}
+
+#[test]
 fn a_drill_on_busy_short_windows_passes_and_counts_only_when_finished() {
     let mut cluster = start_cluster("");
     let out = cluster.dir().join("drill");

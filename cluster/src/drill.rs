@@ -1,6 +1,7 @@
 //! Drills inject faults on purpose. Only one drill runs at a time.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use hotspare_types::{Epoch, PartitionId, PromotionPoint, WallTime};
 use schemars::JsonSchema;
@@ -56,6 +57,11 @@ pub enum Fault {
     },
     /// Ends the current faults early, where possible.
     Heal,
+}
+
+impl Fault {
+    /// The longest time that a fault may freeze the process, disconnect it from Kafka or wait for a promotion.
+    pub const DURATION_MAX: Duration = Duration::from_secs(300);
 }
 
 /// Drill results. They are kept when old operations are trimmed.

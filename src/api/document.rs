@@ -274,6 +274,8 @@ pub struct SettingsDoc {
     pub stalled_after_ms: Option<f64>,
     /// `node.shutdown_timeout`, in milliseconds; null if not reported.
     pub shutdown_timeout_ms: Option<f64>,
+    /// `planner.rebalance_after`, in milliseconds; null if not reported.
+    pub rebalance_after_ms: Option<f64>,
 }
 
 impl SettingsDoc {

@@ -23,6 +23,7 @@ pub const SETTINGS: SettingsDoc = SettingsDoc {
     is_commit_interval_flexible: false,
     stalled_after_ms: Some(5000.0),
     shutdown_timeout_ms: Some(30_000.0),
+    rebalance_after_ms: Some(30_000.0),
 };
 
 /// 2026-03-01T14:00:00Z.

@@ -65,6 +65,9 @@ pub(crate) struct RunArgs {
     /// Abort if a terminated node does not restart within this time.
     #[arg(long, value_name = "DURATION", default_value = "60s")]
     pub back_within: Timespan,
+    /// For stay-away: all partitions must have warm standbys again within this time.
+    #[arg(long, value_name = "DURATION", default_value = "30s")]
+    pub protected_within: Timespan,
     /// Only check whether the drill could start.
     #[arg(long)]
     pub dry_run: bool,
@@ -190,6 +193,7 @@ async fn drill(args: &RunArgs, config: Config, out: &mut dyn Write, err: &mut dy
         reason: args.reason.clone(),
         abort_after: args.abort_after.get().max(Duration::from_secs(1)),
         back_within: args.back_within.get(),
+        protected_within: args.protected_within.get(),
         states: folder.path().to_owned(),
         stop: Arc::default(),
     };

@@ -9,6 +9,7 @@ mod lease;
 mod page;
 pub(crate) mod preflight;
 mod progress;
+mod protection;
 mod remote;
 pub(crate) mod report;
 mod run;
@@ -42,6 +43,8 @@ pub struct Options {
     pub abort_after: Duration,
     /// How long to wait for a terminated node to restart.
     pub back_within: Duration,
+    /// The objective of [`Scenario::StayAway`].
+    pub protected_within: Duration,
     /// A scratch folder for each partition's state before the drill. Verification starts from these states.
     pub states: PathBuf,
     /// Set this flag to cancel.

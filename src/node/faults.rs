@@ -14,8 +14,6 @@ use rustix::process::Signal;
 
 /// The delay before a fault starts, so that the caller receives the response first and knows the fault's time.
 const START_DELAY: Duration = Duration::from_millis(100);
-/// The longest time that a fault may freeze the process, disconnect it from Kafka or wait for a promotion.
-const DURATION_MAX: Duration = Duration::from_secs(300);
 /// The exit code that a shell gives for SIGKILL.
 const KILLED: i32 = 137;
 
@@ -34,8 +32,12 @@ pub(super) fn inject(fault: &Fault, settings: &DrillSection) -> Result<u64, Stri
             Duration::from_millis(for_ms)
         }
     };
-    if duration > DURATION_MAX {
-        return Err(format!("{} s is too long: at most {} s are allowed", duration.as_secs(), DURATION_MAX.as_secs()));
+    if duration > Fault::DURATION_MAX {
+        return Err(format!(
+            "{} s is too long: at most {} s are allowed",
+            duration.as_secs(),
+            Fault::DURATION_MAX.as_secs()
+        ));
     }
     tracing::warn!(?fault, "injecting a fault for a drill");
     let fault = fault.clone();

@@ -215,6 +215,7 @@ impl<'a, T: Target> Drill<'a, T> {
             observed_ms,
             outage_ms: outages.iter().map(|outage| outage.duration_ms).max_by(f64::total_cmp),
             caught_up_ms: outages.iter().filter_map(|outage| outage.caught_up_ms).max_by(f64::total_cmp),
+            protected_ms: outages.iter().filter_map(|outage| outage.protected_ms).max_by(f64::total_cmp),
             times_ms,
             whole_ms: recovery.is_ok().then(|| ms(start.elapsed().saturating_sub(T::STABLE_FOR))),
             events,

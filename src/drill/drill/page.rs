@@ -74,7 +74,8 @@ impl Report {
             }
             p {
                 "An outage lasts from the fault to the first commit of the slowest partition, as in the history. A planned change "
-                "costs its pause. The drill checks each time with a read_committed reader of its own."
+                "costs its pause. The drill checks each time with a read_committed reader of its own. The time of "
+                "stay-away is no outage: it lasts until all partitions have warm standbys again."
             }
         }
     }
@@ -87,13 +88,17 @@ impl Report {
             let colour = match result.measure {
                 _ if result.objective_ms.is_some_and(|objective_ms| time_ms > objective_ms) => RED,
                 Measure::Outage => BLUE,
-                Measure::Silence => GREEN,
+                Measure::Silence | Measure::Protection => GREEN,
             };
             let recovery = sample.whole_ms.map_or("not recovered".to_owned(), |ms| format!("recovered in {ms:.0} ms"));
             let time = format!("{time_ms:.1} ms");
             bar_row(
                 &name,
-                [(time_ms / longest, colour, format!("{}: {}, {recovery}", sample.at, sample.describe()))],
+                [(
+                    time_ms / longest,
+                    colour,
+                    format!("{}: {}, {recovery}", sample.at, sample.describe(result.measure)),
+                )],
                 &time,
             )
         });

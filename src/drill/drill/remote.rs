@@ -13,6 +13,7 @@ use super::engine::{Drill, QUIET_WAIT, Target, Times, Victim, is_active_after, p
 use super::lease::Lease;
 use super::preflight::{Redundancy, nodes_lost};
 use super::progress::Progress;
+use super::protection::ProtectionWatch;
 use super::report::Sample;
 use super::scenario::Scenario;
 use super::settings::ClusterSettings;
@@ -153,9 +154,10 @@ impl Drill<'_, RemoteCluster<'_>> {
                 drill.measure_gaps(victim, affected, |drill| drill.kill_twice(victim, partition, point))
             }
             Scenario::RestartAll => drill.restart_all(),
+            Scenario::StayAway => drill.stay_away(victim),
         })?;
         let recovery = recovery.and_then(|()| self.name_targets(Vec::new()));
-        sample.judge(scenario.reader_allowance(&settings));
+        sample.judge(scenario.measure(), scenario.reader_allowance(&settings));
         match scenario {
             Scenario::KillSuccessor => sample.detail = format!("and its successor {point_name}"),
             Scenario::RestartAll => sample.slot = "all".to_owned(),
@@ -216,6 +218,45 @@ impl Drill<'_, RemoteCluster<'_>> {
         let at = self.target.inject(&victim.slot, fault)?;
         self.reader.tracker().set_fault_time(at);
         self.measure_outages(victim, timeout)
+    }
+
+    /// Freezes the victim, and measures how long each partition lacks its standbys.
+    fn stay_away(&mut self, victim: &Victim) -> Result<Times, DrillError> {
+        let absence = self.target.settings.absence();
+        let before = self.status.clone();
+        let mut watch = ProtectionWatch::new(&before, victim.slot.clone());
+        let for_ms = u64::try_from(absence.as_millis()).unwrap_or(u64::MAX);
+        let frozen_at = self.target.inject(&victim.slot, Fault::Freeze { for_ms })?;
+        let mut is_replaced = false;
+        self.wait(absence.saturating_sub(SETTLE_TIME), |drill| {
+            if !drill.refresh() {
+                return Ok(false);
+            }
+            drill.target.check_failover(&before, &drill.status)?;
+            watch.observe(&drill.status, frozen_at.elapsed());
+            if !is_replaced && victim.orphaned_partition(&drill.status).is_none() && watch.times().is_ok() {
+                is_replaced = true;
+                // The planner does not rebalance while a drill has targets, and its moves are part of this test.
+                drill.name_targets(Vec::new())?;
+            }
+            drill.target.waiting(&format!("{} stays away for {} s", victim.slot, absence.as_secs()));
+            Ok(false)
+        })?;
+        if self.status.nodes.iter().any(|node| node.slot == victim.slot && node.state == Liveness::Live) {
+            return Err(DrillError::Inconclusive(format!(
+                "{} was not seen to stay away for {} s. Repair: let its liveness probe wait longer, and pass all nodes with --server",
+                victim.slot,
+                absence.as_secs()
+            )));
+        }
+        watch.times().map_err(|partition| {
+            DrillError::Failed(format!(
+                "partition {partition} lacks a standby {} s after {} failed: {}",
+                absence.as_secs(),
+                victim.slot,
+                self.status.summary
+            ))
+        })
     }
 
     /// Measures the silence of each of `partitions` while `change` moves the victim's actives. Omits a partition whose successor

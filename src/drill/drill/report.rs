@@ -29,6 +29,8 @@ pub struct Sample {
     pub outage_ms: Option<f64>,
     /// The time until the input was caught up, according to the cluster's history.
     pub caught_up_ms: Option<f64>,
+    /// The time until all partitions had warm standbys again, according to the cluster's history.
+    pub protected_ms: Option<f64>,
     /// The time that is compared with the objective. See `Sample::judge`.
     pub time_ms: Option<f64>,
     /// Time until the cluster regained its redundancy, or `None` if it did not.
@@ -38,16 +40,18 @@ pub struct Sample {
 }
 
 impl Sample {
-    /// Takes the outage that the cluster shows everywhere, unless the drill's reader has waited much longer. The reader may
+    /// Takes the time that the cluster shows everywhere, unless the drill's reader has waited much longer. The reader may
     /// wait `allowance` more, because commits take time to reach it.
-    pub(super) fn judge(&mut self, allowance: Duration) {
+    pub(super) fn judge(&mut self, measure: Measure, allowance: Duration) {
+        let recorded_ms = if measure == Measure::Protection { self.protected_ms } else { self.outage_ms };
         self.time_ms =
-            self.observed_ms.map(|observed| self.outage_ms.map_or(observed, |it| it.max(observed - ms(allowance))));
+            self.observed_ms.map(|observed| recorded_ms.map_or(observed, |it| it.max(observed - ms(allowance))));
     }
 
     /// The judged time, for people.
-    pub(super) fn describe(&self) -> String {
+    pub(super) fn describe(&self, measure: Measure) -> String {
         match (self.time_ms, self.outage_ms, self.observed_ms) {
+            (Some(time), ..) if measure == Measure::Protection => format!("protected again after {time:.0} ms"),
             (Some(time), Some(outage), Some(observed)) if time > outage => {
                 format!("{time:.0} ms; the history says {outage:.0} ms, but a reader waited {observed:.0} ms")
             }
@@ -63,7 +67,7 @@ impl Sample {
 #[derive(Clone, Debug, Serialize)]
 pub struct ScenarioReport {
     pub scenario: Scenario,
-    /// Whether this scenario measures outages or silences.
+    /// What the times of this scenario are.
     pub measure: Measure,
     pub objective_ms: Option<f64>,
     pub verdict: Verdict,
@@ -282,6 +286,7 @@ pub(super) mod tests {
             observed_ms: time_ms,
             outage_ms: time_ms,
             caught_up_ms: None,
+            protected_ms: None,
             time_ms,
             whole_ms: Some(900.0),
             events,
@@ -314,8 +319,8 @@ pub(super) mod tests {
     fn the_history_counts_unless_the_reader_contradicts_it() {
         let judged = |outage_ms, observed_ms| {
             let mut sample = Sample { outage_ms, ..sample(observed_ms) };
-            sample.judge(Duration::from_millis(50));
-            sample.describe()
+            sample.judge(Measure::Outage, Duration::from_millis(50));
+            sample.describe(Measure::Outage)
         };
         assert_eq!(judged(Some(244.0), Some(255.0)), "244 ms");
         assert_eq!(judged(Some(55.0), Some(900.0)), "850 ms; the history says 55 ms, but a reader waited 900 ms");

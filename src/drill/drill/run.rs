@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use hotspare_api::client::ClientArgs;
 use hotspare_api::document::StatusDoc;
 use hotspare_api::operations::{FinishDrill, TargetDrill};
-use hotspare_cluster::Verdict;
+use hotspare_cluster::{Fault, Verdict};
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, Topic, Topics as _};
 use hotspare_replica::last_commit::last_commit;
@@ -22,7 +22,7 @@ use super::progress::Progress;
 use super::remote::RemoteCluster;
 use super::report::{Condition, Report, ScenarioReport};
 use super::settings::ClusterSettings;
-use super::{DrillError, Options};
+use super::{DrillError, Options, Scenario};
 use crate::outage::OutageReader;
 use hotspare_replay::verify;
 
@@ -51,6 +51,15 @@ fn preflight(
         Lease::check(args, options)?;
     }
     let mut reasons = objections(&status, &options.scenarios, options.partition);
+    let absence = ClusterSettings::new(&status.settings, config, options).absence();
+    if options.scenarios.contains(&Scenario::StayAway) && absence > Fault::DURATION_MAX {
+        reasons.push(format!(
+            "stay-away would freeze a node for {} s, and at most {} s are allowed. Repair: lower --protected-within or \
+             planner.rebalance_after",
+            absence.as_secs(),
+            Fault::DURATION_MAX.as_secs()
+        ));
+    }
     if reasons.is_empty() {
         reasons.extend(topic_objection(config, &status)?);
     }
@@ -98,7 +107,7 @@ pub fn run(
     let status = wait_for_start(args, options, &mut progress)?;
     let args = &with_all_nodes(args, &status);
     let status = preflight(status, config, args, options)?;
-    let settings = ClusterSettings::new(&status.settings, config);
+    let settings = ClusterSettings::new(&status.settings, config, options);
     let log = KafkaLog::new(config.kafka_options())?;
     let reader = OutageReader::of_commits(&log, &status.partitions)?;
     let lease = Lease::acquire(args, options)?;
@@ -174,7 +183,7 @@ fn run_scenarios(
                 turn + 1,
                 options.repeat,
                 sample.slot,
-                sample.describe()
+                sample.describe(scenario.measure())
             );
             drill.target.progress.print(line);
             samples.push(sample);
@@ -200,5 +209,9 @@ fn finish_request(options: &Options, report: &Report) -> FinishDrill {
 fn command(options: &Options) -> String {
     let names: Vec<&str> = options.scenarios.iter().map(|scenario| scenario.name()).collect();
     let partition = options.partition.map_or_else(String::new, |partition| format!(" --partition {partition}"));
-    format!("hotspare drill run {} --repeat {}{partition}", names.join(" "), options.repeat)
+    let mut command = format!("hotspare drill run {} --repeat {}{partition}", names.join(" "), options.repeat);
+    if options.scenarios.contains(&Scenario::StayAway) {
+        command += &format!(" --protected-within {}ms", options.protected_within.as_millis());
+    }
+    command
 }

@@ -8,6 +8,8 @@ use super::settings::ClusterSettings;
 
 /// The time for the fault to strike, and for the markers of a commit to reach a reader.
 const READER_DELAY: Duration = Duration::from_millis(50);
+/// The time for a heartbeat and a request for the status, which may first try the frozen node.
+const STATUS_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
@@ -30,6 +32,8 @@ pub enum Scenario {
     CutKafka,
     /// Restart all nodes gracefully, one at a time.
     RestartAll,
+    /// Freeze an active's process for longer than `planner.rebalance_after`, and time the return of the standbys.
+    StayAway,
 }
 
 /// What the drill's own reader measures.
@@ -40,6 +44,8 @@ pub enum Measure {
     Outage,
     /// The longest time without a commit while input waits, or the pause of a handover if that is longer.
     Silence,
+    /// From the failure until all partitions have warm standbys again, and keep them.
+    Protection,
 }
 
 impl Scenario {
@@ -55,6 +61,7 @@ impl Scenario {
             Self::KillSuccessor => "kill-successor",
             Self::CutKafka => "cut-kafka",
             Self::RestartAll => "restart-all",
+            Self::StayAway => "stay-away",
         }
     }
 
@@ -62,11 +69,12 @@ impl Scenario {
     pub fn measure(self) -> Measure {
         match self {
             Self::Kill | Self::Freeze | Self::KillLeader | Self::CutKafka => Measure::Outage,
+            Self::StayAway => Measure::Protection,
             _ => Measure::Silence,
         }
     }
 
-    /// The longest acceptable outage. There is no objective when two nodes fail.
+    /// The longest acceptable time. There is no objective when two nodes fail.
     #[must_use]
     pub(super) fn objective(self, settings: &ClusterSettings) -> Option<Duration> {
         let (killed, silent) = (settings.objective, settings.objective_silent);
@@ -77,6 +85,7 @@ impl Scenario {
             Self::CutKafka => Some(settings.stalled_after + silent),
             // A planned move may pause a partition for as long as a failover.
             Self::Stop | Self::Switchover | Self::Drain | Self::RestartAll => Some(killed),
+            Self::StayAway => Some(settings.protected_within),
             Self::KillSuccessor => None,
         }
     }
@@ -86,6 +95,7 @@ impl Scenario {
         match self.measure() {
             Measure::Outage => READER_DELAY,
             Measure::Silence => READER_DELAY.max(settings.commit_interval),
+            Measure::Protection => STATUS_DELAY,
         }
     }
 

@@ -107,6 +107,7 @@ impl ServerOptions {
                     is_commit_interval_flexible: config.is_commit_interval_flexible(),
                     stalled_after_ms: Some(ms(failover.stalled_after)),
                     shutdown_timeout_ms: Some(ms(config.node.shutdown_timeout)),
+                    rebalance_after_ms: Some(ms(config.planner.rebalance_after)),
                 },
                 config_hash: config.cluster_wide_hash(),
             },
