@@ -1,9 +1,12 @@
 use super::*;
 
+mod absence;
 mod failover;
 mod membership;
+mod memory;
 mod operations;
 mod placement;
+mod site;
 mod stall;
 
 use std::collections::BTreeSet;

@@ -1,12 +1,12 @@
-//! Finds the next move that evens the load: actives by their number and input rate, and standbys by their cost.
+//! Finds the next move that evens the load: actives by their size, number and input rate, and standbys by their cost.
 
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
 use hotspare_types::{NodeId, PartitionId};
 
-use super::inventory::{Inventory, Status};
-use super::layout::{Estimate, Layout};
+use super::inventory::{Estimate, Inventory, Status};
+use super::layout::Layout;
 use crate::capacity::Need;
 use crate::planner::failover_backoff;
 use crate::state::Partition;
@@ -22,47 +22,79 @@ pub(super) struct Switchover {
     pub(super) to: NodeId,
 }
 
+/// The actives of a node.
+#[derive(Clone, Copy, Debug, Default)]
+struct Load {
+    /// Whether other nodes are preferred for actives.
+    is_misplaced: bool,
+    weight: u64,
+    bytes: u64,
+}
+
+impl Load {
+    /// Actives leave the nodes that are not preferred first, and otherwise the busiest ones.
+    fn urgency(&self) -> (bool, u64) {
+        (self.is_misplaced, self.weight)
+    }
+}
+
 /// The next active to move. Actives first return to the node that a restart or a drain took them from, which needs no restore.
 pub(super) fn switchover(layout: &Layout<'_>) -> Option<Switchover> {
     let inventory = layout.inventory;
-    let facts = inventory.facts;
-    let has_preferred = inventory.promotable_nodes().any(|node| facts.is_preferred(node));
-    let is_wanted = |node: NodeId| facts.is_preferred(node) || !has_preferred;
-    let mut targets: Vec<_> =
-        inventory.promotable_nodes().filter(|node| is_wanted(*node) && !facts.is_on_probation(*node)).collect();
+    let weights = weights(inventory);
+    let loads = loads(inventory, &weights);
+    let mut targets = loads.clone();
+    targets.retain(|node, load| !load.is_misplaced && !inventory.facts.is_on_probation(*node));
     for (partition, entry) in inventory.unpaused() {
         if let Some(to) = entry.returns_to
-            && targets.contains(&to)
+            && targets.contains_key(&to)
             && may_move(inventory, partition, entry)
         {
             return Some(Switchover { partition, to });
         }
     }
 
-    let weights = weights(inventory);
-    let mut loads: BTreeMap<_, u64> = inventory.promotable_nodes().map(|node| (node, 0)).collect();
-    for (partition, entry) in &inventory.state.partitions {
-        if let Some(load) = entry.active.and_then(|node| loads.get_mut(&node)) {
-            *load += weights[partition];
+    let most_urgent = loads.values().filter(|load| load.weight > 0).map(Load::urgency).max()?;
+    let mut moves = Vec::new();
+    for (partition, entry) in inventory.unpaused() {
+        let Some((&from, source)) = entry.active.and_then(|node| loads.get_key_value(&node)) else { continue };
+        let weight = weights[&partition];
+        let bytes = inventory.bytes(partition);
+        // If a node's actives alone exceed its share of the state, no move of a standby can help.
+        let excess = inventory.hosts[&from].excess(bytes, source.bytes, Estimate::Emptier);
+        for (&to, target) in &targets {
+            let new_highest = (source.weight - weight).max(target.weight + weight);
+            let is_useful =
+                match inventory.hosts[&to].excess(bytes, target.bytes + bytes, Estimate::Fuller).cmp(&excess) {
+                    _ if source.is_misplaced => source.urgency() == most_urgent,
+                    Ordering::Less => true,
+                    Ordering::Equal => source.urgency() == most_urgent && new_highest + WEIGHT <= source.weight,
+                    Ordering::Greater => false,
+                };
+            if is_useful && let Some(effort) = effort(layout, partition, from, to) {
+                moves.push((Reverse(excess), target.weight, effort, new_highest, partition, to));
+            }
         }
     }
-    // Actives leave the nodes that are not preferred first, and otherwise the busiest ones.
-    let urgency = |node: NodeId| Some((!is_wanted(node), *loads.get(&node)?));
-    let highest = loads.keys().filter(|node| loads[node] > 0).filter_map(|node| urgency(*node)).max()?;
-    let (is_misplaced, highest_load) = highest;
-    targets.sort_by_key(|node| loads[node]);
-    targets.into_iter().find_map(|to| {
-        let ranked = inventory.unpaused().filter_map(|(partition, entry)| {
-            let from = entry.active.filter(|from| urgency(*from) == Some(highest))?;
-            let new_highest = (highest_load - weights[&partition]).max(loads[&to] + weights[&partition]);
-            let is_useful = is_misplaced || new_highest + WEIGHT <= highest_load;
-            if !is_useful || !may_move(inventory, partition, entry) {
-                return None;
-            }
-            Some((effort(layout, partition, from, to)?, new_highest, partition))
-        });
-        ranked.min().map(|(.., partition)| Switchover { partition, to })
-    })
+    moves.sort_unstable();
+    let mut moves = moves.into_iter().map(|(.., partition, to)| Switchover { partition, to });
+    moves.find(|next| may_move(inventory, next.partition, &inventory.state.partitions[&next.partition]))
+}
+
+fn loads(inventory: &Inventory<'_>, weights: &BTreeMap<PartitionId, u64>) -> BTreeMap<NodeId, Load> {
+    let facts = inventory.facts;
+    let has_preferred = inventory.promotable_nodes().any(|node| facts.is_preferred(node));
+    let mut loads = BTreeMap::new();
+    for node in inventory.promotable_nodes() {
+        loads.insert(node, Load { is_misplaced: has_preferred && !facts.is_preferred(node), ..Load::default() });
+    }
+    for (partition, entry) in &inventory.state.partitions {
+        if let Some(load) = entry.active.and_then(|node| loads.get_mut(&node)) {
+            load.weight += weights[partition];
+            load.bytes += inventory.bytes(*partition);
+        }
+    }
+    loads
 }
 
 /// What it takes to move an active, least first.

@@ -15,6 +15,9 @@ use crate::view::Liveness;
 
 /// A running node gets substitutes once it has been cut off from the leader, or alone from Kafka, for this long.
 const SUBSTITUTE_AFTER_MS: u64 = 10_000;
+/// A node may hold this much more than its fair share at no cost. Small states are thus placed by their number.
+const TOLERANCE_PERCENT: u64 = 15;
+const TOLERANCE_BYTES_MIN: u64 = 8 << 20;
 
 /// What placement does with a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +47,30 @@ pub(super) struct Host<'a> {
     pub(super) machine: Option<&'a str>,
     pub(super) capacity: Option<Capacity>,
     /// The node's fair share of all replicas. `None` while some node reports no sizes.
-    pub(super) share_bytes: Option<u64>,
+    share_bytes: Option<u64>,
+}
+
+/// How full a node is assumed to be. A move must be useful with an emptier source and a fuller target, so that a small change of the
+/// sizes does not undo it.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Estimate {
+    Emptier,
+    Reported,
+    Fuller,
+}
+
+impl Host<'_> {
+    /// How much of a replica exceeds the node's share and its tolerance, if the node holds `total_bytes` with it.
+    pub(super) fn excess(&self, bytes: u64, total_bytes: u64, estimate: Estimate) -> u64 {
+        let Some(share_bytes) = self.share_bytes else { return 0 };
+        let tolerance = (share_bytes / 100 * TOLERANCE_PERCENT).max(TOLERANCE_BYTES_MIN);
+        let tolerance = match estimate {
+            Estimate::Emptier => tolerance + tolerance / 3,
+            Estimate::Reported => tolerance,
+            Estimate::Fuller => tolerance - tolerance / 3,
+        };
+        total_bytes.saturating_sub(share_bytes + tolerance).min(bytes)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -187,6 +213,12 @@ impl<'a> Inventory<'a> {
     pub(super) fn is_restoring(&self, partition: PartitionId, node: NodeId) -> bool {
         let replica = self.facts.replica(partition, node);
         replica.is_none_or(|replica| replica.role == Role::Restoring && replica.problem.is_none())
+    }
+
+    /// Whether a replica has yet to take most of its memory. A former active also restores for a moment, but has its state.
+    pub(super) fn is_unloaded(&self, partition: PartitionId, node: NodeId) -> bool {
+        let loaded_bytes = self.facts.replica(partition, node).map_or(0, |replica| replica.bytes);
+        self.is_restoring(partition, node) && loaded_bytes < self.bytes(partition) / 2
     }
 
     /// Whether a standby could take over now. A standby without Kafka sees no lag, and so only seems warm.

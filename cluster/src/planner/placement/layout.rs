@@ -4,12 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hotspare_types::{NodeId, PartitionId};
 
-use super::inventory::{Inventory, Status};
+use super::inventory::{Estimate, Inventory, Status};
 use crate::capacity::Need;
-
-/// A node may hold this much more than its fair share at no cost. Small states are thus placed by their number.
-const TOLERANCE_PERCENT: u64 = 15;
-const TOLERANCE_BYTES_MIN: u64 = 8 << 20;
 
 /// The nodes of a partition's replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,15 +52,6 @@ pub(super) struct Cost {
     /// The node's other standbys whose active is on the same node. If these are even, a failed node's actives spread evenly.
     backed: usize,
     replicas: usize,
-}
-
-/// How full a node is assumed to be. A move must be useful with an emptier source and a fuller target, so that a small change of the
-/// sizes does not undo it.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Estimate {
-    Emptier,
-    Reported,
-    Fuller,
 }
 
 #[derive(Clone, Debug)]
@@ -174,19 +161,9 @@ impl<'a> Layout<'a> {
             is_unavailable: host.status != Status::Available,
             on_machine: others.clone().filter(|other| self.inventory.share_machine(node, *other)).count(),
             in_zone: others.filter(|other| hosts[other].zone == host.zone).count(),
-            excess_bytes: host.share_bytes.map_or(0, |share| excess(total_bytes, share, estimate).min(bytes)),
+            excess_bytes: host.excess(bytes, total_bytes, estimate),
             backed: backed.saturating_sub(usize::from(is_held)),
             replicas: usage.replicas.len() - usize::from(is_held),
         }
     }
-}
-
-fn excess(bytes: u64, share_bytes: u64, estimate: Estimate) -> u64 {
-    let tolerance = (share_bytes / 100 * TOLERANCE_PERCENT).max(TOLERANCE_BYTES_MIN);
-    let tolerance = match estimate {
-        Estimate::Emptier => tolerance + tolerance / 3,
-        Estimate::Reported => tolerance,
-        Estimate::Fuller => tolerance - tolerance / 3,
-    };
-    bytes.saturating_sub(share_bytes + tolerance)
 }

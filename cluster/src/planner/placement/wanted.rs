@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use hotspare_types::{NodeId, PartitionId};
 
 use super::balance::{self, Switchover};
-use super::layout::{Estimate, Layout};
+use super::inventory::Estimate;
+use super::layout::Layout;
 use crate::capacity::Need;
 
 pub(super) struct Wanted<'a> {
@@ -66,7 +67,7 @@ impl Wanted<'_> {
     fn cancel_oversized_restores(&mut self, node: NodeId, working: &[PartitionId]) {
         let inventory = self.layout.inventory;
         while !self.layout.has_memory(node, 0, Need::Essential) {
-            let restoring = evictable(&self.layout, node, working).filter(|it| inventory.is_restoring(*it, node));
+            let restoring = evictable(&self.layout, node, working).filter(|it| inventory.is_unloaded(*it, node));
             let Some(partition) = restoring.max_by_key(|partition| self.layout.copies(*partition)) else { return };
             self.layout.remove_standby(partition, node);
             self.evicted.insert((partition, node));
