@@ -239,6 +239,10 @@ impl Links {
 }
 
 impl RaftTransport for Links {
+    fn is_connected(&self, slot: &Slot) -> bool {
+        self.get(slot).is_some()
+    }
+
     fn send<'a>(
         &'a self,
         to: NodeId,

@@ -38,6 +38,8 @@ pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// Sends encoded Raft requests to peers.
 pub(crate) trait RaftTransport: Send + Sync + 'static {
+    fn is_connected(&self, slot: &Slot) -> bool;
+
     /// Sends `body` to the node `to` in `slot` and waits up to `timeout` for the response.
     fn send<'a>(
         &'a self,
@@ -194,6 +196,10 @@ impl Client {
         };
         if is_held_back {
             return Err(RPCError::Unreachable(Unreachable::new(&io::Error::other("held back during an election"))));
+        }
+        // Each retry would otherwise encode all the entries that an absent node has missed.
+        if !transport.is_connected(&self.slot) {
+            return Err(RPCError::Unreachable(Unreachable::new(&RequestError::Unreachable(self.slot.clone()))));
         }
         let network = |why: String| RPCError::Network(NetworkError::from_string(why));
         let timeout = option.hard_ttl().max(*rpc_timeout).max(TIMEOUT_MIN);
