@@ -13,7 +13,7 @@ use crate::{Properties, Sections};
 /// Keys that the schema omits because `deploy/helm/hotspare/templates/_helpers.tpl` derives them from the pods.
 const SET_BY_THE_CHART: [(&str, &[&str]); 6] = [
     ("ClusterSection", &["expected_slots", "seeds"]),
-    ("NodeSection", &["slot", "data_dir", "zone"]),
+    ("NodeSection", &["slot", "data_dir", "zone", "machine"]),
     ("PeersSection", &["listen", "advertise"]),
     ("HttpSection", &["listen", "metrics_listen"]),
     ("AuthSection", &["tokens_file"]),

@@ -146,6 +146,9 @@ spread:
   zone: ScheduleAnyway
   # Honor: machines with taints, such as the control plane's, do not count. Ignore: a pod rather waits for a drained machine than shares one.
   nodeTaintsPolicy: Honor
+  # Set it to config.cluster.voters if you have that many machines. A drained pod then waits for a machine of its own.
+  # With 0, the chart also installs on fewer machines, but a drain can leave two voters on one.
+  minDomains: 0
 
 networkPolicy:
   enabled: true

@@ -83,6 +83,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            - name: HOTSPARE_MACHINE
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
             # For the commands of `kubectl exec`.
             - name: HOTSPARE_CONFIG
               value: /etc/hotspare/config/hotspare.toml

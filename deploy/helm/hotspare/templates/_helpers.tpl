@@ -405,6 +405,9 @@ hotspare.toml: |
 {{- define "hotspare.check" -}}
 {{- $config := .Values.config }}
 {{- $voters := dig "cluster" "voters" 3 $config | int }}
+{{- if and .Values.spread.minDomains (ne .Values.spread.host "DoNotSchedule") }}
+{{- fail (printf "spread.minDomains is %d, which Kubernetes refuses with spread.host %s. Repair: spread.host: DoNotSchedule, or spread.minDomains: 0" (int .Values.spread.minDomains) .Values.spread.host) }}
+{{- end }}
 {{- if lt (int .Values.replicas) $voters }}
 {{- fail (printf "replicas is %d, config.cluster.voters is %d: the cluster could never form. Repair: replicas of at least %d, or voters 1 (trial without failover)" (int .Values.replicas) $voters $voters) }}
 {{- end }}

@@ -50,6 +50,9 @@ spec:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: {{ .Values.spread.host }}
+          {{- with .Values.spread.minDomains }}
+          minDomains: {{ . }}
+          {{- end }}
           nodeTaintsPolicy: {{ .Values.spread.nodeTaintsPolicy | default "Honor" }}
           labelSelector:
             matchLabels:
@@ -94,6 +97,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            - name: HOTSPARE_MACHINE
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
             # For the commands of `kubectl exec`.
             - name: HOTSPARE_CONFIG
               value: /etc/hotspare/config/hotspare.toml
