@@ -74,6 +74,12 @@ pub(crate) fn watch_memory() -> io::Result<()> {
     services::spawn_thread("memory", watch)
 }
 
+/// Gives all simulated nodes this much memory for their states. They share a process, so none can measure its own.
+#[cfg(feature = "simulation")]
+pub fn simulate_memory_limit(max_bytes: u64) {
+    SAMPLE.lock().limit = Some(Limit { max_bytes, overhead_bytes: 0 });
+}
+
 /// Reads a field in kB from a file under `/proc`.
 fn proc_bytes(root: &Path, file: &str, field: &str) -> Option<u64> {
     let text = fs::read_to_string(root.join("proc").join(file)).ok()?;

@@ -28,6 +28,8 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+#[cfg(feature = "simulation")]
+pub use capacity::simulate_memory_limit;
 use hotspare_cluster::tls::{PeerTls, TlsError};
 use hotspare_cluster::{Cluster, Fault, NodeReport, RecentReadings, Replicas, StartError, TokenHash};
 use hotspare_config::Config;

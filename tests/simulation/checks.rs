@@ -18,7 +18,7 @@ use hotspare_windows::changelog::Progress;
 use crate::accidents::Scenario;
 use crate::observer::{Observer, Sample};
 use crate::topics::Inputs;
-use crate::world::{Nodes, Seen, Shape, VOTERS};
+use crate::world::{Nodes, Seen, Shape, Trial};
 
 /// The status must not be OK when the cluster has been unable to read or publish for this long.
 const OUTAGE_SHOWN_WITHIN: Duration = Duration::from_secs(10);
@@ -209,13 +209,15 @@ impl Checks {
         }
         let views: Vec<_> = nodes.iter().map(|node| node.cluster.view()).collect();
         for view in &views {
-            if view.leader.is_none() || view.voters.len() != VOTERS || view.partitions != views[0].partitions {
+            if view.leader.is_none() || view.voters.len() != self.shape.voters || view.partitions != views[0].partitions
+            {
                 return Err(format!("{} knows leader {:?}, voters {:?}", view.slot, view.leader, view.voters));
             }
             if view.partitions.len() != self.shape.partitions as usize {
                 return Err(format!("{} knows {} partitions", view.slot, view.partitions.len()));
             }
-            let standbys = config.replication.standbys as usize;
+            // An absence has its own check, because a witness or a memory limit may allow fewer standbys.
+            let standbys = if self.shape.trial == Trial::Absence { 0 } else { config.replication.standbys as usize };
             if let Some(partition) = view.partitions.iter().find(|p| !p.confirmed || p.standbys.len() < standbys) {
                 return Err(format!("{partition:?}"));
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hotspare_system::simulation::faults::{Dice, Fault, PathFault, TopicFault};
 use hotspare_system::simulation::{Crash, Cut, HostId};
 
-use crate::world::VOTERS;
+use crate::world::Shape;
 
 /// P16: a partition with a healthy replica and a quorum commits within this time.
 pub const STALL_MAX: Duration = Duration::from_secs(15);
@@ -70,7 +70,7 @@ impl GrayFailure {
     pub fn of_seed(seed: u64) -> Self {
         let (mut dice, ms) = (Dice::new(seed, 75), Duration::from_millis);
         let kind = KINDS[usize::try_from(seed).expect("a 64-bit host") % KINDS.len()];
-        let hosts: Vec<_> = (0..VOTERS).map(HostId).collect();
+        let hosts: Vec<_> = (0..Shape::EVEN.nodes).map(HostId).collect();
         let pairs = hosts.iter().flat_map(|from| hosts.iter().map(|to| Cut { from: *from, to: *to }));
         let links: Vec<_> = pairs.filter(|link| link.from != link.to).collect();
         let link = dice.pick(&links);

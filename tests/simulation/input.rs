@@ -5,11 +5,13 @@ use std::path::Path;
 use base64::Engine as _;
 use hotspare_config::Config;
 use hotspare_kafka::model::NewRecord;
+use hotspare_system::simulation::HostId;
 use hotspare_system::simulation::faults::Dice;
 
+use crate::absences::Absence;
 use crate::kafka::BEGIN_MS;
 use crate::operators::TOKEN;
-use crate::world::{NAMES, Shape, Trial, VOTERS};
+use crate::world::{NAMES, Shape, Trial};
 use hotspare_devices::messy::Messy;
 
 /// The hosts' addresses, in the order of their names.
@@ -56,7 +58,7 @@ pub const DEFAULT_WINDOWS: &str = "[input]\ntopic = \"t\"\n[window]\nsize = \"1h
 
 /// These seeds also have the default commit interval.
 pub fn has_default_windows(shape: Shape, seed: u64) -> bool {
-    shape.trial == Trial::GrayFailure && seed % 4 == 3
+    shape.trial == Trial::Absence || (shape.trial == Trial::GrayFailure && seed % 4 == 3)
 }
 
 /// Records for one seed.
@@ -170,7 +172,7 @@ fn read(line: &str) -> Option<(u32, NewRecord)> {
     Some((partition, record))
 }
 
-/// The configuration of a node. The first three names are the voters. Every fourth seed leaves the commit interval to the nodes.
+/// The configuration of a node.
 pub fn config(shape: Shape, slot: &str, folder: &Path, semantics: &str, seed: u64, standbys: u32) -> Config {
     let names = &NAMES[..shape.nodes];
     let file = folder.join(format!("{slot}.toml"));
@@ -179,32 +181,46 @@ pub fn config(shape: Shape, slot: &str, folder: &Path, semantics: &str, seed: u6
     for (file, text) in [(&file, text), (&tokens, format!("alice admin {TOKEN}\n"))] {
         std::fs::write(file, text).expect("the folder can be written");
     }
-    let voters = names.iter().zip(ADDRESSES).take(VOTERS);
+    let voters = names.iter().zip(ADDRESSES).take(shape.voters);
     let slots = voters.clone().map(|(name, _)| format!("\"{name}\"")).collect::<Vec<_>>().join(", ");
     let seeds = voters.map(|(_, address)| format!("\"{address}:7400\"")).collect::<Vec<_>>().join(", ");
-    let address = names.iter().zip(ADDRESSES).find(|(name, _)| **name == slot).map(|(_, address)| address);
-    let address = address.expect("one of the names");
+    let host = HostId(names.iter().position(|name| *name == slot).expect("one of the names"));
+    let address = ADDRESSES[host.0];
     let mut sets = vec![
         "cluster.name=\"plant\"".to_owned(),
         format!("cluster.expected_slots=[{slots}]"),
         format!("cluster.seeds=[{seeds}]"),
-        "cluster.slot_takeover_after=\"500ms\"".to_owned(),
+        format!("cluster.voters={}", shape.voters),
         format!("node.slot=\"{slot}\""),
         format!("node.data_dir=\"{}\"", folder.join(slot).display()),
         format!("peers.listen=\"{address}:7400\""),
         format!("peers.advertise=\"{address}:7400\""),
         "peers.plaintext=true".to_owned(),
         format!("auth.tokens_file=\"{}\"", tokens.display()),
+        format!("replication.standbys={standbys}"),
+        "raft.snapshot_entries=50".to_owned(),
+    ];
+    if shape.trial == Trial::Absence {
+        sets.extend(Absence::of_seed(seed).settings(host));
+    } else {
         // One node keeps its state on disk, and must still match the others.
-        format!("state.on_disk={}", slot == "b"),
+        sets.push(format!("state.on_disk={}", slot == "b"));
+        sets.extend(short_timers(shape, seed));
+    }
+    hotspare_config::load(Some(&file), std::iter::empty(), &sets)
+        .unwrap_or_else(|errors| panic!("{errors}\n{semantics}"))
+}
+
+/// The settings of a trial that lasts for seconds. Every fourth seed leaves the commit interval to the nodes.
+fn short_timers(shape: Shape, seed: u64) -> Vec<String> {
+    let mut sets = vec![
+        "cluster.slot_takeover_after=\"500ms\"".to_owned(),
         "node.shutdown_timeout=\"2s\"".to_owned(),
         "node.shutdown_linger=\"50ms\"".to_owned(),
-        format!("replication.standbys={standbys}"),
         "checkpoint.interval=\"1s\"".to_owned(),
         "failover.promote_timeout=\"3s\"".to_owned(),
         "failover.antiflap_base=\"200ms\"".to_owned(),
         "failover.antiflap_max=\"2s\"".to_owned(),
-        "raft.snapshot_entries=50".to_owned(),
     ];
     sets.extend((seed % 4 != 3).then(|| "active.commit_interval=\"30ms\"".to_owned()));
     // One timer fires at a time, so readings overtake the others.
@@ -214,6 +230,10 @@ pub fn config(shape: Shape, slot: &str, folder: &Path, semantics: &str, seed: u6
         sets.retain(|set| !set.starts_with("failover."));
         sets.push("planner.rebalance_after=\"8s\"".to_owned());
     }
-    hotspare_config::load(Some(&file), std::iter::empty(), &sets)
-        .unwrap_or_else(|errors| panic!("{errors}\n{semantics}"))
+    if shape.trial == Trial::Storm {
+        let mut dice = Dice::new(seed, 92);
+        sets.push(format!("planner.rebalance_after=\"{}\"", dice.pick(&["1s", "3s"])));
+        sets.push(format!("planner.replace_after=\"{}\"", dice.pick(&["1s", "10m"])));
+    }
+    sets
 }

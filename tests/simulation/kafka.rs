@@ -23,6 +23,7 @@ use crate::world::{Shape, Trial};
 pub const BEGIN_MS: i64 = 1_767_225_600_000;
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(1);
 const OPERATION_TIMEOUT: Duration = Duration::from_millis(400);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The current faults on the connections to Kafka.
 pub struct Weather {
@@ -36,6 +37,8 @@ pub struct Weather {
     pub paths: BTreeMap<HostId, Option<PathFault>>,
     pub service_time: Duration,
     pub quota_pause: Duration,
+    /// Set while the simulation saves time with longer steps and fewer polls.
+    pub idle_step: Option<Duration>,
     /// When each broker will have worked off its queue.
     busy_until: BTreeMap<Option<u32>, Instant>,
 }
@@ -50,6 +53,7 @@ impl Weather {
             paths: BTreeMap::new(),
             service_time: Duration::ZERO,
             quota_pause: Duration::ZERO,
+            idle_step: None,
             busy_until: BTreeMap::new(),
         }
     }
@@ -70,6 +74,9 @@ impl World for Way {
     }
 
     fn wait(&self, at_most: Duration) -> Duration {
+        if self.weather.lock().idle_step.is_some() {
+            return IDLE_POLL_INTERVAL;
+        }
         let most_ms = u64::try_from(at_most.as_millis()).expect("a short wait").max(1);
         Duration::from_millis(1 + self.weather.lock().dice.below(most_ms))
     }
@@ -163,7 +170,7 @@ impl NodeLog {
         shape: Shape,
     ) -> Self {
         let mut options = options(owner, config);
-        if shape.trial == Trial::GrayFailure {
+        if matches!(shape.trial, Trial::GrayFailure | Trial::Absence) {
             options.transaction_timeout = config.kafka_options().transaction_timeout;
             options.operation_timeout = config.kafka_options().operation_timeout;
         }

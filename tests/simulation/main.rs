@@ -2,6 +2,7 @@
 //! `docs/internals/simulation.md`.
 #![allow(unreachable_pub, reason = "a test")]
 
+mod absences;
 mod accidents;
 mod checks;
 mod failpoints;
@@ -21,6 +22,7 @@ mod world;
 
 use std::process::ExitCode;
 
+use absences::Absence;
 use accidents::Scenario;
 use clap::{Parser as _, ValueEnum as _};
 use hotspare_system::simulation::seeds::{self, Arguments};
@@ -43,6 +45,7 @@ fn main() -> ExitCode {
     let (shape, scenario) = match arguments.scenario.as_deref().or(mistake.and_then(Mistake::scenario)) {
         None => (Shape::USUAL, None),
         Some("availability") => (Shape::EVEN, None),
+        Some("absence") => (Absence::of_seed(arguments.seed.unwrap_or(0)).shape, None),
         Some("medium") => (Shape::MEDIUM, None),
         Some("large") => (Shape::LARGE, None),
         Some("failpoints") => return sweep_failpoints(&arguments),
@@ -52,7 +55,7 @@ fn main() -> ExitCode {
                 let known = Scenario::value_variants().iter().filter_map(Scenario::to_possible_value);
                 let known: Vec<_> = known.map(|value| value.get_name().to_owned()).collect();
                 seeds::say(&format!(
-                    "there is no scenario {name}; there are: availability, medium, large, failpoints, pacing, {}",
+                    "there is no scenario {name}; there are: absence, availability, medium, large, failpoints, pacing, {}",
                     known.join(", ")
                 ));
                 return ExitCode::FAILURE;

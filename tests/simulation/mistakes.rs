@@ -73,7 +73,7 @@ impl Mistake {
             Self::UndoForgotten => Some(7),
             Self::StateBeforeOutputs | Self::DeviceClocksTrusted | Self::RefusedKept => Some(8),
             Self::NotCaughtUp => Some(11),
-            Self::EpochKept => Some(37),
+            Self::EpochKept => Some(25),
             Self::OutageUnnoticed => Some(26),
             Self::SilenceAssumed => Some(31),
             _ => None,

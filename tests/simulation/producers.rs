@@ -8,12 +8,14 @@ use crate::input::Input;
 use crate::kafka::{BEGIN_MS, OpenTransaction, topic_config};
 use crate::oracle::Oracle;
 use crate::topics::Inputs;
+use crate::world::{Shape, Trial};
 use hotspare_devices::ledger::Sent;
 use hotspare_devices::ledger::fleet::Reading;
 
 const FEED_BEGIN: Duration = Duration::from_secs(1);
 pub const FEED_END: Duration = Duration::from_millis(13_500);
 const FEED_EVERY: Duration = Duration::from_millis(40);
+const LONG_FEED_EVERY: Duration = Duration::from_secs(2);
 
 pub struct Producers {
     input: Input,
@@ -24,13 +26,25 @@ pub struct Producers {
     sent: usize,
     /// The open transaction that blocks the input, if any.
     connector: Option<OpenTransaction>,
+    interval: Duration,
     next_at: Duration,
     pub end_at: Duration,
 }
 
 impl Producers {
-    pub fn new(input: Input, oracle: Option<Oracle>, inputs: Inputs, partitions: u32) -> Self {
-        Self { input, oracle, inputs, partitions, sent: 0, connector: None, next_at: FEED_BEGIN, end_at: FEED_END }
+    pub fn new(input: Input, oracle: Option<Oracle>, inputs: Inputs, shape: Shape) -> Self {
+        let interval = if shape.trial == Trial::Absence { LONG_FEED_EVERY } else { FEED_EVERY };
+        Self {
+            input,
+            oracle,
+            inputs,
+            partitions: shape.partitions,
+            interval,
+            sent: 0,
+            connector: None,
+            next_at: FEED_BEGIN,
+            end_at: FEED_END,
+        }
     }
 
     /// Sends the records that are due.
@@ -40,7 +54,7 @@ impl Producers {
         if now < self.next_at || now > self.end_at {
             return;
         }
-        self.next_at = now + FEED_EVERY;
+        self.next_at = now + self.interval;
         let now_ms = BEGIN_MS + i64::try_from(now.as_millis()).expect("a short simulation");
         kafka.advance_to(now_ms);
         let Some(mut oracle) = self.oracle.take() else {

@@ -2,6 +2,7 @@
 
 mod availability;
 mod events;
+mod placement;
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -23,6 +24,7 @@ use hotspare_types::Role;
 use hotspare_windows::settings::Semantics;
 use tokio::sync::oneshot;
 
+use crate::absences::Absence;
 use crate::accidents::Scenario;
 use crate::checks::Checks;
 use crate::failpoints;
@@ -36,8 +38,6 @@ use crate::topics::Inputs;
 use hotspare_devices::ledger::Stage;
 
 pub const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
-/// The number of Raft voters. They are the first nodes.
-pub const VOTERS: usize = 3;
 pub const STORM_BEGIN: Duration = Duration::from_secs(3);
 pub const STORM_END: Duration = Duration::from_secs(13);
 /// After the faults end, all input must be consumed and all replicas must converge within this time.
@@ -48,6 +48,7 @@ const LOSS_FOUND_WITHIN: Duration = Duration::from_millis(2_500);
 const REPORTED_WITHIN: Duration = Duration::from_secs(2);
 /// The interval between invariant checks, in milliseconds.
 const LOOK_EVERY: u128 = 5;
+const LONG_LOOK_EVERY: u128 = 200;
 const LEDGER_EVERY: u128 = 200;
 const TIDY_EVERY: u128 = 500;
 
@@ -58,24 +59,28 @@ pub enum Trial {
     /// One lasting fault, with the default timeouts.
     GrayFailure,
     LostNode,
+    /// A node stays away for a long time, with the default timeouts.
+    Absence,
 }
 
 /// How large the cluster is, and what happens to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shape {
     pub nodes: usize,
+    /// The number of Raft voters. They are the first nodes.
+    pub voters: usize,
     pub partitions: u32,
     pub trial: Trial,
 }
 
 impl Shape {
-    pub const USUAL: Self = Self { nodes: 3, partitions: 2, trial: Trial::Storm };
+    pub const USUAL: Self = Self { nodes: 3, voters: 3, partitions: 2, trial: Trial::Storm };
     /// One active on each node.
-    pub const EVEN: Self = Self { nodes: 3, partitions: 3, trial: Trial::GrayFailure };
+    pub const EVEN: Self = Self { nodes: 3, voters: 3, partitions: 3, trial: Trial::GrayFailure };
     /// The cluster size for the scenario that loses a node with many actives.
-    pub const LARGE: Self = Self { nodes: 12, partitions: 96, trial: Trial::LostNode };
+    pub const LARGE: Self = Self { nodes: 12, voters: 3, partitions: 96, trial: Trial::LostNode };
     /// The same scenario at a fraction of the cost.
-    pub const MEDIUM: Self = Self { nodes: 6, partitions: 24, trial: Trial::LostNode };
+    pub const MEDIUM: Self = Self { nodes: 6, voters: 3, partitions: 24, trial: Trial::LostNode };
 
     fn hosts(self) -> impl Iterator<Item = HostId> {
         (0..self.nodes).map(HostId)
@@ -112,6 +117,8 @@ pub struct World {
     stops: Vec<Option<oneshot::Sender<()>>>,
     /// Processes to be started.
     starts: Vec<(Duration, HostId)>,
+    /// The host whose process is not started again when it has shut down.
+    kept_down: Option<HostId>,
     dice: Dice,
     /// The messages with which processes exited.
     ends: Arc<Mutex<Vec<String>>>,
@@ -140,15 +147,19 @@ impl World {
         }
         let semantics = inputs.toml(&semantics);
         // If replicas hold the only copies of the state, two faults must not destroy all of them.
-        let needs_two = shape.nodes > VOTERS || scenario.is_some_and(Scenario::destroys_records);
+        let needs_two = shape.nodes > shape.voters || scenario.is_some_and(Scenario::destroys_records);
         let choices = if shape.trial == Trial::GrayFailure { [1, 1, 2] } else { [1, 2, 2] };
-        let standbys = if needs_two { 2 } else { Dice::new(seed, 10).pick(&choices) };
+        let standbys = match shape.trial {
+            Trial::Absence => Absence::of_seed(seed).standbys,
+            _ if needs_two => 2,
+            _ => Dice::new(seed, 10).pick(&choices),
+        };
         tracing::info!(semantics, standbys, ?inputs);
         let names = &NAMES[..shape.nodes];
         let config = |name: &&str| Arc::new(input::config(shape, name, folder.path(), &semantics, seed, standbys));
         let configs: Vec<_> = names.iter().map(config).collect();
         let mut kafka = kafka::broker(&configs[0], shape.partitions);
-        let mut producers = Producers::new(input, oracle, inputs.clone(), shape.partitions);
+        let mut producers = Producers::new(input, oracle, inputs.clone(), shape);
         producers.feed(&mut kafka, Duration::ZERO);
         Self {
             seed,
@@ -166,6 +177,7 @@ impl World {
             nodes: names.iter().map(|_| Arc::default()).collect(),
             stops: names.iter().map(|_| None).collect(),
             starts: Vec::new(),
+            kept_down: None,
             dice: Dice::new(seed, 5),
             ends: Arc::default(),
             checks: Checks::new(shape, scenario, inputs),
@@ -179,6 +191,7 @@ impl World {
             Trial::Storm => self.storm(failpoint),
             Trial::GrayFailure => self.check_availability(),
             Trial::LostNode => self.lose_a_node(),
+            Trial::Absence => self.check_absence(),
         }
         self.calm(self.simulation.now() + BACK_WITHIN);
         if let Some(host) = self.copied {
@@ -186,6 +199,10 @@ impl World {
             self.calm(self.simulation.now() + BACK_WITHIN);
         }
         self.await_silence();
+        if self.shape.trial == Trial::Storm {
+            self.await_rest();
+            self.calm(self.simulation.now() + BACK_WITHIN);
+        }
         self.check_downtime();
         if failpoint.is_some() && !failpoints::is_reached() {
             self.checks.failures.push(failpoints::NOT_REACHED.to_owned());
@@ -216,12 +233,7 @@ impl World {
 
     /// The node with the most actives loses its power, and comes back a while after.
     fn lose_a_node(&mut self) {
-        let until = |this: &mut Self, end: Duration| {
-            while this.simulation.now() < end && this.checks.failures.is_empty() {
-                this.go_on();
-            }
-        };
-        until(self, Duration::from_secs(6));
+        self.run_until(Duration::from_secs(6));
         let counts: Vec<_> = self.shape.hosts().map(|host| (count_actives(self.seen(host)), host)).collect();
         let (most, lost) = counts.iter().copied().max().expect("there are nodes");
         tracing::info!(?counts, "actives before the loss");
@@ -229,14 +241,14 @@ impl World {
             self.checks.failures.push(format!("not all partitions have begun after 6 s: {counts:?}"));
         }
         self.befall(Fault::Crash(lost, Crash::Power));
-        until(self, Duration::from_secs(9));
+        self.run_until(Duration::from_secs(9));
         let others = self.shape.hosts().filter(|host| *host != lost).map(|host| count_actives(self.seen(host)));
         let left = others.sum::<usize>();
         if left != self.shape.partitions as usize {
             self.checks.failures.push(format!("3 s after the loss of {most} actives {left} partitions have one"));
         }
         self.befall(Fault::Start { host: lost, without_disk: false });
-        until(self, STORM_END);
+        self.run_until(STORM_END);
     }
 
     /// For every tenth seed, backs up a node's data folder before the storm, to be restored afterwards.
@@ -345,12 +357,23 @@ impl World {
         SeedResult { trace: self.simulation.trace(), failure }
     }
 
-    /// Advances the simulation by one millisecond.
+    /// Stops early if a check fails.
+    fn run_until(&mut self, end: Duration) {
+        while self.simulation.now() < end && self.checks.failures.is_empty() {
+            self.go_on();
+        }
+    }
+
+    /// Advances the simulation by one step.
     fn go_on(&mut self) {
         self.producers.feed(&mut self.kafka.lock(), self.simulation.now());
-        self.simulation.step();
+        let idle_step = self.weather.lock().idle_step;
+        match idle_step {
+            Some(step) => self.simulation.step_by(step),
+            None => self.simulation.step(),
+        }
         let now = self.simulation.now();
-        if is_time(now, LOOK_EVERY) {
+        if is_time(now, if self.shape.trial == Trial::Absence { LONG_LOOK_EVERY } else { LOOK_EVERY }) {
             let kafka = self.kafka.lock();
             self.checks.look(&self.nodes, &kafka, &self.configs[0], now);
         }
@@ -384,6 +407,9 @@ impl World {
             self.checks.failures.push(format!("{} has ended: {}", NAMES[host.0], ends.join(", ")));
         }
         self.befall(Fault::Crash(host, Crash::Process));
+        if self.kept_down == Some(host) {
+            return;
+        }
         let pause = self.dice.time(Duration::from_millis(50), Duration::from_secs(2));
         self.starts.push((self.simulation.now() + pause, host));
     }

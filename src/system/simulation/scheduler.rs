@@ -450,9 +450,14 @@ impl Simulation {
 
     /// Advances the clock by one step and runs everything that is due.
     pub fn step(&mut self) {
+        self.step_by(STEP);
+    }
+
+    /// The same with a longer step, which is cheaper. Each timer and message waits for the end of its step.
+    pub fn step_by(&mut self, time: Duration) {
         let mut hosts: Vec<_> = self.processes.keys().copied().collect();
         let now = with(|shared| {
-            shared.now += STEP;
+            shared.now += time;
             interpose::set_now(shared.now);
             Network::deliver(shared);
             hosts.retain(|host| shared.hosts.get(host.0).is_some_and(|host| !host.is_frozen && !host.is_killed));
