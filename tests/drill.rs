@@ -190,6 +190,7 @@ fn a_drill_on_quiet_hourly_windows_times_the_faults_and_leaves_no_trace() {
 
 #[test]
 fn drills_in_any_order_reach_a_verdict_right_after_a_restart() {
+    // The short `rebalance_after` makes moves fall between the faults.
     // `cut-kafka` lasts twice as long as `stalled_after`.
     let mut cluster =
         start_cluster("replication.standbys = 1\nplanner.rebalance_after = '2s'\nfailover.stalled_after = '5s'");

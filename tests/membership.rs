@@ -78,6 +78,7 @@ fn a_node_that_comes_while_the_cluster_is_formed_gets_an_id_of_its_own() {
 #[test]
 fn from_three_nodes_to_five_and_back_nothing_is_lost_and_a_removed_volume_comes_back_only_when_told() {
     let operator = Operator::new();
+    // The test waits for the new nodes to get actives, so rebalancing starts early.
     let mut cluster = operator.plan(Broker::shared(), 5, 4, "[planner]\nrebalance_after = \"1s\"").prepare();
     cluster.nodes[..3].iter_mut().for_each(hotspare_harness::node::Node::start);
     let mut workload = Workload::new(71, 4);

@@ -232,6 +232,7 @@ fn a_death_at_any_step_of_a_switchover_ends_it_undoes_it_or_is_followed_by_a_fai
 fn an_idle_active_that_is_fenced_without_a_handover_becomes_a_standby() {
     let config = r#"
 drill.enabled = true
+# A rebalancing move would meet the failpoint too.
 planner.rebalance = false
 failover = { promote_timeout = "20s", suspect_after = "60s", stuck_after = "120s", stalled_after = "60s" }
 "#;

@@ -67,6 +67,7 @@ fn the_page_shows_and_does_what_operators_need() {
     std::fs::write(&tokens, format!("alice admin {TOKEN}\n")).expect("a file");
     let webhook = hotspare_harness::webhook::Webhook::start();
     let mut cluster = TestCluster::of(Broker::shared(), 3, 3)
+        // The browser moves actives, and expects them to stay where it has put them.
         .config(&format!("[auth]\ntokens_file = {tokens:?}\n[replication]\nstandbys = 2\n[planner]\nrebalance = false"))
         .config("[cluster]\nname = \"plant\"\n[window]\nsize = \"1h\"")
         .config("[output.increase]\n[[alarm]]\nname = 'warm'\nraise = 'value > 25'\nsummary = 'Check the door.'")

@@ -12,6 +12,7 @@ mod metrics;
 mod nemesis;
 mod operations;
 mod page;
+mod placement;
 mod readme;
 mod recovery;
 mod registry;

@@ -115,7 +115,7 @@ fn many_partitions_share_connections_and_commits_wait_for_outputs_and_actives_sp
     const PARTITIONS: i32 = 36;
     let relayed = RelayedBroker::start();
     let (plan, relay) = relayed.plan(3, PARTITIONS);
-    // The defaults for outputs and commits.
+    // The defaults for outputs and commits. The test waits for rebalancing, so that starts early.
     let settings = "[window]\nsize = \"1h\"\n[replication]\nstandbys = 2\n[planner]\nrebalance_after = \"1s\"";
     let mut cluster = plan.config(settings).start();
     let send_to_all = |cluster: &TestCluster<'_>| {
@@ -202,6 +202,7 @@ fn a_node_with_a_bad_path_to_kafka_loses_its_partition_and_gets_it_back_after_th
     let (servers, relay) = relayed.relay();
     let mut cluster = TestCluster::of(&relayed.broker, 3, 1)
         .config(MESSY)
+        // The short timers let the planner try to move the partition back within the test.
         .config("[failover]\nstalled_after = '2s'\nantiflap_max = '1s'\n[planner]\nrebalance_after = '1s'")
         .node_config(0, &format!("{servers}\n[node]\npreferred = true"))
         .start();

@@ -18,9 +18,6 @@ const READY_WITHIN: Duration = Duration::from_secs(90);
 const DEFAULT_CONFIG: &str = r#"
 [input]
 format = "json"
-# Tests follow the nodes that they have killed, so actives must stay where they are.
-[planner]
-rebalance_after = "1h"
 [input.device]
 pointer = "/device"
 [input.time]

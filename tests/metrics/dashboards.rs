@@ -21,6 +21,7 @@ const CONFIG: &str = r#"
 window.size = "1h"
 replication.standbys = 2
 failover = { stalled_after = "10s", objective = "60s", objective_silent = "60s" }
+# The test compares the history with earlier scrapes, so no move may come between them.
 planner.rebalance = false
 drill.enabled = true
 "#;

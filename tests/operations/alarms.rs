@@ -78,6 +78,7 @@ fn no_event_is_lost_repeated_or_out_of_order_whatever_dies() {
         webhook.url(),
         alertmanager.url()
     );
+    // The short `rebalance_after` mixes switchovers with the kills.
     let plan = TestCluster::of(Broker::shared(), 3, 3).config(MESSY).config(alarms::RULES).config(&delivery);
     let mut cluster =
         plan.config("[drill]\nenabled = true\n[replication]\nstandbys = 2\n[planner]\nrebalance_after = '1s'").start();
