@@ -11,12 +11,12 @@ use hotspare_types::{Epoch, PartitionId, PromotionPoint, Slot};
 use super::client::{ClusterClient, new_request_id};
 use super::engine::{Drill, QUIET_WAIT, Target, Times, Victim, is_active_after, partition_of};
 use super::lease::Lease;
-use super::preflight::{Redundancy, nodes_lost};
+use super::preflight::{Redundancy, live_slots, nodes_lost};
 use super::progress::Progress;
 use super::protection::ProtectionWatch;
 use super::report::Sample;
 use super::scenario::Scenario;
-use super::settings::ClusterSettings;
+use super::settings::{ClusterSettings, WATCH_TIME};
 use super::{DrillError, Options, ms};
 
 /// How long the replicas of a restarted node may take to catch up.
@@ -228,12 +228,14 @@ impl Drill<'_, RemoteCluster<'_>> {
         let for_ms = u64::try_from(absence.as_millis()).unwrap_or(u64::MAX);
         let frozen_at = self.target.inject(&victim.slot, Fault::Freeze { for_ms })?;
         let mut is_replaced = false;
-        self.wait(absence.saturating_sub(SETTLE_TIME), |drill| {
-            if !drill.refresh() {
+        let mut away_for = Duration::ZERO;
+        self.wait(absence, |drill| {
+            if !drill.refresh() || live_slots(&drill.status).any(|slot| slot == victim.slot.0) {
                 return Ok(false);
             }
+            away_for = frozen_at.elapsed();
             drill.target.check_failover(&before, &drill.status)?;
-            watch.observe(&drill.status, frozen_at.elapsed());
+            watch.observe(&drill.status, away_for);
             if !is_replaced && victim.orphaned_partition(&drill.status).is_none() && watch.times().is_ok() {
                 is_replaced = true;
                 // The planner does not rebalance while a drill has targets, and its moves are part of this test.
@@ -242,7 +244,7 @@ impl Drill<'_, RemoteCluster<'_>> {
             drill.target.waiting(&format!("{} stays away for {} s", victim.slot, absence.as_secs()));
             Ok(false)
         })?;
-        if self.status.nodes.iter().any(|node| node.slot == victim.slot && node.state == Liveness::Live) {
+        if away_for + WATCH_TIME < absence {
             return Err(DrillError::Inconclusive(format!(
                 "{} was not seen to stay away for {} s. Repair: let its liveness probe wait longer, and pass all nodes with --server",
                 victim.slot,
@@ -251,10 +253,9 @@ impl Drill<'_, RemoteCluster<'_>> {
         }
         watch.times().map_err(|partition| {
             DrillError::Failed(format!(
-                "partition {partition} lacks a standby {} s after {} failed: {}",
-                absence.as_secs(),
-                victim.slot,
-                self.status.summary
+                "partition {partition} lacked a standby {} s after {} had failed. Check the memory and the number of the other nodes",
+                away_for.as_secs(),
+                victim.slot
             ))
         })
     }

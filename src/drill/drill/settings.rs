@@ -10,7 +10,7 @@ use hotspare_types::units::Timespan;
 use super::{Options, ms};
 
 /// How long `stay-away` watches the planner after its timers have expired.
-const WATCH_TIME: Duration = Duration::from_secs(10);
+pub(super) const WATCH_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClusterSettings {
