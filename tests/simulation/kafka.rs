@@ -261,14 +261,7 @@ pub fn log_outside(kafka: &Arc<Mutex<Kafka>>, config: &Config) -> ModelLog {
 }
 
 pub fn topic_config(compact: bool, log_append_time: bool) -> TopicConfig {
-    TopicConfig {
-        compact,
-        log_append_time,
-        segment_records_max: 30,
-        segment_ms: 2_000,
-        delete_retention_ms: 600_000,
-        ..TopicConfig::default()
-    }
+    TopicConfig { compact, log_append_time, segment_records_max: 30, segment_ms: 2_000, ..TopicConfig::default() }
 }
 
 /// A Kafka with the cluster's own topics.
