@@ -226,8 +226,13 @@ impl World {
 
     fn check_protection(&self, watch: &Watch) -> Result<(), String> {
         let nodes = self.present_replicas(watch);
+        // A node without Kafka still reports to the leader, so the peaks of its replicas count too.
+        let cut_off = match watch.absence.cause {
+            Cause::CutFromKafka => self.seen(watch.absence.host).map(|seen| seen.statuses.all()),
+            _ => None,
+        };
         let size = |partition: &PartitionId| {
-            let copies = nodes.values().filter_map(|replicas| replicas.get(partition));
+            let copies = nodes.values().chain(&cut_off).filter_map(|replicas| replicas.get(partition));
             copies.map(|replica| replica.report(*partition, Instant::now()).bytes).max().unwrap_or(0)
         };
         for partition in (0..self.shape.partitions).map(PartitionId) {
