@@ -218,8 +218,7 @@ fn drills_in_any_order_reach_a_verdict_right_after_a_restart() {
 
 #[test]
 fn a_drill_keeps_a_node_away_and_judges_the_time_until_the_standbys_are_back() {
-    // The short timer keeps the absence short.
-    let mut cluster = start_cluster("replication.standbys = 1\nplanner.rebalance_after = '2s'");
+    let mut cluster = start_cluster("replication.standbys = 1");
     let (code, printed) = Drill::start(&cluster, &["stay-away", "--protected-within", "1h"]).end(&mut cluster);
     assert!(code == 3 && printed.contains("would freeze a node for 3610 s"), "{code} {printed}");
 
