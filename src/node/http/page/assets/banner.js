@@ -277,8 +277,8 @@ export function others({ findings, notes = [], operations }, drill) {
     : [];
   const problems = findings
     .slice(1)
-    .concat(notes)
     .map((finding) => h("li", null, sign(finding.health), h("span", null, sentence(finding.text)), runbook(finding)));
+  const risks = notes.map((note) => h("li", null, sign("lost"), h("span", null, sentence(note.text)), runbook(note)));
   const acts = operations
     .filter((operation) => operation.state === "running")
     .map(({ id, kind, by, reason, detail }) => {
@@ -290,5 +290,5 @@ export function others({ findings, notes = [], operations }, drill) {
         h("span", null, `${id} goes on: ${words(kind)}, asked by ${shown(by)}`, why && `: ${why}`),
       );
     });
-  return [...problems, ...drills, ...acts];
+  return [...problems, ...risks, ...drills, ...acts];
 }
