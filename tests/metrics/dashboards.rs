@@ -194,6 +194,7 @@ fn differences(cluster: &TestCluster<'_>, prometheus: &Prometheus) -> Vec<String
     let (slowest_s, lost_s) =
         (seconds(failover, "duration_ms"), outages.iter().map(|it| seconds(it, "unavailable_ms")).sum());
     let caught_up_s = failover["caught_up_ms"].as_f64().unwrap_or(f64::NAN) / 1000.0;
+    let protected_s = failover["protected_ms"].as_f64().unwrap_or(f64::NAN) / 1000.0;
     let stop = outages.iter().find(|outage| outage["kind"] == "standstill").expect("a standstill");
     let promotions = events.iter().filter(|event| event["kind"] != "initial" && event["result"] != "withheld");
     let age_s = format!("(min(timestamp(hotspare_availability_ratio)) - {})", unix_s(&events[0]["at"]));
@@ -222,9 +223,10 @@ fn differences(cluster: &TestCluster<'_>, prometheus: &Prometheus) -> Vec<String
                 "{} and on (kind) hotspare_outage_last_seconds{{kind=\"failover\"}}",
                 panel("Protected again after")
             ),
-            failover["protected_ms"].as_f64().unwrap_or(f64::NAN) / 1000.0,
+            protected_s,
             1e-6,
         ),
+        ("max(hotspare_outage_last_protected_seconds{kind=\"failover\"})".to_owned(), protected_s, 1e-6),
         (format!("sum({})", panel("Failovers and switchovers in the last hour")), promotions.map(|_| 1.0).sum(), 0.0),
         (format!("{} * 60", panel("A death, against its objective")), slowest_s, 0.05),
         (format!("sum({})", panel("Partition-time lost")), lost_s, 1e-4),
