@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use hotspare_cluster::{Cluster, OperationKind, OperationRequest, PeerQuery, View};
 use hotspare_system::wall_clock_ms;
 use hotspare_types::PartitionId;
-use hotspare_windows::settings::RULES_FORMAT_LEVEL;
+use hotspare_windows::settings::{Switch, rules_version_at};
 use hotspare_windows::store::{HoldingsPage, Store};
 use plan::{Held, Planner};
 use tokio::time::{sleep, timeout};
@@ -35,7 +35,7 @@ pub(crate) async fn run(cluster: Cluster, statuses: Statuses) -> Infallible {
         sleep(std::mem::take(&mut pause).clamp(SCAN_INTERVAL_MIN, SCAN_INTERVAL_MAX)).await;
         for (topic, partitions) in grown_topics(&cluster) {
             let view = cluster.view();
-            if !view.is_leader || view.format_level < RULES_FORMAT_LEVEL {
+            if !view.is_leader || !Switch::Releases.is_on(rules_version_at(view.format_level)) {
                 planners.clear();
                 break;
             }

@@ -24,6 +24,7 @@ pub mod scan;
 mod schema_id;
 mod section;
 mod settings;
+mod switches;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod text;
@@ -54,15 +55,12 @@ pub use settings::tables::{
     DECOMPRESSED_BYTES_DEFAULT, DedupSection, DeviceSection, Encoding, FilterSection, LabelSection, LimitsSection,
     Literal, PeriodUnit, SenmlSection, TimeFallback, TimeSection, TimeUnit, ValueSection,
 };
+pub use switches::{FIRST_RULES_VERSION, RULES_FORMAT_LEVEL, RULES_VERSION, Switch, rules_version_at};
 
 use crate::canonical::Canonical;
 use crate::checks::Errors;
 use crate::expression::RecordBudget;
 use crate::settings::variable::Root;
-
-/// The newest version of the computation. To correct a rule, raise this number and the format level that it needs, and branch on
-/// the version. The old branch stays, for running clusters and for `verify`.
-pub const RULES_VERSION: u32 = 4;
 
 const HINTED_BODIES_MAX: u32 = 8;
 

@@ -18,7 +18,6 @@ pub(crate) mod senml;
 pub(crate) mod source;
 pub(crate) mod unnest;
 
-use crate::InputRecord;
 use crate::canonical::Canonical;
 use crate::checks::Errors;
 use crate::decode::codec::{self, Codec, Pass};
@@ -39,6 +38,7 @@ use crate::section::{Documents, InputSection};
 use crate::settings::format::{Format, Layout};
 use crate::settings::rules::{InputRules, Selector, ValueRules};
 use crate::settings::variable::Root;
+use crate::{InputRecord, Switch};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Mapping {
@@ -213,7 +213,7 @@ impl Mapping {
             !matches!(rule.selector, Selector::Members(_))
                 && rule.selector.fields().iter().any(|it| it.text().is_empty())
         };
-        if rules.version >= 4
+        if rules.has(Switch::BareWords)
             && !(self.is_many || self.records.is_some() || self.each.is_some() || self.decode.is_some())
             && self.unnest.is_empty()
             && rules.values.iter().any(is_whole)
@@ -321,7 +321,7 @@ impl Mapping {
         visit: &mut impl FnMut(Candidate<'_>),
     ) -> u32 {
         let containers = &SharedContainers::default();
-        let containers = (rules.version >= 4).then_some(containers);
+        let containers = (rules.has(Switch::RecordBudget)).then_some(containers);
         bodies.for_each(|body| {
             if self.unnest.is_empty() {
                 index = emit_body(&BodyContext { rules, record, body, budget, containers }, index, visit);

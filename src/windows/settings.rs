@@ -22,7 +22,7 @@ use hotspare_types::InputPartition;
 use hotspare_types::text_file::quotes_hint;
 pub use output::{DeadLetterOutcome, Emit, OutputRules, OutputSection};
 pub use reach::Reach;
-pub use rules::{RULES_FORMAT_LEVEL, program_rules};
+pub use rules::program_rules;
 use serde::Deserialize;
 pub use tables::Difference;
 pub use window::{WindowKind, WindowRules, WindowSection, WindowsSection};
@@ -35,7 +35,8 @@ pub use crate::window::{CalendarUnit, OutputFormat};
 pub use hotspare_readings::checks::SemanticsError;
 pub use hotspare_readings::{
     DedupSection, DeviceSection, Documents, Encoding, FilterSection, Format, InputSection, InputStart, LabelSection,
-    LimitsSection, Literal, SenmlSection, TimeFallback, TimeSection, TimeUnit, ValueSection, is_topic_name,
+    LimitsSection, Literal, RULES_FORMAT_LEVEL, SenmlSection, Switch, TimeFallback, TimeSection, TimeUnit,
+    ValueSection, is_topic_name, rules_version_at,
 };
 use hotspare_readings::{Input, Outcome, zones};
 
@@ -183,7 +184,7 @@ impl Semantics {
     pub(crate) fn has_series_entries(&self) -> bool {
         let has_sessions = self.windows.iter().any(|rules| rules.shape.is_session());
         let is_needed = self.has_expiry() || self.dedup_keep_ms().is_some() || self.aggregates().has_timelines();
-        let has_panes = !self.is_legacy() && self.windows.iter().any(|rules| Hops::of(&rules.shape).is_some());
+        let has_panes = self.has(Switch::Panes) && self.windows.iter().any(|rules| Hops::of(&rules.shape).is_some());
         has_sessions || has_panes || is_needed || self.series_since_ms.is_some()
     }
 
@@ -206,23 +207,18 @@ impl Semantics {
         &self.output.aggregates
     }
 
-    /// Whether rules version 1 applies, whose state has neither panes nor pending points.
-    #[inline]
-    pub(crate) fn is_legacy(&self) -> bool {
-        self.rules_version() == 1
-    }
-
-    /// Whether each series and subject keeps its own time, as from rules version 4 on.
-    #[inline]
-    pub fn has_own_times(&self) -> bool {
-        self.rules_version() >= 4
+    /// Whether the rules version of these settings has a behaviour.
+    #[inline(always)]
+    #[must_use]
+    pub fn has(&self, switch: Switch) -> bool {
+        switch.is_on(self.rules_version())
     }
 
     /// The optional aggregate states of a new window or pane.
     #[inline]
     pub(crate) fn parts_at(&self, start_ms: i64, metric: &str) -> PartSet {
         let parts = self.aggregates_at(start_ms).parts_of(metric);
-        PartSet { timeline: parts.timeline && self.is_legacy(), ..parts }
+        PartSet { timeline: parts.timeline && self.has(Switch::WindowTimelines), ..parts }
     }
 
     pub fn windows(&self) -> &[WindowRules] {

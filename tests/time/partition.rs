@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use hotspare_readings::InputRecord;
+pub use hotspare_readings::RULES_VERSION;
 use hotspare_types::state_machine::{Arrival, InputObservation, SettingsRequest, StateMachine};
 use hotspare_types::{Epoch, InputSilence, Offset, PartitionId};
 use hotspare_windows::changelog::{EntryKey, Fact, Progress, Timestamps};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::{Semantics, Switch};
 use hotspare_windows::store::Store;
 use serde_json::{Value, json};
 
 /// A full hour.
 pub const BEGIN_MS: i64 = 1_767_261_600_000;
 pub const MINUTE_MS: i64 = 60_000;
-pub const RULES_VERSION: u32 = 4;
 
 pub struct Partition {
     pub active: Store,
@@ -56,7 +56,7 @@ impl Partition {
 
     /// Whether the partition acts as the releases did: they did not observe the input, and an import dropped all arrivals.
     fn is_old(&self) -> bool {
-        self.active.semantics().rules_version() < 4
+        !self.active.semantics().has(Switch::TrafficWatch)
     }
 
     fn commit(&mut self) {

@@ -9,7 +9,7 @@ use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
 use hotspare_replica::last_commit::effective_settings;
 use hotspare_system::task::block_on;
 use hotspare_types::PartitionId;
-use hotspare_windows::settings::{Difference, ReconfigureError, Semantics};
+use hotspare_windows::settings::{Difference, ReconfigureError, Semantics, Switch};
 use hotspare_windows::store::Store;
 
 use super::{MaintenanceError, refuse};
@@ -126,7 +126,7 @@ fn timestamp_problem(
         || get("message.timestamp.after.max.ms")
             .and_then(|ms| ms.parse().ok())
             .is_some_and(|ms: u64| ms <= AHEAD_MAX_MS);
-    (cluster.rules_version() < 3 && new.has_expiry() && !is_bounded).then(|| {
+    (!cluster.has(Switch::ArrivalFacts) && new.has_expiry() && !is_bounded).then(|| {
         format!(
             "with rules version {}, timeouts need bounded timestamps in the topic \"{}\". Repair: run hotspare upgrade finalize first",
             cluster.rules_version(),

@@ -190,7 +190,7 @@ impl<'a, V: Clone> Compiler<'a, V> {
     fn function(&mut self, expr: &IdedExpr, name: &str, arguments: &[&IdedExpr]) -> Result<Node<V>, String> {
         match (name.parse::<Function>(), name.parse::<TimeField>(), arguments) {
             (Ok(function), ..) if function.arity().contains(&arguments.len()) => {
-                if function.needs_rules_version_4() {
+                if function.needs_format_level_7() {
                     self.usage.extension = Some(name.to_owned());
                 }
                 Ok(Node::Call(function, self.nodes(arguments.iter().copied())?))

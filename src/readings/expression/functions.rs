@@ -100,7 +100,7 @@ impl Function {
         }
     }
 
-    pub(super) fn needs_rules_version_4(self) -> bool {
+    pub(super) fn needs_format_level_7(self) -> bool {
         self >= Self::Sum
     }
 

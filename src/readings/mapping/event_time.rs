@@ -9,7 +9,7 @@ use crate::scalar::Scalar;
 use crate::settings::period::{Period, PeriodRules};
 use crate::settings::rules::{InputRules, Source, TimeSource};
 use crate::timestamp::{self, TimeError, WrittenTime};
-use crate::{InputRecord, number};
+use crate::{InputRecord, Switch, number};
 
 /// The event time of a reading, after `[input.limits]` and `shift` are applied.
 pub(crate) fn time<'d>(source: &TimeSource, of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<i64, Reason> {
@@ -136,8 +136,7 @@ fn text_time(rules: &InputRules, record: &InputRecord<'_>, text: &str) -> Result
 fn instant_of(rules: &InputRules, record: &InputRecord<'_>, mut written: WrittenTime) -> Result<i64, Reason> {
     written.offset_ms = written.offset_ms.filter(|offset_ms| *offset_ms != 0 || !rules.time.is_local);
     let (earlier_ms, later_ms) = timestamp::meanings(written, rules.time.zone.as_ref()).map_err(reason_of)?;
-    // Rules version 1 resolves an ambiguous local time to the earlier instant, regardless of the Kafka timestamp.
-    if earlier_ms == later_ms || rules.version == 1 || record.timestamp_ms < 0 {
+    if earlier_ms == later_ms || !rules.has(Switch::AmbiguousTimeByTimestamp) || record.timestamp_ms < 0 {
         return Ok(earlier_ms);
     }
     // A reading can be long under way, but the clock of its device is at most a little ahead.

@@ -2,6 +2,7 @@
 
 use jiff::tz::TimeZone;
 
+use crate::Switch;
 use crate::expression::{Expression, Purpose};
 use crate::pointer::Pointer;
 use crate::settings::period::PeriodRules;
@@ -40,6 +41,11 @@ pub struct InputRules {
 }
 
 impl InputRules {
+    #[inline(always)]
+    pub(crate) fn has(&self, switch: Switch) -> bool {
+        switch.is_on(self.version)
+    }
+
     /// Where the device, the time, metric names, filters and labels are read from.
     pub(crate) fn sources(&self) -> impl Iterator<Item = &Source> {
         let time = if let TimeSource::From(source) = &self.time.source { Some(source) } else { None };

@@ -9,7 +9,7 @@ use hotspare_replica::last_commit::{LastCommit, last_commit};
 use hotspare_system::task::block_on;
 use hotspare_types::Offset;
 use hotspare_windows::changelog::{Counters, EntryKey};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::{Semantics, Switch};
 use hotspare_windows::store::{Store, StoredSchemas};
 
 use crate::replay::{TimeFact, recorded_facts};
@@ -96,8 +96,9 @@ impl Cluster {
         config: &Config,
         input: &RangeReader<'_>,
     ) -> Result<VecDeque<(Offset, TimeFact)>, VerifyError> {
-        let is_usable =
-            |settings: &&Arc<Semantics>| self.is_same_topic && (settings.uses_log_time() || settings.has_own_times());
+        let is_usable = |settings: &&Arc<Semantics>| {
+            self.is_same_topic && (settings.uses_log_time() || settings.has(Switch::AheadFacts))
+        };
         let Some(settings) = self.settings.first().filter(is_usable) else { return Ok(VecDeque::new()) };
         let mut store = Store::new(Arc::clone(settings), input.partition);
         restore(config, input, &mut store, |key| {

@@ -1,5 +1,6 @@
 //! The `raise` and `clear` expressions of a rule, and their variables.
 
+use hotspare_readings::Switch;
 use hotspare_readings::expression::{Budget, Evaluated, Expression, Failure, RecordBudget, Scope, Value};
 use hotspare_readings::scan::is_equal;
 use jiff::tz::TimeZone;
@@ -86,9 +87,7 @@ impl<'a> Inputs<'a> {
 /// What the rules version and the recorded zone data mean for conditions.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Dialect {
-    /// From rules version 4 on, a division by zero fails, the conditions on a record share a budget, and alarms outlast
-    /// `retention` and keep the labels with which they were raised.
-    pub(crate) is_strict: bool,
+    pub(crate) rules_version: u32,
     pub(crate) zones: Vec<TimeZone>,
 }
 
@@ -114,7 +113,7 @@ impl<'a> Scope<'a, Variable> for Evaluation<'a> {
     }
 
     fn refuses_zero_divisor(&self) -> bool {
-        self.dialect.is_strict
+        self.dialect.has(Switch::ZeroDivisorFails)
     }
 }
 
@@ -138,6 +137,11 @@ pub(crate) struct Verdict {
 }
 
 impl Dialect {
+    #[inline(always)]
+    pub(super) fn has(&self, switch: Switch) -> bool {
+        switch.is_on(self.rules_version)
+    }
+
     /// Evaluates `only`. `None` if it reads an absent label. Any other failure counts as true, so that a mistake hides no alarm.
     #[cold]
     pub(super) fn selects(&self, only: &Expression<Variable>, inputs: Inputs<'_>) -> Option<bool> {
@@ -157,8 +161,11 @@ impl Evaluation<'_> {
 
     fn evaluate(&self, condition: &Expression<Variable>) -> Result<bool, Failure> {
         let evaluate = |budget: &mut Budget| condition.evaluate(self, budget);
-        let result =
-            if self.dialect.is_strict { self.budget.for_condition(evaluate) } else { evaluate(&mut Budget::default()) };
+        let result = if self.dialect.has(Switch::RecordBudget) {
+            self.budget.for_condition(evaluate)
+        } else {
+            evaluate(&mut Budget::default())
+        };
         match result? {
             Value::Bool(holds) => Ok(holds),
             other => Err(Failure::invalid(format_args!("the result is {other}, not true or false"))),

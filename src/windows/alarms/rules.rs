@@ -6,6 +6,7 @@ use std::sync::Arc;
 use hotspare_readings::canonical::{Canonical, signed};
 use hotspare_readings::expression::Expression;
 use hotspare_readings::scan::is_equal;
+use hotspare_readings::{RULES_VERSION, Switch};
 use hotspare_types::InputPartition;
 
 use super::condition::{Conditions, Dialect, Variable};
@@ -14,7 +15,7 @@ use super::condition::{Conditions, Dialect, Variable};
 const KEPT_MS: i64 = 30 * 86_400_000;
 /// A failover and the steps of log time take less than this, so a shorter gap is never an outage.
 const OUTAGE_MIN_MS: i64 = 5_000;
-/// Under rules version 3, a rule heeds the outages that are longer than its wait divided by this.
+/// Without [`Switch::OutagesStopWaits`], a rule heeds the outages that are longer than its wait divided by this.
 const OUTAGE_DIVISOR: i64 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +69,7 @@ impl Rule {
         before.watching(metric).any(|old| old.name == self.name && old.kind == self.kind && texts(old).eq(texts(self)))
     }
 
-    /// Describes what the rule uses that needs rules version 4.
+    /// Describes what the rule uses that needs [`Switch::Level7Settings`].
     pub(crate) fn extensions(&self) -> impl Iterator<Item = String> {
         let keys = [
             ("clear_for", self.clear_wait_ms > 0),
@@ -132,7 +133,7 @@ impl Alarms {
         let watched_metrics =
             on_series.map(|rule| rule.metrics.clone()).collect::<Option<Vec<_>>>().map(|all| all.concat());
         let zones = rules.iter().flat_map(Rule::conditions).flat_map(|(_, it)| it.zones()).cloned().collect();
-        let dialect = Dialect { is_strict: true, zones };
+        let dialect = Dialect { rules_version: RULES_VERSION, zones };
         Self {
             longest_wait_ms: rules.iter().flat_map(Rule::waits_ms).max().unwrap_or(0),
             has_filters: rules.iter().any(|rule| rule.only.is_some()),
@@ -151,7 +152,7 @@ impl Alarms {
     /// How long a silent subject is kept.
     pub(crate) fn kept_ms(&self, has_alarms: bool) -> i64 {
         match self.retention_ms {
-            Some(retention_ms) if !has_alarms || !self.dialect.is_strict => retention_ms,
+            Some(retention_ms) if !has_alarms || !self.dialect.has(Switch::AlarmsOutlastRetention) => retention_ms,
             retention_ms => retention_ms.unwrap_or(0) + KEPT_MS + self.longest_wait_ms,
         }
     }

@@ -4,10 +4,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use compact_str::CompactString;
-use hotspare_readings::Reading;
 use hotspare_readings::expression::RecordBudget;
 use hotspare_readings::scan::is_equal;
 use hotspare_readings::text::as_string;
+use hotspare_readings::{Reading, Switch};
 
 use super::condition::{Evaluation, Inputs, Verdict};
 use super::event::{Event, write_labels};
@@ -251,7 +251,7 @@ impl<O: Observer> Watch<'_, O> {
         subject.raises += u64::from(cause.is_some());
         let raised = cause.map(|Cause { time_ms, value, labels }| {
             let write = |text: &mut _| write_labels(text, self.alarms, Some(rule), labels.unwrap_or(&subject.labels));
-            let labels = self.alarms.dialect.is_strict.then(|| as_string(write).into());
+            let labels = self.alarms.dialect.has(Switch::RaisedLabels).then(|| as_string(write).into());
             Raised { time_ms, number: subject.raises, value, labels, clearing_ms: None }
         });
         let alarm = Alarm { rule: Arc::clone(&rule.name), kind: rule.kind, since_ms, raised };

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::compatible::{with_basic_changes, with_compatible_changes};
 use super::tables::Difference;
-use super::{Emit, Semantics};
+use super::{Emit, Semantics, Switch};
 
 /// The position in a partition at which new settings take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,11 +136,13 @@ impl Semantics {
             return Err(ReconfigureError::Settings(refused));
         }
         wanted.check_rules_version(self.rules_version())?;
-        if !self.has_own_times() && wanted.tables_of(&self.topic).input.label.len() > self.aggregates().labels.len() {
+        if !self.has(Switch::AddedLabels)
+            && wanted.tables_of(&self.topic).input.label.len() > self.aggregates().labels.len()
+        {
             return Err(ReconfigureError::RulesVersion(vec!["an added input.label".to_owned()]));
         }
         let newer = with_basic_changes(&self.tables(), &wanted.tables()).differences(&wanted.tables());
-        if self.rules_version() == 1 && !newer.is_empty() {
+        if !self.has(Switch::MappingChanges) && !newer.is_empty() {
             return Err(ReconfigureError::RulesVersion(
                 newer.iter().map(|it| format!("a change of {}", it.key)).collect(),
             ));

@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::eras::EraTables;
 use super::tables::TABLES;
 use super::window::{GraceEra, ZoneEra};
-use super::{Change, GivenUp, Predecessor, Semantics};
+use super::{Change, GivenUp, Predecessor, Semantics, Switch};
 
 /// The maximum number of settings changes that the serialized history lists. Older releases (format level 4) refuse longer lists.
 const CHANGES_MAX: usize = 100;
@@ -154,8 +154,8 @@ impl Semantics {
         let serialized = write(self, &next, change, reset.clone());
         let Change { log_time_ms, newest_ms, .. } = change;
         let (cutoff_ms, set_back_ms) = (self.oldest_end_ms(log_time_ms), change.set_back_ms.unwrap_or(i64::MAX));
-        // From rules version 4 on, the state records what `retention` has really forgotten.
-        next.expired_until_ms = if next.has_own_times() { self.expired_until_ms } else { cutoff_ms }.min(set_back_ms);
+        next.expired_until_ms =
+            if next.has(Switch::CutoffByForgottenSeries) { self.expired_until_ms } else { cutoff_ms }.min(set_back_ms);
         let end_ms = self.given_up.map_or(cutoff_ms, |earlier| earlier.end_ms.max(cutoff_ms));
         next.given_up =
             (cutoff_ms > set_back_ms).then_some(GivenUp { start_ms: set_back_ms, end_ms }).or(self.given_up);
@@ -184,7 +184,7 @@ impl Semantics {
             if is_first { Some(log_time_ms).max(change.idle_since_ms) } else { self.series_since_ms() };
         // After a reset, the watermark of a series no longer follows from its windows. A reset also needs to know whether
         // series entries began later than the state, because they then omit the windows that had already closed.
-        let needs_entries = reset.is_some() || (!next.is_legacy() && next.has_series_entries());
+        let needs_entries = reset.is_some() || (next.has(Switch::DeviceResets) && next.has_series_entries());
         next.series_since_ms =
             next.series_since_ms.or(needs_entries.then_some(log_time_ms)).map(|ms| ms.min(set_back_ms));
         next.changes = self.changes.checked_add(1)?;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hotspare_readings::RULES_VERSION;
+use hotspare_readings::{FIRST_RULES_VERSION, RULES_VERSION, Switch, rules_version_at};
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -16,10 +16,6 @@ use super::window::{WindowRules, ZoneEra};
 use super::{Change, ReconfigureError, Semantics, level_4, zones};
 use crate::alarms::Rule;
 use crate::window::Shape;
-
-/// The cluster-wide format level required to switch to this release's computation version and time zone data. Releases that lack
-/// them cannot join at that level.
-pub const RULES_FORMAT_LEVEL: u32 = 7;
 
 /// The rules version and the zone database of this program, such as `1/2027a`.
 #[must_use]
@@ -41,7 +37,7 @@ pub(super) struct Rules {
 
 impl Default for Rules {
     fn default() -> Self {
-        Self { version: 1, tzdb: String::new(), zones: BTreeMap::new() }
+        Self { version: FIRST_RULES_VERSION, tzdb: String::new(), zones: BTreeMap::new() }
     }
 }
 
@@ -112,11 +108,11 @@ impl Semantics {
 
     /// Returns the settings with which an empty partition starts, so that every program of the cluster's format level can follow.
     pub fn at_format_level(self: &Arc<Self>, level: u32) -> Result<Arc<Self>, ReconfigureError> {
-        let rules = match level {
-            RULES_FORMAT_LEVEL.. => return Ok(Arc::clone(self)),
-            6 => Rules { version: 3, ..self.rules.clone() },
-            5 => Rules { version: 2, ..self.rules.clone() },
-            ..5 => Rules::default(),
+        let rules = match rules_version_at(level) {
+            RULES_VERSION => return Ok(Arc::clone(self)),
+            // Its programs cannot read recorded zone data either.
+            FIRST_RULES_VERSION => Rules::default(),
+            version => Rules { version, ..self.rules.clone() },
         };
         self.check_rules_version(rules.version)?;
         let baseline = self.without_lineage().and_then(|settings| settings.with_rules(rules));
@@ -125,36 +121,36 @@ impl Semantics {
 
     /// Refuses settings that are newer than this rules version.
     pub(super) fn check_rules_version(&self, version: u32) -> Result<(), ReconfigureError> {
-        let mut unknown = match version {
-            1 => level_4::unknown_settings(self),
-            2 => {
-                let tables = self.tables();
-                let of_counters = tables.output.increase.iter().flat_map(|increase| increase.extensions());
-                let alarms = (!tables.alarm.is_empty()).then_some("alarm");
-                tables
-                    .input
-                    .mapping_extensions()
-                    .into_iter()
-                    .chain(of_counters)
-                    .chain(alarms)
-                    .map(str::to_owned)
-                    .collect()
+        let mut unknown = Vec::new();
+        if Switch::Level5Settings.is_on(version) {
+            if !Switch::Level6Settings.is_on(version) {
+                unknown.extend(self.level_6_settings());
             }
-            _ => Vec::new(),
-        };
-        if matches!(version, 2 | 3) {
-            let input = self.tables().input;
-            if input.max_outage.is_some() || input.overrides.values().any(|table| table.contains_key("max_outage")) {
-                unknown.push("input.max_outage".to_owned());
+            if !Switch::Level7Settings.is_on(version) {
+                unknown.extend(self.level_7_settings());
             }
-            unknown.extend(self.expression_extensions());
+        } else {
+            unknown = level_4::unknown_settings(self);
         }
         if unknown.is_empty() { Ok(()) } else { Err(ReconfigureError::RulesVersion(unknown)) }
     }
 
-    /// Describes what the expressions of any topic use that needs rules version 4.
-    fn expression_extensions(&self) -> BTreeSet<String> {
+    fn level_6_settings(&self) -> Vec<String> {
+        let tables = self.tables();
+        let mut keys = tables.input.mapping_extensions();
+        keys.extend(tables.output.increase.iter().flat_map(|increase| increase.extensions()));
+        if !tables.alarm.is_empty() {
+            keys.push("alarm");
+        }
+        keys.into_iter().map(str::to_owned).collect()
+    }
+
+    fn level_7_settings(&self) -> BTreeSet<String> {
         let mut found = BTreeSet::new();
+        let input = self.tables().input;
+        if input.max_outage.is_some() || input.overrides.values().any(|table| table.contains_key("max_outage")) {
+            found.insert("input.max_outage".to_owned());
+        }
         for own in self.settings_of_topics() {
             for setting in own.input.rules.expressions() {
                 found.extend(setting.expression.extension().map(|name| format!("{name} in {}", setting.key)));
@@ -192,7 +188,8 @@ impl Semantics {
     #[must_use]
     pub fn with_hash(self: &Arc<Self>, hash: u64) -> Option<Arc<Self>> {
         let older = |version| self.without_lineage()?.with_rules(Rules { version, ..Rules::default() });
-        let baseline = || (1..RULES_VERSION).filter_map(older).find(|it| it.hash == hash).map(Arc::new);
+        let baseline =
+            || (FIRST_RULES_VERSION..RULES_VERSION).filter_map(older).find(|it| it.hash == hash).map(Arc::new);
         self.lineage().find(|settings| settings.hash == hash).cloned().or_else(baseline)
     }
 
@@ -215,7 +212,7 @@ impl Semantics {
         if rules == self.rules {
             return Some(self);
         }
-        if !(1..=RULES_VERSION).contains(&rules.version) {
+        if !(FIRST_RULES_VERSION..=RULES_VERSION).contains(&rules.version) {
             return None;
         }
         let calendars = self.windows.iter_mut().filter_map(|window| match &mut window.shape {
@@ -236,7 +233,7 @@ impl Semantics {
         let own = |source| xxh3_64_with_seed(json!(source).to_string().as_bytes(), self.settings_hash);
         self.hash = self.source.as_ref().map_or(self.settings_hash, own);
         self.input.rules.version = rules.version;
-        self.alarms.dialect.is_strict = rules.version >= 4;
+        self.alarms.dialect.rules_version = rules.version;
         if rules == Rules::default() && self.rules == rules {
             return;
         }

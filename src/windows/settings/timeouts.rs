@@ -1,6 +1,6 @@
 //! The intervals that follow from the configured timeouts. SEMANTICS 7.
 
-use super::{Emit, Semantics};
+use super::{Emit, Semantics, Switch};
 use crate::alarms::Kind;
 
 impl Semantics {
@@ -33,7 +33,7 @@ impl Semantics {
     /// A longer time in which no active has watched the input is an outage. `None` if no timeout depends on outages.
     #[inline]
     pub(crate) fn outage_min_ms(&self) -> Option<i64> {
-        if !self.has_own_times() {
+        if !self.has(Switch::OutagesStopWaits) {
             return self.alarms.outage_min_ms;
         }
         let fifths_ms = self.window_timeouts_ms().map(|timeout_ms| timeout_ms / 5);

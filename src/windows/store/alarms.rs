@@ -17,7 +17,7 @@ use super::tables::subjects::{SubjectId, Subjects};
 use super::time::Time;
 use crate::alarms::{Deadline, Heard, Kind, Order, Subject, SubjectKey, Watch};
 use crate::changelog::{Counters, write_subject};
-use crate::settings::Semantics;
+use crate::settings::{Semantics, Switch};
 
 /// What a store keeps for its alarms.
 #[derive(Debug)]
@@ -175,7 +175,7 @@ impl AlarmRunner<'_> {
     fn show_incomplete(&mut self, candidate: &Candidate<'_>, outcome: Outcome) {
         if let Some(reading) = candidate.missing_value() {
             self.hear(&Heard { is_missing: true, ..self.heard(&reading, outcome) }, outcome);
-        } else if self.semantics.has_own_times()
+        } else if self.semantics.has(Switch::AlarmsSeeRefusedReadings)
             && let Some((reading, is_missing)) = candidate.with_time(self.time.arrival_ms())
         {
             self.hear(&Heard { is_missing, is_untimed: true, ..self.heard(&reading, outcome) }, outcome);
@@ -188,7 +188,7 @@ impl AlarmRunner<'_> {
         let semantics = self.semantics;
         let Reading { device, metric, .. } = *heard.reading;
         let is_known = || self.state.subjects.last_device(device).is_some_and(|subject| subject.has_heard(heard));
-        if semantics.alarms().has_rule_for(None) && !(semantics.has_own_times() && is_known()) {
+        if semantics.alarms().has_rule_for(None) && !(semantics.has(Switch::ClockSteps) && is_known()) {
             self.hear_subject(SubjectKey { device, metric: None }, heard, outcome);
         }
         if !heard.is_missing && semantics.alarms().has_rule_for(Some(metric)) {
@@ -199,7 +199,7 @@ impl AlarmRunner<'_> {
     fn count_ignored(&mut self, metric: Option<&str>) {
         let semantics = self.semantics;
         let is_watched = semantics.alarms().watching(metric).any(|rule| rule.kind == Kind::Readings);
-        self.counters.alarm_ignored += u64::from(is_watched && semantics.has_own_times());
+        self.counters.alarm_ignored += u64::from(is_watched && semantics.has(Switch::IgnoredReadings));
     }
 
     fn hear_subject(&mut self, key: SubjectKey<'_>, heard: &Heard<'_>, outcome: Outcome) {
@@ -209,7 +209,9 @@ impl AlarmRunner<'_> {
             found.and_then(|id| self.state.subjects.get(id)).map(|(_, it)| (it.active_ms, it.alarms.is_empty()));
         let creates = || match outcome {
             _ if heard.is_missing || heard.is_duplicate => false,
-            Outcome::Late | Outcome::Rejected(_) => semantics.has_own_times() && self.has_room_for_subject(),
+            Outcome::Late | Outcome::Rejected(_) => {
+                semantics.has(Switch::AlarmsSeeRefusedReadings) && self.has_room_for_subject()
+            }
             _ => true,
         };
         if before.is_none() && !creates() {
@@ -221,7 +223,7 @@ impl AlarmRunner<'_> {
         let entries = self.open.entries;
         let mut order = Order::Next;
         self.watch(id, |watch| {
-            order = if semantics.has_own_times() {
+            order = if semantics.has(Switch::ClockSteps) {
                 heard.order(watch.subject.followed, &mut watch.subject.disorder, key.metric.is_none())
             } else {
                 heard.order_by_time(watch.subject.followed)
@@ -263,7 +265,7 @@ impl AlarmRunner<'_> {
         let semantics = self.semantics;
         let (key, subject) = self.state.subjects.get(id)?;
         Some(subject.deadline(semantics.alarms(), key, |rule, start_ms, wait_ms| match rule {
-            _ if semantics.has_own_times() => self.time.facts().wait_end_ms(start_ms, wait_ms),
+            _ if semantics.has(Switch::OutagesStopWaits) => self.time.facts().wait_end_ms(start_ms, wait_ms),
             Some(rule) => self.time.facts().restarted_wait_end_ms(start_ms, wait_ms, rule.outage_min_ms()),
             None => start_ms.saturating_add(wait_ms),
         }))

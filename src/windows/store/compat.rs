@@ -7,6 +7,7 @@ use super::series::fold::Fold;
 use super::series::value::Value;
 use crate::aggregates::{Meter, Point, Totals};
 use crate::changelog::{FoldState, PendingPoint, Subtotal};
+use crate::settings::Switch;
 
 impl Series {
     /// Passes a counted reading to the windows at `starts_ms`, which have accepted it. Later windows get it too, because it may be
@@ -74,7 +75,7 @@ impl Fold<'_> {
         if let Some(last) = closed.into_iter().chain(folded).chain(newest).max_by_key(|point| point.time_ms) {
             let subtotal = Subtotal { time_ms: last.time_ms, held: Some(last.value), totals: Totals::default() };
             state = FoldState { folded_ms: last.time_ms, subtotal, meter: Meter::starting_at(last) };
-        } else if windows.is_empty() && definition.semantics.rules_version() >= 3 {
+        } else if windows.is_empty() && definition.semantics.has(Switch::LeadIns) {
             state = self.take_over(series, open);
         }
         let mut moved_ms = state.folded_ms;

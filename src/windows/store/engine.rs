@@ -34,7 +34,7 @@ use super::time::Time;
 use super::time::input_watch::InputWatch;
 use crate::aggregates::StepEvent;
 use crate::changelog::Counters;
-use crate::settings::Semantics;
+use crate::settings::{Semantics, Switch};
 
 /// The mutable part of a store.
 #[derive(Debug)]
@@ -127,7 +127,7 @@ impl Engine {
 
     #[inline(always)]
     pub(crate) fn input_watch<'a>(&'a mut self, semantics: &'a Semantics) -> InputWatch<'a> {
-        let has_series_timers = semantics.has_own_times() && !self.series.timers().is_idle();
+        let has_series_timers = semantics.has(Switch::OutagesStopWaits) && !self.series.timers().is_idle();
         InputWatch {
             semantics,
             has_timers: self.alarms.subjects().len() > 0 || has_series_timers,

@@ -1,7 +1,7 @@
 //! The budget of one step in applying a record.
 
 use crate::changelog::Revision;
-use crate::settings::{Emit, Semantics};
+use crate::settings::{Emit, Semantics, Switch};
 
 /// An output takes about as many bytes as this many changelog entries.
 const ENTRIES_PER_WINDOW: u64 = 4;
@@ -24,8 +24,8 @@ impl Default for Part {
 
 impl Part {
     pub(crate) fn begin(&mut self, semantics: &Semantics, windows_max: u64) {
-        // Releases with rules version 1 cannot resume a record, and those with version 2 verify no output that shows half of one.
-        let may_pause = semantics.rules_version() >= if semantics.emit() == Emit::Final { 2 } else { 3 };
+        let may_pause = semantics.has(Switch::CommitWithinRecord)
+            || (semantics.has(Switch::CommitWithinReading) && semantics.emit() == Emit::Final);
         self.entries_left = if may_pause { windows_max.saturating_mul(ENTRIES_PER_WINDOW) } else { u64::MAX };
         self.revisions.clear();
     }

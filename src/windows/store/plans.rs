@@ -7,7 +7,7 @@ use hotspare_types::{Offset, WallTime};
 
 use super::Store;
 use super::series::definition::Definition;
-use crate::settings::{Change, ReconfigureError, Semantics};
+use crate::settings::{Change, ReconfigureError, Semantics, Switch};
 
 impl Store {
     /// Plans a reset between two batches. A device that is unknown or not ahead needs no change.
@@ -21,7 +21,7 @@ impl Store {
             let description = format!("{device:?} was reset at input offset {}", before.change.offset);
             return Ok(SettingsChange { settings: Some(Arc::clone(semantics)), description });
         }
-        if semantics.is_legacy() {
+        if !semantics.has(Switch::DeviceResets) {
             return Err(ReconfigureError::RulesVersion(vec!["reset-device".to_owned()]).to_string());
         }
         let all = state.of_device(device, None).into_iter().filter_map(|id| state.snapshot(id.0, semantics.windows()));
@@ -73,7 +73,7 @@ impl Store {
         if !clock.is_ahead(now_ms) {
             let starts_waits = (wanted.has_expiry() && !self.semantics.has_expiry()) || !wanted.alarms().is_empty();
             Ok(Change {
-                idle_since_ms: (starts_waits && self.semantics.has_own_times()).then_some(now_ms),
+                idle_since_ms: (starts_waits && self.semantics.has(Switch::WaitsFromChange)).then_some(now_ms),
                 ..self.change_at(offset)
             })
         } else if !clock.is_used && wanted.uses_log_time() {
@@ -89,7 +89,7 @@ impl Store {
     }
 
     fn set_back_at(&self, offset: Offset, to_ms: i64) -> Result<Change, String> {
-        if self.semantics.rules_version() < 3 {
+        if !self.semantics.has(Switch::SetBacks) {
             return Err(format!(
                 "log time is ahead, at {}, and rules before version 3 cannot set it back. Repair: start all nodes with this \
                  version, run hotspare upgrade finalize, and try again",

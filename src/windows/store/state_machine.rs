@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::records::WINDOWS_PER_PART;
 use super::{Backing, Batch, BatchSize, RestoreOutcome, Store};
 use crate::changelog::{ChangelogError, Counters, EntryKey, Fact, Progress};
-use crate::settings::Semantics;
+use crate::settings::{Semantics, Switch};
 use crate::window::OutputKey;
 use hotspare_readings::InputRecord;
 
@@ -209,7 +209,7 @@ impl StateMachine for Store {
 
     fn begin_history(&mut self, until: Offset) {
         let has_ended = self.engine.time().facts().get(Fact::HistoryEnded).is_some();
-        if self.semantics.has_own_times() && self.semantics.has_alarms() && !has_ended {
+        if self.semantics.has(Switch::History) && self.semantics.has_alarms() && !has_ended {
             self.engine.change_time(|time, open| time.set_history(Some(until), open));
         }
     }

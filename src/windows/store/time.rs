@@ -11,7 +11,7 @@ use hotspare_types::state_machine::InputObservation;
 use super::open_batch::OpenBatch;
 use super::tables::facts::Facts;
 use crate::changelog::{Fact, Timestamps};
-use crate::settings::Semantics;
+use crate::settings::{Semantics, Switch};
 
 /// How long facts with an offset stay in the state. `verify` and `recompute` need them to replay the input.
 const FACTS_KEPT_MS: i64 = 7 * 86_400_000;
@@ -150,7 +150,7 @@ impl Time {
     pub(crate) fn oldest_end_ms(&self, semantics: &Semantics) -> i64 {
         let forgotten_end_ms = self.facts.get(Fact::ForgottenEnd).unwrap_or(i64::MIN);
         let log_time_ms = self.log_time_ms;
-        if semantics.has_own_times() {
+        if semantics.has(Switch::CutoffByForgottenSeries) {
             semantics.oldest_end_ms(i64::MIN).max(forgotten_end_ms)
         } else if self.timestamp_ms < 0 || self.facts.producer_arrival_ms().is_none() {
             semantics.oldest_end_ms(log_time_ms)
@@ -199,8 +199,9 @@ impl Time {
 
     /// Stores the retention cutoff at the upgrade to rules version 4. Version 3 stored it only for topics with `CreateTime`.
     pub(crate) fn keep_retention_cutoff(&mut self, semantics: &Semantics, open: &mut OpenBatch) {
-        if let Some(before) = semantics.predecessor().filter(|before| !before.settings.has_own_times())
-            && semantics.has_own_times()
+        if let Some(before) =
+            semantics.predecessor().filter(|before| !before.settings.has(Switch::CutoffByForgottenSeries))
+            && semantics.has(Switch::CutoffByForgottenSeries)
             && semantics.retention_ms().is_some()
             && self.facts.producer_arrival_ms().is_none()
         {
@@ -244,7 +245,7 @@ impl Time {
             if self.facts.get(Fact::ActiveSince).is_none() {
                 self.facts.change(Fact::ActiveSince, Some(time_ms), open);
             }
-            if !semantics.has_own_times() {
+            if !semantics.has(Switch::CutoffByForgottenSeries) {
                 self.facts.raise(Fact::ForgottenEnd, semantics.oldest_end_ms(self.log_time_ms), open);
             }
         }
@@ -277,7 +278,7 @@ impl Time {
 
     /// The start of the oldest outage that a deadline may still depend on at `now_ms`, if there are older ones.
     fn first_needed_outage_ms(&self, semantics: &Semantics, now_ms: i64) -> Option<i64> {
-        if semantics.has_own_times() {
+        if semantics.has(Switch::OutagesStopWaits) {
             // Only the time between outages brings a wait closer to its end.
             let mut left_ms = semantics.longest_wait_ms() + FACTS_KEPT_MS;
             let mut first_ms = now_ms;

@@ -1,7 +1,6 @@
 //! Emits a value that has an expression or its own time. SEMANTICS 3.11.
 
 use super::{BodyContext, BodyFields, RawValue};
-use crate::InputRecord;
 use crate::decode::value::{self, Content, ValueError};
 use crate::expression::{Expression, Failure, Value};
 use crate::mapping::evidence::{Candidate, Evidence, Metric, SourceDescription, Sources, ValueEvidence, ValueLocation};
@@ -12,6 +11,7 @@ use crate::outcome::{Outcome, Reason};
 use crate::scalar::Scalar;
 use crate::settings::rules::{Computation, FilterRules, InputRules, NumberRules, Source, TimeSource};
 use crate::settings::variable::{Root, Variable};
+use crate::{InputRecord, Switch};
 
 impl<'d> BodyFields<'_, 'd> {
     /// Without `has_field`, the content of `written` is a placeholder.
@@ -78,7 +78,8 @@ impl<'d> BodyFields<'_, 'd> {
                     scope.value = scope::to_value(content.clone());
                 }
                 (Err(error), Content::Text(text))
-                    if of.rules.version >= 4 && expression.is_some_and(|it| reads_as_text(it, text, error)) =>
+                    if of.rules.has(Switch::ExpressionsSeeAllStrings)
+                        && expression.is_some_and(|it| reads_as_text(it, text, error)) =>
                 {
                     scope.value = Value::text(&**text);
                 }

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use super::AlarmRunner;
 use crate::alarms::{Alarms, Subject, SubjectKey};
 use crate::changelog::Fact;
+use crate::settings::Switch;
 use crate::store::ids::SeriesId;
 use crate::store::series::definition::Definition;
 use crate::store::tables::subjects::SubjectId;
@@ -90,7 +91,7 @@ impl<'a> AlarmRunner<'a> {
 
     /// The rules before the last change, and the time of that change. Rules version 3 applies new rules only to new readings.
     fn replaced_rules(&self) -> Option<(&'a Alarms, i64)> {
-        let before = self.semantics.predecessor().filter(|_| self.semantics.has_own_times())?;
+        let before = self.semantics.predecessor().filter(|_| self.semantics.has(Switch::ChangedRulesActAtOnce))?;
         Some((before.settings.alarms(), self.time.log_time_ms().max(before.change.idle_since_ms.unwrap_or(i64::MIN))))
     }
 

@@ -7,7 +7,7 @@ use hotspare_readings::Identity;
 use super::Engine;
 use crate::alarms::Deadline;
 use crate::changelog::{Fact, SeriesMetadata};
-use crate::settings::Semantics;
+use crate::settings::{Semantics, Switch};
 use crate::store::ids::SeriesId;
 use crate::store::series::deadlines::{ExpiryAction, deadlines};
 use crate::store::series::definition::Definition;
@@ -155,7 +155,7 @@ impl Engine {
         };
         let Some(definition) = definition else {
             let end_ms = series.newest_end_ms(semantics);
-            if semantics.has_own_times() || self.time.facts().producer_arrival_ms().is_some() {
+            if semantics.has(Switch::CutoffByForgottenSeries) || self.time.facts().producer_arrival_ms().is_some() {
                 self.time.facts_mut().raise(Fact::ForgottenEnd, end_ms, &mut self.open);
             }
             return self.discard(id);
@@ -217,7 +217,7 @@ impl Engine {
     /// it can do so between the records after its promotion.
     pub(super) fn prune_timers(&mut self, semantics: &Semantics) {
         let log_time_ms = self.time.log_time_ms();
-        if !semantics.has_own_times() {
+        if !semantics.has(Switch::OverdueTimers) {
             self.repair_timers();
             for id in self.series.timers_mut().pop_due(log_time_ms) {
                 self.schedule(semantics, id);

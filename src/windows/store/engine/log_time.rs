@@ -1,6 +1,6 @@
 //! Raises log time. SEMANTICS 7.
 //!
-//! From rules version 4 on, log time rises at once and may leave timers [overdue](super::overdue). Before that version, it stops
+//! With [`Switch::OverdueTimers`], log time rises at once and may leave timers [overdue](super::overdue). Otherwise it stops
 //! short of the first timer that has not fired, because the releases with those rules rely on that.
 
 use hotspare_types::Offset;
@@ -8,7 +8,7 @@ use hotspare_types::state_machine::Arrival;
 
 use super::Engine;
 use crate::changelog::Fact;
-use crate::settings::Semantics;
+use crate::settings::{Semantics, Switch};
 use crate::store::time::arrivals;
 
 /// With producers' timestamps, log time follows the real time in steps of `dedup.keep` divided by this.
@@ -41,7 +41,7 @@ impl Engine {
         if !self.continue_change(semantics, steps_max) {
             return false;
         }
-        if semantics.has_own_times() {
+        if semantics.has(Switch::OverdueTimers) {
             if log_time_ms > self.time.log_time_ms() {
                 self.time.rise_to(log_time_ms, &mut self.open);
             }
@@ -83,7 +83,7 @@ impl Engine {
             return true;
         }
         let next_ms = self.time.log_time_ms() + 1;
-        let (is_done, fact_ms) = if semantics.has_own_times() {
+        let (is_done, fact_ms) = if semantics.has(Switch::OverdueTimers) {
             self.time.rise_to(log_time_ms, &mut self.open);
             (true, log_time_ms)
         } else {

@@ -9,7 +9,7 @@ use hotspare_readings::{Candidate, Reading};
 use super::Engine;
 use super::expiry::Expiry;
 use crate::alarms::SubjectKey;
-use crate::settings::Semantics;
+use crate::settings::{Semantics, Switch};
 use crate::store::ids::SeriesId;
 use crate::store::series::definition::Definition;
 use crate::store::series::lateness::Placement;
@@ -51,7 +51,7 @@ impl Engine {
     pub(crate) fn has_overdue_timers(&self, semantics: &Semantics) -> bool {
         let log_time_ms = self.time.log_time_ms();
         self.uses_timers(semantics)
-            && semantics.has_own_times()
+            && semantics.has(Switch::OverdueTimers)
             && (self.series.timers().may_be_due(log_time_ms)
                 || self.alarms.subjects().timers().may_be_due(log_time_ms)
                 || self.identity_deadline_ms(semantics).is_some_and(|due_ms| due_ms <= log_time_ms)
@@ -71,7 +71,7 @@ impl Engine {
 
     /// Does the work that an active has put off, even within a record. Returns false if the steps run out first.
     pub(crate) fn catch_up(&mut self, semantics: &Semantics, steps_max: usize) -> bool {
-        !semantics.has_own_times()
+        !semantics.has(Switch::OverdueTimers)
             || (self.move_log_time(semantics, i64::MIN, steps_max)
                 && self.expire_until(semantics, self.time.log_time_ms(), &mut { steps_max }).is_done)
     }
@@ -97,7 +97,7 @@ impl Engine {
 
     /// Fires the overdue timers of alarms, unless the other timers have kept up so far. Returns false if the steps run out first.
     pub(super) fn fire_overdue_alarms(&mut self, semantics: &Semantics, steps: &mut usize) -> bool {
-        if self.overdue.since_ms.is_none() || !semantics.has_own_times() {
+        if self.overdue.since_ms.is_none() || !semantics.has(Switch::OverdueTimers) {
             return true;
         }
         while let Some((_, mut expiry)) = self.next_of_subjects(semantics, self.time.log_time_ms()) {

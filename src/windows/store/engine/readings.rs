@@ -5,7 +5,7 @@ use hotspare_types::invariants;
 use super::Engine;
 use crate::aggregates::Point;
 use crate::changelog::{PendingPoint, SeriesKey, UnfinishedRecord};
-use crate::settings::{Emit, Semantics};
+use crate::settings::{Emit, Semantics, Switch};
 use crate::store::ids::{Lane, SeriesId};
 use crate::store::series::Series;
 use crate::store::series::definition::Definition;
@@ -130,7 +130,7 @@ impl Engine {
     /// `find_targets`.
     #[inline(always)]
     fn find_lead_ins(&self, id: Option<SeriesId>, semantics: &Semantics, reading: &Reading<'_>) -> u16 {
-        if self.record.targets.len() == semantics.windows().len() || semantics.rules_version() < 3 {
+        if self.record.targets.len() == semantics.windows().len() || !semantics.has(Switch::LeadIns) {
             return 0;
         }
         let (series, time_ms) = (id.and_then(|id| self.series.get(id)), reading.time_ms);
@@ -175,7 +175,7 @@ impl Engine {
                 ));
             }
         }
-        if has_timelines && has_value && semantics.is_legacy() {
+        if has_timelines && has_value && semantics.has(Switch::WindowTimelines) {
             for definition in Definition::all(semantics) {
                 let starts_ms: Vec<_> =
                     self.record.targets.iter().filter(|it| it.0 == definition.index).map(|it| it.1).collect();
@@ -218,8 +218,11 @@ impl Engine {
             }
         }
         if semantics.emit() == Emit::OnTime {
-            let now_ms =
-                if semantics.has_own_times() { watermark_ms } else { watermark_ms.max(self.time.log_time_ms()) };
+            let now_ms = if semantics.has(Switch::OnTimeByOwnTime) {
+                watermark_ms
+            } else {
+                watermark_ms.max(self.time.log_time_ms())
+            };
             for definition in Definition::all(semantics) {
                 self.record.part.revisions.extend(series.mark_announced(definition, now_ms, &mut self.open));
             }

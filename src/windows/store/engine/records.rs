@@ -12,7 +12,7 @@ use super::dead_letter::DeadLetterBuilder;
 use super::explain::AppliedCandidate;
 use super::overdue::Dependencies;
 use crate::changelog::UnfinishedRecord;
-use crate::settings::Semantics;
+use crate::settings::{Semantics, Switch};
 
 impl Engine {
     /// Applies a record, or its next part of up to `windows_max` outputs.
@@ -44,7 +44,7 @@ impl Engine {
             }
             let outcome = match self.record.outcomes.get(index) {
                 Some(outcome) => *outcome,
-                None if self.record.part.entries_left == 0 && semantics.rules_version() >= 3 => {
+                None if self.record.part.entries_left == 0 && semantics.has(Switch::CommitWithinRecord) => {
                     self.unfinished.replace(Some(UnfinishedRecord::default()));
                     return;
                 }

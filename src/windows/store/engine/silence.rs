@@ -4,7 +4,7 @@ use hotspare_readings::{Candidate, Reading};
 use hotspare_types::rejection::IdleLosses;
 
 use super::Engine;
-use crate::settings::Semantics;
+use crate::settings::{Semantics, Switch};
 use crate::store::ids::SeriesId;
 use crate::store::series::definition::Definition;
 use crate::store::series::lateness::Placement;
@@ -14,7 +14,8 @@ impl Engine {
     #[inline]
     pub(super) fn end_silence(&mut self, id: SeriesId, semantics: &Semantics) {
         let arrival_ms = self.time.arrival_ms();
-        let closed = self.series.get(id).filter(|it| semantics.has_own_times() && it.has_closed_by_silence(semantics));
+        let closed =
+            self.series.get(id).filter(|it| semantics.has(Switch::IdleLosses) && it.has_closed_by_silence(semantics));
         let silence_ms = closed.map_or(0, |it| it.longest_silence_ms(self.time.silent_since_ms(semantics), arrival_ms));
         if let Some(series) = self.series.get_mut(id) {
             series.metadata.active_ms = arrival_ms;
@@ -24,7 +25,8 @@ impl Engine {
 
     /// A reading that no window takes still shows that its series lives, unless it repeats the newest time.
     pub(super) fn keep_alive(&mut self, id: SeriesId, semantics: &Semantics, time_ms: Option<i64>) {
-        if semantics.has_own_times()
+        let switch = if time_ms.is_some() { Switch::LateReadingEndsSilence } else { Switch::UntimedReadingEndsSilence };
+        if semantics.has(switch)
             && semantics.has_expiry()
             && let Some(series) = self.series.load(id, semantics.windows())
             && series.metadata.watermark_ms > i64::MIN
@@ -56,7 +58,7 @@ impl Engine {
     ) -> Option<IdleLosses> {
         let series = self.series.get(id).filter(|series| reading.time_ms < series.metadata.closed_end_ms())?;
         let placement = |definition| Placement { definition, series: Some(series), reading, oldest_end_ms: i64::MIN };
-        if !semantics.has_own_times() || reading.time_ms == series.metadata.watermark_ms {
+        if !semantics.has(Switch::IdleLosses) || reading.time_ms == series.metadata.watermark_ms {
             return None;
         }
         Definition::all(semantics).find(|definition| placement(*definition).is_refused_by_idle_close())?;

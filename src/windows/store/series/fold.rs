@@ -10,6 +10,7 @@ use super::value::Value;
 use super::{Peeked, Series};
 use crate::aggregates::{Bounds, Meter, OrderedSettings, Point, StepEvent, Totals};
 use crate::changelog::{Counters, FoldState, PendingPoint, Subtotal};
+use crate::settings::Switch;
 use crate::store::open_batch::OpenBatch;
 
 /// The fold of one metric for one definition.
@@ -27,7 +28,7 @@ impl<'a> Fold<'a> {
     #[inline]
     pub(crate) fn of(definition: Definition<'a>, metric: &str) -> Option<Self> {
         let aggregates = definition.semantics.aggregates();
-        if !aggregates.has_timelines() || definition.semantics.is_legacy() {
+        if !aggregates.has_timelines() || definition.semantics.has(Switch::WindowTimelines) {
             return None;
         }
         Some(Self { definition, settings: aggregates.ordered(metric)? })
@@ -62,7 +63,7 @@ impl<'a> Fold<'a> {
         let time_ms = point.time_ms;
         if self.break_ms(series, std::mem::replace(&mut state.folded_ms, time_ms), time_ms).is_some() {
             state.meter = Meter::default();
-        } else if self.definition.semantics.rules_version() >= 3 {
+        } else if self.definition.semantics.has(Switch::LeadIns) {
             // An `increase` that is added beside `time_weighted_mean` starts from the held value.
             match state.subtotal {
                 _ if !self.settings.has_increase() => state.meter = Meter::default(),
@@ -100,7 +101,7 @@ impl<'a> Fold<'a> {
             let window = definition.bounds(definition.starts_around(time_ms - 1).0);
             window.end_ms == time_ms && (window.start_ms..time_ms).contains(&state.subtotal.time_ms)
         };
-        definition.semantics.rules_version() >= 3
+        definition.semantics.has(Switch::EdgeStepWithoutOutput)
             && !definition.rules.shape.is_session()
             && state.subtotal.held.is_some()
             && series.metadata.closed(definition.index).closed_end_ms < time_ms

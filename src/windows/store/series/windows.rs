@@ -9,7 +9,7 @@ use super::definition::{Definition, lane};
 use super::value::Value;
 use crate::aggregates::{Bounds, Point};
 use crate::changelog::{Bookmark, SeriesKey, last_ms_of};
-use crate::settings::{Semantics, WindowRules};
+use crate::settings::{Semantics, Switch, WindowRules};
 use crate::store::ids::{EntryId, Lane};
 use crate::store::open_batch::OpenBatch;
 use crate::window::{Accumulator, Content, WindowView};
@@ -133,7 +133,7 @@ impl Series {
     ) -> bool {
         let Some(Value::Window(accumulator)) = self.get_mut_marked(id, open) else { return false };
         accumulator.add(Point::of(reading), reading.labels);
-        if accumulator.parts.is_some() && !semantics.is_legacy() {
+        if accumulator.parts.is_some() && !semantics.has(Switch::WindowTimelines) {
             accumulator.collapse();
         }
         true
@@ -153,7 +153,7 @@ impl Series {
         }
         let mut accumulator =
             Accumulator::new(Point::of(reading), reading.labels, semantics.parts_at(id.1, reading.metric));
-        if let Some(histogram) = accumulator.histogram().filter(|_| semantics.rules_version() < 4) {
+        if let Some(histogram) = accumulator.histogram().filter(|_| !semantics.has(Switch::FinePercentiles)) {
             histogram.widen_fully();
         }
         self.insert_marked(id, Value::Window(accumulator), open);

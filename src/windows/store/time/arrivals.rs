@@ -4,7 +4,7 @@ use hotspare_types::state_machine::Arrival;
 
 use super::ARRIVAL_TOLERANCE_MS;
 use crate::changelog::Timestamps;
-use crate::settings::Semantics;
+use crate::settings::{Semantics, Switch};
 use crate::store::tables::facts::Facts;
 
 /// The arrival fact that the next record needs, unless the fact in force describes it.
@@ -16,7 +16,7 @@ pub(crate) fn missing_fact(facts: &Facts, semantics: &Semantics, arrival: Arriva
         None => !is_ahead && !semantics.uses_log_time(),
         Some(last) => !facts.has_any_after(arrival.offset) && describes(semantics, last, arrival, is_ahead),
     };
-    if is_described || semantics.rules_version() < 3 {
+    if is_described || !semantics.has(Switch::ArrivalFacts) {
         return None;
     }
     let lease_ms = if last.is_some() { semantics.time_step_ms() - ARRIVAL_TOLERANCE_MS } else { 0 };
@@ -33,7 +33,7 @@ fn is_ahead(semantics: &Semantics, arrival: Arrival) -> bool {
     let lead_ms = arrival.timestamp_ms.saturating_sub(arrival.now_ms);
     lead_ms > ARRIVAL_TOLERANCE_MS
         && !arrival.is_append_time
-        && semantics.has_own_times()
+        && semantics.has(Switch::AheadFacts)
         && ((semantics.uses_log_time() && lead_ms > semantics.time_step_ms())
             || semantics.input().rules.future_max_ms.is_some_and(|max_ms| lead_ms > max_ms))
 }

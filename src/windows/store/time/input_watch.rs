@@ -10,7 +10,7 @@ use hotspare_types::{InputSilence, Offset};
 
 use super::Time;
 use crate::changelog::Fact;
-use crate::settings::Semantics;
+use crate::settings::{Semantics, Switch};
 use crate::store::open_batch::OpenBatch;
 
 /// [`Fact::ReadableAt`] is renewed this many times within the shortest outage.
@@ -29,7 +29,7 @@ const SETTLE_MS: i64 = 3_000;
 /// The timeout by which the traffic is judged, if it is watched.
 fn timeout_ms(semantics: &Semantics) -> Option<i64> {
     let timeout_ms =
-        semantics.shortest_silence_ms().filter(|_| semantics.has_own_times() && !semantics.is_retired())?;
+        semantics.shortest_silence_ms().filter(|_| semantics.has(Switch::TrafficWatch) && !semantics.is_retired())?;
     Some(timeout_ms.clamp(SILENCE_MIN_MS, TIMEOUT_MAX_MS))
 }
 
