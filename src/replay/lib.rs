@@ -5,7 +5,7 @@ pub mod feed;
 pub mod librdkafka;
 pub mod observer;
 pub mod recompute;
-mod replay;
+pub mod replay;
 pub mod sample;
 pub mod sample_file;
 mod scratch;

@@ -45,7 +45,7 @@ impl TimeFact {
 }
 
 /// The facts in a cluster's state, in the order in which they took effect.
-pub(crate) fn recorded_facts(state: &Store) -> VecDeque<(Offset, TimeFact)> {
+pub fn recorded_facts(state: &Store) -> VecDeque<(Offset, TimeFact)> {
     let facts = state.facts().filter_map(|(fact, value)| match fact {
         // A fact that is ahead of log time would fire timers that the cluster has not committed yet.
         Fact::LogTime(before) if value <= state.log_time_ms() => Some((before, TimeFact::LogTime(value))),

@@ -2,16 +2,12 @@
 
 use serde_json::json;
 
-use super::partition::{BEGIN_MS, MINUTE_MS, Partition, RULES_VERSION};
+use super::partition::{Partition, RULES_VERSION, ms};
 
 const YEAR: i64 = 365 * 24 * 60;
 const HOURLY: &str = "[window]\ngrace = '5m'\nidle_close = '10m'\n";
 const ALARMS: &str = "[[alarm]]\nname = 'warm'\nraise = 'value > -15'\nfor = '5m'\n\
     [[alarm]]\nname = 'offline'\nsilent = '30m'\n[[alarm]]\nname = 'no-value'\nsilent = '30m'\nmetrics = ['value']\n";
-
-fn ms(minute: i64) -> i64 {
-    BEGIN_MS + minute * MINUTE_MS
-}
 
 #[test]
 fn a_constant_shift_changes_no_window() {

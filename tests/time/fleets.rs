@@ -1,8 +1,5 @@
 //! Random fleets and faults, judged by the ledger and compared with the releases.
 
-use std::ops::Range;
-use std::process::Command;
-
 use hotspare_devices::ledger::fleet::{Fleet, Reading};
 use hotspare_devices::ledger::settings::{Settings, pick};
 use hotspare_devices::ledger::{Ledger, Sent, Stage, alarms};
@@ -10,7 +7,8 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use serde_json::Value;
 
-use super::partition::{BEGIN_MS, Partition, RULES_VERSION, config};
+use super::partition::{BEGIN_MS, Partition, RULES_VERSION, try_with};
+use super::seeds;
 
 const STEP_MS: i64 = 50;
 const END_MS: i64 = BEGIN_MS + 70_000;
@@ -52,13 +50,6 @@ struct Outcome {
     reading: Reading,
     sent_ms: i64,
     is_counted: bool,
-}
-
-/// `HOTSPARE_TEST_FLEETS=FIRST..END` chooses other seeds.
-fn seeds(count: u64) -> Range<u64> {
-    let Ok(range) = std::env::var("HOTSPARE_TEST_FLEETS") else { return 0..count };
-    let (first, end) = range.split_once("..").expect("a range such as 1000..2000");
-    first.parse().unwrap()..end.parse().unwrap()
 }
 
 impl Scenario {
@@ -184,16 +175,9 @@ fn the_ledger_finds_the_faults_of_rules_version_3() {
 
 /// The offsets that a release does not count, given the facts that its active would have recorded.
 fn refused_by(program: &str, scenario: &Scenario, sample: &[Value]) -> Vec<usize> {
-    let folder = tempfile::tempdir().unwrap();
     let settings = scenario.toml().replace("[output]\n", "[output]\ndead_letter = ['late', 'rejected', 'duplicate']\n");
-    std::fs::write(folder.path().join("c.toml"), config(&settings)).unwrap();
-    std::fs::write(folder.path().join("r.jsonl"), Vec::from_iter(sample.iter().map(Value::to_string)).join("\n"))
-        .unwrap();
-    let output =
-        Command::new(program).args(["try", "--config", "c.toml", "r.jsonl"]).current_dir(&folder).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    let lines = std::str::from_utf8(&output.stdout).unwrap().lines().filter(|line| line.contains("dead_letter"));
-    lines.map(|line| line.parse::<Value>().unwrap()["dead_letter"]["offset"].as_u64().unwrap() as usize).collect()
+    let lines = try_with(program, &settings, sample);
+    lines.iter().filter_map(|line| line["dead_letter"]["offset"].as_u64()).map(|offset| offset as usize).collect()
 }
 
 /// Whether the changelog gives the reason why the reading at `offset` no longer counts. Each reason needs a reading that the release lost.
@@ -230,7 +214,7 @@ fn each_reading_that_a_release_counts_still_counts() {
         for seed in seeds(40).chain([2873, 2995]) {
             let scenario = Scenario::draw(seed, &[Fault::None, Fault::KafkaDown, Fault::Transactions]);
             let scenario = Scenario { has_alarms: false, ..scenario };
-            let refused = refused_by(&program, &scenario, &scenario.run(rules_version).partition.sample);
+            let refused = refused_by(&program, &scenario, &scenario.run(rules_version).partition.sample());
             let readings = scenario.run(RULES_VERSION).readings;
             for (offset, reading) in
                 readings.iter().enumerate().filter(|(at, it)| !it.is_counted && !refused.contains(at))

@@ -1,9 +1,11 @@
 //! Drives a store as an active does, with a standby beside it.
 
+use std::process::Command;
 use std::sync::Arc;
 
 use hotspare_readings::InputRecord;
 pub use hotspare_readings::RULES_VERSION;
+use hotspare_replay::replay::{TimeFact, recorded_facts};
 use hotspare_types::state_machine::{Arrival, InputObservation, SettingsRequest, StateMachine};
 use hotspare_types::{Epoch, InputSilence, Offset, PartitionId};
 use hotspare_windows::changelog::{EntryKey, Fact, Progress, Timestamps};
@@ -27,11 +29,27 @@ pub struct Partition {
     pub silence: Option<InputSilence>,
     pub outputs: Vec<Value>,
     pub events: Vec<Value>,
-    /// The records and facts so far, as a sample for `hotspare try`.
-    pub sample: Vec<Value>,
+    records: Vec<Value>,
 }
 
-pub fn config(settings: &str) -> String {
+/// The time this many minutes after the begin.
+pub fn ms(minute: i64) -> i64 {
+    BEGIN_MS + minute * MINUTE_MS
+}
+
+/// The lines that `try` of this program prints.
+pub fn try_with(program: &str, settings: &str, sample: &[Value]) -> Vec<Value> {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("c.toml"), config(settings)).unwrap();
+    std::fs::write(folder.path().join("r.jsonl"), Vec::from_iter(sample.iter().map(Value::to_string)).join("\n"))
+        .unwrap();
+    let output =
+        Command::new(program).args(["try", "--config", "c.toml", "r.jsonl"]).current_dir(&folder).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    std::str::from_utf8(&output.stdout).unwrap().lines().map(|line| line.parse().unwrap()).collect()
+}
+
+fn config(settings: &str) -> String {
     format!("[input]\ntopic = 't'\n{settings}")
 }
 
@@ -50,7 +68,7 @@ impl Partition {
             silence: None,
             outputs: Vec::new(),
             events: Vec::new(),
-            sample: Vec::new(),
+            records: Vec::new(),
         }
     }
 
@@ -85,11 +103,7 @@ impl Partition {
         while !self.active.advance_time(Arrival { offset, timestamp_ms, is_append_time, now_ms }, 2) {
             self.commit();
         }
-        let arrival = self.active.facts().find(|(fact, _)| *fact == Fact::Arrival(offset));
-        if let Some(Timestamps::Producer(time_ms)) = arrival.map(|(_, value)| Timestamps::from_value(value)) {
-            self.sample.push(json!({"partition": 0, "arrival": time_ms}));
-        }
-        self.sample.push(json!({"partition": 0, "offset": offset, "timestamp": timestamp_ms, "value": value}));
+        self.records.push(json!({"partition": 0, "offset": offset, "timestamp": timestamp_ms, "value": value}));
         let counted = self.active.counters().counted;
         self.active.apply(&InputRecord {
             offset,
@@ -117,9 +131,6 @@ impl Partition {
             self.now_ms - clock.tolerance_ms.max(250) + if clock.is_real_time { 0 } else { self.lead_ms.min(0) };
         while proven_ms > clock.log_time_ms && !self.active.tick(self.next, proven_ms, 2) {
             self.commit();
-        }
-        if self.active.log_time_ms() > clock.log_time_ms {
-            self.sample.push(json!({"partition": 0, "log_time": self.active.log_time_ms()}));
         }
         if self.active.has_changes() {
             self.commit();
@@ -185,6 +196,23 @@ impl Partition {
         let request = SettingsRequest { settings, expected_hash: None };
         self.switch(self.active.plan_change(&request, self.next, true, self.now_ms)?.settings.unwrap());
         Ok(())
+    }
+
+    /// The records and facts so far, as a sample for `hotspare try`.
+    pub fn sample(&self) -> Vec<Value> {
+        let mut lines = Vec::new();
+        for (before, fact) in recorded_facts(&self.active) {
+            let line = match fact {
+                TimeFact::LogTime(time_ms) => json!({"partition": 0, "log_time": time_ms}),
+                TimeFact::Arrival(Timestamps::Producer(time_ms)) => json!({"partition": 0, "arrival": time_ms}),
+                TimeFact::Outage(from_ms, to_ms) => json!({"partition": 0, "outage": [from_ms, to_ms]}),
+                _ => continue,
+            };
+            lines.push((before.0, line));
+        }
+        lines.extend((0..).zip(self.records.iter().cloned()));
+        lines.sort_by_key(|(offset, _)| *offset);
+        lines.into_iter().map(|(_, line)| line).collect()
     }
 
     /// The counts of a device's final windows.
