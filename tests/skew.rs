@@ -12,8 +12,8 @@ use hotspare_harness::node::{Node, revive};
 use hotspare_harness::records::Rec;
 use hotspare_harness::release;
 use hotspare_harness::workload::{MESSY, Workload};
+use hotspare_readings::RULES_VERSION;
 use hotspare_types::FORMAT_LEVEL;
-use hotspare_windows::settings::RULES_FORMAT_LEVEL;
 
 /// Each round causes a failover, which must not trigger the anti-flap backoff.
 const MANY_FAILOVERS: &str = "[replication]\nstandbys = 2\n\
@@ -304,8 +304,9 @@ fn finalize(cluster: &mut TestCluster<'_>, token: &Path) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
         let diff = command.args(["config", "diff", "--config"]).arg(&cluster.nodes[0].config).output();
         let diff = String::from_utf8(diff.expect("the command runs").stdout).expect("text");
-        (diff.contains("from input offset") && (1..=3).all(|old| !diff.contains(&format!("rules version {old}"))))
-            .then_some(())
+        (diff.contains("from input offset")
+            && (1..RULES_VERSION).all(|old| !diff.contains(&format!("rules version {old}"))))
+        .then_some(())
     });
 }
 
@@ -362,14 +363,7 @@ fn rolling_upgrade(old: &str, level: u32, settings: &str) {
     assert!(has_level(&cluster, level));
     // The running processes keep their failpoint.
     cluster.nodes.iter_mut().for_each(|node| drop(node.env.remove("HOTSPARE_FAILPOINTS")));
-    if level < RULES_FORMAT_LEVEL {
-        finalize(&mut cluster, &token);
-    } else {
-        cluster.wait_until("the level is raised", WITHIN, |cluster| {
-            upgrade(cluster, &token, &["finalize", "--reason", "calm for a day"]);
-            has_level(cluster, FORMAT_LEVEL).then_some(())
-        });
-    }
+    finalize(&mut cluster, &token);
     cluster.wait_until("the killed actives are back", WITHIN, |cluster| {
         revive(&mut cluster.nodes);
         (cluster.nodes.iter().all(Node::is_ready) && has_level(cluster, FORMAT_LEVEL)).then_some(())

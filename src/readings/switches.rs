@@ -4,7 +4,7 @@
 //! `docs/reference/earlier-rules.md` describes the results of the old branches.
 
 /// The format level that each rules version needs, from the first version on.
-const FORMAT_LEVELS: [u32; 4] = [0, 5, 6, 7];
+const FORMAT_LEVELS: [u32; 5] = [0, 5, 6, 7, 8];
 
 pub const FIRST_RULES_VERSION: u32 = 1;
 /// The newest version of the computation.
@@ -76,11 +76,11 @@ switches! {
     /// `idle_close`, `fill` and `retention` go by each series' own time, not by log time.
     OwnTime: 4..,
     /// `emit = "on_time"` does too.
-    OnTimeByOwnTime: 4..,
+    OnTimeByOwnTime: 4,
     /// A late reading ends the silence of its series.
     LateReadingEndsSilence: 4..,
     /// So does a reading that is rejected for its time.
-    UntimedReadingEndsSilence: 4..,
+    UntimedReadingEndsSilence: 4,
     /// Readings that `idle_close` has made late are counted.
     IdleLosses: 4..,
     /// The retention cutoff follows the series that were forgotten, not log time, and spares known series.

@@ -58,5 +58,6 @@ pub use wall_time::WallTime;
 /// - 6: rules version 3, with its changelog entries and the operation `reset_log_time`; alarms; several input topics.
 /// - 7: rules version 4, with its facts, counters and longer entries; `input.max_outage`; finer percentiles; more functions in expressions;
 ///   the operations `forget_device` and `release_devices`.
-/// - 8: the time at which the cluster was protected again, in the history.
+/// - 8: rules version 5, with its facts, counters, settings and longer entries;
+///   the time at which the cluster was protected again, in the history.
 pub const FORMAT_LEVEL: u32 = 8;

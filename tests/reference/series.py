@@ -42,7 +42,6 @@ class Definition:
         self.to_fill = None  # the window after the latest closed one, if fill reaches it
         self.windows = {}  # open windows by start
         self.closed_end = NEVER
-        self.ended_until = NEVER  # the end of the last window that emit = "on_time" has published
 
     def keep_points(self, config: Config, metric: str) -> None:
         """An added aggregate starts from the last reading of the newest open window."""

@@ -53,15 +53,29 @@ fn a_clock_that_was_ahead_locks_nothing_out() {
 }
 
 #[test]
-fn late_and_rejected_readings_keep_their_series_alive() {
-    for time_ms in [|minute| ms(minute - 600), |_| 0] {
+fn late_readings_keep_a_window_open_but_rejected_ones_do_not() {
+    for is_rejected in [false, true] {
         let mut partition = Partition::new(&format!("{HOURLY}fill = '1d'"), RULES_VERSION);
         partition.send("a", ms(0), 1.0);
         for minute in 1..200 {
             partition.wait_until(minute);
-            assert!(!partition.send("a", time_ms(minute), 1.0));
+            assert!(!partition.send("a", if is_rejected { 0 } else { ms(minute - 600) }, 1.0));
         }
-        assert!(partition.send("a", ms(1), 1.0));
+        assert_eq!(partition.counts("a"), if is_rejected { vec![1, 0, 0] } else { vec![] });
+        assert!(partition.send("a", ms(if is_rejected { 199 } else { 1 }), 1.0));
+    }
+}
+
+#[test]
+fn an_interval_value_has_its_window_at_once_with_either_recipe() {
+    for settings in ["[output]\nemit = 'on_time'", "[window]\nidle_close = '10s'\nidle_close_early = true"] {
+        let mut partition = Partition::new(settings, RULES_VERSION);
+        for hour in 0..5 {
+            partition.wait_until(hour * 60 + 62);
+            assert!(partition.send("a", ms(hour * 60), 1.0));
+            partition.wait_until(hour * 60 + 63);
+            assert_eq!(partition.outputs.last().unwrap()["window_start_ms"], ms(hour * 60), "{settings}");
+        }
     }
 }
 

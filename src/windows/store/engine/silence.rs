@@ -38,7 +38,7 @@ impl Engine {
         }
     }
 
-    /// The same holds for a reading that is rejected for its time.
+    /// With [`Switch::UntimedReadingEndsSilence`], the same holds for a reading that is rejected for its time.
     #[cold]
     pub(super) fn apply_rejected(&mut self, semantics: &Semantics, candidate: &Candidate<'_>) {
         if let Some((reading, false)) = candidate.with_time(self.time.arrival_ms())
