@@ -87,8 +87,8 @@ pub struct InputSection {
     /// Where a new cluster starts to consume: `earliest`, `latest`, or a time with an offset such as
     /// `2026-03-01T00:00:00Z`. An existing cluster continues from its stored offsets.
     pub start: InputStart,
-    /// If a topic with steady traffic gets no record at all, as when a bridge is down, the timeouts of windows and alarms wait
-    /// for up to this duration. If absent, they keep running.
+    /// If a topic with steady traffic gets no record at all, as when a bridge is down, `idle_close`, `fill`, `retention` and
+    /// `silent` wait for up to this duration, and the cluster is degraded. Set it only for a topic that never sleeps.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_outage: Option<String>,
     /// The format of the record values: `json`, `avro`, `protobuf`, `cbor`, `msgpack`, `csv`, `senml` or `influx`.

@@ -125,4 +125,7 @@ switches! {
     ExpressionsSeeAllStrings: 4..,
     /// The settings and functions that came with format level 7 are available.
     Level7Settings: 4..,
+
+    /// `max_outage` holds only the deadlines of silence. Otherwise it holds log time, and so every deadline.
+    HoldFacts: 5..,
 }

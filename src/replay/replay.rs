@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use hotspare_types::Offset;
 use hotspare_types::state_machine::StateMachine as _;
-use hotspare_windows::changelog::{Fact, Timestamps};
+use hotspare_windows::changelog::{Fact, OutageKind, Timestamps};
 use hotspare_windows::store::Store;
 
 /// A fact that applies just before an input record.
@@ -13,7 +13,11 @@ pub enum TimeFact {
     LogTime(i64),
     Arrival(Timestamps),
     /// Holds the start and the end.
-    Outage(i64, i64),
+    Outage(i64, i64, OutageKind),
+    Hold {
+        from_ms: i64,
+        held_ms: i64,
+    },
     /// Holds the offset at which the history is to end.
     HistoryBegins(Offset),
     HistoryEnds,
@@ -36,8 +40,9 @@ impl TimeFact {
                 true
             }
             Self::HistoryEnds => store.end_history(before, timers_max),
-            Self::Outage(from_ms, to_ms) => {
-                store.record_outage(before, from_ms, to_ms);
+            Self::Hold { from_ms, held_ms } => store.record_hold(before, from_ms, held_ms, timers_max),
+            Self::Outage(from_ms, to_ms, kind) => {
+                store.record_outage(before, from_ms, to_ms, kind);
                 true
             }
         }
@@ -50,17 +55,19 @@ pub fn recorded_facts(state: &Store) -> VecDeque<(Offset, TimeFact)> {
         // A fact that is ahead of log time would fire timers that the cluster has not committed yet.
         Fact::LogTime(before) if value <= state.log_time_ms() => Some((before, TimeFact::LogTime(value))),
         Fact::Arrival(from) => Some((from, TimeFact::Arrival(Timestamps::from_value(value)))),
-        Fact::Outage(from_ms, before) => Some((before, TimeFact::Outage(from_ms, value))),
+        Fact::Outage(from_ms, before, kind) => Some((before, TimeFact::Outage(from_ms, value, kind))),
+        Fact::Hold(from_ms, before) => Some((before, TimeFact::Hold { from_ms, held_ms: value })),
         Fact::HistoryUntil | Fact::HistoryEnded => Some((Offset(0), TimeFact::HistoryBegins(Offset(value)))),
         _ => None,
     });
     let ended = state.facts().find(|(fact, _)| *fact == Fact::HistoryEnded);
     let mut facts: Vec<_> = facts.chain(ended.map(|(_, before)| (Offset(before), TimeFact::HistoryEnds))).collect();
     facts.sort_by_key(|(offset, fact)| match *fact {
-        TimeFact::HistoryBegins(_) | TimeFact::HistoryEnds => (*offset, i64::MIN, false),
-        TimeFact::LogTime(time_ms) => (*offset, time_ms, false),
-        TimeFact::Outage(from_ms, _) => (*offset, from_ms, true),
-        TimeFact::Arrival(_) => (*offset, i64::MAX, true),
+        TimeFact::HistoryBegins(_) | TimeFact::HistoryEnds => (*offset, i64::MIN, 0),
+        TimeFact::Hold { from_ms, .. } => (*offset, from_ms, 0),
+        TimeFact::LogTime(time_ms) => (*offset, time_ms, 1),
+        TimeFact::Outage(from_ms, ..) => (*offset, from_ms, 2),
+        TimeFact::Arrival(_) => (*offset, i64::MAX, 2),
     });
     facts.into()
 }

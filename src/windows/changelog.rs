@@ -16,6 +16,8 @@
 //! | 20 subject | device, and for a series its metric | signs of life, open alarms and running durations (`subject.rs`) |
 //! | 21 outage | input offset, the start | the end of a time in which the input was not known to be readable (`fact.rs`) |
 //! | 22 release | input offset, log time, hashes of device and metric | when an operation removed a series or its alarms (`fact.rs`) |
+//! | 23 silent topic | input offset, the start | the end of a silence that `max_outage` has held (`fact.rs`) |
+//! | 24 hold | input offset, log time | the latest deadline of silence that may pass from then on (`fact.rs`) |
 //!
 //! Variable-length integers use the shortest LEB128 form, and all other numbers are big-endian. Every state has exactly
 //! one encoding, and decoders refuse all others.
@@ -40,7 +42,7 @@ pub(crate) use auxiliary::{Bookmark, Codec, FoldState, PendingPoint, Subtotal};
 pub use counters::{Counters, RejectionCounts};
 pub use entry::{EntryKey, WindowKey};
 pub(crate) use entry::{decode_window, last_ms_of, read_window_value, write_window_value};
-pub use fact::{Fact, Release, ReleasePoint, Timestamps};
+pub use fact::{Fact, OutageKind, Release, ReleasePoint, Timestamps};
 pub use hotspare_types::changelog::{ChangelogError, Headers, Origin, Receipt, Receipts, VERSION};
 pub use progress::Progress;
 pub(crate) use series::{
@@ -69,6 +71,8 @@ pub mod kind {
     pub const SUBJECT: u8 = 20;
     pub const OUTAGE: u8 = 21;
     pub const RELEASE: u8 = 22;
+    pub const SILENT_TOPIC: u8 = 23;
+    pub const HOLD: u8 = 24;
 }
 
 /// The version byte of window, series and subject values that do not fit format version 1.

@@ -47,6 +47,8 @@ class Alarms:
         self.partition = partition
         self.subjects: dict[tuple[bytes, str | None], Subject] = {}
         self.outages: list[tuple[int, int]] = []
+        self.unreadable: list[tuple[int, int]] = []  # the outages that also stop durations
+        self.held_ms = float("inf")
         self.events: list[str] = []
 
     def see_reading(self, device: bytes, outcome: str, reading: Seen) -> None:
@@ -132,7 +134,11 @@ class Alarms:
 
     def pass_deadlines(self, until_ms: int) -> None:
         """Those up to and including this time."""
-        while due := [entry for subject in self.subjects.values() for entry in self._deadlines(subject) if entry[0] <= until_ms]:
+
+        def is_due(deadline_ms: int, _: Subject, rule: AlarmRule | None) -> bool:
+            return deadline_ms <= (until_ms if rule and rule.kind() == "readings" else min(until_ms, self.held_ms))
+
+        while due := [entry for subject in self.subjects.values() for entry in self._deadlines(subject) if is_due(*entry)]:
             deadline_ms, subject, rule = min(due, key=lambda entry: (entry[0], entry[1].order()))  # of equals the first
             if rule is None:
                 for each in sorted(self._rules(subject.metric), key=lambda it: it.name):
@@ -150,7 +156,7 @@ class Alarms:
             if rule.kind() == "silence" and rule.name not in subject.open and _selects(rule, subject, subject.labels):
                 yield wait_end(self.outages, subject.active_ms, rule.silent_ms), subject, rule
             elif rule.kind() == "readings" and rule.name in subject.durations and (last := subject.followed):
-                yield wait_end(self.outages, last.arrival_ms, _duration_end(subject, rule) - last.time_ms), subject, rule
+                yield wait_end(self.unreadable, last.arrival_ms, _duration_end(subject, rule) - last.time_ms), subject, rule
         longest_ms = max(max(rule.silent_ms, rule.for_ms, rule.clear_for_ms) for rule in self.config.alarms)
         kept_ms = self.config.windows[0].retention_ms or 0
         if not kept_ms or subject.raised or any(it.kind() == "readings" and it.name in subject.durations for it in self.config.alarms):

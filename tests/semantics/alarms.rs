@@ -148,7 +148,12 @@ fn scenario(seed: u64) -> (String, String) {
         let is_outage = offset > 0 && now_ms > before_ms && random.random_bool(if is_gap { 0.4 } else { 0.05 });
         if is_outage {
             entries.push(json!({ "partition": 0, "log_time": before_ms }));
-            entries.push(json!({ "partition": 0, "outage": [before_ms, now_ms] }));
+            let is_silent_topic = random.random_bool(0.5);
+            entries.push(json!({ "partition": 0, "outage": [before_ms, now_ms], "silent_topic": is_silent_topic }));
+        }
+        if is_gap && random.random_bool(0.4) {
+            entries.push(json!({ "partition": 0, "hold": [before_ms + 1, before_ms] }));
+            entries.push(json!({ "partition": 0, "hold": [now_ms, null] }));
         }
         if is_outage || random.random_bool(0.25) {
             entries.push(json!({ "partition": 0, "log_time": now_ms }));

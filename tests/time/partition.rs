@@ -8,7 +8,7 @@ pub use hotspare_readings::RULES_VERSION;
 use hotspare_replay::replay::{TimeFact, recorded_facts};
 use hotspare_types::state_machine::{Arrival, InputObservation, SettingsRequest, StateMachine};
 use hotspare_types::{Epoch, InputSilence, Offset, PartitionId};
-use hotspare_windows::changelog::{EntryKey, Fact, Progress, Timestamps};
+use hotspare_windows::changelog::{EntryKey, Fact, OutageKind, Progress, Timestamps};
 use hotspare_windows::settings::{Semantics, Switch};
 use hotspare_windows::store::Store;
 use serde_json::{Value, json};
@@ -205,7 +205,10 @@ impl Partition {
             let line = match fact {
                 TimeFact::LogTime(time_ms) => json!({"partition": 0, "log_time": time_ms}),
                 TimeFact::Arrival(Timestamps::Producer(time_ms)) => json!({"partition": 0, "arrival": time_ms}),
-                TimeFact::Outage(from_ms, to_ms) => json!({"partition": 0, "outage": [from_ms, to_ms]}),
+                TimeFact::Outage(from_ms, to_ms, kind) => {
+                    json!({"partition": 0, "outage": [from_ms, to_ms], "silent_topic": kind == OutageKind::SilentTopic})
+                }
+                TimeFact::Hold { from_ms, held_ms } => json!({"partition": 0, "hold": [from_ms, held_ms]}),
                 _ => continue,
             };
             lines.push((before.0, line));

@@ -56,6 +56,27 @@ fn a_hold_survives_a_restart_and_keeps_the_buffer_of_a_bridge() {
 }
 
 #[test]
+fn a_hold_delays_neither_a_duration_nor_a_provisional_output() {
+    let door = "[[alarm]]\nname = 'open'\nraise = 'value == 2'\nfor = '50m'\n[output]\nemit = 'on_time'";
+    for is_append_time in [false, true] {
+        let mut partition = Partition::new(&format!("max_outage = '6h'\n{GUIDE}{door}"), RULES_VERSION);
+        partition.is_append_time = is_append_time;
+        feed(&mut partition, &["a"], 0..=30);
+        partition.send("door", partition.now_ms, 2.0);
+        partition.wait_until(61);
+        assert_eq!(partition.outputs.len(), 2);
+        partition.move_state(true);
+        partition.wait_until(79);
+        assert!(partition.events.is_empty());
+        partition.wait_until(81);
+        assert_eq!(partition.event_count("open", "door"), 1);
+        partition.fail_over();
+        assert_eq!((offline_at(&mut partition, 389), partition.counts("a")), (0, vec![]));
+        assert_eq!((offline_at(&mut partition, 391), partition.counts("a")), (1, vec![31]));
+    }
+}
+
+#[test]
 fn a_hold_is_bounded_and_off_by_default() {
     for (hold, due) in [("", 90), ("max_outage = '6h'\n", 420)] {
         let mut partition = Partition::new(&format!("{hold}{GUIDE}"), RULES_VERSION);

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hotspare_readings::infer::SampleRecord;
 use hotspare_types::{Offset, PartitionId};
-use hotspare_windows::changelog::Timestamps;
+use hotspare_windows::changelog::{Fact, OutageKind, Timestamps};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -21,6 +21,9 @@ struct Line {
     #[serde(default)]
     ahead: bool,
     outage: Option<(i64, i64)>,
+    #[serde(default)]
+    silent_topic: bool,
+    hold: Option<(i64, Option<i64>)>,
     settings: Option<String>,
     offset: Option<i64>,
     #[serde(alias = "ts")]
@@ -68,8 +71,11 @@ impl Entry {
         let partition = PartitionId(line.partition);
         let arrival =
             line.arrival.map(if line.ahead { Timestamps::Ahead } else { Timestamps::Producer }).map(TimeFact::Arrival);
-        let outage = line.outage.map(|(from_ms, to_ms)| TimeFact::Outage(from_ms, to_ms));
-        if let Some(fact) = line.log_time.map(TimeFact::LogTime).or(arrival).or(outage) {
+        let kind = if line.silent_topic { OutageKind::SilentTopic } else { OutageKind::Unreadable };
+        let outage = line.outage.map(|(from_ms, to_ms)| TimeFact::Outage(from_ms, to_ms, kind));
+        let hold =
+            line.hold.map(|(from_ms, held_ms)| TimeFact::Hold { from_ms, held_ms: held_ms.unwrap_or(Fact::NO_HOLD) });
+        if let Some(fact) = line.log_time.map(TimeFact::LogTime).or(arrival).or(outage).or(hold) {
             return Ok(Some(Self::Fact(partition, fact)));
         }
         if let Some(toml) = line.settings {
@@ -132,7 +138,7 @@ pub(super) fn is_envelope(line: &[u8]) -> bool {
         serde_json::from_str(&String::from_utf8_lossy(line)).unwrap_or_default();
     let has = |name: &str| members.contains_key(name);
     line.trim_ascii().is_empty()
-        || has("partition") && ["offset", "log_time", "arrival", "outage", "settings"].into_iter().any(has)
+        || has("partition") && ["offset", "log_time", "arrival", "outage", "hold", "settings"].into_iter().any(has)
 }
 
 fn bytes_of(name: &str, text: Option<String>, base64: Option<String>) -> Result<Option<Vec<u8>>, String> {

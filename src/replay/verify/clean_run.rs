@@ -115,7 +115,8 @@ impl CleanRun {
     fn facts_until(&mut self, offset: Offset, change_ms: Option<i64>, sink: &mut dyn FnMut(&Batch)) {
         let is_due = |(before, fact): &mut (Offset, TimeFact)| match (*fact, change_ms) {
             (TimeFact::LogTime(log_time_ms), Some(change_ms)) if *before == offset => log_time_ms <= change_ms,
-            (TimeFact::Outage(from_ms, _), Some(change_ms)) if *before == offset => from_ms < change_ms,
+            (TimeFact::Hold { from_ms, .. }, Some(change_ms)) if *before == offset => from_ms <= change_ms,
+            (TimeFact::Outage(from_ms, ..), Some(change_ms)) if *before == offset => from_ms < change_ms,
             (TimeFact::Arrival(_), Some(_)) => *before < offset,
             _ => *before <= offset,
         };

@@ -155,13 +155,14 @@ impl Subject {
         })
     }
 
-    /// The first deadline. `wait_end` gets the rule, if any, and the start and the length of a wait.
+    /// The first deadline. `wait_end` gets the rule, if any, and the start and the length of a wait. It returns `None` if
+    /// the wait is held.
     pub(crate) fn deadline(
         &self,
         alarms: &Alarms,
         key: SubjectKey<'_>,
-        wait_end: impl Fn(Option<&Rule>, i64, i64) -> i64,
-    ) -> (i64, Deadline) {
+        wait_end: impl Fn(Option<&Rule>, i64, i64) -> Option<i64>,
+    ) -> Option<(i64, Deadline)> {
         let rules = alarms.rules().iter().enumerate().filter(|(_, rule)| rule.watches(key.metric));
         let raises = rules.filter_map(|(index, rule)| {
             let (start_ms, wait_ms) = match rule.kind {
@@ -174,11 +175,12 @@ impl Subject {
                 }
                 Kind::Silence | Kind::Windows(_) => return None,
             };
-            Some((wait_end(Some(rule), start_ms, wait_ms), Deadline::Rule(index)))
+            Some((wait_end(Some(rule), start_ms, wait_ms)?, Deadline::Rule(index)))
         });
         // Cleared alarms count too, so that no window can bring this deadline forward.
         let kept_ms = alarms.kept_ms(self.raises > 0 || self.alarms.iter().any(Alarm::is_waiting));
-        raises.fold((wait_end(None, self.active_ms, kept_ms), Deadline::Forget), Ord::min)
+        let forget = wait_end(None, self.active_ms, kept_ms).map(|due_ms| (due_ms, Deadline::Forget));
+        raises.chain(forget).min()
     }
 
     /// Whether some rule of this name and kind still watches the subject.

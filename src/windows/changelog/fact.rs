@@ -22,7 +22,10 @@ pub enum Fact {
     /// The time of the last [`Timestamps::Producer`] that was far ahead of log time. No deduplication key ages before it.
     IdentitiesSince,
     /// The end of an outage that began at this time, and was noticed just before this input offset.
-    Outage(i64, Offset),
+    Outage(i64, Offset, OutageKind),
+    /// From this log time on, which was reached just before this input offset, no deadline of silence passes that is later than the
+    /// value. [`Fact::NO_HOLD`] ends the hold.
+    Hold(i64, Offset),
     /// A recent time at which the input was readable.
     ReadableAt,
     /// Exists until all subjects of alarms have followed a change of the settings.
@@ -41,6 +44,14 @@ pub enum Fact {
     HistoryEnded,
     /// The real time of a release.
     Release(Release),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum OutageKind {
+    /// No active has read the input. It stops every wait.
+    Unreadable,
+    /// The whole topic was silent within `input.max_outage`. It stops only the waits for silence.
+    SilentTopic,
 }
 
 /// Records that an operation removed a series or a subject.
@@ -82,6 +93,8 @@ impl Release {
 }
 
 impl Fact {
+    pub const NO_HOLD: i64 = i64::MAX;
+
     /// These facts only help the active to notice outages, so a replay does not compute them.
     pub(crate) const OBSERVATIONS: [Self; 5] =
         [Self::ReadableAt, Self::LastRecordAt, Self::TrafficSince, Self::SteadyAt, Self::UsualGap];
@@ -120,7 +133,7 @@ impl Fact {
             Self::UsualGap => 10,
             Self::HistoryUntil => 11,
             Self::HistoryEnded => 12,
-            Self::LogTime(_) | Self::Arrival(_) | Self::Outage(..) | Self::Release(_) => {
+            Self::LogTime(_) | Self::Arrival(_) | Self::Outage(..) | Self::Hold(..) | Self::Release(_) => {
                 unreachable!("a fact with an offset")
             }
         }
@@ -130,14 +143,16 @@ impl Fact {
         let (kind, number) = match self {
             Self::LogTime(offset) => (kind::LOG_TIME, offset.0),
             Self::Arrival(offset) => (kind::ARRIVAL, offset.0),
-            Self::Outage(_, offset) => (kind::OUTAGE, offset.0),
+            Self::Outage(_, offset, OutageKind::Unreadable) => (kind::OUTAGE, offset.0),
+            Self::Outage(_, offset, OutageKind::SilentTopic) => (kind::SILENT_TOPIC, offset.0),
+            Self::Hold(_, offset) => (kind::HOLD, offset.0),
             Self::Release(release) => (kind::RELEASE, release.point.before.0),
             single => (kind::CLOCK, single.index() as i64),
         };
         out.push(kind);
         out.extend_from_slice(&number.to_be_bytes());
         match self {
-            Self::Outage(from_ms, _) => out.extend_from_slice(&from_ms.to_be_bytes()),
+            Self::Outage(from_ms, ..) | Self::Hold(from_ms, _) => out.extend_from_slice(&from_ms.to_be_bytes()),
             Self::Release(release) => release.write(out),
             _ => {}
         }
@@ -146,8 +161,11 @@ impl Fact {
     pub(super) fn read_key(kind: u8, rest: &[u8]) -> Option<Self> {
         let (number, rest) = rest.split_first_chunk()?;
         let number = Some(i64::from_be_bytes(*number)).filter(|number| *number >= 0)?;
+        let from_ms = rest.try_into().ok().map(i64::from_be_bytes);
         match kind {
-            kind::OUTAGE => Some(Self::Outage(i64::from_be_bytes(rest.try_into().ok()?), Offset(number))),
+            kind::OUTAGE => Some(Self::Outage(from_ms?, Offset(number), OutageKind::Unreadable)),
+            kind::SILENT_TOPIC => Some(Self::Outage(from_ms?, Offset(number), OutageKind::SilentTopic)),
+            kind::HOLD => Some(Self::Hold(from_ms?, Offset(number))),
             kind::RELEASE => Release::read(Offset(number), rest).map(Self::Release),
             _ if !rest.is_empty() => None,
             kind::LOG_TIME => Some(Self::LogTime(Offset(number))),
@@ -230,8 +248,14 @@ mod tests {
             assert_eq!(key, [&[kind][..], &number.to_be_bytes()].concat());
             assert_eq!(EntryKey::decode(&key), Some(EntryKey::Fact(fact)));
         }
-        let outage = [&[21][..], &9i64.to_be_bytes(), &7i64.to_be_bytes()].concat();
-        assert_eq!(EntryKey::decode(&outage), Some(EntryKey::Fact(Fact::Outage(7, Offset(9)))));
+        for (kind, fact) in [
+            (21, Fact::Outage(7, Offset(9), OutageKind::Unreadable)),
+            (23, Fact::Outage(7, Offset(9), OutageKind::SilentTopic)),
+            (24, Fact::Hold(7, Offset(9))),
+        ] {
+            let key = [&[kind][..], &9i64.to_be_bytes(), &7i64.to_be_bytes()].concat();
+            assert_eq!(EntryKey::decode(&key), Some(EntryKey::Fact(fact)));
+        }
         let point = ReleasePoint { before: Offset(9), changes: 1, log_time_ms: 7 };
         let release = Release { point, kind: ReleaseKind::Forgotten, name: NameHash { device: 5, metric: 6 } };
         let key = [&[22][..], &[9i64, 1, 7, 5, 6].map(i64::to_be_bytes).concat(), &[2]].concat();

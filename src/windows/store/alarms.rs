@@ -16,7 +16,7 @@ use super::tables::series::SeriesTable;
 use super::tables::subjects::{SubjectId, Subjects};
 use super::time::Time;
 use crate::alarms::{Deadline, Heard, Kind, Order, Subject, SubjectKey, Watch};
-use crate::changelog::{Counters, write_subject};
+use crate::changelog::{Counters, Fact, write_subject};
 use crate::settings::{Semantics, Switch};
 
 /// What a store keeps for its alarms.
@@ -261,14 +261,22 @@ impl AlarmRunner<'_> {
         }
     }
 
-    pub(crate) fn subject_deadline(&self, id: SubjectId) -> Option<(i64, Deadline)> {
+    /// The first deadline of a subject that no hold keeps back.
+    pub(crate) fn subject_deadline(&mut self, id: SubjectId) -> Option<(i64, Deadline)> {
         let semantics = self.semantics;
+        let facts = self.time.facts();
+        let held_ms = facts.held_ms();
+        if held_ms != Fact::NO_HOLD {
+            self.state.subjects.timers_mut().hold(held_ms, id);
+        }
         let (key, subject) = self.state.subjects.get(id)?;
-        Some(subject.deadline(semantics.alarms(), key, |rule, start_ms, wait_ms| match rule {
-            _ if semantics.has(Switch::OutagesStopWaits) => self.time.facts().wait_end_ms(start_ms, wait_ms),
-            Some(rule) => self.time.facts().restarted_wait_end_ms(start_ms, wait_ms, rule.outage_min_ms()),
-            None => start_ms.saturating_add(wait_ms),
-        }))
+        let stops_waits = semantics.has(Switch::OutagesStopWaits);
+        subject.deadline(semantics.alarms(), key, |rule, start_ms, wait_ms| match rule {
+            Some(rule) if !stops_waits => Some(facts.restarted_wait_end_ms(start_ms, wait_ms, rule.outage_min_ms())),
+            None if !stops_waits => Some(start_ms.saturating_add(wait_ms)),
+            Some(rule) if rule.kind == Kind::Readings => Some(facts.duration_end_ms(start_ms, wait_ms)),
+            _ => Some(facts.silence_end_ms(start_ms, wait_ms)).filter(|end_ms| *end_ms <= held_ms),
+        })
     }
 
     pub(crate) fn schedule_subject(&mut self, id: SubjectId) {

@@ -4,7 +4,7 @@ use hotspare_types::Offset;
 use hotspare_types::state_machine::Clock;
 
 use super::Store;
-use crate::changelog::{Fact, Timestamps};
+use crate::changelog::{Fact, OutageKind, Timestamps};
 use crate::settings::{Emit, Semantics};
 
 impl Store {
@@ -72,8 +72,14 @@ impl Store {
     }
 
     /// Records an outage fact just before an input offset.
-    pub fn record_outage(&mut self, before: Offset, from_ms: i64, to_ms: i64) {
-        self.engine.change_time(|time, open| time.record_outage(&self.semantics, before, from_ms..to_ms, open));
+    pub fn record_outage(&mut self, before: Offset, from_ms: i64, to_ms: i64, kind: OutageKind) {
+        self.engine.change_time(|time, open| time.record_outage(&self.semantics, before, from_ms..to_ms, kind, open));
+    }
+
+    /// Records a hold fact, and raises log time to `from_ms`. The result is as for [`Store::raise_log_time`].
+    pub fn record_hold(&mut self, before: Offset, from_ms: i64, held_ms: i64, steps_max: usize) -> bool {
+        self.engine.record_hold(&self.semantics, before, from_ms, held_ms, steps_max)
+            && self.raise_log_time(from_ms, steps_max)
     }
 
     /// Whether any alarm event of the history may have yet to be committed.
@@ -115,7 +121,7 @@ impl Store {
         let watched_ms = self.ticked_ms.max(facts.get(Fact::ReadableAt)).unwrap_or(i64::MIN);
         Clock {
             log_time_ms: self.log_time_ms(),
-            waited_until_ms: self.log_time_ms().max(watched_ms),
+            waited_until_ms: self.log_time_ms().max(watched_ms).min(facts.held_ms()),
             is_used: semantics.uses_log_time() || !self.engine.alarms().subjects().is_unused(),
             has_overdue_timers: self.engine.has_overdue_timers(semantics),
             is_real_time: facts.last_arrival().is_some(),

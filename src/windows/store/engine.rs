@@ -5,6 +5,7 @@ mod commit;
 mod dead_letter;
 mod expiry;
 pub(crate) mod explain;
+mod holds;
 mod limits;
 mod log_time;
 mod overdue;

@@ -233,7 +233,9 @@ impl StateMachine for Store {
         if !self.engine.pass_history(&self.semantics, next_input, timers_max) {
             return false;
         }
-        let log_time_ms = self.engine.input_watch(&self.semantics).hold_log_time(log_time_ms);
+        let Some(log_time_ms) = self.engine.update_hold(&self.semantics, next_input, log_time_ms, timers_max) else {
+            return false;
+        };
         self.engine.input_watch(&self.semantics).note_readable(next_input, log_time_ms);
         let is_done = self.engine.tick(&self.semantics, next_input, log_time_ms, timers_max);
         self.ticked_ms = self.ticked_ms.max(is_done.then_some(log_time_ms));

@@ -10,7 +10,7 @@ use hotspare_types::state_machine::InputObservation;
 
 use super::open_batch::OpenBatch;
 use super::tables::facts::Facts;
-use crate::changelog::{Fact, Timestamps};
+use crate::changelog::{Fact, OutageKind, Timestamps};
 use crate::settings::{Semantics, Switch};
 
 /// How long facts with an offset stay in the state. `verify` and `recompute` need them to replay the input.
@@ -62,6 +62,12 @@ impl Time {
     #[inline]
     pub(crate) fn log_time_ms(&self) -> i64 {
         self.log_time_ms
+    }
+
+    /// The time up to which the absence of records means something: log time, unless a hold is in force.
+    #[inline]
+    pub(crate) fn silence_time_ms(&self) -> i64 {
+        self.log_time_ms.min(self.facts.held_ms())
     }
 
     #[inline]
@@ -125,13 +131,15 @@ impl Time {
     /// time shows that the timestamp is too old.
     #[inline]
     pub(crate) fn identity_time_ms(&self) -> i64 {
-        if self.timestamp_ms < self.log_time_ms { self.arrival_ms() } else { self.timestamp_ms }
+        if self.timestamp_ms < self.silence_time_ms() { self.arrival_ms() } else { self.timestamp_ms }
     }
 
-    /// The log time at which a deduplication key of this age expires.
+    /// The log time at which a deduplication key of this age expires. A hold keeps the keys, because a bridge may send its
+    /// last records again.
     #[inline]
     pub(crate) fn identity_end_ms(&self, semantics: &Semantics, since_ms: i64) -> Option<i64> {
-        self.facts.get(Fact::IdentitiesSince).unwrap_or(i64::MIN).max(since_ms).checked_add(semantics.dedup_keep_ms()?)
+        let since_ms = self.facts.get(Fact::IdentitiesSince).unwrap_or(i64::MIN).max(since_ms);
+        since_ms.checked_add(semantics.dedup_keep_ms()?).filter(|end_ms| *end_ms <= self.facts.held_ms())
     }
 
     /// The time at which the series of the current record count as active.
@@ -191,7 +199,7 @@ impl Time {
         while let Some((fact, offset)) = self.facts.expired(now_ms.saturating_sub(FACTS_KEPT_MS)) {
             self.facts.change(fact, None, open);
             // A broker's timestamps repeat what the facts said. A producer's do not.
-            if self.facts.get(Fact::ActiveSince).is_some() || matches!(fact, Fact::Release(_)) {
+            if self.facts.get(Fact::ActiveSince).is_some() || matches!(fact, Fact::Release(_) | Fact::Hold(..)) {
                 self.facts.raise(Fact::ReplayFrom, offset.0.saturating_add(1), open);
             }
         }
@@ -218,7 +226,7 @@ impl Time {
 
     /// After a backlog, log time would leap past the deduplication keys of devices whose clocks are behind.
     fn would_leap_past_identities(&self, semantics: &Semantics, arrival_ms: i64) -> bool {
-        let lag_ms = arrival_ms.saturating_sub(self.log_time_ms);
+        let lag_ms = arrival_ms.saturating_sub(self.silence_time_ms());
         semantics.dedup_keep_ms().is_some_and(|keep_ms| lag_ms > (keep_ms / 2).max(BACKLOG_MIN_MS))
     }
 
@@ -261,13 +269,14 @@ impl Time {
         semantics: &Semantics,
         before: Offset,
         outage: Range<i64>,
+        kind: OutageKind,
         open: &mut OpenBatch,
     ) {
         open.has_clock_changes = true;
-        self.facts.change(Fact::Outage(outage.start, before), Some(outage.end), open);
+        self.facts.change(Fact::Outage(outage.start, before, kind), Some(outage.end), open);
         let Some(kept_from_ms) = self.first_needed_outage_ms(semantics, outage.start) else { return };
         for (fact, _) in self.facts.iter().collect::<Vec<_>>() {
-            if let Fact::Outage(from_ms, offset) = fact
+            if let Fact::Outage(from_ms, offset, _) = fact
                 && from_ms < kept_from_ms
             {
                 self.facts.change(fact, None, open);
@@ -302,8 +311,10 @@ impl Time {
     /// Sets log time back. The series follow in as many commits as the limits require, before log time or a record moves on.
     pub(crate) fn set_back(&mut self, to_ms: i64, open: &mut OpenBatch) {
         self.log_time_ms = to_ms;
-        self.facts.delete(open, |fact, value| {
-            (matches!(fact, Fact::LogTime(_) | Fact::Outage(..)) || Fact::OBSERVATIONS.contains(&fact)) && value > to_ms
+        self.facts.delete(open, |fact, value| match fact {
+            Fact::Hold(from_ms, _) => from_ms > to_ms,
+            Fact::LogTime(_) | Fact::Outage(..) => value > to_ms,
+            _ => Fact::OBSERVATIONS.contains(&fact) && value > to_ms,
         });
         for fact in [Fact::ActiveSince, Fact::ForgottenEnd, Fact::IdentitiesSince] {
             if self.facts.get(fact) > Some(to_ms) {
@@ -316,14 +327,19 @@ impl Time {
     /// See [`super::Store::rebase_facts`].
     pub(crate) fn rebase_facts(&mut self, open: &mut OpenBatch) {
         let arrival = self.facts.last_arrival();
-        let outages: Vec<_> = self.facts.outages().collect();
+        let rebased = |(fact, value)| match fact {
+            Fact::Outage(from_ms, _, kind) => Some((Fact::Outage(from_ms, Offset(0), kind), value)),
+            Fact::Hold(from_ms, _) => Some((Fact::Hold(from_ms, Offset(0)), value)),
+            _ => None,
+        };
+        let kept: Vec<_> = self.facts.iter().filter_map(rebased).collect();
         self.facts.delete(open, |fact, _| {
-            matches!(fact, Fact::LogTime(_) | Fact::Arrival(_) | Fact::Outage(..) | Fact::ReplayFrom)
+            matches!(fact, Fact::LogTime(_) | Fact::Arrival(_) | Fact::Outage(..) | Fact::Hold(..) | Fact::ReplayFrom)
                 || matches!(fact, Fact::HistoryUntil | Fact::HistoryEnded | Fact::Release(_))
         });
         self.facts.change(Fact::Arrival(Offset(0)), arrival.map(Timestamps::value), open);
-        for (from_ms, to_ms) in outages {
-            self.facts.change(Fact::Outage(from_ms, Offset(0)), Some(to_ms), open);
+        for (fact, value) in kept {
+            self.facts.change(fact, Some(value), open);
         }
     }
 }

@@ -122,9 +122,15 @@ impl Engine {
 
     pub(super) fn next_deadline(&mut self, semantics: &Semantics, id: SeriesId) -> Option<(i64, ExpiryAction)> {
         let since_ms = self.time.silent_since_ms(semantics);
-        let wait_end_ms = |start_ms, wait_ms| self.time.facts().wait_end_ms(start_ms, wait_ms);
-        self.series
-            .inspect(id, semantics.windows(), |series| deadlines(series, semantics, since_ms, wait_end_ms).min())?
+        let held_ms = self.time.facts().held_ms();
+        if held_ms != Fact::NO_HOLD {
+            self.series.timers_mut().hold(held_ms, id);
+        }
+        let wait_end_ms = |start_ms, wait_ms| self.time.facts().silence_end_ms(start_ms, wait_ms);
+        let may_pass = |(due_ms, action): &(i64, _)| *due_ms <= held_ms || matches!(action, ExpiryAction::Announce(_));
+        self.series.inspect(id, semantics.windows(), |series| {
+            deadlines(series, semantics, since_ms, wait_end_ms).filter(may_pass).min()
+        })?
     }
 
     /// The deadline of the oldest deduplication key.
@@ -211,6 +217,9 @@ impl Engine {
         if self.outage_version != self.time.facts().outage_version() {
             self.recheck_timers();
         }
+        let held_ms = self.time.facts().held_ms();
+        self.series.timers_mut().follow_hold(held_ms);
+        self.alarms.subjects_mut().timers_mut().follow_hold(held_ms);
     }
 
     /// Drops the timers that the active has already handled. A standby calls this at each commit. It computes no deadlines if

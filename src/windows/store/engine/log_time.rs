@@ -75,7 +75,13 @@ impl Engine {
     }
 
     /// Like [`Self::record_log_time`], but leaves timers overdue if the rules allow that.
-    fn record_rise(&mut self, semantics: &Semantics, before: Offset, log_time_ms: i64, steps_max: usize) -> bool {
+    pub(super) fn record_rise(
+        &mut self,
+        semantics: &Semantics,
+        before: Offset,
+        log_time_ms: i64,
+        steps_max: usize,
+    ) -> bool {
         if !self.continue_change(semantics, steps_max) {
             return false;
         }
@@ -126,6 +132,9 @@ impl Engine {
         }
         if arrival.is_append_time {
             self.input_watch(semantics).note_readable(arrival.offset, arrival.timestamp_ms);
+            if !self.end_hold(semantics, arrival.offset, arrival.timestamp_ms, steps_max) {
+                return false;
+            }
         }
         self.move_log_time(semantics, self.time.proven_by(arrival.timestamp_ms), steps_max)
             && self.fire_share(semantics, steps_max)

@@ -55,6 +55,8 @@ impl Engine {
             && (self.series.timers().may_be_due(log_time_ms)
                 || self.alarms.subjects().timers().may_be_due(log_time_ms)
                 || self.identity_deadline_ms(semantics).is_some_and(|due_ms| due_ms <= log_time_ms)
+                || self.series.timers().has_ended_hold(self.time.facts().held_ms())
+                || self.alarms.subjects().timers().has_ended_hold(self.time.facts().held_ms())
                 || self.outage_version != self.time.facts().outage_version())
     }
 

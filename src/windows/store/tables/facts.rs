@@ -8,7 +8,7 @@ use hotspare_types::Offset;
 
 use super::digest::EntryWriter;
 use super::{EntryVisitor, Table};
-use crate::changelog::{EntryKey, Fact, Release, Timestamps, log_time_value};
+use crate::changelog::{EntryKey, Fact, OutageKind, Release, Timestamps, log_time_value};
 use crate::store::open_batch::OpenBatch;
 
 /// How long producers may take to reconnect after an outage.
@@ -19,7 +19,8 @@ const RECONNECT_MAX_MS: i64 = 60_000;
 pub(crate) struct Facts {
     log_times: BTreeMap<Offset, i64>,
     arrivals: BTreeMap<Offset, i64>,
-    outages: BTreeMap<(i64, Offset), i64>,
+    outages: BTreeMap<(i64, Offset, OutageKind), i64>,
+    holds: BTreeMap<(i64, Offset), i64>,
     releases: BTreeMap<Release, i64>,
     single: [Option<i64>; Fact::SINGLE.len()],
     /// The committed values of the facts that the open batch has changed.
@@ -40,7 +41,8 @@ impl Facts {
         match fact {
             Fact::LogTime(offset) => self.log_times.get(&offset),
             Fact::Arrival(offset) => self.arrivals.get(&offset),
-            Fact::Outage(from_ms, offset) => self.outages.get(&(from_ms, offset)),
+            Fact::Outage(from_ms, offset, kind) => self.outages.get(&(from_ms, offset, kind)),
+            Fact::Hold(from_ms, offset) => self.holds.get(&(from_ms, offset)),
             Fact::Release(release) => self.releases.get(&release),
             single => self.single[single.index()].as_ref(),
         }
@@ -87,8 +89,9 @@ impl Facts {
         match fact {
             Fact::LogTime(offset) => replace(&mut self.log_times, offset, value),
             Fact::Arrival(offset) => replace(&mut self.arrivals, offset, value),
-            Fact::Outage(from_ms, offset) => {
-                replace(&mut self.outages, (from_ms, offset), value).inspect(|_| self.outage_version += 1)
+            Fact::Hold(from_ms, offset) => replace(&mut self.holds, (from_ms, offset), value),
+            Fact::Outage(from_ms, offset, kind) => {
+                replace(&mut self.outages, (from_ms, offset, kind), value).inspect(|_| self.outage_version += 1)
             }
             Fact::Release(release) => replace(&mut self.releases, release, value),
             single => std::mem::replace(&mut self.single[single.index()], value),
@@ -98,10 +101,14 @@ impl Facts {
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Fact, i64)> {
         let log_times = self.log_times.iter().map(|(offset, value)| (Fact::LogTime(*offset), *value));
         let arrivals = self.arrivals.iter().map(|(offset, value)| (Fact::Arrival(*offset), *value));
-        let outages = self.outages.iter().map(|((from_ms, offset), to_ms)| (Fact::Outage(*from_ms, *offset), *to_ms));
+        let outages = self
+            .outages
+            .iter()
+            .map(|((from_ms, offset, kind), to_ms)| (Fact::Outage(*from_ms, *offset, *kind), *to_ms));
+        let holds = self.holds.iter().map(|((from_ms, offset), held_ms)| (Fact::Hold(*from_ms, *offset), *held_ms));
         let single = Fact::SINGLE.into_iter().zip(self.single).filter_map(|(fact, value)| Some((fact, value?)));
         let releases = self.releases.iter().map(|(release, time_ms)| (Fact::Release(*release), *time_ms));
-        log_times.chain(arrivals).chain(outages).chain(single).chain(releases)
+        log_times.chain(arrivals).chain(outages).chain(holds).chain(single).chain(releases)
     }
 
     pub(crate) fn releases(&self) -> &BTreeMap<Release, i64> {
@@ -110,17 +117,34 @@ impl Facts {
 
     /// The start and the end of each outage, in order.
     pub(crate) fn outages(&self) -> impl DoubleEndedIterator<Item = (i64, i64)> {
-        self.outages.iter().map(|((from_ms, _), to_ms)| (*from_ms, *to_ms))
+        self.outages.iter().map(|((from_ms, ..), to_ms)| (*from_ms, *to_ms))
     }
 
-    /// The log time at which a wait ends. Outages stop the wait, and it does not end while producers may be reconnecting.
+    /// No deadline of silence passes that is later than this.
     #[inline]
-    pub(crate) fn wait_end_ms(&self, start_ms: i64, wait_ms: i64) -> i64 {
+    pub(crate) fn held_ms(&self) -> i64 {
+        self.holds.last_key_value().map_or(Fact::NO_HOLD, |(_, held_ms)| *held_ms)
+    }
+
+    /// The log time at which a wait for silence ends.
+    #[inline]
+    pub(crate) fn silence_end_ms(&self, start_ms: i64, wait_ms: i64) -> i64 {
+        self.wait_end_ms(start_ms, wait_ms, |_| true)
+    }
+
+    /// The log time at which the rest of a `for` or `clear_for` ends.
+    pub(crate) fn duration_end_ms(&self, start_ms: i64, wait_ms: i64) -> i64 {
+        self.wait_end_ms(start_ms, wait_ms, |kind| kind == OutageKind::Unreadable)
+    }
+
+    /// Outages stop the wait, and it does not end while producers may be reconnecting.
+    #[inline]
+    fn wait_end_ms(&self, start_ms: i64, wait_ms: i64, is_stopped_by: impl Fn(OutageKind) -> bool) -> i64 {
         let mut end_ms = start_ms.saturating_add(wait_ms);
         let later = self.outages.iter().rev().take_while(|(_, to_ms)| **to_ms > start_ms);
         let Some((first, _)) = later.last() else { return end_ms };
         let mut reconnected_ms = i64::MIN;
-        for (&(from_ms, _), &to_ms) in self.outages.range(first..) {
+        for (&(from_ms, ..), &to_ms) in self.outages.range(first..).filter(|((.., kind), _)| is_stopped_by(*kind)) {
             if end_ms <= from_ms {
                 break;
             }
@@ -164,8 +188,14 @@ impl Facts {
         self.last_arrival()?.producer_ms()
     }
 
-    /// The oldest fact with a time up to `until_ms`, and its offset. The arrival fact in force never expires.
+    /// The oldest fact with a time up to `until_ms`, and its offset. The arrival fact and the hold in force never expire.
     pub(crate) fn expired(&self, until_ms: i64) -> Option<(Fact, Offset)> {
+        if let Some((&(from_ms, offset), &held_ms)) = self.holds.first_key_value()
+            && from_ms <= until_ms
+            && (self.holds.len() > 1 || held_ms == Fact::NO_HOLD)
+        {
+            return Some((Fact::Hold(from_ms, offset), offset));
+        }
         let log_time = self.log_times.first_key_value().filter(|(_, time_ms)| **time_ms <= until_ms);
         let is_expired = |value: i64| self.arrivals.len() > 1 && Timestamps::from_value(value).time_ms() <= until_ms;
         let arrival = self.arrivals.first_key_value().filter(|(_, value)| is_expired(**value));
@@ -200,6 +230,7 @@ impl Table for Facts {
 
     fn bytes(&self) -> usize {
         (self.log_times.len() + self.arrivals.len()) * 2 * size_of::<(Offset, i64)>()
+            + self.holds.len() * 2 * size_of::<(i64, Offset, i64)>()
             + self.releases.len() * 2 * size_of::<(Release, i64)>()
     }
 }

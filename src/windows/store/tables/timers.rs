@@ -1,7 +1,7 @@
 //! Log-time timers for the expiry of series and of the subjects of alarms.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeSet, BinaryHeap};
 
 use crate::store::ids::SeriesId;
 use crate::store::work;
@@ -22,6 +22,9 @@ pub(crate) struct Timers {
     firing: Vec<SeriesId>,
     firing_ms: i64,
     unchecked: Vec<SeriesId>,
+    /// The series whose timers leave out a deadline, because a hold keeps back those after `held_ms`.
+    held: BTreeSet<SeriesId>,
+    held_ms: i64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -41,13 +44,13 @@ impl Timers {
     /// The approximate memory use.
     pub(crate) fn bytes(&self) -> usize {
         self.heap.capacity() * size_of::<(i64, SeriesId)>()
-            + (self.firing.capacity() + self.unchecked.capacity()) * size_of::<SeriesId>()
+            + (self.firing.capacity() + self.unchecked.capacity() + 2 * self.held.len()) * size_of::<SeriesId>()
             + self.scheduled_ms.len() * size_of::<i64>()
     }
 
     /// Whether no series waits for a deadline.
     pub(crate) fn is_idle(&self) -> bool {
-        !self.may_be_due(NEVER)
+        !self.may_be_due(NEVER) && self.held.is_empty()
     }
 
     /// If this is false, no deadline lies at or before `until_ms`.
@@ -88,6 +91,26 @@ impl Timers {
     pub(crate) fn recheck(&mut self, id: SeriesId) {
         if self.advance(UNCHECKED, id) {
             self.unchecked.push(id);
+        }
+    }
+
+    /// Notes that the timer of a series leaves out its deadlines of silence after `held_ms`.
+    pub(crate) fn hold(&mut self, held_ms: i64, id: SeriesId) {
+        self.held_ms = if self.held.is_empty() { held_ms } else { self.held_ms.min(held_ms) };
+        self.held.insert(id);
+    }
+
+    /// Whether some timers were set for an earlier hold than this one.
+    #[inline]
+    pub(crate) fn has_ended_hold(&self, held_ms: i64) -> bool {
+        !self.held.is_empty() && self.held_ms < held_ms
+    }
+
+    /// Has those timers checked again.
+    #[inline]
+    pub(crate) fn follow_hold(&mut self, held_ms: i64) {
+        if self.has_ended_hold(held_ms) {
+            std::mem::take(&mut self.held).into_iter().for_each(|id| self.recheck(id));
         }
     }
 
@@ -137,6 +160,7 @@ impl Timers {
             self.scheduled_ms.truncate(slots as usize);
             self.scheduled_ms.shrink_to_fit();
             self.unchecked.retain(|id| id.0 < slots);
+            self.held.retain(|id| id.0 < slots);
         }
         for ids in [&mut self.firing, &mut self.unchecked] {
             if ids.len() < ids.capacity() / 4 {

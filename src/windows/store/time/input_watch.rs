@@ -9,7 +9,7 @@ use hotspare_types::state_machine::InputObservation;
 use hotspare_types::{InputSilence, Offset};
 
 use super::Time;
-use crate::changelog::Fact;
+use crate::changelog::{Fact, OutageKind};
 use crate::settings::{Semantics, Switch};
 use crate::store::open_batch::OpenBatch;
 
@@ -61,13 +61,15 @@ impl InputWatch<'_> {
         (is_silent && (was_steady || held_until_ms.is_some())).then_some(InputSilence { since_ms, held_until_ms })
     }
 
-    /// Limits a proven log time. During a hold, only a later record shows that the devices could reach Kafka.
-    pub(crate) fn hold_log_time(&self, proven_ms: i64) -> i64 {
-        let is_held = self.held_until_ms().is_some_and(|until_ms| proven_ms < until_ms);
-        let record_ms =
-            self.last_record_ms().map(|record_ms| record_ms.saturating_sub(self.time.arrival_tolerance_ms()));
-        let limit_ms = is_held.then(|| record_ms.max(self.time.facts.last_log_time_ms())).flatten();
-        limit_ms.map_or(proven_ms, |limit_ms| proven_ms.min(limit_ms))
+    /// The time up to which silence counts, once the input is consumed up to `proven_ms`. Within `max_outage`, only a later record
+    /// shows that the devices could reach Kafka.
+    pub(crate) fn silence_limit_ms(&self, proven_ms: i64) -> i64 {
+        match (self.held_until_ms(), self.last_record_ms()) {
+            (Some(until_ms), Some(record_ms)) if proven_ms < until_ms => {
+                record_ms.saturating_sub(self.time.arrival_tolerance_ms())
+            }
+            _ => Fact::NO_HOLD,
+        }
     }
 
     /// Notes that the input was readable at `time_ms`, to which log time is about to rise. First records an outage if no active
@@ -91,8 +93,9 @@ impl InputWatch<'_> {
     fn note_interruption(&mut self, before: Offset, seen: InputObservation) {
         let Some(((from_ms, to_ms), min_ms)) = seen.interruption_ms.zip(self.outage_min_ms()) else { return };
         let known_ms = self.known_until_ms();
-        // Outages are recorded in order, so this one includes what is still open: the time before the tenure, or a hold.
-        let is_open = seen.since_ms.saturating_sub(known_ms) > min_ms || self.is_held_silence(from_ms);
+        // Outages are recorded in order, so this one includes what is still open: the time before the tenure, or held log time.
+        let is_log_time_held = !self.semantics.has(Switch::HoldFacts) && self.is_held_silence(from_ms);
+        let is_open = seen.since_ms.saturating_sub(known_ms) > min_ms || is_log_time_held;
         if known_ms < to_ms {
             let from_ms = from_ms.saturating_sub(self.time.arrival_tolerance_ms());
             let from_ms = if is_open { known_ms } else { known_ms.max(from_ms) };
@@ -107,7 +110,34 @@ impl InputWatch<'_> {
     }
 
     fn record_outage(&mut self, before: Offset, outage: Range<i64>) {
-        self.time.record_outage(self.semantics, before, outage, self.open);
+        if self.semantics.has(Switch::HoldFacts) && self.is_held_silence(outage.start) {
+            self.record_silent_topic(before, outage.start);
+        }
+        self.time.record_outage(self.semantics, before, outage, OutageKind::Unreadable, self.open);
+    }
+
+    /// Records the part of the topic's silence up to `to_ms` that no outage covers yet.
+    fn record_silent_topic(&mut self, before: Offset, to_ms: i64) {
+        let record_ms = self.time.facts.get(Fact::LastRecordAt).unwrap_or(i64::MIN);
+        let outage_end_ms = self.time.facts.outages().next_back().map_or(i64::MIN, |(_, end_ms)| end_ms);
+        let from_ms = record_ms
+            .saturating_sub(self.time.arrival_tolerance_ms())
+            .max(outage_end_ms)
+            .max(self.time.silence_time_ms().saturating_add(1));
+        if from_ms < to_ms {
+            self.time.record_outage(self.semantics, before, from_ms..to_ms, OutageKind::SilentTopic, self.open);
+        }
+    }
+
+    /// Records that a held silence was an outage, because the record at `record_ms` has ended it.
+    fn end_held_silence(&mut self, before: Offset, record_ms: i64) {
+        if self.semantics.has(Switch::HoldFacts) {
+            // The time in which no active has watched stops more waits, so it goes first.
+            self.note_readable(before, record_ms);
+            self.record_silent_topic(before, record_ms);
+        } else if self.known_until_ms() < record_ms {
+            self.record_outage(before, self.known_until_ms()..record_ms);
+        }
     }
 
     /// No new outage can begin before this time. Some timers of the millisecond after log time may have fired already.
@@ -150,8 +180,8 @@ impl InputWatch<'_> {
             return;
         }
         self.open.has_clock_changes = true;
-        if self.is_held_silence(record_ms) && self.known_until_ms() < record_ms {
-            self.record_outage(next_input, self.known_until_ms()..record_ms);
+        if self.is_held_silence(record_ms) {
+            self.end_held_silence(next_input, record_ms);
         }
         self.time.facts.change(Fact::LastRecordAt, Some(record_ms), self.open);
         // Gaps near the timeout are not steady traffic, or their jitter would look like silence.
