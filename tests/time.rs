@@ -5,6 +5,7 @@ mod days;
 mod fleets;
 mod partition;
 mod silence;
+mod subjects;
 
 use std::ops::Range;
 

@@ -91,6 +91,9 @@ pub struct InputSection {
     /// `silent` wait for up to this duration, and the cluster is degraded. Set it only for a topic that never sleeps.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_outage: Option<String>,
+    /// How long a silent device keeps its alarms beyond `window.retention`. If absent: `30d`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alarm_retention: Option<String>,
     /// The format of the record values: `json`, `avro`, `protobuf`, `cbor`, `msgpack`, `csv`, `senml` or `influx`.
     pub format: Format,
     /// `gzip` if producers compress each value themselves.
@@ -176,6 +179,7 @@ impl Default for InputSection {
             overrides: BTreeMap::new(),
             start: InputStart::Earliest,
             max_outage: None,
+            alarm_retention: None,
             format: Format::Json,
             records: None,
             each: None,
@@ -293,6 +297,7 @@ impl InputSection {
     pub fn apply_compatible_changes(&mut self, new: &Self, may_add_values: bool) {
         self.start = new.start;
         self.max_outage.clone_from(&new.max_outage);
+        self.alarm_retention.clone_from(&new.alarm_retention);
         self.allow_nan = new.allow_nan;
         self.skip_unmapped = new.skip_unmapped;
         self.limits.clone_from(&new.limits);

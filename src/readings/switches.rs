@@ -128,4 +128,8 @@ switches! {
 
     /// `max_outage` holds only the deadlines of silence. Otherwise it holds log time, and so every deadline.
     HoldFacts: 5..,
+    /// A subject that outlasts `retention` counts towards no limit, and is evicted when its room is needed.
+    DeadSubjects: 5..,
+    /// The settings that came with format level 8 are available.
+    Level8Settings: 5..,
 }

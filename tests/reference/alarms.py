@@ -14,8 +14,6 @@ from outages import wait_end
 
 from config import Config
 
-FORGET_MS = 30 * 86_400_000
-
 
 class Open(NamedTuple):
     id: str
@@ -36,6 +34,7 @@ class Subject:
     open: dict[str, Open] = field(default_factory=dict)  # by the name of the rule
     durations: dict[str, int] = field(default_factory=dict)  # the start of each running `for`, or `clear_for` if the alarm is open
     heard_ms: int | None = None
+    is_dead: bool = False
 
     def order(self) -> tuple[bytes, bool, bytes]:
         return self.device, self.metric is not None, (self.metric or "").encode()
@@ -54,11 +53,24 @@ class Alarms:
     def see_reading(self, device: bytes, outcome: str, reading: Seen) -> None:
         """A reading that is not rejected, or only for its time."""
         for metric in [None] if reading.is_missing else [None, reading.metric]:
-            has_room = outcome not in ("late", "rejected") or len(self.subjects) < 2 * self.config.input.max_series
-            if self._rules(metric) and has_room and outcome != "duplicate" and not reading.is_missing:
-                self.subjects.setdefault((device, metric), Subject(device, metric, reading.arrival_ms, reading.labels))
+            is_new = self._rules(metric) and (device, metric) not in self.subjects and outcome != "duplicate" and not reading.is_missing
+            if is_new and (outcome not in ("late", "rejected") or self._make_room(reading.arrival_ms)):
+                self.subjects[device, metric] = Subject(device, metric, reading.arrival_ms, reading.labels)
             if (subject := self.subjects.get((device, metric))) and outcome != "duplicate":
                 self._hear(subject, reading)
+
+    def _make_room(self, now_ms: int) -> bool:
+        dead = [subject for subject in self.subjects.values() if subject.is_dead]
+        if len(self.subjects) - len(dead) >= 2 * self.config.input.max_series:
+            return False
+        if len(self.subjects) >= 2 * self.config.input.max_series:
+            self._forget(min(dead, key=lambda subject: (subject.active_ms, subject.order())), now_ms)
+        return True
+
+    def _forget(self, subject: Subject, time_ms: int) -> None:
+        for rule in sorted(self._rules(subject.metric), key=lambda it: it.name):
+            self._clear(subject, rule.name, "forgotten", time_ms, None, subject.labels)
+        del self.subjects[subject.device, subject.metric]
 
     def _hear(self, subject: Subject, reading: Seen) -> None:
         rules, previous = self._rules(subject.metric), subject.followed
@@ -70,7 +82,7 @@ class Alarms:
             for rule in rules:
                 if 0 < rule.silent_ms <= reading.arrival_ms - subject.active_ms:
                     subject.durations.pop(rule.name, None)
-            subject.active_ms, subject.heard_ms = reading.arrival_ms, None
+            subject.active_ms, subject.heard_ms, subject.is_dead = reading.arrival_ms, None, False
         if previous and order == "step":
             step_ms = reading.time_ms - reading.elapsed(previous) - previous.time_ms
             for name in running:
@@ -141,14 +153,15 @@ class Alarms:
         while due := [entry for subject in self.subjects.values() for entry in self._deadlines(subject) if is_due(*entry)]:
             deadline_ms, subject, rule = min(due, key=lambda entry: (entry[0], entry[1].order()))  # of equals the first
             if rule is None:
-                for each in sorted(self._rules(subject.metric), key=lambda it: it.name):
-                    self._clear(subject, each.name, "forgotten", deadline_ms, None, subject.labels)
-                del self.subjects[subject.device, subject.metric]
+                self._forget(subject, deadline_ms)
             elif rule.silent_ms:
                 since_ms = subject.active_ms if subject.heard_ms is None else min(subject.heard_ms, subject.active_ms)
                 self._raise(subject, rule, since_ms, deadline_ms, subject.followed and subject.followed.value, subject.labels)
             else:
                 self._complete_duration(subject, rule)
+        if retention_ms := self.config.windows[0].retention_ms:
+            for subject in self.subjects.values():
+                subject.is_dead |= is_due(wait_end(self.outages, subject.active_ms, retention_ms), subject, None)
 
     def _deadlines(self, subject: Subject) -> Iterator[tuple[int, Subject, AlarmRule | None]]:
         """Those of the rules in their order, then that of forgetting."""
@@ -160,7 +173,7 @@ class Alarms:
         longest_ms = max(max(rule.silent_ms, rule.for_ms, rule.clear_for_ms) for rule in self.config.alarms)
         kept_ms = self.config.windows[0].retention_ms or 0
         if not kept_ms or subject.raised or any(it.kind() == "readings" and it.name in subject.durations for it in self.config.alarms):
-            kept_ms += FORGET_MS + longest_ms
+            kept_ms += self.config.input.alarm_retention_ms + longest_ms
         yield wait_end(self.outages, subject.active_ms, kept_ms), subject, None
 
     def change(self, config: Config, log_time_ms: int, known: list[tuple[int, bytes, str, Labels]]) -> None:

@@ -11,7 +11,8 @@ const RECORDS_PER_CONFIG: usize = 300;
 const START_MS: i64 = 1_704_067_200_000;
 const DEVICES: [&str; 4] = ["a", "ab", "b", "ü\""];
 
-const INPUT: &str = "[input]\ntopic = 't'\n[[input.value]]\nname = 'v'\npointer = '/v'\n\
+const LIMITS: [&str; 4] = ["", "", "alarm_retention = '10m'\n", "limits.max_series = 4\n"];
+const INPUT: &str = "[[input.value]]\nname = 'v'\npointer = '/v'\n\
     [[input.value]]\nname = 'u'\npointer = '/u'\n[[input.label]]\nname = 'limit'\npointer = '/limit'\n\
     [output]\nvariance = 'sample'\n";
 const DEDUP: [&str; 2] = ["", "[input.dedup]\nby = 'reading'\nkeep = '10m'\n"];
@@ -70,7 +71,7 @@ fn pick<T: Copy>(random: &mut ChaCha8Rng, choices: &[T]) -> T {
 
 /// The settings without alarms. The windows are called `w0`, `w1` and so on.
 fn base_config(random: &mut ChaCha8Rng, windows: usize) -> String {
-    let mut config = format!("{INPUT}{}", pick(random, &DEDUP));
+    let mut config = format!("[input]\ntopic = 't'\n{}{INPUT}{}", pick(random, &LIMITS), pick(random, &DEDUP));
     let retention = pick(random, &RETENTIONS);
     for window in 0..windows {
         let shape = pick(random, &SHAPES);

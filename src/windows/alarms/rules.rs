@@ -11,8 +11,8 @@ use hotspare_types::InputPartition;
 
 use super::condition::{Conditions, Dialect, Variable};
 
-/// A subject is forgotten this long after its last alarm could have been raised, unless `retention` applies.
-const KEPT_MS: i64 = 30 * 86_400_000;
+/// The default of `input.alarm_retention`.
+const EXTRA_RETENTION_MS: i64 = 30 * 86_400_000;
 /// A failover and the steps of log time take less than this, so a shorter gap is never an outage.
 const OUTAGE_MIN_MS: i64 = 5_000;
 /// Without [`Switch::OutagesStopWaits`], a rule heeds the outages that are longer than its wait divided by this.
@@ -112,6 +112,8 @@ pub struct Alarms {
     /// All metrics, if the mapping names them.
     metrics: Option<BTreeSet<String>>,
     retention_ms: Option<i64>,
+    /// The value of `input.alarm_retention`.
+    pub(crate) extra_retention_ms: i64,
     longest_wait_ms: i64,
     /// Whether some rule has `only`.
     pub(crate) has_filters: bool,
@@ -144,6 +146,7 @@ impl Alarms {
             source: None,
             metrics,
             retention_ms,
+            extra_retention_ms: EXTRA_RETENTION_MS,
             outage_min_ms,
             dialect,
         }
@@ -153,8 +156,13 @@ impl Alarms {
     pub(crate) fn kept_ms(&self, has_alarms: bool) -> i64 {
         match self.retention_ms {
             Some(retention_ms) if !has_alarms || !self.dialect.has(Switch::AlarmsOutlastRetention) => retention_ms,
-            retention_ms => retention_ms.unwrap_or(0) + KEPT_MS + self.longest_wait_ms,
+            retention_ms => retention_ms.unwrap_or(0) + self.extra_retention_ms + self.longest_wait_ms,
         }
+    }
+
+    /// The silence after which a subject that is still kept is dead.
+    pub(super) fn dead_after_ms(&self) -> Option<i64> {
+        self.retention_ms.filter(|_| self.dialect.has(Switch::DeadSubjects))
     }
 
     pub(crate) fn rule(&self, name: &str) -> Option<&Rule> {
@@ -211,6 +219,7 @@ impl Alarms {
     }
 
     pub(crate) fn fingerprint(&self, canonical: &mut Canonical) {
+        canonical.number("input.alarm_retention", self.extra_retention_ms, EXTRA_RETENTION_MS);
         for Rule { name, kind, metrics, conditions, wait_ms, clear_wait_ms, only, labels, summary } in &self.rules {
             canonical.text("alarm.name", name);
             canonical.number("alarm.kind", kind.code().into(), -1);

@@ -22,6 +22,8 @@ pub(crate) struct Subject {
     pub(crate) active_ms: i64,
     /// The time of the last sign of life, if that came before the subject was watched.
     pub(crate) heard_ms: Option<i64>,
+    /// Whether the subject has been silent for longer than `retention`.
+    pub(crate) is_dead: bool,
     pub(crate) followed: Option<Followed>,
     pub(crate) disorder: Option<Box<Disorder>>,
     pub(crate) labels: Box<[u8]>,
@@ -80,6 +82,7 @@ pub(crate) enum Deadline {
     /// Holds the index of the rule.
     Rule(usize),
     Forget,
+    MarkDead,
 }
 
 impl Subject {
@@ -132,6 +135,12 @@ impl Subject {
         last.time_ms = time_ms;
     }
 
+    /// Where a dead subject stands in the order of eviction.
+    #[inline]
+    pub(crate) fn dead_rank(&self) -> Option<i64> {
+        self.is_dead.then_some(self.active_ms)
+    }
+
     pub(crate) fn open_alarms(&self) -> impl Iterator<Item = &Alarm> {
         self.alarms.iter().filter(|alarm| alarm.raised.is_some())
     }
@@ -180,7 +189,11 @@ impl Subject {
         // Cleared alarms count too, so that no window can bring this deadline forward.
         let kept_ms = alarms.kept_ms(self.raises > 0 || self.alarms.iter().any(Alarm::is_waiting));
         let forget = wait_end(None, self.active_ms, kept_ms).map(|due_ms| (due_ms, Deadline::Forget));
-        raises.chain(forget).min()
+        let death = match alarms.dead_after_ms() {
+            Some(wait_ms) if !self.is_dead && wait_ms < kept_ms => wait_end(None, self.active_ms, wait_ms),
+            _ => None,
+        };
+        raises.chain(forget).chain(death.map(|due_ms| (due_ms, Deadline::MarkDead))).min()
     }
 
     /// Whether some rule of this name and kind still watches the subject.

@@ -132,6 +132,7 @@ impl<O: Observer> Watch<'_, O> {
         }
         if order != Order::Repeated {
             self.subject.active_ms = heard.arrival_ms;
+            self.subject.is_dead = false;
             self.subject.heard_ms = heard.is_history.then(|| self.subject.heard_ms.unwrap_or(time_ms).max(time_ms));
         }
         if is_followed {

@@ -38,6 +38,8 @@ pub struct Counters {
     /// The longest `idle_close` that a recent one of these readings needed, and its arrival.
     pub idle_close_ms: u64,
     pub idle_close_at_ms: u64,
+    /// Dead subjects of alarms that were forgotten early, to make room.
+    pub subjects_evicted: u64,
 }
 
 /// The number of rejections for each reason.

@@ -38,6 +38,7 @@ impl ProgressCounters for Counters {
             self.idle_closed,
             self.idle_close_ms,
             self.idle_close_at_ms,
+            self.subjects_evicted,
         ];
         let length = optional.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1);
         optional[..length].iter().for_each(|count| write_varint(out, *count));
@@ -72,6 +73,7 @@ impl ProgressCounters for Counters {
             &mut counters.idle_closed,
             &mut counters.idle_close_ms,
             &mut counters.idle_close_at_ms,
+            &mut counters.subjects_evicted,
         ] {
             if !reader.is_at_end() {
                 *counter =

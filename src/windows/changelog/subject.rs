@@ -15,6 +15,8 @@ const TIME_MAX_MS: u64 = 1 << 60;
 const HEARD: u8 = 2;
 const RAISED_LABELS: u8 = 3;
 const CLEARING: u8 = 4;
+/// From format level 8 on.
+const DEAD: u8 = 5;
 
 /// Writes the kind, the device and, for a series, the metric.
 pub(super) fn write_key(out: &mut Vec<u8>, SubjectKey { device, metric }: SubjectKey<'_>) {
@@ -114,6 +116,9 @@ pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
     }
     write_signed(out, subject.active_ms);
     write_tagged(out, HEARD, subject.heard_ms, write_signed);
+    if subject.is_dead {
+        out.push(DEAD);
+    }
     write_option(out, subject.followed, |out, followed| write_reading(out, followed, subject.active_ms));
     write_bytes(out, &subject.labels);
     write_varint(out, subject.raises);
@@ -135,6 +140,7 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
     let disorder = if has_disorder { Some(read_disorder(reader)?) } else { None };
     let active_ms = reader.signed()?;
     let heard_ms = read_tagged(reader, HEARD, Reader::signed)?;
+    let is_dead = read_tagged(reader, DEAD, |_| Some(()))?.is_some();
     let followed = read_option(reader, |reader| read_reading(reader, active_ms))?;
     let (labels, raises) = (reader.bytes()?.into(), reader.varint().filter(|raises| *raises <= COUNTER_MAX)?);
     let mut alarms = Vec::new();
@@ -157,6 +163,7 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
     alarms.is_sorted_by(|a, b| a.rule < b.rule).then_some(Subject {
         active_ms,
         heard_ms,
+        is_dead,
         followed,
         disorder,
         labels,
@@ -187,6 +194,7 @@ mod tests {
         Subject {
             active_ms: 10,
             heard_ms: None,
+            is_dead: false,
             followed: Some(Followed { time_ms: 9, value: 2.0, arrival_ms: 10 }),
             disorder: None,
             labels: b"n".as_slice().into(),

@@ -40,6 +40,11 @@ pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Seman
     };
     let mut alarms = alarms::compile(alarm, &context, &mut errors);
     alarms.source.clone_from(source);
+    if let Some(text) = &input.alarm_retention
+        && let Some(extra_ms) = errors.length_ms("input.alarm_retention", text)
+    {
+        alarms.extra_retention_ms = extra_ms;
+    }
     let has_kind = |kind| window.0.iter().any(|section| section.kind == kind);
     if has_kind(WindowKind::Session) && output.emit != Emit::Final {
         errors.add("output.emit", "must be \"final\" with session windows, because their bounds can still change");

@@ -126,6 +126,7 @@ mod tests {
         "",
         "booleans = true\n",
         "max_outage = '1h'\n",
+        "alarm_retention = '1h'\n",
         "[[alarm]]\nname = 'a'\nsilent = '1h'\n",
         "[[alarm]]\nname = 'a'\nsilent = '1h'\nmetrics = ['value']\n",
         "[[alarm]]\nname = 'a'\nsilent = '1h'\nclear_for = '1h'\n",

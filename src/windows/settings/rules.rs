@@ -129,6 +129,9 @@ impl Semantics {
             if !Switch::Level7Settings.is_on(version) {
                 unknown.extend(self.level_7_settings());
             }
+            if !Switch::Level8Settings.is_on(version) {
+                unknown.extend(self.level_8_settings());
+            }
         } else {
             unknown = level_4::unknown_settings(self);
         }
@@ -147,10 +150,7 @@ impl Semantics {
 
     fn level_7_settings(&self) -> BTreeSet<String> {
         let mut found = BTreeSet::new();
-        let input = self.tables().input;
-        if input.max_outage.is_some() || input.overrides.values().any(|table| table.contains_key("max_outage")) {
-            found.insert("input.max_outage".to_owned());
-        }
+        found.extend(self.input_key_in_use("max_outage"));
         for own in self.settings_of_topics() {
             for setting in own.input.rules.expressions() {
                 found.extend(setting.expression.extension().map(|name| format!("{name} in {}", setting.key)));
@@ -158,6 +158,17 @@ impl Semantics {
             found.extend(own.alarms.rules().iter().flat_map(Rule::extensions));
         }
         found
+    }
+
+    fn level_8_settings(&self) -> Vec<String> {
+        Vec::from_iter(self.input_key_in_use("alarm_retention"))
+    }
+
+    /// The full name of an optional key of `[input]`, if it is set for any topic.
+    fn input_key_in_use(&self, key: &str) -> Option<String> {
+        let input = self.tables().input;
+        let is_set = json!(input).get(key).is_some() || input.overrides.values().any(|table| table.contains_key(key));
+        is_set.then(|| format!("input.{key}"))
     }
 
     /// Describes the current rules, such as `rules version 1, zone data 2027a`.

@@ -131,7 +131,10 @@ impl AlarmRunner<'_> {
         let (key, subject) = subjects.change(id, self.open);
         let observer =
             &mut Emitter { alarms, partition: self.partition, time: self.time, open: self.open, diagnostics };
+        let old_rank = subject.dead_rank();
         change(&mut Watch { key, subject, alarms, budget, observer });
+        let rank = subject.dead_rank();
+        subjects.rerank(id, old_rank, rank);
     }
 
     /// Shows a candidate to the alarms, and then the windows that it has closed. Returns the number of events.
@@ -205,12 +208,13 @@ impl AlarmRunner<'_> {
     fn hear_subject(&mut self, key: SubjectKey<'_>, heard: &Heard<'_>, outcome: Outcome) {
         let semantics = self.semantics;
         let found = self.state.subjects.find(key);
-        let before =
-            found.and_then(|id| self.state.subjects.get(id)).map(|(_, it)| (it.active_ms, it.alarms.is_empty()));
-        let creates = || match outcome {
+        let before = found
+            .and_then(|id| self.state.subjects.get(id))
+            .map(|(_, it)| (it.active_ms, it.alarms.is_empty() && !it.is_dead));
+        let mut creates = || match outcome {
             _ if heard.is_missing || heard.is_duplicate => false,
             Outcome::Late | Outcome::Rejected(_) => {
-                semantics.has(Switch::AlarmsSeeRefusedReadings) && self.has_room_for_subject()
+                semantics.has(Switch::AlarmsSeeRefusedReadings) && self.make_room_for_subject()
             }
             _ => true,
         };
@@ -287,8 +291,13 @@ impl AlarmRunner<'_> {
 
     pub(crate) fn pass_deadline(&mut self, id: SubjectId, deadline: Deadline, due_ms: i64) {
         let semantics = self.semantics;
-        let Deadline::Rule(index) = deadline else { return self.remove(id, "forgotten", due_ms) };
-        self.watch(id, |watch| watch.pass_deadline(&semantics.alarms().rules()[index], due_ms));
+        match deadline {
+            Deadline::Rule(index) => {
+                self.watch(id, |watch| watch.pass_deadline(&semantics.alarms().rules()[index], due_ms))
+            }
+            Deadline::Forget => self.remove(id, "forgotten", due_ms),
+            Deadline::MarkDead => self.watch(id, |watch| watch.subject.is_dead = true),
+        }
     }
 
     /// Clears the alarms of a subject, and removes it.
@@ -297,13 +306,32 @@ impl AlarmRunner<'_> {
         self.state.subjects.remove(id);
     }
 
-    /// Whether a reading that no window takes may create a subject. A series has up to two: its own and that of its device.
-    fn has_room_for_subject(&self) -> bool {
+    /// Forgets up to `count` dead subjects, the oldest first.
+    #[cold]
+    pub(crate) fn evict(&mut self, count: u64) {
+        for _ in 0..count {
+            let Some(id) = self.state.subjects.oldest_dead() else { return };
+            self.remove(id, "forgotten", self.time.arrival_ms());
+            self.counters.subjects_evicted += 1;
+        }
+    }
+
+    /// Returns whether a reading that no window takes may create a subject. A series has up to two: its own and that of its device.
+    fn make_room_for_subject(&mut self) -> bool {
         let rules = &self.semantics.input().rules;
-        rules.series_max.is_none_or(|max| self.state.subjects.len() < 2 * u64::from(max))
-            && rules
-                .entries_max
-                .is_none_or(|max| self.series.entry_count(self.open) + self.state.subjects.len() < u64::from(max))
+        let other_entries = self.series.entry_count(self.open);
+        let is_full = |subjects: u64| {
+            rules.series_max.is_some_and(|max| subjects >= 2 * u64::from(max))
+                || rules.entries_max.is_some_and(|max| other_entries + subjects >= u64::from(max))
+        };
+        let subjects = self.state.subjects.len();
+        if is_full(subjects - self.state.subjects.dead_len()) {
+            return false;
+        }
+        if is_full(subjects) {
+            self.evict(1);
+        }
+        true
     }
 
     /// Applies a validated changelog record with this key. `None` is a tombstone.

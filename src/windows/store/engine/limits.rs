@@ -34,7 +34,22 @@ impl Engine {
         (self.series.len() - self.open.discarded.len()) as u64
     }
 
+    /// The entries that count towards `max_entries`.
     fn entry_count(&self) -> u64 {
+        self.entries_with_dead() - self.alarms.subjects().dead_len()
+    }
+
+    /// Evicts dead subjects until the state has less than `factor` times `max_entries`, but no more than a reading can add.
+    #[inline]
+    fn make_room(&mut self, semantics: &Semantics, factor: u64) {
+        if let Some(max) = semantics.input().rules.entries_max
+            && let Some(excess) = self.entries_with_dead().checked_sub(factor * u64::from(max))
+        {
+            self.alarm_runner(semantics).evict((excess + 1).min(READING_GROWTH_MAX));
+        }
+    }
+
+    fn entries_with_dead(&self) -> u64 {
         self.series.entry_count(&self.open) + self.alarms.subjects().len()
     }
 
@@ -55,7 +70,7 @@ impl Engine {
         let series = self.series_count() + readings;
         let has_window_alarms = semantics.alarms().rules().iter().any(|rule| matches!(rule.kind, Kind::Windows(_)));
         let subjects = self.alarms.subjects().len() + 2 * readings + if has_window_alarms { series } else { 0 };
-        let entries = || self.entry_count() + series * growth_max(semantics) + readings * READING_GROWTH_MAX;
+        let entries = || self.entries_with_dead() + series * growth_max(semantics) + readings * READING_GROWTH_MAX;
         let factor = if has_new_name { 1 } else { HEADROOM };
         rules.entries_max.is_some_and(|max| entries() >= factor * u64::from(max))
             || rules.series_max.is_some_and(|max| has_new_name && series.max(subjects / 2) >= u64::from(max))
@@ -68,6 +83,7 @@ impl Engine {
         let known = found.filter(|id| self.open.discarded.is_empty() || !self.open.discarded.contains(id));
         let rules = &semantics.input().rules;
         if let Some(id) = known {
+            self.make_room(semantics, HEADROOM);
             let is_refused =
                 self.exceeded_entries(semantics).is_some_and(|max| self.exceeds_share(semantics, id, time_ms, max));
             return if is_refused { Err(Reason::StateFull) } else { Ok(()) };
@@ -78,6 +94,7 @@ impl Engine {
         if rules.entries_max.is_some_and(|max| self.entry_count() >= u64::from(max)) {
             return Err(Reason::StateFull);
         }
+        self.make_room(semantics, 1);
         if let Some(id) = found {
             self.open.discarded.remove(&id);
         }

@@ -26,6 +26,9 @@ pub(crate) type SubjectId = SeriesId;
 /// The subjects of a device usually have consecutive ids. This many are prefetched together.
 const PREFETCHED_SLOTS: usize = 3;
 
+/// The rank, the device and the metric of a dead subject.
+type DeadKey = (i64, CompactString, Option<CompactString>);
+
 #[derive(Debug, Default)]
 struct Slot {
     device: CompactString,
@@ -83,6 +86,8 @@ pub(crate) struct Subjects {
     with_open_alarms: BTreeSet<SubjectId>,
     /// The number of open alarms of each rule at the last commit.
     open_by_rule: BTreeMap<Arc<str>, u64>,
+    /// The dead subjects in the order of eviction, including the open batch. Names break ties, because ids differ between replicas.
+    dead: BTreeMap<DeadKey, SubjectId>,
     heap_bytes: usize,
     timers: Timers,
 }
@@ -100,6 +105,29 @@ impl Subjects {
 
     pub(crate) fn len(&self) -> u64 {
         self.len
+    }
+
+    pub(crate) fn dead_len(&self) -> u64 {
+        self.dead.len() as u64
+    }
+
+    pub(crate) fn oldest_dead(&self) -> Option<SubjectId> {
+        self.dead.values().next().copied()
+    }
+
+    /// Call it whenever [`Subject::dead_rank`] may have changed.
+    #[inline(always)]
+    pub(crate) fn rerank(&mut self, id: SubjectId, old: Option<i64>, new: Option<i64>) {
+        if old == new {
+            return;
+        }
+        let Slot { device, metric, .. } = &self.slots[id.index()];
+        if let Some(rank) = old {
+            self.dead.remove(&(rank, device.clone(), metric.clone()));
+        }
+        if let Some(rank) = new {
+            self.dead.insert((rank, device.clone(), metric.clone()), id);
+        }
     }
 
     /// Whether there is no subject, neither now nor at the last commit.
@@ -225,7 +253,7 @@ impl Subjects {
 
     /// Removes a subject that the open batch has changed.
     pub(crate) fn remove(&mut self, id: SubjectId) {
-        self.len -= u64::from(self.slots[id.index()].subject.take().is_some());
+        self.replace(id, None);
     }
 
     /// The key, the committed value and the current value of each changed subject.
@@ -249,8 +277,10 @@ impl Subjects {
 
     fn replace(&mut self, id: SubjectId, subject: Option<Subject>) -> Option<Subject> {
         self.len += u64::from(subject.is_some());
+        let rank = subject.as_ref().and_then(Subject::dead_rank);
         let old = std::mem::replace(&mut self.slots[id.index()].subject, subject);
         self.len -= u64::from(old.is_some());
+        self.rerank(id, old.as_ref().and_then(Subject::dead_rank), rank);
         old
     }
 
@@ -339,6 +369,7 @@ impl Table for Subjects {
 
     fn bytes(&self) -> usize {
         let changed = self.changed.capacity() * size_of::<(SubjectId, Option<Subject>)>();
-        self.slots.capacity() * size_of::<Slot>() + self.index.bytes() + changed + self.heap_bytes + self.timers.bytes()
+        let indices = self.index.bytes() + self.dead.len() * 2 * size_of::<(DeadKey, SubjectId)>();
+        self.slots.capacity() * size_of::<Slot>() + indices + changed + self.heap_bytes + self.timers.bytes()
     }
 }
