@@ -24,6 +24,7 @@ class AlarmRule:
     for_ms: int = 0
     definition: int | None = None  # the position of the [[window]], for a rule on windows
     clear_for_ms: int = 0
+    sign_of_life: str = "new_reading"
     only: Condition | None = None
     labels: dict[str, str] = field(default_factory=dict)
     summary: str | None = None
@@ -72,6 +73,8 @@ def _rule(table: Table, known: set[str], windows: list[WindowRule]) -> AlarmRule
         _read_conditions(rule, table, known, windows)
     elif not MIN_SILENT_MS <= rule.silent_ms < (windows[0].retention_ms or float("inf")):
         table.refuse("silent: at least 10s, and below retention")
+    else:
+        rule.sign_of_life = table.take("sign_of_life", "new_reading", ["new_reading", "any_record", "counted_reading"])
     table.finish()
     return rule
 

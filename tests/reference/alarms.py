@@ -35,6 +35,10 @@ class Subject:
     durations: dict[str, int] = field(default_factory=dict)  # the start of each running `for`, or `clear_for` if the alarm is open
     heard_ms: int | None = None
     is_dead: bool = False
+    signs: dict[str, int] = field(default_factory=dict)  # the arrival of the last "any_record" and "counted_reading"
+
+    def last_sign(self, kind: str = "any_record") -> int:
+        return self.signs.get(kind, self.active_ms)
 
     def order(self) -> tuple[bytes, bool, bytes]:
         return self.device, self.metric is not None, (self.metric or "").encode()
@@ -50,6 +54,23 @@ class Alarms:
         self.held_ms = float("inf")
         self.events: list[str] = []
 
+    def see_record(self, device: bytes, metric: str | None, arrival_ms: int, is_counted: bool) -> None:
+        """Any candidate with a device."""
+        kinds = ["any_record", "counted_reading"] if is_counted else ["any_record"]
+        for name in dict.fromkeys([None, metric]):
+            if (subject := self.subjects.get((device, name))) and self._needs_signs(name):
+                for rule in self._rules(name):
+                    if rule.sign_of_life in kinds and rule.name in subject.open:
+                        if arrival_ms - subject.last_sign(rule.sign_of_life) >= rule.silent_ms:
+                            subject.durations.pop(rule.name, None)
+                        if max(arrival_ms - subject.durations.setdefault(rule.name, arrival_ms), 0) >= rule.clear_for_ms:
+                            self._clear(subject, rule.name, "sign_of_life", arrival_ms, None, subject.labels)
+                subject.signs = {"counted_reading": subject.last_sign("counted_reading")} | dict.fromkeys(kinds, arrival_ms)
+                subject.is_dead = False
+
+    def _needs_signs(self, metric: str | None) -> bool:
+        return any(rule.sign_of_life != "new_reading" for rule in self._rules(metric))
+
     def see_reading(self, device: bytes, outcome: str, reading: Seen) -> None:
         """A reading that is not rejected, or only for its time."""
         for metric in [None] if reading.is_missing else [None, reading.metric]:
@@ -64,7 +85,7 @@ class Alarms:
         if len(self.subjects) - len(dead) >= 2 * self.config.input.max_series:
             return False
         if len(self.subjects) >= 2 * self.config.input.max_series:
-            self._forget(min(dead, key=lambda subject: (subject.active_ms, subject.order())), now_ms)
+            self._forget(min(dead, key=lambda subject: (subject.last_sign(), subject.order())), now_ms)
         return True
 
     def _forget(self, subject: Subject, time_ms: int) -> None:
@@ -73,7 +94,7 @@ class Alarms:
         del self.subjects[subject.device, subject.metric]
 
     def _hear(self, subject: Subject, reading: Seen) -> None:
-        rules, previous = self._rules(subject.metric), subject.followed
+        rules, previous = [rule for rule in self._rules(subject.metric) if rule.sign_of_life == "new_reading"], subject.followed
         order = subject.unfollowed.order(previous, reading, subject.metric is None)
         running = [rule.name for rule in rules if rule.kind() == "readings" and rule.name in subject.durations]
         has_labels = not reading.is_missing and (order in FOLLOWED or (previous and previous.time_ms == reading.time_ms))
@@ -155,26 +176,28 @@ class Alarms:
             if rule is None:
                 self._forget(subject, deadline_ms)
             elif rule.silent_ms:
-                since_ms = subject.active_ms if subject.heard_ms is None else min(subject.heard_ms, subject.active_ms)
+                since_ms = subject.last_sign(rule.sign_of_life)
+                if subject.heard_ms is not None and since_ms <= subject.active_ms:
+                    since_ms = min(subject.heard_ms, since_ms)
                 self._raise(subject, rule, since_ms, deadline_ms, subject.followed and subject.followed.value, subject.labels)
             else:
                 self._complete_duration(subject, rule)
         if retention_ms := self.config.windows[0].retention_ms:
             for subject in self.subjects.values():
-                subject.is_dead |= is_due(wait_end(self.outages, subject.active_ms, retention_ms), subject, None)
+                subject.is_dead |= is_due(wait_end(self.outages, subject.last_sign(), retention_ms), subject, None)
 
     def _deadlines(self, subject: Subject) -> Iterator[tuple[int, Subject, AlarmRule | None]]:
         """Those of the rules in their order, then that of forgetting."""
         for rule in self._rules(subject.metric):
             if rule.kind() == "silence" and rule.name not in subject.open and _selects(rule, subject, subject.labels):
-                yield wait_end(self.outages, subject.active_ms, rule.silent_ms), subject, rule
+                yield wait_end(self.outages, subject.last_sign(rule.sign_of_life), rule.silent_ms), subject, rule
             elif rule.kind() == "readings" and rule.name in subject.durations and (last := subject.followed):
                 yield wait_end(self.unreadable, last.arrival_ms, _duration_end(subject, rule) - last.time_ms), subject, rule
         longest_ms = max(max(rule.silent_ms, rule.for_ms, rule.clear_for_ms) for rule in self.config.alarms)
         kept_ms = self.config.windows[0].retention_ms or 0
         if not kept_ms or subject.raised or any(it.kind() == "readings" and it.name in subject.durations for it in self.config.alarms):
             kept_ms += self.config.input.alarm_retention_ms + longest_ms
-        yield wait_end(self.outages, subject.active_ms, kept_ms), subject, None
+        yield wait_end(self.outages, subject.last_sign(), kept_ms), subject, None
 
     def change(self, config: Config, log_time_ms: int, known: list[tuple[int, bytes, str, Labels]]) -> None:
         """Continues with other settings. `known` has the watermark, device, metric and labels of each series."""
@@ -195,6 +218,8 @@ class Alarms:
                     it.watches(subject.metric) and (it.name, it.kind(), it.texts) == (rule.name, rule.kind(), rule.texts) for it in before
                 ):
                     self._judge_held(subject, rule, log_time_ms)
+            if not self._needs_signs(subject.metric):
+                subject.signs = {}
             if not rules:
                 del self.subjects[subject.device, subject.metric]
         for heard_ms, device, name, labels in sorted(known, reverse=True):

@@ -31,6 +31,7 @@ const RETENTIONS: [&str; 3] = ["", "retention = '12m'\n", "retention = '30m'\n"]
 const NAMES: [&str; 6] = ["e", "b.2", "F", "a-1", "d_", "c"];
 const METRICS: [&str; 4] = ["", "", "metrics = ['v']\n", "metrics = ['v', 'u']\n"];
 const SILENCES: [&str; 4] = ["silent = '20s'\n", "silent = '2m'\n", "silent = '5m'\n", "silent = '10m'\n"];
+const SIGNS: [&str; 4] = ["", "", "sign_of_life = 'any_record'\n", "sign_of_life = 'counted_reading'\n"];
 const DURATIONS: [&str; 5] = ["", "", "for = '30s'\n", "for = '2m'\n", "for = '8m'\n"];
 const CLEAR_DELAYS: [&str; 4] = ["", "", "clear_for = '30s'\n", "clear_for = '4m'\n"];
 const FILTERS: [&str; 4] = ["", "", "only = 'device != \"ab\"'\n", "only = 'labels.limit != \"3\"'\n"];
@@ -88,7 +89,7 @@ fn rule(random: &mut ChaCha8Rng, name: &str, windows: usize) -> String {
     let duration = pick(random, &DURATIONS);
     let window: usize = random.random_range(0..windows);
     let keys = match random.random_range(0..3_u32) {
-        0 => pick(random, &SILENCES).to_owned(),
+        0 => [pick(random, &SILENCES), pick(random, &SIGNS)].concat(),
         1 => format!("{}{duration}", pick(random, &ON_READINGS)),
         _ => format!("{}{duration}window = 'w{window}'\n", pick(random, &ON_WINDOWS)),
     };

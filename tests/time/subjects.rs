@@ -1,5 +1,7 @@
 //! How long alarms remember a device, and what keeps it online.
 
+use serde_json::json;
+
 use super::partition::{Partition, RULES_VERSION, ms};
 
 const OFFLINE: &str = "[window]\nretention = '2h'\n[[alarm]]\nname = 'offline'\nsilent = '30m'\n";
@@ -35,4 +37,48 @@ fn alarm_retention_ends_the_alarm_of_a_scrapped_device() {
         partition.wait_until(minute);
         assert_eq!(partition.event_count("offline", "a"), events);
     }
+}
+
+#[test]
+fn each_rule_has_its_own_sign_of_life() {
+    let signs = ["any_record", "new_reading", "counted_reading"];
+    let rules = signs.map(|sign| format!("[[alarm]]\nname = '{sign}'\nsilent = '30m'\nsign_of_life = '{sign}'\n"));
+    let mut partition = Partition::new(
+        &format!("dedup = {{ by = 'reading', keep = '1d' }}\n[window]\nretention = '3h'\n{}", rules.concat()),
+        RULES_VERSION,
+    );
+    let expected = [
+        ("healthy", [0, 0, 0]),
+        ("repeats", [0, 1, 1]),
+        ("no value", [0, 1, 1]),
+        ("no clock", [0, 0, 1]),
+        ("dead", [1, 1, 1]),
+    ];
+    expected.iter().for_each(|(device, _)| assert!(partition.send(device, ms(0), 1.0)));
+    for minute in (10..400).step_by(10) {
+        partition.wait_until(minute);
+        partition.send("healthy", ms(minute), 1.0);
+        partition.send("repeats", ms(0), 1.0);
+        partition.read(ms(minute), &json!({"device_id": "no value"}).to_string());
+        partition.send("no clock", minute, 1.0);
+        partition.fail_over();
+    }
+    for (device, raised) in expected {
+        assert_eq!(signs.map(|sign| partition.event_count(sign, device)), raised, "{device}");
+        assert!(partition.send(device, partition.now_ms, 2.0));
+        assert_eq!(signs.map(|sign| partition.event_count(sign, device)), raised.map(|count| 2 * count), "{device}");
+    }
+}
+
+#[test]
+fn a_sign_of_life_needs_the_new_rules_and_then_clears_a_false_alarm() {
+    let mut partition = Partition::new(OFFLINE, 4);
+    let settings = format!("{OFFLINE}sign_of_life = 'any_record'");
+    partition.send("a", ms(0), 1.0);
+    partition.wait_until(40);
+    assert!(partition.configure(&settings).unwrap_err().contains("alarm.offline.sign_of_life"));
+    partition.upgrade();
+    partition.configure(&settings).unwrap();
+    partition.send("a", ms(0), 1.0);
+    assert_eq!(partition.event_count("offline", "a"), 2);
 }

@@ -40,6 +40,12 @@ pub struct Candidate<'a> {
 }
 
 impl Candidate<'_> {
+    /// The device that the candidate names, whatever else is wrong with it.
+    pub fn device(&self) -> Option<&str> {
+        let Evidence::Body(body) = &self.evidence else { return None };
+        body.device.ok()
+    }
+
     /// The series and time of a candidate that is valid except that its value is missing. The value in the result is 0.
     pub fn missing_value(&self) -> Option<Reading<'_>> {
         let Evidence::Body(BodyEvidence { device, time_ms, value, .. }) = self.evidence else { return None };

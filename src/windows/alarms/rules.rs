@@ -8,6 +8,7 @@ use hotspare_readings::expression::Expression;
 use hotspare_readings::scan::is_equal;
 use hotspare_readings::{RULES_VERSION, Switch};
 use hotspare_types::InputPartition;
+use serde::{Deserialize, Serialize};
 
 use super::condition::{Conditions, Dialect, Variable};
 
@@ -26,6 +27,17 @@ pub(crate) enum Kind {
     Windows(u8),
 }
 
+/// What ends the silence of a device or series.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum SignOfLife {
+    #[default]
+    NewReading = 0,
+    AnyRecord = 1,
+    CountedReading = 2,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Rule {
     pub(crate) name: Arc<str>,
@@ -37,6 +49,7 @@ pub(crate) struct Rule {
     pub(super) wait_ms: i64,
     /// The value of `clear_for`, or 0.
     pub(super) clear_wait_ms: i64,
+    pub(crate) sign_of_life: SignOfLife,
     pub(super) only: Option<Expression<Variable>>,
     pub(super) labels: BTreeMap<String, String>,
     pub(super) summary: Option<String>,
@@ -117,6 +130,8 @@ pub struct Alarms {
     longest_wait_ms: i64,
     /// Whether some rule has `only`.
     pub(crate) has_filters: bool,
+    /// Whether some rule has another `sign_of_life` than the default.
+    pub(crate) has_other_signs: bool,
     /// A longer gap in log time is an outage for some rule. `None` if no rule waits for log time.
     pub(crate) outage_min_ms: Option<i64>,
     pub(crate) dialect: Dialect,
@@ -138,6 +153,7 @@ impl Alarms {
         let dialect = Dialect { rules_version: RULES_VERSION, zones };
         Self {
             longest_wait_ms: rules.iter().flat_map(Rule::waits_ms).max().unwrap_or(0),
+            has_other_signs: rules.iter().any(|rule| rule.sign_of_life != SignOfLife::NewReading),
             has_filters: rules.iter().any(|rule| rule.only.is_some()),
             rules,
             has_device_rule,
@@ -190,6 +206,11 @@ impl Alarms {
         self.rules.iter().filter(move |rule| rule.watches(metric))
     }
 
+    /// Whether the subjects with this metric need [`super::Signs`].
+    pub(crate) fn needs_signs(&self, metric: Option<&str>) -> bool {
+        self.watching(metric).any(|rule| rule.sign_of_life != SignOfLife::NewReading)
+    }
+
     /// Whether [`Alarms::watching`] finds a rule.
     #[inline(always)]
     pub(crate) fn has_rule_for(&self, metric: Option<&str>) -> bool {
@@ -220,7 +241,9 @@ impl Alarms {
 
     pub(crate) fn fingerprint(&self, canonical: &mut Canonical) {
         canonical.number("input.alarm_retention", self.extra_retention_ms, EXTRA_RETENTION_MS);
-        for Rule { name, kind, metrics, conditions, wait_ms, clear_wait_ms, only, labels, summary } in &self.rules {
+        for Rule { name, kind, metrics, conditions, wait_ms, clear_wait_ms, sign_of_life, only, labels, summary } in
+            &self.rules
+        {
             canonical.text("alarm.name", name);
             canonical.number("alarm.kind", kind.code().into(), -1);
             canonical.number("alarm.wait", *wait_ms, 0);
@@ -231,6 +254,7 @@ impl Alarms {
                 .flat_map(Conditions::iter)
                 .for_each(|(_, it)| canonical.text("alarm.condition", it.text()));
             canonical.number("alarm.clear_for", *clear_wait_ms, 0);
+            canonical.number("alarm.sign_of_life", *sign_of_life as i64, 0);
             only.iter().for_each(|only| canonical.text("alarm.only", only.text()));
             labels.iter().for_each(|(name, value)| canonical.text("alarm.label", &format!("{name}={value}")));
             summary.iter().for_each(|summary| canonical.text("alarm.summary", summary));

@@ -7,7 +7,7 @@ use hotspare_readings::expression::{Budget, Expression, RecordBudget, Value};
 use serde::{Deserialize, Serialize};
 
 use super::condition::{Conditions, Dialect, Evaluation, Inputs, Variable};
-use super::rules::{Alarms, Kind, Rule};
+use super::rules::{Alarms, Kind, Rule, SignOfLife};
 use crate::aggregates::{Aggregates, Point};
 
 const RULES_MAX: usize = 64;
@@ -42,6 +42,10 @@ pub struct AlarmSection {
     /// Instead of `raise`: raises the alarm after this long without a reading. At least 10s.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub silent: Option<String>,
+    /// With `silent`, what ends a silence. `new_reading`, the default: any reading but a repetition. `any_record`: also heartbeats
+    /// that repeat a reading or have none. `counted_reading`: only a reading that a window takes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sign_of_life: Option<SignOfLife>,
     /// How long the alarm stays open after its cause has gone. Stops flapping.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clear_for: Option<String>,
@@ -100,6 +104,7 @@ impl AlarmSection {
             metrics: self.metrics.clone(),
             conditions: None,
             wait_ms: 0,
+            sign_of_life: self.sign_of_life.unwrap_or_default(),
             clear_wait_ms: self.clear_for.as_ref().and_then(|it| errors.length_ms(&key("clear_for"), it)).unwrap_or(0),
             only: only.and_then(|only| only.map_err(|message| errors.add(&key("only"), message)).ok()),
             labels: self.labels.clone(),
@@ -118,6 +123,7 @@ impl AlarmSection {
             }
             return Some(Rule { wait_ms, ..rule });
         }
+        errors.out_of_place(&key("sign_of_life"), self.sign_of_life.is_some(), "a rule with silent");
         if self.raise.is_none() {
             errors.add(&key("raise"), "is required without silent: write a condition such as \"value > 30\"");
         }

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use hotspare_readings::Candidate;
 use hotspare_readings::scan::is_equal;
 
 use super::condition::Inputs;
 use super::event::Event;
 use super::order::{Disorder, Followed, Heard};
-use super::rules::{Alarms, Kind, Rule};
+use super::rules::{Alarms, Kind, Rule, SignOfLife};
 
 /// Names a series, or without a metric a device. Subjects with equal deadlines go in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,12 +19,14 @@ pub struct SubjectKey<'a> {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Subject {
-    /// The arrival of the last sign of life.
+    /// The arrival of the last new reading.
     pub(crate) active_ms: i64,
     /// The time of the last sign of life, if that came before the subject was watched.
     pub(crate) heard_ms: Option<i64>,
     /// Whether the subject has been silent for longer than `retention`.
     pub(crate) is_dead: bool,
+    /// Kept only for rules with another `sign_of_life`. Until the next record, the active time stands in.
+    pub(crate) signs: Option<Box<Signs>>,
     pub(crate) followed: Option<Followed>,
     pub(crate) disorder: Option<Box<Disorder>>,
     pub(crate) labels: Box<[u8]>,
@@ -31,6 +34,13 @@ pub(crate) struct Subject {
     pub(crate) raises: u64,
     /// The open alarms and running durations, in order of name.
     pub(crate) alarms: Vec<Alarm>,
+}
+
+/// The arrivals of a subject's last record, and of its last counted reading.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Signs {
+    pub(crate) record_ms: i64,
+    pub(crate) counted_ms: i64,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -65,7 +75,13 @@ pub(crate) struct Raised {
     pub(crate) clearing_ms: Option<i64>,
 }
 
-impl SubjectKey<'_> {
+impl<'a> SubjectKey<'a> {
+    /// The device and then the series of a candidate, as far as it names them.
+    pub(crate) fn named_by(candidate: &'a Candidate<'_>) -> impl Iterator<Item = Self> {
+        let metrics = [None].into_iter().chain(candidate.metric.map(Some));
+        metrics.filter_map(|metric| Some(Self { device: candidate.device()?, metric }))
+    }
+
     /// The result of the rule's `only`, or `None` if that reads an absent label.
     #[inline]
     pub(super) fn is_selected(self, alarms: &Alarms, rule: &Rule, labels: &[u8]) -> Option<bool> {
@@ -135,10 +151,23 @@ impl Subject {
         last.time_ms = time_ms;
     }
 
+    pub(super) fn last_sign_ms(&self, sign: SignOfLife) -> i64 {
+        match (sign, &self.signs) {
+            (SignOfLife::AnyRecord, Some(signs)) => signs.record_ms,
+            (SignOfLife::CountedReading, Some(signs)) => signs.counted_ms,
+            _ => self.active_ms,
+        }
+    }
+
+    /// The arrival of the last thing that the subject has noted.
+    pub(crate) fn last_heard_ms(&self) -> i64 {
+        self.last_sign_ms(SignOfLife::AnyRecord)
+    }
+
     /// Where a dead subject stands in the order of eviction.
     #[inline]
     pub(crate) fn dead_rank(&self) -> Option<i64> {
-        self.is_dead.then_some(self.active_ms)
+        self.is_dead.then(|| self.last_heard_ms())
     }
 
     pub(crate) fn open_alarms(&self) -> impl Iterator<Item = &Alarm> {
@@ -176,7 +205,7 @@ impl Subject {
         let raises = rules.filter_map(|(index, rule)| {
             let (start_ms, wait_ms) = match rule.kind {
                 Kind::Silence if !self.is_open(rule) && key.is_selected(alarms, rule, &self.labels) == Some(true) => {
-                    (self.active_ms, rule.wait_ms)
+                    (self.last_sign_ms(rule.sign_of_life), rule.wait_ms)
                 }
                 Kind::Readings => {
                     let (end_ms, followed) = self.duration_end_ms(rule).zip(self.followed)?;
@@ -188,9 +217,9 @@ impl Subject {
         });
         // Cleared alarms count too, so that no window can bring this deadline forward.
         let kept_ms = alarms.kept_ms(self.raises > 0 || self.alarms.iter().any(Alarm::is_waiting));
-        let forget = wait_end(None, self.active_ms, kept_ms).map(|due_ms| (due_ms, Deadline::Forget));
+        let forget = wait_end(None, self.last_heard_ms(), kept_ms).map(|due_ms| (due_ms, Deadline::Forget));
         let death = match alarms.dead_after_ms() {
-            Some(wait_ms) if !self.is_dead && wait_ms < kept_ms => wait_end(None, self.active_ms, wait_ms),
+            Some(wait_ms) if !self.is_dead && wait_ms < kept_ms => wait_end(None, self.last_heard_ms(), wait_ms),
             _ => None,
         };
         raises.chain(forget).chain(death.map(|due_ms| (due_ms, Deadline::MarkDead))).min()

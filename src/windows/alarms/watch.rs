@@ -12,8 +12,8 @@ use hotspare_readings::{Reading, Switch};
 use super::condition::{Evaluation, Inputs, Verdict};
 use super::event::{Event, write_labels};
 use super::order::{Heard, Order};
-use super::rules::{Alarms, Kind, Rule};
-use super::subject::{Alarm, Raised, Subject, SubjectKey};
+use super::rules::{Alarms, Kind, Rule, SignOfLife};
+use super::subject::{Alarm, Raised, Signs, Subject, SubjectKey};
 use crate::aggregates::{Bounds, Point};
 use crate::window::WindowView;
 
@@ -107,11 +107,8 @@ impl<O: Observer> Watch<'_, O> {
         let cause = Cause { time_ms, value: self.key.metric.and(Some(value)), labels: has_labels.then_some(labels) };
         for rule in self.alarms.watching(self.key.metric) {
             match (rule.kind, &rule.conditions) {
-                (Kind::Silence, _) if order != Order::Repeated && self.subject.is_open(rule) => {
-                    if heard.arrival_ms.saturating_sub(self.subject.active_ms) >= rule.wait_ms {
-                        self.stop_clearing(rule);
-                    }
-                    self.clear_after_delay(rule, "sign_of_life", heard.arrival_ms..heard.arrival_ms, cause);
+                (Kind::Silence, _) if order != Order::Repeated && rule.sign_of_life == SignOfLife::NewReading => {
+                    self.end_silence(rule, heard.arrival_ms, cause);
                 }
                 (Kind::Readings, Some(conditions)) if is_followed => {
                     if self.subject.duration_end_ms(rule).is_some_and(|end_ms| end_ms <= time_ms) {
@@ -141,6 +138,31 @@ impl<O: Observer> Watch<'_, O> {
         if has_labels && !is_equal(&self.subject.labels, labels) {
             self.subject.labels = labels.into();
         }
+    }
+
+    /// Applies any candidate that names the subject to the rules with another `sign_of_life`. Call it before [`Self::hear`].
+    pub(crate) fn note_record(&mut self, arrival_ms: i64, is_counted: bool) {
+        for rule in self.alarms.watching(self.key.metric) {
+            if rule.sign_of_life == SignOfLife::AnyRecord
+                || (rule.sign_of_life == SignOfLife::CountedReading && is_counted)
+            {
+                self.end_silence(rule, arrival_ms, Cause::at(arrival_ms));
+            }
+        }
+        let counted_ms = if is_counted { arrival_ms } else { self.subject.last_sign_ms(SignOfLife::CountedReading) };
+        self.subject.signs = Some(Box::new(Signs { record_ms: arrival_ms, counted_ms }));
+        self.subject.is_dead = false;
+    }
+
+    #[inline]
+    fn end_silence(&mut self, rule: &Rule, arrival_ms: i64, cause: Cause<'_>) {
+        if !self.subject.is_open(rule) {
+            return;
+        }
+        if arrival_ms.saturating_sub(self.subject.last_sign_ms(rule.sign_of_life)) >= rule.wait_ms {
+            self.stop_clearing(rule);
+        }
+        self.clear_after_delay(rule, "sign_of_life", arrival_ms..arrival_ms, cause);
     }
 
     pub(crate) fn close_window(&mut self, window: &ClosedWindow) {
@@ -233,7 +255,11 @@ impl<O: Observer> Watch<'_, O> {
             return self.end_duration(rule);
         }
         let value = self.key.metric.and(self.subject.followed).map(|followed| followed.value);
-        let since_ms = self.subject.heard_ms.unwrap_or(i64::MAX).min(self.subject.active_ms);
+        let sign_ms = self.subject.last_sign_ms(rule.sign_of_life);
+        let since_ms = match self.subject.heard_ms {
+            Some(heard_ms) if sign_ms <= self.subject.active_ms => heard_ms.min(sign_ms),
+            _ => sign_ms,
+        };
         self.set(rule, since_ms, Some(Cause { value, ..Cause::at(due_ms) }));
     }
 

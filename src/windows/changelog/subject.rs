@@ -6,7 +6,7 @@ use hotspare_types::changelog::COUNTER_MAX;
 
 use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
 use crate::aggregates::Point;
-use crate::alarms::{Alarm, Behind, Disorder, Followed, Kind, Raised, Subject, SubjectKey};
+use crate::alarms::{Alarm, Behind, Disorder, Followed, Kind, Raised, Signs, Subject, SubjectKey};
 
 /// Event times are far closer to 1970, so sums with durations cannot overflow.
 const TIME_MAX_MS: u64 = 1 << 60;
@@ -17,6 +17,7 @@ const RAISED_LABELS: u8 = 3;
 const CLEARING: u8 = 4;
 /// From format level 8 on.
 const DEAD: u8 = 5;
+const SIGNS: u8 = 6;
 
 /// Writes the kind, the device and, for a series, the metric.
 pub(super) fn write_key(out: &mut Vec<u8>, SubjectKey { device, metric }: SubjectKey<'_>) {
@@ -119,6 +120,10 @@ pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
     if subject.is_dead {
         out.push(DEAD);
     }
+    write_tagged(out, SIGNS, subject.signs.as_deref(), |out, signs| {
+        write_signed(out, signs.record_ms);
+        write_signed(out, signs.counted_ms);
+    });
     write_option(out, subject.followed, |out, followed| write_reading(out, followed, subject.active_ms));
     write_bytes(out, &subject.labels);
     write_varint(out, subject.raises);
@@ -141,6 +146,9 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
     let active_ms = reader.signed()?;
     let heard_ms = read_tagged(reader, HEARD, Reader::signed)?;
     let is_dead = read_tagged(reader, DEAD, |_| Some(()))?.is_some();
+    let signs = read_tagged(reader, SIGNS, |reader| {
+        Some(Box::new(Signs { record_ms: reader.signed()?, counted_ms: reader.signed()? }))
+    })?;
     let followed = read_option(reader, |reader| read_reading(reader, active_ms))?;
     let (labels, raises) = (reader.bytes()?.into(), reader.varint().filter(|raises| *raises <= COUNTER_MAX)?);
     let mut alarms = Vec::new();
@@ -164,6 +172,7 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
         active_ms,
         heard_ms,
         is_dead,
+        signs,
         followed,
         disorder,
         labels,
@@ -195,6 +204,7 @@ mod tests {
             active_ms: 10,
             heard_ms: None,
             is_dead: false,
+            signs: None,
             followed: Some(Followed { time_ms: 9, value: 2.0, arrival_ms: 10 }),
             disorder: None,
             labels: b"n".as_slice().into(),
@@ -242,6 +252,15 @@ mod tests {
         let bytes = [1, 20, 2, 10, 0, 1, b'n', 1, 1, b'a', 3, 4, 1, 6, 1, 3, 2, b'{', b'}', 4, 14, 0];
         assert_eq!(encoded(&tagged()), bytes);
         assert_eq!(decode_subject(&[kind::SUBJECT], &bytes), Ok(tagged()));
+    }
+
+    #[test]
+    fn the_bytes_of_format_level_8_stay() {
+        let subject =
+            Subject { is_dead: true, signs: Some(Box::new(Signs { record_ms: 11, counted_ms: 4 })), ..sample() };
+        let bytes = [&[1, 20, 5, 6, 22, 8], &encoded(&sample())[2..]].concat();
+        assert_eq!(encoded(&subject), bytes);
+        assert_eq!(decode_subject(&[kind::SUBJECT], &bytes), Ok(subject));
     }
 
     proptest! {

@@ -161,7 +161,11 @@ impl Semantics {
     }
 
     fn level_8_settings(&self) -> Vec<String> {
-        Vec::from_iter(self.input_key_in_use("alarm_retention"))
+        let rules = self.tables().alarm.into_iter().filter(|rule| rule.sign_of_life.is_some());
+        rules
+            .map(|rule| format!("alarm.{}.sign_of_life", rule.name))
+            .chain(self.input_key_in_use("alarm_retention"))
+            .collect()
     }
 
     /// The full name of an optional key of `[input]`, if it is set for any topic.

@@ -141,6 +141,9 @@ impl AlarmRunner<'_> {
     #[inline(never)]
     pub(crate) fn show_candidate(&mut self, candidate: &Candidate<'_>, outcome: Outcome) -> u64 {
         let events = self.open.alarms.len();
+        if self.semantics.alarms().has_other_signs {
+            SubjectKey::named_by(candidate).for_each(|key| self.note_record(key, outcome == Outcome::Counted));
+        }
         match &candidate.reading {
             Ok(reading) => self.show_reading(reading, outcome),
             Err(_) => self.show_incomplete(candidate, outcome),
@@ -149,6 +152,23 @@ impl AlarmRunner<'_> {
             self.show_closed_windows(self.time.arrival_ms());
         }
         (self.open.alarms.len() - events) as u64
+    }
+
+    fn note_record(&mut self, key: SubjectKey<'_>, is_counted: bool) {
+        if !self.semantics.alarms().needs_signs(key.metric) {
+            return;
+        }
+        let Some(id) = self.state.subjects.find(key) else { return };
+        let Some((_, subject)) = self.state.subjects.get(id) else { return };
+        let arrival_ms = self.time.arrival_ms();
+        let keeps_timer = subject.alarms.is_empty() && !subject.is_dead && subject.last_heard_ms() <= arrival_ms;
+        let entries = self.open.entries;
+        self.watch(id, |watch| watch.note_record(arrival_ms, is_counted));
+        if keeps_timer {
+            self.open.entries = entries;
+        } else {
+            self.schedule_subject(id);
+        }
     }
 
     #[inline(always)]

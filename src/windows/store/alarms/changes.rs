@@ -56,6 +56,8 @@ impl<'a> AlarmRunner<'a> {
                 let is_ahead =
                     subject.active_ms > latest_ms || subject.followed.is_some_and(|it| it.arrival_ms > latest_ms);
                 is_ahead
+                    || (subject.signs.is_some()
+                        && (subject.last_heard_ms() > latest_ms || !alarms.needs_signs(key.metric)))
                     || !alarms.watches(key.metric)
                     || subject.has_removed_rules(alarms, key.metric)
                     || has_new_rule(key.metric)
@@ -70,6 +72,11 @@ impl<'a> AlarmRunner<'a> {
                 watch.subject.followed.iter_mut().for_each(|it| it.arrival_ms = it.arrival_ms.min(latest_ms));
                 if let Some(disorder) = &mut watch.subject.disorder {
                     disorder.behind.take_if(|behind| behind.anchor.arrival_ms > latest_ms);
+                }
+                watch.subject.signs.take_if(|_| !alarms.needs_signs(watch.key.metric));
+                if let Some(signs) = &mut watch.subject.signs {
+                    signs.record_ms = signs.record_ms.min(latest_ms);
+                    signs.counted_ms = signs.counted_ms.min(latest_ms);
                 }
                 watch.drop_removed_rules(is_gone, log_time_ms);
                 if let Some((before, now_ms)) = replaced.filter(|_| !is_gone) {

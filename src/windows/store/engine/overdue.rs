@@ -136,12 +136,15 @@ impl Engine {
     /// Fires the overdue timers of all that a candidate can change, and notes what else it depends on.
     pub(super) fn fire_own(&mut self, semantics: &Semantics, candidate: &Candidate<'_>, needs: &mut Dependencies) {
         let incomplete = || candidate.missing_value().or_else(|| Some(candidate.with_time(self.time.arrival_ms())?.0));
-        let Some(reading) = candidate.reading.ok().or_else(incomplete) else { return };
-        let series = self.series.find(reading.device, reading.metric);
-        for metric in [None, Some(reading.metric)] {
-            let key = SubjectKey { device: reading.device, metric };
+        let reading = candidate.reading.ok().or_else(incomplete);
+        if reading.is_none() && !semantics.alarms().has_other_signs {
+            return;
+        }
+        let mut series = None;
+        for key @ SubjectKey { device, metric } in SubjectKey::named_by(candidate) {
+            series = metric.and_then(|metric| self.series.find(device, metric));
             let mut subject = self.alarms.subjects_mut().find(key);
-            while let Some(expiry) = self.next_own(semantics, metric.and(series), subject) {
+            while let Some(expiry) = self.next_own(semantics, series, subject) {
                 let Some(left) = needs.steps.checked_sub(1) else {
                     needs.is_incomplete = true;
                     return;
@@ -153,6 +156,7 @@ impl Engine {
             let has_subject = subject.is_some_and(|id| self.alarms.subjects().get(id).is_some());
             needs.has_new_name |= !has_subject && semantics.alarms().has_rule_for(metric);
         }
+        let Some(reading) = reading else { return };
         if let Some((id, identity)) = series.zip(reading.identity) {
             self.expire_identity_if_due(semantics, id, identity);
         }

@@ -60,7 +60,13 @@ impl Slot {
         subject.map_or(0, |subject| {
             let disorder = subject.disorder.as_ref().map_or(0, |disorder| disorder.heap_bytes());
             let raised = subject.alarms.iter().filter_map(|alarm| Some(alarm.raised.as_ref()?.labels.as_ref()?.len()));
-            names + disorder + raised.sum::<usize>() + subject.labels.len() + size_of_val(subject.alarms.as_slice())
+            let signs = subject.signs.as_deref().map_or(0, size_of_val);
+            names
+                + disorder
+                + signs
+                + raised.sum::<usize>()
+                + subject.labels.len()
+                + size_of_val(subject.alarms.as_slice())
         })
     }
 }
