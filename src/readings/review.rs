@@ -64,6 +64,8 @@ struct Label {
     name: String,
     readings: u64,
     values: Type,
+    failures: u64,
+    first_failure: Option<String>,
 }
 
 #[derive(Default)]
@@ -122,7 +124,9 @@ impl Review {
             bodies: 0,
             readings: 0,
             filters: vec![0; input.rules.filters.len()],
-            labels: labels.map(|name| Label { name, readings: 0, values: Kind::Text.into() }).collect(),
+            labels: labels
+                .map(|name| Label { name, readings: 0, values: Kind::Text.into(), failures: 0, first_failure: None })
+                .collect(),
             metrics: BTreeMap::new(),
             types: SampledTypes::new(&input.rules),
             series: SampledSeries::default(),
@@ -264,6 +268,11 @@ impl Review {
                 .iter()
                 .map(|first| format!("an expression has rejected {failures} of the readings. The first: {first}")),
         );
+        for Label { name, failures, first_failure, .. } in &self.tally.labels {
+            if let Some(first) = first_failure {
+                warnings.push(format!("input.label {name:?} is null in {failures} readings, because its expression fails. The first is from {first}"));
+            }
+        }
         if let Some(repeats) = self.frequent_repeats() {
             warnings.push(format!(
                 "{repeats} readings repeat the time and the value of an earlier one, and count again. Repair: set by = \"reading\" in \
@@ -367,6 +376,13 @@ impl Tally {
         }
         let Ok(reading) = &candidate.reading else { return };
         self.readings += 1;
+        if let Some(index) = candidate.failed_label() {
+            let label = &mut self.labels[index];
+            label.failures += 1;
+            label
+                .first_failure
+                .get_or_insert_with(|| format!("device {:?}: {}", reading.device, candidate.why_label_failed()));
+        }
         for (label, text) in self.labels.iter_mut().zip(reading.labels.split(|byte| *byte == 0xFF)) {
             if !text.is_empty() {
                 label.readings += 1;

@@ -130,6 +130,8 @@ switches! {
     HoldFacts: 5..,
     /// A subject that outlasts `retention` counts towards no limit, and is evicted when its room is needed.
     DeadSubjects: 5..,
+    /// A label whose expression fails is null. Otherwise it rejects the reading.
+    FailedLabelIsNull: 5..,
     /// The settings that came with format level 8 are available.
     Level8Settings: 5..,
 }

@@ -25,7 +25,7 @@ pub(super) const CHECKS: &[(&str, &str, &str)] = &[
          raft_has_leader raft_term raft_voters readings_rejected_total readings_total readings_unaccounted replica_epoch \
          replica_role runtime_tick_age_seconds standby_lag_records standby_lag_seconds state_bytes state_bytes_limit \
          state_entries state_limit_ratio memory_limit_ratio state_series unavailable_seconds_total windows_final_total increase_restarts_total increase_steps_dropped_total \
-         idle_closed_readings_total alarm_ignored_readings_total alarm_subjects_evicted_total",
+         idle_closed_readings_total alarm_ignored_readings_total label_failures_total alarm_subjects_evicted_total",
         "src/node/http/metrics/tests.rs",
         "the_text_for_a_known_node_is_this",
     ),

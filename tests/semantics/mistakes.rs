@@ -226,3 +226,14 @@ fn the_rules_of_the_guide_get_no_warning_and_do_not_fail() {
         assert_eq!(warnings(&settings, &records), "");
     }
 }
+
+#[test]
+fn a_label_that_fails_is_null_and_named_and_its_reading_counts() {
+    let settings = r#"label = [{ name = "site", expression = '{"old": "north"}[body.device_id]' }, { name = "id", pointer = "/device_id" }]"#;
+    let records = readings(&[(0, 1.0), (1, 2.0)]);
+    assert_eq!(
+        ["sum", "site", "id"].map(|field| windows(settings, &records, field).concat()),
+        ["m value 0 3", "m value 0 null", "m value 0 \"m\""]
+    );
+    assert_has(&warnings(settings, &records), "input.label \"site\" is null in 2 readings");
+}

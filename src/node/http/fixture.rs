@@ -42,6 +42,7 @@ fn counters() -> Counters {
         meter_restarts: 4,
         steps_dropped: 6,
         alarm_ignored: 8,
+        label_failures: 14,
         subjects_evicted: 16,
         idle_closed: 1,
         idle_close_ms: 60_000,

@@ -117,6 +117,7 @@ pub(crate) struct BodyFields<'a, 'd> {
     pub(crate) identity: BodyIdentity,
     /// Encoded as in [`Reading::labels`].
     pub(crate) labels: Vec<u8>,
+    failed_label: Option<u16>,
     /// The index of the `keep` or `drop` filter that excludes the body's readings.
     pub(crate) excluded_by: Option<usize>,
     pub(crate) sources: &'a dyn Sources,
@@ -138,14 +139,26 @@ impl<'a, 'd> BodyFields<'a, 'd> {
         sources: &'a dyn Sources,
     ) -> Self {
         let identity = BodyIdentity::of(rules, record, index, body);
-        let mut fields = Self { index, device, time_ms, identity, labels: Vec::new(), excluded_by: None, sources };
+        let mut fields = Self {
+            index,
+            device,
+            time_ms,
+            identity,
+            labels: Vec::new(),
+            failed_label: None,
+            excluded_by: None,
+            sources,
+        };
         if !rules.filters.is_empty() || !rules.labels.is_empty() {
             let found = source::excluded_by(of).and_then(|excluded_by| {
                 fields.excluded_by = excluded_by;
                 source::labels(of)
             });
             match found {
-                Ok(labels) => fields.labels = labels,
+                Ok((labels, failed)) => {
+                    fields.labels = labels;
+                    fields.failed_label = failed.and_then(|index| index.try_into().ok());
+                }
                 Err(reason) => fields.device = Err(reason),
             }
         }
@@ -192,7 +205,14 @@ impl<'a, 'd> BodyFields<'a, 'd> {
     fn evidence<'r>(&'r self, value: Option<ValueEvidence<'r>>) -> BodyEvidence<'r> {
         let device = self.device.as_deref().map_err(|reason| *reason);
         let excluded_by = self.excluded_by;
-        BodyEvidence { sources: self.sources, device, time_ms: self.time_ms, value, excluded_by }
+        BodyEvidence {
+            sources: self.sources,
+            device,
+            time_ms: self.time_ms,
+            value,
+            excluded_by,
+            failed_label: self.failed_label,
+        }
     }
 
     /// Reports a body without values to `visit`: as rejected, or as `missing` if a filter or `skip_unmapped` excludes it.

@@ -46,6 +46,24 @@ impl Candidate<'_> {
         body.device.ok()
     }
 
+    /// The index of the first label of a reading that is null because its expression has failed.
+    #[inline(always)]
+    pub fn failed_label(&self) -> Option<usize> {
+        match &self.evidence {
+            Evidence::Body(BodyEvidence { failed_label: Some(index), .. }) if self.reading.is_ok() => {
+                Some(usize::from(*index))
+            }
+            _ => None,
+        }
+    }
+
+    /// Describes the failure of [`Self::failed_label`].
+    #[cold]
+    pub fn why_label_failed(&self) -> String {
+        let Evidence::Body(body) = &self.evidence else { return String::new() };
+        body.sources.failure().unwrap_or_default()
+    }
+
     /// The series and time of a candidate that is valid except that its value is missing. The value in the result is 0.
     pub fn missing_value(&self) -> Option<Reading<'_>> {
         let Evidence::Body(BodyEvidence { device, time_ms, value, .. }) = self.evidence else { return None };
@@ -109,6 +127,8 @@ pub struct BodyEvidence<'a> {
     pub(crate) value: Option<ValueEvidence<'a>>,
     /// The index of the `keep` or `drop` filter that excludes the reading.
     pub(crate) excluded_by: Option<usize>,
+    /// The index of the first label whose expression has failed.
+    pub(crate) failed_label: Option<u16>,
 }
 
 #[derive(Clone, Copy)]

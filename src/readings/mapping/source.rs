@@ -8,12 +8,12 @@ use crate::expression::{Expression, Failure};
 use crate::mapping::context::BodyContext;
 use crate::mapping::fields::Body;
 use crate::mapping::scope::{self, BodyScope};
-use crate::number;
 use crate::outcome::Reason;
 use crate::scan::short_text;
 use crate::settings::rules::{FilterRules, InputRules, NameRules, Segment, Source};
 use crate::settings::tables::{Encoding, Literal};
 use crate::settings::variable::Variable;
+use crate::{Switch, number};
 
 /// The data found at a [`Source`].
 pub(crate) enum SourceValue<'d> {
@@ -119,9 +119,11 @@ pub(crate) fn excluded_by<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result
     result
 }
 
-/// The label values, separated by 0xFF. A null label is empty. SEMANTICS 3.7.
+/// The label values, separated by 0xFF. A null label is empty. Also returns the index of the first label whose expression
+/// has failed. SEMANTICS 3.7.
 #[inline(always)]
-pub(crate) fn labels<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<Vec<u8>, Reason> {
+pub(crate) fn labels<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<(Vec<u8>, Option<usize>), Reason> {
+    let mut failed = None;
     let mut labels = Vec::new();
     for (index, source) in of.rules.labels.iter().enumerate() {
         if index > 0 {
@@ -129,6 +131,10 @@ pub(crate) fn labels<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<Vec<
         }
         let text = match find(source, of) {
             SourceValue::Content(Content::Bool(flag)) => Cow::Borrowed(if flag { "true" } else { "false" }),
+            SourceValue::Failed(_) if of.rules.has(Switch::FailedLabelIsNull) => {
+                failed.get_or_insert(index);
+                continue;
+            }
             SourceValue::Failed(_) => return Err(Reason::BadExpression),
             found => found.into_text().unwrap_or_default(),
         };
@@ -136,7 +142,7 @@ pub(crate) fn labels<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<Vec<
             labels.extend_from_slice(text.as_bytes());
         }
     }
-    Ok(labels)
+    Ok((labels, failed))
 }
 
 #[inline(always)]

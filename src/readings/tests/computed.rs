@@ -54,14 +54,13 @@ fn the_scale_applies_to_the_result() {
 }
 
 #[test]
-fn a_failure_anywhere_rejects_the_reading_and_names_the_expression() {
+fn a_failure_outside_a_label_rejects_the_reading_and_names_the_expression() {
     let record = br#"{"device_id":"a","ts":1704067200,"value":1}"#;
     for setting in [
         "device.expression = E",
         "time.expression = E",
         "keep = [{expression = E}]",
         "drop = [{expression = E}]",
-        "label = [{name = 'l', expression = E}]",
         "value = [{name = 'v', expression = E}]",
         "value = [{name = 'v', pointer = '/value', name_expression = E}]",
         "value = [{name = 'v', pointer = '/value', time_expression = E}]",

@@ -39,6 +39,7 @@ impl ProgressCounters for Counters {
             self.idle_close_ms,
             self.idle_close_at_ms,
             self.subjects_evicted,
+            self.label_failures,
         ];
         let length = optional.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1);
         optional[..length].iter().for_each(|count| write_varint(out, *count));
@@ -74,6 +75,7 @@ impl ProgressCounters for Counters {
             &mut counters.idle_close_ms,
             &mut counters.idle_close_at_ms,
             &mut counters.subjects_evicted,
+            &mut counters.label_failures,
         ] {
             if !reader.is_at_end() {
                 *counter =

@@ -137,6 +137,7 @@ fn progress(page: &mut Page, facts: &ScrapeInput<'_>) {
     counter(&all::STEPS_DROPPED, &|progress| progress.counters.steps_dropped);
     counter(&all::IDLE_CLOSED, &|progress| progress.counters.idle_closed);
     counter(&all::ALARM_IGNORED, &|progress| progress.counters.alarm_ignored);
+    counter(&all::LABEL_FAILURES, &|progress| progress.counters.label_failures);
     counter(&all::SUBJECTS_EVICTED, &|progress| progress.counters.subjects_evicted);
     counter(&all::DEAD_LETTERS, &|progress| progress.counters.dead_letters);
     each(page, facts, &all::CONSUMED, |status| exported_progress(status).map(|_| number(status.consumed)));

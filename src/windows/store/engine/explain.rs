@@ -41,6 +41,10 @@ impl AppliedCandidate<'_> {
         if self.candidate.missing_value().is_some() && !self.engine.record.targets.is_empty() {
             text += ", which ends the hold";
         }
+        if let Some(index) = self.candidate.failed_label() {
+            let name = &self.semantics.aggregates().labels[index].plain;
+            text += &format!("; label {name:?} is null: {}", self.candidate.why_label_failed());
+        }
         if let Some(hint) = self.candidate.hint(self.semantics.input(), self.value) {
             text += &format!(" ({hint})");
         }

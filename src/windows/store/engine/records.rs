@@ -154,6 +154,9 @@ impl Engine {
         }
         self.record.part.count_entries(semantics.windows().len() as u64 + self.open.growth.abs_diff(growth));
         self.consumed += 1;
+        if candidate.failed_label().is_some() {
+            self.counters.label_failures += 1;
+        }
         self.counters.count(outcome);
         self.record.outcomes.push(outcome);
         outcome
