@@ -1,6 +1,7 @@
 //! The properties of time (SEMANTICS 7), on one partition in virtual time.
 
 mod clocks;
+mod counters;
 mod days;
 mod fleets;
 mod partition;

@@ -132,6 +132,8 @@ switches! {
     DeadSubjects: 5..,
     /// A label whose expression fails is null. Otherwise it rejects the reading.
     FailedLabelIsNull: 5..,
+    /// A counter that falls and climbs back much faster than it can count has had a glitch.
+    PartialTotals: 5..,
     /// The settings that came with format level 8 are available.
     Level8Settings: 5..,
 }

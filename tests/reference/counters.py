@@ -76,6 +76,37 @@ class Jump:
     moves: int = 0
 
 
+@dataclass
+class Fall:
+    """The counter as it was before its level fell."""
+
+    level: Level
+    top_rate: float
+    total: Fraction
+    restarts: int
+    readings: int = 0
+    has_leapt: bool = False
+
+    def reach(self, one: Point, other: Point) -> float:
+        return 20 * max(self.level.pace, max(self.top_rate, self.level.pace / self.level.interval_ms) * between(one, other))
+
+    def is_leap(self, one: Point, other: Point) -> bool:
+        return self.level.pace > 0 and other.value - one.value > max(self.reach(one, other), 0.01 * self.level.at.value)
+
+    def is_over(self, last: float, point: Point, has_leapt: bool) -> bool:
+        old = self.level.at
+        if self.level.pace == 0:
+            return old.value <= last < point.value and point.value - old.value <= 0.01 * old.value
+        return has_leapt and self.lands(last, point, min(self.reach(old, point) / 4, 0.1 * old.value))
+
+    def lands_exactly(self, last: float, point: Point) -> bool:
+        old, pace = self.level.at.value, self.level.pace
+        return old > 20_000 * pace > 0 and self.lands(last, point, min(20 * pace, 0.0001 * old))
+
+    def lands(self, last: float, point: Point, tolerance: float) -> bool:
+        return point.value - last > 20 * self.level.pace and 0 <= point.value - self.level.at.value <= tolerance
+
+
 class Counter:
     def __init__(self, rule: CounterRule, first: Point) -> None:
         self.rule = rule
@@ -86,14 +117,58 @@ class Counter:
         self.total = Fraction(0)
         self.restarts = 0
         self.restarted_ms: int | None = None
+        self.top_rate = 0.0
+        self.fall: Fall | None = None
+        self.booked = self.total, self.restarts  # without what a fall withholds
 
     def read(self, point: Point, following: Point | None) -> tuple[Fraction, int]:
         """The increase and the restarts that the point books."""
-        total, restarts = self.total, self.restarts
-        if not self._restart_on_schedule(point, following):
+        total, restarts = self.booked
+        if self._restart_on_schedule(point, following):
+            self.fall = None
+        elif self.rule.both_ways:
+            self.fall = None
             self._judge(point, following)
+        else:
+            is_doubtful = self.fall and self.fall.lands_exactly(self.last, point)
+            self._end_fall(point)
+            self._judge_with_fall(point, following)
+            if is_doubtful and self.fall:
+                self.fall, self.top_rate = None, 0.0
         self.last = point.value
-        return self.total - total, self.restarts - restarts
+        if not (self.fall and self.fall.has_leapt):
+            self.booked = self.total, self.restarts
+        return self.booked[0] - total, self.booked[1] - restarts
+
+    def _end_fall(self, point: Point) -> None:
+        if not (fall := self.fall):
+            return
+        old = fall.level.at.value
+        has_leapt = fall.has_leapt or fall.is_leap(self.level.at, point)
+        if fall.is_over(self.last, point, has_leapt):
+            self.level = replace(fall.level, skipped=fall.level.skipped + fall.readings)
+            self.last, self.jump, self.total, self.restarts = old, None, fall.total, fall.restarts
+            self.top_rate = fall.top_rate
+        elif fall.readings < 12 and point.value - old <= 0.01 * old:
+            return
+        elif self.restarts > fall.restarts:
+            self.top_rate = max(self.top_rate, old / fall.level.interval_ms)
+        self.fall, self.booked = None, (self.total, self.restarts)
+
+    def _judge_with_fall(self, point: Point, following: Point | None) -> None:
+        level, last = self.level, self.last
+        before = Fall(level, self.top_rate, self.total, self.restarts)
+        verdict, is_corrected = self._judge(point, following)
+        now = self.level.at
+        if not self.fall and verdict in ("restart", "wrap", "drop") and level.at.value > 0 and not level.is_high(point.value):
+            self.fall = before
+        if fall := self.fall:
+            fall.readings += fall.level.pace > 0 or point.value != last
+            start = Point(level.at.time_ms, 0.0) if verdict == "restart" else level.at
+            leaps_next = following is not None and following.value <= fall.level.at.value and fall.is_leap(now, following)
+            fall.has_leapt |= fall.is_leap(start, now) or leaps_next
+        if verdict == "step" and not is_corrected and not (self.jump and self.jump.moves == 0):
+            self.top_rate = min(max(self.top_rate, (now.value - level.at.value) / between(level.at, point)), sys.float_info.max)
 
     def _restart_on_schedule(self, point: Point, following: Point | None) -> bool:
         last_restart, level = self.rule.last_restart, self.level.at
@@ -115,8 +190,11 @@ class Counter:
     def _falls_back(self, point: Point) -> bool:
         return self.rule.falls_back and point.value > 0
 
-    def _judge(self, point: Point, following: Point | None) -> None:
+    def _judge(self, point: Point, following: Point | None) -> tuple[str, bool]:
+        """The verdict, and whether a correction came before it."""
+        level = self.level
         self._correct(point)
+        is_corrected = self.level is not level
         if self.rule.wrap_at and point.value > self.rule.wrap_at:
             verdict = "skip"
         elif self.rule.both_ways:
@@ -128,6 +206,7 @@ class Counter:
         else:
             verdict = self._rise(point, following)
         self._book(verdict, point)
+        return verdict, is_corrected
 
     def _correct(self, point: Point) -> None:
         jump, level = self.jump, self.level

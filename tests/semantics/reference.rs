@@ -186,6 +186,31 @@ fn random_fleets_of_meters_give_the_bytes_of_the_reference() {
     assert!(unmet.is_empty() || first_seed() != DEFAULT_SEED, "no output with {unmet:?}");
 }
 
+#[test]
+fn partial_totals_give_the_bytes_of_the_reference() {
+    for (seed, settings) in (first_seed()..).zip(["", "falls_back = true", "wrap_at = 200000", "max_step = 20000"]) {
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        let mut records = String::new();
+        let mut total = 90_000;
+        let mut percent = 100;
+        for offset in 0..3_000_i64 {
+            total += random.random_range(0..3);
+            percent = if random.random_bool(0.06) {
+                random.random_range(0..50)
+            } else {
+                100.min(percent + random.random_range(0..25))
+            };
+            let time_ms = 1_704_067_200_000 + offset * 600_000;
+            let value = serde_json::json!({"device_id": offset / 100, "ts": time_ms, "value": total * percent / 100});
+            let record =
+                serde_json::json!({"partition": 0, "offset": offset, "timestamp": time_ms, "value": value.to_string()});
+            records += &format!("{record}\n");
+        }
+        let config = format!("[input]\ntopic = 't'\n[output.increase]\nrestarts = true\n{settings}");
+        compare_records(&format!("seed {seed}"), &config, &records);
+    }
+}
+
 /// Inserts facts as an active on a topic with `CreateTime` would, from a random record on.
 fn with_facts(records: &str, seed: u64) -> String {
     let mut random = ChaCha8Rng::seed_from_u64(seed);

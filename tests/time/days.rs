@@ -52,6 +52,17 @@ fn expected_of_0_4_0(scenario: &Scenario, is_for_durations: bool) -> Run {
     twin.run(4)
 }
 
+/// Whether the upgrade or an outage comes near a partial sum. The old rules then judge some of it, or the series starts within it.
+fn interrupts_a_partial_sum(scenario: &Scenario) -> bool {
+    let outages = [&scenario.kafka_down, &scenario.bridge_down].into_iter().filter(|outage| !outage.is_empty());
+    let moments: Vec<_> = outages.map(|outage| outage.start).chain(scenario.upgrade).collect();
+    let mut too_low = scenario
+        .messages
+        .iter()
+        .filter(|message| message.kind == Kind::PartialSum && message.body != message.harmless_body);
+    too_low.any(|message| moments.iter().any(|minute| (message.minute - minute).abs() < 90))
+}
+
 /// Each result must be as in 0.4.0, and come at the same time, unless a line of the changelog says otherwise.
 fn differences_from_0_4_0(scenario: &Scenario, found: &Run) -> Differences {
     let usual = expected_of_0_4_0(scenario, false);
@@ -60,6 +71,9 @@ fn differences_from_0_4_0(scenario: &Scenario, found: &Run) -> Differences {
     let mut differences = Differences::new();
     for (device, stream) in keys {
         let kind = Kind::of(device);
+        if (kind, *stream) == (Kind::PartialSum, Stream::FinalWindows) && interrupts_a_partial_sum(scenario) {
+            continue;
+        }
         let expected = if *stream == Stream::TooLong { &of_durations } else { &usual }.stream(device, *stream);
         let results = found.stream(device, *stream);
         let difference = if *stream == Stream::FirstOutputs {
@@ -203,4 +217,24 @@ fn the_comparison_finds_the_faults_of_rules_version_4() {
         }
     }
     panic!("not found: {unseen:?}");
+}
+
+#[test]
+fn each_difference_from_the_releases_is_in_the_changelog() {
+    let mut failures = Vec::new();
+    for seed in seeds(40) {
+        let scenario = Scenario::draw(seed);
+        let found = scenario.run(if scenario.upgrade.is_some() { 4 } else { RULES_VERSION });
+        let mut differences = differences_from_0_4_0(&scenario, &found);
+        if scenario.upgrade.is_some() {
+            let older = for_0_3_0(&scenario);
+            differences.extend(losses_against_0_3_0(&older, &older.run(3)));
+        } else {
+            differences.extend(losses_against_0_3_0(&scenario, &found));
+        }
+        if !differences.is_empty() {
+            failures.push(format!("seed {seed}, {}\n{differences:?}", scenario.describe()));
+        }
+    }
+    assert!(failures.is_empty(), "{} seeds fail:\n{}", failures.len(), failures.join("\n"));
 }

@@ -59,7 +59,7 @@ impl Scenario {
         let mut settings = Settings::draw(random);
         let fault = pick(random, faults);
         settings.outage_max_ms = (fault == Fault::BridgeDown).then_some(2 * OUTAGE_MS);
-        // The old rules must not have had the time to lose a reading.
+        // The ledger allows no loss, so the old rules get no time to cause one. `days` upgrades at any moment.
         let is_upgrade = fault == Fault::Upgrade;
         Self {
             seed,

@@ -2,10 +2,12 @@
 //!
 //! The rules compare in doubles, but every amount is booked exactly, as the difference of two readings.
 
+mod fall;
 mod state;
 
 use std::fmt;
 
+use hotspare_readings::Switch;
 pub(crate) use state::Meter;
 use state::{Jump, JumpKind, Level, MeterState};
 
@@ -84,6 +86,7 @@ impl Meter {
         last_restart: Option<impl Fn(i64) -> i64>,
         totals: &mut Totals,
         settings: OrderedSettings,
+        rules_version: u32,
     ) -> Option<StepEvent> {
         let settings = settings.increase?;
         let Some(state) = &mut self.0 else {
@@ -94,18 +97,35 @@ impl Meter {
         if let Some(last_restart) = last_restart
             && let Some(verdict) = state.restart_on_schedule(point, next, last_restart, totals, settings)
         {
+            state.accept_fall(totals);
             return Some(StepEvent { verdict, from, to: point.value });
         }
-        let revision = state.revise(point, totals, &settings);
-        let step = Step { level: state.level, last: state.last, point, next, settings };
-        let verdict = step.verdict();
-        state.book(&step, verdict, totals);
-        state.last = point.value;
-        if verdict == Verdict::Step { revision } else { Some(StepEvent { verdict, from, to: point.value }) }
+        if Switch::PartialTotals.is_on(rules_version) && !settings.both_ways {
+            return state.judge_with_falls(point, next, totals, settings);
+        }
+        state.accept_fall(totals);
+        state.judge(point, next, totals, settings)
     }
 }
 
 impl MeterState {
+    /// Gives a reading its verdict, and books it.
+    fn judge(
+        &mut self,
+        point: Point,
+        next: Option<Point>,
+        totals: &mut Totals,
+        settings: Settings,
+    ) -> Option<StepEvent> {
+        let from = self.level.point.value;
+        let revision = self.revise(point, totals, &settings);
+        let step = Step { level: self.level, last: self.last, point, next, settings };
+        let verdict = step.verdict();
+        self.book(&step, verdict, totals);
+        self.last = point.value;
+        if verdict == Verdict::Step { revision } else { Some(StepEvent { verdict, from, to: point.value }) }
+    }
+
     /// Judges the first reading after a scheduled restart, which counts from 0 even if it is above the level.
     fn restart_on_schedule(
         &mut self,

@@ -2,6 +2,7 @@
 
 use hotspare_types::bytes::{Reader, write_f64, write_signed, write_varint};
 
+use crate::aggregates::ordered::Totals;
 use crate::aggregates::timeline::Point;
 
 /// The state of one counter. It is empty until the first reading.
@@ -16,6 +17,22 @@ pub(super) struct MeterState {
     pub(super) jump: Option<Jump>,
     /// With `restarts_each`, the latest scheduled restart that the level has behind it.
     pub(super) restarted_ms: Option<i64>,
+    /// The most that the counter has counted per millisecond, or 0.
+    pub(super) top_rate: f64,
+    pub(super) fall: Option<Box<Fall>>,
+}
+
+/// A recent fall of the level, which may turn out to be a glitch of several readings.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Fall {
+    /// The level and the top rate before the fall.
+    pub(super) before: Level,
+    pub(super) top_rate: f64,
+    pub(super) readings: u8,
+    /// Whether the counter has leapt, so that nothing more is booked until the fall is decided.
+    pub(super) is_withholding: bool,
+    pub(super) booked: Totals,
+    pub(super) withheld: Totals,
 }
 
 /// The latest accepted reading, from which the next step is measured.
@@ -53,18 +70,31 @@ const EMPTY: u8 = 0;
 const NO_JUMP: u8 = 1;
 /// A prefix with `restarted_ms`, from format level 6 on.
 const SCHEDULED: u8 = 5;
+/// Further prefixes, from format level 8 on.
+const TOP_RATE: u8 = 6;
+const FALL: u8 = 7;
 
 impl Meter {
     pub(crate) fn starting_at(point: Point) -> Self {
         let level = Level { point, pace: 0.0, interval_ms: 1.0, skipped: 0 };
-        Self(Some(MeterState { level, last: point.value, jump: None, restarted_ms: None }))
+        Self(Some(MeterState { level, last: point.value, jump: None, restarted_ms: None, top_rate: 0.0, fall: None }))
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let Some(MeterState { level, last, jump, restarted_ms }) = &self.0 else { return out.push(EMPTY) };
+        let Some(MeterState { level, last, jump, restarted_ms, top_rate, fall }) = &self.0 else {
+            return out.push(EMPTY);
+        };
         if let Some(restarted_ms) = restarted_ms {
             out.push(SCHEDULED);
             write_signed(out, *restarted_ms);
+        }
+        if *top_rate > 0.0 {
+            out.push(TOP_RATE);
+            write_f64(out, *top_rate);
+        }
+        if let Some(fall) = fall {
+            out.push(FALL);
+            fall.encode(out);
         }
         out.push(jump.map_or(NO_JUMP, |jump| jump.kind as u8));
         level.encode(out);
@@ -79,11 +109,21 @@ impl Meter {
     }
 
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Option<Self> {
-        let (restarted_ms, tag) = match reader.byte()? {
+        let (restarted_ms, mut tag) = match reader.byte()? {
             EMPTY => return Some(Self(None)),
             SCHEDULED => (Some(reader.signed()?), reader.byte()?),
             tag => (None, tag),
         };
+        let mut top_rate = 0.0;
+        if tag == TOP_RATE {
+            top_rate = reader.double().filter(|rate| *rate > 0.0)?;
+            tag = reader.byte()?;
+        }
+        let mut fall = None;
+        if tag == FALL {
+            fall = Some(Box::new(Fall::decode(reader)?));
+            tag = reader.byte()?;
+        }
         let level = Level::decode(reader)?;
         let last = if level.skipped > 0 { reader.double()? } else { level.point.value };
         let mut jump = None;
@@ -92,7 +132,39 @@ impl Meter {
             let (before, base) = (Level::decode(reader)?, reader.double()?);
             jump = Some(Jump { before, base, kind, moves: reader.byte().filter(|moves| *moves < u8::MAX)? });
         }
-        Some(Self(Some(MeterState { level, last, jump, restarted_ms })))
+        Some(Self(Some(MeterState { level, last, jump, restarted_ms, top_rate, fall })))
+    }
+}
+
+impl Fall {
+    pub(super) fn new(before: Level, top_rate: f64) -> Self {
+        Self {
+            before,
+            top_rate,
+            readings: 0,
+            is_withholding: false,
+            booked: Totals::default(),
+            withheld: Totals::default(),
+        }
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.before.encode(out);
+        write_f64(out, self.top_rate);
+        out.extend([self.readings, self.is_withholding.into()]);
+        self.booked.encode(out);
+        self.withheld.encode(out);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Option<Self> {
+        Some(Self {
+            before: Level::decode(reader)?,
+            top_rate: reader.double()?,
+            readings: reader.byte()?,
+            is_withholding: reader.byte().filter(|flag| *flag <= 1)? == 1,
+            booked: Totals::decode(reader)?,
+            withheld: Totals::decode(reader)?,
+        })
     }
 }
 

@@ -44,7 +44,8 @@ pub(super) fn rows(review: &Review, semantics: &Semantics) -> Vec<Row> {
         let mut meter = Meter::default();
         let mut totals = Totals::default();
         for (index, point) in points.iter().enumerate() {
-            let event = meter.step(*point, points.get(index + 1).copied(), last_restart, &mut totals, settings);
+            let next = points.get(index + 1).copied();
+            let event = meter.step(*point, next, last_restart, &mut totals, settings, semantics.rules_version());
             tally.dropped += u64::from(event.is_some_and(|event| event.is_dropped()));
         }
         tally.series += 1;

@@ -82,7 +82,8 @@ impl<'a> Fold<'a> {
             self.settings.restart_schedule().and_then(|index| Definition::at(self.definition.semantics, index));
         let last_restart = schedule.map(|definition| move |time_ms| definition.starts_around(time_ms).1);
         let point = Point { time_ms, value: point.value? };
-        state.meter.step(point, ahead, last_restart, &mut state.subtotal.totals, self.settings)
+        let rules_version = self.definition.semantics.rules_version();
+        state.meter.step(point, ahead, last_restart, &mut state.subtotal.totals, self.settings, rules_version)
     }
 
     /// The last window start at or before a time.
