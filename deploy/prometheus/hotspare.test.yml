@@ -365,8 +365,16 @@ tests:
     input_series:
       - {series: 'hotspare_silent_inputs{cluster="a",slot="s1"}', values: '0x5 1x5 stale'}
       - {series: 'hotspare_silent_inputs{cluster="a",slot="s2"}', values: '_x13 1x5'}
+      - {series: 'hotspare_input_outages{cluster="a",slot="s1"}', values: '0x5 1x5 stale'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareInputSilent",alertstate="firing"}', eval_time: 125s, exp_samples: [{labels: 'ALERTS{alertname="HotspareInputSilent",alertstate="firing",cluster="a",severity="critical"}', value: 1}]}
+  - name: 'HotspareInputSilent does not fire for a topic without max_outage'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_silent_inputs{cluster="a",slot="s1"}', values: '1x20'}
+      - {series: 'hotspare_input_outages{cluster="a",slot="s1"}', values: '0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareInputSilent",alertstate="firing"}', eval_time: 150s}
   - name: 'HotspareInputSilent does not fire once records arrive again'
     interval: 10s
     input_series:

@@ -182,6 +182,11 @@ impl Finding {
     pub(crate) fn new(code: Problem, text: String) -> Self {
         Self { code: Some(code), health: code.severity().into(), text, runbook_url: None }
     }
+
+    /// A finding that does not affect the health.
+    pub(crate) fn note(code: Problem, text: String) -> Self {
+        Self { health: HealthState::Ok, ..Self::new(code, text) }
+    }
 }
 
 /// The readings of the whole cluster. Rates are per second, averaged over the last minute.

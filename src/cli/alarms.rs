@@ -113,7 +113,11 @@ pub(crate) fn run(
         writeln!(err, "the cluster reports no alarm rule. To add one, see docs/guide/alarms.md")?;
         return Ok(Exit::Error);
     }
-    for finding in status.findings.iter().filter(|finding| finding.code == Some(Problem::AlarmRuleFailing)) {
+    for finding in status
+        .findings
+        .iter()
+        .filter(|finding| matches!(finding.code, Some(Problem::AlarmRuleFailing | Problem::InputSilent)))
+    {
         writeln!(err, "warning: {}", finding.text)?;
     }
     // Find the end of the topic first, so that no event falls between the list and the stream.

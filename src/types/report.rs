@@ -201,6 +201,9 @@ pub struct InputSilence {
     pub since_ms: i64,
     /// Until when `input.max_outage` holds the timeouts, in Unix milliseconds. Null if they are running.
     pub held_until_ms: Option<i64>,
+    /// Whether `input.max_outage` is set, which declares that the topic never sleeps. Programs before format level 8 omit it.
+    #[serde(default)]
+    pub is_outage: bool,
 }
 
 fn is_zero(number: &u64) -> bool {

@@ -30,7 +30,7 @@ pub(super) const CHECKS: &[(&str, &str, &str)] = &[
         "the_text_for_a_known_node_is_this",
     ),
     (
-        "silent_inputs",
+        "silent_inputs input_outages",
         "tests/operations/alarms.rs",
         "a_silent_topic_is_one_finding_and_holds_the_alarms_but_a_silent_partition_does_not",
     ),

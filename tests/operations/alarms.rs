@@ -158,7 +158,8 @@ fn a_silent_topic_is_one_finding_and_holds_the_alarms_but_a_silent_partition_doe
     assert!(matches!(&found[..], [text] if text.contains("max_outage holds the timeouts")), "{found:?}");
     cluster.wait_until("the leader exports it", WITHIN, |cluster| {
         let page = cluster.nodes[cluster.raft_leader()?].http_get("/metrics").ok()?;
-        page.body.lines().any(|line| line.starts_with("hotspare_silent_inputs") && line.ends_with(" 1")).then_some(())
+        let is_one = |name| page.body.lines().any(|line| line.starts_with(name) && line.ends_with(" 1"));
+        (is_one("hotspare_silent_inputs") && is_one("hotspare_input_outages")).then_some(())
     });
     let active = cluster.wait_active(0, WITHIN);
     cluster.nodes[active].kill9();

@@ -314,6 +314,19 @@ const scenarios = [
     },
   ],
   [
+    "the list of alarms says that alarms are held",
+    async () => {
+      const page = await open();
+      const status = await (await page.request.get(address(0, "v1/status"))).json();
+      const text = "alarms on silence are held";
+      status.findings.push({ code: "input_silent", health: "degraded", text, runbook_url: null });
+      await serve(page, status);
+      await page.goto(address(0));
+      await page.getByText("Silent input: alarms on silence are held.").waitFor();
+      await close(page);
+    },
+  ],
+  [
     "a failed drill is listed, and a history that is loading is not called empty",
     async () => {
       const page = await open();

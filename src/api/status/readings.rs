@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use hotspare_cluster::{ReadingCounts, RecentReadings, View};
 use hotspare_types::rejection::repair;
-use hotspare_types::{InputSilence, WallTime};
+use hotspare_types::{InputSilence, Problem, WallTime};
 
-use crate::document::{IdleLossesDoc, ReadingsDoc, RefusalsDoc, RefusingDoc};
+use crate::document::{Finding, IdleLossesDoc, ReadingsDoc, RefusalsDoc, RefusingDoc};
 
 /// Returns `None` if no live node reports its readings.
 #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]
@@ -48,21 +48,26 @@ pub(super) fn failing_rules(view: &View) -> impl Iterator<Item = String> {
     all.failing_rules.into_iter().map(|(rule, failing)| failing.describe(&rule))
 }
 
-/// Describes each input topic that has fallen silent.
-pub(super) fn silent_inputs(view: &View) -> impl Iterator<Item = String> {
+/// Describes each input topic that has fallen silent. Without `max_outage` that is only a note, because the fleet may be asleep.
+pub(super) fn silent_inputs(view: &View) -> impl Iterator<Item = Finding> {
     let reported = view.live_replicas().filter_map(|it| Some((view.topic_of(it.partition), it.input_silence?)));
-    reported.collect::<BTreeMap<_, _>>().into_iter().map(|(topic, InputSilence { since_ms, held_until_ms })| {
-        let input = if topic.is_empty() { "the input".to_owned() } else { format!("input topic {topic:?}") };
-        let effect = match held_until_ms {
-            Some(until_ms) => format!("input.max_outage holds the timeouts until {}", WallTime(until_ms)),
-            None => "the timeouts are running for all its devices, because input.max_outage is unset or has passed"
-                .to_owned(),
-        };
-        format!(
-            "{input} has had no record since {}; {effect}. Repair: check its producers and bridges",
-            WallTime(since_ms)
-        )
-    })
+    reported.collect::<BTreeMap<_, _>>().into_iter().map(|(topic, silence)| describe_silence(topic, silence))
+}
+
+fn describe_silence(topic: &str, silence: InputSilence) -> Finding {
+    let input = if topic.is_empty() { "the input".to_owned() } else { format!("input topic {topic:?}") };
+    let text = format!("{input} has had no record since {}", WallTime(silence.since_ms));
+    let effect = match silence.held_until_ms {
+        Some(until_ms) => {
+            format!("holds the timeouts until {}, so alarms on silence and on windows are held", WallTime(until_ms))
+        }
+        None if silence.is_outage => "has passed, so the timeouts are running for all its devices".to_owned(),
+        None => return Finding::note(Problem::InputSilent, format!("{text}; its timeouts are running")),
+    };
+    Finding::new(
+        Problem::InputSilent,
+        format!("{text}; input.max_outage {effect}. Repair: check its producers and bridges"),
+    )
 }
 
 fn idle_losses(sample: &ReadingCounts) -> Option<IdleLossesDoc> {

@@ -6,7 +6,7 @@ use hotspare_cluster::{NodeView, Shortfall, View, judge_voters};
 use hotspare_types::{NodeId, Problem};
 
 use super::is_kafka_down;
-use crate::document::{Finding, HealthState, PartitionDoc, PartitionState, StatusDoc};
+use crate::document::{Finding, PartitionDoc, PartitionState, StatusDoc};
 
 /// What fails as a whole.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -75,14 +75,14 @@ pub(super) fn problem(view: &View) -> Option<Finding> {
 pub(super) fn notes(document: &StatusDoc, view: &View) -> Vec<Finding> {
     let mut notes = Vec::new();
     if document.tolerance < document.node_tolerance {
-        notes.push(Finding::new(Problem::MachineShared, shared_machines(view)));
+        notes.push(Finding::note(Problem::MachineShared, shared_machines(view)));
     }
     if let Some(shortfall) = view.shortfall.as_ref().filter(|shortfall| !shortfall.without.is_empty()) {
         let slots: Vec<_> = shortfall.without.iter().filter_map(|id| Some(view.node(*id)?.slot.0.as_str())).collect();
         let text = format!("if {} failed, no node would have {}", slots.join(" and "), describe(shortfall));
-        notes.push(Finding::new(Problem::ReplicaDoesNotFit, text));
+        notes.push(Finding::note(Problem::ReplicaDoesNotFit, text));
     }
-    notes.into_iter().map(|note| Finding { health: HealthState::Ok, ..note }).collect()
+    notes
 }
 
 fn describe(shortfall: &Shortfall) -> String {

@@ -55,7 +55,7 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     findings.extend(idle_losses.map(|it| Finding::new(Problem::IdleCloseTooShort, it.text.clone())));
     findings.extend(refused_input(document).map(|text| Finding::new(Problem::InputRefused, text)));
     kafka::report(&snapshot.view, &mut findings);
-    findings.extend(readings::silent_inputs(&snapshot.view).map(|text| Finding::new(Problem::InputSilent, text)));
+    findings.extend(readings::silent_inputs(&snapshot.view));
     findings.extend(readings::failing_rules(&snapshot.view).map(|text| Finding::new(Problem::AlarmRuleFailing, text)));
     findings
         .extend(document.delivery.iter().flat_map(super::delivery::problems).map(|it| Finding::new(it.code, it.text)));
@@ -63,6 +63,7 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     let mut seen = std::collections::BTreeSet::new();
     findings.retain(|finding| seen.insert(finding.text.clone()));
     document.notes = redundancy::notes(document, &snapshot.view);
+    document.notes.extend(findings.extract_if(.., |finding| finding.health == HealthState::Ok));
     for finding in findings.iter_mut().chain(&mut document.notes) {
         finding.runbook_url = finding.code.map(|code| format!("{}#{}", snapshot.runbooks_url, code.runbook()));
     }

@@ -151,6 +151,7 @@ catalogue! {
     PROMOTABLE_STANDBYS = "promotable_standbys", Gauge, Leader, ["partition": ANY], "Standbys that have caught up and could take over now. Absent while no node reaches Kafka.";
     PARTITION_INPUT = "partition_input_info", Gauge, Leader, ["partition": ANY, "topic": ANY, "topic_partition": ANY], "What each partition reads, in a cluster with several input topics. Always 1.";
     SILENT_INPUTS = "silent_inputs", Gauge, Leader, [], "Input topics that had steady traffic and now get no record. Always 0 without timeouts.";
+    INPUT_OUTAGES = "input_outages", Gauge, Leader, [], "Silent input topics that have input.max_outage, and so should never be silent.";
     UNDER_REPLICATED = "under_replicated_partitions", Gauge, Leader, [], "Partitions with fewer promotable standbys than configured.";
     FAILURE_TOLERANCE = "failure_tolerance", Gauge, Leader, [], "How many arbitrary machines can fail without losing the quorum or a partition. A node without node.machine counts as a machine.";
 

@@ -244,9 +244,10 @@ groups:
       - alert: HotspareInputSilent
         expr: |
           max by (cluster) (max_over_time(hotspare_silent_inputs[30s])) > 0
+          unless max by (cluster) (max_over_time(hotspare_input_outages[30s])) == 0
         labels: {severity: critical}
         annotations:
-          summary: An input topic of {{ $labels.cluster }} had steady traffic, and now gets no record.
+          summary: An input topic of {{ $labels.cluster }} has max_outage, and gets no record.
           runbook_url: http://localhost:7401/runbooks#hotspareinputsilent
       - alert: HotspareAlarmRuleFailing
         expr: |

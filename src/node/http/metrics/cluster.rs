@@ -115,8 +115,10 @@ pub(super) fn planner(page: &mut Page, facts: &ScrapeInput<'_>) {
     page.one(&all::UNAVAILABLE_PARTITIONS, Some(count(unavailable.count())));
     page.one(&all::FAILOVER_PREDICTION_SAMPLES, status.predicted_ms.map(|it| count(it.measured_failovers)));
     page.one(&all::UNDER_REPLICATED, Some(count(too_few)));
-    let silent = status.findings.iter().filter(|finding| finding.code == Some(Problem::InputSilent));
-    page.one(&all::SILENT_INPUTS, Some(count(silent.count())));
+    let [outages, sleeping] = [&status.findings, &status.notes]
+        .map(|findings| findings.iter().filter(|finding| finding.code == Some(Problem::InputSilent)).count());
+    page.one(&all::SILENT_INPUTS, Some(count(outages + sleeping)));
+    page.one(&all::INPUT_OUTAGES, Some(count(outages)));
     let live = status.nodes.iter().filter(|node| node.state == Liveness::Live);
     let waits: Vec<_> = live.flat_map(|node| &node.replicas).filter_map(|replica| replica.waiting).collect();
     page.fill(&all::LONGEST_WAIT, |series| {

@@ -58,7 +58,12 @@ impl InputWatch<'_> {
         let was_steady = self.time.facts.get(Fact::SteadyAt)? >= self.time.facts.get(Fact::LastRecordAt)?;
         let is_silent = seen.now_ms.saturating_sub(since_ms) >= self.silence_min_ms(timeout_ms)
             && seen.now_ms.saturating_sub(seen.interruption_ms.map_or(seen.since_ms, |(_, to_ms)| to_ms)) >= SETTLE_MS;
-        (is_silent && (was_steady || held_until_ms.is_some())).then_some(InputSilence { since_ms, held_until_ms })
+        let is_outage = self.semantics.outage_max_ms().is_some();
+        (is_silent && (was_steady || held_until_ms.is_some())).then_some(InputSilence {
+            since_ms,
+            held_until_ms,
+            is_outage,
+        })
     }
 
     /// The time up to which silence counts, once the input is consumed up to `proven_ms`. Within `max_outage`, only a later record

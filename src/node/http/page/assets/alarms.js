@@ -45,6 +45,9 @@ export function alarms(status) {
     outdated.length > 0
       ? [warning(`This may be out of date: partition ${listed(outdated)} is not known to process its input.`)]
       : [];
+  for (const { code, text } of status.findings) {
+    if (code === "input_silent") warnings.push(warning(`Silent input: ${shown(text)}.`));
+  }
   if (!status.open_alarms) {
     const isKnown = status.open_alarms === 0 && outdated.length === 0;
     const text = isKnown ? "No alarm is open." : "It is not known whether an alarm is open.";
