@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hotspare_types::rejection::IdleLosses;
-use hotspare_types::{FailingRule, PartitionId};
+use hotspare_types::{DeviceTroubles, FailingRule, PartitionId};
 use serde::{Deserialize, Serialize};
 
 /// Fewer readings say too little about the share of refused ones.
@@ -74,6 +74,9 @@ pub struct RecentReadings {
     /// By the name of the rule. Programs before format level 7 ignore it and do not report it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub failing_rules: BTreeMap<String, FailingRule>,
+    /// Programs before format level 8 ignore it and do not report it.
+    #[serde(default, skip_serializing_if = "DeviceTroubles::is_empty")]
+    pub device_troubles: DeviceTroubles,
 }
 
 /// Partitions, with the sum of their samples.
@@ -88,6 +91,7 @@ impl RecentReadings {
     pub fn add(&mut self, other: &Self) {
         self.current.add(&other.current);
         self.earlier.add(&other.earlier);
+        self.device_troubles.merge(&other.device_troubles);
         for (rule, other) in &other.failing_rules {
             let known = self.failing_rules.entry(rule.clone());
             known.and_modify(|it| it.series = it.series.saturating_add(other.series)).or_insert_with(|| other.clone());

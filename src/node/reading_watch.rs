@@ -89,6 +89,7 @@ impl Sampler {
             if is_active {
                 let failing = status.alarms.iter().filter_map(|it| Some((it.rule.to_string(), it.failing.clone()?)));
                 recent.add(&RecentReadings { failing_rules: failing.collect(), ..samples.recent(*partition, now) });
+                recent.device_troubles.merge(&status.device_troubles);
             }
         }
         let period = self.started_at.map_or(Duration::ZERO, |at| (now - at).min(PERIOD));

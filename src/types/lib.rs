@@ -6,6 +6,7 @@ pub mod bytes;
 pub mod changelog;
 mod chunk;
 pub mod delivery;
+mod device_troubles;
 mod huge_pages;
 mod ids;
 mod input;
@@ -29,6 +30,7 @@ pub mod units;
 mod wall_time;
 
 pub use chunk::{CHUNK_BYTES_MAX, CheckpointChunk, ChunkRequest};
+pub use device_troubles::{AffectedDevices, DeviceTroubles};
 pub use ids::{Epoch, EventId, NodeId, Offset, PartitionId, Slot};
 pub use input::InputPartition;
 pub use operation::{InputPosition, OperationId};

@@ -75,6 +75,8 @@ problems! {
     InputReplaced: Degraded, "the-input-topic-was-deleted-and-created-again";
     InputExpired: Degraded, "kafka-deleted-old-input-before-hotspare-had-read-it";
     InputRefused: Degraded, "hotsparereadingsrefused";
+    DevicesRefused: Degraded, "hotsparereadingsrefused";
+    LabelFailing: Degraded, "hotsparealarmrulefailing";
     InputSilent: Degraded, "hotspareinputsilent";
     AlarmRuleFailing: Degraded, "hotsparealarmrulefailing";
     DeliveryFailing: Degraded, "hotsparedeliveryfailing";

@@ -11,7 +11,7 @@ use crate::batch::{Batch, BatchSize};
 use crate::changelog::{ChangelogError, Progress, ProgressCounters, RestoreOutcome};
 use crate::record::InputRecord;
 use crate::release::{ReleaseRequest, Released};
-use crate::{Epoch, InputPartition, InputSilence, Offset, OperationId, PartitionId};
+use crate::{DeviceTroubles, Epoch, InputPartition, InputSilence, Offset, OperationId, PartitionId};
 
 /// The deterministic state of one partition, stored as key-value entries.
 ///
@@ -69,6 +69,10 @@ pub trait StateMachine: Send + Sized + 'static {
     /// Whether the open batch has records for the alarm topic, which should not wait for the commit interval.
     fn has_alarm_events(&self) -> bool {
         false
+    }
+
+    fn device_troubles(&self) -> DeviceTroubles {
+        DeviceTroubles::default()
     }
 
     fn alarm_counts(&self) -> Vec<AlarmCount> {

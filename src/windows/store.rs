@@ -25,6 +25,7 @@ mod schemas;
 mod series;
 mod sizing;
 mod state_machine;
+mod streaks;
 mod tables;
 mod time;
 mod work;

@@ -1,5 +1,6 @@
 //! How long alarms remember a device, and what keeps it online.
 
+use hotspare_types::state_machine::StateMachine as _;
 use serde_json::json;
 
 use super::partition::{Partition, RULES_VERSION, ms};
@@ -81,4 +82,25 @@ fn a_sign_of_life_needs_the_new_rules_and_then_clears_a_false_alarm() {
     partition.configure(&settings).unwrap();
     partition.send("a", ms(0), 1.0);
     assert_eq!(partition.event_count("offline", "a"), 2);
+}
+
+#[test]
+fn a_device_is_named_while_all_its_readings_are_refused() {
+    let values = "value = [{ name = 'a', pointer = '/a' }, { name = 'value', pointer = '/value' }, { name = 'b', pointer = '/b' }]";
+    let mut partition = Partition::new(values, RULES_VERSION);
+    for minute in 0..8 {
+        partition.wait_until(minute);
+        partition.read(
+            ms(minute),
+            &json!({"device_id": "partly", "ts": ms(minute), "a": "?", "value": 1, "b": "?"}).to_string(),
+        );
+        partition.send("lost", if minute < 6 { minute } else { ms(minute) }, 1.0);
+        let refused = partition.active.device_troubles().refused;
+        let named: String = refused.iter().map(|(reason, devices)| format!("{reason}: {devices}")).collect();
+        assert_eq!(
+            named,
+            if (2..6).contains(&minute) { "before_min_time: device \"lost\"" } else { "" },
+            "minute {minute}"
+        );
+    }
 }

@@ -41,11 +41,21 @@ pub(super) fn open_alarms(view: &View) -> Option<u64> {
     newest.into_values().filter_map(|(_, open)| open).reduce(u64::saturating_add)
 }
 
-/// Describes each alarm rule that keeps failing.
-pub(super) fn failing_rules(view: &View) -> impl Iterator<Item = String> {
+/// Describes the alarm rules that keep failing. Labels that fail and devices whose readings are all refused get notes.
+pub(super) fn failures(view: &View, findings: &mut Vec<Finding>) {
     let mut all = RecentReadings::default();
     view.live_nodes().filter_map(|node| node.report.as_ref()?.readings.as_ref()).for_each(|recent| all.add(recent));
-    all.failing_rules.into_iter().map(|(rule, failing)| failing.describe(&rule))
+    for (rule, failing) in all.failing_rules {
+        findings.push(Finding::new(Problem::AlarmRuleFailing, failing.describe(&rule)));
+    }
+    for (reason, devices) in all.device_troubles.refused {
+        let text = format!("all recent readings of {devices} are refused as {reason}. Repair: {}", repair(&reason));
+        findings.push(Finding::note(Problem::DevicesRefused, text));
+    }
+    for (label, devices) in all.device_troubles.failing_labels {
+        let text = format!("label {label:?} is null for {devices}: {}. Repair: correct its expression", devices.error);
+        findings.push(Finding::note(Problem::LabelFailing, text));
+    }
 }
 
 /// Describes each input topic that has fallen silent. Without `max_outage` that is only a note, because the fleet may be asleep.

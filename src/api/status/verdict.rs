@@ -56,7 +56,7 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     findings.extend(refused_input(document).map(|text| Finding::new(Problem::InputRefused, text)));
     kafka::report(&snapshot.view, &mut findings);
     findings.extend(readings::silent_inputs(&snapshot.view));
-    findings.extend(readings::failing_rules(&snapshot.view).map(|text| Finding::new(Problem::AlarmRuleFailing, text)));
+    readings::failures(&snapshot.view, &mut findings);
     findings
         .extend(document.delivery.iter().flat_map(super::delivery::problems).map(|it| Finding::new(it.code, it.text)));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.health));

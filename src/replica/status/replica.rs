@@ -7,7 +7,8 @@ use hotspare_system::sync::Mutex;
 use hotspare_types::changelog::{Origin, Progress, ProgressCounters};
 use hotspare_types::state_machine::{AlarmCount, LimitUsage, StateMachine};
 use hotspare_types::{
-    Epoch, Offset, OpenTransaction, PartitionId, Problem, ProblemReport, RecentMax, ReplicaReport, Role, WaitingOn,
+    DeviceTroubles, Epoch, Offset, OpenTransaction, PartitionId, Problem, ProblemReport, RecentMax, ReplicaReport,
+    Role, WaitingOn,
 };
 
 use super::{InputStatus, RECENT_PERIOD, Waiting};
@@ -59,6 +60,7 @@ pub struct ReplicaStatus<C> {
     pub limit: Option<LimitUsage>,
     /// One count for each rule.
     pub alarms: Vec<AlarmCount>,
+    pub device_troubles: DeviceTroubles,
     /// The number of unread input records. Set only for an active.
     pub input_lag_records: Option<i64>,
     /// Whether the digest equals the active's.
@@ -155,6 +157,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             }
             self.consumed = summary.consumed;
             self.alarms = replica.state().alarm_counts();
+            self.device_troubles = replica.state().device_troubles();
             self.failure = None;
         }
         self.barred.take_if(|bar| !bar.still_applies(replica));

@@ -13,6 +13,7 @@ mod readings;
 mod records;
 mod restore;
 mod silence;
+mod troubles;
 
 use hotspare_readings::Outcome;
 use hotspare_types::PartitionId;
@@ -20,6 +21,7 @@ use hotspare_types::batch::BatchSize;
 use hotspare_types::rejection::IdleLosses;
 
 use self::overdue::Overdue;
+use self::troubles::Troubles;
 use super::alarms::{AlarmRunner, AlarmState};
 use super::ids::SeriesId;
 use super::memory::allocator::Backing;
@@ -64,6 +66,7 @@ pub(crate) struct Engine {
     /// The version of the outages that the timers were set for.
     outage_version: u64,
     overdue: Overdue,
+    troubles: Troubles,
 }
 
 /// What a commit records besides the entries.
@@ -108,6 +111,7 @@ impl Engine {
             set_back_slot: 0,
             outage_version: 0,
             overdue: Overdue::default(),
+            troubles: Troubles::default(),
         }
     }
 

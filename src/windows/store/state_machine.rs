@@ -9,7 +9,7 @@ use hotspare_types::state_machine::{
     AlarmCount, Arrival, Clock, DeviceReset, InputObservation, MachineSettings, SettingsChange, SettingsPlan,
     SettingsRequest, StateMachine, Summary,
 };
-use hotspare_types::{Epoch, InputPartition, InputSilence, Offset, PartitionId, WallTime};
+use hotspare_types::{DeviceTroubles, Epoch, InputPartition, InputSilence, Offset, PartitionId, WallTime};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::records::WINDOWS_PER_PART;
@@ -98,6 +98,10 @@ impl StateMachine for Store {
 
     fn has_alarm_events(&self) -> bool {
         !self.engine.open().alarms.is_empty()
+    }
+
+    fn device_troubles(&self) -> DeviceTroubles {
+        self.engine.device_troubles()
     }
 
     fn alarm_counts(&self) -> Vec<AlarmCount> {

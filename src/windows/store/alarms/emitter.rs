@@ -38,7 +38,7 @@ impl Diagnostics {
             matches.matched += u64::from(verdict.raises == Some(true));
         }
         let Some(failure) = &verdict.failure else {
-            return self.failures.get_mut(&rule.name).into_iter().for_each(|it| it.end_streak(subject));
+            return self.failures.get_mut(&rule.name).into_iter().for_each(|it| it.end_streak(subject, now_ms));
         };
         let failures = self.failures.entry(Arc::clone(&rule.name)).or_default();
         failures.count += 1;

@@ -158,6 +158,7 @@ impl Engine {
             self.counters.label_failures += 1;
         }
         self.counters.count(outcome);
+        self.note_outcome(semantics, candidate, outcome);
         self.record.outcomes.push(outcome);
         outcome
     }

@@ -1,0 +1,68 @@
+//! The devices for which something keeps going wrong. They give notes in the status.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+const EXAMPLES_MAX: usize = 3;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeviceTroubles {
+    /// The devices whose recent readings were all late or rejected, by reason.
+    pub refused: BTreeMap<String, AffectedDevices>,
+    /// The devices for which the expression of a label fails, by label.
+    pub failing_labels: BTreeMap<String, AffectedDevices>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AffectedDevices {
+    /// A lower bound.
+    pub count: u64,
+    pub examples: Vec<String>,
+    /// The error of the first example, if there is one.
+    pub error: String,
+}
+
+impl DeviceTroubles {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.refused.is_empty() && self.failing_labels.is_empty()
+    }
+
+    /// Adds the devices of other partitions.
+    pub fn merge(&mut self, other: &Self) {
+        for (own, other) in [(&mut self.refused, &other.refused), (&mut self.failing_labels, &other.failing_labels)] {
+            for (cause, devices) in other {
+                own.entry(cause.clone()).and_modify(|known| known.merge(devices)).or_insert_with(|| devices.clone());
+            }
+        }
+    }
+}
+
+impl AffectedDevices {
+    pub fn add(&mut self, device: &str) {
+        self.count += 1;
+        if self.examples.len() < EXAMPLES_MAX {
+            self.examples.push(device.to_owned());
+        }
+    }
+
+    fn merge(&mut self, other: &Self) {
+        self.count = self.count.saturating_add(other.count);
+        self.examples.extend_from_slice(&other.examples);
+        self.examples.truncate(EXAMPLES_MAX);
+    }
+}
+
+impl fmt::Display for AffectedDevices {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names = Vec::from_iter(self.examples.iter().map(|name| format!("{name:?}"))).join(", ");
+        match self.count {
+            1 => write!(f, "device {names}"),
+            count => write!(f, "at least {count} devices (such as {names})"),
+        }
+    }
+}
