@@ -56,6 +56,16 @@ pub struct BrokerTime {
     pub seen_at: Instant,
 }
 
+impl BrokerTime {
+    /// What the clock shows at another moment.
+    #[must_use]
+    pub fn at(self, moment: Instant) -> i64 {
+        let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
+        let later_ms = ms(moment.saturating_duration_since(self.seen_at));
+        self.time_ms.saturating_add(later_ms - ms(self.seen_at.saturating_duration_since(moment)))
+    }
+}
+
 /// Reads partitions of one topic at offsets that the caller gives (no consumer group membership), committed records only.
 #[async_trait]
 pub trait Reader: Send {

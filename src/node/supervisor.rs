@@ -135,6 +135,9 @@ impl Supervisor {
         }
         let of_topic = |partition| last_records_s.get(view.topic_of(partition))?.checked_mul(1000);
         self.context.statuses.set_last_records(of_topic);
+        if let Some(clocks_ms) = wall_clocks_ms(&view, self.me) {
+            self.context.statuses.observe_clocks(clocks_ms);
+        }
     }
 
     /// Gives each partition the directive that its assignment calls for.
@@ -224,6 +227,14 @@ impl Supervisor {
             self.warmed_at = Instant::now();
         }
     }
+}
+
+/// What the wall clocks of the live nodes show now. `None` while a node that has peers hears none of them.
+fn wall_clocks_ms(view: &View, me: NodeId) -> Option<Vec<i64>> {
+    let median_ms = hotspare_system::wall_clock_ms().saturating_sub(view.node(me)?.clock_ahead_ms?);
+    let offsets_ms = view.live_nodes().filter_map(|node| node.clock_ahead_ms);
+    let clocks_ms: Vec<_> = offsets_ms.map(|ahead_ms| median_ms.saturating_add(ahead_ms)).collect();
+    if clocks_ms.len() < 2 && view.nodes.len() > 1 { None } else { Some(clocks_ms) }
 }
 
 /// The node that hands the partition over, if the assignment is a switchover.

@@ -1,5 +1,6 @@
 //! The status of a node's replicas. The task of each replica publishes its own; heartbeats, health checks and metrics read it.
 
+mod cluster_clock;
 mod input;
 pub(crate) mod offset_watch;
 mod replica;
@@ -9,7 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_kafka::Log;
+use cluster_clock::ClusterClock;
+use hotspare_kafka::{BrokerTime, Log};
 use hotspare_system::sync::Mutex;
 use hotspare_types::changelog::Progress;
 use hotspare_types::metrics::Meters;
@@ -46,8 +48,8 @@ impl<M: StateMachine> Clone for Statuses<M> {
 
 impl<M: StateMachine> Default for Statuses<M> {
     fn default() -> Self {
-        let (replicas, checks_before, meters, format_level, is_memory_tight, incidents) = Default::default();
-        Self(Arc::new(Shared { replicas, checks_before, meters, format_level, is_memory_tight, incidents }))
+        let (replicas, checks_before, meters, format_level, is_memory_tight, incidents, clock) = Default::default();
+        Self(Arc::new(Shared { replicas, checks_before, meters, format_level, is_memory_tight, incidents, clock }))
     }
 }
 
@@ -56,6 +58,7 @@ struct Shared<M: StateMachine> {
     /// Digest checks of dropped replicas, kept so that the metric never decreases.
     checks_before: Mutex<BTreeMap<PartitionId, DigestChecks>>,
     meters: Meters,
+    clock: Mutex<ClusterClock>,
     format_level: Mutex<Option<u32>>,
     is_memory_tight: Mutex<bool>,
     incidents: Mutex<Vec<IncidentReport>>,
@@ -179,6 +182,15 @@ impl<M: StateMachine> Statuses<M> {
     /// While memory is tight, the node copies only one state at a time for a checkpoint.
     pub fn set_memory_tight(&self, is_tight: bool) {
         *self.0.is_memory_tight.lock() = is_tight;
+    }
+
+    /// Notes what the wall clocks of the live nodes show now.
+    pub fn observe_clocks(&self, clocks_ms: Vec<i64>) {
+        self.0.clock.lock().observe(clocks_ms, Instant::now());
+    }
+
+    pub(crate) fn cluster_time(&self) -> Option<BrokerTime> {
+        self.0.clock.lock().agreed
     }
 
     /// Passes each replica the time at which its input topic last got a record.

@@ -36,8 +36,7 @@ pub(super) fn is_wall_clock_confirmed(wall_ms: i64, last_commit_ms: Option<i64>)
 
 /// The time at `at` of a clock that showed `time_ms` at `seen_at`.
 fn extrapolate(time_ms: i64, seen_at: Instant, at: Instant) -> i64 {
-    let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
-    time_ms.saturating_add(ms(at.saturating_duration_since(seen_at)) - ms(seen_at.saturating_duration_since(at)))
+    BrokerTime { time_ms, seen_at }.at(at)
 }
 
 #[derive(Debug)]
@@ -46,9 +45,13 @@ pub(super) struct InputClock {
     broker: Option<BrokerTime>,
     /// The broker's clock at the first commit of the tenure. The monotonic clock continues it.
     first_broker: Option<BrokerTime>,
+    /// The time on which most nodes agree, if commits do not show the broker's clock.
+    cluster: Option<BrokerTime>,
     has_committed: bool,
     /// The timestamp of the last record.
     pub(super) timestamp_ms: Option<i64>,
+    /// Whether the broker has set it.
+    pub(super) is_append_time: bool,
     /// The highest timestamp and when it was seen. It stands in for the broker's clock.
     anchor: (i64, Instant),
     /// The newest end of the input that was consumed.
@@ -64,7 +67,9 @@ impl InputClock {
         Self {
             broker,
             first_broker: None,
+            cluster: None,
             has_committed: false,
+            is_append_time: false,
             timestamp_ms,
             anchor: (log_time_ms, now),
             reached,
@@ -80,6 +85,13 @@ impl InputClock {
         self.has_committed = true;
     }
 
+    /// Takes over the time of the cluster, unless commits show the broker's. Returns whether the real time has leapt ahead.
+    pub(super) fn follow_cluster(&mut self, cluster: Option<BrokerTime>, now: Now) -> bool {
+        let before_ms = self.real_time_ms(now);
+        self.cluster = cluster.filter(|_| self.has_committed && self.broker.is_none());
+        self.real_time_ms(now) > before_ms.saturating_add_unsigned(BROKER_SKEW_MS)
+    }
+
     /// Whether a commit should show the broker's clock before this timestamp is judged.
     #[inline]
     pub(super) fn needs_broker_time(&self, timestamp_ms: i64, now_ms: i64) -> bool {
@@ -88,7 +100,10 @@ impl InputClock {
 
     /// The best estimate of the real time: the broker's clock, unless it has jumped ahead of both clocks of the node.
     pub(super) fn real_time_ms(&self, now: Now) -> i64 {
-        let read = |broker: BrokerTime| extrapolate(broker.time_ms, broker.seen_at, now.instant);
+        if let Some(cluster) = self.cluster {
+            return cluster.at(now.instant);
+        }
+        let read = |broker: BrokerTime| broker.at(now.instant);
         let own_ms = self.first_broker.map_or(now.wall_ms, |first| read(first).max(now.wall_ms));
         self.broker.map(read).filter(|broker_ms| *broker_ms <= own_ms.saturating_add(AHEAD_MAX_MS)).unwrap_or(own_ms)
     }
@@ -96,7 +111,7 @@ impl InputClock {
     /// An upper bound of the time since a broker set this timestamp. It does not depend on the wall clock of any node.
     pub(super) fn at_most_since(&self, timestamp_ms: i64, now: Instant) -> Option<Duration> {
         let broker = self.broker?;
-        let since_ms = extrapolate(broker.time_ms, broker.seen_at, now).saturating_sub(timestamp_ms);
+        let since_ms = broker.at(now).saturating_sub(timestamp_ms);
         Some(Duration::from_millis(u64::try_from(since_ms).ok()? + BROKER_SKEW_MS))
     }
 
@@ -124,7 +139,9 @@ impl InputClock {
         }
         let is_paced = self.advanced_at.is_some_and(|at| extrapolate(0, at, now.instant) < clock.step_ms);
         let sent_at = self.reached.filter(|reached| reached.end <= next && !is_paced)?.sent_at;
-        let now_ms = if clock.is_real_time && self.broker.is_some() {
+        // If the broker stamps the input, those timestamps show its clock better than the nodes do.
+        let knows_real_time = self.broker.is_some() || (self.cluster.is_some() && !self.is_append_time);
+        let now_ms = if clock.is_real_time && knows_real_time {
             self.real_time_ms(now)
         } else {
             extrapolate(self.anchor.0, self.anchor.1, now.instant).min(now.wall_ms)
@@ -234,6 +251,20 @@ mod tests {
         active.clock.advanced(active.at(10).instant);
         assert_eq!(active.proven(active.at(10), 0), None);
         assert_eq!(active.proven(active.at(11), 0), Some(10));
+    }
+
+    #[test]
+    fn without_an_append_time_the_cluster_tells_the_time() {
+        let mut active = Active::new();
+        active.clock.committed(None);
+        let cluster = |time_ms| Some(BrokerTime { time_ms, seen_at: active.begin });
+        let [right, stepped] = [BEGIN_MS, BEGIN_MS + 60_000].map(cluster);
+        assert!(!active.clock.follow_cluster(right, active.at(1)));
+        active.fetch(10, 0, 0);
+        for wall_ms in [0, i64::MAX] {
+            assert_eq!(active.proven(Now { wall_ms, ..active.at(10) }, 0), Some(10));
+        }
+        assert!(active.clock.follow_cluster(stepped, active.at(11)));
     }
 
     #[test]

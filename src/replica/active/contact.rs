@@ -55,6 +55,14 @@ impl Contact {
         *due_at = next_due_at.max(*due_at);
     }
 
+    /// Treats a leap of the real time as an interruption, so that it shortens no wait.
+    pub(super) fn leap_to(&mut self, now_ms: i64) {
+        if let Some((seen, _)) = &mut self.last {
+            seen.interruption_ms = Some((seen.now_ms, now_ms));
+            seen.now_ms = now_ms;
+        }
+    }
+
     /// When this partition last got a record.
     pub(super) fn last_record_ms(&self) -> Option<i64> {
         self.last?.0.last_record_ms

@@ -82,6 +82,7 @@ impl<M: StateMachine> Applier<'_, M> {
 impl<M: StateMachine> ActiveLoop<M> {
     /// Applies what one fetch returns. Unless it `insists`, it stops waiting when a query arrives or the directive changes.
     pub(super) async fn read(&mut self, wait: Duration, insists: bool) -> ReadOutcome {
+        self.follow_cluster_time();
         let Self { tenure, owned, input, next_input, position, clock, contact, .. } = self;
         let (status, is_full) = (&tenure.status, AtomicBool::new(false));
         let mut applier = Applier {
@@ -99,6 +100,7 @@ impl<M: StateMachine> ActiveLoop<M> {
             Event::Record(_, record) => {
                 *position = ReadPosition::Unread;
                 clock.timestamp_ms = Some(record.timestamp_ms);
+                clock.is_append_time = record.is_append_time;
                 let now_ms = *read_ms.get_or_insert_with(|| {
                     let now = Now::read();
                     let now_ms = clock.real_time_ms(now);
@@ -145,6 +147,17 @@ impl<M: StateMachine> ActiveLoop<M> {
         }
         self.publish_input(read_ms.is_some(), failure);
         outcome
+    }
+
+    fn follow_cluster_time(&mut self) {
+        let now = Now::read();
+        if self.clock.follow_cluster(self.tenure.status.node.cluster_time(), now) {
+            self.contact.leap_to(self.clock.real_time_ms(now));
+            // An interruption of the next fetch must not replace this one.
+            if let Some(seen) = self.contact.observation(None) {
+                self.owned.replica.state_mut().observe_input(self.next_input, seen);
+            }
+        }
     }
 
     fn publish_input(&mut self, has_records: bool, failure: Option<String>) {
