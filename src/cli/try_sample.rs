@@ -27,7 +27,7 @@ pub(crate) struct TryArgs {
     /// Notes on alarms follow, including the events that log time has caused since the last reading.
     #[arg(long, verbatim_doc_comment)]
     explain: bool,
-    /// Exit with 1 if there is a warning.
+    /// Exit with 1 if there is a warning. Notes are guesses from the sample, and do not count.
     #[arg(long)]
     strict: bool,
     /// Skip the table and the warnings about the sample. This is faster for large files.
@@ -57,9 +57,10 @@ pub(crate) fn run(args: &TryArgs, err: &mut dyn Write) -> CommandResult {
     let run = if args.explain { sample::explain } else { sample::run };
     let report = run(&args.config, options, source, &mut out).map_err(Failure::other)?;
     out.flush()?;
-    let warnings = report.warnings.iter().map(|warning| format!("warning: {warning}"));
-    for line in report.notes.into_iter().chain(report.summary).chain(report.table).chain(warnings) {
+    let notes = report.advice.notes.iter().map(|note| format!("note: {note}"));
+    let warnings = report.advice.warnings.iter().map(|warning| format!("warning: {warning}"));
+    for line in report.notes.into_iter().chain(report.summary).chain(report.table).chain(notes).chain(warnings) {
         writeln!(err, "{}", printable(&line))?;
     }
-    fail_if_strict(args.strict, &report.warnings)
+    fail_if_strict(args.strict, &report.advice.warnings)
 }

@@ -43,7 +43,7 @@ pub(crate) use mapping::influx::to_json as influx_to_json;
 use mapping::input_format::{InputFormat, Resources};
 pub use outcome::{Outcome, Reason};
 pub use probe::Probe;
-pub use review::{Review, Row, check_expressions};
+pub use review::{Advice, Review, Row, check_expressions};
 pub(crate) use scalar::base64_decimal;
 pub use schema_id::SchemaId;
 pub use section::topics::is_topic_name;

@@ -34,6 +34,15 @@ pub struct Row {
     pub result: String,
 }
 
+/// What a sample says about the settings.
+#[derive(Debug, Default)]
+pub struct Advice {
+    /// Mistakes that the settings or the results prove.
+    pub warnings: Vec<String>,
+    /// Guesses. Correct settings can get them too.
+    pub notes: Vec<String>,
+}
+
 pub struct Review {
     input: Input,
     /// The mapping without `input.time.zone`, until a time needs that zone.
@@ -252,7 +261,7 @@ impl Review {
         self.tally.types.check(topics)
     }
 
-    pub fn warnings(&self) -> Vec<String> {
+    pub fn advise(&self, advice: &mut Advice) {
         let mut values = Vec::new();
         for rule in &self.input.rules.values {
             for mut path in rule.selector.fields().iter().flat_map(|pointer| paths(&self.input, Root::Body, pointer)) {
@@ -261,8 +270,12 @@ impl Review {
             }
         }
         let Tally { series, failures, first_failure, .. } = &self.tally;
-        let mut warnings: Vec<_> =
-            series.warnings().chain(self.fields.warnings(&values)).chain(self.offsets.warning()).collect();
+        series.advise(advice);
+        let Advice { warnings, notes } = advice;
+        notes.extend(self.fields.unread(&values));
+        notes.extend(self.offsets.note());
+        notes.extend(times::interval_end(&self.input.rules.time));
+        warnings.extend(self.fields.misspelt());
         warnings.extend(
             first_failure
                 .iter()
@@ -274,19 +287,17 @@ impl Review {
             }
         }
         if let Some(repeats) = self.frequent_repeats() {
-            warnings.push(format!(
+            notes.push(format!(
                 "{repeats} readings repeat the time and the value of an earlier one, and count again. Repair: set by = \"reading\" in \
                  [input.dedup]"
             ));
         }
-        warnings.extend(self.unused_settings());
-        warnings
+        self.find_unused_settings(advice);
     }
 
-    fn unused_settings(&self) -> Vec<String> {
+    fn find_unused_settings(&self, Advice { warnings, notes }: &mut Advice) {
         let Tally { bodies, readings, filters, labels, .. } = &self.tally;
         let rules = &self.input.rules;
-        let mut warnings = Vec::new();
         for ((name, filter), matches) in rules.filter_names().zip(&rules.filters).zip(filters) {
             if *bodies > 0 && *matches == if filter.keeps { 0 } else { *bodies } {
                 warnings.push(format!(
@@ -295,23 +306,21 @@ impl Review {
             }
         }
         if *readings == 0 {
-            return warnings;
+            return;
         }
         if self.without_zone.is_some() {
-            warnings.push(
+            notes.push(
                 "input.time.zone has no effect, because all times are numbers or have an offset. Repair: set input.time.local if \
                  they are local times, or remove the zone"
                     .to_owned(),
             );
         }
         for (name, _) in self.absent_values().filter(|(_, selector)| matches!(selector, Selector::Computed { .. })) {
-            warnings.push(format!("no record has the fields of input.value {name:?}. Repair: check their names"));
+            notes.push(format!("no record has the fields of input.value {name:?}. Repair: check their names"));
         }
-        for Label { name, .. } in labels.iter().filter(|label| label.readings == 0) {
-            warnings
-                .push(format!("input.label {name:?} is null in every reading. Repair: check the name of its field"));
+        for Label { name, .. } in labels.iter().filter(|label| label.readings == 0 && label.failures == 0) {
+            notes.push(format!("input.label {name:?} is null in every reading. Repair: check the name of its field"));
         }
-        warnings
     }
 
     /// `None` if the sample has no metric, or too many to keep.
@@ -331,6 +340,11 @@ impl Review {
     /// The number of readings in [`Self::series`], if the sample has more.
     pub fn series_cutoff(&self) -> Option<usize> {
         self.tally.series.cutoff()
+    }
+
+    /// The readings that repeat the time and the value of one in an earlier record.
+    pub fn repeats(&self) -> usize {
+        self.tally.series.repeats
     }
 
     /// The number of duplicate readings, if duplicates are frequent and `input.dedup` is not set.

@@ -86,6 +86,13 @@ pub fn as_string(write: impl FnOnce(&mut Vec<u8>)) -> String {
     String::from_utf8(text).unwrap_or_default()
 }
 
+/// Whether two names differ at most in case, or by a typing error.
+pub(crate) fn is_similar(wanted: &str, found: &str) -> bool {
+    let is_typo = wanted.len() > 3 && strsim::osa_distance(wanted, found) <= 1 + wanted.len() / 10;
+    let has_same_digits = wanted.matches(char::is_numeric).eq(found.matches(char::is_numeric));
+    wanted.eq_ignore_ascii_case(found) || is_typo && has_same_digits
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -11,8 +11,8 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use hotspare_readings::InputRecord;
 use hotspare_readings::text::{as_string, write_string};
+use hotspare_readings::{Advice, InputRecord};
 use hotspare_registry::SchemaSource;
 use hotspare_types::rejection::IdleLosses;
 use hotspare_types::{Epoch, InputPartition, Offset, PartitionId, printable, text_file};
@@ -46,7 +46,7 @@ pub struct Options<'a> {
 pub struct Report {
     /// How the sample was read. Empty for a file of records.
     pub notes: Vec<String>,
-    pub warnings: Vec<String>,
+    pub advice: Advice,
     pub summary: Vec<String>,
     /// The lines that account for each field and setting.
     pub table: Vec<String>,
@@ -209,9 +209,13 @@ impl Run {
             summary.push(format!("  {}", self.collected.idle_losses));
         }
         summary.extend(summary::alarms(&stores, self.collected.alarm_events));
-        let warnings = account.as_ref().map_or_else(|| semantics.warnings(None), |account| account.warnings(&stores));
+        let mut advice = match &account {
+            Some(account) => account.advice(&stores),
+            None => Advice { warnings: semantics.warnings(None), notes: Vec::new() },
+        };
+        advice.warnings.extend(summary::nothing_counted(&stores));
         let table = account.map(|account| account.table(&stores)).unwrap_or_default();
-        Ok(Report { notes: layout.notes, warnings, summary, table })
+        Ok(Report { notes: layout.notes, advice, summary, table })
     }
 
     fn partition(&mut self, id: PartitionId) -> &mut Partition {
@@ -355,7 +359,7 @@ mod tests {
         let mut out = Vec::new();
         let report = run(config.path(), Options::default(), Source::File(records.path()), &mut out)
             .map_err(|error| error.to_string())?;
-        let note = [report.notes, report.warnings].concat().join("\n");
+        let note = [report.notes, report.advice.warnings, report.advice.notes].concat().join("\n");
         Ok((String::from_utf8(out).expect("UTF-8"), Some(note).filter(|note| !note.is_empty())))
     }
 

@@ -22,7 +22,7 @@ pub(crate) use basic::{Basic, EncodedBasic};
 use circular_mean::AngleUnit;
 use fields::{FieldSink, OwnedName, Value, name};
 use hotspare_types::bytes::Reader;
-pub(crate) use meter::{Meter, StepEvent};
+pub(crate) use meter::{Meter, SCHEDULE_TOLERANCE_MS, StepEvent};
 pub(crate) use ordered::{OrderedSettings, OrderedTotals, Totals};
 use part::Part;
 pub(crate) use part::Sample;

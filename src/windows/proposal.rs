@@ -86,11 +86,12 @@ fn outcomes(toml: &str, sample: &Sample, records_max: usize) -> Result<Outcomes,
     ]);
     counts.retain(|_, count| *count > 0);
     let review = account.review();
+    let advice = account.advice(&[&store]);
     Ok(Outcomes {
         records: counters.records,
         counts,
         table: account.table(&[&store]),
-        warnings: account.warnings(&[&store]),
+        warnings: [advice.warnings, advice.notes].concat(),
         totals: review.totals(),
         repeats: review.frequent_repeats(),
         needs_all_tags: review.needs_all_tags(),

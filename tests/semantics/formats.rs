@@ -64,7 +64,11 @@ fn every_line_of_the_page_has_the_outcome_that_it_says() {
         let is_shown = |warning: &String| {
             warning.starts_with("different values") || warning.starts_with("an expression has rejected")
         };
-        assert!(report.warnings.iter().all(is_shown), "{config}{:#?}", report.warnings);
+        assert!(
+            report.advice.warnings.iter().chain(&report.advice.notes).all(is_shown),
+            "{config}{:#?}",
+            report.advice
+        );
         for (offset, (value, wanted, why)) in rows.iter().enumerate() {
             let place = format!("p0 o{offset}");
             let is_here = |line: &&str| {
@@ -117,7 +121,7 @@ fn the_examples_of_windows_give_what_the_page_shows() {
         let of_payload = |(offset, payload)| record(offset, payload).replace("1704067200000", "1704240000000");
         let records = payloads.lines().enumerate().map(of_payload);
         let (text, report) = with_files(config, &records.collect::<String>(), hotspare_replay::sample::run);
-        assert_eq!(report.warnings, [""; 0], "{config}");
+        assert_eq!([report.advice.warnings, report.advice.notes].concat(), [""; 0], "{config}");
         let outputs: Vec<_> = text.lines().filter(|line| line.starts_with("{\"output\"")).collect();
         for fields in wanted.lines() {
             let has_all = |output: &&&str| fields.split(' ').all(|field| output.contains(&format!("{field},")));

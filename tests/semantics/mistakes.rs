@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::payloads::{readings, records, warnings, windows};
+use super::payloads::{advice, readings, records, windows};
 use super::propose::proposed;
 use super::{tried, with_files};
 
@@ -54,7 +54,7 @@ fn the_table_accounts_for_the_whole_sample() {
         ]
     );
     assert!(
-        matches!(&report.warnings[..], [one] if one.starts_with("unread fields look like measurements: \"/temp\\n\""))
+        matches!(&report.advice.notes[..], [one] if one.starts_with("unread fields look like measurements: \"/temp\\n\""))
     );
 }
 
@@ -69,18 +69,18 @@ fn the_sample_gives_the_fields_their_types() {
         ("keep = [{ pointer = '/b', equals = [10] }]", "input.keep[0] leaves out every reading"),
         ("label = [{ name = 'site', pointer = '/site' }]", "null in every reading"),
     ] {
-        assert_has(&warnings(settings, &records), wanted);
+        assert_has(&advice(settings, &records), wanted);
     }
 }
 
 #[test]
 fn several_meters_in_one_series_and_one_meter_in_several_are_reported() {
     let site = members(30, |n| format!(r#""value":{}"#, [700, 90, 4100][n as usize % 3] + n));
-    assert_has(&warnings("[output.increase]", &site), "3 counters seem to be interleaved");
+    assert_has(&advice("[output.increase]", &site), "3 counters seem to be interleaved");
     let tariffs = r#"value = [{ name = "total", pointer = "/value", name_expression = 'timestamp.getHours("Asia/Tokyo") < 7 ? "night" : "day"' }]
         [output.increase]"#;
     assert_has(
-        &warnings(tariffs, &members(200, |n| format!(r#""value":{}"#, 100 + n))),
+        &advice(tariffs, &members(200, |n| format!(r#""value":{}"#, 100 + n))),
         "interleaved parts of one counter",
     );
     // Starts, frequent restarts, small dips, false zeros and spikes.
@@ -92,7 +92,7 @@ fn several_meters_in_one_series_and_one_meter_in_several_are_reported() {
         |n| if n % 9 == 8 { 65535 } else { 500 + n },
     ];
     for value in single {
-        assert_eq!(warnings("[output.increase]", &members(60, |n| format!(r#""value":{}"#, value(n)))), "");
+        assert_eq!(advice("[output.increase]", &members(60, |n| format!(r#""value":{}"#, value(n)))), "");
     }
 }
 
@@ -102,7 +102,7 @@ fn sensors_behind_one_receiver_are_told_apart_and_their_repeats_count_once() {
         json!({"model": "TH", "id": 7 + n / 2 % 2, "time": 1_704_103_200 + n / 2, "temp": n / 2}).to_string()
     });
     let by_key = "device.from = 'key'\ntime.pointer = '/time'\nvalue = [{ name = 't', pointer = '/temp' }]";
-    assert_has(&warnings(by_key, &records), "the unread field \"/id\" alternates");
+    assert_has(&advice(by_key, &records), "the unread field \"/id\" alternates");
     assert_eq!(windows(&proposal(&records), &records, "sum"), ["TH/7 temp 0 6", "TH/8 temp 0 9"]);
 }
 
@@ -186,7 +186,7 @@ fn a_batch_shares_its_lists_and_its_budget() {
         )
     };
     assert_eq!(windows(&settings("body.v / size(document.a)"), &batch, "sum"), ["m v 0 1"]);
-    assert_has(&warnings(&settings("document.a.map(e, e.v).sum()"), &batch), "the record has used up its budget");
+    assert_has(&advice(&settings("document.a.map(e, e.v).sum()"), &batch), "the record has used up its budget");
 }
 
 #[test]
@@ -223,7 +223,7 @@ fn the_rules_of_the_guide_get_no_warning_and_do_not_fail() {
         let settings = format!(
             "time.from = 'record'\nlabel = [{{ name = 'limit', pointer = '/limit' }}]\n[[alarm]]\nname = 'r'\nraise = '{rule}'"
         );
-        assert_eq!(warnings(&settings, &records), "");
+        assert_eq!(advice(&settings, &records), "");
     }
 }
 
@@ -235,5 +235,60 @@ fn a_label_that_fails_is_null_and_named_and_its_reading_counts() {
         ["sum", "site", "id"].map(|field| windows(settings, &records, field).concat()),
         ["m value 0 3", "m value 0 null", "m value 0 \"m\""]
     );
-    assert_has(&warnings(settings, &records), "input.label \"site\" is null in 2 readings");
+    assert_has(&advice(settings, &records), "input.label \"site\" is null in 2 readings");
+}
+
+fn values(value: fn(i64) -> i64) -> String {
+    members(60, |n| format!(r#""value":{}"#, value(n)))
+}
+
+#[test]
+fn a_certain_mistake_is_a_warning() {
+    let rising = values(|n| 1_000 + 5 * n);
+    for (settings, records, wanted) in [
+        ("time.unit = 'ns'", &rising, "no reading of the 60 records counts"),
+        (
+            "[[alarm]]\nname = 'r'\nraise = 'window.count < 1'",
+            &rising,
+            "alarm.r.raise: is true only for a window without",
+        ),
+        ("[[alarm]]\nname = 'r'\nsilent = '9m'", &rising, "alarm.r.silent: 1 of 1 devices"),
+        ("[output.increase]\nmax_rate = 10", &rising, "the increase of metric \"value\" drops 59 of its 59"),
+        ("[output.increase]", &values(|n| 20 + n * 3 % 5), "metric \"value\" falls in"),
+        ("[output.increase]\nrestarts_each = 'window'", &values(|n| (n + 3) % 6), "output.increase.restarts_each"),
+    ] {
+        assert_has(&advice(settings, records), &format!("warning: {wanted}"));
+    }
+}
+
+#[test]
+fn a_guess_is_only_a_note() {
+    let rare_metric =
+        "value = [{ pointer = '/v', members = true }]\n[[alarm]]\nname = 'r'\nmetrics = ['leak']\nraise = 'value > 0'";
+    for (settings, records, wanted) in [
+        (rare_metric, members(9, |_| r#""v":{"t":1}"#.to_owned()), "\"leak\" matches no metric"),
+        ("", members(9, |n| format!(r#""value":1,"humidity":4{n}.5"#)), "look like measurements"),
+        ("", readings(&[(0, 1.0), (0, 0.0)]), "the same time"),
+        ("[[alarm]]\nname = 'r'\nsilent = '1h'", readings(&[(0, 1.0), (0, 1.0)]), "sign_of_life = \"any_record\""),
+        (
+            "time.pointer = '/periodEnd'",
+            members(9, |_| r#""value":1,"periodEnd":TS"#.to_owned()),
+            "the end of an interval",
+        ),
+    ] {
+        let found = advice(settings, &records);
+        assert!(found.contains(wanted) && !found.contains("warning: "), "{wanted}: {found}");
+    }
+}
+
+#[test]
+fn counters_that_behave_as_declared_get_no_advice() {
+    for (settings, records) in [
+        ("", values(|n| n % 12 * 5 + 1)),
+        ("restarts_each = 'window'", values(|n| n % 6 + 1)),
+        ("wrap_at = 256", values(|n| n * 65 % 256)),
+        ("both_ways = true", values(|n| 500 + n * 3 % 5)),
+    ] {
+        assert_eq!(advice(&format!("[output.increase]\n{settings}"), &records), "", "{settings}");
+    }
 }

@@ -39,11 +39,11 @@ pub(super) fn windows(settings: &str, records: &str, field: &str) -> Vec<String>
     windows.collect()
 }
 
-pub(super) fn warnings(settings: &str, records: &str) -> String {
-    with_files(&format!("[input]\ntopic = 't'\n{settings}"), records, hotspare_replay::sample::run)
-        .1
-        .warnings
-        .join("\n")
+/// The warnings and notes, as `try` prints them.
+pub(super) fn advice(settings: &str, records: &str) -> String {
+    let (_, report) = with_files(&format!("[input]\ntopic = 't'\n{settings}"), records, hotspare_replay::sample::run);
+    let warnings = report.advice.warnings.iter().map(|warning| format!("warning: {warning}\n"));
+    warnings.chain(report.advice.notes.iter().map(|note| format!("note: {note}\n"))).collect()
 }
 
 #[test]
@@ -104,9 +104,7 @@ fn lines_that_differ_only_in_their_tags() {
     let wanted =
         ["disk,host=h,path=/a disk.used 0 90", "disk,host=h,path=/b disk.used 0 10", "mem,host=h mem.used 0 40"];
     assert_eq!(windows("format = 'influx'\ndevice.from = 'series'", &records, "mean"), wanted);
-    assert!(
-        warnings("format = 'influx'\ndevice.pointer = '/tags/host'", &records).contains("different tags are merged")
-    );
+    assert!(advice("format = 'influx'\ndevice.pointer = '/tags/host'", &records).contains("different tags are merged"));
     assert!(proposed(&records).contains("from = \"series\"  # UNSURE"));
 }
 
@@ -117,16 +115,14 @@ fn local_time_as_an_epoch_number() {
     let records = records([0, 600, 1200].into_iter().zip(payloads.iter().map(String::as_str)), 1);
     let (zone, local) = ("time.zone = 'America/Chicago'", "time = { zone = 'America/Chicago', local = true }");
     assert_eq!(windows(local, &records, "count"), ["m value 0 3"]);
-    let found = warnings(zone, &records);
+    let found = advice(zone, &records);
     assert!(
         found.contains("6h behind their Kafka timestamps") && found.contains("input.time.zone has no effect"),
         "{found}"
     );
-    assert_eq!(warnings(local, &records), "");
+    assert_eq!(advice(local, &records), "");
     assert!(proposed(&records).contains("# UNSURE: the times of 3 records are all 6h behind"));
-    assert!(
-        warnings("time = { from = 'record', zone = 'UTC' }", &records).contains("no effect with from = \"record\"")
-    );
+    assert!(advice("time = { from = 'record', zone = 'UTC' }", &records).contains("no effect with from = \"record\""));
 }
 
 #[test]
@@ -137,9 +133,9 @@ fn devices_as_member_names_with_arrays_of_readings() {
     let settings =
         format!("each = '/*/*'\ndevice.expression = 'names[0]'\n{values} = '/values'\n[window]\ngrace = '1h'");
     assert_eq!(windows(&settings, &records, "sum"), ["A t -1 6", "A t 0 2", "B t 0 10"]);
-    assert_eq!(warnings(&settings, &records), "");
+    assert_eq!(advice(&settings, &records), "");
     let first = format!("unnest = ['']\ndevice.from = 'member'\ntime.pointer = '/0/ts'\n{values} = '/0/values'");
-    assert!(warnings(&first, &records).contains("not read, such as \"/*/1/values/t\""));
+    assert!(advice(&first, &records).contains("not read, such as \"/*/1/values/t\""));
     assert!(proposed(&records).contains("# UNSURE: parts of a batch are not read"));
 }
 
@@ -218,14 +214,14 @@ fn a_value_with_a_time_of_its_own() {
 #[test]
 fn merged_and_split_series_are_reported() {
     let split = records((0..4).map(|second| (second, r#"{"device_id":"m","ts":TS,"value":1}"#)), 3);
-    assert!(warnings("", &split).contains("1 of 1 devices are on several partitions, such as \"m\" on 0, 1, 2"));
+    assert!(advice("", &split).contains("1 of 1 devices are on several partitions, such as \"m\" on 0, 1, 2"));
     assert!(proposed(&split).contains("# UNSURE: 1 of 1 devices"));
     assert!(
-        warnings("", &readings(&[(0, 1.0), (0, 2.0)])).contains("such as 1 and 2 for metric \"value\" of device \"m\"")
+        advice("", &readings(&[(0, 1.0), (0, 2.0)])).contains("such as 1 and 2 for metric \"value\" of device \"m\"")
     );
-    assert_eq!(warnings("", &readings(&[(0, 1.0), (0, 1.0), (1, 2.0)])), "");
+    assert_eq!(advice("", &readings(&[(0, 1.0), (0, 1.0), (1, 2.0)])), "");
     let misspelt = "value = [{ name = 'a', pointer = '/value' }, { name = 'b', expression = 'body.valeu' }]";
-    assert!(warnings(misspelt, &readings(&[(0, 1.0)])).contains("no record has the fields of input.value \"b\""));
+    assert!(advice(misspelt, &readings(&[(0, 1.0)])).contains("no record has the fields of input.value \"b\""));
 }
 
 #[test]

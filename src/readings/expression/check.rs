@@ -39,6 +39,8 @@ struct Term {
     parts: Vec<Type>,
     /// What holds for the variables if the term is true.
     bounds: Vec<Bound>,
+    /// The comparisons of which each makes the term true.
+    alternatives: Vec<Bound>,
 }
 
 #[derive(Clone, PartialEq)]
@@ -210,8 +212,16 @@ impl Checker {
                 self.report(id, message);
                 Kind::Bool.into()
             }
-            (operators::LOGICAL_OR | operators::LOGICAL_NOT, operands) => {
-                operands.iter().for_each(|operand| _ = self.condition(operand));
+            (operators::LOGICAL_OR, [a, b]) => {
+                let alternatives = [self.condition(a).alternatives, self.condition(b).alternatives].concat();
+                let Some(message) = comparisons::tautology(&alternatives) else {
+                    return Term { alternatives, ..Kind::Bool.into() };
+                };
+                self.report(id, message);
+                Kind::Bool.into()
+            }
+            (operators::LOGICAL_NOT, [operand]) => {
+                self.condition(operand);
                 Kind::Bool.into()
             }
             (operators::CONDITIONAL, [condition, a, b]) => {
@@ -220,11 +230,13 @@ impl Checker {
             }
             ("cel.bind", [IdedExpr { expr: Expr::Ident(local), .. }, value, result]) => {
                 let mut value = self.term(value);
-                value.of.name.get_or_insert_with(|| local.as_str().into());
+                if value.of.name.is_none() || value.of.range.is_some() {
+                    value.of.name = Some(local.as_str().into());
+                }
                 self.locals.push((local.clone(), value));
                 let result = self.term(result);
                 self.locals.pop();
-                Term { bounds: Vec::new(), ..result }
+                Term { bounds: Vec::new(), alternatives: Vec::new(), ..result }
             }
             (name, arguments) => {
                 let operands: Vec<_> = arguments.iter().map(|argument| self.term(argument)).collect();
@@ -261,7 +273,8 @@ impl Checker {
             (_, [a, b]) if let Ok(operator) = name.parse() => self.arithmetic(id, operator, a, b),
             (_, [a, b]) if let Ok(operator) = name.parse() => self.comparison(id, operator, a, b),
             _ if let Ok(field) = name.parse::<TimeField>() => {
-                Type { range: Some(field.range().into_inner()), ..Kind::Int.into() }.into()
+                Type { range: Some(field.range().into_inner()), name: call_text(name, operands), ..Kind::Int.into() }
+                    .into()
             }
             _ => name.parse().map(|function| self.function(id, function, operands)).unwrap_or_default(),
         }
@@ -309,6 +322,7 @@ impl Checker {
             Negate | Abs | Greatest | Least | Sum => {
                 return Term { doubts: operands.iter().flat_map(|it| it.doubts.clone()).collect(), ..of.into() };
             }
+            Timestamp => return Type { name: call_text(function, operands), ..of }.into(),
             Split => return Type::container(Kind::List, Some(Kind::Text.into())).into(),
             _ => {}
         }
@@ -353,7 +367,8 @@ impl Checker {
             });
             comparisons::misordered(operator, &a.of, &b.of).into_iter().for_each(|message| self.report(id, message));
         }
-        Term { bounds: Bound::of(operator, &a.of, &b.of).into_iter().collect(), ..Kind::Bool.into() }
+        let bounds = Vec::from_iter(Bound::of(operator, &a.of, &b.of));
+        Term { alternatives: bounds.clone(), bounds, ..Kind::Bool.into() }
     }
 
     /// Checks a search for `wanted` among the candidates.
@@ -369,6 +384,16 @@ impl Checker {
             self.report(id, mismatch.message);
         }
     }
+}
+
+/// Names the result of a call on variables and constants, so that two such calls count as one variable.
+fn call_text(function: impl Display, operands: &[Term]) -> Option<Arc<str>> {
+    let text = |operand: &Term| match &operand.of.constant {
+        Some(constant) => Some(constant.to_string()),
+        None => operand.of.name.as_deref().map(str::to_owned),
+    };
+    let texts: Vec<_> = operands.iter().map(text).collect::<Option<_>>()?;
+    Some(format!("{function}({})", texts.join(", ")).into())
 }
 
 fn container(kind: Kind, parts: Vec<Type>, items: Vec<Term>) -> Term {

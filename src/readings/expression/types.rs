@@ -8,6 +8,7 @@ use strum::VariantArray;
 
 use super::value::Value;
 use crate::number;
+use crate::text::is_similar;
 
 /// A type remembers this many strings, and this many members of a map.
 const EXAMPLES_MAX: usize = 128;
@@ -79,10 +80,15 @@ pub struct Names {
     pub listed: BTreeSet<String>,
     /// Matches further names.
     pub pattern: Option<regex_lite::Regex>,
+    /// Whether further names may exist, so that only a misspelling of a listed one is wrong.
+    pub is_partial: bool,
 }
 
 impl Names {
     pub fn contains(&self, name: &str) -> bool {
+        if self.is_partial && !self.listed.iter().any(|listed| is_similar(name, listed)) {
+            return true;
+        }
         self.listed.contains(name) || self.pattern.as_ref().is_some_and(|pattern| pattern.is_match(name))
     }
 }

@@ -7,6 +7,7 @@ use serde_json::Value;
 use crate::pointer::Pointer;
 use crate::settings::rules::Extent;
 use crate::settings::variable::{Root, Variable};
+use crate::text::is_similar;
 use crate::{infer, number};
 
 /// Stands for every level of a batch, and for the elements of an array that the mapping does not tell apart.
@@ -111,8 +112,8 @@ impl FieldTable {
     }
 
     /// `values` are the paths of the mapped values.
-    pub(super) fn warnings(&self, values: &[Vec<String>]) -> impl Iterator<Item = String> {
-        self.unread_batch(values).or_else(|| self.unread_measurements()).into_iter().chain(self.misspelt())
+    pub(super) fn unread(&self, values: &[Vec<String>]) -> Option<String> {
+        self.unread_batch(values).or_else(|| self.unread_measurements())
     }
 
     /// Looks for an unread number in an array whose path differs from that of a mapped value in only one step.
@@ -147,19 +148,15 @@ impl FieldTable {
     }
 
     /// Finds the paths of the mapping that no record has, beside an unread field of a similar name.
-    fn misspelt(&self) -> impl Iterator<Item = String> {
+    pub(super) fn misspelt(&self) -> impl Iterator<Item = String> {
         let fields = &self.found.fields;
         let exists =
             |path: &&Vec<String>| fields.range((*path).clone()..).next().is_some_and(|(it, _)| it.starts_with(path));
         let absent: BTreeSet<_> = self.read_paths.iter().filter(|path| !exists(path)).collect();
         absent.into_iter().take(LISTED_MAX).filter_map(move |path| {
-            let is_near = |(wanted, found): (&String, &String)| {
-                let is_typo = wanted.len() > 3 && strsim::osa_distance(wanted, found) <= 1 + wanted.len() / 10;
-                let has_same_digits = wanted.matches(char::is_numeric).eq(found.matches(char::is_numeric));
-                wanted.eq_ignore_ascii_case(found) || is_typo && has_same_digits
-            };
             let mut unread = fields.iter().filter(|(found, field)| field.read == 0 && found.len() == path.len());
-            let (found, _) = unread.find(|(found, _)| path.iter().zip(*found).all(is_near))?;
+            let (found, _) =
+                unread.find(|(found, _)| path.iter().zip(*found).all(|(wanted, found)| is_similar(wanted, found)))?;
             Some(format!(
                 "no record has the field {:?}, but {:?} is unread. Repair: correct the name",
                 text(path),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hotspare_types::{PartitionId, WallTime};
 
+use super::Advice;
 use crate::Reading;
 use crate::mapping::evidence::Sources;
 use crate::settings::rules::TimeSource;
@@ -19,7 +20,7 @@ pub(super) struct SampledSeries {
     series: BTreeMap<(String, String), SeriesSample>,
     partitions: BTreeMap<String, BTreeSet<PartitionId>>,
     /// The readings that repeat the time and the value of one in an earlier record.
-    repeats: usize,
+    pub(super) repeats: usize,
     /// The first example of each finding.
     merged_tags: Option<String>,
     merged_values: Option<String>,
@@ -121,9 +122,12 @@ impl SampledSeries {
         })
     }
 
-    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+    pub(super) fn advise(&self, advice: &mut Advice) {
         let merged = self.merged_tags.as_ref().or(self.merged_sensors.as_ref());
-        merged.into_iter().chain(&self.merged_values).cloned().chain(self.split_devices())
+        let list = if self.needs_all_tags() { &mut advice.warnings } else { &mut advice.notes };
+        list.extend(merged.cloned());
+        advice.notes.extend(self.merged_values.clone());
+        advice.warnings.extend(self.split_devices());
     }
 
     pub(super) fn needs_all_tags(&self) -> bool {

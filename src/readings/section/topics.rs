@@ -57,6 +57,7 @@ impl InputSection {
         let named = self.topics.iter().chain(&self.retired).chain([&self.topic]);
         Names {
             title: "the input topics",
+            is_partial: false,
             listed: named.filter(|name| !name.is_empty()).cloned().collect(),
             pattern: self.topic_pattern.as_deref().and_then(|pattern| whole_match(pattern).ok()),
         }

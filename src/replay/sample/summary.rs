@@ -60,6 +60,16 @@ pub(super) fn describe(stores: &[&Store]) -> Vec<String> {
         .collect()
 }
 
+pub(super) fn nothing_counted(stores: &[&Store]) -> Option<String> {
+    let records: u64 = stores.iter().map(|store| store.counters().records).sum();
+    if records == 0 || stores.iter().any(|store| store.counters().counted > 0) {
+        return None;
+    }
+    Some(format!(
+        "no reading of the {records} records counts. Repair: correct [input]; --explain shows the reason for each"
+    ))
+}
+
 /// A line with the totals, if there are rules.
 pub(super) fn alarms(stores: &[&Store], events: usize) -> Option<String> {
     let open =

@@ -24,7 +24,7 @@ const WAITS_MAX: u32 = 3;
 /// A jump can be taken back until the counter has moved this many times.
 const MOVES_MAX: u8 = 5;
 /// A counter that restarts on a schedule may do so this much earlier or later.
-const SCHEDULE_TOLERANCE_MS: i64 = 300_000;
+pub(crate) const SCHEDULE_TOLERANCE_MS: i64 = 300_000;
 
 /// What was unusual about a reading of a counter.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -24,6 +24,11 @@ impl OrderedSettings {
         self.increase?.schedule
     }
 
+    /// Whether the settings say that the counter can fall without a restart.
+    pub(crate) fn expects_falls(&self) -> bool {
+        self.increase.is_some_and(|increase| increase.both_ways || increase.wrap_at.is_some())
+    }
+
     pub(crate) fn missing_ends_hold(&self) -> bool {
         self.mean.is_some_and(|mean| mean.missing_ends_hold)
     }

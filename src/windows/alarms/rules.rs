@@ -46,7 +46,7 @@ pub(crate) struct Rule {
     /// `None` for a rule on silence.
     pub(crate) conditions: Option<Conditions>,
     /// The value of `silent` or `for`, or 0.
-    pub(super) wait_ms: i64,
+    pub(crate) wait_ms: i64,
     /// The value of `clear_for`, or 0.
     pub(super) clear_wait_ms: i64,
     pub(crate) sign_of_life: SignOfLife,
@@ -99,6 +99,10 @@ impl Rule {
     /// The values of `silent`, `for` and `clear_for` that are set.
     fn waits_ms(&self) -> impl Iterator<Item = i64> + use<> {
         [self.wait_ms, self.clear_wait_ms].into_iter().filter(|wait_ms| *wait_ms > 0)
+    }
+
+    pub(crate) fn has_filter(&self) -> bool {
+        self.only.is_some()
     }
 
     fn has_deadline(&self) -> bool {
@@ -154,7 +158,7 @@ impl Alarms {
         Self {
             longest_wait_ms: rules.iter().flat_map(Rule::waits_ms).max().unwrap_or(0),
             has_other_signs: rules.iter().any(|rule| rule.sign_of_life != SignOfLife::NewReading),
-            has_filters: rules.iter().any(|rule| rule.only.is_some()),
+            has_filters: rules.iter().any(Rule::has_filter),
             rules,
             has_device_rule,
             watched_metrics,

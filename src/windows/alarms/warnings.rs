@@ -1,9 +1,9 @@
 //! Finds rules that are valid, but probably mistakes.
 
 use hotspare_readings::Review;
-use hotspare_readings::expression::{Kind, Names, Purpose, Type};
+use hotspare_readings::expression::{Budget, Kind, Names, Purpose, RecordBudget, Type, Value};
 
-use super::condition::Variable;
+use super::condition::{Dialect, Evaluation, Inputs, Variable};
 use super::rules::Rule;
 
 /// `metrics` is `None` if they are unknown.
@@ -21,6 +21,7 @@ pub(crate) fn check(rule: &Rule, topics: &Names, metrics: Option<&Names>, sample
         title: "the rule's metrics",
         listed: names.iter().cloned().collect(),
         pattern: None,
+        is_partial: false,
     };
     let metrics = rule.metrics.as_ref().map(watched).or_else(|| metrics.cloned());
     let type_of = |variable: &Variable| match variable {
@@ -36,4 +37,23 @@ pub(crate) fn check(rule: &Rule, topics: &Names, metrics: Option<&Names>, sample
         warnings.extend(messages.iter().map(|message| format!("alarm.{name}.{key}: {message}")));
     }
     warnings
+}
+
+/// Finds a rule that only a window without a reading can raise.
+pub(crate) fn check_without_fill(rule: &Rule) -> Option<String> {
+    let raise = &rule.conditions.as_ref()?.raise;
+    let gives = |count: u32, wanted: bool| {
+        let inputs = Inputs { window: &[("count", count.into())], ..Inputs::default() };
+        let trial = Evaluation { inputs, dialect: &Dialect::default(), budget: &RecordBudget::default() };
+        raise.evaluate(&trial, &mut Budget::default()) == Ok(Value::Bool(wanted))
+    };
+    let reads_only_count = raise.variables().iter().all(|variable| variable.window_field() == Some("count"));
+    if !(reads_only_count && gives(0, true) && (1..1_000).chain([u32::MAX]).all(|count| gives(count, false))) {
+        return None;
+    }
+    Some(format!(
+        "alarm.{}.raise: is true only for a window without a reading, and such a window has no output. Repair: set window.fill and \
+         window.idle_close, or use a silent rule",
+        rule.name
+    ))
 }

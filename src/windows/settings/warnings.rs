@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use hotspare_readings::expression::Names;
-use hotspare_readings::{Review, check_expressions};
+use hotspare_readings::{Advice, Review, check_expressions};
 
 use super::Semantics;
-use crate::alarms;
+use crate::alarms::{self, Kind};
 
 impl Semantics {
     /// The names of the metrics of all topics, or `None` if names can come from the data.
@@ -24,29 +24,37 @@ impl Semantics {
             let found = check_expressions(&own.input.rules, &input.topic_names());
             warnings.extend(found.into_iter().map(|warning| input.attribute(&own.topic, warning).to_string()));
             warnings.extend(own.input_section().warnings());
-            warnings.extend(self.result_warnings(&own, seen.clone(), None));
+            warnings.extend(self.result_warnings(&own, self.metric_names(seen.clone(), false), None));
         }
         let mut known = BTreeSet::new();
         warnings.retain(|warning| known.insert(warning.clone()));
         warnings
     }
 
-    /// The warnings about the topic of a sample, with the types that the sample has.
-    pub(crate) fn sample_warnings(&self, sample: &Review) -> Vec<String> {
+    /// Checks the topic of a sample, with the types and the metrics that the sample has.
+    pub(crate) fn sample_advice(&self, sample: &Review) -> Advice {
         let input = self.input_section();
         let found = sample.check_expressions(&input.topic_names()).into_iter();
-        let found = found.map(|warning| input.attribute(&self.topic, warning).to_string());
-        found
-            .chain(self.own_tables().input.warnings())
-            .chain(self.result_warnings(self, sample.metrics(), Some(sample)))
-            .collect()
+        let mut warnings: Vec<_> = found.map(|warning| input.attribute(&self.topic, warning).to_string()).collect();
+        warnings.extend(self.own_tables().input.warnings());
+        warnings.extend(self.result_warnings(self, self.metric_names(sample.metrics(), true), Some(sample)));
+        // These hold only if the sample has all metrics.
+        let mut notes = self.result_warnings(self, self.metric_names(sample.metrics(), false), Some(sample));
+        notes.retain(|note| !warnings.contains(note));
+        Advice { warnings, notes }
+    }
+
+    /// The configured metrics, or else those that were `seen` in the data.
+    fn metric_names(&self, seen: Option<BTreeSet<String>>, may_lack_some: bool) -> Option<Names> {
+        let configured = self.configured_metrics();
+        let is_partial = may_lack_some && configured.is_none();
+        // Another topic may have further metrics.
+        let listed = configured.or(seen.filter(|_| !self.has_several_topics))?;
+        Some(Names { title: "the metrics", listed, pattern: None, is_partial })
     }
 
     /// Checks `[output]`, and the rules of one topic's settings.
-    fn result_warnings(&self, own: &Self, seen: Option<BTreeSet<String>>, sample: Option<&Review>) -> Vec<String> {
-        // Another topic may have further metrics.
-        let metrics = self.configured_metrics().or(seen.filter(|_| !self.has_several_topics));
-        let metrics = metrics.map(|listed| Names { title: "the metrics", listed, pattern: None });
+    fn result_warnings(&self, own: &Self, metrics: Option<Names>, sample: Option<&Review>) -> Vec<String> {
         let mut warnings = Vec::new();
         for (aggregate, table) in self.settings_json()["output"].as_object().into_iter().flatten() {
             for name in table["metrics"].as_array().into_iter().flatten().filter_map(|name| name.as_str()) {
@@ -59,8 +67,14 @@ impl Semantics {
             }
         }
         let topics = self.input_section().topic_names();
-        warnings
-            .extend(own.alarms.rules().iter().flat_map(|rule| alarms::check(rule, &topics, metrics.as_ref(), sample)));
+        for rule in own.alarms.rules() {
+            warnings.extend(alarms::check(rule, &topics, metrics.as_ref(), sample));
+            if let Kind::Windows(index) = rule.kind
+                && own.windows[usize::from(index)].fill_ms.is_none()
+            {
+                warnings.extend(alarms::check_without_fill(rule));
+            }
+        }
         warnings
     }
 }

@@ -1,10 +1,11 @@
 //! Says what the settings make of a sample, for `hotspare try` and `config init`.
 
 mod counters;
+mod silence;
 
 use std::sync::Arc;
 
-use hotspare_readings::{InputRecord, Review, Row};
+use hotspare_readings::{Advice, InputRecord, Review, Row};
 use hotspare_types::{PartitionId, printable};
 
 use super::Store;
@@ -53,13 +54,14 @@ impl Account {
     }
 
     #[must_use]
-    pub fn warnings(&self, stores: &[&Store]) -> Vec<String> {
-        let mut warnings = self.semantics.sample_warnings(&self.review);
-        warnings.extend(self.review.warnings());
-        warnings.extend(counters::warnings(&self.review, &self.semantics));
+    pub fn advice(&self, stores: &[&Store]) -> Advice {
+        let mut advice = self.semantics.sample_advice(&self.review);
+        self.review.advise(&mut advice);
+        counters::advise(&self.review, &self.semantics, &mut advice);
         for rule in self.semantics.alarms().rules() {
+            silence::advise(&self.review, rule, raised(rule, stores), &mut advice);
             if let Some(first) = stores.iter().find_map(|it| it.engine.alarms().failures(&rule.name)?.first.as_ref()) {
-                warnings.push(format!(
+                advice.warnings.push(format!(
                     "alarm {} could not be evaluated {} times; the first error was: {first}. Such readings neither raise nor \
                      clear the alarm",
                     rule.name,
@@ -67,7 +69,7 @@ impl Account {
                 ));
             }
         }
-        warnings
+        advice
     }
 }
 
@@ -75,9 +77,13 @@ fn failures(rule: &Rule, stores: &[&Store]) -> u64 {
     stores.iter().filter_map(|store| store.engine.alarms().failures(&rule.name)).map(|it| it.count).sum()
 }
 
+fn raised(rule: &Rule, stores: &[&Store]) -> u64 {
+    stores.iter().map(|store| store.engine.alarms().matches(&rule.name).raised).sum()
+}
+
 fn rule_row(rule: &Rule, stores: &[&Store]) -> Row {
     let all = || stores.iter().map(|store| store.engine.alarms().matches(&rule.name));
-    let mut result = format!("{} raised", all().map(|it| it.raised).sum::<u64>());
+    let mut result = format!("{} raised", raised(rule, stores));
     if rule.kind != Kind::Silence {
         result += &format!(
             "; matches {} of {} {}, fails on {}",

@@ -100,7 +100,7 @@ pub(super) fn misordered(operator: Comparison, a: &Type, b: &Type) -> Option<Str
 
 /// Checks a test such as `metric.startsWith("temp")`.
 pub(super) fn unmatched_names(function: &str, target: &Type, part: &Type) -> Option<String> {
-    let names = target.names.as_ref().filter(|names| names.pattern.is_none())?;
+    let names = target.names.as_ref().filter(|names| names.pattern.is_none() && !names.is_partial)?;
     let part = part.text()?;
     let matches = |name: &String| match function {
         "startsWith" => name.starts_with(part),
@@ -151,33 +151,52 @@ impl Bound {
     pub(super) fn of(operator: Comparison, a: &Type, b: &Type) -> Option<Self> {
         let is_constant_first = a.constant.is_some();
         let (variable, other) = if is_constant_first { (b, a) } else { (a, b) };
-        let constant = other.constant.clone().filter(|_| other.is_number() || operator == Comparison::Equal)?;
+        let constant = other
+            .constant
+            .clone()
+            .filter(|_| other.is_number() || matches!(operator, Comparison::Equal | Comparison::NotEqual))?;
         Some(Self { variable: variable.name.clone()?, operator, constant, is_constant_first })
     }
 
-    fn allows(&self, value: &Value<'static>) -> bool {
+    /// Whether the comparison can have this result for a value.
+    fn allows(&self, value: &Value<'static>, result: bool) -> bool {
         let mut operands = [value.clone(), self.constant.clone()];
         if self.is_constant_first {
             operands.reverse();
         }
-        self.operator.apply(&operands, &mut Budget::default()) != Ok(false)
+        self.operator.apply(&operands, &mut Budget::default()) != Ok(!result)
     }
 
     /// If any value is within a set of bounds, then one of these is, for one of the bounds.
     fn edges(&self) -> impl Iterator<Item = Value<'static>> {
         let neighbours =
             self.constant.to_double().into_iter().flat_map(|number| [number.next_down(), number.next_up()]);
-        neighbours.map(Value::Double).chain([self.constant.clone()])
+        // A string that equals no constant.
+        let other_text = self.constant.to_double().is_none().then(|| Value::text("\0"));
+        neighbours.map(Value::Double).chain([self.constant.clone()]).chain(other_text)
     }
 }
 
-/// Finds a variable that cannot be within all its bounds, as in `value < 2 && value > 8`.
+/// Finds a variable for which its comparisons cannot all have this result.
+fn unsatisfiable(bounds: &[Bound], result: bool) -> Option<&str> {
+    bounds.iter().map(|bound| &*bound.variable).find(|variable| {
+        let own = || bounds.iter().filter(|bound| *bound.variable == **variable);
+        !own().flat_map(Bound::edges).any(|value| own().all(|bound| bound.allows(&value, result)))
+    })
+}
+
+/// Checks the operands of `&&`, as in `value < 2 && value > 8`.
 pub(super) fn contradiction(bounds: &[Bound]) -> Option<String> {
-    let variable = bounds.iter().map(|bound| &bound.variable).find(|variable| {
-        let own = || bounds.iter().filter(|bound| bound.variable == **variable);
-        !own().flat_map(Bound::edges).any(|value| own().all(|bound| bound.allows(&value)))
-    })?;
+    let variable = unsatisfiable(bounds, true)?;
     Some(format!(
         "&& is always false, because no {variable} satisfies both sides. Repair: write ||, or correct the limits"
+    ))
+}
+
+/// Checks the operands of `||`, as in `value > 2 || value < 8`.
+pub(super) fn tautology(bounds: &[Bound]) -> Option<String> {
+    let variable = unsatisfiable(bounds, false)?;
+    Some(format!(
+        "|| is always true, because every {variable} satisfies one side. Repair: write &&, or correct the limits"
     ))
 }

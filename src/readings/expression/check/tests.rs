@@ -7,7 +7,13 @@ fn type_of(name: &str) -> Type {
         "time_ms" => return Kind::Int.into(),
         "labels" => return Kind::Text.into(),
         "metric" => {
-            return Names { title: "the metrics", listed: ["temperature".to_owned()].into(), pattern: None }.into();
+            return Names {
+                title: "the metrics",
+                listed: ["temperature".to_owned()].into(),
+                pattern: None,
+                is_partial: false,
+            }
+            .into();
         }
         "number" => vec![Value::Double(1.0)],
         "flag" => vec![Value::Bool(true)],
@@ -46,6 +52,9 @@ fn each_mistake_gets_one_warning_with_its_cause() {
         ("metric.startsWith('Temp')", "always false"),
         ("value < 2 && flag && 8 < value", "no value satisfies both"),
         ("word == 'ON' && word == 'OFF'", "no word satisfies both"),
+        ("value > 2 || flag || value < 8", "every value satisfies one side"),
+        ("word != 'ON' || word != 'OFF'", "every word satisfies one side"),
+        ("timestamp(time_ms).getHours('UTC') >= 22 && timestamp(time_ms).getHours('UTC') < 6", "always false"),
         ("time_ms.getDayOfWeek() == 7", "from 0 to 6"),
         ("cel.bind(h, time_ms.getHours(), h >= 22 && h < 6)", "no h satisfies both"),
         ("(any - 32) * (5 / 9)", "5 / 9 gives 0. Repair: write 5.0 / 9.0"),
@@ -95,6 +104,9 @@ fn idioms_and_precautions_get_none() {
         "word == 'ON' || word == 'on'",
         "value >= 2 && value <= 2 && value != 3",
         "value > 1 && value < 1.5",
+        "value < 2 || value > 2",
+        "word != 'ON' && word != 'OFF' && any != null",
+        "time_ms.getHours('UTC') >= 22 && time_ms.getHours('Europe/Berlin') < 6",
         "any.substring(11, 13) >= '07'",
         "math.greatest(1, number, value, any, 5)",
         "list.map(e, double(e.v)).sum() / size(list)",

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_readings::{Review, Row};
+use hotspare_readings::{Advice, Review, Row};
 
-use crate::aggregates::{Meter, Point, Totals};
+use crate::aggregates::{Meter, OrderedSettings, Point, SCHEDULE_TOLERANCE_MS, Totals};
 use crate::settings::Semantics;
 use crate::store::series::definition::Definition;
 
 /// This many counters of a device are compared with each other.
 const COMPARED_MAX: usize = 16;
+/// Fewer steps prove nothing about a metric.
+const MOVES_MIN: u64 = 10;
 /// The search for interleaved counters gives up beyond this many.
 const INTERLEAVED_MAX: usize = 256;
 
@@ -17,13 +19,14 @@ struct Counter<'a> {
     device: &'a str,
     metric: &'a str,
     points: Vec<Point>,
+    settings: OrderedSettings,
 }
 
 fn counters<'a>(review: &'a Review, semantics: &Semantics) -> impl Iterator<Item = Counter<'a>> {
     let series = review.series().filter(|(_, metric, _)| semantics.aggregates().has_increase(metric));
     series.map(|(device, metric, points)| {
         let points = points.into_iter().map(|(time_ms, value)| Point { time_ms, value }).collect();
-        Counter { device, metric, points }
+        Counter { device, metric, points, settings: semantics.aggregates().ordered(metric).unwrap_or_default() }
     })
 }
 
@@ -32,12 +35,47 @@ struct Tally {
     series: u64,
     restarts: i64,
     dropped: u64,
+    /// The steps that are not 0.
+    moves: u64,
+    /// The falls that leave more than half of the value, which no restart explains.
+    small_falls: u64,
+    risen: f64,
+    fallen: f64,
+    /// With `restarts_each`, the periods after the first, and those with a fall in their midst.
+    periods: usize,
+    periods_with_fall: usize,
 }
 
-pub(super) fn rows(review: &Review, semantics: &Semantics) -> Vec<Row> {
+impl Tally {
+    fn count_moves(&mut self, points: &[Point]) {
+        for [from, to] in points.array_windows() {
+            self.moves += u64::from(to.value != from.value);
+            if to.value > from.value {
+                self.risen += to.value - from.value;
+            } else if to.value < from.value && (to.value > from.value / 2.0 || to.value < 0.0) {
+                self.small_falls += 1;
+                self.fallen += from.value - to.value;
+            }
+        }
+    }
+
+    fn count_periods(&mut self, points: &[Point], last_restart: impl Fn(i64) -> i64) {
+        let is_fall = |[from, to, next]: &[Point; 3]| {
+            let is_far_from_restart =
+                last_restart(from.time_ms - SCHEDULE_TOLERANCE_MS) == last_restart(to.time_ms + SCHEDULE_TOLERANCE_MS);
+            to.value < from.value / 2.0 && next.value < from.value && is_far_from_restart
+        };
+        for period in points.chunk_by(|a, b| last_restart(a.time_ms) == last_restart(b.time_ms)).skip(1) {
+            self.periods += 1;
+            self.periods_with_fall += usize::from(period.array_windows().any(is_fall));
+        }
+    }
+}
+
+/// By metric.
+fn tallies<'a>(review: &'a Review, semantics: &Semantics) -> BTreeMap<&'a str, Tally> {
     let mut tallies = BTreeMap::<_, Tally>::new();
-    for Counter { metric, points, .. } in counters(review, semantics) {
-        let settings = semantics.aggregates().ordered(metric).unwrap_or_default();
+    for Counter { metric, points, settings, .. } in counters(review, semantics) {
         let schedule = settings.restart_schedule().and_then(|index| Definition::at(semantics, index));
         let last_restart = schedule.map(|definition| move |time_ms| definition.starts_around(time_ms).1);
         let tally = tallies.entry(metric).or_default();
@@ -50,28 +88,65 @@ pub(super) fn rows(review: &Review, semantics: &Semantics) -> Vec<Row> {
         }
         tally.series += 1;
         tally.restarts += totals.restarts;
+        tally.count_moves(&points);
+        if let Some(last_restart) = last_restart {
+            tally.count_periods(&points, last_restart);
+        }
     }
+    tallies
+}
+
+pub(super) fn rows(review: &Review, semantics: &Semantics) -> Vec<Row> {
     let part =
         review.series_cutoff().map_or(String::new(), |count| format!(", in the sample's first {count} readings"));
-    let row = |(metric, Tally { series, restarts, dropped }): (&str, _)| Row {
+    let row = |(metric, Tally { series, restarts, dropped, .. }): (&str, _)| Row {
         kind: "counter",
         name: metric.to_owned(),
         result: format!("{restarts} restarts and {dropped} dropped steps in {series} series{part}"),
     };
-    tallies.into_iter().map(row).collect()
+    tallies(review, semantics).into_iter().map(row).collect()
 }
 
-pub(super) fn warnings(review: &Review, semantics: &Semantics) -> impl Iterator<Item = String> {
+/// Compares how the series of a metric move with what the settings declare.
+fn check_moves(metric: &str, tally: &Tally, settings: OrderedSettings, advice: &mut Advice) {
+    let Tally { moves, dropped, small_falls, periods, periods_with_fall, .. } = *tally;
+    if moves >= MOVES_MIN && 2 * dropped > moves {
+        advice.warnings.push(format!(
+            "the increase of metric {metric:?} drops {dropped} of its {moves} steps. Repair: raise max_rate, max_step or wrap_at in \
+             [output.increase], and check max_rate_per"
+));
+    }
+    if moves >= MOVES_MIN && 4 * small_falls > moves && 2.0 * tally.fallen > tally.risen && !settings.expects_falls() {
+        advice.warnings.push(format!(
+            "metric {metric:?} falls in {small_falls} of {moves} steps without a restart, so it is no counter and its increase is wrong. \
+             Repair: list only counters in output.increase.metrics, or set both_ways"
+));
+    }
+    if periods_with_fall > 0 {
+        let is_regular = periods_with_fall > 1 && 2 * periods_with_fall > periods;
+        let list = if is_regular { &mut advice.warnings } else { &mut advice.notes };
+        list.push(format!(
+            "output.increase.restarts_each: metric {metric:?} falls at another time in {periods_with_fall} of {periods} periods. If it shows \
+             the old total until then, that counts twice. Repair: remove restarts_each, or correct the window's zone and starts_at"
+));
+    }
+}
+
+pub(super) fn advise(review: &Review, semantics: &Semantics, advice: &mut Advice) {
+    for (metric, tally) in tallies(review, semantics) {
+        check_moves(metric, &tally, semantics.aggregates().ordered(metric).unwrap_or_default(), advice);
+    }
     let counters: Vec<_> = counters(review, semantics).collect();
     let split = counters.chunk_by(|a, b| a.device == b.device).find_map(|of_device| {
         let compared = &of_device[..of_device.len().min(COMPARED_MAX)];
         (1..compared.len()).find_map(|index| compared[..index].iter().find_map(|it| split(it, &compared[index])))
     });
-    counters.iter().find_map(merged).into_iter().chain(split)
+    advice.notes.extend(counters.iter().filter(|counter| !counter.settings.expects_falls()).find_map(merged));
+    advice.notes.extend(split);
 }
 
 /// Finds several counters in one series: it falls again and again, but consists of a few runs that each rise steadily.
-fn merged(Counter { device, metric, points }: &Counter<'_>) -> Option<String> {
+fn merged(Counter { device, metric, points, .. }: &Counter<'_>) -> Option<String> {
     // Zeros are restarts or glitches.
     let values: Vec<_> = points.iter().map(|point| point.value).filter(|value| *value > 0.0).collect();
     // What precedes the first fall would make a rising run of a recurring error value.
@@ -92,7 +167,10 @@ fn merged(Counter { device, metric, points }: &Counter<'_>) -> Option<String> {
     let is_rising = runs.iter().filter(rises).count() >= 2;
     // Once all counters have appeared, no further run begins. Noise and restarts keep needing new ones.
     let is_settled = runs.iter().all(|run| run.len() * runs.len() * 3 >= values.len());
-    (is_regular && is_rising && is_settled && median(falls) > 2.0 * median(steps)).then(|| {
+    // A counter that restarts regularly comes back to its lowest value, and then to the same next one.
+    let restarts = values.array_windows().filter(|[from, to, _]| to < from).map(|[_, to, next]| [*to, *next]);
+    let repeats_itself = restarts.clone().next() == restarts.clone().next_back();
+    (is_regular && is_rising && is_settled && !repeats_itself && median(falls) > 2.0 * median(steps)).then(|| {
         let [high, low] = [0, 1].map(|index| runs[index][runs[index].len() - 1]);
         format!(
             "{} counters seem to be interleaved in metric {metric:?} of device {device:?}, such as one at {high} and one at {low}, so \
