@@ -143,7 +143,11 @@ fn no_event_is_lost_repeated_or_out_of_order_whatever_dies() {
 
 #[test]
 fn a_silent_topic_is_one_finding_and_holds_the_alarms_but_a_silent_partition_does_not() {
-    let mut cluster = TestCluster::start(3, 2, "input.max_outage = '1h'\n[[alarm]]\nname = 'offline'\nsilent = '15s'");
+    let mut cluster = TestCluster::start(
+        3,
+        2,
+        &format!("input.max_outage = '1h'\n{HIGH}for = '18s'\n[[alarm]]\nname = 'offline'\nsilent = '15s'"),
+    );
     let silences = |cluster: &TestCluster<'_>| {
         let status = cluster.nodes.iter().find_map(|node| node.status())?;
         let findings = status["findings"].as_array()?.iter().filter(|finding| finding["code"] == "input_silent");
@@ -154,6 +158,7 @@ fn a_silent_topic_is_one_finding_and_holds_the_alarms_but_a_silent_partition_doe
         send(cluster, 0, "bridged", 1);
         events(cluster).pop()
     });
+    send(&cluster, 0, "bridged", 9);
     let found = cluster.wait_until("the topic is silent", WITHIN, |it| silences(it).filter(|all| !all.is_empty()));
     assert!(matches!(&found[..], [text] if text.contains("max_outage holds the timeouts")), "{found:?}");
     cluster.wait_until("the leader exports it", WITHIN, |cluster| {
@@ -163,13 +168,51 @@ fn a_silent_topic_is_one_finding_and_holds_the_alarms_but_a_silent_partition_doe
     });
     let active = cluster.wait_active(0, WITHIN);
     cluster.nodes[active].kill9();
-    std::thread::sleep(Duration::from_secs(8));
+    // A duration is not held.
+    wait_for_events(&mut cluster, 2);
     cluster.wait_until("the topic has records again", WITHIN, |cluster| {
         send(cluster, 0, "bridged", 1);
         silences(cluster).filter(Vec::is_empty)
     });
     cluster.wait_clean();
-    assert_eq!(Vec::from_iter(events(&cluster).iter().map(|event| event["device"].clone())), ["dead"]);
+    let mut names =
+        Vec::from_iter(events(&cluster).iter().map(|event| format!("{} {}", event["alarm"], event["device"])));
+    names.sort();
+    assert_eq!(names, [r#""high" "bridged""#, r#""high" "bridged""#, r#""offline" "dead""#]);
+}
+
+#[test]
+fn on_topics_without_an_append_time_a_lagging_fleet_goes_offline_and_gets_notes() {
+    let settings = "input.label = [{ name = 'site', expression = '{\"a\": \"north\"}[body.device]' }]\n[[alarm]]\nname = 'offline'\nsilent = '10s'";
+    let mut cluster = TestCluster::of(Broker::shared(), 3, 1).config(settings).prepare();
+    for (name, policy) in
+        [("changelog", "compact"), ("windows", "delete"), ("dead-letters", "delete"), ("alarms", "delete")]
+    {
+        cluster.broker.create_topic(&format!("{}-{name}", cluster.name), 1, &[("cleanup.policy", policy)]);
+    }
+    cluster.nodes.iter_mut().for_each(|node| node.start());
+    cluster.wait_ready();
+    let send = |cluster: &TestCluster<'_>, device: &str, value: &str| {
+        let timestamp = wall_clock_ms() - 3_600_000;
+        let body = format!(r#"{{"device":"{device}","ts":{timestamp},"value":{value}}}"#);
+        cluster.broker.produce(&cluster.topic, &[Rec { timestamp, ..Rec::new(0, device, body) }]);
+    };
+    send(&cluster, "unlisted", "1");
+    (0..3).for_each(|_| send(&cluster, "broken", "[]"));
+    let event = cluster.wait_until("a device is offline", WITHIN, |cluster| {
+        send(cluster, "a", "1");
+        events(cluster).into_iter().next()
+    });
+    assert_eq!(event["device"], "unlisted");
+    let status = cluster.wait_until("the silence is a note", WITHIN, |cluster| {
+        cluster.nodes[0].status().filter(|status| status["notes"].to_string().contains("input_silent"))
+    });
+    assert!(!status["findings"].to_string().contains("input_silent"), "{status}");
+    for text in [r#"device "broken" are refused as not_numeric"#, r#"label "site" is null for device "unlisted""#] {
+        let mut notes = status["notes"].as_array().into_iter().flatten().filter_map(|note| note["text"].as_str());
+        assert!(notes.any(|note| note.contains(text)), "{}", status["notes"]);
+    }
+    cluster.wait_clean();
 }
 
 #[test]

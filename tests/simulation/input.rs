@@ -41,7 +41,7 @@ value = [{ name = "value", expression = 'cel.bind(v, body.value, [v].map(x, x * 
 "#;
 
 /// Rules of every kind. The timestamps of plain records are a day old, and they come ten times as fast as their times say.
-const ALARMS: [&str; 8] = [
+const ALARMS: [&str; 10] = [
     "[[alarm]]\nname = 'high'\nraise = 'value > 500'\nclear = 'value < 200'\n",
     "[[alarm]]\nname = 'rising'\nraise = 'value > previous.value'\nfor = '3s'\n",
     "[[alarm]]\nname = 'offline'\nsilent = '10s'\n",
@@ -51,6 +51,15 @@ const ALARMS: [&str; 8] = [
     "[[alarm]]\nname = 'local'\nraise = '9000 / value > time_ms.getSeconds(\"Asia/Kolkata\")'\n",
     "[[alarm]]\nname = 'calm'\nraise = 'value > 600'\nclear_for = '2s'\nlabels.severity = 'page'\nsummary = 'High'\n",
     "[[alarm]]\nname = 'some'\nsilent = '10s'\nclear_for = '1s'\nonly = 'device < \"d3\"'\n",
+    "[[alarm]]\nname = 'gone'\nsilent = '10s'\nsign_of_life = 'any_record'\n",
+    "[[alarm]]\nname = 'useless'\nmetrics = ['value']\nsilent = '10s'\nsign_of_life = 'counted_reading'\n",
+];
+
+/// Each is chosen on its own. The label fails for most devices.
+const INPUT_KEYS: [&str; 3] = [
+    "max_outage = '15s'\n",
+    "alarm_retention = '1s'\n",
+    "label = [{ name = 'site', expression = '{\"d0\": \"north\"}[body.device_id]' }]\n",
 ];
 
 /// Hourly windows with final outputs, so that most commits have nothing for a consumer.
@@ -111,11 +120,12 @@ impl Input {
                 let extra = extra.replace("wrap_at", &format!("{counter}wrap_at"));
                 let dice = &mut Dice::new(seed, 53);
                 let rules = ALARMS.iter().filter(|_| seed % 8 < 5 && dice.chance(600)).copied().collect::<String>();
+                let keys = INPUT_KEYS.iter().filter(|_| dice.chance(400)).copied().collect::<String>();
                 let named =
                     if window.contains("name") { "window = '10s'\nraise = 'window." } else { "raise = 'window." };
                 let extra = extra + &rules.replace("raise = 'window.", named);
                 format!(
-                    "[input]\ntopic = \"t\"\n{mapping}{limits}{dedup}{window}\n[output]\nemit = \"{emit}\"\ndead_letter = [\"late\", \"rejected\"]\n{extra}"
+                    "[input]\ntopic = \"t\"\n{keys}{mapping}{limits}{dedup}{window}\n[output]\nemit = \"{emit}\"\ndead_letter = [\"late\", \"rejected\"]\n{extra}"
                 )
             }
         }

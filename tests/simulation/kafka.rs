@@ -265,12 +265,14 @@ pub fn topic_config(compact: bool, log_append_time: bool) -> TopicConfig {
 }
 
 /// A Kafka with the cluster's own topics.
-pub fn broker(config: &Config, partitions: u32) -> Kafka {
+pub fn broker(config: &Config, partitions: u32, has_append_time: bool) -> Kafka {
     let mut kafka = Kafka::default();
     kafka.advance_to(BEGIN_MS);
     let names = config.topic_names();
     for topic in [&names.changelog, &names.output, &names.dead_letters, &names.alarms] {
-        kafka.create_topic(topic, partitions, topic_config(*topic == names.changelog, true)).expect("it is new");
+        kafka
+            .create_topic(topic, partitions, topic_config(*topic == names.changelog, has_append_time))
+            .expect("it is new");
     }
     kafka
 }

@@ -158,7 +158,9 @@ impl World {
         let names = &NAMES[..shape.nodes];
         let config = |name: &&str| Arc::new(input::config(shape, name, folder.path(), &semantics, seed, standbys));
         let configs: Vec<_> = names.iter().map(config).collect();
-        let mut kafka = kafka::broker(&configs[0], shape.partitions);
+        let has_plain_topics = shape.trial == Trial::Storm && Dice::new(seed, 92).chance(200);
+        tracing::info!(has_plain_topics);
+        let mut kafka = kafka::broker(&configs[0], shape.partitions, !has_plain_topics);
         let mut producers = Producers::new(input, oracle, inputs.clone(), shape);
         producers.feed(&mut kafka, Duration::ZERO);
         Self {

@@ -171,7 +171,9 @@ prop_compose! {
         rules in subsequence(vec![
             "[[alarm]]\nname = 'long'\nraise = 'value > 3'\nfor = '15s'\n", OFFLINE, "[[alarm]]\nname = 'mean'\nraise = 'window.mean > 4'\n",
             "[[alarm]]\nname = 'no-a'\nmetrics = ['a']\nsilent = '25s'\n",
-        ], 0..=4),
+            "[[alarm]]\nname = 'gone'\nsilent = '20s'\nsign_of_life = 'any_record'\n",
+            "[[alarm]]\nname = 'useless'\nmetrics = ['a']\nsilent = '20s'\nsign_of_life = 'counted_reading'\n",
+        ], 0..=6),
     ) -> String {
         let emit = if shape.contains("session") { "final" } else { emit };
         let (input, rules) = (input.concat(), rules.concat());
@@ -210,7 +212,12 @@ proptest! {
                 }
                 _ => {}
             }
-            let (time_ms, value) = (now_ms - delay * 1000, if value == 9 { "null".to_owned() } else { value.to_string() });
+            let time_ms = now_ms - delay * 1000;
+            let value = match value {
+                8 => "\"broken\"".to_owned(),
+                9 => "null".to_owned(),
+                number => number.to_string(),
+            };
             let record = record(&format!("d{device}"), time_ms, &value, if is_append_time { now_ms } else { time_ms });
             [&mut lazy, &mut eager].into_iter().for_each(|partition| _ = partition.read(&record, is_append_time, now_ms));
         }
