@@ -10,9 +10,9 @@ pub use meters::Meters;
 
 /// The maximum number of series that do not depend on cluster size. Excludes `process_*` and HTTP series, and counts
 /// one broker and one topic setting.
-pub const SERIES_FIXED: usize = 874;
+pub const SERIES_FIXED: usize = 875;
 /// Additional series per replica (on the Raft leader, per partition).
-pub const SERIES_OF_PARTITION: usize = 74;
+pub const SERIES_OF_PARTITION: usize = 76;
 /// Additional series per peer.
 pub const SERIES_OF_PEER: usize = 17;
 /// Additional series per combination of HTTP route and status code.
