@@ -119,6 +119,17 @@ fn for_0_3_0(scenario: &Scenario) -> Scenario {
     scenario
 }
 
+/// The same fleet, in which the releases count the unlisted devices too, from the time of the upgrade.
+fn without_failing_labels(scenario: &Scenario) -> Scenario {
+    let mut scenario = scenario.clone();
+    for message in &mut scenario.messages {
+        if message.kind == Kind::Unlisted && message.minute >= scenario.upgrade.unwrap_or(0) {
+            message.body = message.harmless_body.clone();
+        }
+    }
+    scenario
+}
+
 /// Whether the guide on late data says why this result may come later than in 0.3.0, or not at all.
 fn may_be_later_than_in_0_3_0(scenario: &Scenario, kind: Kind, stream: Stream) -> bool {
     let Settings { has_hold, is_on_time, .. } = scenario.settings;
@@ -136,7 +147,7 @@ fn may_be_later_than_in_0_3_0(scenario: &Scenario, kind: Kind, stream: Stream) -
 }
 
 fn losses_against_0_3_0(scenario: &Scenario, found: &Run) -> Differences {
-    let released = Scenario { upgrade: None, ..for_0_3_0(scenario) }.run(3);
+    let released = Scenario { upgrade: None, ..for_0_3_0(&without_failing_labels(scenario)) }.run(3);
     let mut losses = Differences::new();
     for ((device, stream), expected) in &released.results {
         let kind = Kind::of(device);
@@ -193,6 +204,21 @@ fn the_recorded_facts_reproduce_the_results() {
             RULES_VERSION,
         );
     }
+}
+
+#[test]
+fn a_series_with_a_failing_label_moves_the_retention_cutoff_like_any_other() {
+    let counted = |scenario: &Scenario, rules_version| {
+        scenario.run(rules_version).stream("Freezer0", Stream::CountedReadings).len()
+    };
+    // The bridge is down for longer than `retention`, and only an unlisted device has begun the hour in which it fails.
+    let mut scenario = Scenario::draw(1548);
+    let sent = scenario.messages.iter().filter(|message| message.body["device_id"] == "Freezer0").count();
+    assert_eq!(counted(&scenario, RULES_VERSION), sent - 3);
+    assert_eq!(counted(&without_failing_labels(&scenario), 4), sent - 3);
+
+    scenario.settings.window = "idle_close = '1h'\nretention = '1d'\n";
+    assert_eq!(counted(&scenario, RULES_VERSION), sent);
 }
 
 #[test]

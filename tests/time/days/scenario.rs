@@ -36,7 +36,7 @@ pub struct Settings {
     pub has_clear_for: bool,
     pub is_on_time: bool,
     has_dedup: bool,
-    window: &'static str,
+    pub window: &'static str,
 }
 
 impl Settings {
