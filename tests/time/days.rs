@@ -63,6 +63,14 @@ fn interrupts_a_partial_sum(scenario: &Scenario) -> bool {
     too_low.any(|message| moments.iter().any(|minute| (message.minute - minute).abs() < 90))
 }
 
+/// Whether the first reading that counts from the bridge's buffer is too low. A forgotten series has no level to return to.
+fn resumes_within_a_partial_sum(scenario: &Scenario, found: &Run, device: &str) -> bool {
+    let counted = found.stream(device, Stream::CountedReadings);
+    let Some((_, index)) = counted.iter().find(|(minute, _)| *minute == scenario.bridge_down.end) else { return false };
+    let message = &scenario.messages[usize::try_from(index.as_u64().unwrap()).unwrap()];
+    !scenario.bridge_down.is_empty() && message.body != message.harmless_body
+}
+
 /// Each result must be as in 0.4.0, and come at the same time, unless a line of the changelog says otherwise.
 fn differences_from_0_4_0(scenario: &Scenario, found: &Run) -> Differences {
     let usual = expected_of_0_4_0(scenario, false);
@@ -71,7 +79,9 @@ fn differences_from_0_4_0(scenario: &Scenario, found: &Run) -> Differences {
     let mut differences = Differences::new();
     for (device, stream) in keys {
         let kind = Kind::of(device);
-        if (kind, *stream) == (Kind::PartialSum, Stream::FinalWindows) && interrupts_a_partial_sum(scenario) {
+        if (kind, *stream) == (Kind::PartialSum, Stream::FinalWindows)
+            && (interrupts_a_partial_sum(scenario) || resumes_within_a_partial_sum(scenario, found, device))
+        {
             continue;
         }
         let expected = if *stream == Stream::TooLong { &of_durations } else { &usual }.stream(device, *stream);
