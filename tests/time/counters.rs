@@ -69,7 +69,7 @@ fn a_series_that_begins_within_a_glitch_recovers() {
 fn counters_that_really_restart_keep_their_results() {
     let cycles: [&[i32]; 6] = [
         &[1, 1, 1],
-        // A machine that uses the same in each run, and a little in between.
+        // A machine that uses the same energy in each run, and a little on standby.
         &[2_500, 2_500, 2_500, 2_500, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1],
         &[250, 250, 250, 250, 0, 0],
         // A charging session with a trickle, a day of sun, and a shower of rain.

@@ -88,7 +88,8 @@ impl InputClock {
     /// Takes over the time of the cluster, unless commits show the broker's. Returns whether the real time has leapt ahead.
     pub(super) fn follow_cluster(&mut self, cluster: Option<BrokerTime>, now: Now) -> bool {
         let before_ms = self.real_time_ms(now);
-        self.cluster = cluster.filter(|_| self.has_committed && self.broker.is_none());
+        let lacks_append_time = self.has_committed && self.broker.is_none();
+        self.cluster = if lacks_append_time { cluster } else { None };
         self.real_time_ms(now) > before_ms.saturating_add_unsigned(BROKER_SKEW_MS)
     }
 

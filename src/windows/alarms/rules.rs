@@ -182,7 +182,7 @@ impl Alarms {
 
     /// The silence after which a subject that is still kept is dead.
     pub(super) fn dead_after_ms(&self) -> Option<i64> {
-        self.retention_ms.filter(|_| self.dialect.has(Switch::DeadSubjects))
+        if self.dialect.has(Switch::DeadSubjects) { self.retention_ms } else { None }
     }
 
     pub(crate) fn rule(&self, name: &str) -> Option<&Rule> {

@@ -16,7 +16,7 @@ use super::tables::series::SeriesTable;
 use super::tables::subjects::{SubjectId, Subjects};
 use super::time::Time;
 use crate::alarms::{Deadline, Heard, Kind, Order, Subject, SubjectKey, Watch};
-use crate::changelog::{Counters, Fact, write_subject};
+use crate::changelog::{Counters, write_subject};
 use crate::settings::{Semantics, Switch};
 
 /// What a store keeps for its alarms.
@@ -290,9 +290,7 @@ impl AlarmRunner<'_> {
         let semantics = self.semantics;
         let facts = self.time.facts();
         let held_ms = facts.held_ms();
-        if held_ms != Fact::NO_HOLD {
-            self.state.subjects.timers_mut().hold(held_ms, id);
-        }
+        self.state.subjects.timers_mut().hold(held_ms, id);
         let (key, subject) = self.state.subjects.get(id)?;
         let stops_waits = semantics.has(Switch::OutagesStopWaits);
         subject.deadline(semantics.alarms(), key, |rule, start_ms, wait_ms| match rule {

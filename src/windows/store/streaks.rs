@@ -16,7 +16,7 @@ const PURGE_EVERY_MS: i64 = 60_000;
 /// The running streaks of devices or series, each with a cause of type `C`.
 #[derive(Debug)]
 pub(crate) struct Streaks<C> {
-    /// By the hash of the names.
+    /// Keyed by the hash of the device and the metric.
     running: BTreeMap<u64, Streak<C>>,
     purge_ms: i64,
 }
@@ -51,7 +51,7 @@ impl<C> Streaks<C> {
         self.purge(now_ms);
         let key = hash(subject);
         if self.running.len() >= STREAKS_MAX && !self.running.contains_key(&key) {
-            // Names that come only once must not crowd out the others for long.
+            // Evict an old entry with a single failure, so that short-lived device ids do not fill the table.
             let Some((&neighbour, other)) = self.running.range(key..).next() else { return };
             if other.length > 1 || now_ms.saturating_sub(other.last_ms) <= 2 * KEPT_MIN_MS {
                 return;

@@ -123,9 +123,7 @@ impl Engine {
     pub(super) fn next_deadline(&mut self, semantics: &Semantics, id: SeriesId) -> Option<(i64, ExpiryAction)> {
         let since_ms = self.time.silent_since_ms(semantics);
         let held_ms = self.time.facts().held_ms();
-        if held_ms != Fact::NO_HOLD {
-            self.series.timers_mut().hold(held_ms, id);
-        }
+        self.series.timers_mut().hold(held_ms, id);
         let wait_end_ms = |start_ms, wait_ms| self.time.facts().silence_end_ms(start_ms, wait_ms);
         let may_pass = |(due_ms, action): &(i64, _)| *due_ms <= held_ms || matches!(action, ExpiryAction::Announce(_));
         self.series.inspect(id, semantics.windows(), |series| {

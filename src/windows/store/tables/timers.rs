@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 
+use crate::changelog::Fact;
 use crate::store::ids::SeriesId;
 use crate::store::work;
 
@@ -94,8 +95,12 @@ impl Timers {
         }
     }
 
-    /// Notes that the timer of a series leaves out its deadlines of silence after `held_ms`.
+    /// Notes that the timer of a series leaves out its deadlines of silence after `held_ms`, if a hold is in force.
+    #[inline]
     pub(crate) fn hold(&mut self, held_ms: i64, id: SeriesId) {
+        if held_ms == Fact::NO_HOLD {
+            return;
+        }
         self.held_ms = if self.held.is_empty() { held_ms } else { self.held_ms.min(held_ms) };
         self.held.insert(id);
     }
