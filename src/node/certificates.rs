@@ -17,7 +17,8 @@ use rustls::pki_types::CertificateDer;
 use tokio::signal::unix::Signal;
 
 use self::validity::Validity;
-use crate::http::{Health, HttpTls};
+use crate::health::Health;
+use crate::http::HttpTls;
 
 /// How often to check the certificate files. A long interval is enough, because certificates are renewed well before they expire.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);

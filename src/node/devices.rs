@@ -11,7 +11,7 @@ use hotspare_types::PartitionId;
 use hotspare_types::table::{Entry, Table};
 use hotspare_windows::store::{SeriesEvent, Store};
 
-use crate::metric_watch::MetricWatch;
+use crate::watch::metrics::MetricWatch;
 
 /// At most this many devices that span partitions are reported by name. The rest are only counted.
 const NAMED_MAX: usize = 100;

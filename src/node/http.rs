@@ -6,7 +6,6 @@ mod connection;
 mod error;
 mod events;
 mod guard;
-mod health;
 mod history;
 mod idle;
 mod metrics;
@@ -16,7 +15,6 @@ mod page;
 mod permits;
 mod probes;
 mod query;
-mod readiness;
 mod records;
 mod routes;
 mod runbooks;
@@ -25,7 +23,7 @@ mod tls;
 mod windows;
 
 #[cfg(test)]
-mod fixture;
+pub(crate) mod fixture;
 #[cfg(test)]
 mod tests;
 
@@ -38,7 +36,6 @@ use std::time::{Duration, Instant};
 
 pub(crate) use auth::Auth;
 use futures_util::future::BoxFuture;
-pub use health::Health;
 use hotspare_cluster::{
     Cluster, Fault, HistoryEvent, Incident, IncomingQuery, JoinError, Operation, OperationError, OperationRequest,
     OperationResponse, PeerQuery, PeerQueryResult, Standstill, TokenHash, View,
@@ -53,7 +50,6 @@ use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{HoldingsPage, Query, Store};
 pub use options::ServerOptions;
 pub(crate) use options::advertised_url;
-pub use readiness::ReadyLimits;
 use serde_json::value::RawValue;
 pub use tls::HttpTls;
 use tokio::net::TcpListener;
@@ -61,6 +57,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::closed_windows::closed_windows;
 use crate::devices::{Devices, SplitDevice};
+use crate::health::Health;
 use crate::replication::{QueryResponse, ReplicaStatus, Statuses};
 use hotspare_admin::recorded_settings::recorded_settings;
 
@@ -181,7 +178,7 @@ impl Source for App {
     }
 
     fn holdings(&self, partition: PartitionId, from: u32) -> BoxFuture<'_, Option<HoldingsPage>> {
-        Box::pin(crate::move_watch::local_page(&self.statuses, partition, from))
+        Box::pin(crate::watch::moves::local_page(&self.statuses, partition, from))
     }
 
     fn forward(&self, slot: Slot, query: PeerQuery) -> BoxFuture<'_, PeerQueryResult> {

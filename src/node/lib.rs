@@ -4,24 +4,19 @@ mod alarm_source;
 mod capacity;
 pub mod certificates;
 mod closed_windows;
-mod config_watch;
 pub mod devices;
 mod faults;
 mod folder;
+pub mod health;
 pub mod http;
-mod input_watch;
-mod kafka_watch;
 mod memory;
-mod metric_watch;
-mod move_watch;
 mod options;
-mod path_watch;
 mod peers;
 mod process;
-mod reading_watch;
 pub mod replication;
 mod supervisor;
 mod traces;
+mod watch;
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -41,16 +36,17 @@ use hotspare_system::failpoints::VersionOverride;
 use hotspare_system::services;
 use hotspare_system::sync::Mutex;
 use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport, Problem, Role, WaitingOn};
-use input_watch::{InputFindings, InputWatch, SharedFindings};
-use kafka_watch::KafkaWatch;
-use path_watch::PathWatch;
 pub use process::run_process;
 use supervisor::{Supervisor, SupervisorOptions};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::watch;
+use tokio::sync::watch::{Receiver, Sender, channel};
 use tokio::task::JoinHandle;
+use watch::inputs::{InputFindings, InputWatch, SharedFindings};
+use watch::kafka::KafkaWatch;
+use watch::paths::PathWatch;
 
-use crate::http::{App, Auth, Health};
+use crate::health::Health;
+use crate::http::{App, Auth};
 use crate::replication::Statuses;
 
 const TICK: Duration = Duration::from_millis(100);
@@ -218,7 +214,7 @@ async fn run(config: Config) -> Result<(), NodeError> {
         health: Arc::clone(&health),
         log: Arc::clone(&parts.context.log),
     };
-    let (end_http, http_ended) = watch::channel(false);
+    let (end_http, http_ended) = channel(false);
     let traces = match config.traces.endpoint.as_str() {
         "" => None,
         endpoint => Some(traces::Traces::new(endpoint, &config.cluster.name, &config.node.slot)?),
@@ -228,8 +224,8 @@ async fn run(config: Config) -> Result<(), NodeError> {
     let meters = parts.context.statuses.meters().clone();
     let certificates = certificates::Watch::new(&config, tls, http_tls, Arc::clone(&health), meters);
     services::spawn("certificates", certificates.run(hangup));
-    services::spawn("move-watch", move_watch::run(cluster.clone(), parts.context.statuses.clone()));
-    config_watch::start(Arc::clone(&config), Arc::clone(&health))?;
+    services::spawn("move-watch", watch::moves::run(cluster.clone(), parts.context.statuses.clone()));
+    watch::config::start(Arc::clone(&config), Arc::clone(&health))?;
     services::spawn("liveness", record_runtime_ticks(Arc::clone(&health), http_ended));
     health.set_started();
     tracing::info!(slot = config.node.slot, version = env!("CARGO_PKG_VERSION"), "node started");
@@ -260,7 +256,7 @@ async fn start_control_plane(
         delivery: Delivery::start(config, alarms, statuses.meters())?,
         config: config.clone(),
         statuses: statuses.clone(),
-        readings: reading_watch::start(statuses.clone()),
+        readings: watch::readings::start(statuses.clone()),
         watch: KafkaWatch::start(
             Arc::clone(&log),
             Arc::clone(&findings),
@@ -315,7 +311,7 @@ pub async fn run_simulated(
     let (parts, _input_watch) = start_control_plane(config, log, &health, &VersionOverride::default(), None).await?;
     started(&parts.cluster, &parts.context.statuses, &health);
     let cluster = parts.cluster.clone();
-    let (end_work, work_ended) = watch::channel(false);
+    let (end_work, work_ended) = channel(false);
     let supervisor = services::spawn("supervisor", Supervisor::new(parts).run(until(work_ended)));
     stop.await;
     shut_down(config, &cluster, &health, &end_work, Some(supervisor)).await;
@@ -333,11 +329,11 @@ async fn run_replicas(
     tokio::pin!(stop_requested);
     let cluster = parts.cluster.clone();
     let mut supervisor = None;
-    let (end_work, work_ended) = watch::channel(false);
+    let (end_work, work_ended) = channel(false);
     if config.node.replicas {
         health.set_topic_problem(Some("the topics have not been checked yet".to_owned()));
         let topics = tokio::select! {
-            usable = kafka_watch::wait_for_topics(config, &parts.context.log, health, parts.context.statuses.meters(), partition_count(&cluster)) => usable?,
+            usable = watch::topics::wait_for_topics(config, &parts.context.log, health, parts.context.statuses.meters(), partition_count(&cluster)) => usable?,
             () = &mut stop_requested => return Ok(()),
         };
         // The topic may have been created by others, or without the settings that the configuration asks for.
@@ -348,7 +344,7 @@ async fn run_replicas(
         let (config, health) = (Arc::clone(config), Arc::clone(health));
         services::spawn(
             "topic-watch",
-            kafka_watch::check_topics(
+            watch::topics::check_topics(
                 config,
                 Arc::clone(&parts.context.log),
                 health,
@@ -369,7 +365,7 @@ async fn shut_down(
     config: &Config,
     cluster: &Cluster,
     health: &Health,
-    end_work: &watch::Sender<bool>,
+    end_work: &Sender<bool>,
     supervisor: Option<JoinHandle<()>>,
 ) {
     tracing::info!("stopping: handing over");
@@ -397,13 +393,13 @@ fn partition_count(cluster: &Cluster) -> impl Fn() -> u32 + Send + 'static {
     move || cluster.assignments().borrow().by_partition.len().try_into().unwrap_or(u32::MAX)
 }
 
-async fn until(mut flag: watch::Receiver<bool>) {
+async fn until(mut flag: Receiver<bool>) {
     // Also return if the sender of the flag was dropped.
     let _ = flag.wait_for(|set| *set).await;
 }
 
 /// Records that the async runtime is making progress, for the liveness probe.
-async fn record_runtime_ticks(health: Arc<Health>, ended: watch::Receiver<bool>) {
+async fn record_runtime_ticks(health: Arc<Health>, ended: Receiver<bool>) {
     let mut tick = tokio::time::interval(TICK);
     while !*ended.borrow() {
         tick.tick().await;

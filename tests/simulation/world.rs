@@ -13,7 +13,7 @@ use hotspare_cluster::Cluster;
 use hotspare_config::Config;
 use hotspare_kafka::Log;
 use hotspare_kafka::model::Kafka;
-use hotspare_node::http::Health;
+use hotspare_node::health::Health;
 use hotspare_node::replication::Statuses;
 use hotspare_replica::pacer::QUIET_INTERVAL;
 use hotspare_system::simulation::faults::{Dice, Fault};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-pub(super) use hotspare_api::fixture::*;
+pub(crate) use hotspare_api::fixture::*;
 use hotspare_cluster::{
     Fault, HistoryEvent, Incident, IncomingQuery, JoinError, Operation, OperationError, OperationKind,
     OperationRequest, OperationResponse, PartitionSelector, PeerQuery, PeerQueryResult, Preflight, Standstill,
@@ -26,10 +26,9 @@ use serde_json::value::RawValue;
 use tokio::sync::{mpsc, oneshot};
 
 use super::options::ReportedSettings;
-use super::{
-    ClosedFuture, Health, InjectFuture, QueryFuture, ReadyLimits, RejoinFuture, ServerOptions, Source, SubmitFuture,
-};
+use super::{ClosedFuture, Health, InjectFuture, QueryFuture, RejoinFuture, ServerOptions, Source, SubmitFuture};
 use crate::devices::SplitDevice;
+use crate::health::ReadyLimits;
 use crate::replication::{QueryResponse, ReplicaStatus};
 
 fn counters() -> Counters {
@@ -99,7 +98,7 @@ fn replica(role: Role, applied: i64, lso: i64, now: Instant) -> ReplicaStatus {
 }
 
 /// The replicas of `hotspare-2`.
-pub(super) fn replicas(now: Instant) -> BTreeMap<PartitionId, ReplicaStatus> {
+pub(crate) fn replicas(now: Instant) -> BTreeMap<PartitionId, ReplicaStatus> {
     BTreeMap::from([
         (PartitionId(0), replica(Role::Standby, 498, 500, now)),
         (PartitionId(1), replica(Role::Active, 912_400, 912_400, now)),
@@ -125,7 +124,7 @@ fn store() -> Store {
     store
 }
 
-pub(super) fn options() -> ServerOptions {
+pub(crate) fn options() -> ServerOptions {
     ServerOptions {
         cluster: "plant-a".to_owned(),
         slot: "hotspare-2".to_owned(),
@@ -164,19 +163,19 @@ pub(super) fn options() -> ServerOptions {
 }
 
 /// A fake node behind the HTTP server, whose state a test can change.
-pub(super) struct Fake {
-    pub(super) store: Mutex<Store>,
-    pub(super) view: Mutex<View>,
-    pub(super) health: Health,
-    pub(super) meters: Meters,
-    pub(super) operations: Mutex<Vec<Operation>>,
+pub(crate) struct Fake {
+    pub(crate) store: Mutex<Store>,
+    pub(crate) view: Mutex<View>,
+    pub(crate) health: Health,
+    pub(crate) meters: Meters,
+    pub(crate) operations: Mutex<Vec<Operation>>,
     /// The operation requests received so far.
-    pub(super) asked: Mutex<Vec<OperationRequest>>,
+    pub(crate) asked: Mutex<Vec<OperationRequest>>,
     /// The partition that [`Self::store`] stands for.
-    pub(super) held: Mutex<PartitionId>,
+    pub(crate) held: Mutex<PartitionId>,
     /// Where this node receives the queries of its peers, and the node that all of its own go to.
-    pub(super) queries: Mutex<Option<mpsc::Sender<IncomingQuery>>>,
-    pub(super) peer: Mutex<Option<Arc<Fake>>>,
+    pub(crate) queries: Mutex<Option<mpsc::Sender<IncomingQuery>>>,
+    pub(crate) peer: Mutex<Option<Arc<Fake>>>,
 }
 
 impl Default for Fake {

@@ -9,7 +9,7 @@ use hotspare_config::Config;
 use hotspare_config::sections::Access;
 use hotspare_types::units::Timespan;
 
-use super::readiness::ReadyLimits;
+use crate::health::ReadyLimits;
 
 #[derive(Clone, Debug)]
 pub struct ServerOptions {

@@ -10,7 +10,7 @@ use hotspare_types::{PartitionId, Problem, WallTime};
 use hotspare_windows::changelog::{Counters, Progress};
 
 use super::Shared;
-use crate::http::readiness::lag_of;
+use crate::health::readiness::lag_of;
 use crate::replication::ReplicaStatus;
 
 pub(super) fn snapshot(

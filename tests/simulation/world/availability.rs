@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::health::{Probe, checks};
 use hotspare_cluster::{EventKind, EventResult, HistoryEvent};
-use hotspare_node::http::ReadyLimits;
+use hotspare_node::health::ReadyLimits;
 use hotspare_replica::pacer::QUIET_INTERVAL;
 use hotspare_system::simulation::faults::Fault;
 use hotspare_system::simulation::{Crash, HostId};

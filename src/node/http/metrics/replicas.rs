@@ -8,7 +8,7 @@ use hotspare_windows::changelog::Progress;
 
 use super::family::Page;
 use super::{ScrapeInput, count, flag, number, seconds, signed};
-use crate::http::readiness::lag_of;
+use crate::health::readiness::lag_of;
 use crate::replication::ReplicaStatus;
 
 const ROLES: [(&str, Role); 6] = [

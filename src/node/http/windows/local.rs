@@ -102,7 +102,7 @@ pub(in crate::http) async fn serve_peers(shared: &Arc<Shared>) {
 
 /// Applies this node's own access rules and limits.
 async fn serve_peer(shared: &Shared, forwarded: PeerQuery) -> PeerQueryResult {
-    if let Some((partition, from)) = crate::move_watch::parse_query(&forwarded) {
+    if let Some((partition, from)) = crate::watch::moves::parse_query(&forwarded) {
         // The leader has no token, and gets neither names nor values.
         return serde_json::to_string(&shared.source.holdings(partition, from).await)
             .map_err(|error| error.to_string());

@@ -1,5 +1,7 @@
 //! Tracks the process state that the probes evaluate.
 
+pub(crate) mod readiness;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -8,7 +10,8 @@ use hotspare_cluster::{Contact, View, kafka_obstacle};
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_types::{PartitionId, ProblemReport};
 
-use super::readiness::{Readiness, ReadyLimits, lags};
+pub use self::readiness::ReadyLimits;
+use self::readiness::{Readiness, lags};
 use crate::replication::ReplicaStatus;
 
 /// A ready node stays ready for this long with a bad link to a peer or to Kafka.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use hotspare_config::Config;
 use hotspare_system::{services, thread};
 
-use crate::http::Health;
+use crate::health::Health;
 
 const READ_EVERY: Duration = Duration::from_millis(500);
 

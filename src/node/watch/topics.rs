@@ -1,190 +1,31 @@
-//! Monitors Kafka's reachability, the input's partition count and the topic settings.
+//! Checks the topics and their settings, at the start and then periodically.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_config::Config;
-use hotspare_kafka::{Log, Topic};
-use hotspare_replica::status::RECENT_PERIOD;
-use hotspare_system::services;
-use hotspare_system::sync::{Mutex, MutexGuard};
-use hotspare_system::thread;
-use hotspare_types::metrics::Meters;
-use hotspare_types::metrics::catalogue::{KAFKA_ERRORS, KAFKA_RTT, TOPIC_SETTING_WRONG};
-use hotspare_types::{Problem, ProblemReport, RecentMax};
-use tokio::sync::watch;
-
-use crate::NodeError;
-use crate::http::Health;
-use crate::input_watch::{SharedFindings, follow_cluster_inputs};
 use hotspare_admin::topics;
 use hotspare_admin::topics::{Role, Severity, TopicProblem, TopicsReport};
+use hotspare_config::Config;
+use hotspare_kafka::{Log, Topic};
+use hotspare_system::sync::Mutex;
+use hotspare_types::metrics::Meters;
+use hotspare_types::metrics::catalogue::TOPIC_SETTING_WRONG;
+use tokio::sync::watch;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-const OK_WITHIN: Duration = Duration::from_secs(3);
-/// Contact with Kafka counts as interrupted if two responses are further apart than this.
-const GAP: Duration = Duration::from_secs(1);
+use super::inputs::follow_cluster_inputs;
+use crate::NodeError;
+use crate::health::Health;
+
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How often a node checks that the changelog exists.
 const CHANGELOG_EVERY: Duration = Duration::from_secs(2);
 /// How long a starting node may take to learn the cluster's partition count.
 const CLUSTER_KNOWN_WITHIN: Duration = Duration::from_secs(10);
 
-/// Polls Kafka four times a second to detect quickly that this node is cut off. Uses its own thread because the request
-/// blocks.
-pub(super) struct KafkaWatch {
-    log: Arc<dyn Log>,
-    inputs: SharedFindings,
-    partitions: AtomicU32,
-    contact: Mutex<Contact>,
-    problem: Mutex<Option<ProblemReport>>,
-}
-
-/// The times of Kafka's responses.
-#[derive(Clone, Copy)]
-struct Contact {
-    last: Instant,
-    /// When Kafka first responded after the last interruption.
-    first: Instant,
-    has_responded: bool,
-    /// The longest recent time between two responses.
-    gap: RecentMax<Instant>,
-}
-
-impl Contact {
-    fn new(now: Instant) -> Self {
-        let long_ago = now - OK_WITHIN;
-        Self { last: long_ago, first: long_ago, has_responded: false, gap: RecentMax::new(RECENT_PERIOD, long_ago) }
-    }
-
-    fn record(&mut self, at: Instant) {
-        let Some(gap) = at.checked_duration_since(self.last) else { return };
-        if gap > GAP {
-            self.first = at;
-        }
-        // The first gap starts `OK_WITHIN` before the process did. It counts if the node started during an outage.
-        if std::mem::replace(&mut self.has_responded, true) || gap >= 2 * OK_WITHIN {
-            self.gap.record(at, gap);
-        }
-        self.last = at;
-    }
-
-    /// A poll can wait behind other requests to a slow broker. Unless the last poll has failed, their responses count too.
-    fn record_other(&mut self, at: Option<Instant>, problem: Option<Problem>) {
-        if let Some(at) = at.filter(|_| self.has_responded && problem != Some(Problem::KafkaError)) {
-            self.record(at);
-        }
-    }
-}
-
-impl KafkaWatch {
-    pub(super) fn start(
-        log: Arc<dyn Log>,
-        inputs: SharedFindings,
-        health: Arc<Health>,
-        meters: Meters,
-    ) -> std::io::Result<Arc<Self>> {
-        let (contact, partitions) = (Mutex::new(Contact::new(Instant::now())), AtomicU32::new(0));
-        let watch = Arc::new(Self { log, inputs, partitions, contact, problem: Mutex::default() });
-        let this = Arc::downgrade(&watch);
-        services::spawn_thread("kafka-watch", move || poll(&this, &health, &meters))?;
-        Ok(watch)
-    }
-
-    pub(super) fn partitions(&self) -> Option<u32> {
-        Some(self.partitions.load(Ordering::Relaxed)).filter(|count| *count > 0)
-    }
-
-    fn refreshed_contact(&self) -> MutexGuard<'_, Contact> {
-        let problem = self.problem.lock().as_ref().map(|problem| problem.code);
-        let mut contact = self.contact.lock();
-        contact.record_other(self.log.responded_at(), problem);
-        contact
-    }
-
-    /// The current Kafka error or throttling on this node.
-    pub(super) fn problem(&self) -> Option<ProblemReport> {
-        self.problem.lock().clone()
-    }
-
-    fn set_problem(&self, problem: Option<ProblemReport>) {
-        *self.problem.lock() = problem;
-    }
-
-    fn age(&self) -> Duration {
-        self.refreshed_contact().last.elapsed()
-    }
-
-    /// How long contact with Kafka had been uninterrupted at the last response.
-    pub(super) fn heard_ms(&self) -> u64 {
-        let Contact { last, first, .. } = *self.refreshed_contact();
-        last.duration_since(first).as_millis().try_into().unwrap_or(u64::MAX)
-    }
-
-    /// The longest recent time between two responses.
-    pub(super) fn gap_ms(&self) -> u64 {
-        self.refreshed_contact().gap.get(Instant::now()).as_millis().try_into().unwrap_or(u64::MAX)
-    }
-
-    pub(super) fn is_ok(&self) -> bool {
-        self.age() < OK_WITHIN
-    }
-
-    pub(super) fn age_ms(&self) -> u64 {
-        self.age().as_millis().try_into().unwrap_or(u64::MAX)
-    }
-}
-
-fn poll(watch: &Weak<KafkaWatch>, health: &Health, meters: &Meters) {
-    let mut is_unreachable = false;
-    while let Some(watch) = watch.upgrade() {
-        fail::fail_point!("kafka_watch_panic", |_| panic!("failpoint kafka_watch_panic"));
-        let log = &watch.log;
-        // One of several input topics says nothing about Kafka as a whole.
-        let topic = if watch.inputs.lock().is_some() { Topic::Changelog } else { Topic::Input };
-        match log.partitions(topic) {
-            Ok(count) => {
-                watch.refreshed_contact().record(Instant::now());
-                watch.partitions.store(count.filter(|_| topic == Topic::Input).unwrap_or(0), Ordering::Relaxed);
-                health.record_kafka_response();
-                watch.set_problem(throttling(&log.throttled()).map(|text| Problem::KafkaThrottled.report(text)));
-                let round_trips = log.round_trips();
-                let seconds = round_trips.iter().map(|(broker, time)| (broker.as_str(), time.as_secs_f64()));
-                meters.replace(&KAFKA_RTT, seconds);
-                if std::mem::take(&mut is_unreachable) {
-                    tracing::info!("kafka answers again");
-                }
-            }
-            Err(error) => {
-                meters.count(&KAFKA_ERRORS, &["queries", error.class()]);
-                watch.set_problem(Some(Problem::KafkaError.report(error.to_string())));
-                if !std::mem::replace(&mut is_unreachable, true) {
-                    tracing::warn!(%error, "kafka does not respond, retrying");
-                }
-            }
-        }
-        drop(watch);
-        thread::sleep(POLL_INTERVAL);
-    }
-}
-
-/// Describes the quota throttling that brokers apply to this node, if any.
-fn throttling(pauses: &BTreeMap<String, Duration>) -> Option<String> {
-    let texts: Vec<_> = pauses.iter().map(|(broker, pause)| format!("{broker} {} ms", pause.as_millis())).collect();
-    (!texts.is_empty()).then(|| {
-        format!(
-            "brokers are throttling this client ({}): raise its quota with kafka-configs.sh --entity-type clients",
-            texts.join(", ")
-        )
-    })
-}
-
 /// Waits until the topics are usable, creating the missing ones if `topics.create` allows it.
 ///
 /// Fails if a topic has a setting that would make results wrong, because waiting does not fix that.
-pub(super) async fn wait_for_topics(
+pub(crate) async fn wait_for_topics(
     config: &Arc<Config>,
     log: &Arc<dyn Log>,
     health: &Health,
@@ -265,7 +106,7 @@ fn blocking(problems: &[TopicProblem], partitions: u32) -> Vec<&TopicProblem> {
 }
 
 /// Checks the topics periodically. Recreates a deleted changelog so that the actives can reseed it.
-pub(super) async fn check_topics(
+pub(crate) async fn check_topics(
     config: Arc<Config>,
     log: Arc<dyn Log>,
     health: Arc<Health>,
@@ -326,23 +167,5 @@ fn update_topic_gauges(report: &TopicsReport, partitions: u32, meters: &Meters) 
     }
     for problem in &report.problems {
         meters.set(&TOPIC_SETTING_WRONG, &[&problem.topic, problem.setting], 1.0);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn other_responses_keep_the_contact_while_a_poll_waits_but_hide_no_outage() {
-        let begin = Instant::now();
-        let (mut contact, at) = (Contact::new(begin), |ms| begin + Duration::from_millis(ms));
-        contact.record(at(0));
-        [900, 1_800, 700].into_iter().for_each(|ms| contact.record_other(Some(at(ms)), None));
-        assert_eq!((contact.first, contact.last), (at(0), at(1_800)));
-        contact.record_other(Some(at(2_000)), Some(Problem::KafkaError));
-        assert_eq!(contact.last, at(1_800));
-        contact.record_other(Some(at(5_000)), None);
-        assert_eq!((contact.first, contact.last), (at(5_000), at(5_000)));
     }
 }

@@ -10,8 +10,8 @@ use hotspare_system::services;
 use hotspare_system::sync::Mutex;
 use hotspare_types::PartitionId;
 
-use crate::input_watch::SharedFindings;
 use crate::replication::Statuses;
+use crate::watch::inputs::SharedFindings;
 
 const PROBE_EVERY: Duration = Duration::from_secs(2);
 const RETRY_EVERY: Duration = Duration::from_millis(500);
@@ -20,7 +20,7 @@ const STEADY_AFTER: Duration = Duration::from_secs(4);
 
 /// The results of the probes.
 #[derive(Default)]
-pub(super) struct PathWatch {
+pub(crate) struct PathWatch {
     /// When the last finished round began.
     probed_at: Option<Instant>,
     failures: BTreeMap<PartitionId, Failure>,
@@ -36,7 +36,7 @@ struct Failure {
 
 impl PathWatch {
     /// Keeps the returned value current until it is dropped. A probe fails after `timeout`.
-    pub(super) fn start(
+    pub(crate) fn start(
         log: Arc<dyn Log>,
         statuses: Statuses,
         inputs: SharedFindings,
@@ -60,7 +60,7 @@ impl PathWatch {
         }
     }
 
-    pub(super) fn report(&self, now: Instant) -> Paths {
+    pub(crate) fn report(&self, now: Instant) -> Paths {
         let age_ms = |at: Option<Instant>| at.and_then(|at| (now - at).as_millis().try_into().ok()).unwrap_or(u64::MAX);
         let mut broken: BTreeMap<&String, BrokenPath> = BTreeMap::new();
         for (partition, failure) in &self.failures {

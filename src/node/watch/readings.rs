@@ -21,7 +21,7 @@ const PERIOD: Duration = Duration::from_mins(1);
 const AGE_MAX: Duration = Duration::from_hours(1);
 
 /// Keeps the returned value current until it is dropped.
-pub(super) fn start(statuses: Statuses) -> Arc<Mutex<RecentReadings>> {
+pub(crate) fn start(statuses: Statuses) -> Arc<Mutex<RecentReadings>> {
     let latest = Arc::new(Mutex::new(RecentReadings::default()));
     let shared = Arc::downgrade(&latest);
     services::spawn("reading-watch", async move {

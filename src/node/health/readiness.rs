@@ -72,7 +72,7 @@ impl fmt::Display for Lag {
 
 /// A replica's lag in records and in time; `None` if unknown.
 #[must_use]
-pub(super) fn lag_of(status: &ReplicaStatus, now: Instant) -> (Option<u64>, Option<Duration>) {
+pub(crate) fn lag_of(status: &ReplicaStatus, now: Instant) -> (Option<u64>, Option<Duration>) {
     match status.role {
         Role::Active | Role::Promoting => (Some(0), Some(Duration::ZERO)),
         // The replica may not know the end of the changelog yet, and a lag of 0 would look caught up.

@@ -1,0 +1,10 @@
+//! The background checks of a node. Each keeps one kind of fact current for the heartbeats and the status.
+
+pub(crate) mod config;
+pub(crate) mod inputs;
+pub(crate) mod kafka;
+pub(crate) mod metrics;
+pub(crate) mod moves;
+pub(crate) mod paths;
+pub(crate) mod readings;
+pub(crate) mod topics;
