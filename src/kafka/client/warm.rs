@@ -53,7 +53,7 @@ pub(super) async fn maintain(clients: &ClientFactory, partitions: &[PartitionId]
     for count in 1..=options.connections_per_lane() {
         for (brokers, lanes) in [(writing, &writes), (reading, &reads)] {
             for (address, lane) in lanes {
-                let is_single = matches!(lane, Lane::Probe | Lane::Fetch(_) | Lane::LongPoll(_));
+                let is_single = matches!(lane, Lane::Group | Lane::Probe | Lane::Fetch(_) | Lane::LongPoll(_));
                 if !failed.contains(address)
                     && let Err(error) = brokers.pool.open_spare(address, *lane, if is_single { 1 } else { count }).await
                 {

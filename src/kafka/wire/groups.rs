@@ -10,6 +10,7 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::brokers::{Brokers, CoordinatorType, topic_name};
+use super::pool::Lane;
 use crate::error::{RequestError, check};
 
 /// A failed commit only causes repeats after a failover, so a new group coordinator may be noticed this late.
@@ -43,7 +44,9 @@ pub(crate) async fn commit(brokers: &Arc<Brokers>, group: &str, offsets: &GroupO
     let request = OffsetCommitRequest::default()
         .with_group_id(StrBytes::from_string(group.to_owned()).into())
         .with_topics(topics.collect());
-    let response = brokers.call(&coordinator(brokers, group, GROUP_COORDINATOR_AGE_MAX).await?, &request).await?;
+    let address = coordinator(brokers, group, GROUP_COORDINATOR_AGE_MAX).await?;
+    let connection = brokers.pool.connection(&address, Lane::Group).await?;
+    let response = brokers.wait(connection.send(&request)?).await?;
     let mut codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|found| found.error_code);
     check("OffsetCommit", group, codes.find(|code| *code != 0).unwrap_or(0))
 }

@@ -35,6 +35,8 @@ pub(crate) enum Lane {
     Control,
     /// Requests to a transaction coordinator.
     Coordinator,
+    /// Offset commits, which wait for replication.
+    Group,
     /// Produce requests, which wait for replication and for quotas.
     Produce,
     /// Large requests that test the path, and may hang on a bad one.
