@@ -48,7 +48,7 @@ pub fn can_stop(view: &View, slots: &[Slot]) -> Result<Vec<String>, String> {
         }
         let others = left.iter().filter_map(|node| Some((node, replica(node, partition.partition)?)));
         let others: Vec<_> =
-            others.map(|(node, replica)| format!("{} {}", node.slot, describe_replica(view, node, replica))).collect();
+            others.map(|(node, replica)| format!("{} {}", node.slot, describe_replica(node, replica))).collect();
         objections.push(match others.len() {
             0 => format!("there is no other copy of partition {}", partition.partition),
             1 => format!("the only other copy of partition {}: {}", partition.partition, others.join(", ")),
@@ -74,7 +74,7 @@ fn can_serve(view: &View, node: &NodeView, partition: &PartitionView) -> bool {
     }
 }
 
-fn describe_replica(view: &View, node: &NodeView, replica: &ReplicaReport) -> String {
+fn describe_replica(node: &NodeView, replica: &ReplicaReport) -> String {
     let ends = replica.lso.0.max(1);
     let percent = replica.applied.0.saturating_mul(100).checked_div(ends).unwrap_or(0).clamp(0, 100);
     match replica.role {
@@ -84,9 +84,8 @@ fn describe_replica(view: &View, node: &NodeView, replica: &ReplicaReport) -> St
         Role::Promoting => "is being promoted".to_owned(),
         Role::Active | Role::Standby if node.drain.is_some() => "is being drained".to_owned(),
         Role::Active | Role::Standby if node.nofailover => "is never promoted (nofailover)".to_owned(),
-        Role::Active | Role::Standby if node.has_broken_path(replica.partition) => "has a bad path to Kafka".to_owned(),
-        Role::Active | Role::Standby if view.unproven.contains(&node.node_id) => {
-            "has not committed since it stalled".to_owned()
+        Role::Active | Role::Standby if node.has_broken_path(replica.partition) => {
+            "fails its probes of Kafka".to_owned()
         }
         Role::Active | Role::Standby => format!("is {} records behind", replica.lag_records),
     }

@@ -5,9 +5,11 @@ use hotspare_types::{Epoch, Offset, PartitionId, ProblemReport, ReplicaReport, R
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::blame::own_broken_path;
 use crate::compat::is_too_old;
 use crate::history::CandidateReason;
 use crate::kafka_outage::KafkaOutage;
+use crate::paths::BrokenPath;
 use crate::quorum::are_cut_off;
 use crate::report::NodeReport;
 use crate::view::{Liveness, NodeView, PartitionView, View};
@@ -100,9 +102,17 @@ pub(crate) fn check_promotable(replica: &ReplicaReport) -> Result<(), CandidateR
     }
 }
 
-/// Whether a replica is promotable and nearly caught up.
-pub(crate) fn is_warm(replica: &ReplicaReport) -> bool {
-    check_promotable(replica).is_ok() && replica.lag_ms <= WARM_LAG_MS_MAX
+/// Checks that a node could commit for a partition at once: its replica is promotable and nearly caught up, and its probes succeed.
+pub(crate) fn check_ready(report: &NodeReport, partition: PartitionId) -> Result<(), CandidateReason> {
+    let replica = report.replica(partition).ok_or(CandidateReason::NoReplica)?;
+    check_promotable(replica)?;
+    if report.fails_probes(partition) {
+        return Err(CandidateReason::KafkaUnreachable);
+    }
+    if replica.lag_ms > WARM_LAG_MS_MAX {
+        return Err(CandidateReason::Cold);
+    }
+    Ok(())
 }
 
 /// Why this node cannot be relied on to take over now, or `None` if the node is ready.
@@ -110,39 +120,27 @@ pub(crate) fn is_warm(replica: &ReplicaReport) -> bool {
 pub fn takeover_obstacle(view: &View, partition: &PartitionView, node: &NodeView) -> Option<CandidateReason> {
     let active = partition.active.and_then(|id| view.node(id));
     let version = active.and_then(|node| node.version.as_deref()).unwrap_or_default();
-    let judged = Host::of(node).check_eligible(version, false).and_then(|report| {
-        let replica = report.replica(partition.partition).ok_or(CandidateReason::NoReplica)?;
-        check_promotable(replica)?;
-        if report.broken_path(partition.partition).is_some() || view.unproven.contains(&node.node_id) {
-            return Err(CandidateReason::KafkaUnreachable);
-        }
-        // The leader must reach the standby, unless the failure of the active also brings a new leader.
-        let leader = view.leader.filter(|id| Some(*id) != partition.active).and_then(|id| view.node(id));
-        if leader.is_some_and(|leader| leader.state == Liveness::Live && are_cut_off(leader, node)) {
-            return Err(CandidateReason::Suspect);
-        }
-        if is_warm(replica) { Ok(()) } else { Err(CandidateReason::Cold) }
-    });
-    judged.err()
+    let eligible = Host::of(node).check_eligible(version, false);
+    let obstacle = eligible.and_then(|report| check_ready(report, partition.partition)).err();
+    // The leader must reach the standby, unless the failure of the active also brings a new leader.
+    let leader = view.leader.filter(|id| Some(*id) != partition.active).and_then(|id| view.node(id));
+    let is_cut_off = leader.is_some_and(|leader| leader.state == Liveness::Live && are_cut_off(leader, node));
+    match obstacle {
+        None | Some(CandidateReason::Cold) if is_cut_off => Some(CandidateReason::Suspect),
+        obstacle => obstacle,
+    }
 }
 
 /// Why this node, unlike others, cannot be relied on to commit.
 #[must_use]
 pub fn kafka_obstacle(view: &View, node: &NodeView) -> Option<String> {
-    let slot = &node.slot;
-    if let Some(path) = node.report.as_ref()?.own_broken_path(&view.live_reports()) {
-        return Some(format!(
-            "{slot} has had a bad path to Kafka for {} s, unlike other nodes: {}. Repair: check its routes, firewall and MTU",
-            path.for_ms / 1000,
-            path.error
-        ));
-    }
-    view.unproven.contains(&node.node_id).then(|| {
-        format!(
-            "{slot} has lost a partition by a stall, and has not committed since. Repair: check its path to Kafka; a switchover \
-             to it shows whether it works"
-        )
-    })
+    let BrokenPath { error, for_ms, .. } = own_broken_path(node.report.as_ref()?, &view.live_reports())?;
+    let repair = if error.contains("Repair:") { "" } else { ". Repair: check its routes, firewall and MTU" };
+    Some(format!(
+        "{} has had a bad path to Kafka for {} s, unlike other nodes: {error}{repair}",
+        node.slot,
+        for_ms / 1000
+    ))
 }
 
 /// Whether a partition is being processed.

@@ -6,6 +6,7 @@
 
 mod agent;
 mod assignment;
+mod blame;
 mod can_stop;
 mod capacity;
 mod compat;
@@ -38,6 +39,7 @@ mod view;
 
 pub use agent::{Cluster, HandoverSummary, JoinError, StartError};
 pub use assignment::{Assignment, Assignments, Order};
+pub use blame::is_kafka_at_fault;
 pub use can_stop::can_stop;
 pub use capacity::{Capacity, Limit, Shortfall};
 pub use drill::{DRILL_MS_MAX, DrillTotals, Fault, Verdict};

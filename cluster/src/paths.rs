@@ -8,17 +8,51 @@ use serde::{Deserialize, Serialize};
 pub struct Paths {
     /// Time since the start of the last finished round of probes.
     pub age_ms: u64,
-    /// The partitions for which a probe has failed within the last few seconds.
+    /// The partitions that were not probed yet, or for which a probe has failed within the last few seconds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unproven: Vec<PartitionId>,
+    /// Probes that get no response, or that the node's credentials do not allow.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub broken: Vec<BrokenPath>,
+    /// Probes to which Kafka responds with another error. They never count against the node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refused: Vec<BrokenPath>,
+    /// The ids of the brokers that respond promptly, and have not been silent for a few seconds. Absent before format level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reached: Option<Vec<i32>>,
+    /// The ids of the brokers that have been silent within [`KAFKA_HEALS_WITHIN`](hotspare_types::Wait::KAFKA_HEALS_WITHIN).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub silent: Vec<i32>,
 }
 
 /// Partitions whose probes keep failing with the same error.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BrokenPath {
+    /// The id of the broker, if it is silent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub broker: Option<i32>,
     pub error: String,
     pub for_ms: u64,
     pub partitions: Vec<PartitionId>,
+}
+
+/// A report may be this old when it is compared with another.
+const REPORT_DELAY_MS: u64 = 300;
+
+impl Paths {
+    /// Whether probes that began within the last `ms` have reached all that an active of the partition needs.
+    pub(crate) fn prove(&self, partition: PartitionId, ms: u64) -> bool {
+        self.age_ms.saturating_add(REPORT_DELAY_MS) <= ms && self.unproven.binary_search(&partition).is_err()
+    }
+
+    /// A version that does not list its brokers is judged by its partitions alone.
+    pub(crate) fn reach(&self, broker: i32) -> bool {
+        self.reached.as_ref().is_none_or(|reached| reached.contains(&broker))
+    }
+}
+
+impl BrokenPath {
+    pub(crate) fn covers(&self, partition: PartitionId) -> bool {
+        self.partitions.binary_search(&partition).is_ok()
+    }
 }

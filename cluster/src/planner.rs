@@ -152,14 +152,13 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
     let mut moves = switchovers_in_progress(state);
     let (mut loads, is_kafka_down) = (Loads::of(state), facts.is_kafka_down());
     let busy_nodes = promotions::busy_nodes(facts);
+    let trouble = facts.kafka_trouble();
     for (partition, entry) in state.partitions.iter().filter(|(_, entry)| !entry.is_new()) {
-        if is_kafka_down
-            || facts.has_shared_wait(*partition, entry)
-            || promotions::is_starting(facts, *partition, entry, &busy_nodes)
-        {
+        let is_wait_shared = trouble.affects(*partition) || stall::is_shared(facts, *partition, entry);
+        if is_kafka_down || is_wait_shared || promotions::is_starting(facts, *partition, entry, &busy_nodes) {
             plan.timeouts_suspended.push(*partition);
         }
-        let Some(trigger) = find_trigger(facts, state, *partition, entry, settings) else {
+        let Some(trigger) = find_trigger(facts, state, *partition, entry, is_wait_shared, settings) else {
             withhold::clear(*partition, entry, &mut plan);
             continue;
         };
@@ -252,12 +251,13 @@ fn place_new_partitions(facts: &Facts<'_>, state: &State, settings: &Settings, p
     placement::initial(facts, state, &Vec::from_iter((0..count).map(PartitionId)), settings, plan);
 }
 
-/// Returns the reason why a partition needs a new promotion order, if it does.
+/// Returns the reason why a partition needs a new promotion order, if it does. With `is_wait_shared`, a mere wait is no reason.
 fn find_trigger(
     facts: &Facts<'_>,
     state: &State,
     partition: PartitionId,
     entry: &Partition,
+    is_wait_shared: bool,
     settings: &Settings,
 ) -> Option<Trigger> {
     if let Some(intent) = operations::failover(state, partition) {
@@ -312,14 +312,14 @@ fn find_trigger(
             // The report of the outcome may still be on its way.
             let has_committed =
                 replica.is_some_and(|it| it.role == Role::Active && it.epoch == entry.epoch && !it.awaits_first_commit);
-            over && !has_committed && !facts.has_shared_wait(partition, entry)
+            over && !has_committed && !is_wait_shared
         }
         Stage::Confirmed | Stage::Superseded => false,
     };
     if failed {
         return Some(Trigger::new(EventKind::Failover, Reason::PromotionFailed));
     }
-    if let Some(trigger) = stall::find_trigger(facts, state, partition, entry) {
+    if let Some(trigger) = stall::find_trigger(facts, state, partition, entry, is_wait_shared) {
         return Some(trigger);
     }
     if let Some(intent) = operations::switchover(state, partition).filter(|_| entry.stage == Stage::Confirmed) {

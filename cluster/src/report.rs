@@ -157,22 +157,16 @@ impl NodeReport {
     /// Why the node could not work as the active of a partition, if its probes have found a reason.
     #[must_use]
     pub fn broken_path(&self, partition: PartitionId) -> Option<&BrokenPath> {
-        self.broken_paths().find(|path| path.partitions.binary_search(&partition).is_ok())
+        self.broken_paths().find(|path| path.covers(partition))
     }
 
-    /// Whether probes that began within the last `ms` show that the node reaches what an active of the partition needs. A program
-    /// without probes is taken to reach it.
-    pub(crate) fn has_proven_path(&self, partition: PartitionId, ms: u64) -> bool {
-        self.replica(partition).is_some()
-            && self.paths.as_ref().is_none_or(|it| it.age_ms <= ms && it.unproven.binary_search(&partition).is_err())
+    pub fn refused_probes(&self) -> impl Iterator<Item = &BrokenPath> {
+        self.paths.iter().flat_map(|paths| &paths.refused)
     }
 
-    /// A path that is broken for this node while it works for one of the `others`, so that Kafka is not at fault.
-    pub(crate) fn own_broken_path<'a>(&self, others: &(impl Iterator<Item = &'a Self> + Clone)) -> Option<&BrokenPath> {
-        self.broken_paths().find(|path| {
-            let mut probing = others.clone().filter(|other| other.paths.is_some());
-            probing.any(|other| path.partitions.iter().any(|partition| other.has_proven_path(*partition, path.for_ms)))
-        })
+    /// Whether the probes of a partition fail, whoever is at fault.
+    pub(crate) fn fails_probes(&self, partition: PartitionId) -> bool {
+        self.broken_paths().chain(self.refused_probes()).any(|path| path.covers(partition))
     }
 
     /// The report of this node's replica of `partition`, if it holds one.

@@ -44,8 +44,6 @@ pub struct View {
     pub format_level: u32,
     pub voters: Vec<NodeId>,
     pub nodes: Vec<NodeView>,
-    /// The nodes that have lost a partition by an unexplained stall, and have not committed since.
-    pub unproven: Vec<NodeId>,
     pub partitions: Vec<PartitionView>,
     /// The highest input partition count that any node reports. Added partitions are not consumed until they are
     /// adopted.
@@ -193,10 +191,10 @@ impl NodeView {
         self.format_level >= Some(crate::compat::QUERIES_SINCE)
     }
 
-    /// Whether the node cannot reach a broker that the active of this partition needs.
+    /// Whether the node's probes show that it could not work as the active of this partition.
     #[must_use]
     pub fn has_broken_path(&self, partition: PartitionId) -> bool {
-        self.report.as_ref().is_some_and(|report| report.broken_path(partition).is_some())
+        self.report.as_ref().is_some_and(|report| report.fails_probes(partition))
     }
 
     /// Whether the newest report of the node says that Raft has stopped there.

@@ -22,13 +22,14 @@ use crate::client::options::KafkaOptions;
 use crate::consumer::read_back::{Sharing, read_back};
 use crate::error::LogError;
 use crate::log::{
-    Chunk, FenceResult, FirstReads, Log, LogIdentity, OffsetSpec, ProbeTarget, Reader, Renumbered, Topics,
+    Chunk, FenceResult, FirstReads, Log, LogIdentity, OffsetSpec, ProbeRound, ProbeTarget, Reader, Renumbered, Topics,
     includes_alarms,
 };
 use crate::producer::leaders::EndOffsets;
 use crate::producer::transaction::{TransactionWriter, WRITTEN_TOPICS, is_fence_complete};
 use crate::properties::{ClientKind, ignored_properties};
 use crate::record::{InputMap, Topic};
+use crate::refusals::Refusal;
 use crate::wire::brokers::CoordinatorType;
 use crate::wire::groups::{self, GroupOffset};
 use crate::wire::metadata::topic_metadata;
@@ -108,7 +109,8 @@ impl KafkaLog {
     ) -> Result<[Offset; N], LogError> {
         let ClientFactory { options, reading, .. } = &*self.clients;
         let (name, number) = options.topics.locate(topic, partition);
-        Ok(bounds(reading, &name, partition_index(number), specs).await?.map(Offset))
+        let found = bounds(reading, &name, partition_index(number), specs).await;
+        Ok(found.inspect_err(|error| self.clients.refusals.record(partition, error))?.map(Offset))
     }
 
     async fn new_writer(&self, partition: PartitionId, has_alarms: bool) -> Result<TransactionWriter, LogError> {
@@ -275,8 +277,12 @@ impl Log for KafkaLog {
         });
     }
 
-    async fn probe(&self, targets: &[ProbeTarget], within: Duration) -> BTreeMap<PartitionId, String> {
+    async fn probe(&self, targets: &[ProbeTarget], within: Duration) -> ProbeRound {
         probe::probe(&self.clients, targets, within).await
+    }
+
+    fn refusal(&self, partition: PartitionId) -> Option<Refusal> {
+        self.clients.refusals.recent(partition)
     }
 
     fn check_access(&self) -> Result<(), LogError> {

@@ -100,8 +100,13 @@ pub(super) enum RequestError {
     /// An operator must fix a property, a certificate or the credentials.
     #[error("{0}")]
     Access(String),
+    #[error("no transaction coordinator is known{}", repair("", "", ResponseError::CoordinatorNotAvailable))]
+    NoCoordinator,
     /// The partition has no leader or does not exist.
-    #[error("partition {partition} of topic \"{topic}\" has no leader")]
+    #[error(
+        "partition {partition} of topic \"{topic}\" has no leader{}",
+        repair("", topic, ResponseError::LeaderNotAvailable)
+    )]
     NoLeader { topic: String, partition: i32 },
 }
 
@@ -119,11 +124,28 @@ impl RequestError {
                         error,
                         ResponseError::NotEnoughReplicas
                             | ResponseError::NotEnoughReplicasAfterAppend
+                            | ResponseError::OffsetNotAvailable
                             | ResponseError::RequestTimedOut
                     )
             }
             _ => false,
         }
+    }
+
+    /// The error code, if a broker has responded.
+    pub(super) fn response_code(&self) -> Option<ResponseError> {
+        match self {
+            Self::Refused { error, .. }
+            | Self::RefusedWithMessage { error, .. }
+            | Self::RetriesExhausted { error, .. } => Some(*error),
+            Self::NoLeader { .. } => Some(ResponseError::LeaderNotAvailable),
+            _ => None,
+        }
+    }
+
+    /// Whether the client's credentials are refused, or lack a permission.
+    pub(super) fn is_denial(&self) -> bool {
+        matches!(self, Self::Access(_)) || self.response_code().is_some_and(is_forbidden)
     }
 
     /// Marks the unreachable address as advertised by Kafka rather than configured by the user.
@@ -227,8 +249,27 @@ fn version_repair(address: &str) -> &'static str {
     }
 }
 
-/// The command that grants the missing ACL.
+/// What an operator can do about an error response, as a further sentence. Empty if that is unknown.
 fn repair(what: &str, of: &str, error: ResponseError) -> String {
+    let (advice, partitions) = match error {
+        ResponseError::NotEnoughReplicas | ResponseError::NotEnoughReplicasAfterAppend => {
+            ("bring back the missing in-sync replicas, or lower min.insync.replicas", "under-min-isr")
+        }
+        ResponseError::RequestTimedOut => {
+            ("if this lasts, repair the follower that does not replicate", "under-replicated")
+        }
+        ResponseError::ConcurrentTransactions | ResponseError::CoordinatorNotAvailable => (
+            "if this lasts, bring back the in-sync replicas of the written topics and of __transaction_state",
+            "under-min-isr",
+        ),
+        ResponseError::LeaderNotAvailable => ("if this lasts, start a broker that has the partition", "unavailable"),
+        _ => return acl_repair(what, of, error),
+    };
+    format!(". Repair: {advice}; see kafka-topics.sh --describe --{partitions}-partitions")
+}
+
+/// The command that grants the missing ACL.
+fn acl_repair(what: &str, of: &str, error: ResponseError) -> String {
     let grant = match error {
         ResponseError::TopicAuthorizationFailed => {
             let operation = match what {

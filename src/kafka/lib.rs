@@ -14,6 +14,7 @@ pub mod model;
 mod producer;
 mod properties;
 mod record;
+mod refusals;
 mod wire;
 
 pub use admin::{Admin, ClusterDescription, NewTopic, TopicDescription};
@@ -23,10 +24,11 @@ pub use client::KafkaLog;
 pub use client::options::KafkaOptions;
 pub use error::{CommitError, LOGIN, LogError, forbidden};
 pub use log::{
-    BrokerTime, Chunk, CommitResult, Event, FenceResult, FetchStatus, FirstReads, Log, LogEntry, LogIdentity, NoInput,
-    ObservedEnd, OffsetSpec, ProbeTarget, Reader, Sink, Topics, Writer,
+    BrokerResponse, BrokerTime, Chunk, CommitResult, Event, FenceResult, FetchStatus, FirstReads, Log, LogEntry,
+    LogIdentity, NoInput, ObservedEnd, OffsetSpec, ProbeFault, ProbeRound, ProbeTarget, Reader, Sink, Topics, Writer,
 };
 pub use properties::{ClientKind, Properties, PropertySource};
 pub use record::{InputMap, Message, OwnedRecord, Producer, Record, Topic, TopicNames};
+pub use refusals::Refusal;
 pub use wire::cut::cut;
 pub use wire::groups::GroupOffset;

@@ -1,5 +1,6 @@
 //! The traits through which replicas use Kafka.
 
+mod probes;
 mod readers;
 
 use std::collections::BTreeMap;
@@ -9,11 +10,13 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use hotspare_system::task::block_on;
 use hotspare_types::{Offset, PartitionId};
+pub use probes::{BrokerResponse, ProbeFault, ProbeRound, ProbeTarget};
 pub use readers::NoInput;
 pub(crate) use readers::Renumbered;
 
 use crate::error::{CommitError, LogError};
 use crate::record::{InputMap, Message, OwnedRecord, Record, Topic};
+use crate::refusals::Refusal;
 
 #[derive(Debug)]
 pub enum Event<'a> {
@@ -191,14 +194,6 @@ pub enum OffsetSpec {
     Since(i64),
 }
 
-/// A partition for [`Log::probe`].
-#[derive(Debug, Clone, Copy)]
-pub struct ProbeTarget {
-    pub partition: PartitionId,
-    pub has_input: bool,
-    pub has_alarms: bool,
-}
-
 /// Read access to the topics of one hotspare cluster. The methods that are not async block.
 #[async_trait]
 pub trait Topics: Send + Sync {
@@ -284,8 +279,11 @@ pub trait Log: Topics {
     fn keep_warm(&self, partitions: &[PartitionId], has_alarms: bool);
 
     /// Checks, without writing, the paths that an active of each partition needs: a request of several packets to its coordinator and
-    /// to the leaders that it writes to, and a fetch of its input. Returns the partitions that fail within the time, with the error.
-    async fn probe(&self, targets: &[ProbeTarget], within: Duration) -> BTreeMap<PartitionId, String>;
+    /// to the leaders that it writes to, a fetch of its input, and its permissions.
+    async fn probe(&self, targets: &[ProbeTarget], within: Duration) -> ProbeRound;
+
+    /// The last error response to the partition's writes and lookups, if it is recent. Sends no request.
+    fn refusal(&self, partition: PartitionId) -> Option<Refusal>;
 
     /// Checks connectivity and all ACLs that replicas need. The error says how to fix the problem. Blocks.
     fn check_access(&self) -> Result<(), LogError> {

@@ -21,6 +21,7 @@
 //! - expiry of idle transactional ids;
 //! - markers that the coordinator skips because their partition has no leader, as in a controlled shutdown;
 //! - a topic that refuses fetches or writes, while everything else works;
+//! - the errors and delays of leader changes, lost followers and too few in-sync replicas, as the [`World`] chooses them;
 //! - leader epochs, and log truncation, which also rolls back the producer state (KIP-101, KIP-320);
 //! - lost requests, lost responses and outages;
 //! - requests of a producer that arrive late, after the producer has repeated them (KAFKA-17754).
@@ -57,7 +58,10 @@ pub enum Code {
     OffsetOutOfRange = 1,
     UnknownTopicOrPartition = 3,
     NotLeaderOrFollower = 6,
+    RequestTimedOut = 7,
     MessageTooLarge = 10,
+    CoordinatorLoadInProgress = 14,
+    NotEnoughReplicas = 19,
     TopicAuthorizationFailed = 29,
     InvalidTimestamp = 32,
     TopicAlreadyExists = 36,
@@ -71,6 +75,17 @@ pub enum Code {
 }
 
 impl Code {
+    fn is_retriable(self) -> bool {
+        matches!(
+            self,
+            Self::ConcurrentTransactions
+                | Self::CoordinatorLoadInProgress
+                | Self::NotEnoughReplicas
+                | Self::NotLeaderOrFollower
+                | Self::RequestTimedOut
+        )
+    }
+
     /// Whether a newer producer owns the transactional id.
     fn is_fenced(self) -> bool {
         matches!(self, Self::InvalidProducerEpoch | Self::InvalidProducerIdMapping)

@@ -1,5 +1,6 @@
 //! Tracks the process state that the probes evaluate.
 
+mod kafka_contact;
 pub(crate) mod readiness;
 
 use std::collections::BTreeMap;
@@ -10,6 +11,7 @@ use hotspare_cluster::{Contact, View, kafka_obstacle};
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_types::{PartitionId, ProblemReport};
 
+use self::kafka_contact::KafkaContact;
 pub use self::readiness::ReadyLimits;
 use self::readiness::{Readiness, lags};
 use crate::replication::ReplicaStatus;
@@ -30,7 +32,7 @@ struct ProcessState {
     ticked_at: Instant,
     started: bool,
     stopping: bool,
-    kafka_at: Option<Instant>,
+    kafka: KafkaContact,
     topics: Option<String>,
     configured_hash: u64,
     leader_seen: bool,
@@ -67,7 +69,7 @@ impl Default for Health {
             ticked_at: Instant::now(),
             started: false,
             stopping: false,
-            kafka_at: None,
+            kafka: KafkaContact::new(Instant::now()),
             topics: None,
             configured_hash: 0,
             leader_seen: false,
@@ -108,21 +110,25 @@ impl Health {
         self.lock().stopping
     }
 
-    pub fn record_kafka_response(&self) {
-        self.lock().kafka_at = Some(Instant::now());
+    pub fn record_kafka_response(&self, at: Instant) {
+        self.lock().kafka.record(at);
+    }
+
+    pub(crate) fn kafka_contact(&self) -> KafkaContact {
+        self.lock().kafka
     }
 
     /// Time since a broker last responded; `None` if none ever has.
     #[must_use]
     pub fn kafka_age(&self) -> Option<Duration> {
-        self.lock().kafka_at.map(|at| at.elapsed())
+        self.lock().kafka.responded_at().map(|at| at.elapsed())
     }
 
     /// Time since a broker last responded, or since start-up if none has.
     #[must_use]
     pub fn kafka_contact_age(&self) -> Duration {
         let state = self.lock();
-        state.kafka_at.unwrap_or(state.started_at).elapsed()
+        state.kafka.responded_at().unwrap_or(state.started_at).elapsed()
     }
 
     #[must_use]
@@ -216,7 +222,7 @@ impl Health {
             peers: state.peers.get(now),
             kafka_path: state.kafka_path.get(now),
             raft_failed: view.raft_failed.clone(),
-            kafka_age: state.kafka_at.map(age),
+            kafka_age: state.kafka.responded_at().map(age),
             kafka_lost_by_all: is_kafka_lost_by_all(view),
             topics: state.topics.clone(),
             replicas: state.readiness.result(),
@@ -261,7 +267,7 @@ mod tests {
         let later = start + Duration::from_secs(3600);
         for (others_have_it, ready) in [(false, true), (true, false)] {
             let health = Health::default();
-            health.record_kafka_response();
+            health.record_kafka_response(start);
             let mut view = fixture::healthy_view();
             let mut replicas = fixture::replicas(start);
             health.observe(&view, &replicas, &limits, start);

@@ -35,7 +35,7 @@ use hotspare_system::failpoints;
 use hotspare_system::failpoints::VersionOverride;
 use hotspare_system::services;
 use hotspare_system::sync::Mutex;
-use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport, Problem, Role, WaitingOn};
+use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport, Problem, Role};
 pub use process::run_process;
 use supervisor::{Supervisor, SupervisorOptions};
 use tokio::signal::unix::{SignalKind, signal};
@@ -43,7 +43,6 @@ use tokio::sync::watch::{Receiver, Sender, channel};
 use tokio::task::JoinHandle;
 use watch::inputs::{InputFindings, InputWatch, SharedFindings};
 use watch::kafka::KafkaWatch;
-use watch::paths::PathWatch;
 
 use crate::health::Health;
 use crate::http::{App, Auth};
@@ -83,7 +82,6 @@ struct Reporter {
     config: Config,
     statuses: Statuses,
     watch: Arc<KafkaWatch>,
-    paths: Arc<Mutex<PathWatch>>,
     inputs: SharedFindings,
     readings: Arc<Mutex<RecentReadings>>,
     health: Arc<Health>,
@@ -97,7 +95,8 @@ struct Reporter {
 impl Replicas for Reporter {
     fn report(&self) -> NodeReport {
         let (mut replicas, mut limits, mut in_force) = (Vec::new(), Vec::new(), BTreeSet::new());
-        let (kafka_problem, mut disk_failed, mut sizes) = (self.watch.problem(), None, capacity::Sizes::default());
+        let mut disk_failed = None;
+        let mut sizes = capacity::Sizes::default();
         let now = Instant::now();
         let mut alarm_rules = Vec::new();
         self.statuses.for_each(|partition, status| {
@@ -110,10 +109,6 @@ impl Replicas for Reporter {
                 alarm_rules.extend(status.alarms.iter().map(|count| count.rule.to_string()));
             }
         });
-        if kafka_problem.as_ref().is_some_and(|problem| problem.code == Problem::KafkaThrottled) {
-            let waits = replicas.iter_mut().filter_map(|replica| replica.waiting_on.as_mut());
-            waits.filter(|on| on.depends_on_node()).for_each(|on| *on = WaitingOn::Quota);
-        }
         self.statuses.set_memory_tight(sizes.is_memory_tight());
         let machine = &self.config.node.machine;
         let configured_hash = self.health.configured_hash();
@@ -131,30 +126,22 @@ impl Replicas for Reporter {
             partitions_of_input: inputs.partitions,
             proposed_inputs: inputs.proposed,
             retired_topics: inputs.retired,
-            kafka_ok: self.watch.is_ok(),
-            kafka_age_ms: self.watch.age_ms(),
-            kafka_heard_ms: self.watch.heard_ms(),
-            kafka_gap_ms: self.watch.gap_ms(),
-            replicas,
             stopping: self.health.is_stopping(),
             semantics_hash: in_force.first().copied().unwrap_or(configured_hash),
             rules: hotspare_windows::settings::program_rules(),
             settings_differ,
             configured_hash: settings_differ.then_some(configured_hash),
             config_hash: self.config_hash,
-            kafka_problem_code: kafka_problem.as_ref().map(|problem| problem.code),
-            kafka_problem: kafka_problem.map(|problem| problem.text),
             disk_problem_code: disk_failed.is_some().then_some(Problem::CheckpointFailed),
             disk_failed,
             http_address: self.http_address.clone(),
             readings: Some(self.readings.lock().clone()),
             alarm_rules,
             delivery: self.delivery.reports(),
-            paths: Some(self.paths.lock().report(now)),
             capacity: Some(sizes.capacity(&self.config)),
             machine: (!machine.is_empty()).then(|| machine.clone()),
             // The control plane adds what it knows about its peers.
-            ..NodeReport::default()
+            ..self.watch.report(replicas, now)
         }
     }
 
@@ -259,16 +246,11 @@ async fn start_control_plane(
         readings: watch::readings::start(statuses.clone()),
         watch: KafkaWatch::start(
             Arc::clone(&log),
-            Arc::clone(&findings),
-            Arc::clone(health),
-            statuses.meters().clone(),
-        )?,
-        paths: PathWatch::start(
-            Arc::clone(&log),
             statuses.clone(),
             Arc::clone(&findings),
-            2 * config.failover.stalled_after.get(),
-        ),
+            Arc::clone(health),
+            config.failover.stalled_after.get(),
+        )?,
         inputs: Arc::clone(&findings),
         health: Arc::clone(health),
         config_hash: config.cluster_wide_hash(),

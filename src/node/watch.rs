@@ -5,6 +5,5 @@ pub(crate) mod inputs;
 pub(crate) mod kafka;
 pub(crate) mod metrics;
 pub(crate) mod moves;
-pub(crate) mod paths;
 pub(crate) mod readings;
 pub(crate) mod topics;

@@ -205,6 +205,8 @@ pub enum TenureEnd {
     Overtaken(Epoch),
     /// The tenure must not start until an operator intervenes.
     Barred(PromotionBar),
+    /// The promotion has waited too long for Kafka. The replica cannot tell whose fault that is.
+    TimedOut(String),
     /// The tenure could not start or continue.
     Failed(String),
 }

@@ -148,7 +148,7 @@ impl<M: StateMachine> Partition<M> {
         tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, ?end, "tenure over");
         let is_assigned = self.directives.read(|it| matches!(&it.duty, Duty::Lead(order) if order.epoch == epoch));
         self.status.update(|status| match &end {
-            TenureEnd::Interrupted(reason) => status.failure = Some(reason.clone()),
+            TenureEnd::Interrupted(reason) | TenureEnd::TimedOut(reason) => status.failure = Some(reason.clone()),
             // A dropped replica has a more precise problem.
             TenureEnd::Failed(error) if has_replica => status.failure = Some(error.clone()),
             TenureEnd::Fenced { reason, timed_out: false } if is_assigned => {

@@ -1,5 +1,7 @@
 //! What a replica reports to the control plane.
 
+use std::time::Duration;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -140,6 +142,8 @@ impl Wait {
     pub const UNREADABLE_MS: u64 = 9_000;
     /// A wait of this length is an outage in the history, even if no failover ends it.
     pub const OUTAGE_MS: u64 = 2_000;
+    /// Kafka replaces a dead leader or follower within this time: `broker.session.timeout.ms` is 9 s, and is checked once a second.
+    pub const KAFKA_HEALS_WITHIN: Duration = Duration::from_secs(11);
 
     /// Whether a new tenure has not ended the wait.
     #[must_use]
@@ -158,7 +162,9 @@ pub enum WaitingOn {
     Commit,
     /// The end of the throttling that a Kafka quota imposes.
     Quota,
-    /// A higher size limit of a topic, which rejects a record.
+    /// A fence or a commit to which Kafka responds with an error, such as too few in-sync replicas.
+    Refused,
+    /// Like `refused`, if the error is the size limit of a topic.
     SizeLimit,
     /// The schema registry.
     Schema,
@@ -171,7 +177,8 @@ pub enum WaitingOn {
 
 impl WaitingOn {
     /// The values that this version reports.
-    pub const KNOWN: [Self; 6] = [Self::Input, Self::Commit, Self::Quota, Self::SizeLimit, Self::Schema, Self::Reseed];
+    pub const KNOWN: [Self; 7] =
+        [Self::Input, Self::Commit, Self::Quota, Self::Refused, Self::SizeLimit, Self::Schema, Self::Reseed];
 
     /// The name in JSON and metrics.
     #[must_use]
@@ -180,6 +187,7 @@ impl WaitingOn {
             Self::Input => "input",
             Self::Commit => "commit",
             Self::Quota => "quota",
+            Self::Refused => "refused",
             Self::SizeLimit => "size_limit",
             Self::Schema => "schema",
             Self::Reseed => "reseed",
@@ -187,7 +195,12 @@ impl WaitingOn {
         }
     }
 
-    /// Whether another node might not have to wait. All nodes share quotas, limits and the registry, and a reseed would start over.
+    #[must_use]
+    pub fn is_refusal(self) -> bool {
+        matches!(self, Self::Refused | Self::SizeLimit)
+    }
+
+    /// Whether another node might not have to wait. All nodes share quotas, refusals and the registry, and a reseed would start over.
     #[must_use]
     pub fn depends_on_node(self) -> bool {
         matches!(self, Self::Input | Self::Commit)

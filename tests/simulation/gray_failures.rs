@@ -48,6 +48,7 @@ const KINDS: &[Kind] = &[
     Kind::Quota,
     Kind::SilentInput,
     Kind::Panic,
+    Kind::Path(PathFault::Credentials),
 ];
 
 pub struct GrayFailure {
@@ -59,8 +60,9 @@ pub struct GrayFailure {
     pub is_lasting: bool,
     /// The longest time without a commit of input. `Duration::MAX` if no replica is healthy.
     pub stall_max: Duration,
-    /// The failovers of each partition.
+    /// The failovers of each partition for the fault, and for a later kill.
     pub failovers_max: usize,
+    pub kill_failovers_max: usize,
     /// The failover time after a kill, and whether the cluster must claim that it can spare a node.
     pub kill_max: Duration,
     pub is_redundant: bool,
@@ -82,6 +84,7 @@ impl GrayFailure {
             is_lasting: false,
             stall_max: STALL_MAX,
             failovers_max: 0,
+            kill_failovers_max: 1,
             kill_max: STALL_MAX,
             is_redundant: true,
         };
@@ -125,6 +128,12 @@ impl GrayFailure {
                 this.kill_max = KILL_MAX;
             }
             Kind::OneBroker => this.add_path(host, PathFault::Broker(dice.pick(&[0, 1, 2]))),
+            Kind::Path(PathFault::Produce) => {
+                // No probe finds this fault, so the node counts as a spare and may be tried first after a kill.
+                this.add_path(host, PathFault::Produce);
+                this.stall_max = STALL_MAX;
+                this.kill_failovers_max = 2;
+            }
             Kind::Path(fault) => this.add_path(host, fault),
             Kind::BusyBrokers => this.add(Fault::ServiceTime, dice.time(ms(5), ms(60))),
             Kind::Quota => this.add(Fault::Quota, dice.time(ms(300), ms(1_500))),

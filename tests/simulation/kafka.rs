@@ -10,10 +10,11 @@ use hotspare_kafka::model::{
     Access, Choice, Code, Kafka, ModelLog, ModelOptions, NewRecord, Producer, RequestKind, Route, TopicConfig, World,
 };
 use hotspare_kafka::{
-    Chunk, FenceResult, Log, LogError, LogIdentity, OffsetSpec, ProbeTarget, Reader, Topic, TopicNames, Topics,
+    Chunk, FenceResult, Log, LogError, LogIdentity, OffsetSpec, ProbeRound, ProbeTarget, Reader, Refusal, Topic,
+    TopicNames, Topics,
 };
 use hotspare_system::simulation::HostId;
-use hotspare_system::simulation::faults::{Dice, PathFault, TopicFault};
+use hotspare_system::simulation::faults::{BrokerFault, Dice, PathFault, TopicFault};
 use hotspare_system::sync::Mutex;
 use hotspare_types::{Offset, PartitionId};
 
@@ -23,6 +24,7 @@ use crate::world::{Shape, Trial};
 pub const BEGIN_MS: i64 = 1_767_225_600_000;
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(1);
 const OPERATION_TIMEOUT: Duration = Duration::from_millis(400);
+const REPLICATION_WAIT: Duration = Duration::from_secs(5);
 const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The current faults on the connections to Kafka.
@@ -35,6 +37,7 @@ pub struct Weather {
     /// How many of 1000 requests or their responses are lost.
     pub trouble_permille: u32,
     pub paths: BTreeMap<HostId, Option<PathFault>>,
+    pub brokers: BTreeMap<u32, Option<BrokerFault>>,
     pub service_time: Duration,
     pub quota_pause: Duration,
     /// Set while the simulation saves time with longer steps and fewer polls.
@@ -44,6 +47,10 @@ pub struct Weather {
 }
 
 impl Weather {
+    fn fault_of(&self, broker: Option<u32>) -> Option<BrokerFault> {
+        *self.brokers.get(&broker?)?
+    }
+
     pub fn new(dice: Dice) -> Self {
         Self {
             dice,
@@ -51,6 +58,7 @@ impl Weather {
             stalled: BTreeSet::new(),
             trouble_permille: 0,
             paths: BTreeMap::new(),
+            brokers: BTreeMap::new(),
             service_time: Duration::ZERO,
             quota_pause: Duration::ZERO,
             idle_step: None,
@@ -93,14 +101,36 @@ impl World for Way {
             PathFault::LargeRequests => matches!(kind, RequestKind::Probe | RequestKind::Produce),
             PathFault::Produce => kind == RequestKind::Produce,
             PathFault::Fetch => kind == RequestKind::Fetch,
+            PathFault::Credentials => false,
         });
         if is_lost {
             return None;
+        }
+        match (weather.fault_of(broker), kind) {
+            (Some(BrokerFault::Silent), _) | (Some(BrokerFault::CoordinatorWaits), RequestKind::Transaction) => {
+                return None;
+            }
+            (Some(BrokerFault::FollowerLost), RequestKind::Produce) => return Some(REPLICATION_WAIT),
+            _ => {}
         }
         let now = Instant::now();
         let busy_until = weather.busy_until.entry(broker).or_insert(now);
         *busy_until = now.max(*busy_until) + weather.service_time;
         Some(*busy_until - now + if kind == RequestKind::Produce { weather.quota_pause } else { Duration::ZERO })
+    }
+
+    fn refuse(&self, Route { broker, kind }: Route) -> Result<(), Code> {
+        let weather = self.weather.lock();
+        let is_denied = weather.paths.get(&self.host) == Some(&Some(PathFault::Credentials));
+        match (weather.fault_of(broker), kind) {
+            (_, RequestKind::Produce | RequestKind::Probe) if is_denied => Err(Code::TopicAuthorizationFailed),
+            (_, RequestKind::Probe) => Ok(()),
+            (Some(BrokerFault::LeaderChange), RequestKind::Transaction) => Err(Code::CoordinatorLoadInProgress),
+            (Some(BrokerFault::LeaderChange), _) => Err(Code::NotLeaderOrFollower),
+            (Some(BrokerFault::FollowerLost), RequestKind::Produce) => Err(Code::RequestTimedOut),
+            (Some(BrokerFault::TooFewReplicas), RequestKind::Produce) => Err(Code::NotEnoughReplicas),
+            _ => Ok(()),
+        }
     }
 
     fn throttle(&self) -> Duration {
@@ -115,6 +145,7 @@ impl World for Way {
             Choice::Request => u64::from(weather.trouble_permille),
             Choice::Delay => 500,
             Choice::Delivery => 150,
+            Choice::Marker if weather.brokers.values().any(|it| *it == Some(BrokerFault::TooFewReplicas)) => return 1,
             Choice::Marker => 100 + u64::from(weather.trouble_permille),
             Choice::Compaction => 10,
             Choice::Partition => 500,
@@ -170,7 +201,7 @@ impl NodeLog {
         shape: Shape,
     ) -> Self {
         let mut options = options(owner, config);
-        if matches!(shape.trial, Trial::GrayFailure | Trial::Absence) {
+        if matches!(shape.trial, Trial::GrayFailure | Trial::Absence | Trial::Routine) {
             options.transaction_timeout = config.kafka_options().transaction_timeout;
             options.operation_timeout = config.kafka_options().operation_timeout;
         }
@@ -245,8 +276,12 @@ impl Log for NodeLog {
         self.log.throttled()
     }
 
-    async fn probe(&self, targets: &[ProbeTarget], within: Duration) -> BTreeMap<PartitionId, String> {
+    async fn probe(&self, targets: &[ProbeTarget], within: Duration) -> ProbeRound {
         self.log.probe(targets, within).await
+    }
+
+    fn refusal(&self, partition: PartitionId) -> Option<Refusal> {
+        self.log.refusal(partition)
     }
 
     async fn identity(&self) -> Result<LogIdentity, LogError> {

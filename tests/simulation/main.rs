@@ -45,6 +45,7 @@ fn main() -> ExitCode {
     let (shape, scenario) = match arguments.scenario.as_deref().or(mistake.and_then(Mistake::scenario)) {
         None => (Shape::USUAL, None),
         Some("availability") => (Shape::EVEN, None),
+        Some("routine") => (Shape { trial: world::Trial::Routine, ..Shape::EVEN }, None),
         Some("absence") => (Absence::of_seed(arguments.seed.unwrap_or(0)).shape, None),
         Some("medium") => (Shape::MEDIUM, None),
         Some("large") => (Shape::LARGE, None),
@@ -55,7 +56,7 @@ fn main() -> ExitCode {
                 let known = Scenario::value_variants().iter().filter_map(Scenario::to_possible_value);
                 let known: Vec<_> = known.map(|value| value.get_name().to_owned()).collect();
                 seeds::say(&format!(
-                    "there is no scenario {name}; there are: absence, availability, medium, large, failpoints, pacing, {}",
+                    "there is no scenario {name}; there are: absence, availability, medium, large, failpoints, pacing, routine, {}",
                     known.join(", ")
                 ));
                 return ExitCode::FAILURE;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use hotspare_kafka::{
     BrokerTime, Chunk, CommitError, CommitResult, Event, FenceResult, FetchStatus, Log, LogEntry, LogError,
-    LogIdentity, Message, OffsetSpec, ProbeTarget, Reader, Sink, Topic, Topics, Writer,
+    LogIdentity, Message, OffsetSpec, ProbeRound, ProbeTarget, Reader, Refusal, Sink, Topic, Topics, Writer,
 };
 use hotspare_types::{Offset, PartitionId};
 
@@ -190,8 +190,12 @@ impl Log for Mistaken {
         self.log.keep_warm(partitions, has_alarms);
     }
 
-    async fn probe(&self, targets: &[ProbeTarget], within: Duration) -> BTreeMap<PartitionId, String> {
+    async fn probe(&self, targets: &[ProbeTarget], within: Duration) -> ProbeRound {
         self.log.probe(if self.mistake == Mistake::OutageUnnoticed { &[] } else { targets }, within).await
+    }
+
+    fn refusal(&self, partition: PartitionId) -> Option<Refusal> {
+        self.log.refusal(partition)
     }
 
     async fn identity(&self) -> Result<LogIdentity, LogError> {

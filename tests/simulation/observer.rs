@@ -93,6 +93,7 @@ impl Observer {
             Fault::KafkaCut(host, is_on) => set(&mut self.read_faults, format!("cut of {host:?}"), is_on),
             Fault::KafkaStall(host, is_on) => set(&mut self.read_faults, format!("stall of {host:?}"), is_on),
             Fault::KafkaPath(host, path) => set(&mut self.read_faults, format!("path of {host:?}"), path.is_some()),
+            Fault::Broker(number, fault) => set(&mut self.read_faults, format!("broker {number}"), fault.is_some()),
             _ => {}
         }
         let is_blind = !self.cuts.is_empty() && !self.read_faults.is_empty();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hotspare_system::simulation::HostId;
-use hotspare_system::simulation::faults::{Dice, Fault, FaultSchedule, TopicFault};
+use hotspare_system::simulation::faults::{BrokerFault, Dice, Fault, FaultSchedule, TopicFault};
 
 use crate::accidents::{Accident, Scenario};
 use crate::operators::{self, Deed};
@@ -33,12 +33,25 @@ pub fn draw(seed: u64, shape: Shape, scenario: Option<Scenario>, has_ledger: boo
     let outage = if has_outage { long_outage(&mut dice, shape, has_ledger) } else { Vec::new() };
     let deeds = operators::draw(seed, shape).into_iter().filter(|_| !is_mild && faults > 0);
     let accidents = scenario.into_iter().flat_map(|scenario| scenario.draw(seed, shape.partitions));
-    let faults = schedule.draw(seed).into_iter().chain(outage);
+    let routine = if is_mild || has_outage { Vec::new() } else { broker_fault(seed) };
+    let faults = schedule.draw(seed).into_iter().chain(outage).chain(routine);
     let mut events: Vec<_> = faults.map(|(at, fault)| (at, Event::Fault(fault))).collect();
     events.extend(deeds.map(|(at, deed)| (at, Event::Deed(deed))));
     events.extend(accidents.map(|(at, accident)| (at, Event::Accident(accident))));
     events.sort_by_key(|(at, _)| *at);
     events
+}
+
+/// For every third seed, an ordinary event of one broker.
+fn broker_fault(seed: u64) -> Vec<(Duration, Fault)> {
+    let mut dice = Dice::new(seed, 93);
+    if !dice.chance(333) {
+        return Vec::new();
+    }
+    let broker = dice.pick(&[0, 1, 2]);
+    let begin = dice.time(STORM_BEGIN, STORM_END - Duration::from_secs(3));
+    let end = begin + dice.time(Duration::ZERO, Duration::from_secs(3));
+    vec![(begin, Fault::Broker(broker, Some(dice.pick(&BrokerFault::ALL)))), (end, Fault::Broker(broker, None))]
 }
 
 /// One fault that begins before the storm and lasts for at least 11 s. A device with a wrong clock may add to the backlog.

@@ -3,6 +3,7 @@
 mod availability;
 mod events;
 mod placement;
+mod routine;
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -58,6 +59,8 @@ pub enum Trial {
     Storm,
     /// One lasting fault, with the default timeouts.
     GrayFailure,
+    /// An ordinary event in Kafka, with the default timeouts.
+    Routine,
     LostNode,
     /// A node stays away for a long time, with the default timeouts.
     Absence,
@@ -148,7 +151,7 @@ impl World {
         let semantics = inputs.toml(&semantics);
         // If replicas hold the only copies of the state, two faults must not destroy all of them.
         let needs_two = shape.nodes > shape.voters || scenario.is_some_and(Scenario::destroys_records);
-        let choices = if shape.trial == Trial::GrayFailure { [1, 1, 2] } else { [1, 2, 2] };
+        let choices = if matches!(shape.trial, Trial::GrayFailure | Trial::Routine) { [1, 1, 2] } else { [1, 2, 2] };
         let standbys = match shape.trial {
             Trial::Absence => Absence::of_seed(seed).standbys,
             _ if needs_two => 2,
@@ -192,6 +195,7 @@ impl World {
         match self.shape.trial {
             Trial::Storm => self.storm(failpoint),
             Trial::GrayFailure => self.check_availability(),
+            Trial::Routine => self.check_routine(),
             Trial::LostNode => self.lose_a_node(),
             Trial::Absence => self.check_absence(),
         }

@@ -12,7 +12,6 @@ use crate::detector::ms;
 use crate::history::EventKind;
 use crate::options::Settings;
 use crate::planner::failover_backoff;
-use crate::probation::Probation;
 use crate::raft::RaftStatus;
 use crate::state::{Stage, State};
 use crate::transport::Heartbeat;
@@ -94,7 +93,6 @@ fn build(known: &Snapshot, cx: &Context<'_>, foreign: Option<&str>) -> View {
         format_level: compat::level(state.format_level),
         voters: status.voters.iter().copied().collect(),
         partitions_of_input: nodes.iter().filter_map(|node| node.report.as_ref()?.partitions_of_input).max(),
-        unproven: unproven(&nodes, cx),
         nodes,
         partitions: partitions(state, &cx.options.settings, cx.wall),
         withheld: withheld.collect(),
@@ -164,14 +162,6 @@ fn nodes(known: &Snapshot, cx: &Context<'_>, own: &Heartbeat) -> Vec<NodeView> {
         }
     };
     cx.state.nodes.iter().map(view).collect()
-}
-
-fn unproven(nodes: &[NodeView], cx: &Context<'_>) -> Vec<NodeId> {
-    let probations = Probation::all(&cx.state.history, cx.wall, &cx.options.settings);
-    let unproven = |node: &NodeView| {
-        probations.get(&node.incarnation?)?.is_unproven(node.report.as_ref()?).then_some(node.node_id)
-    };
-    nodes.iter().filter_map(unproven).collect()
 }
 
 /// Returns the lower median, so that all nodes pick the same reference clock.

@@ -181,7 +181,7 @@ impl Evaluator<'_> {
             Reason::Stalled => !self.trigger.successors.contains(&node),
             // A promotion would fail again while Kafka is unreachable.
             Reason::PromotionFailed => Duration::from_millis(report.kafka_age_ms) > KAFKA_AGE_MAX,
-            _ => self.must_be_warm() && report.broken_path(self.partition).is_some(),
+            _ => false,
         };
         if is_cut_off {
             return Err(CandidateReason::KafkaUnreachable);
@@ -195,7 +195,7 @@ impl Evaluator<'_> {
         match health::check_promotable(replica) {
             Err(reason @ (CandidateReason::Divergent | CandidateReason::PromotionFailed)) => Err(reason),
             _ if again || initial => Ok(replica.applied.0),
-            Ok(()) if self.must_be_warm() && !self.is_warm(node) => Err(CandidateReason::Cold),
+            Ok(()) if self.must_be_warm() => health::check_ready(report, self.partition).map(|()| replica.applied.0),
             Ok(()) => Ok(replica.applied.0),
             // The switchover failed and the old active is still working, so it can continue in a new epoch.
             Err(_) if replica.role == Role::Active && self.is_handing_over(node, replica.epoch) => {

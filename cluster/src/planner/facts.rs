@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use hotspare_types::{Epoch, NodeId, Offset, PartitionId, ReplicaReport, Wait, WallTime};
 
+use crate::blame::KafkaTrouble;
 use crate::detector::{Moment, Verdict};
 use crate::health;
 use crate::kafka_outage::KafkaOutage;
 use crate::paths::BrokenPath;
-use crate::probation::Probation;
 use crate::report::NodeReport;
 use crate::state::Partition;
 use crate::view::Liveness;
@@ -36,8 +36,8 @@ pub(crate) struct Facts<'a> {
     /// `failover.stalled_after`: how long an active's node may be cut off from Kafka while a standby is not.
     pub(crate) stalled_after: Duration,
     pub(crate) nodes: BTreeMap<NodeId, NodeFacts<'a>>,
-    /// By incarnation.
-    pub(crate) probations: BTreeMap<u64, Probation>,
+    /// The incarnations of the processes that are on probation.
+    pub(crate) probations: BTreeSet<u64>,
     /// When this leader first saw the newest promotion order of each partition.
     pub(crate) ordered_at: &'a BTreeMap<PartitionId, (Epoch, Moment)>,
     /// Since when each partition's needed change of active has been blocked.
@@ -65,11 +65,6 @@ impl Facts<'_> {
         self.replica(partition, entry.active?)?.wait()
     }
 
-    /// Whether another node would have the same wait as the active.
-    pub(super) fn has_shared_wait(&self, partition: PartitionId, entry: &Partition) -> bool {
-        self.wait(partition, entry).is_some_and(|wait| !wait.on.depends_on_node())
-    }
-
     pub(super) fn live_reports(&self) -> impl Iterator<Item = &NodeReport> + Clone {
         self.nodes.values().filter_map(NodeFacts::report)
     }
@@ -79,15 +74,20 @@ impl Facts<'_> {
     }
 
     pub(super) fn is_warm(&self, partition: PartitionId, node: NodeId) -> bool {
-        self.replica(partition, node).is_some_and(health::is_warm) && self.broken_path(node, partition).is_none()
+        let report = self.nodes.get(&node).and_then(NodeFacts::report);
+        report.is_some_and(|report| health::check_ready(report, partition).is_ok())
     }
 
     pub(super) fn is_on_probation(&self, node: NodeId) -> bool {
-        self.nodes.get(&node).and_then(|node| node.incarnation).is_some_and(|it| self.probations.contains_key(&it))
+        self.nodes.get(&node).and_then(|node| node.incarnation).is_some_and(|it| self.probations.contains(&it))
     }
 
     pub(super) fn kafka_outage(&self) -> Option<KafkaOutage> {
         KafkaOutage::from_reports(self.live_reports(), self.voters.len())
+    }
+
+    pub(super) fn kafka_trouble(&self) -> KafkaTrouble {
+        KafkaTrouble::of(&self.live_reports())
     }
 
     pub(super) fn is_kafka_down(&self) -> bool {

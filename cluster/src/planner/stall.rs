@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use hotspare_types::{NodeId, PartitionId, ReplicaReport, Role, WaitingOn};
+use hotspare_types::{NodeId, PartitionId, ReplicaReport, Role, Wait, WaitingOn};
 
 use super::{Facts, NodeFacts, Trigger};
+use crate::blame::succeeds_where;
 use crate::detector::{Moment, ms, ms_between};
 use crate::history::{EventKind, Evidence, Reason, Symptom};
 use crate::options::Settings;
@@ -24,6 +25,7 @@ pub(super) fn find_trigger(
     state: &State,
     partition: PartitionId,
     entry: &Partition,
+    is_wait_shared: bool,
 ) -> Option<Trigger> {
     if facts.kafka_outage().is_some() {
         // The waits that actives report include the outage, and Kafka does not bring back all partitions at once.
@@ -32,7 +34,19 @@ pub(super) fn find_trigger(
     let id = entry.active?;
     let node = facts.nodes.get(&id)?;
     let active = Active { facts, state, partition, entry, id, node, report: node.report()? };
-    active.cut_off().or_else(|| active.stuck()).or_else(|| active.stalled())
+    let proven = active.cut_off().or_else(|| active.stuck()).or_else(|| active.bad_path());
+    if proven.is_some() || is_wait_shared { proven } else { active.unexplained() }
+}
+
+/// Whether another node would have the same wait as the active: by the kind of the wait, or because a failover has not ended it.
+pub(super) fn is_shared(facts: &Facts<'_>, partition: PartitionId, entry: &Partition) -> bool {
+    let Some(replica) = entry.active.and_then(|active| facts.replica(partition, active)) else { return false };
+    let Some(wait) = replica.wait() else { return false };
+    if !wait.on.depends_on_node() {
+        return true;
+    }
+    let Some(order) = entry.order.as_ref().filter(|order| order.reason == Reason::Stalled) else { return false };
+    replica.role == Role::Active && wait.is_inherited() && order.from.is_some_and(|from| facts.is_on_probation(from))
 }
 
 struct Active<'a> {
@@ -55,7 +69,7 @@ impl Active<'_> {
             return None;
         }
         let what = format!("{} {} ms", Symptom::KafkaSilent.as_ref(), self.report.kafka_age_ms);
-        self.stall(silence, what, |_, standby| standby.broken_path(self.partition).is_none())
+        self.stall(silence, what, |standby| standby.broken_path(self.partition).is_none())
     }
 
     /// The active's loop does not turn, although it waits for nothing.
@@ -66,28 +80,37 @@ impl Active<'_> {
         (age >= self.facts.stuck_after).then(|| self.trigger(Reason::Stuck, age, what()))
     }
 
-    /// The active waits for Kafka, and a standby has reached the same brokers since that wait began.
-    fn stalled(&self) -> Option<Trigger> {
-        let wait = self.report.replica(self.partition)?.wait().filter(|wait| wait.on.depends_on_node())?;
-        let waited = self.without_pause(wait.own_ms);
-        if waited < self.facts.stalled_after * SLOWER_FACTOR {
-            return None;
-        }
-        fail::fail_point!("stall_ignored", |_| None);
-        let is_proven =
-            |standby: &NodeReport| standby.has_proven_path(self.partition, ms(waited - self.facts.stalled_after));
-        let what = format!("{} ms on {}", wait.for_ms, wait.on.name());
-        if let Some(path) = self.report.broken_path(self.partition) {
-            let what = format!("{} {what}: {}", Symptom::KafkaSilent.as_ref(), path.error);
-            return self.stall(waited, what, |_, standby| is_proven(standby));
-        }
-        // Nothing shows whose fault the wait is, so it must be unusual. Until a promotion has caught up, it has its own timeout.
+    /// The active waits, and its probes fail where those of a standby succeed.
+    fn bad_path(&self) -> Option<Trigger> {
+        let path = self.report.broken_path(self.partition)?;
+        let (wait, waited) = self.long_wait()?;
+        let what =
+            format!("{} {} ms on {}: {}", Symptom::KafkaSilent.as_ref(), wait.for_ms, wait.on.name(), path.error);
+        self.stall(waited, what, |standby| succeeds_where(standby, path, self.partition))
+    }
+
+    /// Nothing shows whose fault the wait is. It gets one attempt if it is unusual, and has outlasted Kafka's own timeouts.
+    fn unexplained(&self) -> Option<Trigger> {
+        let (wait, waited) = self.long_wait()?;
+        // Until a promotion has caught up, it has its own timeout.
         let has_begun = self.entry.stage == Stage::Confirmed || self.running().is_some();
-        if !has_begun || waited < self.usual_wait() * SLOWER_FACTOR {
+        if !has_begun || waited < Wait::KAFKA_HEALS_WITHIN || waited < self.usual_wait() * SLOWER_FACTOR {
             return None;
         }
-        let has_tried = |id| wait.is_inherited() && self.facts.is_on_probation(id);
-        self.stall(waited, format!("input_waits {what}"), |id, standby| is_proven(standby) && !has_tried(id))
+        let what = format!("input_waits {} ms on {}", wait.for_ms, wait.on.name());
+        // A version without probes is worth the attempt too.
+        self.stall(waited, what, |standby| {
+            standby.paths.as_ref().is_none_or(|paths| paths.prove(self.partition, ms(waited)))
+        })
+    }
+
+    /// The active's wait for Kafka and its own part of that wait, if it is longer than a leader change.
+    fn long_wait(&self) -> Option<(Wait, Duration)> {
+        fail::fail_point!("stall_ignored", |_| None);
+        let wait = self.report.replica(self.partition)?.wait()?;
+        let waited = self.without_pause(wait.own_ms);
+        let is_for_kafka = wait.on.depends_on_node() || wait.on == WaitingOn::Refused;
+        (is_for_kafka && waited >= self.facts.stalled_after * SLOWER_FACTOR).then_some((wait, waited))
     }
 
     fn running(&self) -> Option<&ReplicaReport> {
@@ -133,13 +156,8 @@ impl Active<'_> {
     }
 
     /// Returns a trigger if a standby reaches Kafka and `is_better`.
-    fn stall(
-        &self,
-        lasted: Duration,
-        what: String,
-        is_better: impl Fn(NodeId, &NodeReport) -> bool,
-    ) -> Option<Trigger> {
-        let better = self.others().filter(|(id, report)| self.entry.standbys.contains(id) && is_better(*id, report));
+    fn stall(&self, lasted: Duration, what: String, is_better: impl Fn(&NodeReport) -> bool) -> Option<Trigger> {
+        let better = self.others().filter(|(id, report)| self.entry.standbys.contains(id) && is_better(report));
         let mut trigger = self.trigger(Reason::Stalled, lasted, what);
         trigger.successors = better.map(|(id, _)| id).collect();
         trigger.evidence.push(self.evidence(*trigger.successors.first()?, "kafka_answers".to_owned()));

@@ -15,7 +15,7 @@ use hotspare_types::{FORMAT_LEVEL, Offset, ReplicaReport, Slot, WallTime};
 
 use crate::history::{CandidateReason, EventResult};
 use crate::operation::{OperationError, OperationKind, OperationRequest, OperationState, PartitionSelector, StepState};
-use crate::probation::Probation;
+use crate::probation;
 use crate::report::{NodeReport, PromotionOutcome, PromotionResult};
 use crate::state::NewNode;
 
@@ -134,7 +134,7 @@ impl World {
             stuck_after: self.settings.stuck_after,
             stalled_after: self.settings.stalled_after,
             nodes: nodes.collect(),
-            probations: Probation::all(&self.state.history, self.wall, &self.settings),
+            probations: probation::processes(&self.state.history, self.wall, &self.settings),
             ordered_at: &self.ordered_at,
             withheld_since: &self.withheld_since,
         };

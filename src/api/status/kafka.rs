@@ -64,7 +64,8 @@ fn path_finding(view: &View, node: &NodeView) -> Option<Finding> {
         return Some(Finding::new(Problem::KafkaPathBroken, text));
     }
     // The nodes that share this error get one finding.
-    let path = node.report.as_ref()?.broken_paths().next()?;
+    let report = node.report.as_ref()?;
+    let path = report.broken_paths().chain(report.refused_probes()).next()?;
     Some(Finding::new(Problem::KafkaError, format!("probes of Kafka fail: {}", path.error)))
 }
 

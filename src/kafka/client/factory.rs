@@ -17,6 +17,7 @@ use crate::error::LogError;
 use crate::producer::coordinator::Coordinator;
 use crate::properties::ClientKind;
 use crate::record::Topic;
+use crate::refusals::Refusals;
 use crate::wire::brokers::Brokers;
 use crate::wire::groups;
 
@@ -28,6 +29,7 @@ pub(super) struct ClientFactory {
     pub(super) options: KafkaOptions,
     pub(super) reading: Arc<Brokers>,
     pub(super) writing: Arc<Brokers>,
+    pub(super) refusals: Refusals,
     sessions: Mutex<BTreeMap<Topic, Arc<Session>>>,
     progress: ConsumedOffsets,
 }
@@ -40,7 +42,14 @@ impl ClientFactory {
             brokers.access.settings()?.check()?;
         }
         options.compressor()?;
-        Ok(Self { options, reading, writing, sessions: Mutex::default(), progress: ConsumedOffsets::default() })
+        Ok(Self {
+            options,
+            reading,
+            writing,
+            refusals: Refusals::default(),
+            sessions: Mutex::default(),
+            progress: ConsumedOffsets::default(),
+        })
     }
 
     /// With a nil `topic_id`, the reader reads the topic that it finds at its first fetch.
@@ -52,7 +61,13 @@ impl ClientFactory {
 
     pub(super) fn coordinator(&self, partition: PartitionId) -> Coordinator {
         let options = &self.options;
-        Coordinator::new(Arc::clone(&self.writing), options.transactional_id(partition), options.transaction_timeout)
+        Coordinator::new(
+            Arc::clone(&self.writing),
+            self.refusals.clone(),
+            partition,
+            options.transactional_id(partition),
+            options.transaction_timeout,
+        )
     }
 
     /// When a connection has died silently, checks the idle ones of both clients.

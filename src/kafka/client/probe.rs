@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use super::factory::ClientFactory;
 use crate::consumer::request::{Fetch, WantedPartition};
 use crate::error::{RequestError, check};
-use crate::log::{OffsetSpec, ProbeTarget};
+use crate::log::{BrokerResponse, OffsetSpec, ProbeFault, ProbeRound, ProbeTarget};
 use crate::record::Topic;
 use crate::wire::brokers::{Brokers, CoordinatorType};
 use crate::wire::connection::ping_request;
@@ -26,10 +26,11 @@ use crate::wire::pool::Lane;
 static PADDING: [u8; 10_000] = [0; _];
 const PADDING_TAG: i32 = 20_000;
 /// After a failure, coordinators of this age are looked up again.
-const COORDINATOR_AGE_MAX: Duration = Duration::from_secs(5);
+const COORDINATOR_AGE_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Path {
+    id: i32,
     broker: String,
     /// Whether input is fetched on this path. Otherwise it is the path of writes.
     is_input: bool,
@@ -39,68 +40,115 @@ struct Path {
 type TopicErrors = BTreeMap<String, RequestError>;
 
 /// See [`Log::probe`](crate::Log::probe).
-pub(super) async fn probe(
-    clients: &Arc<ClientFactory>,
-    targets: &[ProbeTarget],
-    within: Duration,
-) -> BTreeMap<PartitionId, String> {
+pub(super) async fn probe(clients: &Arc<ClientFactory>, targets: &[ProbeTarget], within: Duration) -> ProbeRound {
     let begin = Instant::now();
+    let mut round = ProbeRound::new(targets);
     let mut users: BTreeMap<Path, Vec<PartitionId>> = BTreeMap::new();
-    let mut failures = BTreeMap::new();
     for target in targets {
-        match paths_of(clients, *target) {
-            Ok(paths) => paths.into_iter().for_each(|path| users.entry(path).or_default().push(target.partition)),
-            Err(error) => drop(failures.insert(target.partition, error)),
+        for path in paths_of(clients, *target) {
+            match path {
+                Ok(path) => users.entry(path).or_default().push(target.partition),
+                Err(error) if error.is_denial() => {
+                    round.add_failure(target.partition, ProbeFault::Denied, error.to_string())
+                }
+                Err(error) => round.add_failure(target.partition, ProbeFault::Refused, error.to_string()),
+            }
         }
     }
     // Each test is a task, because an attempt to connect must not be cancelled.
     let start = |(path, partitions): (&Path, &Vec<_>)| {
-        spawn_io(test(Arc::clone(clients), path.clone(), partitions.clone(), within))
+        let test = test(Arc::clone(clients), path.clone(), partitions.clone(), within);
+        spawn_io(async move { (test.await, begin.elapsed()) })
     };
     let tests: Vec<_> = users.iter().map(start).collect();
-    for ((Path { broker, is_input }, partitions), test) in users.into_iter().zip(tests) {
-        let result = task::timeout(within.saturating_sub(begin.elapsed()), test).await.and_then(Result::ok);
-        let result = result.unwrap_or_else(|| Err(RequestError::TimedOut(broker.clone())));
+    let permissions = spawn_io(check_permissions(Arc::clone(clients), targets.to_vec()));
+    for ((path, partitions), test) in users.into_iter().zip(tests) {
+        let finished = task::timeout(within.saturating_sub(begin.elapsed()), test).await.and_then(Result::ok);
+        let (result, took) = finished.unwrap_or_else(|| (Err(RequestError::TimedOut(path.broker.clone())), within));
+        round.add_response(path.id, BrokerResponse::after(took, within));
         for partition in partitions {
             let (topic, _) = clients.options.topics.locate(Topic::Input, partition);
-            let text = match result.as_ref().map_or_else(Some, |errors| errors.get(&*topic)) {
-                None => continue,
-                Some(RequestError::TimedOut(_)) if is_input => {
-                    format!("the broker {broker} does not respond to fetches of \"{topic}\"")
-                }
-                Some(RequestError::TimedOut(_)) => {
-                    format!("the broker {broker} does not respond to a request of 10 kB")
-                }
-                Some(error) => error.to_string(),
-            };
-            failures.insert(partition, text);
+            if let Some(error) = result.as_ref().map_or_else(Some, |errors| errors.get(&*topic)) {
+                round.add_failure(partition, path.fault(error), path.describe(error, &topic));
+            }
         }
     }
-    if !failures.is_empty() {
-        let failed = targets.iter().copied().filter(|target| failures.contains_key(&target.partition));
+    if let Some(Ok(Err(error))) = task::timeout(within.saturating_sub(begin.elapsed()), permissions).await
+        && error.is_denial()
+    {
+        for target in targets {
+            round.add_failure(target.partition, ProbeFault::Denied, error.to_string());
+        }
+    }
+    if !round.failures.is_empty() {
+        let failed = targets.iter().copied().filter(|target| round.failures.contains_key(&target.partition));
         spawn_io(refresh(Arc::clone(clients), failed.collect()));
     }
-    failures
+    round
+}
+
+impl Path {
+    /// Returns `None` unless the address belongs to a current broker.
+    fn to(brokers: &Brokers, address: Option<&str>, is_input: bool) -> Option<Self> {
+        let address = address?;
+        Some(Self { id: brokers.id_of(address)?, broker: address.to_owned(), is_input })
+    }
+
+    /// A response proves the path, whatever its error.
+    fn fault(&self, error: &RequestError) -> ProbeFault {
+        match error.response_code() {
+            None => ProbeFault::Silent(self.id),
+            Some(_) if error.is_denial() => ProbeFault::Denied,
+            Some(_) => ProbeFault::Refused,
+        }
+    }
+
+    fn describe(&self, error: &RequestError, input: &str) -> String {
+        match error {
+            RequestError::TimedOut(broker) if self.is_input => {
+                format!("the broker {broker} does not respond to fetches of \"{input}\"")
+            }
+            RequestError::TimedOut(broker) => format!("the broker {broker} does not respond to a request of 10 kB"),
+            error => error.to_string(),
+        }
+    }
 }
 
 /// The paths of a partition, by the cached leaders and coordinator.
-fn paths_of(clients: &ClientFactory, target: ProbeTarget) -> Result<BTreeSet<Path>, String> {
+fn paths_of(clients: &ClientFactory, target: ProbeTarget) -> Vec<Result<Path, RequestError>> {
     let ClientFactory { options, reading, writing, .. } = clients;
-    let leader = |brokers: &Brokers, topic: &str, partition| {
-        let found = brokers.cached(topic).leader(partition_index(partition)).map(str::to_owned);
-        found.ok_or_else(|| format!("no leader is known in the topic \"{topic}\""))
-    };
     let id = options.transactional_id(target.partition);
     let coordinator = writing.cached_coordinator(CoordinatorType::Transactions, &id, Duration::MAX);
-    let mut paths = BTreeSet::from_iter(coordinator.map(|broker| Path { broker, is_input: false }));
+    let mut paths = vec![Path::to(writing, coordinator.as_deref(), false).ok_or(RequestError::NoCoordinator)];
     for topic in options.topics.written(target.has_alarms) {
-        paths.insert(Path { broker: leader(writing, topic, target.partition)?, is_input: false });
+        paths.push(path_to_leader(writing, topic, target.partition, false));
     }
     if target.has_input {
         let (topic, number) = options.topics.locate(Topic::Input, target.partition);
-        paths.insert(Path { broker: leader(reading, &topic, number)?, is_input: true });
+        paths.push(path_to_leader(reading, &topic, number, true));
     }
-    Ok(paths)
+    paths
+}
+
+fn path_to_leader(
+    brokers: &Brokers,
+    topic: &str,
+    partition: PartitionId,
+    is_input: bool,
+) -> Result<Path, RequestError> {
+    let metadata = brokers.cached(topic);
+    check("Metadata", topic, metadata.error.map_or(0, |error| error.code()))?;
+    let partition = partition_index(partition);
+    Path::to(brokers, metadata.leader(partition), is_input)
+        .ok_or_else(|| RequestError::NoLeader { topic: topic.to_owned(), partition })
+}
+
+/// One prefixed ACL covers all transactional ids, so the first stands for all.
+async fn check_permissions(clients: Arc<ClientFactory>, targets: Vec<ProbeTarget>) -> Result<(), RequestError> {
+    let ClientFactory { options, writing, .. } = &*clients;
+    let Some(first) = targets.first() else { return Ok(()) };
+    writing.check_permissions(&options.topics.written(targets.iter().any(|target| target.has_alarms)), true).await?;
+    writing.find_coordinator(CoordinatorType::Transactions, &options.transactional_id(first.partition)).await.map(drop)
 }
 
 async fn test(
@@ -169,10 +217,9 @@ async fn fetch_at_end(
     Ok(errors)
 }
 
-/// Looks up the leaders and coordinators of partitions that have failed, because they may have moved.
+/// Looks up the input's leaders and the coordinators of partitions that have failed, because they may have moved.
 async fn refresh(clients: Arc<ClientFactory>, failed: Vec<ProbeTarget>) -> Result<(), RequestError> {
     let ClientFactory { options, reading, writing, .. } = &*clients;
-    writing.metadata(&options.topics.written(failed.iter().any(|target| target.has_alarms))).await?;
     let inputs: BTreeSet<_> = failed.iter().map(|it| options.topics.locate(Topic::Input, it.partition).0).collect();
     reading.metadata(&Vec::from_iter(inputs.iter().map(AsRef::as_ref))).await?;
     for target in &failed {

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use hotspare_system::sync::Mutex;
 use hotspare_system::task::sleep;
+use hotspare_types::PartitionId;
 
 use super::broker::late::LateRequest;
 use super::{Choice, Code, Kafka, RequestKind, Route, World};
-use crate::error::LogError;
+use crate::error::{LogError, check};
+use crate::refusals::{BUSY_MAX, Refusals};
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(5);
 
@@ -40,6 +42,8 @@ pub(super) struct Link {
     pub(super) kafka: Arc<Mutex<Kafka>>,
     pub(super) world: Arc<dyn World>,
     pub(super) route: Route,
+    /// Where the link of a writer records its refusals.
+    pub(super) refusals: Option<(Refusals, PartitionId)>,
 }
 
 impl Link {
@@ -59,7 +63,7 @@ impl Link {
         copy: Option<&LateRequest>,
     ) -> Result<T, Failure> {
         sleep(self.world.travel() + self.world.admit(self.route).ok_or(Failure::NoResponse)?).await;
-        let response = self.handle(request, copy);
+        let response = self.handle(|kafka| self.world.refuse(self.route).and_then(|()| request(kafka)), copy);
         sleep(self.world.travel()).await;
         response
     }
@@ -120,13 +124,30 @@ impl Link {
         let begin_ms = self.world.now_ms();
         loop {
             let failure = match attempt().await {
-                Err(failure @ (Failure::NoResponse | Failure::Refused(Code::ConcurrentTransactions))) => failure,
-                result => return result,
+                Ok(done) => return Ok(done),
+                Err(failure) => failure,
             };
-            if u128::try_from(self.world.now_ms() - begin_ms).is_ok_and(|waited| waited > within.as_millis()) {
+            let waited = Duration::from_millis(self.world.now_ms().abs_diff(begin_ms));
+            if let Failure::Refused(code) = failure {
+                if code != Code::ConcurrentTransactions || waited > BUSY_MAX {
+                    self.record_refusal(code);
+                }
+                if !code.is_retriable() {
+                    return Err(failure);
+                }
+            }
+            if waited > within {
                 return Err(failure);
             }
             sleep(self.world.wait(RETRY_BACKOFF)).await;
+        }
+    }
+
+    fn record_refusal(&self, code: Code) {
+        if let (Some((refusals, partition)), Err(error)) =
+            (&self.refusals, check("a request", "the model", code as i16))
+        {
+            refusals.record(*partition, &error);
         }
     }
 

@@ -15,21 +15,25 @@ use super::writer::ModelWriter;
 use super::{Access, Bounds, Code, Content, Entry, Kafka, ModelOptions, RequestKind, Route, World};
 use crate::error::LogError;
 use crate::log::{
-    Chunk, FenceResult, Log, LogEntry, LogIdentity, OffsetSpec, ProbeTarget, Reader, Renumbered, Topics, Writer as _,
+    BrokerResponse, Chunk, FenceResult, Log, LogEntry, LogIdentity, OffsetSpec, ProbeFault, ProbeRound, ProbeTarget,
+    Reader, Renumbered, Topics, Writer as _,
 };
 use crate::record::{InputMap, OwnedRecord, Topic};
+use crate::refusals::{Refusal, Refusals};
 
 /// One node's client for the topics of its hotspare cluster on the in-memory Kafka.
 pub struct ModelLog {
     link: Link,
     options: Arc<ModelOptions>,
+    refusals: Refusals,
     keeps_epoch: bool,
 }
 
 impl ModelLog {
     #[must_use]
     pub fn new(kafka: Arc<Mutex<Kafka>>, world: Arc<dyn World>, options: ModelOptions) -> Self {
-        Self { link: Link { kafka, world, route: Route::default() }, options: Arc::new(options), keeps_epoch: false }
+        let link = Link { kafka, world, route: Route::default(), refusals: None };
+        Self { link, options: Arc::new(options), refusals: Refusals::default(), keeps_epoch: false }
     }
 
     /// Injects a bug: writers keep their epoch after an unanswered request, so a late `EndTxn` can commit part of a later transaction.
@@ -38,16 +42,34 @@ impl ModelLog {
         Self { keeps_epoch: true, ..self }
     }
 
-    /// How long the slowest request of a probe takes, or `None` if one fails.
-    fn probe_one(&self, ProbeTarget { partition, has_input, has_alarms }: ProbeTarget) -> Option<Duration> {
+    /// Returns how long the slowest request takes.
+    fn probe_one(&self, target: ProbeTarget, within: Duration, round: &mut ProbeRound) -> Duration {
+        let ProbeTarget { partition, has_input, has_alarms } = target;
         let (input, number) = self.options.topics.locate(Topic::Input, partition);
         let fetch = |kafka: &mut Kafka| kafka.bounds(&input, number.0).and(kafka.check_access(&input, Access::Fetch));
-        self.link.handle(|kafka| if has_input { fetch(kafka) } else { Ok(()) }, None).ok()?;
+        let fetched = self.link.handle(|kafka| if has_input { fetch(kafka) } else { Ok(()) }, None);
         let written = self.options.topics.written(has_alarms).into_iter();
         let mut routes: Vec<_> = written.map(|topic| Route::to(topic, partition.0, RequestKind::Probe)).collect();
         routes.push(Route::to(&self.options.transactional_id(partition), 0, RequestKind::Probe));
         routes.extend(has_input.then(|| Route::to(&input, number.0, RequestKind::Fetch)));
-        routes.into_iter().try_fold(Duration::ZERO, |slowest, route| Some(slowest.max(self.link.world.admit(route)?)))
+        let mut slowest = Duration::ZERO;
+        for route in routes {
+            let broker = route.broker.unwrap_or(0).cast_signed();
+            let took = self.link.world.admit(route).unwrap_or(within);
+            if took >= within || fetched == Err(Failure::NoResponse) {
+                round.add_failure(partition, ProbeFault::Silent(broker), Failure::NoResponse.to_string());
+                slowest = within;
+                continue;
+            }
+            slowest = slowest.max(took);
+            round.add_response(broker, BrokerResponse::after(took, within));
+            if let Err(failure) = self.link.world.refuse(route).map_err(Failure::from).and(fetched) {
+                let is_denied = failure == Failure::Refused(Code::TopicAuthorizationFailed);
+                let fault = if is_denied { ProbeFault::Denied } else { ProbeFault::Refused };
+                round.add_failure(partition, fault, failure.to_string());
+            }
+        }
+        slowest
     }
 }
 
@@ -116,9 +138,9 @@ impl Log for ModelLog {
     }
 
     async fn fence_topics(&self, partition: PartitionId, has_alarms: bool) -> Result<FenceResult, LogError> {
+        let link = Link { refusals: Some((self.refusals.clone(), partition)), ..self.link.clone() };
         let writer =
-            ModelWriter::fence(self.link.clone(), Arc::clone(&self.options), partition, has_alarms, self.keeps_epoch)
-                .await?;
+            ModelWriter::fence(link, Arc::clone(&self.options), partition, has_alarms, self.keeps_epoch).await?;
         Ok(FenceResult { changelog_end: writer.end(Topic::Changelog), writer: Box::new(writer) })
     }
 
@@ -137,16 +159,15 @@ impl Log for ModelLog {
 
     fn keep_warm(&self, _partitions: &[PartitionId], _has_alarms: bool) {}
 
-    async fn probe(&self, targets: &[ProbeTarget], within: Duration) -> BTreeMap<PartitionId, String> {
-        let (mut failures, mut took) = (BTreeMap::new(), Duration::ZERO);
-        for target in targets {
-            match self.probe_one(*target).filter(|time| *time < within) {
-                Some(time) => took = took.max(time),
-                None => drop(failures.insert(target.partition, Failure::NoResponse.to_string())),
-            }
-        }
-        sleep(if failures.is_empty() { took } else { within }).await;
-        failures
+    async fn probe(&self, targets: &[ProbeTarget], within: Duration) -> ProbeRound {
+        let mut round = ProbeRound::new(targets);
+        let took = targets.iter().map(|target| self.probe_one(*target, within, &mut round)).max();
+        sleep(took.unwrap_or_default()).await;
+        round
+    }
+
+    fn refusal(&self, partition: PartitionId) -> Option<Refusal> {
+        self.refusals.recent(partition)
     }
 
     fn throttled(&self) -> BTreeMap<String, Duration> {

@@ -39,6 +39,8 @@ pub struct Route {
 pub enum RequestKind {
     #[default]
     Control,
+    /// A request to the transaction coordinator.
+    Transaction,
     /// A request that is padded to several packets.
     Probe,
     Fetch,
@@ -69,6 +71,11 @@ pub trait World: Send + Sync {
     /// How long the broker queues and serves a request, or `None` if the request does not reach it.
     fn admit(&self, _route: Route) -> Option<Duration> {
         Some(Duration::ZERO)
+    }
+
+    /// The error with which the broker responds to this client instead of handling the request.
+    fn refuse(&self, _route: Route) -> Result<(), super::Code> {
+        Ok(())
     }
 
     /// The pause that a quota currently imposes on this client.

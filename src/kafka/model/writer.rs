@@ -107,7 +107,7 @@ impl ModelWriter {
         within: Duration,
         request: impl Fn(&mut Kafka, &str) -> Result<T, Code> + Send + Sync + 'static,
     ) -> Result<T, Failure> {
-        let link = self.link.to(&self.transactional_id, 0, RequestKind::Control);
+        let link = self.link.to(&self.transactional_id, 0, RequestKind::Transaction);
         link.retry_transactional(&self.transactional_id, within, &self.unanswered, request).await
     }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_system::services::spawn_io;
 use hotspare_system::task;
+use hotspare_types::PartitionId;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, TransactionalId};
@@ -15,6 +16,7 @@ use tokio::task::JoinHandle;
 
 use crate::error::{RequestError, check};
 use crate::record::Producer;
+use crate::refusals::{BUSY_MAX, Refusals};
 use crate::wire::brokers::{Brokers, CoordinatorType, topic_name};
 use crate::wire::pool::{Lane, retry_backoff};
 use crate::wire::versions::SupportedRequest;
@@ -27,6 +29,8 @@ pub(crate) const LAST_EPOCH: i16 = i16::MAX - 1;
 #[derive(Clone)]
 pub(crate) struct Coordinator {
     pub(crate) brokers: Arc<Brokers>,
+    refusals: Refusals,
+    partition: PartitionId,
     pub(crate) transactional_id: String,
     /// Also the timeout of each request.
     pub(crate) transaction_timeout: Duration,
@@ -35,14 +39,26 @@ pub(crate) struct Coordinator {
 }
 
 impl Coordinator {
-    pub(crate) fn new(brokers: Arc<Brokers>, transactional_id: String, transaction_timeout: Duration) -> Self {
-        Self { brokers, transactional_id, transaction_timeout, unanswered: Arc::default() }
+    pub(crate) fn new(
+        brokers: Arc<Brokers>,
+        refusals: Refusals,
+        partition: PartitionId,
+        transactional_id: String,
+        transaction_timeout: Duration,
+    ) -> Self {
+        Self { brokers, refusals, partition, transactional_id, transaction_timeout, unanswered: Arc::default() }
     }
 
     /// Whether a request of the current producer epoch got no response, and so may still reach the coordinator. Requests name no
     /// transaction: a late `EndTxn` would end whichever one is open, half written (KAFKA-17754).
     pub(super) fn has_unanswered(&self) -> bool {
         self.unanswered.load(Ordering::Relaxed)
+    }
+
+    /// Records the error if it is a refusal, and returns it.
+    pub(super) fn record(&self, error: RequestError) -> RequestError {
+        self.refusals.record(self.partition, &error);
+        error
     }
 
     pub(super) fn id(&self) -> TransactionalId {
@@ -92,7 +108,8 @@ impl Coordinator {
         for topic in &response.results_by_topic_v3_and_below {
             for result in &topic.results_by_partition {
                 if result.partition_error_code == ResponseError::TopicAuthorizationFailed.code() {
-                    check("AddPartitionsToTxn", &topic.name, result.partition_error_code)?;
+                    check("AddPartitionsToTxn", &topic.name, result.partition_error_code)
+                        .map_err(|error| self.record(error))?;
                 }
             }
         }
@@ -127,7 +144,10 @@ impl Coordinator {
     }
 
     async fn find(&self) -> Result<Result<String, ResponseError>, RequestError> {
-        self.brokers.find_coordinator(CoordinatorType::Transactions, &self.transactional_id).await
+        self.brokers
+            .find_coordinator(CoordinatorType::Transactions, &self.transactional_id)
+            .await
+            .map_err(|error| self.record(error))
     }
 
     /// Retries while the coordinator is moving, loading or completing another transaction.
@@ -138,6 +158,7 @@ impl Coordinator {
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, RequestError> {
         let (begin, id, pool) = (Instant::now(), &self.transactional_id, &self.brokers.pool);
+        let refused = |error| self.record(RequestError::Refused { what: R::NAME, of: id.clone(), error });
         let mut known = self.brokers.cached_coordinator(CoordinatorType::Transactions, id, Duration::MAX);
         loop {
             let ready = known.take().filter(|address| pool.is_ready(address, Lane::Coordinator));
@@ -178,11 +199,14 @@ impl Coordinator {
                             known = Some(address).filter(|_| begin.elapsed() < LOOK_UP_AFTER);
                             error
                         }
-                        Some(error) => return Err(RequestError::Refused { what: R::NAME, of: id.clone(), error }),
+                        Some(error) => return Err(refused(error)),
                     }
                 }
             };
             let waited = begin.elapsed();
+            if waited > BUSY_MAX {
+                refused(error);
+            }
             if waited > within {
                 let (of, waited_ms) = (id.clone(), waited.as_millis());
                 return Err(RequestError::RetriesExhausted { what: R::NAME, of, waited_ms, error });

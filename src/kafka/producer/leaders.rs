@@ -18,6 +18,9 @@ use crate::wire::connection::{Connection, Pending};
 use crate::wire::offsets::OffsetLookup;
 use crate::wire::pool::Lane;
 
+/// How long a leader may wait for its followers. It then responds with a timeout, which tells a lost follower from a lost request.
+const REPLICATION_WAIT_MAX: Duration = Duration::from_secs(5);
+
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct EndOffsets {
     /// The last stable offset.
@@ -95,8 +98,9 @@ impl Leaders {
         self.refresh().await?;
         self.may_be_stale = false;
         let (name, brokers) = (&self.topics[topic], &self.coordinator.brokers);
-        check("Metadata", name, brokers.cached(name).error.map_or(0, |error| error.code()))?;
-        self.cached_leader(topic).ok_or_else(|| self.no_leader(topic))
+        check("Metadata", name, brokers.cached(name).error.map_or(0, |error| error.code()))
+            .map_err(|error| self.coordinator.record(error))?;
+        self.cached_leader(topic).ok_or_else(|| self.coordinator.record(self.no_leader(topic)))
     }
 
     /// Fetches the end offsets of each topic.
@@ -106,7 +110,7 @@ impl Leaders {
             Err(error) => tracing::debug!(%error, "looking up the leaders again"),
         }
         self.may_be_stale = true;
-        self.ends_once().await
+        self.ends_once().await.map_err(|error| self.coordinator.record(error))
     }
 
     async fn ends_once(&mut self) -> Result<Vec<EndOffsets>, RequestError> {
@@ -140,6 +144,7 @@ impl Leaders {
         for (topic, batch) in unrouted {
             batches.push((self.connection(topic).await?, topic, batch));
         }
+        let replication_wait = REPLICATION_WAIT_MAX.min(self.coordinator.transaction_timeout / 2);
         while let Some(connection) = batches.first().map(|(connection, ..)| Arc::clone(connection)) {
             let together: Vec<_> = batches.extract_if(.., |(to, ..)| Arc::ptr_eq(to, &connection)).collect();
             requests.push(together.iter().map(|(_, topic, _)| *topic).collect());
@@ -150,7 +155,7 @@ impl Leaders {
             let request = ProduceRequest::default()
                 .with_transactional_id(Some(self.coordinator.id()))
                 .with_acks(-1)
-                .with_timeout_ms(i32::try_from(self.coordinator.transaction_timeout.as_millis()).unwrap_or(i32::MAX))
+                .with_timeout_ms(i32::try_from(replication_wait.as_millis()).unwrap_or(i32::MAX))
                 .with_topic_data(together.into_iter().map(data).collect());
             self.in_flight.push_back(connection.send(&request)?);
         }
@@ -180,7 +185,7 @@ impl Leaders {
             let result = response.responses.iter().find(|found| **found.name == **name);
             let result = result.and_then(|found| found.partition_responses.first());
             let result = result.ok_or_else(|| self.no_leader(*topic))?;
-            check("Produce", name, result.error_code)?;
+            check("Produce", name, result.error_code).map_err(|error| self.coordinator.record(error))?;
             Ok(result.base_offset)
         };
         Ok(topics.iter().map(base).collect())

@@ -361,10 +361,13 @@ impl TransactionWriter {
     /// Resends all in-flight batches to the current leaders, oldest first. Brokers deduplicate them by sequence number.
     ///
     /// Gives up after half of the transaction timeout, because the coordinator fences this writer when the timeout
-    /// expires.
+    /// expires. Batches that only wait for replication get the whole timeout, because an abort marker would wait as long.
     async fn resend(&mut self, sending: &SendState, mut error: RequestError) -> Result<(), SendError> {
         let mut lost = Vec::new();
-        while error.is_retriable() && sending.begin.elapsed() < self.coordinator.transaction_timeout / 2 {
+        let timeout = self.coordinator.transaction_timeout;
+        let patience =
+            if error.response_code() == Some(ResponseError::RequestTimedOut) { timeout } else { timeout / 2 };
+        while error.is_retriable() && sending.begin.elapsed() < patience {
             tracing::debug!(partition = %self.partition, %error, "sending again");
             lost.extend(self.in_flight.drain(..).flatten());
             // The original requests may still reach the broker.

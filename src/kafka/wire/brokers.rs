@@ -252,8 +252,12 @@ impl Brokers {
         Ok(found.filter_map(|it| Some((it.name.as_ref()?.to_string(), it.partitions.len().try_into().ok()?))).collect())
     }
 
-    /// Checks that this client may read or write the topics that exist, and can reach their leaders.
-    pub(crate) async fn check_access(self: &Arc<Self>, topics: &[&str], is_writing: bool) -> Result<(), RequestError> {
+    /// Checks that this client may read or write the topics that exist.
+    pub(crate) async fn check_permissions(
+        self: &Arc<Self>,
+        topics: &[&str],
+        is_writing: bool,
+    ) -> Result<(), RequestError> {
         let (operation, what) = if is_writing { (MAY_WRITE, "Produce") } else { (MAY_READ, "Fetch") };
         let response = self.metadata(topics).await?;
         for found in &response.topics {
@@ -267,6 +271,12 @@ impl Brokers {
                 check(what, name, ResponseError::TopicAuthorizationFailed.code())?;
             }
         }
+        Ok(())
+    }
+
+    /// Checks the permissions, and that this client reaches the leaders of the topics.
+    pub(crate) async fn check_access(self: &Arc<Self>, topics: &[&str], is_writing: bool) -> Result<(), RequestError> {
+        self.check_permissions(topics, is_writing).await?;
         let cached: Vec<_> = topics.iter().map(|topic| self.cached(topic)).collect();
         let leaders: BTreeSet<_> = cached.iter().flat_map(|topic| topic.leaders()).collect();
         for leader in leaders {
@@ -282,6 +292,11 @@ impl Brokers {
         }
         let leader = self.refresh(topic).await?.leader(partition).map(str::to_owned);
         leader.ok_or_else(|| RequestError::NoLeader { topic: topic.to_owned(), partition })
+    }
+
+    /// Returns `None` if the broker has left the cluster.
+    pub(crate) fn id_of(&self, address: &str) -> Option<i32> {
+        self.cache.lock().by_id.iter().find(|(_, known)| *known == address).map(|(id, _)| *id)
     }
 
     pub(crate) fn address_of(&self, id: i32) -> Option<String> {

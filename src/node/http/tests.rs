@@ -36,7 +36,7 @@ impl Server {
     fn start_with(options: ServerOptions, tls: Option<Arc<HttpTls>>) -> Self {
         let source = Arc::new(fixture::Fake { view: Mutex::new(fixture::view()), ..Default::default() });
         source.health.set_started();
-        source.health.record_kafka_response();
+        source.health.record_kafka_response(std::time::Instant::now());
         let (end, ended) = oneshot::channel::<()>();
         let (sender, receiver) = std::sync::mpsc::channel();
         let served = Arc::clone(&source);

@@ -1,6 +1,6 @@
 //! Reports to the cluster what the tasks of the partitions have done.
 
-use hotspare_cluster::{KafkaOutage, PromotionOutcome, PromotionResult};
+use hotspare_cluster::{KafkaOutage, PromotionOutcome, PromotionResult, is_kafka_at_fault};
 use hotspare_replica::control::{PartitionEvent, TenureEnd, TenureEvent};
 use hotspare_types::metrics::catalogue::FENCED;
 use hotspare_types::{Epoch, EventId, PartitionId};
@@ -56,8 +56,9 @@ impl Supervisor {
                 let cause = self.fence_cause(partition, epoch, timed_out);
                 self.context.statuses.meters().count(&FENCED, &[&partition.to_string(), cause]);
                 tracing::warn!(%event_id, %partition, %epoch, reason, "fenced");
-                // A transaction that expired during a Kafka outage needs no failover: this node retries in the same epoch.
-                cluster.report_fenced(partition, epoch, had_lasted && KafkaOutage::of(&cluster.view()).is_none());
+                // A transaction that has expired, or that Kafka has held up, needs no failover: this node retries in the same epoch.
+                let is_explained = timed_out || is_kafka_at_fault(&cluster.view(), partition);
+                cluster.report_fenced(partition, epoch, had_lasted && !is_explained);
             }
             TenureEnd::Barred(bar) => {
                 tracing::error!(%event_id, %partition, %epoch, why = bar.why, "must not be active");
@@ -67,7 +68,10 @@ impl Supervisor {
                 report(PromotionResult::Superseded { seen });
                 cluster.report_epoch_seen(partition, seen);
             }
-            TenureEnd::Failed(error) => {
+            TenureEnd::TimedOut(error) if is_kafka_at_fault(&cluster.view(), partition) => {
+                tracing::warn!(%event_id, %partition, %epoch, error, "promotion waits for kafka");
+            }
+            TenureEnd::TimedOut(error) | TenureEnd::Failed(error) => {
                 tracing::error!(%event_id, %partition, %epoch, error, "tenure failed");
                 // No other node would do better without Kafka, so the promotion stays pending and this node retries it.
                 if !KafkaOutage::of(&cluster.view()).is_some_and(KafkaOutage::is_ongoing) {

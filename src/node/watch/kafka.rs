@@ -1,163 +1,192 @@
-//! Monitors Kafka's reachability, the input's partition count and the topic settings.
+//! The one watcher of whether Kafka works for this node. It writes all that a heartbeat says about Kafka.
+//!
+//! A frequent poll of any broker shows quickly that the node is cut off. Slower probes test each broker that the node would need as
+//! an active. The client adds the errors and pauses with which brokers have responded.
+
+mod probes;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use hotspare_kafka::{Log, Topic};
-use hotspare_replica::status::RECENT_PERIOD;
-use hotspare_system::services;
-use hotspare_system::sync::{Mutex, MutexGuard};
-use hotspare_system::thread;
-use hotspare_types::metrics::Meters;
+use hotspare_cluster::NodeReport;
+use hotspare_kafka::{Log, LogError, ProbeTarget, Topic};
+use hotspare_system::sync::Mutex;
+use hotspare_system::{services, thread};
 use hotspare_types::metrics::catalogue::{KAFKA_ERRORS, KAFKA_RTT};
-use hotspare_types::{Problem, ProblemReport, RecentMax};
+use hotspare_types::{Problem, ProblemReport, ReplicaReport, Wait, WaitingOn};
 
+use self::probes::Probes;
+use super::inputs::SharedFindings;
 use crate::health::Health;
-use crate::watch::inputs::SharedFindings;
+use crate::replication::Statuses;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-const OK_WITHIN: Duration = Duration::from_secs(3);
-/// Contact with Kafka counts as interrupted if two responses are further apart than this.
-const GAP: Duration = Duration::from_secs(1);
+const TICK: Duration = Duration::from_millis(250);
 
-/// Polls Kafka four times a second to detect quickly that this node is cut off. Uses its own thread because the request
-/// blocks.
+/// It runs until it is dropped.
 pub(crate) struct KafkaWatch {
     log: Arc<dyn Log>,
+    statuses: Statuses,
     inputs: SharedFindings,
-    partitions: AtomicU32,
-    contact: Mutex<Contact>,
-    problem: Mutex<Option<ProblemReport>>,
+    health: Arc<Health>,
+    /// `failover.stalled_after`.
+    stalled_after: Duration,
+    known: Mutex<Known>,
 }
 
-/// The times of Kafka's responses.
-#[derive(Clone, Copy)]
-struct Contact {
-    last: Instant,
-    /// When Kafka first responded after the last interruption.
-    first: Instant,
-    has_responded: bool,
-    /// The longest recent time between two responses.
-    gap: RecentMax<Instant>,
+#[derive(Default)]
+struct Known {
+    /// The partition count of the only input topic.
+    partitions: Option<u32>,
+    /// The error of the last poll, or the throttling.
+    problem: Option<ProblemReport>,
+    probes: Probes,
 }
 
-impl Contact {
-    fn new(now: Instant) -> Self {
-        let long_ago = now - OK_WITHIN;
-        Self { last: long_ago, first: long_ago, has_responded: false, gap: RecentMax::new(RECENT_PERIOD, long_ago) }
-    }
-
-    fn record(&mut self, at: Instant) {
-        let Some(gap) = at.checked_duration_since(self.last) else { return };
-        if gap > GAP {
-            self.first = at;
-        }
-        // The first gap starts `OK_WITHIN` before the process did. It counts if the node started during an outage.
-        if std::mem::replace(&mut self.has_responded, true) || gap >= 2 * OK_WITHIN {
-            self.gap.record(at, gap);
-        }
-        self.last = at;
-    }
-
-    /// A poll can wait behind other requests to a slow broker. Unless the last poll has failed, their responses count too.
-    fn record_other(&mut self, at: Option<Instant>, problem: Option<Problem>) {
-        if let Some(at) = at.filter(|_| self.has_responded && problem != Some(Problem::KafkaError)) {
-            self.record(at);
-        }
+impl Known {
+    fn has(&self, code: Problem) -> bool {
+        self.problem.as_ref().is_some_and(|problem| problem.code == code)
     }
 }
 
 impl KafkaWatch {
     pub(crate) fn start(
         log: Arc<dyn Log>,
+        statuses: Statuses,
         inputs: SharedFindings,
         health: Arc<Health>,
-        meters: Meters,
+        stalled_after: Duration,
     ) -> std::io::Result<Arc<Self>> {
-        let (contact, partitions) = (Mutex::new(Contact::new(Instant::now())), AtomicU32::new(0));
-        let watch = Arc::new(Self { log, inputs, partitions, contact, problem: Mutex::default() });
+        let watch = Arc::new(Self { log, statuses, inputs, health, stalled_after, known: Mutex::default() });
         let this = Arc::downgrade(&watch);
-        services::spawn_thread("kafka-watch", move || poll(&this, &health, &meters))?;
+        services::spawn("kafka-probes", keep_probing(this.clone()));
+        services::spawn_thread("kafka-watch", move || keep_polling(&this))?;
         Ok(watch)
     }
 
     pub(crate) fn partitions(&self) -> Option<u32> {
-        Some(self.partitions.load(Ordering::Relaxed)).filter(|count| *count > 0)
+        self.known.lock().partitions
     }
 
-    fn refreshed_contact(&self) -> MutexGuard<'_, Contact> {
-        let problem = self.problem.lock().as_ref().map(|problem| problem.code);
-        let mut contact = self.contact.lock();
-        contact.record_other(self.log.responded_at(), problem);
-        contact
+    /// A report with the replicas and the fields about Kafka.
+    pub(crate) fn report(&self, mut replicas: Vec<ReplicaReport>, now: Instant) -> NodeReport {
+        let known = self.known.lock();
+        self.count_other_responses(&known);
+        let mut stalled = Vec::new();
+        for replica in replicas.iter_mut().filter(|it| it.waiting_on.is_some_and(WaitingOn::depends_on_node)) {
+            if known.has(Problem::KafkaThrottled) {
+                replica.waiting_on = Some(WaitingOn::Quota);
+            } else if replica.waiting_ms >= Wait::OUTAGE_MS {
+                self.name_refusal(replica, now);
+                stalled.push(replica.partition);
+            }
+        }
+        let contact = self.health.kafka_contact();
+        NodeReport {
+            kafka_ok: contact.is_ok(now),
+            kafka_age_ms: ms(now - contact.last),
+            kafka_heard_ms: ms(contact.last - contact.first),
+            kafka_gap_ms: ms(contact.gap.get(now)),
+            kafka_problem_code: known.problem.as_ref().map(|problem| problem.code),
+            kafka_problem: known.problem.as_ref().map(|problem| problem.text.clone()),
+            paths: Some(known.probes.report(replicas.iter().map(|replica| replica.partition), &stalled, now)),
+            replicas,
+            ..NodeReport::default()
+        }
     }
 
-    /// The current Kafka error or throttling on this node.
-    pub(crate) fn problem(&self) -> Option<ProblemReport> {
-        self.problem.lock().clone()
+    /// Marks the wait for a commit as refused, if Kafka has responded with an error since it began.
+    fn name_refusal(&self, replica: &mut ReplicaReport, now: Instant) {
+        let Some(refusal) = self.log.refusal(replica.partition) else { return };
+        if replica.waiting_on != Some(WaitingOn::Commit) || ms(now - refusal.at) > replica.waiting_ms {
+            return;
+        }
+        if refusal.is_size_limit {
+            // The replica's own problem has the size of the record.
+            replica.waiting_on = Some(WaitingOn::SizeLimit);
+            return;
+        }
+        replica.waiting_on = Some(WaitingOn::Refused);
+        let code = *replica.problem_code.get_or_insert(Problem::CommitFailed);
+        if matches!(code, Problem::CommitFailed | Problem::KafkaError | Problem::TenureFailed) {
+            replica.problem = Some(refusal.text);
+        }
     }
 
-    fn set_problem(&self, problem: Option<ProblemReport>) {
-        *self.problem.lock() = problem;
+    /// A poll can wait behind other requests to a slow broker. Unless the last poll has failed, their responses count too.
+    fn count_other_responses(&self, known: &Known) {
+        if let Some(at) = self.log.responded_at()
+            && self.health.kafka_contact().has_responded
+            && !known.has(Problem::KafkaError)
+        {
+            self.health.record_kafka_response(at);
+        }
     }
 
-    fn age(&self) -> Duration {
-        self.refreshed_contact().last.elapsed()
+    /// Blocks.
+    fn poll(&self) -> Result<(), LogError> {
+        // One of several input topics says nothing about Kafka as a whole.
+        let topic = if self.inputs.lock().is_some() { Topic::Changelog } else { Topic::Input };
+        let count = self.log.partitions(topic)?;
+        let round_trips = self.log.round_trips();
+        let seconds = round_trips.iter().map(|(broker, time)| (broker.as_str(), time.as_secs_f64()));
+        self.statuses.meters().replace(&KAFKA_RTT, seconds);
+        let mut known = self.known.lock();
+        self.count_other_responses(&known);
+        self.health.record_kafka_response(Instant::now());
+        if known.has(Problem::KafkaError) {
+            tracing::info!("kafka answers again");
+        }
+        known.partitions = if topic == Topic::Input { count } else { None };
+        known.problem = throttling(&self.log.throttled()).map(|text| Problem::KafkaThrottled.report(text));
+        Ok(())
     }
 
-    /// How long contact with Kafka had been uninterrupted at the last response.
-    pub(crate) fn heard_ms(&self) -> u64 {
-        let Contact { last, first, .. } = *self.refreshed_contact();
-        last.duration_since(first).as_millis().try_into().unwrap_or(u64::MAX)
+    fn poll_failed(&self, error: &LogError) {
+        self.statuses.meters().count(&KAFKA_ERRORS, &["queries", error.class()]);
+        let mut known = self.known.lock();
+        if !known.has(Problem::KafkaError) {
+            tracing::warn!(%error, "kafka does not respond, retrying");
+        }
+        known.problem = Some(Problem::KafkaError.report(error.to_string()));
     }
 
-    /// The longest recent time between two responses.
-    pub(crate) fn gap_ms(&self) -> u64 {
-        self.refreshed_contact().gap.get(Instant::now()).as_millis().try_into().unwrap_or(u64::MAX)
-    }
-
-    pub(crate) fn is_ok(&self) -> bool {
-        self.age() < OK_WITHIN
-    }
-
-    pub(crate) fn age_ms(&self) -> u64 {
-        self.age().as_millis().try_into().unwrap_or(u64::MAX)
+    async fn probe_if_due(&self) {
+        let begin = Instant::now();
+        let retired = self.inputs.lock().as_ref().map(|findings| findings.retired.clone()).unwrap_or_default();
+        let mut targets = Vec::new();
+        let mut longest_wait_ms = 0;
+        self.statuses.for_each(|partition, status| {
+            let has_input = self.log.inputs().get(partition).is_none_or(|input| !retired.contains(&input.topic));
+            targets.push(ProbeTarget { partition, has_input, has_alarms: !status.alarms.is_empty() });
+            longest_wait_ms = longest_wait_ms.max(status.waiting.get(begin).map_or(0, |wait| wait.own_ms));
+        });
+        if self.known.lock().probes.is_due(Duration::from_millis(longest_wait_ms), begin) {
+            let round = self.log.probe(&targets, 2 * self.stalled_after).await;
+            self.known.lock().probes.record(round, begin, Instant::now());
+        }
     }
 }
 
-fn poll(watch: &Weak<KafkaWatch>, health: &Health, meters: &Meters) {
-    let mut is_unreachable = false;
+fn keep_polling(watch: &Weak<KafkaWatch>) {
     while let Some(watch) = watch.upgrade() {
         fail::fail_point!("kafka_watch_panic", |_| panic!("failpoint kafka_watch_panic"));
-        let log = &watch.log;
-        // One of several input topics says nothing about Kafka as a whole.
-        let topic = if watch.inputs.lock().is_some() { Topic::Changelog } else { Topic::Input };
-        match log.partitions(topic) {
-            Ok(count) => {
-                watch.refreshed_contact().record(Instant::now());
-                watch.partitions.store(count.filter(|_| topic == Topic::Input).unwrap_or(0), Ordering::Relaxed);
-                health.record_kafka_response();
-                watch.set_problem(throttling(&log.throttled()).map(|text| Problem::KafkaThrottled.report(text)));
-                let round_trips = log.round_trips();
-                let seconds = round_trips.iter().map(|(broker, time)| (broker.as_str(), time.as_secs_f64()));
-                meters.replace(&KAFKA_RTT, seconds);
-                if std::mem::take(&mut is_unreachable) {
-                    tracing::info!("kafka answers again");
-                }
-            }
-            Err(error) => {
-                meters.count(&KAFKA_ERRORS, &["queries", error.class()]);
-                watch.set_problem(Some(Problem::KafkaError.report(error.to_string())));
-                if !std::mem::replace(&mut is_unreachable, true) {
-                    tracing::warn!(%error, "kafka does not respond, retrying");
-                }
-            }
+        if let Err(error) = watch.poll() {
+            watch.poll_failed(&error);
         }
         drop(watch);
-        thread::sleep(POLL_INTERVAL);
+        thread::sleep(TICK);
     }
+}
+
+async fn keep_probing(watch: Weak<KafkaWatch>) {
+    while let Some(watch) = watch.upgrade() {
+        tokio::join!(watch.probe_if_due(), tokio::time::sleep(TICK));
+    }
+}
+
+fn ms(time: Duration) -> u64 {
+    time.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
 /// Describes the quota throttling that brokers apply to this node, if any.
@@ -169,22 +198,4 @@ fn throttling(pauses: &BTreeMap<String, Duration>) -> Option<String> {
             texts.join(", ")
         )
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn other_responses_keep_the_contact_while_a_poll_waits_but_hide_no_outage() {
-        let begin = Instant::now();
-        let (mut contact, at) = (Contact::new(begin), |ms| begin + Duration::from_millis(ms));
-        contact.record(at(0));
-        [900, 1_800, 700].into_iter().for_each(|ms| contact.record_other(Some(at(ms)), None));
-        assert_eq!((contact.first, contact.last), (at(0), at(1_800)));
-        contact.record_other(Some(at(2_000)), Some(Problem::KafkaError));
-        assert_eq!(contact.last, at(1_800));
-        contact.record_other(Some(at(5_000)), None);
-        assert_eq!((contact.first, contact.last), (at(5_000), at(5_000)));
-    }
 }

@@ -64,15 +64,11 @@ impl<M: StateMachine> CommitJob<M> {
                     tracing::warn!(%partition, bytes, "dead letter is too large, its value is left out");
                 }
                 Err(error @ (CommitError::TooLarge { .. } | CommitError::Aborted(_))) => {
-                    let is_too_large = matches!(error, CommitError::TooLarge { .. });
                     let error = self.describe(&error);
                     tracing::warn!(%partition, error, "transaction not committed, trying again");
                     meters.count(&COMMITS, &["aborted"]);
                     meters.count(&KAFKA_ERRORS, &["writer", "abort"]);
-                    self.status.update(|status| {
-                        status.problem = Some(Problem::CommitFailed.report(error));
-                        status.waiting.commit_failed(is_too_large);
-                    });
+                    self.status.update(|status| status.problem = Some(Problem::CommitFailed.report(error)));
                     if self.directives.read(|directive| directive.ending(self.epoch)).is_some() {
                         return Err(TenureEnd::Stopped);
                     }

@@ -358,7 +358,7 @@ impl<M: StateMachine> Tenure<M> {
         Ok(next)
     }
 
-    /// Retries while Kafka is unavailable, until the promotion times out or is cancelled.
+    /// Retries while Kafka is unavailable or denies access, until the promotion times out or is cancelled.
     async fn retry_until_deadline<T, F: Future<Output = Result<T, LogError>>>(
         &self,
         begin: Instant,
@@ -369,8 +369,12 @@ impl<M: StateMachine> Tenure<M> {
             match attempt().await {
                 Ok(done) => return Ok(done),
                 Err(_) if self.ending().is_some() => return Err(TenureEnd::Stopped),
-                Err(LogError::Unavailable(error)) if !self.has_timed_out(begin) => {
-                    self.status.node.meters().count(&KAFKA_ERRORS, &["writer", "retriable"]);
+                Err(error @ (LogError::Unavailable(_) | LogError::Configuration(_))) => {
+                    self.status.node.meters().count(&KAFKA_ERRORS, &["writer", error.class()]);
+                    let error = error.to_string();
+                    if self.has_timed_out(begin) {
+                        return Err(TenureEnd::TimedOut(error));
+                    }
                     // Retries are frequent, so log only when the error changes.
                     if last_error != error {
                         tracing::warn!(partition = %self.partition, epoch = %self.epoch(), error, "promotion waits for kafka");
@@ -393,7 +397,7 @@ impl<M: StateMachine> Tenure<M> {
         let within = self.context.options.promote_timeout;
         if self.has_timed_out(begin) && !standby.is_rebuilding() && self.ending().is_none() {
             let error = format!("the changelog was not {what} within {} ms", within.as_millis());
-            return Err(TenureEnd::Failed(error).into());
+            return Err(TenureEnd::TimedOut(error).into());
         }
         self.follow(standby, CHECK_INTERVAL).await
     }

@@ -93,7 +93,9 @@ impl Lifecycle {
                 self.renew_at =
                     Some(if matches!(self.tenure(now), Some((_, true))) { now } else { now + RESUME_AFTER });
             }
-            Event::TenureEnded(TenureEnd::Fenced { .. } | TenureEnd::Barred(_) | TenureEnd::Failed(_)) => {
+            Event::TenureEnded(
+                TenureEnd::Fenced { .. } | TenureEnd::Barred(_) | TenureEnd::TimedOut(_) | TenureEnd::Failed(_),
+            ) => {
                 self.renew_at = Some(now + RENEW_AFTER);
             }
             Event::Dropped(Dropped::Unusable) => self.state = State::Unusable,

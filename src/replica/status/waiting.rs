@@ -8,8 +8,6 @@ use hotspare_types::{Wait, WaitingOn};
 pub struct Waiting {
     /// Since when a commit has been due.
     commit: Option<Instant>,
-    /// Whether the last attempt at that commit exceeded a size limit.
-    is_too_large: bool,
     /// Since when the response to a fetch has been overdue.
     fetch: Option<Instant>,
     /// Since when the input has been known to have records that no fetch delivers.
@@ -38,13 +36,8 @@ impl Waiting {
         self.commit.get_or_insert(now);
     }
 
-    pub(crate) fn commit_failed(&mut self, is_too_large: bool) {
-        self.is_too_large = is_too_large;
-    }
-
     /// Returns how long the commit was waited for.
     pub(crate) fn committed(&mut self, now: Instant) -> Duration {
-        self.is_too_large = false;
         self.inherited.take_if(|_| self.has_fetched);
         self.commit.take().map_or(Duration::ZERO, |since| now - since)
     }
@@ -82,11 +75,7 @@ impl Waiting {
         let (on, since) =
             waits.into_iter().filter_map(|(on, since)| Some((on, since?))).min_by_key(|(_, since)| *since)?;
         let is_commit = self.commit.is_some_and(|commit| now.saturating_duration_since(commit) >= commit - since);
-        let on = match (is_commit, self.is_too_large) {
-            (true, true) => WaitingOn::SizeLimit,
-            (true, false) => WaitingOn::Commit,
-            (false, _) => on,
-        };
+        let on = if is_commit { WaitingOn::Commit } else { on };
         Some(Wait { on, for_ms: ms(self.inherited.unwrap_or(since).min(since)), own_ms: ms(since) })
     }
 }
@@ -119,8 +108,6 @@ mod tests {
         waiting.commit_due(at(2));
         assert_eq!(waiting.get(at(3)).map(|wait| wait.on), Some(WaitingOn::Input));
         assert_eq!(waiting.get(at(12)), Some(Wait { on: WaitingOn::Commit, for_ms: 12_000, own_ms: 12_000 }));
-        waiting.commit_failed(true);
-        assert_eq!(waiting.get(at(13)).map(|wait| wait.on), Some(WaitingOn::SizeLimit));
         waiting.committed(at(14));
         assert_eq!(waiting.get(at(14)).map(|wait| wait.on), Some(WaitingOn::Input));
     }

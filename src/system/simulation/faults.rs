@@ -28,6 +28,8 @@ pub enum Fault {
     StaleAddress(Cut, bool),
     /// Sets or clears the fault on a host's path to Kafka.
     KafkaPath(HostId, Option<PathFault>),
+    /// Sets or clears the fault of the broker with this number, for all hosts.
+    Broker(u32, Option<BrokerFault>),
     /// Sets the time that a broker needs for each request. Other requests queue meanwhile.
     ServiceTime(Duration),
     /// Sets the pause that a quota imposes on a host for each produce request.
@@ -78,6 +80,28 @@ pub enum PathFault {
     /// Only produce requests, so that no probe finds the fault.
     Produce,
     Fetch,
+    /// No request is lost, but the host's credentials may not write.
+    Credentials,
+}
+
+/// What clients see of the ordinary events in a Kafka cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BrokerFault {
+    /// The broker is dead or paused, and still the leader of its partitions.
+    Silent,
+    /// Its partitions and coordinators move, and refuse requests meanwhile.
+    LeaderChange,
+    /// A follower of its partitions is dead or paused, so produce requests time out.
+    FollowerLost,
+    /// A follower of its transaction log is dead or paused, so the coordinator does not respond.
+    CoordinatorWaits,
+    /// Records are refused, and transaction markers wait.
+    TooFewReplicas,
+}
+
+impl BrokerFault {
+    pub const ALL: [Self; 5] =
+        [Self::Silent, Self::LeaderChange, Self::FollowerLost, Self::CoordinatorWaits, Self::TooFewReplicas];
 }
 
 impl PathFault {

@@ -76,7 +76,10 @@ impl World {
         self.kill(victim, failure.kill_max, watch)
             .map_err(|error| format!("{source} says that {} can be spared, but {error}", NAMES[victim.0]))?;
         let after = self.failovers();
-        if after.iter().any(|(partition, count)| *count > before.get(partition).unwrap_or(&0) + 1) {
+        if after
+            .iter()
+            .any(|(partition, count)| *count > before.get(partition).unwrap_or(&0) + failure.kill_failovers_max)
+        {
             return Err(format!("one kill took the failovers from {before:?} to {after:?}"));
         }
         Ok(())
@@ -129,13 +132,16 @@ impl World {
 
     /// Probes all nodes, as a kubelet does, and counts the ready ones.
     fn probe_readiness(&self) -> usize {
-        let running = self.shape.hosts().filter_map(|host| self.seen(host));
-        let ready = running.filter(|seen| {
-            let (view, now) = (seen.cluster.view(), Instant::now());
-            seen.health.observe(&view, &seen.statuses.all(), &ReadyLimits::of(&self.configs[0]), now);
-            checks(Probe::Ready, &seen.health.facts(&view, now)).iter().all(|check| check.ok)
-        });
-        ready.count()
+        self.shape.hosts().filter(|host| self.readiness(*host).is_ok()).count()
+    }
+
+    pub(super) fn readiness(&self, host: HostId) -> Result<(), String> {
+        let seen = self.seen(host).ok_or("it does not run")?;
+        let view = seen.cluster.view();
+        let now = Instant::now();
+        seen.health.observe(&view, &seen.statuses.all(), &ReadyLimits::of(&self.configs[0]), now);
+        let failed = checks(Probe::Ready, &seen.health.facts(&view, now)).into_iter().find(|check| !check.ok);
+        failed.map_or(Ok(()), |check| Err(check.detail))
     }
 
     /// The nodes that any node says can be spared, each with the source of that claim.
@@ -160,7 +166,7 @@ impl World {
     }
 
     /// The number of failovers of each partition, by the longest history.
-    fn failovers(&self) -> BTreeMap<PartitionId, usize> {
+    pub(super) fn failovers(&self) -> BTreeMap<PartitionId, usize> {
         let histories = self.shape.hosts().filter_map(|host| Some(self.seen(host)?.cluster.history()));
         let is_failover = |it: &HistoryEvent| it.kind == EventKind::Failover && it.result != EventResult::Withheld;
         let mut counts = BTreeMap::new();

@@ -63,6 +63,7 @@ impl World {
             Fault::SlowLink(link, latency) => self.simulation.set_latency(link, latency),
             Fault::StaleAddress(link, is_stale) => self.simulation.set_stale(link, is_stale),
             Fault::KafkaPath(host, fault) => drop(weather.paths.insert(host, fault)),
+            Fault::Broker(number, fault) => drop(weather.brokers.insert(number, fault)),
             Fault::ServiceTime(time) => weather.service_time = time,
             Fault::Quota(pause) => weather.quota_pause = pause,
             Fault::Delay(most) => self.simulation.set_delay_max(most),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hotspare_types::{NodeId, PartitionId, Role};
 
+use crate::blame::own_broken_path;
 use crate::capacity::{Capacity, Need};
 use crate::detector::ms;
 use crate::options::Settings;
@@ -235,7 +236,7 @@ impl<'a> Inventory<'a> {
         settings.rebalance
             && facts.now.saturating_sub(facts.calm_since) >= settings.rebalance_after
             && state.partitions.values().all(|entry| entry.stage == Stage::Confirmed)
-            && facts.kafka_outage().is_none()
+            && facts.kafka_outage().is_none() && !facts.kafka_trouble().blocks_moves()
             // The node's return would undo the moves.
             && self.hosts.values().all(|host| host.status != Status::Restarting)
             // A move would spoil the measurement of a drill.
@@ -283,7 +284,7 @@ fn live_status(facts: &Facts<'_>, node: &Node, report: &NodeReport) -> Status {
     if report.kafka_age_ms >= SUBSTITUTE_AFTER_MS && facts.live_reports().any(is_connected) {
         return Status::Failed;
     }
-    let has_fault = report.raft_stopped() || report.own_broken_path(&facts.live_reports()).is_some();
+    let has_fault = report.raft_stopped() || own_broken_path(report, &facts.live_reports()).is_some();
     if has_fault || node.drain.is_some() || node.leaving.is_some() { Status::Holding } else { Status::Available }
 }
 

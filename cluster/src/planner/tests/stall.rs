@@ -8,7 +8,7 @@ fn healthy(partitions: u32) -> (World, u64) {
     let mut world = World::settled(3, partitions, 1);
     for sim in world.nodes.values_mut() {
         (sim.report.kafka_age_ms, sim.report.kafka_heard_ms, sim.report.kafka_gap_ms) = (10, 60_000, 260);
-        sim.report.paths = Some(Paths::default());
+        sim.report.paths = Some(working());
         for replica in &mut sim.report.replicas {
             replica.commit_age_ms = Some(20);
             replica.waited_ms = if replica.role == Role::Active { 120 } else { 0 };
@@ -16,6 +16,10 @@ fn healthy(partitions: u32) -> (World, u64) {
     }
     let active = world.active(0);
     (world, active)
+}
+
+fn working() -> Paths {
+    Paths { reached: Some(vec![1, 2]), ..Paths::default() }
 }
 
 fn failover_of(world: &World, partition: u32) -> Option<OrderCommand> {
@@ -43,20 +47,20 @@ fn an_active_whose_loop_does_not_turn_is_replaced_as_stuck_with_the_time_it_stoo
 #[test]
 fn waiting_input_is_a_stall_only_if_other_actives_commit() {
     let (mut world, active) = healthy(2);
-    world.replica(active, 0).waiting_ms = 2_999;
-    assert_eq!(failover_of(&world, 0), None, "a leader that has moved waits for its followers");
-    world.replica(active, 0).waiting_ms = 3_500;
+    world.replica(active, 0).waiting_ms = 10_999;
+    assert_eq!(failover_of(&world, 0), None, "Kafka may be about to drop a dead follower");
+    world.replica(active, 0).waiting_ms = 11_500;
     let order = failover_of(&world, 0).unwrap();
     let other = world.active(1);
     assert_eq!(order.reason, Reason::Stalled);
     assert_eq!(
         seen(&order),
-        [format!("n{active} input_waits 3500 ms on commit"), format!("n{} kafka_answers", order.target)]
+        [format!("n{active} input_waits 11500 ms on commit"), format!("n{} kafka_answers", order.target)]
     );
-    assert_eq!(order.waited_ms, Some(3_500));
+    assert_eq!(order.waited_ms, Some(11_500));
     for (node, partition) in [(active, 0), (other, 1)] {
-        world.replica(node, partition).commit_age_ms = Some(3_500);
-        world.replica(node, partition).waiting_ms = 3_500;
+        world.replica(node, partition).commit_age_ms = Some(11_500);
+        world.replica(node, partition).waiting_ms = 11_500;
     }
     assert_eq!(world.plan().commands, [], "nobody commits: to move an active would help nobody");
 }
@@ -64,7 +68,7 @@ fn waiting_input_is_a_stall_only_if_other_actives_commit() {
 /// Replaces the active of partition 0 for a stall that no probe explains.
 fn stall(world: &mut World) {
     let active = world.active(0);
-    world.replica(active, 0).waiting_ms = 3_500;
+    world.replica(active, 0).waiting_ms = 11_500;
     world.commit(world.plan());
     world.replica(active, 0).waiting_ms = 0;
     world.confirm_all();
@@ -76,8 +80,10 @@ fn paths(world: &mut World, node: u64) -> &mut Paths {
 }
 
 fn break_path(world: &mut World, node: u64, for_ms: u64) {
-    let broken = vec![BrokenPath { error: "no route".into(), for_ms, partitions: vec![PartitionId(0)] }];
-    *paths(world, node) = Paths { age_ms: 0, unproven: vec![PartitionId(0)], broken };
+    let broken =
+        vec![BrokenPath { broker: Some(1), error: "no route".into(), for_ms, partitions: vec![PartitionId(0)] }];
+    *paths(world, node) =
+        Paths { unproven: vec![PartitionId(0)], broken, reached: Some(vec![2]), silent: vec![1], ..working() };
 }
 
 #[test]
@@ -91,9 +97,9 @@ fn a_failover_that_has_not_ended_a_stall_is_repeated_only_after_a_minute() {
         replica.inherited_ms = inherited_ms;
         failover_of(&world, 0).is_some_and(|order| order.reason == Reason::Stalled)
     };
-    assert!(!is_successor_replaced(59_999, 3_500));
-    assert!(is_successor_replaced(60_000, 3_500));
-    assert!(is_successor_replaced(6_000, 0), "it has committed input, so this is a new stall");
+    assert!(!is_successor_replaced(59_999, 11_500));
+    assert!(is_successor_replaced(60_000, 11_500));
+    assert!(is_successor_replaced(11_000, 0), "it has committed input, so this is a new stall");
 }
 
 #[test]
@@ -119,9 +125,14 @@ fn an_active_with_a_broken_path_is_replaced_only_by_a_standby_with_a_fresh_proof
     break_path(&mut world, active, 2_000);
     break_path(&mut world, standby, 2_000);
     assert_eq!(failover_of(&world, 0), None, "the broker is at fault");
-    *paths(&mut world, standby) = Paths { age_ms: 2_500, ..Paths::default() };
+    *paths(&mut world, standby) = Paths { age_ms: 2_500, ..working() };
     assert_eq!(failover_of(&world, 0), None, "the proof may be older than the fault");
-    paths(&mut world, standby).age_ms = 500;
+    *paths(&mut world, standby) = Paths { reached: Some(vec![2]), ..working() };
+    assert_eq!(failover_of(&world, 0), None, "the standby has probed another broker");
+    world.nodes.get_mut(&NodeId(standby)).unwrap().report.paths = None;
+    assert_eq!(failover_of(&world, 0), None, "the standby has never probed");
+    world.nodes.get_mut(&NodeId(standby)).unwrap().report.paths = Some(working());
+    assert!(failover_of(&world, 0).is_some());
     stall(&mut world);
     assert_eq!(world.state.history.events.back().unwrap().cause(), "cut_off_from_kafka");
     world.pass(Duration::from_secs(3_600));
@@ -141,12 +152,39 @@ fn a_standby_whose_path_stays_broken_gets_a_substitute() {
 }
 
 #[test]
-fn an_active_whose_record_exceeds_a_size_limit_is_not_replaced() {
+fn an_active_that_kafka_refuses_is_replaced_only_if_its_own_probes_fail() {
     let (mut world, active) = healthy(2);
     world.replica(active, 0).waiting_ms = 60_000;
     assert!(failover_of(&world, 0).is_some());
-    world.replica(active, 0).waiting_on = Some(WaitingOn::SizeLimit);
-    assert_eq!(failover_of(&world, 0), None);
+    for on in [WaitingOn::SizeLimit, WaitingOn::Refused] {
+        world.replica(active, 0).waiting_on = Some(on);
+        assert_eq!(failover_of(&world, 0), None);
+    }
+    break_path(&mut world, active, 1_000);
+    assert!(failover_of(&world, 0).is_some());
+}
+
+#[test]
+fn nothing_is_rebalanced_while_kafka_refuses_commits() {
+    let (mut world, active) = healthy(3);
+    stall(&mut world);
+    world.pass(Duration::from_secs(3_600));
+    for (on, actives) in [(Some(WaitingOn::Refused), 0), (None, 1)] {
+        world.replica(world.active(2), 2).waiting_on = on;
+        world.settle();
+        assert_eq!(world.state.actives_on(NodeId(active)).count(), actives);
+    }
+}
+
+#[test]
+fn a_promotion_does_not_time_out_while_a_broker_is_silent_to_all() {
+    let (mut world, active) = healthy(1);
+    paths(&mut world, active).silent = vec![1];
+    assert_eq!(world.plan().timeouts_suspended, []);
+    for node in 1..=3 {
+        paths(&mut world, node).silent = vec![1];
+    }
+    assert_eq!(world.plan().timeouts_suspended, [PartitionId(0)]);
 }
 
 #[test]
@@ -161,11 +199,11 @@ fn an_active_that_waits_for_the_schema_registry_is_not_replaced() {
 fn a_quota_or_a_queue_on_its_node_is_no_stall() {
     let (mut world, active) = healthy(6);
     let neighbour = (1..6).find(|partition| world.active(*partition) == active).unwrap();
-    world.replica(active, 0).waiting_ms = 3_200;
+    world.replica(active, 0).waiting_ms = 12_200;
     assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled);
-    world.replica(active, neighbour).waited_ms = 2_000;
+    world.replica(active, neighbour).waited_ms = 7_000;
     assert_eq!(failover_of(&world, 0), None, "its node is slow, but commits");
-    world.replica(active, 0).waiting_ms = 6_000;
+    world.replica(active, 0).waiting_ms = 21_000;
     assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled);
     world.replica(active, 0).waiting_on = Some(WaitingOn::Quota);
     assert_eq!(failover_of(&world, 0), None, "a successor has the same quota");
@@ -175,17 +213,17 @@ fn a_quota_or_a_queue_on_its_node_is_no_stall() {
 fn an_active_that_waits_as_long_as_the_others_did_of_late_is_not_replaced() {
     let (mut world, active) = healthy(3);
     let others = [(world.active(1), 1), (world.active(2), 2)];
-    world.replica(active, 0).waiting_ms = 3_200;
+    world.replica(active, 0).waiting_ms = 12_200;
     assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled);
     // An overloaded broker makes all actives commit slowly.
     for (node, partition) in others {
-        world.replica(node, partition).waited_ms = 1_100;
+        world.replica(node, partition).waited_ms = 4_100;
     }
     assert_eq!(world.plan().commands, [], "a successor would wait as long");
-    world.replica(active, 0).waiting_ms = 3_300;
+    world.replica(active, 0).waiting_ms = 12_300;
     assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled, "three times as long is its own trouble");
     world.replica(others[0].0, 1).waited_ms = 100;
-    world.replica(active, 0).waiting_ms = 3_200;
+    world.replica(active, 0).waiting_ms = 12_200;
     assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled, "as good as half of the others are fast");
 }
 
@@ -196,7 +234,7 @@ fn actives_that_hang_on_one_node_do_not_vouch_for_one_another() {
     assert_eq!(here.len(), 2);
     for partition in &here {
         let replica = world.replica(active, *partition);
-        (replica.waiting_ms, replica.commit_age_ms) = (3_200, Some(3_300));
+        (replica.waiting_ms, replica.commit_age_ms) = (12_200, Some(12_300));
     }
     for partition in here {
         assert_eq!(failover_of(&world, partition).unwrap().reason, Reason::Stalled);
@@ -221,16 +259,16 @@ fn idle_partitions_are_not_a_baseline() {
     let (mut world, active) = healthy(2);
     let other = world.active(1);
     (world.replica(other, 1).commit_age_ms, world.replica(other, 1).waited_ms) = (Some(60_000), 0);
-    world.replica(active, 0).waiting_ms = 3_119;
+    world.replica(active, 0).waiting_ms = 10_999;
     assert_eq!(failover_of(&world, 0), None);
-    world.replica(active, 0).waiting_ms = 3_120;
+    world.replica(active, 0).waiting_ms = 11_000;
     assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled);
 }
 
 #[test]
 fn actives_that_have_waited_for_their_markers_are_a_baseline_between_their_commits() {
     let (mut world, active) = healthy(6);
-    world.replica(active, 0).waiting_ms = 6_400;
+    world.replica(active, 0).waiting_ms = 12_400;
     // One active elsewhere is new, and has made its first commit at once.
     let elsewhere: Vec<_> = (1..6).map(|it| (world.active(it), it)).filter(|(node, _)| *node != active).collect();
     for (waited_ms, is_replaced) in [(120, true), (5_000, false)] {
@@ -255,16 +293,16 @@ fn fenced_actives_count_towards_the_baseline() {
 #[test]
 fn the_only_partition_is_compared_with_the_response_times_of_kafka() {
     let (mut world, active) = healthy(1);
-    world.replica(active, 0).waiting_ms = 3_119;
+    world.replica(active, 0).waiting_ms = 10_999;
     assert_eq!(failover_of(&world, 0), None);
-    world.replica(active, 0).waiting_ms = 3_120;
+    world.replica(active, 0).waiting_ms = 11_000;
     let order = failover_of(&world, 0).unwrap();
     assert_eq!(seen(&order).len(), 2, "its own word, and a standby's that hears Kafka: {:?}", seen(&order));
     for sim in world.nodes.values_mut() {
-        sim.report.kafka_gap_ms = 600;
+        sim.report.kafka_gap_ms = 1_000;
     }
     assert_eq!(failover_of(&world, 0), None, "Kafka is slow: a commit takes several answers");
-    world.replica(active, 0).waiting_ms = 7_200;
+    world.replica(active, 0).waiting_ms = 12_000;
     assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled);
     for sim in world.nodes.values_mut() {
         sim.report.kafka_age_ms = 600;

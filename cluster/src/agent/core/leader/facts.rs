@@ -12,7 +12,7 @@ use crate::compat;
 use crate::detector::{Cause, ms};
 use crate::history::Stop;
 use crate::planner::{Facts, LastReport, NodeFacts};
-use crate::probation::Probation;
+use crate::probation;
 use crate::state::State;
 use crate::transport::Heartbeat;
 use crate::view::Liveness;
@@ -48,7 +48,7 @@ impl Leader {
             stuck_after: settings.stuck_after,
             stalled_after: settings.stalled_after,
             nodes,
-            probations: Probation::all(&cx.state.history, cx.wall, settings),
+            probations: probation::processes(&cx.state.history, cx.wall, settings),
             ordered_at: &self.ordered_at,
             withheld_since: &known.findings.withheld_since,
         })
