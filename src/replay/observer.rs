@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use hotspare_config::Config;
@@ -19,6 +19,7 @@ type Client = BaseConsumer<Context>;
 
 /// The maximum number of events in one `poll`.
 const EVENTS_MAX: usize = 1024;
+const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// A `read_committed` consumer that joins no consumer group and commits no offsets.
 pub struct Observer {
@@ -104,7 +105,11 @@ impl Topics for Observer {
         times
             .add_partition_offset(position.0, position.1, rdkafka::Offset::Offset(time_ms.max(0)))
             .map_err(log_error)?;
-        let found = self.queries.offsets_for_times(times, self.timeout).map_err(log_error)?;
+        let found = at_leader(&self.queries, &name, self.timeout, || {
+            let found = self.queries.offsets_for_times(times.clone(), self.timeout)?;
+            found.elements().iter().try_for_each(|element| element.error())?;
+            Ok(found)
+        })?;
         match found.find_partition(position.0, position.1).map(|found| found.offset()) {
             Some(rdkafka::Offset::Offset(offset)) => Ok(Offset(offset)),
             // No record is newer than the requested time.
@@ -218,22 +223,51 @@ fn bounds(
     partition: PartitionId,
     timeout: Duration,
 ) -> Result<(Offset, Offset), LogError> {
-    let fetch = || client.fetch_watermarks(topic, number(partition), timeout);
-    // librdkafka caches a missing leader for minutes, so refresh the metadata before retrying.
-    let found = match fetch() {
-        Err(error) if error.rdkafka_error_code() == Some(RDKafkaErrorCode::UnknownPartition) => {
-            let metadata = client.fetch_metadata(Some(topic), timeout).map_err(log_error)?;
-            // An authorization failure also appears as an unknown partition.
-            let mut codes = metadata.topics().iter().filter_map(|found| found.error());
-            if let Some(error) = codes.find_map(|code| forbidden("Fetch", topic, code as i32)) {
-                return Err(error);
-            }
-            fetch()
-        }
-        found => found,
-    };
-    let (first, end) = found.map_err(log_error)?;
+    let (first, end) =
+        at_leader(client, topic, timeout, || client.fetch_watermarks(topic, number(partition), timeout))?;
     Ok((Offset(first), Offset(end)))
+}
+
+/// Repeats a lookup while the partition's leader moves, until the timeout.
+fn at_leader<T>(
+    client: &Client,
+    topic: &str,
+    timeout: Duration,
+    look_up: impl Fn() -> Result<T, KafkaError>,
+) -> Result<T, LogError> {
+    let begin = Instant::now();
+    loop {
+        let error = match look_up() {
+            Err(error) if may_have_moved(&error) && begin.elapsed() < timeout => error,
+            result => return result.map_err(log_error),
+        };
+        std::thread::sleep(RETRY_AFTER);
+        // librdkafka caches a leader, or its absence, for minutes.
+        let Ok(metadata) = client.fetch_metadata(Some(topic), timeout) else { continue };
+        // A missing or forbidden topic also appears as an unknown partition.
+        if let Some(code) = metadata.topics().iter().find_map(|found| found.error())
+            && RDKafkaErrorCode::from(code) != RDKafkaErrorCode::LeaderNotAvailable
+        {
+            return Err(forbidden("Fetch", topic, code as i32).unwrap_or_else(|| log_error(error)));
+        }
+    }
+}
+
+fn may_have_moved(error: &KafkaError) -> bool {
+    use RDKafkaErrorCode as Code;
+    matches!(
+        error.rdkafka_error_code(),
+        Some(
+            Code::UnknownPartition
+                | Code::NotLeaderForPartition
+                | Code::LeaderNotAvailable
+                | Code::FencedLeaderEpoch
+                | Code::UnknownLeaderEpoch
+                | Code::OffsetNotAvailable
+                | Code::ReplicaNotAvailable
+                | Code::BrokerTransportFailure
+        )
+    )
 }
 
 fn number(partition: PartitionId) -> i32 {
