@@ -30,8 +30,6 @@ pub struct TypicalFailover {
 /// Statistics of the history at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Statistics {
-    /// Failovers of any reason.
-    pub failover: Option<TypicalFailover>,
     pub killed: Option<TypicalFailover>,
     pub silent: Option<TypicalFailover>,
     pub switchover_pause_ms: Option<f64>,
@@ -76,7 +74,6 @@ impl Statistics {
         let failovers = || failed().filter_map(slowest);
         let last: BTreeMap<_, _> = outages.iter().map(|outage| (outage.kind, outage)).collect();
         Self {
-            failover: typical(failovers()),
             killed: typical(failovers().filter(|event| event.reason == Reason::ProcessDead)),
             silent: typical(failovers().filter(|event| event.reason == Reason::Silent)),
             switchover_pause_ms: typical_pause_ms(events.iter().copied()),

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_cluster::View;
+use hotspare_cluster::{TypicalFailover, View};
 
 use crate::document::{PartitionDoc, PredictedDoc, SettingsDoc};
 
@@ -54,7 +54,7 @@ pub fn predict(view: &View, partitions: &[PartitionDoc], settings: &SettingsDoc)
     };
     let history = &view.statistics;
     let built_in = |phases: &[(&str, f64)]| phases.iter().map(|(_, ms)| ms).sum::<f64>();
-    let measured = history.failover.map(|typical| typical.promotion_ms);
+    let measured = history.killed.map(|typical| typical.promotion_ms);
     let promotion = measured.unwrap_or_else(|| built_in(&PROMOTION_MS));
     // The old active keeps working during the first phase of a switchover.
     let switchover = history.switchover_pause_ms.or(measured).unwrap_or_else(|| built_in(&PROMOTION_MS[1..]));
@@ -74,7 +74,7 @@ pub fn predict(view: &View, partitions: &[PartitionDoc], settings: &SettingsDoc)
     let node = |partition: &PartitionDoc| partition.active.as_ref().map(|active| active.node_id);
     partitions.iter().filter_map(node).for_each(|node| *actives.entry(node).or_default() += 1);
     // A measured time is that of the slowest partition already.
-    let queueing = |partition: &PartitionDoc| {
+    let queueing = |partition: &PartitionDoc, measured: Option<TypicalFailover>| {
         node(partition).filter(|_| measured.is_none()).map_or(0.0, |node| queueing_ms(actives[&node]))
     };
     (!partitions.is_empty()).then(|| PredictedDoc {
@@ -82,13 +82,19 @@ pub fn predict(view: &View, partitions: &[PartitionDoc], settings: &SettingsDoc)
             let estimate = DETECT_KILLED_MS + elect(partition) + promotion;
             Some(
                 history.killed.map_or(estimate, |typical| typical.total_ms)
-                    + queueing(partition)
+                    + queueing(partition, history.killed)
                     + catch_up_ms(partition, true)?,
             )
         }),
-        silent: worst(&|partition| Some(silent(partition) + queueing(partition) + catch_up_ms(partition, true)?)),
+        silent: worst(&|partition| {
+            Some(
+                silent(partition)
+                    + queueing(partition, history.silent.or(history.killed))
+                    + catch_up_ms(partition, true)?,
+            )
+        }),
         switchover: worst(&|partition| Some(switchover + catch_up_ms(partition, false)?)),
-        measured_failovers: history.failover.map_or(0, |typical| typical.samples),
+        measured_failovers: history.killed.iter().chain(&history.silent).map(|typical| typical.samples).sum(),
     })
 }
 
@@ -173,6 +179,15 @@ mod tests {
         let first = prediction_from(Reason::ProcessDead, Phases::default(), &[700.0]);
         assert_eq!((first.killed, first.silent, first.measured_failovers), (Some(700.0), Some(1_010.0), 1));
         near(prediction_from(Reason::ProcessDead, Phases::default(), &[500.0, 1_000.0, 640.0]).killed, 640.0);
+    }
+
+    #[test]
+    fn only_kills_predict_a_kill() {
+        let built_in = prediction_after(|_| {});
+        for reason in [Reason::Stalled, Reason::PromotionFailed, Reason::EpochJump] {
+            assert_eq!(prediction_from(reason, Phases::default(), &[6_800.0]), built_in);
+        }
+        assert_eq!(prediction_from(Reason::Silent, Phases::default(), &[6_800.0]).killed, built_in.killed);
     }
 
     #[test]
