@@ -36,6 +36,10 @@ pub fn can_stop(view: &View, slots: &[Slot]) -> Result<Vec<String>, String> {
     let reports = view.live_reports();
     let unusable = reports.flat_map(|report| &report.warnings).filter(|it| it.code == Problem::CertificateUnusable);
     objections.extend(unusable.map(|warning| warning.text.clone()));
+    let leaving_reports =
+        view.live_nodes().filter(|node| leaving.contains(&node.node_id)).flat_map(|node| &node.report);
+    let invalid = leaving_reports.flat_map(|report| &report.warnings).filter(|it| it.code == Problem::ConfigInvalid);
+    objections.extend(invalid.map(|warning| warning.text.clone()));
     for partition in &view.partitions {
         let holders = partition.active.into_iter().chain(partition.standbys.iter().copied());
         if !holders.into_iter().any(|node| leaving.contains(&node)) {

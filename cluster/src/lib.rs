@@ -65,5 +65,5 @@ pub use quorum::{Contact, are_cut_off, has_quorum, is_majority_stopped, judge_vo
 pub use raft::is_raft_panic;
 pub use readings::{READINGS_SAMPLE_MIN, ReadingCounts, RecentReadings, RefusingPartitions};
 pub use recover::{RecoverError, RecoveryResult, Survivor};
-pub use report::{HandoverMessage, HandoverStep, NodeReport, PromotionOutcome, PromotionResult, Replicas};
+pub use report::{ConfigState, HandoverMessage, HandoverStep, NodeReport, PromotionOutcome, PromotionResult, Replicas};
 pub use view::{Liveness, NodeView, PartitionView, View, WithheldView};

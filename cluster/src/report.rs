@@ -5,6 +5,7 @@ use hotspare_types::{
     CheckpointChunk, ChunkRequest, Epoch, IncidentReport, InputPartition, NodeId, Offset, PartitionId, Problem,
     ProblemReport, PromotionPhases, ReplicaReport,
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::capacity::Capacity;
@@ -88,6 +89,9 @@ pub struct NodeReport {
     /// The hash of the aggregation settings in the node's configuration file, if they differ. Absent before format level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub configured_hash: Option<u64>,
+    /// Absent before format level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config: Option<ConfigState>,
     /// The hash of the settings that must match on all nodes, or 0 if not reported.
     #[serde(default)]
     pub config_hash: u64,
@@ -133,6 +137,19 @@ pub struct NodeReport {
     /// The members whose responses come too late to renew the lease of a Raft leader.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub too_distant: Vec<NodeId>,
+}
+
+/// How a node's configuration, with the files that it names, compares with what is in effect. The last value that applies counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ConfigState {
+    Same,
+    /// A setting has changed that the node reads only at its start.
+    NeedsRestart,
+    /// A setting differs that `hotspare config apply` changes.
+    Differs,
+    /// The node could not start again.
+    Invalid,
 }
 
 impl NodeReport {

@@ -5,7 +5,7 @@ use std::fmt;
 use std::ops::Deref;
 
 pub use hotspare_cluster::PartitionState;
-use hotspare_cluster::{NodeView, Operation, Outage, Pause, WithheldView};
+use hotspare_cluster::{ConfigState, NodeView, Operation, Outage, Pause, WithheldView};
 use hotspare_types::delivery::DeliveryReport;
 use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Problem, Role, Severity, Slot, Wait, WallTime};
 use schemars::JsonSchema;
@@ -346,6 +346,9 @@ pub struct NodeDoc {
     /// ignored.
     #[serde(default)]
     pub settings_differ: bool,
+    /// How the node's configuration files compare with what is in effect; null before format level 8.
+    #[serde(default)]
+    pub config: Option<ConfigState>,
     /// The versions of the aggregation rules that the node supports; null before format level 5.
     #[serde(default)]
     pub rules: Option<String>,

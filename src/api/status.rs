@@ -161,6 +161,7 @@ fn node_doc(node: &NodeView, view: &View) -> NodeDoc {
         semantics_hash: report.map(|report| format!("{:016x}", report.semantics_hash)),
         rules: report.map(|report| report.rules.clone()).filter(|rules| !rules.is_empty()),
         settings_differ: report.is_some_and(|report| report.settings_differ),
+        config: report.and_then(|report| report.config),
         config_hash: report.map(|report| format!("{:016x}", report.config_hash)),
         stop_objections: can_stop(view, std::slice::from_ref(&node.slot)).ok(),
         replicas,

@@ -56,6 +56,7 @@ pub struct Config {
     path: Option<PathBuf>,
     /// The `--set` flags.
     sets: Vec<String>,
+    validator: PropertyValidator,
     sections: Sections,
     semantics: Arc<Semantics>,
     effective_settings: Vec<EffectiveSetting>,
@@ -94,7 +95,7 @@ impl Config {
 
     /// Loads the same file again, with the same flags and the environment of the process.
     pub fn reload(&self) -> Result<Self, ConfigErrors> {
-        load(self.path(), std::env::vars(), &self.sets)
+        load_with_validator(self.path(), std::env::vars(), &self.sets, self.validator)
     }
 
     /// A copy with different compiled `[input]`, `[window]` and `[output]` settings.
@@ -306,6 +307,7 @@ fn load_text(
             Ok(Config {
                 path,
                 sets: sets.to_vec(),
+                validator,
                 sections,
                 semantics: Arc::new(semantics),
                 effective_settings: settings,

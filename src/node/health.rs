@@ -3,13 +3,13 @@
 mod kafka_contact;
 pub(crate) mod readiness;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use hotspare_api::health::ProbeFacts;
-use hotspare_cluster::{Contact, View, kafka_obstacle};
+use hotspare_cluster::{ConfigState, Contact, View, kafka_obstacle};
 use hotspare_system::sync::{Mutex, MutexGuard};
-use hotspare_types::{PartitionId, ProblemReport};
+use hotspare_types::{PartitionId, Problem, ProblemReport};
 
 use self::kafka_contact::KafkaContact;
 pub use self::readiness::ReadyLimits;
@@ -34,7 +34,7 @@ struct ProcessState {
     stopping: bool,
     kafka: KafkaContact,
     topics: Option<String>,
-    configured_hash: u64,
+    config: LoadedConfig,
     leader_seen: bool,
     /// Whether the node has once been counted while it had contact with all running members.
     was_connected: bool,
@@ -46,6 +46,37 @@ struct ProcessState {
     readiness: Readiness,
     state_bytes: u64,
     state_bytes_max: u64,
+}
+
+/// What the last load of the node's configuration has found.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LoadedConfig {
+    /// The hash of `[input]`, `[window]`, `[output]` and `[[alarm]]` at the last valid load.
+    pub(crate) settings_hash: u64,
+    /// The changed keys that take effect at a restart.
+    pub(crate) restart_keys: BTreeSet<String>,
+    /// Why the node could not start again.
+    pub(crate) errors: Option<String>,
+}
+
+impl LoadedConfig {
+    /// It leaves out the errors, because they may quote secrets and the status may be open to all.
+    pub(crate) fn problem(&self, slot: &str) -> Option<ProblemReport> {
+        self.errors.as_ref()?;
+        Some(Problem::ConfigInvalid.report(format!("the configuration of {slot} is invalid, so the node could not start again. Repair: correct the errors that its log names")))
+    }
+
+    pub(crate) fn state(&self, settings_differ: bool) -> ConfigState {
+        if self.errors.is_some() {
+            ConfigState::Invalid
+        } else if settings_differ {
+            ConfigState::Differs
+        } else if self.restart_keys.is_empty() {
+            ConfigState::Same
+        } else {
+            ConfigState::NeedsRestart
+        }
+    }
 }
 
 /// A reason to be unready, and when it takes effect.
@@ -71,7 +102,7 @@ impl Default for Health {
             stopping: false,
             kafka: KafkaContact::new(Instant::now()),
             topics: None,
-            configured_hash: 0,
+            config: LoadedConfig::default(),
             leader_seen: false,
             was_connected: false,
             peers: Obstacle::default(),
@@ -136,14 +167,12 @@ impl Health {
         self.kafka_contact_age() > KAFKA_SILENCE
     }
 
-    /// The hash of `[input]`, `[window]`, `[output]` and `[[alarm]]` as they stand in the node's file now.
-    #[must_use]
-    pub fn configured_hash(&self) -> u64 {
-        self.lock().configured_hash
+    pub(crate) fn config(&self) -> LoadedConfig {
+        self.lock().config.clone()
     }
 
-    pub fn set_configured_hash(&self, hash: u64) {
-        self.lock().configured_hash = hash;
+    pub(crate) fn set_config(&self, config: LoadedConfig) {
+        self.lock().config = config;
     }
 
     /// Time since the periodic liveness task last ran on the async runtime.

@@ -44,7 +44,7 @@ use tokio::task::JoinHandle;
 use watch::inputs::{InputFindings, InputWatch, SharedFindings};
 use watch::kafka::KafkaWatch;
 
-use crate::health::Health;
+use crate::health::{Health, LoadedConfig};
 use crate::http::{App, Auth};
 use crate::replication::Statuses;
 
@@ -111,7 +111,8 @@ impl Replicas for Reporter {
         });
         self.statuses.set_memory_tight(sizes.is_memory_tight());
         let machine = &self.config.node.machine;
-        let configured_hash = self.health.configured_hash();
+        let loaded = self.health.config();
+        let configured_hash = loaded.settings_hash;
         let settings_differ = in_force.iter().any(|hash| *hash != configured_hash);
         let inputs = self.inputs.lock().clone();
         let inputs =
@@ -120,6 +121,7 @@ impl Replicas for Reporter {
             warnings: [
                 capacity::warnings(&self.config.node.slot, limits.into_iter(), sizes.memory_usage()),
                 inputs.warnings,
+                Vec::from_iter(loaded.problem(&self.config.node.slot)),
                 self.health.certificate_problems(),
             ]
             .concat(),
@@ -130,6 +132,7 @@ impl Replicas for Reporter {
             semantics_hash: in_force.first().copied().unwrap_or(configured_hash),
             rules: hotspare_windows::settings::program_rules(),
             settings_differ,
+            config: Some(loaded.state(settings_differ)),
             configured_hash: settings_differ.then_some(configured_hash),
             config_hash: self.config_hash,
             disk_problem_code: disk_failed.is_some().then_some(Problem::CheckpointFailed),
@@ -212,7 +215,7 @@ async fn run(config: Config) -> Result<(), NodeError> {
     let certificates = certificates::Watch::new(&config, tls, http_tls, Arc::clone(&health), meters);
     services::spawn("certificates", certificates.run(hangup));
     services::spawn("move-watch", watch::moves::run(cluster.clone(), parts.context.statuses.clone()));
-    watch::config::start(Arc::clone(&config), Arc::clone(&health))?;
+    watch::config::start(Arc::clone(&config), Arc::clone(&health), check_files)?;
     services::spawn("liveness", record_runtime_ticks(Arc::clone(&health), http_ended));
     health.set_started();
     tracing::info!(slot = config.node.slot, version = env!("CARGO_PKG_VERSION"), "node started");
@@ -226,6 +229,13 @@ async fn run(config: Config) -> Result<(), NodeError> {
     result
 }
 
+/// Loads the certificates and secrets without which [`run`] fails.
+fn check_files(config: &Config) -> Result<(), NodeError> {
+    hotspare_admin::peer_tls::load(config)?;
+    certificates::http(config)?;
+    Ok(config.kafka_options().check()?)
+}
+
 /// Starts the control plane and the Kafka monitors that feed its heartbeats.
 async fn start_control_plane(
     config: &Config,
@@ -237,7 +247,7 @@ async fn start_control_plane(
     let (statuses, devices) = (Statuses::default(), devices::Devices::default());
     let findings: SharedFindings =
         Arc::new(Mutex::new(config.semantics().has_several_topics().then(InputFindings::default)));
-    health.set_configured_hash(config.semantics().settings_hash());
+    health.set_config(LoadedConfig { settings_hash: config.semantics().settings_hash(), ..LoadedConfig::default() });
     let alarms = Arc::new(alarm_source::AlarmSource { statuses: statuses.clone(), log: Arc::clone(&log) });
     let reporter = Reporter {
         delivery: Delivery::start(config, alarms, statuses.meters())?,

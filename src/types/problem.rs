@@ -91,6 +91,7 @@ problems! {
     KafkaThrottled: Degraded, "kafka-throttles-a-node";
     TopicSettingWrong: Degraded, "hotsparetopicsettingwrong";
     ConfigMismatch: Degraded, "hotspareconfigmismatch";
+    ConfigInvalid: Degraded, "hotspareconfigmismatch";
     NoLeader: Degraded, "hotsparenoquorum";
     NoQuorum: Degraded, "hotsparenoquorum";
     Isolated: Degraded, "hotsparenoquorum";

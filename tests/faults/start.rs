@@ -123,3 +123,30 @@ fn an_input_topic_that_is_missing_is_waited_for() {
     cluster.broker.produce(&cluster.topic, &Workload::new(21, 2).chunk(100));
     cluster.wait_clean();
 }
+
+#[test]
+fn a_node_reports_its_whole_configuration_and_may_not_stop_with_an_invalid_one() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let schema = folder.path().join("reading.avsc");
+    let avro =
+        |value: &str| format!(r#"{{"type":"record","name":"R","fields":[{{"name":"value","type":"{value}"}}]}}"#);
+    std::fs::write(&schema, avro("long")).expect("a file");
+    let mut cluster = TestCluster::start(3, 3, &format!("input.format = 'avro'\ninput.schema.file = {schema:?}"));
+    let file = cluster.nodes[1].config.clone();
+    let good = std::fs::read_to_string(&file).expect("a file");
+    for (path, text, state) in [
+        (&file, format!("graze = 1\n{good}"), "invalid"),
+        (&file, format!("traces.endpoint = 'http://127.0.0.1:1/'\n{good}"), "needs_restart"),
+        (&file, good, "same"),
+        (&schema, avro("double"), "differs"),
+        (&schema, avro("dubble"), "invalid"),
+    ] {
+        std::fs::write(path, text).expect("a file");
+        cluster.wait_until(state, WITHIN, |cluster| {
+            let status = cluster.nodes[0].status()?;
+            let node = status["nodes"].as_array()?.iter().find(|node| node["slot"] == cluster.nodes[1].slot)?;
+            let is_blocked = node["stop_objections"].to_string().contains("could not start again");
+            (node["config"] == state && is_blocked == (state == "invalid")).then_some(())
+        });
+    }
+}

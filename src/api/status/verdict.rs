@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use hotspare_cluster::{
-    Incident, InputStall, Liveness, PartitionView, Pause, View, active_wait, are_cut_off, has_quorum, input_stall,
-    is_majority_stopped, partition_problem, partition_state, reseeding_node,
+    ConfigState, Incident, InputStall, Liveness, PartitionView, Pause, View, active_wait, are_cut_off, has_quorum,
+    input_stall, is_majority_stopped, partition_problem, partition_state, reseeding_node,
 };
 use hotspare_types::{IncidentKind, PartitionId, Problem, ProblemReport, Wait};
 
@@ -45,6 +45,7 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     nodes(document, &mut findings);
     peer_links(&snapshot.view, &mut findings);
     other_settings(&snapshot.view, &mut findings);
+    findings.extend(pending_restarts(&snapshot.view));
     replicas(document, snapshot, &mut findings);
     findings.extend(snapshot.view.problems.iter().map(|problem| Finding::new(problem.code, problem.text.clone())));
     let live = snapshot.view.live_nodes();
@@ -354,6 +355,18 @@ fn other_settings(view: &View, findings: &mut Vec<Finding>) {
         let text = format!("[input], [window] or [output] in the configuration of {} {advice}", slots.join(", "));
         findings.push(Finding::new(Problem::ConfigMismatch, text));
     }
+}
+
+fn pending_restarts(view: &View) -> Option<Finding> {
+    let pending = view
+        .live_nodes()
+        .filter(|node| node.report.as_ref().is_some_and(|it| it.config == Some(ConfigState::NeedsRestart)));
+    let slots: Vec<_> = pending.map(|node| node.slot.0.as_str()).collect();
+    if slots.is_empty() {
+        return None;
+    }
+    let text = format!("changes in the configuration of {} need a restart; the log names the keys", slots.join(", "));
+    Some(Finding { health: HealthState::Ok, ..Finding::new(Problem::ConfigMismatch, text) })
 }
 
 fn replicas(document: &StatusDoc, snapshot: &Snapshot, findings: &mut Vec<Finding>) {

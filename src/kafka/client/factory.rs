@@ -38,10 +38,7 @@ impl ClientFactory {
     pub(super) fn new(options: KafkaOptions) -> Result<Self, LogError> {
         let brokers = |kind| Brokers::new(Access::new(Arc::clone(&options.clients), kind), options.operation_timeout);
         let (reading, writing) = (brokers(ClientKind::Consumer), brokers(ClientKind::Producer));
-        for brokers in [&reading, &writing] {
-            brokers.access.settings()?.check()?;
-        }
-        options.compressor()?;
+        options.check()?;
         Ok(Self {
             options,
             reading,

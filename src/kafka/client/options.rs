@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use hotspare_types::PartitionId;
 
+use crate::auth::access::Access;
 use crate::auth::access::first_set;
 use crate::consumer::reader::ReaderLimits;
 use crate::consumer::session::SessionOptions;
@@ -51,6 +52,14 @@ pub struct KafkaOptions {
 }
 
 impl KafkaOptions {
+    /// Validates the properties and the files that they name, without connecting.
+    pub fn check(&self) -> Result<(), LogError> {
+        for kind in [ClientKind::Consumer, ClientKind::Producer] {
+            Access::new(Arc::clone(&self.clients), kind).settings()?.check()?;
+        }
+        self.compressor().map(drop)
+    }
+
     pub(crate) fn transactional_id(&self, partition: PartitionId) -> String {
         format!("{}-{partition}", self.cluster)
     }

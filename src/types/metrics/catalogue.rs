@@ -125,7 +125,7 @@ catalogue! {
     BUILD_INFO = "build_info", Gauge, Node, ["version": ANY, "commit": ANY], "Constant 1; version and commit of the binary.";
     NODE_INFO = "node_info", Gauge, Node, ["node_id": ANY, "store_uuid": ANY, "zone": ANY], "Constant 1; the node's identity.";
     CONFIG_INFO = "config_info", Gauge, Node, ["hash": ANY, "semantics_hash": ANY], "Constant 1; hashes of the cluster-wide settings and of the aggregation settings.";
-    CONFIG_MISMATCH = "config_mismatch", Gauge, Node, [], "1 if a live node differs in a setting that must be equal on all nodes.";
+    CONFIG_MISMATCH = "config_mismatch", Gauge, Node, [], "1 if a live node differs in a setting that must be equal on all nodes, or its configuration is invalid.";
 
     FAILOVERS = "failovers_total", Counter, History, ["kind": KINDS, "reason": REASONS, "result": RESULTS], "Failovers and switchovers that have ended.";
     FAILOVER_DURATION = "failover_duration_seconds", Histogram(TOTAL_BOUNDS_S), History, ["kind": KINDS, "reason": REASONS], "Downtime of each partition in successful failovers and switchovers.";

@@ -1,6 +1,6 @@
 //! Metrics of this process, its configuration and its Kafka clients.
 
-use hotspare_cluster::Liveness;
+use hotspare_cluster::{ConfigState, Liveness};
 use hotspare_system::log_sink::LogSink;
 use hotspare_types::invariants;
 use hotspare_types::metrics::catalogue as all;
@@ -36,7 +36,10 @@ fn identity(page: &mut Page, facts: &ScrapeInput<'_>) {
     });
     let differs = |node: &hotspare_cluster::NodeView| {
         let reported = node.report.as_ref().map_or(0, |report| report.config_hash);
-        let has_other_rules = node.report.as_ref().is_some_and(|report| report.settings_differ);
+        let has_other_rules = node
+            .report
+            .as_ref()
+            .is_some_and(|report| report.settings_differ || report.config == Some(ConfigState::Invalid));
         node.state == Liveness::Live && (has_other_rules || (reported != 0 && reported != settings.config_hash))
     };
     page.one(&all::CONFIG_MISMATCH, Some(flag(view.nodes.iter().any(differs))));
