@@ -132,8 +132,8 @@ impl KafkaLog {
     ) -> Result<(FenceResult, bool), LogError> {
         for attempt in 0..ABORT_ATTEMPTS {
             let open = WRITTEN_TOPICS.iter().copied().zip(&ends).filter(|(_, end)| end.stable < end.high_watermark);
-            let open: Vec<_> = open.map(|(topic, _)| topic).collect();
-            if is_fence_complete(&open, attempt) {
+            let (open, open_ends): (Vec<_>, Vec<_>) = open.unzip();
+            if is_fence_complete(&open, attempt) || self.have_only_begun(partition, &open, &open_ends).await {
                 let changelog_end = Offset(ends[0].stable);
                 return Ok((FenceResult { writer: Box::new(writer), changelog_end }, attempt == 0));
             }
@@ -145,6 +145,19 @@ impl KafkaLog {
             "fencing {id}: a transaction stays open. Repair: if it does not end, find it with kafka-transactions.sh find-hanging \
              and abort it"
         )))
+    }
+
+    /// Whether the open transactions have no record. In Redpanda, the new writer's own early begin takes an offset.
+    async fn have_only_begun(&self, partition: PartitionId, topics: &[Topic], ends: &[&EndOffsets]) -> bool {
+        if ends.iter().any(|end| end.high_watermark != end.stable + 1) {
+            return false;
+        }
+        let from: Vec<_> = topics.iter().zip(ends).map(|(topic, end)| (*topic, Offset(end.stable))).collect();
+        let Ok(chunks) = self.read_back(partition, &from).await else { return false };
+        chunks
+            .iter()
+            .zip(ends)
+            .all(|(chunk, end)| !chunk.is_denied && chunk.entries.is_empty() && chunk.end.0 == end.high_watermark)
     }
 
     fn named<'a>(&'a self, from: &[(Topic, Offset)]) -> Vec<(&'a str, Offset)> {

@@ -23,6 +23,7 @@
 //! - a topic that refuses fetches or writes, while everything else works;
 //! - the errors and delays of leader changes, lost followers and too few in-sync replicas, as the [`World`] chooses them;
 //! - leader epochs, and log truncation, which also rolls back the producer state (KIP-101, KIP-320);
+//! - on request, the offsets of Redpanda that no fetch returns;
 //! - lost requests, lost responses and outages;
 //! - requests of a producer that arrive late, after the producer has repeated them (KAFKA-17754).
 //!

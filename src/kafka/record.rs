@@ -111,6 +111,21 @@ pub enum Topic {
 }
 
 impl Topic {
+    /// Whether this many offsets at the end of a partition count as empty, if its leader returns nothing for them.
+    ///
+    /// Redpanda has such offsets: the begin of a transaction, and markers that compaction has removed. Apache Kafka returns nothing
+    /// only while tiered storage is slow, and then records must not be skipped. It never tiers the compacted changelog, and in the
+    /// other written topics the last offset is a marker.
+    #[must_use]
+    pub fn may_hide(self, offsets: i64) -> bool {
+        let max = match self {
+            Self::Input => 0,
+            Self::Changelog => 8,
+            Self::Output | Self::DeadLetters | Self::Alarms => 1,
+        };
+        (1..=max).contains(&offsets)
+    }
+
     /// The topics to which an active writes.
     #[must_use]
     pub const fn written(has_alarms: bool) -> &'static [Self] {

@@ -228,6 +228,9 @@ impl Auditor<'_> {
                 return Ok(ScanEnd::TooManyForeignRecords);
             }
             chunk = self.chunk(topic, next).await?;
+            if chunk.next == next && chunk.end >= end && topic.may_hide(end.0 - next.0) {
+                chunk.next = end;
+            }
             // An empty fetch before the expected end does not prove a loss: the high watermark of a new leader may lag.
             if chunk.next <= next {
                 return Err(LogError::Unavailable(format!(

@@ -164,6 +164,10 @@ impl World {
         let has_plain_topics = shape.trial == Trial::Storm && Dice::new(seed, 92).chance(200);
         tracing::info!(has_plain_topics);
         let mut kafka = kafka::broker(&configs[0], shape.partitions, !has_plain_topics);
+        if scenario.is_none() && mistake.is_none() && Dice::new(seed, 94).chance(200) {
+            tracing::info!("kafka hides offsets");
+            kafka.hide_offsets();
+        }
         let mut producers = Producers::new(input, oracle, inputs.clone(), shape);
         producers.feed(&mut kafka, Duration::ZERO);
         Self {

@@ -189,8 +189,8 @@ impl SessionReader {
                 return max;
             }
         };
-        let Records { batches, stable, has_undecided } = records;
-        if batches.next() == stable && position.reported_end.replace(stable) != Some(stable) {
+        let Records { batches, stable, has_undecided, is_rest_hidden } = records;
+        if (batches.next() == stable || is_rest_hidden) && position.reported_end.replace(stable) != Some(stable) {
             given += 1;
             sink(Event::End(partition, Offset(stable)));
         }

@@ -98,6 +98,8 @@ pub(super) struct Records {
     pub(super) stable: i64,
     /// Whether an open transaction has records after the last stable offset.
     pub(super) has_undecided: bool,
+    /// Whether no fetch returns the offsets between these batches and the last stable offset.
+    pub(super) is_rest_hidden: bool,
 }
 
 pub(super) enum PartitionResponse {
@@ -121,7 +123,12 @@ impl PartitionResponse {
             None => {
                 let (aborted, stable) = (found.aborted_transactions.unwrap_or_default(), found.last_stable_offset);
                 let batches = Batches::new(found.records.unwrap_or_default(), from, aborted);
-                Self::Records(Records { batches, stable, has_undecided: found.high_watermark > stable })
+                Self::Records(Records {
+                    batches,
+                    stable,
+                    has_undecided: found.high_watermark > stable,
+                    is_rest_hidden: false,
+                })
             }
         }
     }

@@ -316,7 +316,8 @@ impl Worker {
         let (address, now, SessionOptions { brokers, kind, .. }) = (lane.0, Instant::now(), &*self.options);
         let records = result.iter().flatten().filter_map(|(_, found)| found.records.as_ref());
         let pause = request.connection.throttled_until().map(|until| until.saturating_duration_since(now));
-        self.limit.record(records.map(|records| records.len()).sum(), pause, now);
+        let bytes = records.map(|records| records.len()).sum();
+        self.limit.record(bytes, pause, now);
         let mut unanswered: BTreeSet<_> = request.assignments.values().map(|(id, _)| *id).collect();
         unanswered.retain(|id| {
             let Some(subscription) = self.subscriptions.get_mut(id) else { return false };
@@ -338,6 +339,9 @@ impl Worker {
             if is_success && subscription.is_running(topic_id) {
                 let observed = ObservedEnd { sent_at: request.sent_at, end: Offset(found.high_watermark) };
                 subscription.on_success(&address, observed, self.options.wait);
+                if bytes == 0 && pause.is_none() && found.preferred_read_replica.0 < 0 {
+                    subscription.on_empty_response(*kind, found.last_stable_offset);
+                }
             }
             let response = |from| PartitionResponse::of(found, from);
             if !subscription.on_response(brokers, topic_id, &address, response) {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use hotspare_system::sync::Mutex;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::fetch_request::FetchPartition;
@@ -13,6 +14,8 @@ use uuid::Uuid;
 use super::request::{PartitionResponse, Records};
 use crate::error::{LogError, RequestError, is_stale_metadata};
 use crate::log::{FetchStatus, ObservedEnd};
+use crate::record::Topic;
+use crate::wire::batch_reader::Batches;
 use crate::wire::brokers::Brokers;
 use crate::wire::metadata::TopicMetadata;
 
@@ -81,6 +84,8 @@ pub(super) struct Subscription {
     topic_id: Uuid,
     /// The last stable offset, and whether an open transaction follows it, as last passed to the reader.
     end: Option<(i64, bool)>,
+    /// No fetch returns the offsets from `next` to this one. Requests still begin at `next`, to which `last_epoch` belongs.
+    hidden_until: i64,
     /// The number and the broker of the request in flight.
     pub(super) in_flight: Option<(u64, String)>,
     pub(super) responded_at: Option<Instant>,
@@ -113,6 +118,7 @@ impl Subscription {
             last_epoch,
             topic_id,
             end,
+            hidden_until: 0,
             in_flight,
             responded_at,
             paused,
@@ -129,12 +135,12 @@ impl Subscription {
     }
 
     pub(super) fn is_at_end(&self) -> bool {
-        self.end.is_some_and(|(stable, _)| self.next >= stable)
+        self.end.is_some_and(|(stable, _)| self.next.max(self.hidden_until) >= stable)
     }
 
     /// Whether the broker is known to have records for the next request.
     pub(super) fn is_behind(&self) -> bool {
-        self.end.is_some_and(|(stable, _)| self.next < stable)
+        self.end.is_some() && !self.is_at_end()
     }
 
     pub(super) fn has_room(&self) -> bool {
@@ -230,6 +236,18 @@ impl Subscription {
         }
     }
 
+    /// Handles a successful response that had room for records, but none in any partition. Call it before [`Self::on_response`].
+    ///
+    /// If an earlier response has already named this last stable offset, the offsets before it may be hidden.
+    pub(super) fn on_empty_response(&mut self, kind: Topic, last_stable: i64) {
+        let Some((stable, has_undecided)) = self.end else { return };
+        if stable == last_stable && self.is_behind() && kind.may_hide(stable - self.next) {
+            self.hidden_until = stable;
+            let batches = Batches::new(Bytes::new(), self.next, Vec::new());
+            self.deliver(Fetched::Records(Records { batches, stable, has_undecided, is_rest_hidden: true }));
+        }
+    }
+
     /// Returns to the leader if this broker is the follower in use.
     pub(super) fn leave_follower(&mut self, address: &str) -> bool {
         let was_follower = self.follower.take_if(|(follower, ..)| follower == address).is_some();
@@ -262,5 +280,42 @@ impl Subscription {
         let delivery = Delivery { assignment: self.id, partition: self.partition, topic_id: self.topic_id, result };
         // The reader may have been dropped.
         drop(self.inbox.deliveries.send(delivery));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::mpsc::unbounded_channel;
+
+    use super::*;
+
+    /// Whether a reader at offset 10 is told that it is at the end, after empty responses with these last stable offsets.
+    fn reaches_end(kind: Topic, responses: &[i64]) -> bool {
+        let (deliveries, mut received) = unbounded_channel();
+        let inbox = Inbox {
+            topic: "topic".into(),
+            deliveries,
+            queued_bytes: Default::default(),
+            partition_bytes_max: 1,
+            linger_us: AtomicU64::new(0),
+        };
+        let mut subscription = Subscription::new(1, Arc::new(inbox), Uuid::nil(), 0, (10, None));
+        for &stable in responses {
+            subscription.on_empty_response(kind, stable);
+            let batches = Batches::new(Bytes::new(), 10, Vec::new());
+            subscription
+                .on_records(Uuid::nil(), Records { batches, stable, has_undecided: false, is_rest_hidden: false });
+        }
+        assert_eq!(subscription.request().fetch_offset, 10);
+        std::iter::from_fn(|| received.try_recv().ok())
+            .any(|delivery| matches!(delivery.result, Fetched::Records(records) if records.is_rest_hidden))
+    }
+
+    #[test]
+    fn only_a_short_tail_of_a_written_topic_is_taken_to_be_hidden() {
+        assert!(reaches_end(Topic::Changelog, &[12, 12]));
+        assert!(!reaches_end(Topic::Changelog, &[11, 12]), "the records may just have arrived");
+        assert!(!reaches_end(Topic::Changelog, &[500, 500]));
+        assert!(!reaches_end(Topic::Input, &[11, 11]), "it may be a reading in tiered storage");
     }
 }

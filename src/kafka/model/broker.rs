@@ -48,6 +48,7 @@ pub struct Kafka {
     /// Partitions that will miss their next commit marker (true) or abort marker (false).
     markers_to_lose: BTreeSet<(TopicPartition, bool)>,
     markers_lost: u64,
+    hides_offsets: bool,
     pub(super) late: LateRequests,
 }
 
@@ -64,6 +65,11 @@ impl Kafka {
         if !self.unavailable {
             self.coordinator.time_out(self.now_ms);
         }
+    }
+
+    /// Imitates two habits of Redpanda: the begin of a transaction takes an offset that no fetch returns, and a compacted log ends in one.
+    pub fn hide_offsets(&mut self) {
+        self.hides_offsets = true;
     }
 
     /// Starts or ends an outage.
@@ -171,7 +177,11 @@ impl Kafka {
         partition: u32,
     ) -> Result<(), Code> {
         self.partition(topic, partition)?;
-        self.coordinator.add(transactional_id, producer, (topic.to_owned(), partition), self.now_ms)
+        self.coordinator.add(transactional_id, producer, (topic.to_owned(), partition), self.now_ms)?;
+        if self.hides_offsets {
+            self.partition_mut(topic, partition)?.0.begin(producer);
+        }
+        Ok(())
     }
 
     /// `Produce` with one transactional batch and its base sequence. Returns the base offset.
@@ -280,11 +290,13 @@ impl Kafka {
 
     fn mark(&mut self, marker: &Marker) {
         let now_ms = self.now_ms;
+        let hides_offsets = self.hides_offsets;
         let (topic, partition) = &marker.partition;
         if self.markers_to_lose.remove(&(marker.partition.clone(), marker.commit)) {
             self.markers_lost += 1;
         } else if let Ok((log, config)) = self.partition_mut(topic, *partition) {
             log.mark(marker.producer, marker.commit, config, now_ms);
+            log.end += i64::from(hides_offsets && config.compact);
         }
         self.coordinator.marked(marker);
     }

@@ -203,9 +203,9 @@ fn chunk(kafka: &Kafka, topic: &str, partition: PartitionId, from: i64, entries_
     let (topic_id, _) = kafka.describe(topic).ok_or(Code::UnknownTopicOrPartition)?;
     let Bounds { start, stable, end } = kafka.bounds(topic, partition.0)?;
     let (entries, next) = if (start..=end).contains(&from) {
-        let mut rest = kafka.partition(topic, partition.0)?.entries_from(from);
-        let entries = rest.by_ref().take(entries_max).map(log_entry).collect();
-        (entries, rest.next().map_or(end, |entry| entry.offset))
+        let found: Vec<_> = kafka.partition(topic, partition.0)?.entries_from(from).take(entries_max).collect();
+        let next = found.last().map_or(from, |entry| entry.offset + 1);
+        (found.into_iter().map(log_entry).collect(), next)
     } else {
         (Vec::new(), from.clamp(start, end))
     };

@@ -142,8 +142,15 @@ struct BatchHeader {
 #[derive(Debug, Clone, Copy)]
 enum BatchKind {
     Plain,
-    Transactional { sequence: i32, last_sequence: i32 },
-    Marker { commit: bool },
+    /// The begin of a transaction, which no fetch returns.
+    Begin,
+    Transactional {
+        sequence: i32,
+        last_sequence: i32,
+    },
+    Marker {
+        commit: bool,
+    },
 }
 
 #[derive(Debug, Clone)]
@@ -208,6 +215,14 @@ impl Partition {
         Ok(first)
     }
 
+    /// Takes an offset for the begin of a transaction, and holds the last stable offset there.
+    pub(super) fn begin(&mut self, producer: Producer) {
+        if !self.is_open(producer.id) {
+            self.track(BatchHeader { producer, first: self.end, kind: BatchKind::Begin });
+            self.end += 1;
+        }
+    }
+
     /// Appends a non-transactional batch.
     pub(super) fn append_plain(
         &mut self,
@@ -259,6 +274,7 @@ impl Partition {
         let BatchHeader { producer, first: offset, kind } = header;
         match kind {
             BatchKind::Plain => {}
+            BatchKind::Begin => _ = self.open.insert(producer.id, offset),
             BatchKind::Transactional { sequence, last_sequence } => {
                 self.open.entry(producer.id).or_insert(offset);
                 let batch = Some((sequence, last_sequence, offset));
