@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use factory::ClientFactory;
 use hotspare_system::services::spawn_io;
 use hotspare_system::sync::Mutex;
-use hotspare_system::task::block_on;
+use hotspare_system::task::{block_on, sleep};
 use hotspare_types::{Offset, PartitionId};
 use uuid::Uuid;
 
@@ -35,9 +35,12 @@ use crate::wire::groups::{self, GroupOffset};
 use crate::wire::metadata::topic_metadata;
 use crate::wire::offsets::{OffsetLookup, bounds};
 use crate::wire::partition_index;
+use crate::wire::pool::retry_backoff;
 
 /// How many times a fence tries to abort a hanging transaction before the promotion fails.
 const ABORT_ATTEMPTS: usize = 5;
+/// A read-back is repeated for this long, because brokers learn of a new leader one after the other.
+const LEADER_KNOWN_WITHIN: Duration = Duration::from_millis(250);
 /// A promotion uses the cached id of the input topic up to this age. A node refreshes it several times a second.
 const TOPIC_ID_AGE_MAX: Duration = Duration::from_secs(1);
 
@@ -267,8 +270,19 @@ impl Log for KafkaLog {
             return Ok(chunks);
         }
         // The cached leaders or topic ids may be stale.
-        reading.metadata(&options.topics.written(includes_alarms(from))).await?;
-        read().await
+        let read_again = || async {
+            reading.metadata(&options.topics.written(includes_alarms(from))).await?;
+            read().await
+        };
+        let begin = Instant::now();
+        loop {
+            match read_again().await {
+                Err(LogError::Unavailable(_)) if begin.elapsed() < LEADER_KNOWN_WITHIN => {
+                    sleep(retry_backoff(begin)).await
+                }
+                result => return result,
+            }
+        }
     }
 
     fn keep_warm(&self, partitions: &[PartitionId], has_alarms: bool) {
