@@ -110,7 +110,7 @@ fn verified(report: &Value, count: &str) -> u64 {
     report["verify"]["partitions"].as_array().expect("parts").iter().filter_map(|part| part[count].as_u64()).sum()
 }
 
-fn wait_fit(cluster: &mut TestCluster<'_>) {
+pub fn wait_fit(cluster: &mut TestCluster<'_>) {
     cluster.wait_until("the cluster is fit for a drill", WITHIN, |cluster| {
         let (code, printed) = Drill::start(cluster, &["kill", "--dry-run"]).end(cluster);
         assert!([0, 3].contains(&code) && (code == 3 || printed.contains("allowed")), "{code} {printed}");

@@ -8,3 +8,4 @@ mod prometheus;
 mod scrape;
 mod tiles;
 mod values;
+mod week;

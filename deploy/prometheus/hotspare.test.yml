@@ -7,7 +7,7 @@ tests:
     input_series:
       - {series: 'hotspare_replica_role{cluster="a",slot="s1",partition="0",role="active"}', values: '0+0x60'}
     promql_expr_test:
-      - {expr: 'ALERTS{alertname="HotspareNoActive",alertstate="firing"}', eval_time: 30s, exp_samples: [{labels: 'ALERTS{alertname="HotspareNoActive",alertstate="firing",cluster="a",partition="0",severity="critical"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="HotspareNoActive",alertstate="firing"}', eval_time: 30s, exp_samples: [{labels: 'ALERTS{alertname="HotspareNoActive",alertstate="firing",cluster="a",partition="0",severity="warning"}', value: 1}]}
       - {expr: 'ALERTS{alertname="HotspareNoActive",alertstate="firing"}', eval_time: 10s}
   - name: 'HotspareNoActive does not fire without cause'
     interval: 10s
@@ -65,7 +65,7 @@ tests:
       - {series: 'hotspare_promotable_standbys{cluster="a",slot="s1",partition="0"}', values: '0+0x60'}
       - {series: 'hotspare_under_replicated_partitions{cluster="a",slot="s1"}', values: '1+0x60'}
     promql_expr_test:
-      - {expr: 'ALERTS{alertname="HotspareNoPromotableStandby",alertstate="firing"}', eval_time: 70s, exp_samples: [{labels: 'ALERTS{alertname="HotspareNoPromotableStandby",alertstate="firing",cluster="a",partition="0",severity="critical"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="HotspareNoPromotableStandby",alertstate="firing"}', eval_time: 70s, exp_samples: [{labels: 'ALERTS{alertname="HotspareNoPromotableStandby",alertstate="firing",cluster="a",partition="0",severity="warning"}', value: 1}]}
       - {expr: 'ALERTS{alertname="HotspareNoPromotableStandby",alertstate="firing"}', eval_time: 50s}
   - name: 'HotspareNoPromotableStandby does not fire where no standby is configured'
     interval: 10s
@@ -150,8 +150,8 @@ tests:
       - {series: 'hotspare_failovers_total{cluster="a",slot="s3",kind="failover",reason="silent",result="failed"}', values: '0+0x4 _x5 1+0x299'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareFailoverFailed",alertstate="firing"}', eval_time: 40s}
-      - {expr: 'ALERTS{alertname="HotspareFailoverFailed",alertstate="firing"}', eval_time: 70s, exp_samples: [{labels: 'ALERTS{alertname="HotspareFailoverFailed",alertstate="firing",cluster="a",reason="silent",severity="critical"}', value: 1}]}
-      - {expr: 'ALERTS{alertname="HotspareFailoverFailed",alertstate="firing"}', eval_time: 200s, exp_samples: [{labels: 'ALERTS{alertname="HotspareFailoverFailed",alertstate="firing",cluster="a",reason="silent",severity="critical"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="HotspareFailoverFailed",alertstate="firing"}', eval_time: 70s, exp_samples: [{labels: 'ALERTS{alertname="HotspareFailoverFailed",alertstate="firing",cluster="a",reason="silent",severity="warning"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="HotspareFailoverFailed",alertstate="firing"}', eval_time: 200s, exp_samples: [{labels: 'ALERTS{alertname="HotspareFailoverFailed",alertstate="firing",cluster="a",reason="silent",severity="warning"}', value: 1}]}
       - {expr: 'ALERTS{alertname="HotspareFailoverFailed",alertstate="firing"}', eval_time: 720s}
   - name: 'HotspareFailoverFailed does not fire for what happened before, nor when a node comes back'
     interval: 10s
@@ -260,8 +260,8 @@ tests:
       - {series: 'hotspare_digest_checks_total{cluster="a",slot="s3",partition="0",result="different"}', values: '0+0x4 _x5 1+0x299'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareStateDivergence",alertstate="firing"}', eval_time: 40s}
-      - {expr: 'ALERTS{alertname="HotspareStateDivergence",alertstate="firing"}', eval_time: 70s, exp_samples: [{labels: 'ALERTS{alertname="HotspareStateDivergence",alertstate="firing",cluster="a",partition="0",severity="critical"}', value: 1}]}
-      - {expr: 'ALERTS{alertname="HotspareStateDivergence",alertstate="firing"}', eval_time: 200s, exp_samples: [{labels: 'ALERTS{alertname="HotspareStateDivergence",alertstate="firing",cluster="a",partition="0",severity="critical"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="HotspareStateDivergence",alertstate="firing"}', eval_time: 70s, exp_samples: [{labels: 'ALERTS{alertname="HotspareStateDivergence",alertstate="firing",cluster="a",partition="0",severity="warning"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="HotspareStateDivergence",alertstate="firing"}', eval_time: 200s, exp_samples: [{labels: 'ALERTS{alertname="HotspareStateDivergence",alertstate="firing",cluster="a",partition="0",severity="warning"}', value: 1}]}
       - {expr: 'ALERTS{alertname="HotspareStateDivergence",alertstate="firing"}', eval_time: 3720s}
   - name: 'HotspareStateDivergence does not fire for what happened before, nor when a node comes back'
     interval: 10s
@@ -278,7 +278,7 @@ tests:
     input_series:
       - {series: 'hotspare_readings_unaccounted{cluster="a",slot="s1",partition="0"}', values: '3+0x60'}
     promql_expr_test:
-      - {expr: 'ALERTS{alertname="HotspareReadingsUnaccounted",alertstate="firing"}', eval_time: 10s, exp_samples: [{labels: 'ALERTS{alertname="HotspareReadingsUnaccounted",alertstate="firing",cluster="a",partition="0",severity="critical"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="HotspareReadingsUnaccounted",alertstate="firing"}', eval_time: 10s, exp_samples: [{labels: 'ALERTS{alertname="HotspareReadingsUnaccounted",alertstate="firing",cluster="a",partition="0",severity="warning"}', value: 1}]}
   - name: 'HotspareReadingsUnaccounted does not fire without cause'
     interval: 10s
     input_series:
@@ -291,7 +291,7 @@ tests:
       - {series: 'hotspare_readings_unaccounted{cluster="a",slot="s1",partition="0"}', values: '2+0x4 stale'}
       - {series: 'hotspare_readings_unaccounted{cluster="a",slot="s2",partition="0"}', values: '2+0x39'}
     promql_expr_test:
-      - {expr: 'ALERTS{alertname="HotspareReadingsUnaccounted",alertstate="firing"}', eval_time: 200s, exp_samples: [{labels: 'ALERTS{alertname="HotspareReadingsUnaccounted",alertstate="firing",cluster="a",partition="0",severity="critical"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="HotspareReadingsUnaccounted",alertstate="firing"}', eval_time: 200s, exp_samples: [{labels: 'ALERTS{alertname="HotspareReadingsUnaccounted",alertstate="firing",cluster="a",partition="0",severity="warning"}', value: 1}]}
   - name: 'HotspareTwoActiveClaims fires for two at once'
     interval: 10s
     input_series:
@@ -426,7 +426,7 @@ tests:
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareKafkaUnreachable",alertstate="firing"}', eval_time: 50s}
       - {expr: 'ALERTS{alertname="HotspareKafkaUnreachable",alertstate="firing"}', eval_time: 60s}
-      - {expr: 'ALERTS{alertname="HotspareKafkaUnreachable",alertstate="firing"}', eval_time: 90s, exp_samples: [{labels: 'ALERTS{alertname="HotspareKafkaUnreachable",alertstate="firing",cluster="a",slot="s1",severity="critical"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="HotspareKafkaUnreachable",alertstate="firing"}', eval_time: 90s, exp_samples: [{labels: 'ALERTS{alertname="HotspareKafkaUnreachable",alertstate="firing",cluster="a",slot="s1",severity="warning"}', value: 1}]}
   - name: 'HotspareKafkaUnreachable does not fire while brokers answer, where nodes are scraped every 30 s'
     interval: 30s
     input_series:
@@ -497,7 +497,7 @@ tests:
       - {series: 'hotspare_raft_has_leader{cluster="b",slot="s1"}', values: '0x30'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareLeaderNotScraped",alertstate="firing"}', eval_time: 200s}
-      - {expr: 'ALERTS{alertname="HotspareLeaderNotScraped",alertstate="firing"}', eval_time: 240s, exp_samples: [{labels: 'ALERTS{alertname="HotspareLeaderNotScraped",alertstate="firing",cluster="a",severity="critical"}', value: 1}]}
+      - {expr: 'ALERTS{alertname="HotspareLeaderNotScraped",alertstate="firing"}', eval_time: 240s, exp_samples: [{labels: 'ALERTS{alertname="HotspareLeaderNotScraped",alertstate="firing",cluster="a",severity="warning"}', value: 1}]}
   - name: 'HotspareUnplannedFailover does not fire for nodes that were shut down'
     interval: 10s
     input_series:
@@ -519,11 +519,11 @@ tests:
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareRaftLeaderChanges",alertstate="firing"}', eval_time: 70s}
       - {expr: 'ALERTS{alertname="HotspareRaftLeaderChanges",alertstate="firing"}', eval_time: 300s}
-  - name: 'HotspareRaftFsyncSlow fires when one in ten takes longer than 10 ms'
+  - name: 'HotspareRaftFsyncSlow fires when one in five takes longer than 50 ms'
     interval: 10s
     input_series:
-      - {series: 'hotspare_raft_fsync_seconds_bucket{cluster="a",slot="s1",le="0.01"}', values: '0+9x60'}
-      - {series: 'hotspare_raft_fsync_seconds_bucket{cluster="a",slot="s1",le="0.025"}', values: '0+10x60'}
+      - {series: 'hotspare_raft_fsync_seconds_bucket{cluster="a",slot="s1",le="0.05"}', values: '0+8x60'}
+      - {series: 'hotspare_raft_fsync_seconds_bucket{cluster="a",slot="s1",le="0.1"}', values: '0+10x60'}
       - {series: 'hotspare_raft_fsync_seconds_bucket{cluster="a",slot="s1",le="+Inf"}', values: '0+10x60'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareRaftFsyncSlow",alertstate="firing"}', eval_time: 280s}
@@ -786,7 +786,7 @@ tests:
       - {series: 'hotspare_drill_last_timestamp_seconds{cluster="a",slot="s1",scenario="freeze"}', values: '_x11 110+0x409'}
       - {series: 'hotspare_drill_running{cluster="b",slot="s1"}', values: '0x420'}
     promql_expr_test:
-      - {expr: 'max by (cluster, alertname) (max_over_time(ALERTS{alertstate="firing"}[1h6m]))', eval_time: 3950s, exp_samples: [{labels: '{alertname="HotspareNoActive",cluster="a"}', value: 1}, {labels: '{alertname="HotspareUnplannedFailover",cluster="b"}', value: 1}, {labels: '{alertname="HotspareFalseFailover",cluster="b"}', value: 1}, {labels: '{alertname="HotspareFailoverSlow",cluster="b"}', value: 1}, {labels: '{alertname="HotspareFailoverFailed",cluster="b"}', value: 1}, {labels: '{alertname="HotspareRaftLeaderChanges",cluster="b"}', value: 1}]}
+      - {expr: 'max by (cluster, alertname) (max_over_time(ALERTS{alertstate="firing"}[1h6m]))', eval_time: 3950s, exp_samples: [{labels: '{alertname="HotsparePartitionStalled",cluster="a"}', value: 1}, {labels: '{alertname="HotspareNoActive",cluster="a"}', value: 1}, {labels: '{alertname="HotspareUnplannedFailover",cluster="b"}', value: 1}, {labels: '{alertname="HotspareFalseFailover",cluster="b"}', value: 1}, {labels: '{alertname="HotspareFailoverSlow",cluster="b"}', value: 1}, {labels: '{alertname="HotspareFailoverFailed",cluster="b"}', value: 1}, {labels: '{alertname="HotspareRaftLeaderChanges",cluster="b"}', value: 1}]}
       - {expr: 'ALERTS{cluster="a",alertstate="firing"}', eval_time: 4010s, exp_samples: [{labels: 'ALERTS{alertname="HotspareUnplannedFailover",alertstate="firing",cluster="a",reason="silent",severity="info"}', value: 1}]}
   - name: 'A failover that the drill did not cause fires during the drill'
     interval: 10s
@@ -863,7 +863,7 @@ tests:
       - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s1"}', values: '1x15'}
     promql_expr_test:
       - {expr: 'count by (alertname) (ALERTS)', eval_time: 90s, exp_samples: [{labels: '{alertname="HotspareKafkaUnreachable"}', value: 1}]}
-      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 130s, exp_samples: [{labels: '{alertname="HotsparePartitionStalled"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 150s, exp_samples: [{labels: '{alertname="HotsparePartitionStalled"}', value: 1}]}
   - name: 'HotspareFailoverSlow compares the exact duration with an objective between two bucket bounds'
     interval: 10s
     input_series:
@@ -872,3 +872,39 @@ tests:
     promql_expr_test:
       - {expr: 'ALERTS', eval_time: 40s}
       - {expr: 'count by (alertname) (ALERTS)', eval_time: 70s, exp_samples: [{labels: '{alertname="HotspareFailoverSlow"}', value: 1}]}
+  - name: 'One page for refused commits'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s1"}', values: '2x30'}
+      - {series: 'hotspare_replica_role{cluster="a",slot="s1",partition="0",role="active"}', values: '1x9 0x9 1x10'}
+      - {series: 'hotspare_replica_role{cluster="a",slot="s1",partition="1",role="active"}', values: '0x30'}
+      - {series: 'hotspare_promotable_standbys{cluster="a",slot="s1",partition="0"}', values: '0x30'}
+      - {series: 'hotspare_under_replicated_partitions{cluster="a",slot="s1"}', values: '2x30'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (max_over_time(ALERTS{severity="critical",alertstate="firing"}[5m]))', eval_time: 5m, exp_samples: [{labels: '{alertname="HotsparePartitionStalled"}', value: 1}]}
+  - name: 'One page for a recreated topic'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s1"}', values: '2x30'}
+      - {series: 'hotspare_topic_setting_wrong{cluster="a",slot="s1",topic="t",setting="topic_id"}', values: '1x30'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (max_over_time(ALERTS{severity="critical",alertstate="firing"}[5m]))', eval_time: 5m, exp_samples: [{labels: '{alertname="HotsparePartitionStalled"}', value: 1}]}
+  - name: 'One page for two dead nodes'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_replica_role{cluster="a",slot="s1",partition="0",role="active"}', values: '1x9 0x9 1x10'}
+      - {series: 'hotspare_replica_role{cluster="a",slot="s1",partition="1",role="active"}', values: '0x30'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s1"}', values: '0x30'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (max_over_time(ALERTS{severity="critical",alertstate="firing"}[5m]))', eval_time: 5m, exp_samples: [{labels: '{alertname="HotspareNoQuorum"}', value: 1}]}
+  - name: 'One page for a lost network'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_unavailable_partitions{cluster="a",slot="s1"}', values: '2x30'}
+      - {series: 'hotspare_replica_role{cluster="a",slot="s1",partition="0",role="active"}', values: '1x9 0x9 1x10'}
+      - {series: 'hotspare_replica_role{cluster="a",slot="s1",partition="1",role="active"}', values: '0x30'}
+      - {series: 'hotspare_raft_has_leader{cluster="a",slot="s1"}', values: '0x30'}
+      - {series: 'hotspare_kafka_last_contact_timestamp_seconds{cluster="a",slot="s1"}', values: '0x30'}
+      - {series: 'hotspare_delivery_failing{cluster="a",slot="s1",receiver="webhook"}', values: '1x30'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (max_over_time(ALERTS{severity="critical",alertstate="firing"}[5m]))', eval_time: 5m, exp_samples: [{labels: '{alertname="HotspareKafkaUnreachable"}', value: 1}]}

@@ -1,6 +1,7 @@
 # Alerts and recording rules of hotspare. All nodes must be scraped at least once a minute. The alert for a single
 # target that does not answer wants the job to be called "hotspare". Metrics: docs/reference/metrics.md. Runbooks: docs/operate/runbooks.md.
 # Nodes export exact recovery times and availability. The estimates after "or" serve older nodes, which do not.
+# Critical means that results or alarms are late, wrong or about to be lost, and that a person must act now. One cause pages once.
 # Tested by: promtool test rules deploy/prometheus/hotspare.test.yml
 groups:
   - name: hotspare-records
@@ -73,22 +74,27 @@ groups:
       - record: cluster:hotspare_kafka_silence_seconds:min
         expr: |
           min by (cluster) (timestamp(hotspare_kafka_last_contact_timestamp_seconds) - hotspare_kafka_last_contact_timestamp_seconds)
+      # A wait counts after 10 s, and Kafka drops a slow follower within 45 s. Older nodes report only their roles.
       - alert: HotsparePartitionStalled
         expr: |
-          max by (cluster) (hotspare_unavailable_partitions) > 0
-            unless on (cluster) max by (cluster, partition) (hotspare_replica_role{role="active"}) < 1
+          (
+            max by (cluster) (hotspare_unavailable_partitions)
+            or 1 - min by (cluster) (max by (cluster, partition) (hotspare_replica_role{role="active"}))
+          ) > 0
+            unless on (cluster) max by (cluster) (hotspare_raft_has_leader) < 1
+            unless on (cluster) max by (cluster) (hotspare_raft_is_leader) < 1
             unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
-        for: 20s
+        for: 40s
         labels: {severity: critical}
         annotations:
-          summary: An active of {{ $labels.cluster }} commits nothing.
+          summary: A partition of {{ $labels.cluster }} commits nothing.
           runbook_url: http://localhost:7401/runbooks#hotsparepartitionstalled
       - alert: HotspareNoActive
         expr: |
           max by (cluster, partition) (hotspare_replica_role{role="active"}) < 1
             unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
         for: 20s
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: Partition {{ $labels.partition }} of {{ $labels.cluster }} has no working active.
           runbook_url: http://localhost:7401/runbooks#hotsparenoactive
@@ -116,7 +122,7 @@ groups:
           and on (cluster) max by (cluster) (hotspare_under_replicated_partitions) > 0
             unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: No standby of partition {{ $labels.partition }} of {{ $labels.cluster }} could take over now.
           runbook_url: http://localhost:7401/runbooks#hotsparenopromotablestandby
@@ -159,7 +165,7 @@ groups:
       - alert: HotspareFailoverFailed
         expr: |
           max by (cluster, reason) (increase(slot_kind_reason_result:hotspare_failovers:without_drills{result="failed",reason!="shutdown"}[10m])) > 0
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: A promotion ended without a commit.
           runbook_url: http://localhost:7401/runbooks#hotsparefailoverfailed
@@ -184,7 +190,7 @@ groups:
       - alert: HotspareStateDivergence
         expr: |
           max by (cluster, partition) (increase(hotspare_digest_checks_total{result="different"}[1h])) > 0
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: The state of a replica of partition {{ $labels.partition }} of {{ $labels.cluster }} differs from the active's.
           runbook_url: http://localhost:7401/runbooks#hotsparestatedivergence
@@ -198,7 +204,7 @@ groups:
       - alert: HotspareReadingsUnaccounted
         expr: |
           max by (cluster, partition) (abs(hotspare_readings_unaccounted)) > 0
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: 'Readings have no outcome: the conservation law is broken.'
           runbook_url: http://localhost:7401/runbooks#hotsparereadingsunaccounted
@@ -245,6 +251,7 @@ groups:
         expr: |
           max by (cluster) (max_over_time(hotspare_silent_inputs[30s])) > 0
           unless max by (cluster) (max_over_time(hotspare_input_outages[30s])) == 0
+            unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
         labels: {severity: critical}
         annotations:
           summary: An input topic of {{ $labels.cluster }} has max_outage, and gets no record.
@@ -260,6 +267,7 @@ groups:
       - alert: HotspareDeliveryFailing
         expr: |
           max by (cluster, receiver) (max_over_time(hotspare_delivery_failing[1m])) > 0
+            unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -276,11 +284,18 @@ groups:
         expr: |
           timestamp(hotspare_kafka_last_contact_timestamp_seconds) - hotspare_kafka_last_contact_timestamp_seconds > 10
             unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
-          or cluster:hotspare_kafka_silence_seconds:min > 10
+        for: 10s
+        labels: {severity: warning}
+        annotations:
+          summary: No broker answers {{ $labels.slot }} of {{ $labels.cluster }}.
+          runbook_url: http://localhost:7401/runbooks#hotsparekafkaunreachable
+      - alert: HotspareKafkaUnreachable
+        expr: |
+          cluster:hotspare_kafka_silence_seconds:min > 10
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: No broker answers {{ or $labels.slot "any node" }} of {{ $labels.cluster }}.
+          summary: No broker answers any node of {{ $labels.cluster }}.
           runbook_url: http://localhost:7401/runbooks#hotsparekafkaunreachable
       - alert: HotspareTopicSettingWrong
         expr: |
@@ -293,6 +308,7 @@ groups:
       - alert: HotspareTopicSettingWrong
         expr: |
           max by (cluster, topic, setting) (hotspare_topic_setting_wrong{setting=~"cleanup.policy|topic_id|partitions"}) > 0
+            unless on (cluster) max by (cluster) (min_over_time(hotspare_unavailable_partitions[1m])) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -301,6 +317,7 @@ groups:
       - alert: HotspareNoQuorum
         expr: |
           max by (cluster) (hotspare_raft_has_leader) < 1
+            unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
         for: 20s
         labels: {severity: critical}
         annotations:
@@ -311,7 +328,7 @@ groups:
         expr: |
           max by (cluster) (hotspare_raft_is_leader) < 1 and max by (cluster) (hotspare_raft_has_leader) > 0
         for: 2m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: Prometheus does not reach the Raft leader of {{ $labels.cluster }}, so the state of the cluster is unknown.
           runbook_url: http://localhost:7401/runbooks#hotspareleadernotscraped
@@ -325,17 +342,17 @@ groups:
           runbook_url: http://localhost:7401/runbooks#hotspareraftleaderchanges
       - alert: HotspareRaftFsyncSlow
         expr: |
-          histogram_quantile(0.99, sum by (cluster, slot, le) (rate(hotspare_raft_fsync_seconds_bucket[5m]))) > 0.01
+          histogram_quantile(0.9, sum by (cluster, slot, le) (rate(hotspare_raft_fsync_seconds_bucket[5m]))) > 0.05
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: The disk of the Raft log of {{ $labels.slot }} is slow.
           runbook_url: http://localhost:7401/runbooks#hotspareraftfsyncslow
+      # A partition without commits needs no checkpoint.
       - alert: HotspareCheckpointOld
         expr: |
-          min by (cluster, partition) (
-            timestamp(hotspare_checkpoint_last_timestamp_seconds) - hotspare_checkpoint_last_timestamp_seconds
-          ) > 1800
+          time() - max by (cluster, partition) (max_over_time(hotspare_checkpoint_last_timestamp_seconds[30m])) > 1800
+            unless time() - max by (cluster, partition) (hotspare_last_commit_timestamp_seconds) > 1800
             unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
         for: 5m
         labels: {severity: warning}
