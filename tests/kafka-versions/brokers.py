@@ -172,6 +172,24 @@ log.cleaner.dedupe.buffer.size=33554432
         self.tool("ConsoleProducer", "--topic", topic, *sizes, text=line + "\n")
 
 
+class Kfake(Brokers):
+    """franz-go's kfake, a second implementation of Kafka."""
+
+    def start(self) -> None:
+        program = self.work / "kfake"
+        run("go", "build", "-C", Path(__file__).with_name("kfake"), "-buildvcs=false", "-o", program, timeout=900)
+        self.spawn("kfake", program, *self.ports_of(0), is_watched=True)
+        wait_for("all brokers", START_WITHIN_S, self.are_here)
+
+    def create_topic(self, name: str, partitions: int, largest: int) -> None:
+        """Kafka's own tool rejects the response of kfake."""
+        print("create", name, partitions, largest, file=self.processes["kfake"].stdin, flush=True)
+
+    def move_leaders(self, topics: list[str], partitions: int, leader: int) -> None:
+        """All leaders keep moving from now on, also during `verify`."""
+        print("move", file=self.processes["kfake"].stdin, flush=True)
+
+
 def fetch(versions: set[str]) -> None:
     """Has all of them in the cache before the first row starts."""
     for version in sorted(versions):

@@ -15,12 +15,12 @@ HEADINGS = ["KAFKA", "TRANSACTION.VERSION", "KILLS", "MEDIAN", "MAX", "NEEDLESS 
 
 
 def matrix(versions: list[str], newest: str) -> list[Kind]:
-    """Kafka 4 once with each version of its transactions; at last the newest as Redpanda would look."""
+    """Kafka 4 once with each version of its transactions, then kfake; at last the newest as Redpanda would look."""
     kinds = []
     for version in versions:
         levels: list[int | None] = [1, 2] if int(version.split(".")[0]) >= 4 else [None]
         kinds += [Kind(version, version, level) for level in levels]
-    return [*kinds, Kind("redpanda-like", newest, proxied=True)]
+    return [*kinds, Kind("kfake", newest), Kind("redpanda-like", newest, proxied=True)]
 
 
 def table(rows: list[tuple[Kind, Result]]) -> str:
@@ -46,7 +46,7 @@ def main() -> None:
     # As by Ctrl-C, so that all that was started ends.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     versions = options.versions.split(",")
-    kinds = [kind for kind in matrix([v for v in versions if v != "redpanda-like"], options.newest) if kind.name in versions]
+    kinds = [kind for kind in matrix([v for v in versions if v[0].isdigit()], options.newest) if kind.name in versions]
     if options.quick:
         kinds = [kinds[0], kinds[-1]]
     fetch({kind.version for kind in kinds} | {options.newest})

@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from brokers import COUNT, Brokers, Ended, Kind
+from brokers import COUNT, Brokers, Ended, Kfake, Kind
 from nodes import Cluster
 from pauses import say, wait_for
 
@@ -151,12 +151,13 @@ class Row:
 
 def play(kind: Kind, program: Path, work: Path) -> Result:
     """Ends within a bounded time, with all that it started."""
-    result, brokers = Result(), Brokers(kind, work)
+    result = Result()
+    brokers = Kfake(kind, work) if kind.name == "kfake" else Brokers(kind, work)
     with ExitStack() as ends:
         ends.callback(brokers.stop)
         nodes = []
         try:
-            say(f"{kind.name}: starting {COUNT} brokers of Kafka {kind.version} and three nodes")
+            say(f"{kind.name}: starting {COUNT} brokers and three nodes")
             brokers.start()
             cluster = Cluster(program, work, brokers.bootstrap, PARTITIONS, copies=COUNT)
             brokers.create_topic(cluster.input, PARTITIONS, LARGEST_INPUT)
