@@ -153,8 +153,8 @@ fn one_survivor_of_a_lost_majority_goes_on_after_a_typed_word_and_refuses_while_
 }
 
 /// Hangs the active of partition 0 at a failpoint, and returns the resulting failover.
-fn hung(point: &str, partitions: i32, reason: &str) -> Value {
-    let armed = format!("{point}=hang@60");
+fn hung(failpoint: &str, partitions: i32, reason: &str) -> Value {
+    let armed = format!("{failpoint}@60");
     let mut cluster = plan(Broker::shared(), partitions, "drill.enabled = true").production_timeouts().prepare();
     let mut first = true;
     for node in &mut cluster.nodes {
@@ -181,7 +181,7 @@ fn hung(point: &str, partitions: i32, reason: &str) -> Value {
 
 #[test]
 fn an_active_whose_loop_hangs_is_replaced_as_stuck_and_writes_nothing_when_it_wakes() {
-    let event = hung("active_turn", 3, "stuck");
+    let event = hung("active_turn=hang", 3, "stuck");
     let seen = event["evidence"][0]["what"].as_str().unwrap_or_default().to_owned();
     assert!(seen.starts_with("loop_stopped "), "{event}");
     assert!(event["phases_ms"]["detect"].as_f64() >= Some(1_000.0), "{event}");
@@ -189,7 +189,7 @@ fn an_active_whose_loop_hangs_is_replaced_as_stuck_and_writes_nothing_when_it_wa
 
 #[test]
 fn an_active_whose_commit_hangs_while_others_commit_is_replaced_as_stalled_with_two_witnesses() {
-    let event = hung("before_commit", 3, "stalled");
+    let event = hung("before_commit=stall", 3, "stalled");
     let seen: Vec<_> = event["evidence"].as_array().into_iter().flatten().filter_map(|e| e["what"].as_str()).collect();
     assert!(
         seen[0].starts_with("input_waits ") && seen[0].ends_with(" on commit") && seen[1] == "kafka_answers",

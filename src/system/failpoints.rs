@@ -7,11 +7,11 @@ use rustix::process::Signal;
 
 /// The environment variable that arms failpoints: `name=action[@n][;…]`. The action fires at the nth hit, by default
 /// the first. Actions are `kill` (SIGKILL), `stop` (SIGSTOP), `error`, `slow` (300 ms at every hit) and `hang` (5 s; with
-/// `@n`, at every nth hit).
+/// `@n`, at every nth hit). `stall` is a `hang` of 16 s, which outlasts Kafka's own timeouts.
 pub const VARIABLE: &str = "HOTSPARE_FAILPOINTS";
 
 #[derive(Debug, thiserror::Error)]
-#[error("{VARIABLE}: \"{0}\" is not name=kill|stop|error|hang[@n] or name=slow")]
+#[error("{VARIABLE}: \"{0}\" is not name=kill|stop|error|hang|stall[@n] or name=slow")]
 pub struct BadFailpoint(String);
 
 /// The environment variable that makes a node report another version or format level: `version=0.9.0;format_level=4`.
@@ -70,12 +70,13 @@ pub fn arm(text: &str) -> Result<(), BadFailpoint> {
                 fail::cfg(name, "sleep(300)").map_err(|_| bad())?;
                 continue;
             }
-            "hang" => {
+            "hang" | "stall" => {
+                let time = Duration::from_secs(if action == "hang" { 5 } else { 16 });
                 let hits = AtomicU64::new(0);
                 let act = move || {
                     let hit = hits.fetch_add(1, Ordering::Relaxed) + 1;
                     if hit == nth || (nth > 1 && hit.is_multiple_of(nth)) {
-                        std::thread::sleep(Duration::from_secs(5));
+                        std::thread::sleep(time);
                     }
                 };
                 fail::cfg_callback(name, act).map_err(|_| bad())?;
