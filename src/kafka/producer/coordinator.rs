@@ -158,7 +158,7 @@ impl Coordinator {
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, RequestError> {
         let (begin, id, pool) = (Instant::now(), &self.transactional_id, &self.brokers.pool);
-        let refused = |error| self.record(RequestError::Refused { what: R::NAME, of: id.clone(), error });
+        let record_refusal = |error| self.record(RequestError::Refused { what: R::NAME, of: id.clone(), error });
         let mut known = self.brokers.cached_coordinator(CoordinatorType::Transactions, id, Duration::MAX);
         loop {
             let ready = known.take().filter(|address| pool.is_ready(address, Lane::Coordinator));
@@ -199,13 +199,13 @@ impl Coordinator {
                             known = Some(address).filter(|_| begin.elapsed() < LOOK_UP_AFTER);
                             error
                         }
-                        Some(error) => return Err(refused(error)),
+                        Some(error) => return Err(record_refusal(error)),
                     }
                 }
             };
             let waited = begin.elapsed();
             if waited > BUSY_MAX {
-                refused(error);
+                record_refusal(error);
             }
             if waited > within {
                 let (of, waited_ms) = (id.clone(), waited.as_millis());
