@@ -148,6 +148,10 @@ impl RequestError {
         matches!(self, Self::Access(_)) || self.response_code().is_some_and(is_forbidden)
     }
 
+    pub(super) fn is_size_limit(&self) -> bool {
+        matches!(self.response_code(), Some(ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge))
+    }
+
     /// Marks the unreachable address as advertised by Kafka rather than configured by the user.
     pub(super) fn advertised(self) -> Self {
         match self {

@@ -45,9 +45,8 @@ impl Refusals {
     pub(crate) fn recent(&self, partition: PartitionId) -> Option<Refusal> {
         let all = self.0.lock();
         let (at, error) = all.get(&partition).filter(|(at, _)| is_recent(*at))?;
-        let is_size_limit =
-            matches!(error.response_code(), Some(ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge));
-        Some(Refusal { at: *at, text: error.to_string(), is_size_limit })
+
+        Some(Refusal { at: *at, text: error.to_string(), is_size_limit: error.is_size_limit() })
     }
 }
 

@@ -137,7 +137,7 @@ fn path_to_leader(
     is_input: bool,
 ) -> Result<Path, RequestError> {
     let metadata = brokers.cached(topic);
-    check("Metadata", topic, metadata.error.map_or(0, |error| error.code()))?;
+    metadata.check(topic)?;
     let partition = partition_index(partition);
     Path::to(brokers, metadata.leader(partition), is_input)
         .ok_or_else(|| RequestError::NoLeader { topic: topic.to_owned(), partition })

@@ -98,8 +98,7 @@ impl Leaders {
         self.refresh().await?;
         self.may_be_stale = false;
         let (name, brokers) = (&self.topics[topic], &self.coordinator.brokers);
-        check("Metadata", name, brokers.cached(name).error.map_or(0, |error| error.code()))
-            .map_err(|error| self.coordinator.record(error))?;
+        brokers.cached(name).check(name).map_err(|error| self.coordinator.record(error))?;
         self.cached_leader(topic).ok_or_else(|| self.coordinator.record(self.no_leader(topic)))
     }
 

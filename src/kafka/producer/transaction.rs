@@ -413,10 +413,7 @@ impl TransactionWriter {
                     return Err(CommitError::Aborted(error).into());
                 }
                 Ok(base) => sending.next[topic] = Some(base + i64::try_from(count).unwrap_or(0)),
-                Err(RequestError::Refused {
-                    error: ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge,
-                    ..
-                }) => {
+                Err(error) if error.is_size_limit() => {
                     return Err(if count > 1 {
                         SendError::BatchTooLarge(topic, count / 2)
                     } else {

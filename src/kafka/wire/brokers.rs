@@ -223,7 +223,7 @@ impl Brokers {
     pub(crate) async fn refresh(self: &Arc<Self>, topic: &str) -> Result<Arc<TopicMetadata>, RequestError> {
         self.metadata(&[topic]).await?;
         let metadata = self.cached(topic);
-        check("Metadata", topic, metadata.error.map_or(0, |error| error.code()))?;
+        metadata.check(topic)?;
         Ok(metadata)
     }
 

@@ -7,6 +7,8 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::metadata_response::{MetadataResponse, MetadataResponseTopic};
 use uuid::Uuid;
 
+use crate::error::{RequestError, check};
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TopicMetadata {
     /// Nil if it is unknown or the broker has no topic ids.
@@ -20,6 +22,11 @@ pub(crate) struct TopicMetadata {
 }
 
 impl TopicMetadata {
+    /// Fails if the last lookup of the topic returned an error.
+    pub(crate) fn check(&self, topic: &str) -> Result<(), RequestError> {
+        check("Metadata", topic, self.error.map_or(0, |error| error.code()))
+    }
+
     pub(crate) fn leader(&self, partition: i32) -> Option<&str> {
         self.leaders.get(&partition).map(|(_, address)| address.as_str())
     }
