@@ -60,10 +60,13 @@ pub(crate) struct LoadedConfig {
 }
 
 impl LoadedConfig {
-    /// It leaves out the errors, because they may quote secrets and the status may be open to all.
+    /// The report omits the errors, because they may quote secrets and the status may need no authentication.
     pub(crate) fn problem(&self, slot: &str) -> Option<ProblemReport> {
         self.errors.as_ref()?;
-        Some(Problem::ConfigInvalid.report(format!("the configuration of {slot} is invalid, so the node could not start again. Repair: correct the errors that its log names")))
+        Some(Problem::ConfigInvalid.report(format!(
+            "the configuration of {slot} is invalid, so the node could not start again. \
+             Repair: correct the errors that its log names"
+        )))
     }
 
     pub(crate) fn state(&self, settings_differ: bool) -> ConfigState {

@@ -23,7 +23,7 @@ use crate::replication::Statuses;
 
 const TICK: Duration = Duration::from_millis(250);
 
-/// It runs until it is dropped.
+/// The watcher runs until it is dropped.
 pub(crate) struct KafkaWatch {
     log: Arc<dyn Log>,
     statuses: Statuses,
@@ -44,6 +44,16 @@ struct Known {
 }
 
 impl Known {
+    /// A poll can wait behind other requests to a slow broker. Unless the last poll has failed, their responses count too.
+    fn count_other_response(&self, at: Option<Instant>, health: &Health) {
+        if let Some(at) = at
+            && health.kafka_contact().has_responded
+            && !self.has(Problem::KafkaError)
+        {
+            health.record_kafka_response(at);
+        }
+    }
+
     fn has(&self, code: Problem) -> bool {
         self.problem.as_ref().is_some_and(|problem| problem.code == code)
     }
@@ -71,7 +81,7 @@ impl KafkaWatch {
     /// A report with the replicas and the fields about Kafka.
     pub(crate) fn report(&self, mut replicas: Vec<ReplicaReport>, now: Instant) -> NodeReport {
         let known = self.known.lock();
-        self.count_other_responses(&known);
+        known.count_other_response(self.log.responded_at(), &self.health);
         let mut stalled = Vec::new();
         for replica in replicas.iter_mut().filter(|it| it.waiting_on.is_some_and(WaitingOn::depends_on_node)) {
             if known.has(Problem::KafkaThrottled) {
@@ -113,16 +123,6 @@ impl KafkaWatch {
         }
     }
 
-    /// A poll can wait behind other requests to a slow broker. Unless the last poll has failed, their responses count too.
-    fn count_other_responses(&self, known: &Known) {
-        if let Some(at) = self.log.responded_at()
-            && self.health.kafka_contact().has_responded
-            && !known.has(Problem::KafkaError)
-        {
-            self.health.record_kafka_response(at);
-        }
-    }
-
     /// Blocks.
     fn poll(&self) -> Result<(), LogError> {
         // One of several input topics says nothing about Kafka as a whole.
@@ -132,7 +132,7 @@ impl KafkaWatch {
         let seconds = round_trips.iter().map(|(broker, time)| (broker.as_str(), time.as_secs_f64()));
         self.statuses.meters().replace(&KAFKA_RTT, seconds);
         let mut known = self.known.lock();
-        self.count_other_responses(&known);
+        known.count_other_response(self.log.responded_at(), &self.health);
         self.health.record_kafka_response(Instant::now());
         if known.has(Problem::KafkaError) {
             tracing::info!("kafka answers again");
@@ -151,18 +151,24 @@ impl KafkaWatch {
         known.problem = Some(Problem::KafkaError.report(error.to_string()));
     }
 
-    async fn probe_if_due(&self) {
-        let begin = Instant::now();
+    fn probe_targets(&self) -> Vec<ProbeTarget> {
         let retired = self.inputs.lock().as_ref().map(|findings| findings.retired.clone()).unwrap_or_default();
         let mut targets = Vec::new();
-        let mut longest_wait_ms = 0;
         self.statuses.for_each(|partition, status| {
             let has_input = self.log.inputs().get(partition).is_none_or(|input| !retired.contains(&input.topic));
             targets.push(ProbeTarget { partition, has_input, has_alarms: !status.alarms.is_empty() });
+        });
+        targets
+    }
+
+    async fn probe_if_due(&self) {
+        let begin = Instant::now();
+        let mut longest_wait_ms = 0;
+        self.statuses.for_each(|_, status| {
             longest_wait_ms = longest_wait_ms.max(status.waiting.get(begin).map_or(0, |wait| wait.own_ms));
         });
         if self.known.lock().probes.is_due(Duration::from_millis(longest_wait_ms), begin) {
-            let round = self.log.probe(&targets, 2 * self.stalled_after).await;
+            let round = self.log.probe(&self.probe_targets(), 2 * self.stalled_after).await;
             self.known.lock().probes.record(round, begin, Instant::now());
         }
     }
@@ -198,4 +204,21 @@ fn throttling(pauses: &BTreeMap<String, Duration>) -> Option<String> {
             texts.join(", ")
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_responses_do_not_hide_a_failed_poll() {
+        let health = Health::default();
+        let begin = Instant::now();
+        health.record_kafka_response(begin);
+        let failed = Known { problem: Some(Problem::KafkaError.report("denied")), ..Known::default() };
+        failed.count_other_response(Some(begin + TICK), &health);
+        assert_eq!(health.kafka_contact().last, begin);
+        Known::default().count_other_response(Some(begin + TICK), &health);
+        assert_eq!(health.kafka_contact().last, begin + TICK);
+    }
 }
