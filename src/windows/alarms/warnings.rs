@@ -17,6 +17,12 @@ pub(crate) fn check(rule: &Rule, topics: &Names, metrics: Option<&Names>, sample
             ));
         }
     }
+    if rule.summary.as_ref().is_some_and(|summary| summary.contains("{{")) {
+        warnings.push(format!(
+            "alarm.{name}.summary: is plain text, so {{{{ is sent as it is. Repair: put the template into the receiver, which gets the \
+             device, the labels and the value"
+        ));
+    }
     let watched = |names: &Vec<String>| Names {
         title: "the rule's metrics",
         listed: names.iter().cloned().collect(),

@@ -110,17 +110,19 @@ mod tests {
             raise = 'topic in ["b", "site-7"] && metric == "celsius"'
             [[alarm]]
             name = "wrong"
+            summary = "{{ $labels.device }} is warm"
             metrics = ["value", "valeu"]
             raise = 'topic == "site7" || metric == "celsius"'"#,
         );
         let wanted = [
             "alarm.wrong.metrics: \"valeu\" matches no metric",
+            "alarm.wrong.summary: is plain text",
             "topic is never \"site7\"",
             "metric is never \"celsius\": the rule's metrics",
             "input.override.b.value[0].expression: column 13",
         ];
         assert!(
-            found.len() == 4 && found.iter().zip(wanted).all(|(found, wanted)| found.contains(wanted)),
+            found.len() == 5 && found.iter().zip(wanted).all(|(found, wanted)| found.contains(wanted)),
             "{found:#?}"
         );
     }
