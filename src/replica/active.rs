@@ -176,6 +176,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.tenure.status.update(|status| {
             status.input = InputStatus::default();
             status.input_lag_records = None;
+            status.own_commit = None;
         });
         (end, self.owned)
     }

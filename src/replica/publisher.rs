@@ -102,6 +102,12 @@ impl Publisher {
         self.topics.iter().map(|own| (own.topic, &own.receipt))
     }
 
+    /// How far the replay has come at this input offset, if the topic is ahead of the state.
+    pub(super) fn replay_stage(&self, topic: Topic, next_input: Offset) -> Option<ReplayStage> {
+        self.topics.iter().find(|own| own.topic == topic)?.ahead.as_ref()?;
+        Some(if next_input < self.replay_end { ReplayStage::Input } else { ReplayStage::Timers })
+    }
+
     /// The topics that Kafka's ACLs allow this client to read.
     pub(super) fn readable_topics(&self) -> impl Iterator<Item = Topic> {
         self.topics.iter().filter(|own| !own.is_denied).map(|own| own.topic)

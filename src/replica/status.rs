@@ -20,7 +20,7 @@ use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId, ProblemReport, Role};
 pub use input::InputStatus;
 use offset_watch::Watched;
-pub use replica::{Activity, PromotionBar, ReplicaStatus};
+pub use replica::{Activity, OwnCommit, PromotionBar, ReplicaStatus};
 use tokio::sync::watch;
 use tokio::time::timeout;
 pub use waiting::Waiting;
@@ -162,6 +162,13 @@ impl<M: StateMachine> Statuses<M> {
             replica.queries.submit(|state| Ok((read(state)?, state.progress().map(Progress::as_commit)))).await?;
         let (commit, lag_records) = (position.unwrap_or_default(), replica.status.lock().lag_records());
         Ok(QueryResponse { found, commit, role, lag_records, age: caught_up_at.elapsed() })
+    }
+
+    /// Checks that the changelog has no commit that this node's active lacks. A successor always begins with a commit.
+    pub async fn confirm_tenure(&self, log: &dyn Log, partition: PartitionId) -> bool {
+        let Some(replica) = self.0.replicas.lock().get(&partition).cloned() else { return false };
+        let (role, applied) = replica.update(|status| (status.role, status.applied));
+        role == Role::Active && replica.queries.is_caught_up(log, partition, applied).await.unwrap_or(false)
     }
 
     /// The format level of the cluster. Outside a node, the newest level that this program knows.

@@ -18,8 +18,8 @@ use crate::checkpointer::OwnedReplica;
 use crate::context::Context;
 use crate::control::Directives;
 use crate::pacer::CommitSample;
-use crate::status::Published;
 use crate::status::offset_watch::Wanted;
+use crate::status::{OwnCommit, Published};
 use crate::transaction::Transaction;
 
 pub(super) type CommitOutcome<M> = (CommitJob<M>, Result<CommitResult, TenureEnd>);
@@ -159,7 +159,10 @@ impl<M: StateMachine> ActiveLoop<M> {
     }
 
     fn complete_commit(&mut self, (job, result): CommitOutcome<M>) -> Result<(), TenureEnd> {
-        let CommitJob { writer, transaction, .. } = job;
+        let CommitJob { writer, transaction, begin, .. } = job;
+        let published = self.owned.replica.publisher.receipts().map(|(topic, _)| (topic, writer.end(topic)));
+        let replay = self.owned.replica.publisher.replay_stage(Topic::Alarms, transaction.commit.next_input);
+        let own_commit = OwnCommit { began_at: begin, ends: published.collect(), replay };
         let topics = self.owned.replica.publisher.readable_topics().chain([Topic::Changelog]);
         let ends = topics.map(|topic| (topic, writer.end(topic))).collect();
         self.tenure.status.watched.lock().wanted =
@@ -168,8 +171,6 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.writer = Some(writer);
         self.owned.replica.committed(&transaction, result?);
         self.committed_input = transaction.commit.next_input;
-        // Under load, this is the only moment without an in-flight commit, so serve queries now.
-        self.tenure.status.queries.serve(&self.owned.replica);
         let replica = &self.owned.replica;
         self.tenure.status.update(|status| {
             status.observe(replica);
@@ -178,7 +179,10 @@ impl<M: StateMachine> ActiveLoop<M> {
             status.activity.waited.record(Instant::now(), status.waiting.committed(Instant::now()));
             status.problem = None;
             status.failure = None;
+            status.own_commit = Some(own_commit);
         });
+        // Under load, this is the only moment without an in-flight commit, so serve queries now.
+        self.tenure.status.queries.serve(replica);
         self.take_checkpoint();
         Ok(())
     }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hotspare_kafka::Topic;
 use hotspare_system::sync::Mutex;
+use hotspare_types::alarm_event::ReplayStage;
 use hotspare_types::changelog::{Origin, Progress, ProgressCounters};
 use hotspare_types::state_machine::{AlarmCount, LimitUsage, StateMachine};
 use hotspare_types::{
@@ -36,6 +38,8 @@ pub struct ReplicaStatus<C> {
     pub caught_up_at: Option<Instant>,
     /// When the last commit was applied or written.
     pub commit_at: Option<Instant>,
+    /// The last commit of the current tenure. `None` unless the replica is the active.
+    pub own_commit: Option<OwnCommit>,
     /// A time at which the last commit of input had not been made yet.
     pub before_commit_at: Option<Instant>,
     /// The last progress record.
@@ -95,6 +99,17 @@ pub struct ReplicaStatus<C> {
     pub input: InputStatus,
     /// The hash of the replica's settings, or `None` until the replica is restored.
     pub settings_hash: Option<u64>,
+}
+
+/// A commit that this node has written.
+#[derive(Debug, Clone)]
+pub struct OwnCommit {
+    /// No successor had fenced this node then.
+    pub began_at: Instant,
+    /// The offset after the commit in each topic beside the changelog.
+    pub ends: Vec<(Topic, Offset)>,
+    /// Set while the alarm topic has events that the state lacks, as after a restore.
+    pub replay: Option<ReplayStage>,
 }
 
 /// Shows whether the task of a replica is alive.
