@@ -16,11 +16,12 @@ use hotspare_system::services::spawn_io;
 use hotspare_system::sync::Mutex;
 use hotspare_system::task::{block_on, sleep};
 use hotspare_types::{Offset, PartitionId};
+use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
 use crate::client::options::KafkaOptions;
 use crate::consumer::read_back::{Sharing, read_back};
-use crate::error::LogError;
+use crate::error::{LogError, RequestError};
 use crate::log::{
     Chunk, FenceResult, FirstReads, Log, LogIdentity, OffsetSpec, ProbeRound, ProbeTarget, Reader, Renumbered, Topics,
     includes_alarms,
@@ -102,6 +103,24 @@ impl KafkaLog {
         let ClientFactory { options, reading, .. } = &*self.clients;
         let offsets = [(options.topics.of(topic).to_owned(), [(partition_index(partition), offset)].into())].into();
         Ok(groups::commit(reading, &options.group_id, &offsets).await?)
+    }
+
+    /// Returns the refusal, if this client may not commit the group's offsets in the topic. Commits nothing: brokers check the ACLs
+    /// before they find that the partition does not exist.
+    pub async fn check_group_access(&self, topic: Topic) -> Result<Option<LogError>, LogError> {
+        let ClientFactory { options, reading, .. } = &*self.clients;
+        let nowhere = (i32::MAX, GroupOffset { next: Offset(-1), metadata: String::new() });
+        let topic = options.topics.of(topic).to_owned();
+        match groups::commit(reading, &options.group_id, &[(topic.clone(), [nowhere].into())].into()).await {
+            Ok(()) | Err(RequestError::Refused { error: ResponseError::UnknownTopicOrPartition, .. }) => Ok(None),
+            Err(error @ RequestError::Refused { error: ResponseError::GroupAuthorizationFailed, .. }) => {
+                Ok(Some(error.into()))
+            }
+            Err(RequestError::Refused { error: error @ ResponseError::TopicAuthorizationFailed, .. }) => {
+                Ok(Some(RequestError::Refused { what: "Fetch", of: topic, error }.into()))
+            }
+            Err(error) => Err(error.into()),
+        }
     }
 
     async fn lookup<const N: usize>(
