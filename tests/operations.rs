@@ -5,6 +5,7 @@ mod dead_letters;
 mod delivery;
 mod input;
 mod moves;
+mod notifications;
 mod one_address;
 mod past;
 mod rules;

@@ -9,7 +9,6 @@ use hotspare_api::client::{Client, ClientArgs, ClientError, Format, error_doc};
 use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::{AlarmDoc, AlarmsDoc};
 use hotspare_config::Config;
-use hotspare_delivery::Receiver;
 use hotspare_kafka::Topic;
 use hotspare_types::units::age;
 use hotspare_types::{PartitionId, Problem, WallTime, printable};
@@ -41,9 +40,26 @@ pub(crate) struct AlarmsArgs {
     /// (UTC), or a time.
     #[arg(long, value_name = "TIME", value_parser = hotspare_api::time::parse)]
     pub since: Option<WallTime>,
-    /// Send a test event from this machine to each receiver of the configuration.
-    #[arg(long, conflicts_with_all = ["follow", "alarm", "device", "since"])]
+    /// Send a test event from this machine to each receiver of the configuration, and check the ACL for delivery. With --alarm, the event has
+    /// the name and the labels of that rule, so that it takes the rule's route.
+    #[arg(long, conflicts_with_all = ["follow", "since"])]
     pub send_test: bool,
+    /// A further label of the test event, such as site=north. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE", requires = "send_test", value_parser = parse_label)]
+    pub label: Vec<(String, String)>,
+    /// Resolve the alerts of a retired or renamed cluster, in each Alertmanager of the configuration.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["follow", "alarm", "device", "since", "send_test"])]
+    pub resolve_cluster: Option<String>,
+    /// Resolve the alerts even if that cluster has sent them recently.
+    #[arg(long, requires = "resolve_cluster")]
+    pub force: bool,
+}
+
+fn parse_label(text: &str) -> Result<(String, String), &'static str> {
+    match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
+        _ => Err("write a label as NAME=VALUE"),
+    }
 }
 
 impl AlarmsArgs {
@@ -74,26 +90,6 @@ struct AlarmList {
     /// Nodes of older versions that hold missing partitions.
     elsewhere: Vec<String>,
     age_ms: u64,
-}
-
-pub(crate) fn send_test(config: &Config, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
-    let receivers = Receiver::all(config);
-    if receivers.is_empty() {
-        return Err(Failure::other(
-            "no receiver is configured. Repair: set delivery.alertmanager.url or delivery.webhook.url",
-        ));
-    }
-    let mut exit = Exit::Done;
-    for receiver in receivers {
-        match receiver.send_test() {
-            Ok(()) => writeln!(out, "{} has accepted the test event", receiver.name())?,
-            Err(why) => {
-                writeln!(err, "error: {}: {why}", receiver.name())?;
-                exit = Exit::Error;
-            }
-        }
-    }
-    Ok(exit)
 }
 
 /// `config` is given with `--follow` or `--since`, if there is one.

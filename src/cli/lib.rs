@@ -21,6 +21,7 @@ mod operate;
 mod outputs;
 mod parser;
 mod printable;
+mod receivers;
 mod recompute;
 mod recover;
 mod signals;
@@ -75,7 +76,12 @@ fn run(arguments: Arguments, mut parser: clap::Command, out: &mut dyn Write, err
             }
         },
         Command::Windows(args) => windows::run(&args, out, err),
-        Command::Alarms { config, command } if command.send_test => alarms::send_test(&config.load()?, out, err),
+        Command::Alarms { config, command } if command.send_test => {
+            receivers::send_test(&command, &config.load()?, out, err)
+        }
+        Command::Alarms { config, command: alarms::AlarmsArgs { resolve_cluster: Some(name), force, .. } } => {
+            receivers::resolve_cluster(&name, force, &config.load()?, out, err)
+        }
         Command::Alarms { config, command } => {
             let reads_topic = command.follow || command.since.is_some();
             let config = (reads_topic && !config.is_absent()).then(|| config.load()).transpose()?;

@@ -416,6 +416,8 @@ fn list_settings(sections: &Sections, sources: &Sources<'_>) -> Vec<EffectiveSet
         });
         if let Some(property) = property {
             setting.value = toml::Value::String(property).to_string();
+        } else if setting.key == "delivery.webhook.url" {
+            setting.value = toml::Value::String(sections.delivery.webhook.redacted_url()).to_string();
         }
     }
     settings

@@ -10,7 +10,7 @@ mod service;
 
 pub use cluster::{ClusterSection, FailoverSection, Fencing, NodeSection, PeersSection, PlannerSection, RaftSection};
 pub use data::{ActiveSection, CheckpointSection, ReplicationSection, StateSection, TopicsSection};
-pub use endpoint::{DeliverySection, EndpointSection, authority};
+pub use endpoint::{DeliverySection, EndpointSection, WebhookSection, authority, check_url};
 use hotspare_windows::settings::{AlarmSection, InputSection, OutputSection, WindowsSection};
 pub(crate) use kafka::RESERVED_PROPERTIES;
 pub use kafka::{KafkaSection, Properties, Property, SecretError};

@@ -1,58 +1,82 @@
 //! An alarm event on its way to a receiver.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use hotspare_api::responses::AlarmDoc;
+use hotspare_types::Offset;
 use jiff::Timestamp;
-use serde_json::json;
-use serde_json::value::RawValue;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 pub(crate) const TEST_REASON: &str = "test";
 
+/// The hash of an alarm's id, of a rule, or of a rule and a subject. Stored positions contain keys.
+pub(crate) type Key = u64;
+
+pub(crate) fn key_of(text: &str) -> Key {
+    xxh3_64(text.as_bytes())
+}
+
+/// Many events can wait, so this holds only the text and what the queues need.
 #[derive(Debug)]
-pub(crate) struct Event {
-    pub(crate) fields: AlarmDoc,
-    /// The event as it was published.
-    pub(crate) text: Box<RawValue>,
-    /// Events with the same key are delivered in order.
-    pub(crate) key: u64,
+pub struct Event {
+    /// The JSON as it was published.
+    pub text: Box<str>,
+    pub(crate) rule: Arc<str>,
+    pub(crate) id: Key,
+    /// The same for all alarms of one rule and subject.
+    pub(crate) subject: Key,
+    pub(crate) is_raised: bool,
+    pub(crate) is_history: bool,
+}
+
+/// An event of the alarm topic.
+#[derive(Clone, Debug)]
+pub(crate) struct Record {
+    pub(crate) event: Arc<Event>,
+    pub(crate) offset: Offset,
+    pub(crate) timestamp_ms: i64,
+    pub(crate) committed_at: Instant,
+}
+
+pub(crate) fn after(offset: Offset) -> Offset {
+    Offset(offset.0 + 1)
 }
 
 impl Event {
     pub(crate) fn parse(bytes: &[u8]) -> Option<Arc<Self>> {
-        let fields: AlarmDoc = serde_json::from_slice(bytes).ok()?;
-        let names = [&fields.alarm, &fields.device].into_iter().chain(&fields.metric);
-        let key = names.fold(0, |seed, name| xxh3_64_with_seed(name.as_bytes(), seed));
+        let text = str::from_utf8(bytes).ok()?;
+        let fields: AlarmDoc = serde_json::from_str(text).ok()?;
         // These two become a header.
-        let is_valid =
-            fields.id.bytes().all(|byte| byte.is_ascii_hexdigit()) && matches!(&*fields.state, "raised" | "cleared");
-        let text = serde_json::from_slice(bytes).ok()?;
-        is_valid.then(|| Arc::new(Self { fields, text, key }))
-    }
-
-    pub(crate) fn test(now_ms: i64) -> Arc<Self> {
-        let event = json!({
-            "id": format!("{now_ms:032x}"), "alarm": "hotspare-test", "state": "raised", "reason": TEST_REASON, "device": "test",
-            "metric": null, "partition": 0, "time_ms": now_ms, "since_ms": now_ms, "raised_ms": now_ms, "value": null,
-            "labels": {}, "summary": "This is a test of alarm delivery.",
-        });
-        Self::parse(event.to_string().as_bytes()).expect("the event has all fields")
-    }
-
-    pub(crate) fn is_raised(&self) -> bool {
-        self.fields.state == "raised"
-    }
-
-    /// An event whose device is the first digit of its id.
-    #[cfg(test)]
-    pub(crate) fn sample(id: &str, state: &str, is_history: bool) -> Arc<Self> {
-        let mut event = json!(Self::test(1_000).fields);
-        for (field, value) in [("id", id), ("device", &id[..1]), ("state", state), ("reason", "condition")] {
-            event[field] = value.into();
+        if !fields.id.bytes().all(|byte| byte.is_ascii_hexdigit()) || !matches!(&*fields.state, "raised" | "cleared") {
+            return None;
         }
-        event["history"] = is_history.into();
-        Self::parse(event.to_string().as_bytes()).unwrap()
+        let names = [&fields.alarm, &fields.device].into_iter().chain(&fields.metric);
+        Some(Arc::new(Self {
+            text: text.into(),
+            id: key_of(&fields.id),
+            subject: names.fold(0, |seed, name| xxh3_64_with_seed(name.as_bytes(), seed)),
+            is_raised: fields.state == "raised",
+            is_history: fields.history,
+            rule: fields.alarm.into(),
+        }))
+    }
+
+    pub(crate) fn fields(&self) -> AlarmDoc {
+        serde_json::from_str(&self.text).expect("the text has been parsed before")
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        let AlarmDoc { alarm, state, device, id, .. } = self.fields();
+        format!("the event {alarm} {state} of {device:?} (id {id})")
+    }
+
+    #[cfg(test)]
+    pub(crate) fn sample(rule: &str, device: &str, id: &str, state: &str) -> serde_json::Value {
+        serde_json::json!({
+            "id": id, "alarm": rule, "state": state, "reason": "condition", "device": device, "metric": null, "partition": 0,
+            "time_ms": 1_000, "since_ms": 1_000, "raised_ms": 1_000, "value": null, "labels": {},
+        })
     }
 }
 

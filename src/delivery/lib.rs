@@ -1,94 +1,124 @@
 //! Delivers committed alarm events to Alertmanager and webhooks. SEMANTICS 11.
 //!
-//! A node runs one `courier` for each receiver and each of its actives. They have their own thread and their own connections to
-//! Kafka, so that neither a commit nor a heartbeat waits for them. `queue` and `history` decide, and the other modules do the IO.
+//! A node runs one `courier` for each receiver. It is a pure core: a `feed` for each active reads the alarm topic, and the outbox of
+//! `alertmanager` or `webhook` decides what to send. The `driver` executes its commands through the `ports`.
 
+mod alert;
 mod alertmanager;
 mod courier;
+mod driver;
 mod event;
-mod history;
+mod failure;
+mod feed;
+mod group;
+mod lease;
+mod messages;
 mod monitor;
+mod operations;
+mod outbox;
+pub mod ports;
 mod position;
-mod queue;
 mod receiver;
-mod replicas;
-mod resend;
+mod topic;
 mod webhook;
 
-use std::collections::BTreeMap;
-use std::convert::Infallible;
+use std::future::pending;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::Instant;
 
-use courier::Route;
+use alert::Source;
+pub use alert::{Labels, Listed, Update};
+use alertmanager::AlertmanagerOutbox;
+use courier::Courier;
+use driver::Driver;
+pub use event::Event;
+pub use failure::Failure;
+use group::Group;
 use hotspare_config::Sections;
-use hotspare_kafka::{KafkaLog, KafkaOptions};
+use hotspare_kafka::LogError;
 use hotspare_system::{services, wall_clock_ms};
 use hotspare_types::delivery::DeliveryReport;
 use hotspare_types::metrics::Meters;
 use monitor::Monitor;
+pub use operations::{Resolution, TestEvent};
+use outbox::Outbox;
+use ports::{Kind, Replicas, Route};
 pub use receiver::Receiver;
-pub use replicas::{OpenAlarms, Replicas};
-use tokio::task::JoinHandle;
+use tokio::runtime::{Builder, Handle};
+use webhook::WebhookOutbox;
 
-/// How soon delivery follows a change of roles.
-const ROLE_CHECK_INTERVAL: Duration = Duration::from_millis(25);
-/// The limit for the fetched bytes that wait for each courier.
-const FETCHED_BYTES_MAX: u64 = 512 << 10;
+/// The receivers of a node, and where their couriers run.
+pub struct Routes {
+    pub all: Vec<Route>,
+    pub runtime: Handle,
+}
+
+impl Routes {
+    /// The couriers get their own thread and their own connections to Kafka, so that neither a commit nor a heartbeat waits for them.
+    pub fn configured(config: &Sections) -> io::Result<Self> {
+        let receivers = if config.node.replicas { Receiver::all(config) } else { Vec::new() };
+        if receivers.is_empty() {
+            return Ok(Self { all: Vec::new(), runtime: Handle::current() });
+        }
+        let all: Result<_, _> = receivers.into_iter().map(|receiver| route(config, receiver)).collect();
+        let all = all.map_err(io::Error::other)?;
+        let runtime = Builder::new_current_thread().enable_all().thread_name("delivery").build()?;
+        let routes = Self { all, runtime: runtime.handle().clone() };
+        services::spawn_thread("delivery", move || runtime.block_on(pending()))?;
+        Ok(routes)
+    }
+}
+
+fn route(config: &Sections, receiver: Arc<Receiver>) -> Result<Route, LogError> {
+    let group = Group::new(config, receiver.name())?;
+    Ok(Route {
+        name: receiver.name().to_owned(),
+        kind: receiver.kind,
+        transport: Arc::new(receiver),
+        log: group.log.clone(),
+        positions: Arc::new(group),
+    })
+}
 
 /// The delivery of one node.
 pub struct Delivery {
-    routes: Vec<Arc<Route>>,
+    monitors: Vec<Arc<Monitor>>,
 }
 
 impl Delivery {
-    /// Delivers until the process ends. Starts nothing unless a receiver is configured.
-    pub fn start(config: &Sections, replicas: Arc<dyn Replicas>, meters: &Meters) -> io::Result<Self> {
-        let mut routes = Vec::new();
-        for receiver in Receiver::all(config) {
-            let options = KafkaOptions {
-                group_id: format!("{}-delivery-{}", config.kafka.group_id, receiver.name()),
-                statistics_interval: Duration::ZERO,
-                changelog_bytes_max: FETCHED_BYTES_MAX,
-                ..config.kafka_options()
+    /// Delivers until the process ends. Alerts link to the status page at `page_url`.
+    pub fn start(
+        config: &Sections,
+        routes: Routes,
+        page_url: Option<String>,
+        replicas: Arc<dyn Replicas>,
+        meters: &Meters,
+    ) -> Self {
+        let _runtime = routes.runtime.enter();
+        let source = Source { cluster: config.cluster.name.clone(), page_url, ..Source::default() };
+        let mut monitors = Vec::new();
+        for route in routes.all {
+            let outbox: Box<dyn Outbox> = match route.kind {
+                Kind::Alertmanager => {
+                    Box::new(AlertmanagerOutbox::new(source.clone(), &config.delivery, Instant::now()))
+                }
+                Kind::Webhook => Box::new(WebhookOutbox::new(config.delivery.webhook.timeout.get(), Instant::now())),
             };
-            routes.push(Arc::new(Route {
-                monitor: Monitor::new(receiver.name(), meters.clone()),
-                receiver,
-                log: KafkaLog::new(options).map_err(io::Error::other)?,
-                replicas: Arc::clone(&replicas),
-                resend_interval: config.delivery.resend_interval.get(),
-                started_ms: wall_clock_ms(),
-            }));
+            let monitor = Arc::new(Monitor::new(&route.name, meters.clone()));
+            monitors.push(Arc::clone(&monitor));
+            let driver = Driver { route, replicas: Arc::clone(&replicas), monitor, node_started_ms: wall_clock_ms() };
+            services::spawn("courier", driver.run(Courier::new(outbox)));
         }
-        if !routes.is_empty() {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().thread_name("delivery").build()?;
-            let routes = routes.clone();
-            services::spawn_thread("delivery", move || match runtime.block_on(follow_roles(&routes, &*replicas)) {})?;
-        }
-        Ok(Self { routes })
+        Self { monitors }
     }
 
     /// Also updates the gauges.
     #[must_use]
     pub fn reports(&self) -> Vec<DeliveryReport> {
-        self.routes.iter().map(|route| route.monitor.report()).collect()
+        self.monitors.iter().map(|monitor| monitor.report()).collect()
     }
 }
 
-async fn follow_roles(routes: &[Arc<Route>], replicas: &dyn Replicas) -> Infallible {
-    let mut couriers = BTreeMap::<_, Vec<JoinHandle<_>>>::new();
-    loop {
-        let actives = replicas.actives();
-        for (partition, tasks) in couriers.extract_if(.., |partition, _| !actives.contains(partition)) {
-            tasks.iter().for_each(JoinHandle::abort);
-            routes.iter().for_each(|route| route.monitor.remove(partition));
-        }
-        for partition in actives {
-            let start = |route| services::spawn("courier", courier::run(Arc::clone(route), partition));
-            couriers.entry(partition).or_insert_with(|| routes.iter().map(start).collect());
-        }
-        tokio::time::sleep(ROLE_CHECK_INTERVAL).await;
-    }
-}
+#[cfg(test)]
+mod tests;

@@ -1,18 +1,16 @@
-//! Collects the state of one receiver's couriers for the status, the metrics and the log.
+//! Collects the state of one courier for the status, the metrics and the log.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use hotspare_system::sync::Mutex;
-use hotspare_system::wall_clock_ms;
-use hotspare_types::PartitionId;
 use hotspare_types::delivery::DeliveryReport;
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::{DELIVERY_EVENTS, DELIVERY_FAILING, DELIVERY_FAILURES, DELIVERY_LAG};
 
+use crate::courier::Health;
+
 /// A failure is reported only after it has lasted this long.
 const TROUBLE_MIN: Duration = Duration::from_secs(10);
-const LAG_MAX_MS: i64 = 60_000;
 const DROP_SHOWN_FOR: Duration = Duration::from_mins(15);
 
 pub(crate) struct Monitor {
@@ -23,9 +21,8 @@ pub(crate) struct Monitor {
 
 #[derive(Default)]
 struct State {
-    /// The timestamp of each partition's oldest waiting event.
-    oldest_ms: BTreeMap<PartitionId, i64>,
-    troubles: BTreeMap<PartitionId, (Instant, String)>,
+    health: Health,
+    failing_since: Option<Instant>,
     dropped: Option<(Instant, String)>,
     is_failing: bool,
 }
@@ -40,18 +37,14 @@ impl Monitor {
         Self { receiver: receiver.to_owned(), meters, state: Mutex::default() }
     }
 
-    pub(crate) fn update(&self, partition: PartitionId, oldest_ms: Option<i64>, failure: Option<String>) {
-        let is_late = oldest_ms.is_some_and(|oldest_ms| wall_clock_ms() - oldest_ms > LAG_MAX_MS);
-        let late = || "events wait for more than a minute. Repair: let the receiver respond faster".to_owned();
+    pub(crate) fn update(&self, health: Health) {
         let mut state = self.state.lock();
-        state.oldest_ms.remove(&partition);
-        state.oldest_ms.extend(oldest_ms.map(|oldest_ms| (partition, oldest_ms)));
-        let since = state.troubles.remove(&partition).map_or_else(Instant::now, |(since, _)| since);
-        state.troubles.extend(failure.or_else(|| is_late.then(late)).map(|text| (partition, (since, text))));
-    }
-
-    pub(crate) fn remove(&self, partition: PartitionId) {
-        self.update(partition, None, None);
+        if health.failure.is_none() {
+            state.failing_since = None;
+        } else if state.failing_since.is_none() {
+            state.failing_since = Some(Instant::now());
+        }
+        state.health = health;
     }
 
     pub(crate) fn count_delivered(&self, events: usize) {
@@ -71,10 +64,9 @@ impl Monitor {
     pub(crate) fn report(&self) -> DeliveryReport {
         let receiver = self.receiver.clone();
         let mut state = self.state.lock();
-        let lag_ms =
-            state.oldest_ms.values().min().and_then(|ms| u64::try_from(wall_clock_ms() - ms).ok()).unwrap_or(0);
-        let failure =
-            state.troubles.values().find(|(since, _)| since.elapsed() >= TROUBLE_MIN).map(|(_, text)| text.clone());
+        let lag_ms = state.health.lag.as_millis().try_into().unwrap_or(u64::MAX);
+        let has_lasted = state.failing_since.is_some_and(|since| since.elapsed() >= TROUBLE_MIN);
+        let failure = if has_lasted { state.health.failure.clone() } else { None };
         let dropped =
             state.dropped.as_ref().filter(|(at, _)| at.elapsed() < DROP_SHOWN_FOR).map(|(_, text)| text.clone());
         match (std::mem::replace(&mut state.is_failing, failure.is_some()), &failure) {

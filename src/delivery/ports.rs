@@ -1,26 +1,97 @@
-//! What delivery needs to know about the node's replicas.
+//! What delivery needs from the node, from Kafka and from a receiver. The simulation replaces the last two.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
 
 use async_trait::async_trait;
-use hotspare_types::PartitionId;
+use hotspare_kafka::{GroupOffset, Log, LogError};
+use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::store::Cursor;
 
-#[async_trait]
-pub trait Replicas: Send + Sync + 'static {
-    /// The partitions of which this node is the active.
-    fn actives(&self) -> BTreeSet<PartitionId>;
+use crate::alert::{Labels, Listed, Update};
+use crate::event::Event;
+use crate::failure::Failure;
 
-    fn has_rules(&self, partition: PartitionId) -> bool;
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Alertmanager,
+    Webhook,
+}
 
-    /// A page of about `count` open alarms. `None` unless the replica is known to be current.
-    async fn open_alarms(&self, partition: PartitionId, from: Option<Cursor>, count: usize) -> Option<OpenAlarms>;
+/// The connections for one receiver.
+pub struct Route {
+    /// The name in the status and the metrics.
+    pub name: String,
+    pub kind: Kind,
+    pub transport: Arc<dyn Transport>,
+    pub log: Arc<dyn Log>,
+    pub positions: Arc<dyn Positions>,
+}
+
+/// A partition of which this node believes to be the active.
+#[derive(Clone, Copy, Debug)]
+pub struct Tenure {
+    pub epoch: Epoch,
+    pub has_rules: bool,
+    /// When the last acknowledged commit of this tenure began. No successor had fenced the node then.
+    pub commit_began_at: Option<Instant>,
+    /// The offset in the alarm topic after that commit. `None` if the active does not write to that topic.
+    pub alarms_end: Option<Offset>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct PageQuery {
+    /// `None` matches all rules.
+    pub rule: Option<Arc<str>>,
+    pub from: Option<Cursor>,
+    /// The approximate page size.
+    pub count: usize,
 }
 
 pub struct OpenAlarms {
     /// The `raised` events.
     pub events: Vec<String>,
     pub next: Option<Cursor>,
-    /// Whether the partition is still reading its history.
-    pub is_history: bool,
+    /// All rules that have open alarms.
+    pub rules: Vec<Arc<str>>,
+    /// After a restore, the topic can have further open alarms, which the state will raise again or clear.
+    pub is_partial: bool,
+}
+
+#[async_trait]
+pub trait Replicas: Send + Sync + 'static {
+    fn tenures(&self) -> BTreeMap<PartitionId, Tenure>;
+
+    /// Checks that the changelog has no commit of a successor. This needs Kafka, but no quorum.
+    async fn confirm_tenure(&self, partition: PartitionId) -> bool;
+
+    /// `None` unless the replica is known to be current, and has read its history and replayed its input.
+    async fn open_alarms(&self, partition: PartitionId, query: &PageQuery) -> Option<OpenAlarms>;
+}
+
+#[async_trait]
+pub trait Positions: Send + Sync {
+    async fn load(&self, partition: PartitionId) -> Result<Option<GroupOffset>, LogError>;
+
+    async fn store(&self, partition: PartitionId, position: GroupOffset) -> Result<(), LogError>;
+
+    /// When this node first used the address, even before a restart. This distinguishes a lost position from a new webhook.
+    async fn first_use_ms(&self, address: u32) -> Option<i64>;
+}
+
+#[async_trait]
+pub trait Transport: Send + Sync {
+    /// A hash of the webhook's current URL.
+    fn address(&self) -> Result<u32, Failure>;
+
+    async fn post_event(&self, event: Arc<Event>) -> Result<(), Failure>;
+
+    async fn post_alerts(&self, updates: Vec<Update>) -> Result<(), Failure>;
+
+    /// Checks that Alertmanager accepts alerts. Returns its start time, if it reveals that.
+    async fn probe(&self) -> Result<Option<String>, Failure>;
+
+    /// The firing alerts with these labels, including silenced ones.
+    async fn list_alerts(&self, selector: Labels) -> Result<Vec<Listed>, Failure>;
 }

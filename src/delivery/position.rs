@@ -1,45 +1,126 @@
 //! How far a partition's events are delivered. A consumer group for each receiver stores it.
 
-use hotspare_kafka::{GroupOffset, KafkaLog, Log as _, LogError, OffsetSpec, Topic};
-use hotspare_types::{Offset, PartitionId};
+use std::collections::BTreeMap;
+
+use hotspare_kafka::GroupOffset;
+use hotspare_types::Offset;
 use serde::{Deserialize, Serialize};
 
-/// All but `next` is stored as the metadata of the committed offset.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+use crate::event::{Key, Record, key_of};
+
+/// The entries of a [`Progress`] that fit into the 4,096 bytes of metadata that Kafka allows by default.
+pub(crate) const EXCEPTIONS_MAX: usize = 80;
+
+/// All but `next` is stored as the metadata of the committed offset. 0.4.0 knows the first four fields, and drops the others.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Position {
+    /// All earlier events are delivered.
     #[serde(skip)]
     pub(crate) next: Offset,
     /// The events before this offset are older than the receiver.
     pub(crate) live_from: Offset,
     /// The leader epoch before `next`, which reveals a truncation.
     pub(crate) leader_epoch: Option<i32>,
-    /// Whether the receiver may lack open alarms, because the topic no longer has their events.
+    /// Whether the receiver may lack open alarms whose events are before `next`.
     pub(crate) lacks_open_alarms: bool,
+    /// For Alertmanager: the oldest delivered event that a successor needs, to keep an alert firing or to repeat its end.
+    pub(crate) replay_from: Option<Offset>,
+    /// For a webhook that has had events before: from here to `live_from`, it gets the `cleared` events.
+    pub(crate) cleared_from: Option<Offset>,
+    /// A hash of the webhook's URL.
+    pub(crate) address: Option<u32>,
+    /// The address before that one, and its last `next`. A partition can return to it during a rolling restart.
+    pub(crate) previous: Option<(u32, Offset)>,
+    pub(crate) progress: Progress,
 }
 
-pub(crate) async fn look_up(log: &KafkaLog, partition: PartitionId, spec: OffsetSpec) -> Result<Offset, LogError> {
-    log.offsets(&[(Topic::Alarms, partition)], spec).await.remove(0)
+/// The events after [`Position::next`] that a webhook has accepted. Without it, one refused event would make a failover repeat all later ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Progress {
+    pub(crate) until: Offset,
+    /// The newest timestamp before `until`. After a truncation, newer records reuse the offsets.
+    pub(crate) until_ms: i64,
+    /// The rules, subjects and alarms whose events are delivered only up to an earlier offset.
+    pub(crate) exceptions: BTreeMap<Key, Offset>,
+}
+
+impl Progress {
+    pub(crate) fn covers(&self, record: &Record) -> bool {
+        if record.offset >= self.until || record.timestamp_ms > self.until_ms {
+            return false;
+        }
+        let keys = [key_of(&record.event.rule), record.event.subject, record.event.id];
+        keys.iter().filter_map(|key| self.exceptions.get(key)).all(|next| record.offset < *next)
+    }
 }
 
 impl Position {
-    pub(crate) async fn load(log: &KafkaLog, partition: PartitionId) -> Result<Option<Self>, LogError> {
-        // An operator who resets the group's offsets also removes the metadata.
-        let parse = |it: GroupOffset| Self { next: it.next, ..serde_json::from_str(&it.metadata).unwrap_or_default() };
-        Ok(log.group_offset(Topic::Alarms, partition).await?.map(parse))
+    /// An operator who resets the group's offsets also removes the metadata.
+    pub(crate) fn decode(stored: &GroupOffset) -> Self {
+        Self { next: stored.next, ..serde_json::from_str(&stored.metadata).unwrap_or_default() }
     }
 
-    /// The position of a receiver that has existed since this time.
-    pub(crate) async fn first(log: &KafkaLog, partition: PartitionId, since_ms: i64) -> Result<Self, LogError> {
-        let start = look_up(log, partition, OffsetSpec::Start).await?;
-        let stable = look_up(log, partition, OffsetSpec::Stable).await?;
-        let since = look_up(log, partition, OffsetSpec::Since(since_ms)).await?;
-        let live_from = if since.0 < 0 { stable } else { since.min(stable) };
-        Ok(Self { next: start, live_from, leader_epoch: None, lacks_open_alarms: start > Offset(0) })
+    pub(crate) fn encode(&self) -> GroupOffset {
+        GroupOffset { next: self.next, metadata: serde_json::json!(self).to_string() }
     }
 
-    pub(crate) async fn store(self, log: &KafkaLog, partition: PartitionId) -> Result<Self, LogError> {
-        let offset = GroupOffset { next: self.next, metadata: serde_json::json!(self).to_string() };
-        log.commit_group_offset(Topic::Alarms, partition, offset).await.map(|()| self)
+    /// Where a successor starts to read.
+    pub(crate) fn read_from(&self) -> Offset {
+        self.replay_from.unwrap_or(self.next).min(self.next)
+    }
+
+    /// The position after the topic has lost the records from this offset on.
+    pub(crate) fn truncated(self, offset: Offset) -> Self {
+        Self {
+            next: self.next.min(offset),
+            live_from: self.live_from.min(offset),
+            leader_epoch: None,
+            lacks_open_alarms: true,
+            progress: Progress { until: self.progress.until.min(offset), ..self.progress },
+            ..self
+        }
+    }
+
+    /// A webhook at another address needs the open alarms. `start` is the log start offset.
+    pub(crate) fn set_address(&mut self, address: u32, start: Offset) {
+        let old = self.address.replace(address).unwrap_or(address);
+        if old == address {
+            return;
+        }
+        self.lacks_open_alarms = true;
+        self.cleared_from = None;
+        if let Some((earlier, left_at)) = self.previous.replace((old, self.next))
+            && earlier == address
+        {
+            self.live_from = self.live_from.max(self.next);
+            self.next = self.next.min(left_at.max(start));
+            self.cleared_from = Some(self.next);
+            self.leader_epoch = None;
+            self.progress = Progress::default();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_position_of_0_4_0_repeats_nothing() {
+        let metadata = r#"{"lacks_open_alarms":false,"leader_epoch":3,"live_from":5}"#.to_owned();
+        let mut position = Position::decode(&GroupOffset { next: Offset(9), metadata });
+        position.set_address(7, Offset(0));
+        assert_eq!((position.read_from(), position.live_from, position.leader_epoch), (Offset(9), Offset(5), Some(3)));
+        assert!(!position.lacks_open_alarms);
+    }
+
+    #[test]
+    fn the_largest_position_fits_into_the_metadata() {
+        let exceptions = (0..=Key::MAX).rev().take(EXCEPTIONS_MAX).map(|key| (key, Offset(i64::MAX))).collect();
+        let position = Position { progress: Progress { exceptions, ..Progress::default() }, ..Position::default() };
+        assert!(position.encode().metadata.len() < 3_800);
+        assert_eq!(Position::decode(&position.encode()), position);
     }
 }

@@ -3,88 +3,89 @@
 use std::io::BufReader;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use aws_lc_rs::hmac;
-use hotspare_config::sections::{EndpointSection, authority};
+use hotspare_config::sections::{EndpointSection, authority, check_url};
 use hotspare_config::{HttpClient, Sections, read_setting_file};
+use hotspare_kafka::BrokerTime;
 use hotspare_system::sync::Mutex;
 use hotspare_system::wall_clock_ms;
 use jiff::fmt::rfc2822::DateTimeParser;
-use serde_json::json;
-use tokio::sync::Semaphore;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use ureq::Body;
 use ureq::http::Response;
 
-use crate::alertmanager::{Alert, Source};
-use crate::event::Event;
-use crate::queue::Failure;
-use crate::webhook;
+use crate::alert::{Labels, Listed, Update};
+use crate::event::{Event, key_of};
+use crate::failure::Failure;
+use crate::ports::{Kind, Transport};
+use crate::webhook::payload;
 
 /// After this time, the secrets and certificates are read again.
 const FILES_AGE_MAX: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: u64 = 64 << 10;
 const LISTING_BYTES_MAX: u64 = 256 << 20;
+/// The `Date` of a slower response may be too old to show the receiver's clock.
+const DATE_AGE_MAX: Duration = Duration::from_secs(1);
 const ALERTS_PATH: &str = "/api/v2/alerts";
-pub(crate) const ALERTS_PER_REQUEST: usize = 256;
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Alertmanager,
-    Webhook,
-}
+const STATUS_PATH: &str = "/api/v2/status";
 
 /// A blocking client for one receiver. Its errors include neither the URL nor the response, because both may contain secrets.
 pub struct Receiver {
-    pub(crate) kind: Kind,
-    pub(crate) cluster: String,
+    pub kind: Kind,
     name: String,
-    url: String,
+    cluster: String,
+    /// With the URL of this instance alone.
     settings: EndpointSection,
+    url_file: PathBuf,
     secret_file: PathBuf,
     client: Mutex<Option<Arc<Client>>>,
-    permits: Semaphore,
-    accepted: AtomicU64,
-    /// An upper bound on how far this node's clock is ahead of the receiver's.
-    lead_ms: AtomicI64,
+    /// A lower bound on the receiver's clock.
+    clock: Mutex<Option<BrokerTime>>,
 }
 
 struct Client {
     http: HttpClient,
+    url: String,
     keys: Vec<hmac::Key>,
     created_at: Instant,
+}
+
+fn parse<T: DeserializeOwned>(mut response: Response<Body>) -> serde_json::Result<T> {
+    serde_json::from_reader(BufReader::new(response.body_mut().with_config().limit(LISTING_BYTES_MAX).reader()))
 }
 
 impl Receiver {
     #[must_use]
     pub fn all(config: &Sections) -> Vec<Arc<Self>> {
         let delivery = &config.delivery;
-        let new = |kind, name, url, settings: &EndpointSection| {
-            Arc::new(Self {
-                kind,
-                cluster: config.cluster.name.clone(),
-                name,
-                url,
-                settings: settings.clone(),
-                secret_file: if kind == Kind::Webhook { delivery.webhook_secret_file.clone() } else { PathBuf::new() },
-                client: Mutex::default(),
-                permits: Semaphore::new(HttpClient::CONNECTIONS_MAX),
-                accepted: AtomicU64::new(0),
-                lead_ms: AtomicI64::new(0),
-            })
+        let new = |kind, name, settings| Self {
+            kind,
+            name,
+            cluster: config.cluster.name.clone(),
+            settings,
+            url_file: PathBuf::new(),
+            secret_file: PathBuf::new(),
+            client: Mutex::default(),
+            clock: Mutex::default(),
         };
-        let instances = delivery.alertmanager.urls().map(|url| {
+        let mut all = Vec::new();
+        for url in delivery.alertmanager.urls() {
             let name = format!("alertmanager-{}", authority(url).unwrap_or_default());
-            new(
-                Kind::Alertmanager,
-                name,
-                format!("{}{ALERTS_PATH}", url.trim_end_matches(ALERTS_PATH)),
-                &delivery.alertmanager,
-            )
-        });
-        let webhook = Some(&delivery.webhook).filter(|webhook| !webhook.url.is_empty());
-        instances.chain(webhook.map(|it| new(Kind::Webhook, "webhook".to_owned(), it.url.clone(), it))).collect()
+            let url = url.trim_end_matches(ALERTS_PATH).to_owned();
+            all.push(Arc::new(new(Kind::Alertmanager, name, EndpointSection { url, ..delivery.alertmanager.clone() })));
+        }
+        if delivery.webhook.has_url() {
+            all.push(Arc::new(Self {
+                url_file: delivery.webhook.url_file.clone(),
+                secret_file: delivery.webhook_secret_file.clone(),
+                ..new(Kind::Webhook, "webhook".to_owned(), delivery.webhook.endpoint())
+            }));
+        }
+        all
     }
 
     #[must_use]
@@ -92,69 +93,57 @@ impl Receiver {
         &self.name
     }
 
-    /// Sends one test event, without a retry.
-    pub fn send_test(&self) -> Result<(), String> {
-        let source = Source { cluster: self.cluster.clone(), ..Source::default() };
-        self.send(&source, &[Event::test(wall_clock_ms())]).map_err(|failure| failure.text)
-    }
-
     /// Fails if a secret or a certificate is unusable.
     pub fn check_files(&self) -> Result<(), String> {
         self.client().map(drop)
     }
 
-    /// The number of requests that the receiver has accepted.
-    pub(crate) fn accepted(&self) -> u64 {
-        self.accepted.load(Ordering::Relaxed)
-    }
-
-    /// Runs a request on another thread, once a connection is free.
-    pub(crate) async fn call<T: Send + 'static>(
-        self: &Arc<Self>,
-        request: impl FnOnce(&Self) -> T + Send + 'static,
-    ) -> T {
-        let _permit = self.permits.acquire().await;
+    /// Runs a request on another thread.
+    async fn call<T: Send + 'static>(self: &Arc<Self>, request: impl FnOnce(&Self) -> T + Send + 'static) -> T {
         let this = Arc::clone(self);
         let result = tokio::task::spawn_blocking(move || request(&this)).await;
         result.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
     }
 
-    pub(crate) fn send(&self, source: &Source, events: &[Arc<Event>]) -> Result<(), Failure> {
-        if self.kind == Kind::Alertmanager {
-            let now_ms = self.now_ms();
-            return self
-                .post(&json!(Vec::from_iter(events.iter().map(|it| source.alert(it, now_ms)))).to_string(), &[]);
+    pub(crate) fn send_event(&self, event: &Event) -> Result<(), Failure> {
+        let body = payload::body(event, &self.cluster);
+        self.post("", &body, &payload::headers(event, &body, &self.client()?.keys, wall_clock_ms()))
+    }
+
+    pub(crate) fn send_alerts(&self, updates: &[Update]) -> Result<(), Failure> {
+        let now = Instant::now();
+        self.post(ALERTS_PATH, &Update::body(updates, now, self.clock_ms(now)), &[])
+    }
+
+    pub(crate) fn firing(&self, selector: Labels) -> Result<Vec<Listed>, Failure> {
+        let filters = selector.into_iter().map(|(name, value)| ("filter", format!("{name}={value:?}")));
+        let response = self.request(ALERTS_PATH, |http, url| http.get(url).query_pairs(filters).call())?;
+        Ok(parse(response).map_err(|_| "the response is no list of alerts".to_owned())?)
+    }
+
+    fn start_time(&self) -> Result<Option<String>, Failure> {
+        #[derive(Deserialize)]
+        struct Status {
+            uptime: String,
         }
-        events.iter().try_for_each(|event| {
-            let body = webhook::body(event, &source.cluster);
-            self.post(&body, &webhook::headers(event, &body, &self.client()?.keys, wall_clock_ms()))
-        })
+
+        match self.request(STATUS_PATH, |http, url| http.get(url).call()) {
+            Ok(response) => Ok(parse(response).ok().map(|status: Status| status.uptime)),
+            // A proxy may pass only the alerts.
+            Err(failure) if failure.status.is_some() => Ok(None),
+            Err(failure) => Err(failure),
+        }
     }
 
-    /// Fetches this source's firing alerts from Alertmanager, including silenced ones.
-    pub(crate) fn firing(&self, source: &Source) -> Result<Vec<Alert>, Failure> {
-        let filters = source.selector().into_iter().map(|(name, value)| ("filter", format!("{name}={value:?}")));
-        let mut response = self.check(self.client()?.http.get(&self.url).query_pairs(filters).call())?;
-        let body = BufReader::new(response.body_mut().with_config().limit(LISTING_BYTES_MAX).reader());
-        let alerts: Vec<Alert> =
-            serde_json::from_reader(body).map_err(|_| "the response is no list of alerts".to_owned())?;
-        Ok(alerts.into_iter().filter(|alert| source.has_sent(alert)).collect())
+    pub(crate) fn clock_ms(&self, now: Instant) -> i64 {
+        self.clock.lock().map_or_else(wall_clock_ms, |clock| clock.at(now))
     }
 
-    pub(crate) fn resolve(&self, mut alerts: Vec<Alert>) -> Result<(), Failure> {
-        alerts.iter_mut().for_each(|alert| alert.resolve(self.now_ms()));
-        alerts.chunks(ALERTS_PER_REQUEST).try_for_each(|alerts| self.post(&json!(alerts).to_string(), &[]))
-    }
-
-    fn now_ms(&self) -> i64 {
-        wall_clock_ms() - self.lead_ms.load(Ordering::Relaxed)
-    }
-
-    fn post(&self, body: &str, headers: &[(&str, String)]) -> Result<(), Failure> {
-        let request = self.client()?.http.post(&self.url).content_type("application/json");
-        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, value));
-        let mut response = self.check(request.send(body))?;
-        self.accepted.fetch_add(1, Ordering::Relaxed);
+    fn post(&self, path: &str, body: &str, headers: &[(&str, String)]) -> Result<(), Failure> {
+        let mut response = self.request(path, |http, url| {
+            let request = http.post(url).content_type("application/json");
+            headers.iter().fold(request, |request, (name, value)| request.header(*name, value)).send(body)
+        })?;
         // The status decides. The body is read only so that the connection can be used again.
         response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_vec().ok();
         Ok(())
@@ -164,15 +153,23 @@ impl Receiver {
         if self.kind == Kind::Webhook { "delivery.webhook" } else { "delivery.alertmanager" }
     }
 
-    fn check(&self, result: Result<Response<Body>, ureq::Error>) -> Result<Response<Body>, Failure> {
+    fn request(
+        &self,
+        path: &str,
+        send: impl FnOnce(&HttpClient, &str) -> Result<Response<Body>, ureq::Error>,
+    ) -> Result<Response<Body>, Failure> {
         let table = self.table();
-        let response = result.map_err(|error| {
-            let error = error.to_string().replace(&self.url, "the URL");
+        let client = self.client()?;
+        let sent_at = Instant::now();
+        let response = send(&client.http, &format!("{}{path}", client.url)).map_err(|error| {
+            let error = error.to_string().replace(&client.url, "the URL");
             format!("no response ({error}). Repair: start the receiver, or correct url and ca_file in [{table}]")
         })?;
         let header = |name: &str| response.headers().get(name)?.to_str().ok();
-        if let Some(date) = header("date").and_then(|date| DateTimeParser::new().parse_timestamp(date).ok()) {
-            self.lead_ms.store(wall_clock_ms() - date.as_millisecond(), Ordering::Relaxed);
+        if let Some(date) = header("date").and_then(|date| DateTimeParser::new().parse_timestamp(date).ok())
+            && sent_at.elapsed() < DATE_AGE_MAX
+        {
+            *self.clock.lock() = Some(BrokerTime { time_ms: date.as_millisecond(), seen_at: Instant::now() });
         }
         let status = response.status().as_u16();
         let repair = match status {
@@ -186,18 +183,52 @@ impl Receiver {
         Err(Failure { status: Some(status), retry_after, text: format!("HTTP status {status}. Repair: {repair}") })
     }
 
+    fn url(&self) -> Result<String, String> {
+        let text = read_setting_file("url_file", &self.url_file)
+            .map_err(|error| format!("cannot use delivery.webhook.{error}"))?;
+        let Some(text) = text else { return Ok(self.settings.url.clone()) };
+        check_url(text.trim()).map_err(|rule| format!("the content of delivery.webhook.url_file {rule}"))?;
+        Ok(text.trim().to_owned())
+    }
+
     fn client(&self) -> Result<Arc<Client>, String> {
         let mut cached = self.client.lock();
         if let Some(client) = cached.as_ref().filter(|client| client.created_at.elapsed() < FILES_AGE_MAX) {
             return Ok(Arc::clone(client));
         }
-        let http = HttpClient::new(&self.settings).map_err(|error| format!("cannot use {}.{error}", self.table()))?;
+        let settings = EndpointSection { url: self.url()?, ..self.settings.clone() };
+        let http = HttpClient::new(&settings).map_err(|error| format!("cannot use {}.{error}", self.table()))?;
         let secrets = read_setting_file("webhook_secret_file", &self.secret_file);
         let secrets = secrets.map_err(|error| format!("cannot use delivery.{error}"))?;
-        let keys = secrets.as_deref().map_or(Some(Vec::new()), webhook::parse_secrets).ok_or(
+        let keys = secrets.as_deref().map_or(Some(Vec::new()), payload::parse_secrets).ok_or(
             "delivery.webhook_secret_file must hold secrets of 24 to 64 bytes in base64. Repair: create one with \
              echo whsec_$(openssl rand -base64 32)",
         )?;
-        Ok(Arc::clone(cached.insert(Arc::new(Client { http, keys, created_at: Instant::now() }))))
+        Ok(Arc::clone(cached.insert(Arc::new(Client { http, url: settings.url, keys, created_at: Instant::now() }))))
+    }
+}
+
+#[async_trait]
+impl Transport for Arc<Receiver> {
+    fn address(&self) -> Result<u32, Failure> {
+        // The hash is stored in Kafka, so it is too short to reveal a key.
+        Ok(key_of(&self.client()?.url) as u32)
+    }
+
+    async fn post_event(&self, event: Arc<Event>) -> Result<(), Failure> {
+        self.call(move |receiver| receiver.send_event(&event)).await
+    }
+
+    async fn post_alerts(&self, updates: Vec<Update>) -> Result<(), Failure> {
+        self.call(move |receiver| receiver.send_alerts(&updates)).await
+    }
+
+    async fn probe(&self) -> Result<Option<String>, Failure> {
+        self.post_alerts(Vec::new()).await?;
+        self.call(Receiver::start_time).await
+    }
+
+    async fn list_alerts(&self, selector: Labels) -> Result<Vec<Listed>, Failure> {
+        self.call(move |receiver| receiver.firing(selector)).await
     }
 }

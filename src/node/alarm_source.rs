@@ -1,20 +1,33 @@
 //! Gives the delivery of alarms its view of this node's replicas.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use hotspare_delivery::{OpenAlarms, Replicas};
-use hotspare_kafka::Log;
+use hotspare_config::Config;
+use hotspare_delivery::ports::{OpenAlarms, PageQuery, Replicas, Tenure};
+use hotspare_kafka::{Log, Topic};
 use hotspare_replica::queries::QueryError;
+use hotspare_types::alarm_event::ReplayStage;
 use hotspare_types::{PartitionId, Role};
-use hotspare_windows::store::{Cursor, Query, QueryKind, Store};
+use hotspare_windows::store::{Query, QueryKind, Store};
 
 use crate::replication::Statuses;
 
 /// An active that was replaced without noticing must not send its open alarms.
 const AGE_MAX: Duration = Duration::from_secs(1);
+
+/// The address at which people open the status page, if it is known.
+pub(crate) fn page_url(config: &Config) -> Option<String> {
+    if !config.delivery.page_url.is_empty() {
+        Some(config.delivery.page_url.clone())
+    } else if config.http.page {
+        crate::http::advertised_url(config)
+    } else {
+        None
+    }
+}
 
 pub(crate) struct AlarmSource {
     pub(crate) statuses: Statuses,
@@ -23,25 +36,45 @@ pub(crate) struct AlarmSource {
 
 #[async_trait]
 impl Replicas for AlarmSource {
-    fn actives(&self) -> BTreeSet<PartitionId> {
-        let mut actives = BTreeSet::new();
+    fn tenures(&self) -> BTreeMap<PartitionId, Tenure> {
+        let mut tenures = BTreeMap::new();
         self.statuses.for_each(|partition, status| {
-            actives.extend((status.role == Role::Active).then_some(partition));
+            if status.role != Role::Active {
+                return;
+            }
+            let mut ends = status.own_commit.iter().flat_map(|commit| &commit.ends);
+            let tenure = Tenure {
+                epoch: status.epoch,
+                has_rules: !status.alarms.is_empty(),
+                commit_began_at: status.own_commit.as_ref().map(|commit| commit.began_at),
+                alarms_end: ends.find(|(topic, _)| *topic == Topic::Alarms).map(|(_, end)| *end),
+            };
+            tenures.insert(partition, tenure);
         });
-        actives
+        tenures
     }
 
-    fn has_rules(&self, partition: PartitionId) -> bool {
-        self.statuses.get(partition).is_some_and(|status| !status.alarms.is_empty())
+    async fn confirm_tenure(&self, partition: PartitionId) -> bool {
+        self.statuses.confirm_tenure(&*self.log, partition).await
     }
 
-    async fn open_alarms(&self, partition: PartitionId, from: Option<Cursor>, count: usize) -> Option<OpenAlarms> {
-        let query = Query { kind: QueryKind::Alarms(None), from, windows_max: count, ..Query::default() };
+    async fn open_alarms(&self, partition: PartitionId, query: &PageQuery) -> Option<OpenAlarms> {
+        let replay = self.statuses.get(partition)?.own_commit?.replay;
+        if replay == Some(ReplayStage::Input) {
+            return None;
+        }
+        let kind = QueryKind::Alarms(query.rule.as_deref().map(str::to_owned));
+        let query = Query { kind, from: query.from, windows_max: query.count, ..Query::default() };
         let read = move |store: &Store| {
+            if store.is_history() {
+                return Ok(None);
+            }
             let page = store.find_open(&query).map_err(|_| QueryError::OtherState)?;
-            Ok(OpenAlarms { events: page.alarms, next: page.next, is_history: store.is_history() })
+            let rules =
+                store.alarm_counts().into_iter().filter(|count| count.open > 0).map(|count| count.rule).collect();
+            Ok(Some(OpenAlarms { events: page.alarms, next: page.next, rules, is_partial: replay.is_some() }))
         };
         let response = self.statuses.query(Some(Arc::clone(&self.log)), partition, read, AGE_MAX).await.ok()?;
-        (response.role == Role::Active).then_some(response.found)
+        if response.role == Role::Active { response.found } else { None }
     }
 }

@@ -9,7 +9,8 @@ use rustix::fs::Mode;
 use rustix::process::umask;
 
 /// Name prefixes of the entries that the node or the file system creates in the data folder.
-const OWN_PREFIXES: [&str; 7] = ["checkpoints", "identity", "lock", "lost+found", "raft", "removed-", "state"];
+const OWN_PREFIXES: [&str; 8] =
+    ["checkpoints", "identity", "lock", "lost+found", "raft", "removed-", "state", "webhook"];
 
 const STICKY: u32 = 0o1000;
 const SETGID: u32 = 0o2000;

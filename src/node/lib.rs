@@ -28,7 +28,7 @@ pub use capacity::simulate_memory_limit;
 use hotspare_cluster::tls::{PeerTls, TlsError};
 use hotspare_cluster::{Cluster, Fault, NodeReport, RecentReadings, Replicas, StartError, TokenHash};
 use hotspare_config::Config;
-use hotspare_delivery::Delivery;
+use hotspare_delivery::{Delivery, Routes};
 use hotspare_kafka::{KafkaLog, Log, LogError};
 use hotspare_replica::checkpoint::CheckpointServer;
 use hotspare_system::failpoints;
@@ -193,7 +193,9 @@ async fn run(config: Config) -> Result<(), NodeError> {
     let listeners = http::bind(&config.http).await?;
     let log: Arc<dyn Log> = Arc::new(KafkaLog::new(config.kafka_options())?);
     let health = Arc::new(Health::default());
-    let (mut parts, _input_watch) = start_control_plane(&config, log, &health, &version_override, tls.clone()).await?;
+    let routes = Routes::configured(&config)?;
+    let (mut parts, _input_watch) =
+        start_control_plane(&config, log, routes, &health, &version_override, tls.clone()).await?;
     parts.context.peers = Some(Arc::new(peers::ClusterPeers::new(parts.cluster.clone())));
     let cluster = parts.cluster.clone();
     let app = App {
@@ -240,6 +242,7 @@ fn check_files(config: &Config) -> Result<(), NodeError> {
 async fn start_control_plane(
     config: &Config,
     log: Arc<dyn Log>,
+    routes: Routes,
     health: &Arc<Health>,
     version_override: &VersionOverride,
     tls: Option<Arc<PeerTls>>,
@@ -250,7 +253,7 @@ async fn start_control_plane(
     health.set_config(LoadedConfig { settings_hash: config.semantics().settings_hash(), ..LoadedConfig::default() });
     let alarms = Arc::new(alarm_source::AlarmSource { statuses: statuses.clone(), log: Arc::clone(&log) });
     let reporter = Reporter {
-        delivery: Delivery::start(config, alarms, statuses.meters())?,
+        delivery: Delivery::start(config, routes, alarm_source::page_url(config), alarms, statuses.meters()),
         config: config.clone(),
         statuses: statuses.clone(),
         readings: watch::readings::start(statuses.clone()),
@@ -296,11 +299,13 @@ async fn start_control_plane(
 pub async fn run_simulated(
     config: &Config,
     log: Arc<dyn Log>,
+    routes: Routes,
     started: impl FnOnce(&Cluster, &Statuses, &Arc<Health>),
     stop: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
     let health = Arc::new(Health::default());
-    let (parts, _input_watch) = start_control_plane(config, log, &health, &VersionOverride::default(), None).await?;
+    let (parts, _input_watch) =
+        start_control_plane(config, log, routes, &health, &VersionOverride::default(), None).await?;
     started(&parts.cluster, &parts.context.statuses, &health);
     let cluster = parts.cluster.clone();
     let (end_work, work_ended) = channel(false);

@@ -80,12 +80,14 @@ fn serve(mut stream: BufReader<TcpStream>, state: &Weak<Mutex<State>>) -> Option
         let headers: BTreeMap<_, _> = lines.filter_map(header).collect();
         let mut body = vec![0; headers.get("content-length")?.parse().ok()?];
         stream.read_exact(&mut body).ok()?;
-        let event = serde_json::from_slice::<Value>(&body).ok()?["data"].take();
+        let mut body: Value = serde_json::from_slice(&body).ok()?;
+        // A notification of Alertmanager has neither an envelope nor an id.
+        let id = headers.get("webhook-id").cloned();
+        let event = if id.is_some() { body["data"].take() } else { body };
         let state = state.upgrade()?;
         let mut state = state.lock();
         let reply = state.policy.as_mut().map_or(Reply::Status(200), |policy| policy(&event));
-        if matches!(reply, Reply::Status(200) | Reply::AcceptAndCut) && state.ids.insert(headers["webhook-id"].clone())
-        {
+        if matches!(reply, Reply::Status(200) | Reply::AcceptAndCut) && id.is_none_or(|id| state.ids.insert(id)) {
             state.events.push(event);
         }
         state.last_headers = headers;

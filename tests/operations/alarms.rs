@@ -74,7 +74,7 @@ fn no_event_is_lost_repeated_or_out_of_order_whatever_dies() {
     let is_cut = std::sync::Arc::clone(&is_down);
     webhook.reply(move |_| replies.next().filter(|_| !is_cut.load(Ordering::Relaxed)).unwrap_or(Reply::Cut));
     let delivery = format!(
-        "[delivery]\nresend_interval = '2s'\nwebhook.url = {:?}\nalertmanager.url = {:?}",
+        "[delivery]\nresend_interval = '12s'\nfiring_min = '3s'\nwebhook.url = {:?}\nalertmanager.url = {:?}",
         webhook.url(),
         alertmanager.url()
     );
@@ -94,7 +94,7 @@ fn no_event_is_lost_repeated_or_out_of_order_whatever_dies() {
             let node = kill % 3;
             is_down.store(kill % 4 == 1, Ordering::Relaxed);
             match kill % 4 {
-                2 => alertmanager.kill(),
+                2 => alertmanager.stop(),
                 3 => alertmanager.restart(),
                 _ => {}
             }
@@ -133,6 +133,7 @@ fn no_event_is_lost_repeated_or_out_of_order_whatever_dies() {
     cluster.wait_until("the firing alerts are the open alarms", WITHIN, |_| {
         alertmanager.firing("id").filter(|ids| *ids == open)
     });
+    super::notifications::wait_for_person(&mut cluster, &alertmanager);
     (0..3).for_each(|partition| ledger.check(partition, Stage::Silent).unwrap());
     let verified: u64 = cluster.wait_clean().partitions.iter().map(|part| part.alarm_events).sum();
     assert!(

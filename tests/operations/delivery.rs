@@ -19,7 +19,7 @@ fn expect(cluster: &mut TestCluster<'_>, webhook: &Webhook, wanted: &[&str]) {
     assert_eq!(found, wanted);
 }
 
-fn finding(cluster: &mut TestCluster<'_>, code: &str) -> String {
+pub(super) fn finding(cluster: &mut TestCluster<'_>, code: &str) -> String {
     cluster.wait_until(code, WITHIN, |cluster| {
         let status = cluster.nodes[0].status()?;
         Some(status["findings"].as_array()?.iter().find(|finding| finding["code"] == code)?["text"].to_string())
@@ -33,7 +33,7 @@ fn wait_for_metric(cluster: &mut TestCluster<'_>, name: &str, labels: &str, is_r
 }
 
 #[test]
-fn a_failing_webhook_is_reported_and_misses_only_what_it_refuses_or_kafka_deletes() {
+fn a_failing_webhook_is_reported_and_misses_only_what_kafka_deletes() {
     let tokens = Tokens::new();
     let webhook = Webhook::start();
     let secret = "c2VjcmV0".repeat(4);
@@ -60,8 +60,7 @@ fn a_failing_webhook_is_reported_and_misses_only_what_it_refuses_or_kafka_delete
     webhook.reply(|event| Reply::Status(if event["device"] == "bad\r\nx: y" { 422 } else { 200 }));
     cluster.nodes[0].start();
     expect(&mut cluster, &webhook, &["a cleared", "a raised"]);
-    assert!(finding(&mut cluster, "delivery_dropped").contains("status 422"));
-    wait_for_metric(&mut cluster, "hotspare_delivery_events_total", "outcome=\"refused\"", |count| count == 1.0);
+    assert!(finding(&mut cluster, "delivery_failing").contains("status 422"));
     wait_for_metric(&mut cluster, "hotspare_delivery_events_total", "outcome=\"delivered\"", |count| count == 2.0);
     let headers = webhook.last_headers();
     assert!(headers["authorization"] == format!("Bearer {BOB}") && headers["webhook-signature"].starts_with("v1,"));
@@ -75,9 +74,15 @@ fn a_failing_webhook_is_reported_and_misses_only_what_it_refuses_or_kafka_delete
     webhook.reply(|_| Reply::Status(200));
     cluster.nodes[0].start();
     assert!(finding(&mut cluster, "delivery_dropped").contains("Kafka has deleted"));
+    wait_for_metric(&mut cluster, "hotspare_delivery_events_total", "outcome=\"expired\"", |count| count == 1.0);
     tokens.ok(&cluster, 0, &send_test);
     expect(&mut cluster, &webhook, &["a cleared", "a raised", "b raised", "test raised"]);
-    let log = cluster.nodes[0].log_text();
+    let check = Command::new(env!("CARGO_BIN_EXE_hotspare"))
+        .args(["config", "check", "--show-origin", "--config", &config])
+        .output()
+        .unwrap();
+    let log = cluster.nodes[0].log_text() + &String::from_utf8_lossy(&check.stdout);
+    assert!(log.contains("/<11 bytes>"), "{check:?}");
     assert!([&secret, BOB, "secret-path"].iter().all(|secret| !log.contains(secret)));
 }
 
@@ -117,15 +122,33 @@ fn history_and_a_new_receiver_get_only_the_open_alarms_but_an_outage_drops_nothi
         ("HOTSPARE_KAFKA__GROUP_ID", &cluster.topic),
     ]);
     expect(&mut cluster, &new, &["warm raised"]);
+
+    // The position is lost with the group, while an event waits. Then the URL changes in its file.
+    new.reply(|_| Reply::Cut);
+    send(&cluster, 0, "warm", 1);
+    send(&cluster, 0, "next", 9);
+    wait_for_events(&mut cluster, 7);
+    cluster.nodes[0].kill9();
+    new.reply(|_| Reply::Status(200));
+    let url_file = cluster.dir().join("url");
+    std::fs::write(&url_file, new.url() + "\r\n").unwrap();
+    cluster.nodes[0].start_with_env(&[
+        ("HOTSPARE_DELIVERY__WEBHOOK__URL_FILE", url_file.to_str().unwrap()),
+        ("HOTSPARE_KAFKA__GROUP_ID", &format!("{}-lost", cluster.topic)),
+    ]);
+    expect(&mut cluster, &new, &["next raised", "warm cleared", "warm raised"]);
+    let third = Webhook::start();
+    std::fs::write(&url_file, third.url()).unwrap();
+    expect(&mut cluster, &third, &["next raised"]);
 }
 
 #[test]
 fn each_alertmanager_has_the_open_alarms_whatever_happens_to_their_labels() {
     let (Some(first), Some(mut second)) = (Alertmanager::start(), Alertmanager::start()) else { return };
-    second.kill();
+    second.stop();
     let settings = format!(
         "input.label = [{{ name = 'site', pointer = '/site' }}]\n{HIGH}labels.severity = 'page'\nsummary = 'Too high.'\n\
-         [delivery]\nalertmanager.url = '{},{}'",
+         [delivery]\nfiring_min = '0s'\nalertmanager.url = '{},{}'",
         first.url(),
         second.url()
     );

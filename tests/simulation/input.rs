@@ -228,6 +228,8 @@ fn short_timers(shape: Shape, seed: u64) -> Vec<String> {
         "node.shutdown_timeout=\"2s\"".to_owned(),
         "node.shutdown_linger=\"50ms\"".to_owned(),
         "checkpoint.interval=\"1s\"".to_owned(),
+        "delivery.resend_interval=\"1s\"".to_owned(),
+        format!("delivery.firing_min=\"{}s\"", seed % 3),
         "failover.promote_timeout=\"3s\"".to_owned(),
         "failover.antiflap_base=\"200ms\"".to_owned(),
         "failover.antiflap_max=\"2s\"".to_owned(),

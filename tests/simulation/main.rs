@@ -16,6 +16,7 @@ mod oracle;
 mod overrides;
 mod pacing;
 mod producers;
+mod receivers;
 mod storm;
 mod topics;
 mod world;

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_cluster::Cluster;
 use hotspare_config::Config;
+use hotspare_delivery::Routes;
 use hotspare_kafka::Log;
 use hotspare_kafka::model::Kafka;
 use hotspare_node::health::Health;
@@ -34,6 +35,7 @@ use crate::kafka::{self, Weather};
 use crate::mistakes::{Mistake, Mistaken};
 use crate::oracle::Oracle;
 use crate::producers::{FEED_END, Producers};
+use crate::receivers::Receivers;
 use crate::storm::{self, Event};
 use crate::topics::Inputs;
 use hotspare_devices::ledger::Stage;
@@ -126,6 +128,7 @@ pub struct World {
     /// The messages with which processes exited.
     ends: Arc<Mutex<Vec<String>>>,
     checks: Checks,
+    receivers: Option<Receivers>,
 }
 
 impl World {
@@ -170,7 +173,12 @@ impl World {
         }
         let mut producers = Producers::new(input, oracle, inputs.clone(), shape);
         producers.feed(&mut kafka, Duration::ZERO);
+        let kafka = Arc::new(Mutex::new(kafka));
+        let nodes: Nodes = names.iter().map(|_| Arc::default()).collect();
+        let has_receivers = shape.trial == Trial::Storm && mistake.is_none() && Dice::new(seed, 95).chance(700);
+        tracing::info!(has_receivers);
         Self {
+            receivers: has_receivers.then(|| Receivers::new(seed, &nodes)),
             seed,
             shape,
             scenario,
@@ -178,12 +186,12 @@ impl World {
             simulation,
             folder,
             configs,
-            kafka: Arc::new(Mutex::new(kafka)),
+            kafka,
             weather: Arc::new(Mutex::new(Weather::new(Dice::new(seed, 3)))),
             begin: Instant::now(),
             producers,
             copied: None,
-            nodes: names.iter().map(|_| Arc::default()).collect(),
+            nodes,
             stops: names.iter().map(|_| None).collect(),
             starts: Vec::new(),
             kept_down: None,
@@ -211,6 +219,7 @@ impl World {
         self.await_silence();
         if self.shape.trial == Trial::Storm {
             self.await_rest();
+            self.await_receivers();
             self.calm(self.simulation.now() + BACK_WITHIN);
         }
         self.check_downtime();
@@ -323,6 +332,21 @@ impl World {
                     Ok(false) => self.checks.failures.push("the commits do not end".to_owned()),
                     Err(error) => self.checks.failures.push(format!("in the end, {error}")),
                 }
+            }
+        }
+    }
+
+    /// P18: each receiver comes to have the open alarms, and has got nothing wrong on the way.
+    fn await_receivers(&mut self) {
+        let Some(receivers) = self.receivers.clone() else { return };
+        let topic = self.configs[0].topic_names().alarms;
+        let end = self.simulation.now() + BACK_WITHIN;
+        while self.checks.failures.is_empty() {
+            let result = receivers.check(&self.kafka.lock(), &topic, self.scenario.is_some());
+            match result {
+                Ok(()) => return,
+                Err(error) if self.simulation.now() >= end => self.checks.failures.push(error),
+                Err(_) => (0..TIDY_EVERY).for_each(|_| self.go_on()),
             }
         }
     }
@@ -442,6 +466,7 @@ impl World {
             config = Arc::new(config.with_semantics(Arc::new(other)));
         }
         let log = self.log(host);
+        let routes = Vec::from_iter(self.receivers.iter().flat_map(|receivers| receivers.routes(host, &log)));
         let (seen, ends) = (Arc::clone(&self.nodes[host.0]), Arc::clone(&self.ends));
         let (stop, told) = oneshot::channel();
         self.stops[host.0] = Some(stop);
@@ -455,7 +480,8 @@ impl World {
                 let node = Seen { cluster: cluster.clone(), statuses: statuses.clone(), health: Arc::clone(health) };
                 *seen.lock() = Some(node);
             };
-            let result = hotspare_node::run_simulated(&config, log, started, stop).await;
+            let routes = Routes { all: routes, runtime: tokio::runtime::Handle::current() };
+            let result = hotspare_node::run_simulated(&config, log, routes, started, stop).await;
             ends.lock().push(format!("{result:?}"));
         });
     }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use super::Violations;
-use crate::sections::{Access, DeliverySection, EndpointSection, Sections, authority};
+use crate::sections::{Access, DeliverySection, EndpointSection, Sections, WebhookSection, check_url};
 
 pub(super) fn addresses(sections: &Sections, violations: &mut Violations) {
     for (key, text) in [
@@ -65,28 +65,36 @@ pub(super) fn registry(registry: &EndpointSection, violations: &mut Violations) 
 
 /// The messages leave the URLs out, because the path of a webhook can be a secret.
 pub(super) fn delivery(delivery: &DeliverySection, violations: &mut Violations) {
-    let webhook = Vec::from_iter(Some(delivery.webhook.url.as_str()).filter(|url| !url.is_empty()));
-    for (table, endpoint, urls) in [
-        ("delivery.alertmanager", &delivery.alertmanager, delivery.alertmanager.urls().collect()),
-        ("delivery.webhook", &delivery.webhook, webhook),
-    ] {
-        let mut seen = std::collections::BTreeSet::new();
-        for url in urls {
-            let message = match authority(url) {
-                None => "must be a URL that begins with http:// or https://",
-                Some(host) if host.contains('@') => "must not contain credentials; set username and password_file",
-                Some(host) if !seen.insert(host.clone()) => {
-                    "names the same host and port twice; list each instance once"
-                }
-                Some(_) => continue,
-            };
-            violations.add(&format!("{table}.url"), message);
+    const REQUIRED: &str = "is required, because other keys of this table are set";
+    let DeliverySection { alertmanager, webhook, page_url, .. } = delivery;
+    let mut hosts = std::collections::BTreeSet::new();
+    for url in alertmanager.urls() {
+        match check_url(url).map(|host| hosts.insert(host)) {
+            Ok(true) => {}
+            Ok(false) => violations
+                .add("delivery.alertmanager.url", "names the same host and port twice; list each instance once"),
+            Err(rule) => violations.add("delivery.alertmanager.url", rule),
         }
-        if endpoint.url.is_empty() && *endpoint != EndpointSection::default() {
-            violations.add(&format!("{table}.url"), "is required, because other keys of this table are set");
-        }
-        credentials(table, endpoint, violations);
     }
+    if alertmanager.url.is_empty() && *alertmanager != EndpointSection::default() {
+        violations.add("delivery.alertmanager.url", REQUIRED);
+    }
+    credentials("delivery.alertmanager", alertmanager, violations);
+    for (key, url) in [("delivery.webhook.url", &webhook.url), ("delivery.page_url", page_url)] {
+        if !url.is_empty()
+            && let Err(rule) = check_url(url)
+        {
+            violations.add(key, rule);
+        }
+    }
+    // A file that spells out the defaults of 0.4.0 has another timeout.
+    if !webhook.has_url() && *webhook != (WebhookSection { timeout: webhook.timeout, ..WebhookSection::default() }) {
+        violations.add("delivery.webhook.url", REQUIRED);
+    }
+    if !webhook.url.is_empty() && is_set(&webhook.url_file) {
+        violations.add("delivery.webhook.url_file", "cannot be set together with url; remove one of them");
+    }
+    credentials("delivery.webhook", &webhook.endpoint(), violations);
     violations.positive("delivery.resend_interval", delivery.resend_interval);
 }
 

@@ -1,67 +1,69 @@
-//! Holds back the events of a history, and passes on the alarms that are still open at its end.
+//! Holds back the events of a history. At its end, the webhook gets the alarms that are still open.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Instant;
 
 use hotspare_types::Offset;
 
-use crate::event::Event;
-use crate::queue::{Origin, Queue};
+use crate::event::{Key, Record, after};
+use crate::position::Position;
 
-#[derive(Default)]
-pub(crate) struct History {
-    /// The offset of the first event that was held back. A successor has to start there.
-    from: Option<Offset>,
-    /// The `raised` events without a `cleared` event, by their ids.
-    open: BTreeMap<String, Arc<Event>>,
+pub(super) struct History {
+    /// The events before this offset count as history too.
+    live_from: Offset,
+    cleared_from: Option<Offset>,
+    /// The offsets of each rule's events, until the history ends.
+    held: BTreeMap<Arc<str>, Range<Offset>>,
+    /// The ids of the `raised` events without a `cleared` event.
+    open: BTreeSet<Key>,
+    ended_at: Instant,
 }
 
 impl History {
-    pub(crate) fn from(&self) -> Option<Offset> {
-        self.from
+    pub(super) fn new(position: &Position, now: Instant) -> Self {
+        let Position { live_from, cleared_from, .. } = *position;
+        Self { live_from, cleared_from, held: BTreeMap::new(), open: BTreeSet::new(), ended_at: now }
     }
 
-    /// Takes the next event of the topic. Those before `live_from` count as history too.
-    pub(crate) fn read(&mut self, event: Arc<Event>, origin: Origin, live_from: Offset, queue: &mut Queue) {
-        if !event.fields.history && origin.offset >= live_from {
-            self.end(origin.timestamp_ms, queue);
-            return queue.push(event, Some(origin));
-        }
-        self.from.get_or_insert(origin.offset);
-        if event.is_raised() {
-            self.open.insert(event.fields.id.clone(), event);
+    /// The offset of the first event that is held back.
+    pub(super) fn start(&self) -> Option<Offset> {
+        self.held.values().map(|offsets| offsets.start).min()
+    }
+
+    pub(super) fn includes(&self, record: &Record) -> bool {
+        record.event.is_history || record.offset < self.live_from
+    }
+
+    pub(super) fn hold(&mut self, record: &Record) {
+        let Record { event, offset, .. } = record;
+        self.held.entry(Arc::clone(&event.rule)).or_insert(*offset..*offset).end = after(*offset);
+        if event.is_raised {
+            self.open.insert(event.id);
         } else {
-            self.open.remove(&event.fields.id);
+            self.open.remove(&event.id);
         }
     }
 
-    pub(crate) fn end(&mut self, timestamp_ms: i64, queue: &mut Queue) {
-        let origin = self.from.take().map(|offset| Origin { offset, timestamp_ms });
-        std::mem::take(&mut self.open).into_values().for_each(|event| queue.push(event, origin));
+    /// Returns the offsets that each rule has to load.
+    pub(super) fn end(&mut self, now: Instant) -> BTreeMap<Arc<str>, Range<Offset>> {
+        if !self.held.is_empty() {
+            self.ended_at = now;
+        }
+        std::mem::take(&mut self.held)
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_what_is_open_at_the_end_is_passed_on_and_before_its_live_events() {
-        let mut history = History::default();
-        let mut queue = Queue::default();
-        let events =
-            [("a1", "raised", false), ("a1", "cleared", true), ("a2", "raised", true), ("a2", "cleared", false)];
-        for ((id, state, is_history), offset) in events.into_iter().zip(5..) {
-            assert!(queue.is_empty());
-            let origin = Origin { offset: Offset(offset), timestamp_ms: 0 };
-            history.read(Event::sample(id, state, is_history), origin, Offset(6), &mut queue);
+    /// Returns a loaded record if it is to be delivered.
+    pub(super) fn release(&self, record: Record) -> Option<Record> {
+        if !self.includes(&record) {
+            return Some(record);
         }
-        for (state, position) in [("raised", 5), ("cleared", 8)] {
-            assert_eq!(queue.oldest().unwrap().offset, Offset(position));
-            let batch = queue.take(9, std::time::Instant::now()).unwrap();
-            assert!(matches!(&batch.events[..], [event] if event.fields.id == "a2" && event.fields.state == state));
-            queue.succeed(&batch);
-        }
-        assert!(queue.is_empty() && history.from().is_none());
+        let is_wanted = if record.event.is_raised {
+            self.open.contains(&record.event.id)
+        } else {
+            !record.event.is_history && self.cleared_from.is_some_and(|from| from <= record.offset)
+        };
+        is_wanted.then_some(Record { committed_at: self.ended_at, ..record })
     }
 }

@@ -19,8 +19,9 @@ pub(crate) fn parse_secrets(text: &str) -> Option<Vec<hmac::Key>> {
 }
 
 pub(crate) fn body(event: &Event, cluster: &str) -> String {
-    let kind = if event.fields.reason == TEST_REASON { TEST_REASON } else { &event.fields.state };
-    let time = timestamp(event.fields.time_ms);
+    let fields = event.fields();
+    let kind = if fields.reason == TEST_REASON { TEST_REASON } else { &fields.state };
+    let time = timestamp(fields.time_ms);
     format!(
         r#"{{"type":"alarm.{kind}","timestamp":"{time}","cluster":{},"data":{}}}"#,
         Value::from(cluster),
@@ -29,7 +30,8 @@ pub(crate) fn body(event: &Event, cluster: &str) -> String {
 }
 
 pub(crate) fn headers(event: &Event, body: &str, keys: &[hmac::Key], now_ms: i64) -> Vec<(&'static str, String)> {
-    let id = format!("{}-{}", event.fields.id, event.fields.state);
+    let fields = event.fields();
+    let id = format!("{}-{}", fields.id, fields.state);
     let now_s = now_ms / 1000;
     let signed = format!("{id}.{now_s}.{body}");
     let signatures: Vec<_> =
@@ -47,7 +49,8 @@ mod tests {
     fn each_secret_signs_the_id_the_time_and_the_body() {
         let keys =
             parse_secrets(&format!("whsec_{}\r\n{}\n", STANDARD.encode([1; 24]), STANDARD.encode([2; 32]))).unwrap();
-        let found = headers(&Event::sample("a1", "raised", false), "{}", &keys, 7_999);
+        let event = Event::parse(Event::sample("warm", "a", "a1", "raised").to_string().as_bytes()).unwrap();
+        let found = headers(&event, "{}", &keys, 7_999);
         // Computed with Python's `hmac`.
         let signature =
             "v1,8u3CVGcuiahT6wXI133RrxXvc38lrSZvM9yUa+dlMFM= v1,v6/Xr7HTrBtS3rPFlesfIw+qBvZA44t7eUvc2asBVwA=";

@@ -1,99 +1,113 @@
-//! Sends a partition's open alarms again, a page at a time, because Alertmanager forgets its alerts when it restarts.
-//!
-//! Alerts fire for a long time, so some rounds also resolve those that are no open alarm: after a restore, after lost events, or
-//! after a late request of a replaced active.
+//! Sends one rule's open alarms from the state, to a webhook that lacks their `raised` events. Rounds repeat until it has them all.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_system::services;
-use hotspare_types::PartitionId;
+use hotspare_types::Offset;
 use hotspare_windows::store::Cursor;
-use tokio::task::JoinHandle;
 
-use crate::alertmanager::{Alert, Labels, Source};
-use crate::event::Event;
-use crate::queue::{Failure, Queue};
-use crate::receiver::{ALERTS_PER_REQUEST, Kind, Receiver};
-use crate::replicas::Replicas;
+use crate::event::{Event, Key};
+use crate::failure::{BACKOFF_MAX, backoff};
+use crate::feed::RETRY_DELAY;
+use crate::messages::{Command, FeedId};
+use crate::ports::{OpenAlarms, PageQuery};
 
-/// Listing alerts is expensive for Alertmanager, so it happens in the first two rounds and then only every Nth round.
-const ROUNDS_PER_LISTING: u64 = 5;
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+const PAGE_SIZE: usize = 256;
 
 enum Stage {
     Waiting(Instant),
-    Listing(JoinHandle<Result<Vec<Alert>, Failure>>),
-    /// The cursor, and the firing alerts that no open alarm has matched yet.
-    Paging(Option<Cursor>, BTreeMap<Labels, Alert>),
+    Paging(Option<Cursor>),
+    /// With the ids that the topic has had since the request. The page may be older than their events.
+    Requested(BTreeSet<Key>),
+    LastPage,
 }
 
-pub(crate) struct Resend {
-    receiver: Arc<Receiver>,
-    source: Arc<Source>,
-    interval: Duration,
+/// The ids of alarms to send. An event that was given up has the report for the case that its alarm is no longer open.
+type Wanted = BTreeMap<Key, Option<String>>;
+
+pub(super) struct Resend {
+    pub(super) events: VecDeque<Arc<Event>>,
+    /// The events wait until the topic is read up to the commit of their page.
+    pub(super) page_end: Offset,
+    pub(super) wants_all: bool,
+    this_round: Wanted,
+    next_round: Wanted,
     stage: Stage,
-    rounds: u64,
+    backoff: Duration,
 }
 
 impl Resend {
-    pub(crate) fn new(receiver: Arc<Receiver>, source: Arc<Source>, interval: Duration) -> Self {
-        Self { receiver, source, interval, stage: Stage::Waiting(Instant::now()), rounds: 0 }
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            events: VecDeque::new(),
+            page_end: Offset(0),
+            wants_all: false,
+            this_round: Wanted::new(),
+            next_round: Wanted::new(),
+            stage: Stage::Waiting(now),
+            backoff: Duration::ZERO,
+        }
     }
 
-    pub(crate) fn has_completed_round(&self) -> bool {
-        self.rounds > 0
+    pub(super) fn is_done(&self) -> bool {
+        matches!(self.stage, Stage::Waiting(_)) && !self.wants_all && self.next_round.is_empty()
     }
 
-    /// Takes the next step that is due. No event may be read meanwhile, or a page could overtake the `cleared` event of its alarm.
-    pub(crate) async fn step(&mut self, replicas: &dyn Replicas, partition: PartitionId, queue: &mut Queue) {
-        let receiver = Arc::clone(&self.receiver);
-        let lists =
-            receiver.kind == Kind::Alertmanager && (self.rounds < 2 || self.rounds.is_multiple_of(ROUNDS_PER_LISTING));
-        self.stage = match &mut self.stage {
-            Stage::Waiting(until) if Instant::now() < *until => return,
-            Stage::Waiting(_) if lists => {
-                let source = Arc::clone(&self.source);
-                Stage::Listing(services::spawn(
-                    "listing",
-                    async move { receiver.call(move |it| it.firing(&source)).await },
-                ))
+    pub(super) fn is_retrying(&self) -> bool {
+        !self.next_round.is_empty() || !(self.wants_all || self.is_done())
+    }
+
+    pub(super) fn add(&mut self, id: Key, report: Option<String>) {
+        self.next_round.insert(id, report);
+    }
+
+    /// The topic has a newer event of this alarm.
+    pub(super) fn supersede(&mut self, id: Key) {
+        self.events.retain(|event| event.id != id);
+        if let Stage::Requested(superseded) = &mut self.stage {
+            superseded.insert(id);
+        }
+    }
+
+    /// Call it only while none of its events is in flight.
+    pub(super) fn poll(&mut self, id: FeedId, rule: &Arc<str>, now: Instant, commands: &mut Vec<Command>) {
+        if !self.events.is_empty() || self.is_done() {
+            return;
+        }
+        match self.stage {
+            Stage::Waiting(until) if until <= now => {
+                self.this_round = std::mem::take(&mut self.next_round);
+                self.stage = Stage::Paging(None);
             }
-            Stage::Waiting(_) => Stage::Paging(None, BTreeMap::new()),
-            Stage::Listing(task) if !task.is_finished() => return,
-            Stage::Listing(task) => {
-                let alerts = task.await.ok().and_then(|result| log_failure(&receiver, result)).unwrap_or_default();
-                Stage::Paging(None, alerts.into_iter().map(|alert| (alert.labels.clone(), alert)).collect())
+            Stage::Paging(from) => {
+                self.stage = Stage::Requested(BTreeSet::new());
+                commands.push(Command::Page(id, PageQuery { rule: Some(Arc::clone(rule)), from, count: PAGE_SIZE }));
             }
-            Stage::Paging(cursor, unmatched) => {
-                let page = replicas.open_alarms(partition, *cursor, ALERTS_PER_REQUEST).await;
-                let Some(page) = page.filter(|page| !page.is_history) else {
-                    self.stage = Stage::Waiting(Instant::now() + RETRY_DELAY);
-                    return;
-                };
-                for event in page.events.iter().filter_map(|text| Event::parse(text.as_bytes())) {
-                    unmatched.remove(&self.source.labels(&event));
-                    queue.push(event, None);
-                }
-                *cursor = page.next;
-                if cursor.is_some() {
-                    return;
-                }
-                let stale: Vec<_> = std::mem::take(unmatched).into_values().collect();
-                if !stale.is_empty() {
-                    services::spawn("resolving", async move {
-                        receiver.call(|it| log_failure(it, it.resolve(stale))).await
-                    });
-                }
-                self.rounds += 1;
-                Stage::Waiting(Instant::now() + self.interval)
+            Stage::LastPage => {
+                let ended = std::mem::take(&mut self.this_round);
+                commands.extend(ended.into_values().flatten().map(Command::CountRefused));
+                self.wants_all = false;
+                self.backoff = backoff(self.backoff, BACKOFF_MAX);
+                self.stage = Stage::Waiting(now + self.backoff);
             }
+            Stage::Waiting(_) | Stage::Requested(_) => {}
+        }
+    }
+
+    pub(super) fn take_page(&mut self, page: Option<OpenAlarms>, end: Offset, now: Instant) {
+        let Stage::Requested(superseded) = &self.stage else { return };
+        let Some(page) = page else {
+            self.next_round.append(&mut self.this_round);
+            self.stage = Stage::Waiting(now + RETRY_DELAY);
+            return;
         };
+        for event in page.events.iter().filter_map(|text| Event::parse(text.as_bytes())) {
+            if !superseded.contains(&event.id) && (self.this_round.remove(&event.id).is_some() || self.wants_all) {
+                self.events.push_back(event);
+            }
+        }
+        self.page_end = end;
+        self.stage = if page.next.is_some() { Stage::Paging(page.next) } else { Stage::LastPage };
     }
-}
-
-/// A later round tries again.
-fn log_failure<T>(receiver: &Receiver, result: Result<T, Failure>) -> Option<T> {
-    result.map_err(|it| tracing::info!(receiver = receiver.name(), error = it.text, "cannot resolve stale alerts")).ok()
 }

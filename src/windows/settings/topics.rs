@@ -3,6 +3,7 @@
 //! Each partition records the tables of all topics, so that a new partition can take its settings from partition 0, and compiles
 //! those of its own topic.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hotspare_readings::checks::Errors;
@@ -76,6 +77,12 @@ impl Semantics {
     #[must_use]
     pub fn has_alarm_rules(&self) -> bool {
         !self.tables().alarm.is_empty()
+    }
+
+    /// The labels of each alarm rule of the cluster, by its name.
+    #[must_use]
+    pub fn alarm_labels(&self) -> BTreeMap<String, BTreeMap<String, String>> {
+        self.tables().alarm.into_iter().map(|rule| (rule.name, rule.labels)).collect()
     }
 
     /// The `[input]` table, with all topics.

@@ -1,0 +1,94 @@
+//! Sends all alerts of a partition again and again, because Alertmanager forgets them when it restarts.
+//!
+//! Some rounds are audits. They compare with what Alertmanager lists and with the state, and so repair what events cannot: after a
+//! failover, a restore, lost events, or a late request of a replaced active.
+
+use std::time::{Duration, Instant};
+
+use hotspare_windows::store::Cursor;
+
+use super::alerts::{Alerts, Priority};
+use crate::alert::Listed;
+use crate::event::Event;
+use crate::feed::RETRY_DELAY;
+use crate::messages::{Command, FeedId};
+use crate::ports::{OpenAlarms, PageQuery};
+
+/// Listing alerts is expensive for Alertmanager, so it happens in the first two rounds and then only every Nth round.
+const ROUNDS_PER_AUDIT: u64 = 5;
+const PAGE_SIZE: usize = 256;
+
+enum Audit {
+    Done,
+    NeedsListing,
+    NeedsPage(Option<Cursor>, Instant),
+    Requested,
+}
+
+pub(super) struct Rounds {
+    interval: Duration,
+    count: u64,
+    next_at: Instant,
+    audit: Audit,
+    /// Whether the alerts include all open alarms.
+    pub(super) is_complete: bool,
+}
+
+impl Rounds {
+    pub(super) fn new(interval: Duration, now: Instant) -> Self {
+        Self { interval, count: 0, next_at: now + interval, audit: Audit::NeedsListing, is_complete: false }
+    }
+
+    /// Returns whether a listing begins now.
+    pub(super) fn begin_listing(&mut self) -> bool {
+        let is_due = matches!(self.audit, Audit::NeedsListing);
+        if is_due {
+            self.audit = Audit::Requested;
+        }
+        is_due
+    }
+
+    pub(super) fn take_listing(&mut self, listed: &[Listed], alerts: &mut Alerts, now: Instant) {
+        alerts.begin_audit(listed, now);
+        self.audit = Audit::NeedsPage(None, now);
+    }
+
+    pub(super) fn take_page(&mut self, page: Option<OpenAlarms>, alerts: &mut Alerts, now: Instant) {
+        let Some(page) = page else {
+            self.audit = Audit::NeedsPage(None, now + RETRY_DELAY);
+            return;
+        };
+        for event in page.events.iter().filter_map(|text| Event::parse(text.as_bytes())) {
+            alerts.match_open(&event, now);
+        }
+        if page.next.is_some() {
+            self.audit = Audit::NeedsPage(page.next, now);
+        } else {
+            alerts.end_audit(page.is_partial, now);
+            self.audit = Audit::Done;
+            self.is_complete = true;
+        }
+    }
+
+    pub(super) fn poll(&mut self, id: FeedId, alerts: &mut Alerts, now: Instant, commands: &mut Vec<Command>) {
+        if let Audit::NeedsPage(from, at) = self.audit
+            && at <= now
+        {
+            self.audit = Audit::Requested;
+            commands.push(Command::Page(id, PageQuery { rule: None, from, count: PAGE_SIZE }));
+        }
+        // The interval begins when the firing alerts are sent, or a slow Alertmanager would never get the resolved ones.
+        if alerts.queued_rules(Priority::Firing).next().is_some() {
+            self.next_at = now + self.interval;
+        }
+        if now < self.next_at {
+            return;
+        }
+        self.next_at = now + self.interval;
+        self.count += 1;
+        alerts.resend(now);
+        if matches!(self.audit, Audit::Done) && (self.count == 1 || self.count.is_multiple_of(ROUNDS_PER_AUDIT)) {
+            self.audit = Audit::NeedsListing;
+        }
+    }
+}

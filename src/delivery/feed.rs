@@ -1,0 +1,177 @@
+//! Reads one partition of the alarm topic up to this node's last commit, and stores the position.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use hotspare_kafka::LogError;
+use hotspare_types::Offset;
+
+use crate::event::Record;
+use crate::lease::Lease;
+use crate::messages::{Batch, Command, FeedId};
+use crate::ports::Tenure;
+use crate::position::Position;
+
+const STORE_INTERVAL_MIN: Duration = Duration::from_millis(50);
+/// Kafka deletes offsets that are not committed again.
+const STORE_INTERVAL_MAX: Duration = Duration::from_mins(1);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// Without rules, the topic exists only if there have been some.
+const RETRY_DELAY_WITHOUT_RULES: Duration = Duration::from_secs(5);
+
+enum Stage {
+    Closed { failed_at: Option<Instant> },
+    Opening,
+    Idle,
+    Reading,
+}
+
+pub(crate) struct Feed {
+    pub(crate) id: FeedId,
+    pub(crate) tenure: Tenure,
+    pub(crate) lease: Lease,
+    stage: Stage,
+    /// The records after this node's last known commit. They may be a successor's.
+    held: VecDeque<Record>,
+    held_since: Instant,
+    fetched: Offset,
+    /// `fetched` at the beginning of the running check of the tenure, and of the last successful one.
+    checking_end: Offset,
+    confirmed_end: Offset,
+    /// The first end of the partition that the reader has reached.
+    first_end: Option<Offset>,
+    /// The position that was last opened or stored.
+    pub(crate) position: Option<Position>,
+    stored_at: Instant,
+    /// When to look for a new position. `None` while one is being stored.
+    store_at: Option<Instant>,
+    read_error: Option<String>,
+    store_error: Option<String>,
+}
+
+impl Feed {
+    pub(crate) fn new(id: FeedId, tenure: Tenure, position: Option<Position>, now: Instant) -> Self {
+        Self {
+            id,
+            tenure,
+            lease: Lease::new(now),
+            stage: Stage::Closed { failed_at: position.is_some().then_some(now) },
+            held: VecDeque::new(),
+            held_since: now,
+            fetched: Offset(0),
+            checking_end: Offset(0),
+            confirmed_end: Offset(0),
+            first_end: None,
+            position,
+            stored_at: now,
+            store_at: Some(now),
+            read_error: None,
+            store_error: None,
+        }
+    }
+
+    /// The offset up to which the outbox has the records.
+    pub(crate) fn next(&self) -> Offset {
+        self.held.front().map_or(self.fetched, |record| record.offset)
+    }
+
+    /// The offset up to which the records are known to be of this tenure or an earlier one.
+    pub(crate) fn own_end(&self) -> Offset {
+        self.tenure.alarms_end.unwrap_or(self.confirmed_end)
+    }
+
+    /// Whether the outbox has all records of earlier tenures.
+    pub(crate) fn is_caught_up(&self) -> bool {
+        self.first_end.is_some_and(|end| self.next() >= end)
+    }
+
+    pub(crate) fn held_since(&self) -> Option<Instant> {
+        (!self.held.is_empty()).then_some(self.held_since)
+    }
+
+    pub(crate) fn error(&self) -> Option<&String> {
+        self.read_error.as_ref().or(self.store_error.as_ref())
+    }
+
+    pub(crate) fn opened(&mut self, position: &Position) {
+        self.stage = Stage::Idle;
+        self.fetched = position.read_from();
+        self.position = Some(position.clone());
+        self.read_error = None;
+    }
+
+    pub(crate) fn failed_to_open(&mut self, error: String, now: Instant) {
+        self.stage = Stage::Closed { failed_at: Some(now) };
+        self.read_error = self.tenure.has_rules.then_some(error);
+    }
+
+    pub(crate) fn read(&mut self, mut batch: Batch, now: Instant) {
+        if self.first_end.is_some() {
+            // These records were just committed, whatever the wall clocks say.
+            batch.records.iter_mut().for_each(|record| record.committed_at = now);
+        }
+        self.stage = Stage::Idle;
+        self.held.extend(batch.records);
+        self.held_since = now;
+        self.fetched = self.fetched.max(batch.next);
+        self.read_error = batch.error.map(|error| error.to_string());
+        if batch.is_at_end {
+            self.first_end.get_or_insert(self.fetched);
+        }
+    }
+
+    pub(crate) fn pop_record(&mut self) -> Option<Record> {
+        let end = self.own_end();
+        self.held.pop_front_if(|record| record.offset < end)
+    }
+
+    pub(crate) fn confirmed(&mut self, is_confirmed: bool, now: Instant) {
+        self.lease.end_check(is_confirmed, now);
+        if is_confirmed {
+            self.confirmed_end = self.checking_end;
+        }
+    }
+
+    pub(crate) fn stored(&mut self, result: Result<(), LogError>, now: Instant) {
+        self.store_at = Some(now + if result.is_ok() { STORE_INTERVAL_MIN } else { RETRY_DELAY });
+        self.store_error = result.err().map(|error| error.to_string());
+    }
+
+    pub(crate) fn may_store(&self, now: Instant) -> bool {
+        self.store_at.is_some_and(|at| at <= now)
+    }
+
+    /// A replaced node must not overwrite its successor's position.
+    pub(crate) fn store(&mut self, position: Position, now: Instant, commands: &mut Vec<Command>) {
+        self.store_at = Some(now + STORE_INTERVAL_MIN);
+        let is_stored = self.store_error.is_none() && self.position.as_ref() == Some(&position);
+        if (is_stored && now < self.stored_at + STORE_INTERVAL_MAX) || !self.lease.acquire(now) {
+            return;
+        }
+        self.store_at = None;
+        self.stored_at = now;
+        self.position = Some(position.clone());
+        commands.push(Command::Store(self.id, position));
+    }
+
+    pub(crate) fn poll(&mut self, now: Instant, commands: &mut Vec<Command>) {
+        let delay = if self.tenure.has_rules { RETRY_DELAY } else { RETRY_DELAY_WITHOUT_RULES };
+        match self.stage {
+            Stage::Closed { failed_at } if failed_at.is_none_or(|at| at + delay <= now) => {
+                self.stage = Stage::Opening;
+                commands.push(Command::Open(self.id, self.position.clone()));
+            }
+            Stage::Idle if self.held.is_empty() => {
+                self.stage = Stage::Reading;
+                commands.push(Command::Read(self.id));
+            }
+            Stage::Idle if self.tenure.alarms_end.is_none() => self.lease.request_check(),
+            _ => {}
+        }
+        // Before the first commit, the predecessor could pass the same check.
+        if self.tenure.commit_began_at.is_some() && self.lease.begin_check(now) {
+            self.checking_end = self.fetched;
+            commands.push(Command::Confirm(self.id));
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! The part of a courier that differs between Alertmanager and a webhook.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use crate::event::Record;
+use crate::feed::Feed;
+use crate::messages::{Command, FeedId, Opened, Response};
+use crate::position::Position;
+
+pub(crate) struct Context<'a> {
+    pub(crate) now: Instant,
+    pub(crate) feeds: &'a mut BTreeMap<FeedId, Feed>,
+    pub(crate) commands: &'a mut Vec<Command>,
+}
+
+impl Context<'_> {
+    /// Call it only when the partition has something to send, because it can cause a request to Kafka.
+    pub(crate) fn may_send(&mut self, id: FeedId) -> bool {
+        self.feeds.get_mut(&id).is_some_and(|feed| feed.lease.acquire(self.now))
+    }
+}
+
+/// Holds what a receiver has yet to get from all partitions, and decides on the order.
+pub(crate) trait Outbox: Send {
+    fn open(&mut self, id: FeedId, opened: Opened, now: Instant);
+
+    fn close(&mut self, id: FeedId);
+
+    /// Takes the next record of the topic.
+    fn read(&mut self, id: FeedId, record: Record, now: Instant);
+
+    /// Takes the response to one of its commands. The feed may have been closed since.
+    fn handle(&mut self, response: Response, cx: &mut Context<'_>);
+
+    /// Issues the commands that are due.
+    fn poll(&mut self, cx: &mut Context<'_>);
+
+    /// Where a successor has to start. `None` unless the feed is open.
+    fn position(&mut self, feed: &Feed, now: Instant) -> Option<Position>;
+
+    /// Since when the oldest undelivered event has been due.
+    fn waiting_since(&self, id: FeedId) -> Option<Instant>;
+
+    /// The receiver's last failure, while it has an effect.
+    fn failure(&self, now: Instant) -> Option<&str>;
+}

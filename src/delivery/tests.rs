@@ -1,0 +1,5 @@
+//! The courier in virtual time, with more events and longer faults than the simulation of whole nodes has.
+
+mod alerts;
+mod events;
+mod world;

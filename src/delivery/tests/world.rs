@@ -1,0 +1,267 @@
+//! One partition with its topic and state, a courier, and a receiver.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hotspare_config::sections::DeliverySection;
+use hotspare_types::{Epoch, Offset, PartitionId};
+use serde_json::Value;
+
+use crate::alert::{Source, Update};
+use crate::alertmanager::AlertmanagerOutbox;
+use crate::courier::Courier;
+use crate::event::{Event, Record, after};
+use crate::failure::Failure;
+use crate::messages::{Batch, Command, FeedResponse, Load, Opened, Response};
+use crate::ports::{Kind, OpenAlarms, PageQuery, Tenure};
+use crate::position::Position;
+use crate::webhook::WebhookOutbox;
+
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+pub(super) struct World {
+    pub(super) courier: Courier,
+    pub(super) now: Instant,
+    pub(super) tenure: Tenure,
+    /// Events are then published by a successor.
+    pub(super) is_replaced: bool,
+    pub(super) is_restored: bool,
+    topic: Vec<(String, Instant)>,
+    /// The `raised` events, by rule and device.
+    pub(super) open: BTreeMap<(String, String), Value>,
+    pub(super) position: Position,
+    pub(super) address: u32,
+    read: usize,
+    responses: Vec<(Instant, Response)>,
+    /// The HTTP status for an event or the labels of an alert. A probe has null.
+    pub(super) status: Box<dyn FnMut(&Value) -> u16>,
+    /// The receiver has one worker, which takes this long for a request.
+    pub(super) service_time: Duration,
+    busy_until: Instant,
+    pub(super) requests: usize,
+    pub(super) in_flight_max: usize,
+    /// The device and the state of each accepted event or alert.
+    pub(super) accepted: Vec<String>,
+    pub(super) given_up: Vec<String>,
+    /// Alertmanager's alerts, by their labels.
+    pub(super) firing: BTreeMap<String, Value>,
+    pub(super) restarts: u32,
+    /// Every event that the courier has been given.
+    copies: Vec<std::sync::Weak<Event>>,
+}
+
+fn label(event: &Value, state: &str) -> String {
+    format!("{} {state}", event["device"].as_str().unwrap())
+}
+
+impl World {
+    pub(super) fn new(kind: Kind) -> Self {
+        let now = Instant::now();
+        let source = Source { cluster: "plant".into(), ..Source::default() };
+        let courier = match kind {
+            Kind::Webhook => Courier::new(Box::new(WebhookOutbox::new(TIMEOUT, now))),
+            Kind::Alertmanager => {
+                Courier::new(Box::new(AlertmanagerOutbox::new(source, &DeliverySection::default(), now)))
+            }
+        };
+        let mut world = Self {
+            courier,
+            now,
+            tenure: Tenure {
+                epoch: Epoch(1),
+                has_rules: true,
+                commit_began_at: Some(now),
+                alarms_end: Some(Offset(0)),
+            },
+            is_replaced: false,
+            is_restored: false,
+            topic: Vec::new(),
+            open: BTreeMap::new(),
+            position: Position::default(),
+            address: 0,
+            read: 0,
+            responses: Vec::new(),
+            status: Box::new(|_| 200),
+            service_time: Duration::ZERO,
+            busy_until: now,
+            requests: 0,
+            in_flight_max: 0,
+            accepted: Vec::new(),
+            given_up: Vec::new(),
+            firing: BTreeMap::new(),
+            restarts: 0,
+            copies: Vec::new(),
+        };
+        world.run(30);
+        world
+    }
+
+    /// Raises or clears an alarm. Returns what the receiver notes for it.
+    pub(super) fn toggle(&mut self, rule: &str, device: &str) -> String {
+        let key = (rule.to_owned(), device.to_owned());
+        let event = if let Some(mut event) = self.open.remove(&key) {
+            event["state"] = "cleared".into();
+            event
+        } else {
+            self.open.entry(key).or_insert(Event::sample(rule, device, &self.topic.len().to_string(), "raised")).clone()
+        };
+        self.topic.push((event.to_string(), self.now));
+        if !self.is_replaced {
+            self.tenure.commit_began_at = Some(self.now);
+            self.tenure.alarms_end = Some(self.end());
+        }
+        label(&event, event["state"].as_str().unwrap())
+    }
+
+    pub(super) fn toggle_many(&mut self, rule: &str, prefix: &str, count: usize) {
+        (0..count).for_each(|number| drop(self.toggle(rule, &format!("{prefix}{number}"))));
+    }
+
+    pub(super) fn end(&self) -> Offset {
+        Offset(self.topic.len() as i64)
+    }
+
+    pub(super) fn fail_over(&mut self) {
+        self.tenure.epoch.0 += 1;
+    }
+
+    pub(super) fn events_in_memory(&self) -> usize {
+        self.copies.iter().filter(|event| event.strong_count() > 0).count()
+    }
+
+    /// Returns what the receiver accepts meanwhile.
+    pub(super) fn run(&mut self, seconds: u64) -> Vec<String> {
+        let before = self.accepted.len();
+        let end = self.now + Duration::from_secs(seconds);
+        while self.now < end {
+            self.step();
+        }
+        self.accepted[before..].to_vec()
+    }
+
+    pub(super) fn step(&mut self) {
+        self.courier.follow([(PartitionId(0), self.tenure)].into(), self.now);
+        for (_, response) in self.responses.extract_if(.., |(at, _)| *at <= self.now) {
+            self.courier.handle(response, self.now);
+        }
+        for command in self.courier.poll(self.now) {
+            let is_post = matches!(command, Command::PostEvent(..) | Command::PostAlerts(_));
+            if let Some(response) = self.execute(command) {
+                let at = if is_post { self.busy_until.min(self.now + TIMEOUT) } else { self.now };
+                self.responses.push((at + Duration::from_millis(1), response));
+            }
+        }
+        let posts = self.responses.iter().filter(|(_, response)| matches!(response, Response::EventPosted(..)));
+        self.in_flight_max = self.in_flight_max.max(posts.count());
+        let next = self.responses.iter().map(|(at, _)| *at).fold(self.now + Duration::from_millis(25), Instant::min);
+        self.now = next;
+    }
+
+    fn record(&mut self, index: usize) -> Record {
+        let (text, committed_at) = &self.topic[index];
+        let event = Event::parse(text.as_bytes()).unwrap();
+        self.copies.push(Arc::downgrade(&event));
+        Record { event, offset: Offset(index as i64), timestamp_ms: 0, committed_at: *committed_at }
+    }
+
+    fn fetch(&mut self) -> Batch {
+        let end = self.topic.len().min(self.read + 1_024);
+        let records = (self.read..end).map(|index| self.record(index)).collect();
+        self.read = end;
+        Batch { records, next: Offset(end as i64), is_at_end: end == self.topic.len(), error: None }
+    }
+
+    fn load(&mut self, load: &Load) -> Batch {
+        let all = (load.offsets.start.0..load.offsets.end.0).map(|offset| self.record(offset as usize));
+        let records: Vec<_> = all.filter(|record| record.event.rule == load.rule).take(load.count).collect();
+        let next = records.last().map_or(load.offsets.end, |record| after(record.offset));
+        Batch { records, next, ..Batch::default() }
+    }
+
+    fn page(&self, query: &PageQuery) -> OpenAlarms {
+        let all = self.open.iter().filter(|((rule, _), _)| query.rule.as_deref().is_none_or(|wanted| wanted == rule));
+        let from = query.from.map_or(0, |cursor| cursor.series as usize);
+        let events: Vec<_> = all.skip(from).take(query.count).map(|(_, event)| event.to_string()).collect();
+        let next = hotspare_windows::store::Cursor { state: 0, series: (from + events.len()) as u32 };
+        let rules = self.open.keys().map(|(rule, _)| rule.as_str().into()).collect();
+        OpenAlarms { next: (!events.is_empty()).then_some(next), events, rules, is_partial: self.is_restored }
+    }
+
+    /// The worker also handles a request whose client has timed out.
+    fn post(&mut self, contents: &[&Value], accept: impl FnOnce(&mut Self)) -> Result<(), Failure> {
+        self.requests += 1;
+        self.busy_until = self.busy_until.max(self.now) + self.service_time;
+        let status = contents.iter().map(|content| (self.status)(content)).max();
+        if status != Some(200) {
+            return Err(Failure { status, retry_after: None, text: format!("{status:?}") });
+        }
+        accept(self);
+        if self.busy_until > self.now + TIMEOUT { Err("timeout".to_owned().into()) } else { Ok(()) }
+    }
+
+    fn post_alerts(&mut self, updates: &[Update]) -> Result<(), Failure> {
+        let alerts: Vec<Value> = serde_json::from_str(&Update::body(updates, self.now, 0)).unwrap();
+        self.post(&Vec::from_iter(alerts.iter().map(|alert| &alert["labels"])), |world| {
+            for (alert, update) in alerts.iter().zip(updates) {
+                let labels = &alert["labels"];
+                if update.ends_at > world.now {
+                    world.firing.insert(labels.to_string(), alert.clone());
+                    world.accepted.push(label(labels, "firing"));
+                } else {
+                    world.firing.remove(&labels.to_string());
+                    world.accepted.push(label(labels, "resolved"));
+                }
+            }
+        })
+    }
+
+    fn execute(&mut self, command: Command) -> Option<Response> {
+        Some(match command {
+            Command::Open(id, known) => {
+                let mut position = known.unwrap_or_else(|| Position::decode(&self.position.encode()));
+                position.set_address(self.address, Offset(0));
+                self.read = position.read_from().0 as usize;
+                self.position = position.clone();
+                Response::Feed(id, FeedResponse::Opened(Ok(Opened { position, kafka_cluster_id: "k".into() })))
+            }
+            Command::Read(id) => {
+                let batch = self.fetch();
+                let wait = Duration::from_millis(if batch.records.is_empty() { 25 } else { 1 });
+                self.responses.push((self.now + wait, Response::Feed(id, FeedResponse::Read(batch))));
+                return None;
+            }
+            Command::Confirm(id) => Response::Feed(id, FeedResponse::Confirmed(!self.is_replaced)),
+            Command::Store(id, position) => {
+                self.position = position;
+                Response::Feed(id, FeedResponse::Stored(Ok(())))
+            }
+            Command::Load(id, load) => {
+                let batch = self.load(&load);
+                Response::Loaded(id, load, batch)
+            }
+            Command::Page(id, query) => {
+                let page = (!self.is_replaced).then(|| self.page(&query));
+                Response::Page(id, query, page)
+            }
+            Command::PostEvent(id, attempt) => {
+                let event: Value = attempt.event.text.parse().unwrap();
+                let result =
+                    self.post(&[&event], |world| world.accepted.push(label(&event, event["state"].as_str().unwrap())));
+                Response::EventPosted(id, attempt, result)
+            }
+            Command::PostAlerts(updates) => Response::AlertsPosted(self.post_alerts(&updates)),
+            Command::Probe => {
+                Response::Probed(self.post(&[&Value::Null], |_| ()).map(|()| Some(self.restarts.to_string())))
+            }
+            Command::List(id, _) => {
+                Response::Listed(id, Ok(serde_json::from_value(self.firing.values().cloned().collect()).unwrap()))
+            }
+            Command::CountRefused(what) => {
+                self.given_up.push(what);
+                return None;
+            }
+            Command::Close(_) | Command::CountDelivered(_) => return None,
+        })
+    }
+}

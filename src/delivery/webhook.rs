@@ -1,0 +1,148 @@
+//! A webhook gets the log: every event, in order for each subject. Rules take turns, so that none waits for another's backlog.
+
+mod backlog;
+mod history;
+mod lane;
+pub(crate) mod payload;
+mod resend;
+mod retries;
+mod scan;
+mod throttle;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use backlog::Backlog;
+use lane::Lane;
+use throttle::Throttle;
+
+use crate::event::Record;
+use crate::feed::Feed;
+use crate::messages::{Attempt, Command, FeedId, Opened, Response, Stream};
+use crate::outbox::{Context, Outbox};
+use crate::position::Position;
+
+/// Failures whose retries succeed within this time are not reported.
+const RETRY_GRACE: Duration = Duration::from_secs(2);
+
+pub(crate) struct WebhookOutbox {
+    backlogs: BTreeMap<FeedId, Backlog>,
+    throttle: Throttle,
+    requests: u64,
+    /// The number of each rule's last request.
+    turns: BTreeMap<Arc<str>, u64>,
+    last_failure: Option<String>,
+}
+
+/// An event that could be sent now.
+struct Candidate<'a> {
+    /// The last turns of its rule and of its stream. The lowest goes first.
+    rank: (u64, u64),
+    id: FeedId,
+    lane: &'a mut Lane,
+    stream: Stream,
+    index: usize,
+}
+
+impl WebhookOutbox {
+    pub(crate) fn new(timeout: Duration, now: Instant) -> Self {
+        let throttle = Throttle::new(timeout, now);
+        Self { backlogs: BTreeMap::new(), throttle, requests: 0, turns: BTreeMap::new(), last_failure: None }
+    }
+
+    fn next_request(&mut self, cx: &mut Context<'_>) -> Option<Command> {
+        let mut candidates = Vec::new();
+        for (&id, backlog) in &mut self.backlogs {
+            for (rule, lane) in &mut backlog.lanes {
+                let mut streams = [Stream::New, Stream::Retry, Stream::Open];
+                streams.sort_by_key(|stream| lane.turns[*stream as usize]);
+                for stream in streams {
+                    if self.throttle.allows(lane.is_retry(stream), cx.now)
+                        && let Some(index) = lane.find(stream, cx.feeds[&id].next(), cx.now)
+                        && cx.may_send(id)
+                    {
+                        let rank = (self.turns.get(rule).copied().unwrap_or(0), lane.turns[stream as usize]);
+                        candidates.push(Candidate { rank, id, lane, stream, index });
+                        break;
+                    }
+                }
+            }
+        }
+        let Candidate { id, lane, stream, index, .. } =
+            candidates.into_iter().min_by_key(|candidate| candidate.rank)?;
+        let attempt = Attempt { event: lane.take(stream, index)?, is_retry: lane.is_retry(stream), sent_at: cx.now };
+        self.requests += 1;
+        lane.turns[stream as usize] = self.requests;
+        self.turns.insert(Arc::clone(&attempt.event.rule), self.requests);
+        self.throttle.begin(&attempt);
+        Some(Command::PostEvent(id, attempt))
+    }
+}
+
+impl Outbox for WebhookOutbox {
+    fn open(&mut self, id: FeedId, opened: Opened, now: Instant) {
+        self.backlogs.insert(id, Backlog::new(opened.position, now));
+    }
+
+    fn close(&mut self, id: FeedId) {
+        self.backlogs.remove(&id);
+    }
+
+    fn read(&mut self, id: FeedId, record: Record, now: Instant) {
+        if let Some(backlog) = self.backlogs.get_mut(&id) {
+            backlog.read(record, now);
+        }
+    }
+
+    fn handle(&mut self, response: Response, cx: &mut Context<'_>) {
+        match response {
+            Response::Loaded(id, load, batch) => {
+                let Some(backlog) = self.backlogs.get_mut(&id) else { return };
+                backlog.take_batch(&load, batch, cx.now);
+            }
+            Response::Page(id, query, page) => {
+                let Some(backlog) = self.backlogs.get_mut(&id) else { return };
+                backlog.take_page(&query, page, cx.feeds[&id].own_end(), cx.now);
+            }
+            Response::EventPosted(id, attempt, result) => {
+                match &result {
+                    Ok(()) => self.throttle.succeed(&attempt, cx.now),
+                    Err(failure) => {
+                        self.throttle.fail(&attempt, failure, cx.now);
+                        self.last_failure = Some(format!("{}: {}", attempt.event.describe(), failure.text));
+                    }
+                }
+                let Some(backlog) = self.backlogs.get_mut(&id) else { return };
+                let Some(lane) = backlog.lanes.get_mut(&attempt.event.rule) else { return };
+                lane.complete(&attempt.event, &result, cx.now, cx.commands);
+            }
+            _ => {}
+        }
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) {
+        while let Some(request) = self.next_request(cx) {
+            cx.commands.push(request);
+        }
+        for (id, backlog) in &mut self.backlogs {
+            backlog.poll(&cx.feeds[id], cx.now, cx.commands);
+        }
+    }
+
+    fn position(&mut self, feed: &Feed, _: Instant) -> Option<Position> {
+        Some(self.backlogs.get(&feed.id)?.position(feed))
+    }
+
+    fn waiting_since(&self, id: FeedId) -> Option<Instant> {
+        self.backlogs.get(&id)?.lanes.values().filter_map(Lane::waiting_since).min()
+    }
+
+    fn failure(&self, now: Instant) -> Option<&str> {
+        let mut lanes = self.backlogs.values().flat_map(|backlog| backlog.lanes.values());
+        let is_failing = lanes.any(|lane| {
+            lane.resend.is_retrying() || lane.parked_since().is_some_and(|since| now - since > RETRY_GRACE)
+        });
+        if is_failing { self.last_failure.as_deref() } else { None }
+    }
+}

@@ -1,0 +1,73 @@
+//! A queue of one rule's events whose head is in memory. The rest stays in the topic until there is room.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::time::Instant;
+
+use hotspare_types::Offset;
+
+use crate::event::{Record, after};
+use crate::feed::RETRY_DELAY;
+use crate::messages::Batch;
+
+pub(super) const RECORDS_MAX: usize = 1_000;
+
+#[derive(Default)]
+pub(super) struct Scan {
+    pub(super) records: VecDeque<Record>,
+    /// The offsets with the events that follow `records`.
+    pub(super) unloaded: Option<Range<Offset>>,
+    is_loading: bool,
+    failed_at: Option<Instant>,
+}
+
+impl Scan {
+    pub(super) fn is_empty(&self) -> bool {
+        self.records.is_empty() && self.unloaded.is_none()
+    }
+
+    pub(super) fn start(&self) -> Option<Offset> {
+        match self.records.front() {
+            Some(record) => Some(record.offset),
+            None => self.unloaded.as_ref().map(|offsets| offsets.start),
+        }
+    }
+
+    pub(super) fn push(&mut self, record: Record) {
+        if self.unloaded.is_none() && self.records.len() < RECORDS_MAX {
+            self.records.push_back(record);
+        } else {
+            self.push_offsets(record.offset..after(record.offset));
+        }
+    }
+
+    pub(super) fn push_offsets(&mut self, offsets: Range<Offset>) {
+        self.unloaded.get_or_insert(offsets.clone()).end = offsets.end;
+    }
+
+    pub(super) fn may_load(&self, now: Instant) -> bool {
+        !self.is_loading
+            && self.records.len() <= RECORDS_MAX / 4
+            && self.failed_at.is_none_or(|at| at + RETRY_DELAY <= now)
+    }
+
+    /// Returns the offsets to load now.
+    pub(super) fn begin_load(&mut self, now: Instant) -> Option<Range<Offset>> {
+        if !self.may_load(now) {
+            return None;
+        }
+        self.is_loading = self.unloaded.is_some();
+        self.unloaded.clone()
+    }
+
+    pub(super) fn end_load(&mut self, batch: Batch, now: Instant) {
+        self.is_loading = false;
+        self.failed_at = batch.error.is_some().then_some(now);
+        self.records.extend(batch.records);
+        if let Some(offsets) = self.unloaded.take()
+            && batch.next < offsets.end
+        {
+            self.unloaded = Some(batch.next..offsets.end);
+        }
+    }
+}
