@@ -6,6 +6,7 @@ use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::Node;
 use hotspare_harness::ports::Port;
+use hotspare_harness::webhook::Webhook;
 use hotspare_harness::workload::{MESSY, Workload};
 
 use super::WITHIN;
@@ -102,6 +103,22 @@ fn broker_with_acls() -> (Broker, String) {
     (broker, secured)
 }
 
+/// `Describe` lets a node read its positions, but not store them.
+fn check_the_acl_for_delivery(cluster: &TestCluster<'_>) {
+    let webhook = Webhook::start();
+    let group = format!("--group {}-delivery-webhook", cluster.name);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_hotspare"));
+    command.args(["alarms", "--send-test", "--config"]).arg(&cluster.nodes[0].config);
+    command.env("HOTSPARE_DELIVERY__WEBHOOK__URL", webhook.url());
+    allow(cluster.broker, "hotspare", &format!("--operation Describe {group}"));
+    let denied = command.output().expect("the command runs");
+    let repair = format!("--operation Read {group}");
+    assert!(!denied.status.success() && String::from_utf8_lossy(&denied.stderr).contains(&repair), "{denied:?}");
+    allow(cluster.broker, "hotspare", &repair);
+    let allowed = command.output().expect("the command runs");
+    assert!(allowed.status.success() && allowed.stderr.is_empty(), "{allowed:?}");
+}
+
 #[test]
 fn a_forbidden_topic_stops_only_its_own_partitions() {
     let (broker, secured) = broker_with_acls();
@@ -115,6 +132,7 @@ fn a_forbidden_topic_stops_only_its_own_partitions() {
         "--operation All --topic test- --topic open --transactional-id test- --resource-pattern-type prefixed",
     );
     allow(&broker, "hotspare", "--operation Describe --topic closed");
+    check_the_acl_for_delivery(&cluster);
     cluster.nodes[0].start();
     ["open", "closed"].into_iter().for_each(|topic| broker.produce(topic, &Workload::new(1, 1).chunk(200)));
     cluster.wait_until("one topic works, and the status names the other", WITHIN, |cluster| {
