@@ -171,6 +171,8 @@ networkPolicy:
   registry: []
   # The same for the URLs in config.delivery.
   delivery: []
+  # The port of the URL in config.delivery.webhook.url_file, which the chart cannot read.
+  webhookPort: 443
   # Ports of the pods that answer DNS. OpenShift: 5353.
   dnsPorts: [53]
   # Further egress rules of the nodes and the Jobs, in the form of Kubernetes. A sidecar may need them.

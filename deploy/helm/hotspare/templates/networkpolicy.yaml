@@ -65,6 +65,9 @@ spec:
           port: 7400
     {{- include "hotspare.kafkaAndNames" . | nindent 4 }}
     {{- $webhook := dig "delivery" "webhook" "url" "" .Values.config | splitList "," | first }}
+    {{- if dig "delivery" "webhook" "url_file" "" .Values.config }}
+    {{- $webhook = printf "https://webhook:%v" (.Values.networkPolicy.webhookPort | default 443) }}
+    {{- end }}
     {{- $receivers := printf "%s,%s" (dig "delivery" "alertmanager" "url" "" .Values.config) $webhook }}
     {{- range $server, $urls := dict "delivery" $receivers "traces" (dig "traces" "endpoint" "" .Values.config) "registry" (dig "schema_registry" "url" "" .Values.config) }}
     {{- range nospace $urls | splitList "," | compact }}
