@@ -38,14 +38,17 @@ pub fn check_offline(device: &str, state: &str, events: &[Value]) -> Result<(), 
     if is_reported { Ok(()) } else { Err(format!("the webhook lacks the {state} event of {OFFLINE} for {device}")) }
 }
 
-/// Checks that the alerts in Alertmanager are the alarms that the webhook knows as open.
+/// Checks that the alerts in Alertmanager are the alarms that the webhook knows as open, and that each alarm has paged.
 pub fn check_firing(events: &[Value], alertmanager: &Alertmanager) -> Result<(), String> {
     let ids = |state: &str| -> BTreeSet<_> {
         events.iter().filter(|it| it["state"] == state).filter_map(|it| Some(it["id"].as_str()?.to_owned())).collect()
     };
     let firing = BTreeSet::from_iter(alertmanager.firing("id").unwrap_or_default());
-    let Some(id) = (&(&ids("raised") - &ids("cleared")) ^ &firing).pop_first() else { return Ok(()) };
-    let delivered = Value::from_iter(events.iter().filter(|it| it["id"] == id).cloned());
+    let raised = ids("raised");
+    let open = &raised - &ids("cleared");
+    let paged = alertmanager.check_notifications(&open)?;
+    let Some(id) = open.symmetric_difference(&firing).chain(raised.difference(&paged)).next() else { return Ok(()) };
+    let delivered = Value::from_iter(events.iter().filter(|it| it["id"] == *id).cloned());
     Err(format!("Alertmanager and the webhook disagree on {id}; the webhook has {delivered}"))
 }
 

@@ -39,7 +39,8 @@ impl Trouble {
             step(&[Kind::Kill]),
             step(&[Kind::Kill, Kind::LostVolume]),
             for_an_hour(step(&[Kind::CutKafka, Kind::CutKafkaOneWay])),
-            for_an_hour(step(&[Kind::Slow, Kind::CutPeersOneWay, Kind::Freeze])),
+            for_an_hour(step(&[Kind::Slow, Kind::CutPeersOneWay])),
+            for_an_hour(step(&[Kind::Freeze])),
             step(&[Kind::WrongClock]),
             step(&[Kind::RestartBroker]),
         ];
@@ -58,7 +59,8 @@ impl Day<'_> {
     /// Upgrades one node after the other, and then turns on what is new.
     pub(super) fn upgrade(&mut self) {
         let (webhook, alertmanager) = (self.webhook.url(), self.alertmanager.url());
-        let delivery = format!("[delivery]\nwebhook.url = '{webhook}'\nalertmanager.url = '{alertmanager}'");
+        let delivery =
+            format!("[delivery]\nfiring_min = '30s'\nwebhook.url = '{webhook}'\nalertmanager.url = '{alertmanager}'");
         for index in 0..NODES {
             let node = &mut self.scene.cluster.nodes[index];
             node.sigterm();
