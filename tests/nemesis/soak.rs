@@ -92,7 +92,7 @@ impl Day<'_> {
         self.fleet.lock().stop_probes();
         let alarms = self.eventually(|day| {
             let (series, events) = (day.fleet.lock().series(), day.webhook.events());
-            deliveries::check_firing(&events, &day.alertmanager)?;
+            deliveries::check_firing(&events, &day.alertmanager, upgraded_ms)?;
             deliveries::check(&series, &events, upgraded_ms)
         });
         self.say(&format!("the webhook has all alarms and no false one: {alarms:?}"));

@@ -38,16 +38,20 @@ pub fn check_offline(device: &str, state: &str, events: &[Value]) -> Result<(), 
     if is_reported { Ok(()) } else { Err(format!("the webhook lacks the {state} event of {OFFLINE} for {device}")) }
 }
 
-/// Checks that the alerts in Alertmanager are the alarms that the webhook knows as open, and that each alarm has paged.
-pub fn check_firing(events: &[Value], alertmanager: &Alertmanager) -> Result<(), String> {
+/// Checks that the alerts in Alertmanager are the alarms that the webhook knows as open, and that each alarm since the upgrade has paged.
+/// Earlier alarms are history for the receivers.
+pub fn check_firing(events: &[Value], alertmanager: &Alertmanager, upgraded_ms: i64) -> Result<(), String> {
     let ids = |state: &str| -> BTreeSet<_> {
         events.iter().filter(|it| it["state"] == state).filter_map(|it| Some(it["id"].as_str()?.to_owned())).collect()
     };
     let firing = BTreeSet::from_iter(alertmanager.firing("id").unwrap_or_default());
-    let raised = ids("raised");
-    let open = &raised - &ids("cleared");
+    let open = &ids("raised") - &ids("cleared");
     let paged = alertmanager.check_notifications(&open)?;
-    let Some(id) = open.symmetric_difference(&firing).chain(raised.difference(&paged)).next() else { return Ok(()) };
+    let mut live = events.iter().filter(|it| it["raised_ms"].as_i64().is_some_and(|time_ms| time_ms >= upgraded_ms));
+    if let Some(event) = live.find(|it| !paged.contains(it["id"].as_str().unwrap_or_default())) {
+        return Err(format!("nobody was notified of {event}; delivery began at {upgraded_ms}"));
+    }
+    let Some(id) = open.symmetric_difference(&firing).next() else { return Ok(()) };
     let delivered = Value::from_iter(events.iter().filter(|it| it["id"] == *id).cloned());
     Err(format!("Alertmanager and the webhook disagree on {id}; the webhook has {delivered}"))
 }
