@@ -77,6 +77,16 @@ fn a_hold_delays_neither_a_duration_nor_a_provisional_output() {
 }
 
 #[test]
+fn a_hold_before_any_deadline_has_passed_can_be_replayed() {
+    let mut partition = Partition::new(&format!("max_outage = '6h'\n{GUIDE}"), RULES_VERSION);
+    partition.is_append_time = false;
+    feed(&mut partition, &["a"], 0..=30);
+    assert_eq!([389, 391].map(|minute| offline_at(&mut partition, minute)), [0, 1]);
+    assert_eq!(partition.sample().iter().filter(|line| line.get("hold").is_some()).count(), 2);
+    assert_eq!(partition.active.replay_from().0, 0);
+}
+
+#[test]
 fn a_hold_is_bounded_and_off_by_default() {
     for (hold, due) in [("", 90), ("max_outage = '6h'\n", 420)] {
         let mut partition = Partition::new(&format!("{hold}{GUIDE}"), RULES_VERSION);

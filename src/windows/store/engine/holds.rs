@@ -39,8 +39,12 @@ impl Engine {
         }
         // An outage may have put the deadlines off.
         self.input_watch(semantics).note_readable(before, proven_ms);
-        if self.is_expiry_due(semantics, proven_ms, steps_max)?
-            && !self.change_hold(semantics, before, held_ms, steps_max)
+        if !self.is_expiry_due(semantics, proven_ms, steps_max)? {
+            return Some(proven_ms);
+        }
+        // Log time stands still while no deadline passes. Facts with such an old time would expire at once.
+        if !self.record_rise(semantics, before, held_ms, steps_max)
+            || !self.change_hold(semantics, before, held_ms, steps_max)
         {
             return None;
         }
