@@ -8,7 +8,7 @@ pub(super) const CHECKS: &[(&str, &str, &str)] = &[
     (
         "delivery_events_total delivery_failing delivery_failures_total delivery_lag_seconds",
         "tests/operations/delivery.rs",
-        "a_failing_webhook_is_reported_and_misses_only_what_it_refuses_or_kafka_deletes",
+        "a_failing_webhook_is_reported_and_misses_only_what_kafka_deletes",
     ),
     (
         "partition_input_info",
