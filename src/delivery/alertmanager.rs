@@ -175,7 +175,8 @@ impl AlertmanagerOutbox {
 
     /// Each rule gets an equal share of a request.
     fn take_batch(&mut self, priority: Priority, feeds: &[FeedId], now: Instant) -> (Vec<Sent>, Vec<Update>) {
-        let size = if priority == Priority::Refused { 1 } else { self.batch_size };
+        let size =
+            if matches!(priority, Priority::RefusedFiring | Priority::RefusedResolved) { 1 } else { self.batch_size };
         let rules: BTreeSet<_> =
             feeds.iter().flat_map(|id| self.partitions[id].alerts.queued_rules(priority)).cloned().collect();
         let mut rules = Vec::from_iter(rules);

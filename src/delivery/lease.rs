@@ -8,7 +8,7 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 pub(crate) struct Lease {
     valid_until: Instant,
-    /// An idle partition causes no checks.
+    /// Checks happen on demand, so an idle partition causes few.
     is_wanted: bool,
     checking_since: Option<Instant>,
     next_check_at: Instant,

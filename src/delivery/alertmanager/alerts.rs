@@ -21,9 +21,10 @@ const ENDED_MAX: usize = 10_000;
 pub(super) enum Priority {
     Raised,
     Firing,
+    /// Alerts that were refused go one at a time.
+    RefusedFiring,
     Resolved,
-    /// These go one at a time.
-    Refused,
+    RefusedResolved,
 }
 
 struct Entry {
@@ -70,10 +71,11 @@ impl Entry {
     }
 
     fn priority(&self, now: Instant) -> Priority {
-        if !self.backoff.is_zero() {
-            Priority::Refused
-        } else if self.resolution(now).is_some() {
-            Priority::Resolved
+        let was_refused = !self.backoff.is_zero();
+        if self.resolution(now).is_some() {
+            if was_refused { Priority::RefusedResolved } else { Priority::Resolved }
+        } else if was_refused {
+            Priority::RefusedFiring
         } else if self.lacks_raised.is_some() {
             Priority::Raised
         } else {

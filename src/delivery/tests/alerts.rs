@@ -121,3 +121,14 @@ fn an_alarm_that_a_restored_state_lacks_keeps_firing_until_that_is_decided() {
     world.run(320);
     assert!(world.firing.is_empty());
 }
+
+#[test]
+fn a_refused_open_alert_does_not_wait_like_an_all_clear() {
+    let mut world = World::new(Kind::Alertmanager);
+    world.run(1);
+    world.status = Box::new(|_| 400);
+    world.toggle("warm", "a");
+    world.run(1);
+    world.status = Box::new(|_| 200);
+    assert_eq!(distinct(world.run(10)), ["a firing"]);
+}
