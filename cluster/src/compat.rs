@@ -1,5 +1,8 @@
 //! Format levels and version compatibility, which make rolling upgrades and rollbacks safe.
 
+/// The first format level whose versions allow for the age of a report.
+pub(crate) const RARE_REPORTS_SINCE: u32 = 8;
+
 /// The first format level whose history records when the cluster was protected again.
 pub(crate) const PROTECTION_SINCE: u32 = 8;
 

@@ -53,7 +53,7 @@ pub trait Replicas: Send + Sync + 'static {
     }
 }
 
-/// Short report of a node, carried in each heartbeat.
+/// Short report of a node, carried in some heartbeats.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeReport {
     /// The number of input partitions, once it is known.
@@ -153,6 +153,15 @@ pub enum ConfigState {
 }
 
 impl NodeReport {
+    /// The same report after a time without a commit.
+    pub(crate) fn aged(&self, by_ms: u64) -> Self {
+        let mut report = self.clone();
+        for age_ms in report.replicas.iter_mut().filter_map(|replica| replica.commit_age_ms.as_mut()) {
+            *age_ms = age_ms.saturating_add(by_ms);
+        }
+        report
+    }
+
     /// Whether Raft has stopped on the node, so that the node neither votes nor stores log entries.
     #[must_use]
     pub fn raft_stopped(&self) -> bool {

@@ -213,11 +213,15 @@ impl Links {
 
     /// Sends a one-way message to all peers.
     pub(crate) fn notify_all(&self, notice: &Notice) {
+        self.notify_some(notice, |_| true);
+    }
+
+    pub(crate) fn notify_some(&self, notice: &Notice, is_wanted: impl Fn(NodeId) -> bool) {
         let Ok(frame) = Frame::encode(Kind::Notice, 0, notice) else {
             return;
         };
         let links: Vec<_> = self.links().values().cloned().collect();
-        for link in links {
+        for link in links.iter().filter(|link| is_wanted(NodeId(link.node_id.load(Ordering::Acquire)))) {
             let mut round_trip = link.round_trip.lock();
             if link.out.try_send(frame.clone()).is_ok() && notice.gets_pong() {
                 round_trip.sent(Instant::now());

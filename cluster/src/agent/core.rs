@@ -10,19 +10,22 @@ use hotspare_types::{NodeId, Slot};
 use self::election::Elections;
 use self::leader::Leader;
 use self::metrics::{ElectionTracker, count_blocked};
+use self::reporting::{Reporting, shows_trouble};
 use super::heartbeat::heartbeat;
-use super::messages::{Action, Event};
+use super::messages::{Action, Audience, Event};
 use super::snapshot::{Context, Peer, Snapshot};
-use crate::compat::ALIVE_SINCE;
+use crate::compat::{ALIVE_SINCE, RARE_REPORTS_SINCE};
 use crate::detector::{Cause, Finding, Moment, Observation, ms};
 use crate::history::Incident;
 use crate::report::PromotionResult;
 use crate::state::Command;
-use crate::transport::{Heartbeat, Notice, Report};
+use crate::transport::{Heartbeat, Report};
+use crate::view::Liveness;
 
 mod election;
 mod leader;
 mod metrics;
+mod reporting;
 
 /// Delay between attempts to form or join a cluster.
 const BOOTSTRAP_INTERVAL: Duration = Duration::from_millis(100);
@@ -33,6 +36,8 @@ const CLOCK_STEP_MS: i64 = 1_000;
 /// A report grows with the replicas, so a node leaves it out of one heartbeat per this many replicas, up to the maximum.
 const REPLICAS_PER_HEARTBEAT: usize = 32;
 const REPORTS_SKIPPED_MAX: usize = 4;
+/// A peer ignores reports until its own connection stands, so all heartbeats have one for this long after a handshake.
+const SETTLED_AFTER: Duration = Duration::from_millis(300);
 
 pub(crate) struct Core {
     known: Snapshot,
@@ -48,6 +53,8 @@ pub(crate) struct Core {
     is_recording_incident: bool,
     /// The wall clock minus the monotonic one, at the last heartbeat.
     clock_offset_ms: Option<i64>,
+    reporting: Reporting,
+    settled_at: Moment,
     reports_to_skip: usize,
     /// The shutdown flag, the leader and the term in the last report. A change is reported at once.
     reported: (bool, Option<NodeId>, u64),
@@ -66,6 +73,8 @@ impl Core {
             logs: BTreeMap::new(),
             is_recording_incident: false,
             clock_offset_ms: None,
+            reporting: Reporting::default(),
+            settled_at: Moment::ZERO,
             reports_to_skip: 0,
             reported: (false, None, 0),
         }
@@ -170,6 +179,7 @@ impl Core {
         let by_ms = self.clock_offset_ms.replace(offset_ms).map_or(0, |before| offset_ms.saturating_sub(before));
         if by_ms.abs() >= CLOCK_STEP_MS {
             tracing::warn!(by_ms, "clock_stepped");
+            self.reporting.reset();
         }
     }
 
@@ -188,16 +198,33 @@ impl Core {
     fn send_heartbeat(&mut self, cx: &Context<'_>) {
         self.known.last_heard.insert(cx.me(), cx.now);
         let urgent = (self.known.is_stopping, cx.raft.leader, cx.raft.term);
-        let notice = if self.reports_to_skip > 0 && urgent == self.reported && cx.format_level() >= ALIVE_SINCE {
+        if self.reports_to_skip > 0 && urgent == self.reported && cx.format_level() >= ALIVE_SINCE {
             self.reports_to_skip -= 1;
-            Notice::Alive
+            return self.actions.push(Action::SendHeartbeats(None));
+        }
+        let heartbeat = heartbeat(&self.known, cx);
+        self.reports_to_skip = (heartbeat.report.replicas.len() / REPLICAS_PER_HEARTBEAT).min(REPORTS_SKIPPED_MAX);
+        self.reported = urgent;
+        let audience = if cx.format_level() >= RARE_REPORTS_SINCE && cx.now >= self.settled_at {
+            let is_troubled = shows_trouble(&heartbeat.report, &cx.options.settings) || self.has_troubled_peer(cx);
+            self.reporting.audience(&heartbeat, is_troubled, cx.now)
         } else {
-            let heartbeat = heartbeat(&self.known, cx);
-            self.reports_to_skip = (heartbeat.report.replicas.len() / REPLICAS_PER_HEARTBEAT).min(REPORTS_SKIPPED_MAX);
-            self.reported = urgent;
-            Notice::Heartbeat(Box::new(heartbeat))
+            self.reporting.reset();
+            Some(Audience::All)
         };
-        self.actions.push(Action::Broadcast(notice));
+        self.actions.push(Action::SendHeartbeats(audience.map(|audience| (audience, Box::new(heartbeat)))));
+    }
+
+    /// Whether a peer that is not known to be gone reports trouble, has missed a heartbeat, or lacks this node's report.
+    fn has_troubled_peer(&self, cx: &Context<'_>) -> bool {
+        let detector = &self.known.detector;
+        let settings = &cx.options.settings;
+        self.known.peers.iter().any(|(slot, peer)| {
+            let report = &peer.heartbeat.report;
+            let is_late = detector.age(slot, cx.now).is_some_and(|age| age > 2 * settings.heartbeat_interval);
+            matches!(detector.liveness(slot), Liveness::Live | Liveness::Suspect)
+                && (is_late || report.unheard.contains(&cx.me()) || shows_trouble(report, settings))
+        })
     }
 
     fn on_heartbeat(&mut self, slot: &Slot, incarnation: u64, heartbeat: Heartbeat, at: Moment, cx: &Context<'_>) {
@@ -206,8 +233,7 @@ impl Core {
         self.check_log_regression(slot, incarnation, &heartbeat, cx);
         // Ignore late heartbeats from a process that has been replaced.
         if self.known.detector.incarnation(slot).is_none_or(|known| known == incarnation) {
-            let clock_ahead_ms = (heartbeat.wall_ms != 0).then(|| heartbeat.wall_ms.saturating_sub(cx.wall.0));
-            self.known.peers.insert(slot.clone(), Arc::new(Peer { incarnation, heartbeat, clock_ahead_ms }));
+            self.known.peers.insert(slot.clone(), Arc::new(Peer { incarnation, heartbeat, received_at: at }));
         }
         self.observe(slot, Observation::Heard { incarnation }, at, cx);
     }
@@ -231,6 +257,16 @@ impl Core {
     }
 
     fn observe(&mut self, slot: &Slot, seen: Observation, at: Moment, cx: &Context<'_>) {
+        match (&seen, self.known.peers.get(slot)) {
+            (Observation::Connected { .. }, _) => {
+                self.reporting.reset();
+                self.settled_at = at + SETTLED_AFTER;
+            }
+            (Observation::Heard { incarnation }, Some(peer)) if peer.incarnation == *incarnation => {
+                self.known.last_heard.insert(peer.heartbeat.node_id, at);
+            }
+            _ => {}
+        }
         let findings = self.known.detector.observe(slot, seen, at);
         self.handle_findings(findings, cx);
     }

@@ -71,7 +71,7 @@ fn restarts<'a>(known: &'a Snapshot, cx: &'a Context<'_>) -> impl Iterator<Item 
     let others = known
         .peers
         .iter()
-        .map(|(slot, it)| (slot, it.heartbeat.restart.map(|run| run.earlier_by(it.clock_ahead_ms.unwrap_or(0)))));
+        .map(|(slot, it)| (slot, it.heartbeat.restart.map(|run| run.earlier_by(it.clock_ahead_ms(cx).unwrap_or(0)))));
     others.chain([(&cx.options.slot, cx.restart)])
 }
 

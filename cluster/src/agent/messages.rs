@@ -11,7 +11,7 @@ use crate::operation::{OperationError, OperationRequest, OperationResponse};
 use crate::planner::MembershipChange;
 use crate::raft::Conduct;
 use crate::state::Command;
-use crate::transport::{Heartbeat, Notice, RefusalReason, Report};
+use crate::transport::{Heartbeat, RefusalReason, Report};
 
 pub(crate) type OperationReply = oneshot::Sender<Result<OperationResponse, OperationError>>;
 
@@ -68,11 +68,18 @@ pub(crate) enum Event {
     Stopping,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    Voters,
+    All,
+}
+
 #[derive(Debug)]
 pub(crate) enum Action {
     /// Keep a connection to this address.
     Dial(String),
-    Broadcast(Notice),
+    /// Send a heartbeat to all peers. Those in the audience get the report with it.
+    SendHeartbeats(Option<(Audience, Box<Heartbeat>)>),
     /// Check whether a silent peer still accepts TCP connections. If so, its host is up and the process is frozen.
     Probe {
         slot: Slot,

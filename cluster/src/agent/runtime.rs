@@ -10,14 +10,14 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::core::Core;
 use super::handler::Server;
-use super::messages::{Action, Event};
+use super::messages::{Action, Audience, Event};
 use super::node::{CoreEnds, Node};
 use super::storage::Job;
 use super::{availability, bootstrap, incidents, last_run, outbox, proposals};
 use crate::detector::{Moment, Observation};
 use crate::raft::StatusWatch;
 use crate::transport::{
-    Report, Request, Response, TransportOptions, accepts_connections, dial_forever, net, serve_forever,
+    Notice, Report, Request, Response, TransportOptions, accepts_connections, dial_forever, net, serve_forever,
 };
 
 /// The time resolution of the failure detector.
@@ -82,7 +82,13 @@ impl Runtime {
                 let links = node.links.clone();
                 tasks.spawn("dialer", dial_forever(address, Arc::new(Server(node)), links, self.transport.clone()));
             }
-            Action::Broadcast(notice) => node.links.notify_all(&notice),
+            Action::SendHeartbeats(None) => node.links.notify_all(&Notice::Alive),
+            Action::SendHeartbeats(Some((Audience::All, report))) => node.links.notify_all(&Notice::Heartbeat(report)),
+            Action::SendHeartbeats(Some((Audience::Voters, report))) => {
+                let voters = node.raft_status().voters;
+                node.links.notify_some(&Notice::Heartbeat(report), |id| voters.contains(&id));
+                node.links.notify_some(&Notice::Alive, |id| !voters.contains(&id));
+            }
             Action::Probe { slot, address } => tasks.spawn("peer-probe", probe(node, slot, address)),
             Action::AskForView { about, reporter } => tasks.spawn("confirmation", ask_for_view(node, about, reporter)),
             Action::Bootstrap => tasks.spawn("bootstrap", async move {

@@ -7,7 +7,7 @@ use hotspare_types::{Epoch, NodeId, PartitionId, ProblemReport, Slot, WallTime};
 
 use crate::capacity::Shortfall;
 use crate::compat;
-use crate::detector::{Detector, Moment};
+use crate::detector::{Detector, Moment, ms};
 use crate::history::{Incidents, Phases, Statistics};
 use crate::identity::Identity;
 use crate::options::Options;
@@ -64,13 +64,24 @@ pub(crate) struct OrderTiming {
     pub(crate) committed: Option<Moment>,
 }
 
-/// The latest heartbeat of a peer.
+/// The latest report of a peer.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
     pub(crate) incarnation: u64,
     pub(crate) heartbeat: Heartbeat,
-    /// How far the peer's wall clock was ahead of ours, or `None` if the heartbeat had no timestamp.
-    pub(crate) clock_ahead_ms: Option<i64>,
+    pub(crate) received_at: Moment,
+}
+
+impl Peer {
+    pub(crate) fn report_age_ms(&self, now: Moment) -> u64 {
+        ms(now.saturating_sub(self.received_at))
+    }
+
+    /// How far the peer's wall clock is ahead of ours, or `None` if the report had no timestamp.
+    pub(crate) fn clock_ahead_ms(&self, cx: &Context<'_>) -> Option<i64> {
+        let wall_ms = self.heartbeat.wall_ms;
+        (wall_ms != 0).then(|| wall_ms.saturating_add_unsigned(self.report_age_ms(cx.now)).saturating_sub(cx.wall.0))
+    }
 }
 
 /// The results of the latest planning round. Empty unless this node is the Raft leader.

@@ -128,22 +128,24 @@ fn leader_heartbeat<'a>(known: &'a Snapshot, status: &RaftStatus) -> Option<&'a 
 
 fn nodes(known: &Snapshot, cx: &Context<'_>, own: &Heartbeat) -> Vec<NodeView> {
     let Snapshot { peers, detector, .. } = known;
-    // Skip dead peers: our clock may have been adjusted since their offset was measured.
     let live = peers.iter().filter(|(slot, _)| detector.liveness(slot) == Liveness::Live);
     let own_timeout_ms =
         live.clone().filter_map(|(_, peer)| peer.heartbeat.suspect_after_ms.get(&cx.options.slot)).max();
-    let median_ms = median(live.filter_map(|(_, peer)| peer.clock_ahead_ms).chain([0]).collect());
+    let median_ms = median(live.filter_map(|(_, peer)| peer.clock_ahead_ms(cx)).chain([0]).collect());
     let view = |(id, known): (&NodeId, &crate::state::Node)| {
         let mine = *id == own.node_id;
         let peer = peers.get(&known.slot).filter(|p| p.heartbeat.node_id == *id);
         let heartbeat = if mine { Some(own) } else { peer.map(|p| &p.heartbeat) };
+        let last_heard_ms = if mine { Some(0) } else { detector.age(&known.slot, cx.now).map(ms) };
+        // The view has each report as of the node's last heartbeat.
+        let delay_ms = peer.map_or(0, |peer| peer.report_age_ms(cx.now).saturating_sub(last_heard_ms.unwrap_or(0)));
         NodeView {
             node_id: *id,
             slot: known.slot.clone(),
             address: known.address.clone(),
             zone: known.zone.clone(),
             state: if mine { Liveness::Live } else { detector.liveness(&known.slot) },
-            last_heard_ms: if mine { Some(0) } else { detector.age(&known.slot, cx.now).map(ms) },
+            last_heard_ms,
             incarnation: if mine { Some(cx.incarnation) } else { detector.incarnation(&known.slot) },
             voter: cx.raft.voters.contains(id),
             draining: known.drain.is_some(),
@@ -153,12 +155,13 @@ fn nodes(known: &Snapshot, cx: &Context<'_>, own: &Heartbeat) -> Vec<NodeView> {
             nofailover: heartbeat.is_some_and(|t| t.nofailover),
             preferred: heartbeat.is_some_and(|t| t.preferred),
             suspect_after_ms: if mine { own_timeout_ms } else { own.suspect_after_ms.get(&known.slot) }.copied(),
-            clock_ahead_ms: if mine { Some(0) } else { peer.and_then(|p| p.clock_ahead_ms) }.map(|ms| ms - median_ms),
+            clock_ahead_ms: if mine { Some(0) } else { peer.and_then(|p| p.clock_ahead_ms(cx)) }
+                .map(|ms| ms - median_ms),
             stopping: known.stopping || heartbeat.is_some_and(|t| t.report.stopping),
             version: heartbeat.map(|t| compat::real_version(&t.version).to_owned()),
             format_level: heartbeat.map(|t| compat::level(t.format_level)),
             leader: heartbeat.and_then(|t| t.leader),
-            report: heartbeat.map(|t| t.report.clone()),
+            report: heartbeat.map(|t| t.report.aged(delay_ms)),
         }
     };
     cx.state.nodes.iter().map(view).collect()

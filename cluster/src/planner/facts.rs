@@ -113,6 +113,7 @@ pub(crate) struct NodeFacts<'a> {
     pub(crate) version: String,
     /// Time since the node's last message, if there was one.
     pub(crate) last_heard_ms: Option<u64>,
+    pub(crate) report_age_ms: u64,
     /// The length of a pause from which the node has just resumed. The waits in its report may still include it.
     pub(crate) recent_pause: Duration,
     pub(crate) address: String,

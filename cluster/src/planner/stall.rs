@@ -190,7 +190,7 @@ pub(super) fn still_commits(
         let node = facts.nodes.get(standby)?;
         let replica =
             node.report()?.replica(partition).filter(|r| r.role == Role::Standby && r.epoch == entry.epoch)?;
-        let age = Duration::from_millis(replica.commit_age_ms?.saturating_add(node.last_heard_ms?));
+        let age = Duration::from_millis(replica.commit_age_ms?.saturating_add(node.report_age_ms));
         let at = facts.now.checked_sub(age).filter(|at| *at >= after)?;
         let (seen_by, what) = (state.slot_of(*standby), Symptom::StillCommits.as_ref().to_owned());
         Some(Evidence { seen_by, what, at_ms: ms_between(last_sign, at) })

@@ -38,7 +38,7 @@ impl Notice {
 }
 
 /// A node's periodic report of its own state.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Heartbeat {
     pub(crate) node_id: NodeId,
     pub(crate) cluster_id: String,

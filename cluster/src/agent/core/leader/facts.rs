@@ -106,6 +106,7 @@ fn peer_facts<'a>(known: &'a Snapshot, cx: &Context<'_>, id: NodeId, slot: &Slot
             LastReport::default()
         },
         last_heard_ms,
+        report_age_ms: peer.report_age_ms(cx.now),
         verdicts,
         ..reported_facts(&peer.heartbeat)
     }
