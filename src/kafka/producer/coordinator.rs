@@ -21,8 +21,8 @@ use crate::wire::brokers::{Brokers, CoordinatorType, topic_name};
 use crate::wire::pool::{Lane, retry_backoff};
 use crate::wire::versions::SupportedRequest;
 
-/// From this time on, each retry looks up the coordinator again.
-const LOOK_UP_AFTER: Duration = Duration::from_millis(500);
+/// A coordinator that is still a live broker is looked up again only after this wait, because lookups make a slow broker slower.
+const LOOK_UP_AFTER: Duration = Duration::from_secs(2);
 /// The producer epoch after which the coordinator assigns a new producer id. It keeps the highest epoch for fencing.
 pub(crate) const LAST_EPOCH: i16 = i16::MAX - 1;
 
@@ -150,6 +150,14 @@ impl Coordinator {
             .map_err(|error| self.record(error))
     }
 
+    /// Whether to look the coordinator up again for a request that has waited since `begin`.
+    fn may_have_moved(&self, address: &str, begin: Instant) -> bool {
+        let recent =
+            self.brokers.cached_coordinator(CoordinatorType::Transactions, &self.transactional_id, LOOK_UP_AFTER);
+        self.brokers.id_of(address).is_none()
+            || (begin.elapsed() >= LOOK_UP_AFTER && recent.as_deref() != Some(address))
+    }
+
     /// Retries while the coordinator is moving, loading or completing another transaction.
     async fn call<R: SupportedRequest>(
         &self,
@@ -161,7 +169,9 @@ impl Coordinator {
         let record_refusal = |error| self.record(RequestError::Refused { what: R::NAME, of: id.clone(), error });
         let mut known = self.brokers.cached_coordinator(CoordinatorType::Transactions, id, Duration::MAX);
         loop {
-            let ready = known.take().filter(|address| pool.is_ready(address, Lane::Coordinator));
+            let ready = known.take().filter(|address| {
+                pool.open_connection(address, Lane::Coordinator).is_some() && self.brokers.id_of(address).is_some()
+            });
             let was_ready = ready.is_some();
             let found = match ready {
                 Some(address) => Ok(address),
@@ -171,7 +181,10 @@ impl Coordinator {
                 Err(error) => error,
                 Ok(address) => {
                     // Stop waiting if another broker has become the coordinator: this one may be dead.
-                    let is_coordinator = || async { !matches!(self.find().await, Ok(Ok(now)) if now != address) };
+                    let is_coordinator = || async {
+                        !self.may_have_moved(&address, begin)
+                            || !matches!(self.find().await, Ok(Ok(now)) if now != address)
+                    };
                     let sent = pool.connection(&address, Lane::Coordinator).await?.send(request);
                     let response = async { sent?.wait_while(self.transaction_timeout, is_coordinator).await }.await;
                     self.unanswered.fetch_or(response.is_err(), Ordering::Relaxed);
@@ -196,7 +209,7 @@ impl Coordinator {
                             error @ (ResponseError::ConcurrentTransactions | ResponseError::CoordinatorLoadInProgress),
                         ) => {
                             // A deposed coordinator that cannot write its log reports this for ever.
-                            known = Some(address).filter(|_| begin.elapsed() < LOOK_UP_AFTER);
+                            known = Some(address).filter(|address| !self.may_have_moved(address, begin));
                             error
                         }
                         Some(error) => return Err(record_refusal(error)),
