@@ -33,10 +33,11 @@ use crate::control::{Directives, Ending, HandoverResult, Order, PartitionEvent, 
 use crate::machine::Replica;
 use crate::pacer::{EarlyCommits, Limits, Pace};
 use crate::standby::{Dropped, Standby};
+use crate::status::broker_clock::TimeSource;
 use crate::status::offset_watch::CHECK_INTERVAL;
 use crate::status::{InputStatus, Published};
 
-/// How long the first transaction of a tenure waits for input.
+/// How long the first transaction of a tenure waits for input that is known to be there.
 const FIRST_POLL: Duration = Duration::from_millis(25);
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
@@ -214,11 +215,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         let Promotion { mut stats, turn, caught_up_at, predecessor, restarted, .. } = promotion;
         let (partition, epoch) = (self.tenure.partition, self.tenure.epoch());
         let before_commit_at = self.tenure.status.update(|status| status.before_commit_at);
-        // The first records get their arrival time from the wall clock, unless a commit has shown the broker's clock.
-        let (replica, wall_ms) = (&self.owned.replica, hotspare_system::wall_clock_ms());
-        if replica.state().clock().is_used && !clock::is_wall_clock_confirmed(wall_ms, replica.followed_commit_ms) {
-            self.commit(true).await?;
-        }
+        self.find_real_time().await?;
         self.update_pace();
         self.input.set_linger(self.pace.linger);
         let readings = self.step(true).await?;
@@ -248,6 +245,17 @@ impl<M: StateMachine> ActiveLoop<M> {
         Ok(())
     }
 
+    /// The first records need an arrival time. If the node knows nothing of the broker's clock, an empty commit shows it.
+    async fn find_real_time(&mut self) -> Result<(), TenureEnd> {
+        let source = self.tenure.status.node.broker_clock().source(hotspare_system::wall_clock_ms(), Instant::now());
+        match source {
+            TimeSource::Commit(time) => self.clock.assume(time),
+            TimeSource::Unknown if self.owned.replica.state().clock().is_used => self.commit(true).await?,
+            TimeSource::Unknown | TimeSource::WallClock => {}
+        }
+        Ok(())
+    }
+
     /// Polls the input once and commits if a commit is due. Returns the number of input records committed.
     async fn step(&mut self, at_once: bool) -> Result<u64, TenureEnd> {
         if self.in_flight.as_ref().is_some_and(Task::is_finished) {
@@ -261,7 +269,13 @@ impl<M: StateMachine> ActiveLoop<M> {
             self.wait_at_gate(self.pace.poll.max(RETRY_AFTER)).await;
             return Ok(0);
         }
-        let wait = if at_once { FIRST_POLL } else { self.poll_timeout() };
+        let wait = if !at_once {
+            self.poll_timeout()
+        } else if self.next_input == self.owned.replica.publisher.replay_end {
+            Duration::ZERO
+        } else {
+            FIRST_POLL
+        };
         match self.read(wait, at_once).await {
             ReadOutcome::More => {}
             ReadOutcome::Held => return self.hold(at_once).await,

@@ -34,9 +34,7 @@ pub struct Replica<M: StateMachine> {
     checks: DigestChecks,
     /// The origin in the last progress record, if it has one.
     origin: Option<Arc<Origin>>,
-    /// The broker's timestamp of the last progress record that the replica has followed.
-    pub(super) followed_commit_ms: Option<i64>,
-    /// The same for the last one that consumed input.
+    /// The broker's timestamp of the last commit of input that the replica has followed.
     pub(super) followed_input_ms: Option<i64>,
     /// The origin to record in this tenure's commits.
     pub(crate) tenure_origin: Origin,
@@ -124,7 +122,7 @@ impl<M: StateMachine> Replica<M> {
             has_skipped: false,
             checks: DigestChecks::default(),
             origin: None,
-            followed_commit_ms: None,
+
             followed_input_ms: None,
             tenure_origin: Origin::default(),
             observer: None,

@@ -28,6 +28,8 @@ pub struct Scheduler {
     blocking: Semaphore,
     checkpoints: Arc<Semaphore>,
     promotions: Arc<Semaphore>,
+    /// Partitions without waiting input queue for a promotion one at a time, so that the others pass them.
+    idle_promotions: Semaphore,
     pacer: Mutex<Pacer>,
 }
 
@@ -46,6 +48,7 @@ impl Scheduler {
             blocking: Semaphore::new(BLOCKING_MAX),
             checkpoints: Arc::new(Semaphore::new(CHECKPOINTS_MAX as usize)),
             promotions: Arc::new(Semaphore::new(pacer.promotions_max())),
+            idle_promotions: Semaphore::new(1),
             pacer: Mutex::new(pacer),
         }
     }
@@ -72,9 +75,17 @@ impl Scheduler {
         Arc::clone(&self.checkpoints).try_acquire_many_owned(permits).ok()
     }
 
+    pub(crate) fn are_promotions_queued(&self) -> bool {
+        self.promotions.available_permits() == 0
+    }
+
     /// Waits until a promotion may fence. Returns `None` if it is to go ahead without a turn.
-    pub(crate) async fn promotion_turn(&self) -> Option<Turn> {
-        let (begin, mut turn) = (Instant::now(), std::pin::pin!(Arc::clone(&self.promotions).acquire_owned()));
+    pub(crate) async fn promotion_turn(&self, is_idle: bool) -> Option<Turn> {
+        let begin = Instant::now();
+        let mut turn = std::pin::pin!(async {
+            let _first_idle = if is_idle { self.idle_promotions.acquire().await.ok() } else { None };
+            Arc::clone(&self.promotions).acquire_owned().await
+        });
         loop {
             let stuck_for = self.pacer().last_progress(begin).elapsed();
             let left = PROMOTIONS_STUCK_AFTER.checked_sub(stuck_for).filter(|left| !left.is_zero())?;
@@ -82,5 +93,23 @@ impl Scheduler {
                 return turn.ok();
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn promotions_with_waiting_input_pass_the_idle_ones() {
+        let scheduler = Scheduler { promotions: Arc::new(Semaphore::new(0)), ..Scheduler::default() };
+        let order = Mutex::new(Vec::new());
+        let promote = async |is_idle| {
+            let _turn = scheduler.promotion_turn(is_idle).await;
+            order.lock().push(is_idle);
+        };
+        let release = async { scheduler.promotions.add_permits(1) };
+        task::block_on(async { tokio::join!(promote(true), promote(true), promote(false), promote(false), release) });
+        assert_eq!(*order.lock(), [true, false, false, true]);
     }
 }

@@ -294,9 +294,11 @@ fn apply<M: StateMachine>(
     if !replica.follow(record.offset, record.key, record.value, || Origin::from_headers(&record.headers()))? {
         return Ok(());
     }
-    replica.followed_commit_ms = record.is_append_time.then_some(record.timestamp_ms);
+    if record.is_append_time {
+        status.node.broker_clock().followed(record.timestamp_ms, hotspare_system::wall_clock_ms(), Instant::now());
+    }
     if next_input(replica) != next_input_before {
-        replica.followed_input_ms = replica.followed_commit_ms;
+        replica.followed_input_ms = record.is_append_time.then_some(record.timestamp_ms);
     }
     if retained.is_none() && replica.is_settled() {
         checkpoints.take_if_due(replica, gives_way);

@@ -1,5 +1,6 @@
 //! The status of a node's replicas. The task of each replica publishes its own; heartbeats, health checks and metrics read it.
 
+pub(crate) mod broker_clock;
 mod cluster_clock;
 mod input;
 pub(crate) mod offset_watch;
@@ -10,9 +11,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use broker_clock::BrokerClock;
 use cluster_clock::ClusterClock;
 use hotspare_kafka::{BrokerTime, Log};
-use hotspare_system::sync::Mutex;
+use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_types::changelog::Progress;
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::INCIDENTS;
@@ -48,8 +50,16 @@ impl<M: StateMachine> Clone for Statuses<M> {
 
 impl<M: StateMachine> Default for Statuses<M> {
     fn default() -> Self {
-        let (replicas, checks_before, meters, format_level, is_memory_tight, incidents, clock) = Default::default();
-        Self(Arc::new(Shared { replicas, checks_before, meters, format_level, is_memory_tight, incidents, clock }))
+        Self(Arc::new(Shared {
+            replicas: Mutex::default(),
+            checks_before: Mutex::default(),
+            meters: Meters::default(),
+            clock: Mutex::default(),
+            broker_clock: Mutex::default(),
+            format_level: Mutex::default(),
+            is_memory_tight: Mutex::default(),
+            incidents: Mutex::default(),
+        }))
     }
 }
 
@@ -59,6 +69,7 @@ struct Shared<M: StateMachine> {
     checks_before: Mutex<BTreeMap<PartitionId, DigestChecks>>,
     meters: Meters,
     clock: Mutex<ClusterClock>,
+    broker_clock: Mutex<BrokerClock>,
     format_level: Mutex<Option<u32>>,
     is_memory_tight: Mutex<bool>,
     incidents: Mutex<Vec<IncidentReport>>,
@@ -194,6 +205,10 @@ impl<M: StateMachine> Statuses<M> {
     /// Notes what the wall clocks of the live nodes show now.
     pub fn observe_clocks(&self, clocks_ms: Vec<i64>) {
         self.0.clock.lock().observe(clocks_ms, Instant::now());
+    }
+
+    pub(crate) fn broker_clock(&self) -> MutexGuard<'_, BrokerClock> {
+        self.0.broker_clock.lock()
     }
 
     pub(crate) fn cluster_time(&self) -> Option<BrokerTime> {

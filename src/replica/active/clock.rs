@@ -8,9 +8,6 @@ use hotspare_types::state_machine::Clock;
 
 /// A record has its timestamp before the followers have it and the high watermark covers it.
 const REPLICATION_MS: i64 = 250;
-/// Longer than a usual failover, so that a busy partition pays no extra commit.
-const CONFIRMED_FOR_MS: i64 = 2_000;
-
 /// How far the clocks of two brokers usually differ at most.
 const BROKER_SKEW_MS: u64 = 250;
 /// If two clocks differ by more, one of them is wrong.
@@ -29,11 +26,6 @@ impl Now {
     }
 }
 
-/// Whether the node's wall clock is close enough to the broker's timestamp of the last commit to stand in for the broker's clock.
-pub(super) fn is_wall_clock_confirmed(wall_ms: i64, last_commit_ms: Option<i64>) -> bool {
-    last_commit_ms.is_some_and(|commit_ms| (0..=CONFIRMED_FOR_MS).contains(&wall_ms.saturating_sub(commit_ms)))
-}
-
 /// The time at `at` of a clock that showed `time_ms` at `seen_at`.
 fn extrapolate(time_ms: i64, seen_at: Instant, at: Instant) -> i64 {
     BrokerTime { time_ms, seen_at }.at(at)
@@ -47,6 +39,7 @@ pub(super) struct InputClock {
     first_broker: Option<BrokerTime>,
     /// The time on which most nodes agree, if commits do not show the broker's clock.
     cluster: Option<BrokerTime>,
+    lacks_append_time: bool,
     has_committed: bool,
     /// The timestamp of the last record.
     pub(super) timestamp_ms: Option<i64>,
@@ -68,6 +61,7 @@ impl InputClock {
             broker,
             first_broker: None,
             cluster: None,
+            lacks_append_time: false,
             has_committed: false,
             is_append_time: false,
             timestamp_ms,
@@ -81,15 +75,21 @@ impl InputClock {
     /// Notes a commit, and the broker's clock if our topics show it.
     pub(super) fn committed(&mut self, broker: Option<BrokerTime>) {
         self.broker = broker;
-        self.first_broker = self.first_broker.or(broker);
+        self.lacks_append_time = broker.is_none();
+        self.first_broker = if self.has_committed { self.first_broker.or(broker) } else { broker };
         self.has_committed = true;
+    }
+
+    /// Uses what the commit of another partition has shown, until the first commit of this tenure.
+    pub(super) fn assume(&mut self, broker: Option<BrokerTime>) {
+        self.committed(broker);
+        self.has_committed = false;
     }
 
     /// Takes over the time of the cluster, unless commits show the broker's. Returns whether the real time has leapt ahead.
     pub(super) fn follow_cluster(&mut self, cluster: Option<BrokerTime>, now: Now) -> bool {
         let before_ms = self.real_time_ms(now);
-        let lacks_append_time = self.has_committed && self.broker.is_none();
-        self.cluster = if lacks_append_time { cluster } else { None };
+        self.cluster = if self.lacks_append_time { cluster } else { None };
         self.real_time_ms(now) > before_ms.saturating_add_unsigned(BROKER_SKEW_MS)
     }
 
@@ -208,13 +208,6 @@ mod tests {
         let since = |timestamp_ms| clock.at_most_since(timestamp_ms, begin + Duration::from_secs(1));
         assert_eq!(since(BEGIN_MS - 2_000), Some(Duration::from_millis(3_250)));
         assert_eq!(since(BEGIN_MS + 2_000), None);
-    }
-
-    #[test]
-    fn only_a_recent_commit_confirms_the_wall_clock() {
-        let is_confirmed = |ahead_ms| is_wall_clock_confirmed(BEGIN_MS + ahead_ms, Some(BEGIN_MS));
-        assert_eq!([-3_600_000, 60, 86_400_000].map(is_confirmed), [false, true, false]);
-        assert!(!is_wall_clock_confirmed(BEGIN_MS, None));
     }
 
     #[test]

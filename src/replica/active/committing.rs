@@ -168,6 +168,9 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.tenure.status.watched.lock().wanted =
             Wanted::Commit { ends, changelog_start: transaction.origin.changelog_start };
         self.clock.committed(writer.broker_time());
+        if result.is_ok() {
+            self.tenure.status.node.broker_clock().committed(writer.broker_time());
+        }
         self.writer = Some(writer);
         self.owned.replica.committed(&transaction, result?);
         self.committed_input = transaction.commit.next_input;

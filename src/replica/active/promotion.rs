@@ -27,6 +27,7 @@ use crate::status::{Activity, PromotionBar};
 
 /// How often a promotion that waits for the changelog checks its deadline.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+const FETCH_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 const RETRY_AFTER_MAX: Duration = Duration::from_millis(250);
 
 /// The log start offset and the last stable offset.
@@ -122,7 +123,8 @@ impl<M: StateMachine> Tenure<M> {
         let (offsets, has_alarms) =
             (last_commit_offsets(standby.newest()).filter(|_| has_input), standby.newest().needs_alarm_topic());
         self.context.scheduler.pacer().begin_promotion(partition, begin);
-        let mut turn = self.context.scheduler.promotion_turn().await;
+        let is_idle = self.is_known_as_idle(standby.newest().next_input(), &mut *input).await;
+        let mut turn = self.context.scheduler.promotion_turn(is_idle).await;
         if self.ending().is_some() {
             // A successor may have fenced meanwhile.
             return Err(TenureEnd::Stopped.into());
@@ -138,7 +140,7 @@ impl<M: StateMachine> Tenure<M> {
         self.context.scheduler.pacer().record_progress(Instant::now());
         if turn.is_none() {
             // If the broker was only slow, all promotions have gone ahead. They must not commit all at once.
-            turn = self.context.scheduler.promotion_turn().await;
+            turn = self.context.scheduler.promotion_turn(is_idle).await;
         }
         fail_point!("after_fence");
         (self.context.on_promotion)(PromotionPoint::Fenced, partition, epoch);
@@ -161,6 +163,18 @@ impl<M: StateMachine> Tenure<M> {
         let (chunks, input_bounds) = reads.map(|FirstReads { chunks, input_bounds }| (chunks, input_bounds)).unzip();
         let early_read = offsets.zip(chunks);
         Ok(Fenced { result, input, has_input, early_read, input_bounds, prefetched_for, promotion })
+    }
+
+    /// Whether the first fetch finds no input from `next` on. It waits for that fetch only while the promotion has to queue anyway.
+    async fn is_known_as_idle(&self, next: Option<Offset>, input: &mut dyn Reader) -> bool {
+        let begin = Instant::now();
+        while self.context.scheduler.are_promotions_queued() && begin.elapsed() < RETRY_AFTER_MAX {
+            if let Some(observed) = input.fetch_status(self.partition).and_then(|fetch| fetch.observed) {
+                return next == Some(observed.end);
+            }
+            task::sleep(FETCH_CHECK_INTERVAL).await;
+        }
+        false
     }
 
     /// Returns `None` for a retired topic, and for one that is to be retired and cannot be read although Kafka responds.
