@@ -170,7 +170,7 @@ impl Replicas for Reporter {
 }
 
 /// Runs a node until SIGTERM or SIGINT, then hands its active roles over.
-async fn run(config: Config) -> Result<(), NodeError> {
+async fn run(config: Config, queries: &tokio::runtime::Handle) -> Result<(), NodeError> {
     if config.drill.enabled
         && let Ok(text) = std::env::var(failpoints::VARIABLE)
     {
@@ -212,11 +212,12 @@ async fn run(config: Config) -> Result<(), NodeError> {
         endpoint => Some(traces::Traces::new(endpoint, &config.cluster.name, &config.node.slot)?),
     };
     let traces = traces.map(|traces| services::spawn("traces", traces.run(cluster.clone(), http_ended.clone())));
-    let server = services::spawn("http", http::run(listeners, app, http_tls.clone(), until(http_ended.clone())));
+    let server =
+        services::spawn_on(queries, "http", http::run(listeners, app, http_tls.clone(), until(http_ended.clone())));
     let meters = parts.context.statuses.meters().clone();
     let certificates = certificates::Watch::new(&config, tls, http_tls, Arc::clone(&health), meters);
     services::spawn("certificates", certificates.run(hangup));
-    services::spawn("move-watch", watch::moves::run(cluster.clone(), parts.context.statuses.clone()));
+    services::spawn_on(queries, "move-watch", watch::moves::run(cluster.clone(), parts.context.statuses.clone()));
     watch::config::start(Arc::clone(&config), Arc::clone(&health), check_files)?;
     services::spawn("liveness", record_runtime_ticks(Arc::clone(&health), http_ended));
     health.set_started();

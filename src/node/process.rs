@@ -12,6 +12,7 @@ use tracing_subscriber::EnvFilter;
 
 use crate::{NodeError, folder, memory};
 
+/// The control plane and the HTTP server need few threads on any machine.
 const WORKERS_MAX: usize = 4;
 
 /// Runs this process as a node until SIGTERM or SIGINT. Call it once, before starting other threads.
@@ -79,15 +80,19 @@ fn raise_open_files_limit() {
 
 fn run_on_runtime(config: Config) -> Result<(), NodeError> {
     crate::capacity::watch_memory()?;
-    let runtime = {
-        // The control plane and the HTTP server need few threads on any machine.
-        let mut builder = tokio::runtime::Builder::new_multi_thread();
-        builder.enable_all().thread_name("node").worker_threads(task::cores().min(WORKERS_MAX)).build()?
-    };
-    let result = runtime.block_on(crate::run(config));
+    let control = new_runtime("node")?;
+    // A scrape or a large listing computes for long, and must not delay Raft and the heartbeats.
+    let queries = new_runtime("http")?;
+    let result = control.block_on(crate::run(config, queries.handle()));
     // Do not wait for blocking tasks: a DNS lookup may hang on an unresponsive server.
-    runtime.shutdown_background();
+    queries.shutdown_background();
+    control.shutdown_background();
     result
+}
+
+fn new_runtime(name: &str) -> io::Result<tokio::runtime::Runtime> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.enable_all().thread_name(name).worker_threads(task::cores().min(WORKERS_MAX)).build()
 }
 
 fn log_to_stderr(config: &Config) {

@@ -26,6 +26,14 @@ pub fn spawn<T: Send + 'static>(name: &'static str, task: impl Future<Output = T
     tokio::spawn(supervised(name, task))
 }
 
+pub fn spawn_on<T: Send + 'static>(
+    runtime: &tokio::runtime::Handle,
+    name: &'static str,
+    task: impl Future<Output = T> + Send + 'static,
+) -> JoinHandle<T> {
+    runtime.spawn(supervised(name, task))
+}
+
 /// Starts a task of the Kafka client, on [`task::io`].
 pub fn spawn_io<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     task::io().spawn(supervised("kafka-client", task))
