@@ -134,6 +134,8 @@ switches! {
     FailedLabelIsNull: 5..,
     /// A counter that falls and climbs back much faster than it can count has had a glitch.
     PartialTotals: 5..,
+    /// The settings have a changelog record of their own, which holds the earlier versions as patches.
+    SettingsRecord: 5..,
     /// The settings that came with format level 8 are available.
     Level8Settings: 5..,
 }

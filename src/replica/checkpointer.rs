@@ -196,7 +196,7 @@ impl<M: StateMachine> Checkpointer<M> {
         let (cluster, partition) = (&self.context.checkpoints.cluster, self.status.partition);
         Some(Header {
             created_at_ms: wall_clock_ms() - stale_ms,
-            origin: replica.origin().map(|origin| (**origin).clone()),
+            origin: replica.origin_with_settings(),
             ..Header::new(cluster, &self.identity, partition, replica.next(), replica.progress()?)
         })
     }

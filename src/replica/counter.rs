@@ -192,8 +192,8 @@ impl MachineSettings for NoSettings {
         std::iter::once(0)
     }
 
-    fn encode(&self) -> &str {
-        ""
+    fn encode(&self) -> String {
+        String::new()
     }
 
     fn decode(&self, _: &str, hash: u64) -> Option<Self> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hotspare_kafka::{LogError, Record, Topic, Topics};
-use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress, ProgressCounters};
+use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress, ProgressCounters, SETTINGS_KEY, SettingsRecord};
 use hotspare_types::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{Epoch, Offset, PartitionId};
 
@@ -24,6 +24,13 @@ pub struct LastCommit<C> {
     pub is_last: bool,
 }
 
+impl<C> LastCommit<C> {
+    /// Whether [`last_commit_with_settings`] has not found the record that the commit names.
+    pub fn lacks_settings(&self) -> bool {
+        self.origin.as_ref().is_some_and(|origin| origin.settings_record.is_some() && origin.semantics.is_empty())
+    }
+}
+
 type EffectiveSettings<M> = (Option<LastCommit<<M as StateMachine>::Counters>>, Arc<<M as StateMachine>::Settings>);
 
 /// Returns the last commit of a partition and the settings that the commit names.
@@ -39,11 +46,11 @@ pub async fn effective_settings<M: StateMachine>(
         let hash = newest.progress.semantics_hash;
         own.version(hash).or_else(|| own.decode(&newest.origin.as_ref()?.semantics, hash).map(Arc::new))
     };
-    let found = last_commit(log, partition).await?;
+    let found = last_commit_with_settings(log, partition).await?;
     let settings = match &found {
         Some(newest) => recorded(newest),
         None if partition == PartitionId(0) => None,
-        None => last_commit(log, PartitionId(0))
+        None => last_commit_with_settings(log, PartitionId(0))
             .await?
             .as_ref()
             .and_then(recorded)
@@ -77,6 +84,43 @@ pub async fn read_inputs<M: StateMachine>(
 /// The epoch of the last commit, or 0 if there is none. Epochs never decrease.
 pub async fn highest_epoch<C: ProgressCounters>(log: &dyn Topics, partition: PartitionId) -> Result<Epoch, LogError> {
     Ok(last_commit::<C>(log, partition).await?.map_or(Epoch(0), |newest| newest.progress.epoch))
+}
+
+/// Like [`last_commit`], but the origin also has the text of the settings if they are in a record of their own.
+pub async fn last_commit_with_settings<C: ProgressCounters>(
+    log: &dyn Topics,
+    partition: PartitionId,
+) -> Result<Option<LastCommit<C>>, LogError> {
+    let mut newest = last_commit::<C>(log, partition).await?;
+    if let Some(LastCommit { progress, origin: Some(origin), .. }) = &mut newest
+        && let Some(pointer) = origin.settings_record
+    {
+        origin.semantics = read_settings(log, partition, pointer.from, progress.semantics_hash).await?;
+    }
+    Ok(newest)
+}
+
+/// Returns an empty text if the changelog has lost the record.
+async fn read_settings(log: &dyn Topics, partition: PartitionId, from: Offset, hash: u64) -> Result<String, LogError> {
+    let (start, end) = log.range(Topic::Changelog, partition).await?;
+    let from = from.max(start).min(end);
+    // A copy of the changelog has other offsets.
+    for range in [from..Offset(from.0 + LOOK_BACK).min(end), start..end] {
+        let mut text = None;
+        let visit = |record: &Record<'_>| {
+            if record.key == Some(SETTINGS_KEY)
+                && let Some(found) = record.value.and_then(SettingsRecord::decode)
+                && found.hash == hash
+            {
+                text = Some(found.text);
+            }
+        };
+        read_through(&mut *log.reader(Topic::Changelog, "newest")?, partition, range, STALL_TIMEOUT, visit).await?;
+        if let Some(text) = text {
+            return Ok(text);
+        }
+    }
+    Ok(String::new())
 }
 
 /// Finds the last readable progress record, if any.

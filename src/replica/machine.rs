@@ -7,9 +7,9 @@ mod writing;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hotspare_types::changelog::{Origin, Progress, UnreadableRecords};
+use hotspare_types::changelog::{Origin, Progress, SettingsRecord, UnreadableRecords};
 use hotspare_types::invariants::{Commit, CommitGap};
-use hotspare_types::state_machine::StateMachine;
+use hotspare_types::state_machine::{MachineSettings as _, StateMachine, committed_settings};
 use hotspare_types::{Epoch, Offset, PartitionId, invariants};
 
 pub use self::following::{FollowError, SyncState};
@@ -34,6 +34,8 @@ pub struct Replica<M: StateMachine> {
     checks: DigestChecks,
     /// The origin in the last progress record, if it has one.
     origin: Option<Arc<Origin>>,
+    /// The last settings record that the replica has followed, since its own last commit.
+    followed_settings: Option<SettingsRecord>,
     /// The broker's timestamp of the last commit of input that the replica has followed.
     pub(super) followed_input_ms: Option<i64>,
     /// The origin to record in this tenure's commits.
@@ -122,6 +124,7 @@ impl<M: StateMachine> Replica<M> {
             has_skipped: false,
             checks: DigestChecks::default(),
             origin: None,
+            followed_settings: None,
 
             followed_input_ms: None,
             tenure_origin: Origin::default(),
@@ -187,6 +190,15 @@ impl<M: StateMachine> Replica<M> {
     #[must_use]
     pub fn origin(&self) -> Option<&Arc<Origin>> {
         self.origin.as_ref()
+    }
+
+    /// The origin with the text of the settings, because a checkpoint must be usable without the changelog.
+    pub(crate) fn origin_with_settings(&self) -> Option<Origin> {
+        let mut origin = Origin::clone(self.origin()?);
+        if origin.settings_record.is_some() {
+            origin.semantics = committed_settings(&self.state).encode();
+        }
+        Some(origin)
     }
 
     /// Whether the state is complete, at a commit boundary and verified, so that a checkpoint may be taken.

@@ -9,8 +9,11 @@ use std::time::Duration;
 use fail::fail_point;
 use hotspare_kafka::{CommitError, CommitResult, FenceResult, Log, LogError, OwnedRecord, Record, Topic, Writer};
 use hotspare_system::task::block_on;
-use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress, RESEED_KEY, Receipt, Receipts, VERSION};
-use hotspare_types::state_machine::{StateMachine, recompute_digest};
+use hotspare_types::changelog::{
+    Origin, PROGRESS_KEY, Progress, RESEED_KEY, Receipt, Receipts, SETTINGS_KEY, SettingsPointer, SettingsRecord,
+    VERSION,
+};
+use hotspare_types::state_machine::{MachineSettings as _, StateMachine, committed_settings, recompute_digest};
 use hotspare_types::{Epoch, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -95,6 +98,7 @@ pub(super) fn reseed<M: StateMachine>(
     (origin.reseeded_at, origin.changelog_start) = (commit, start);
 
     let had_marker = hashes.remove(RESEED_KEY).is_some();
+    hashes.remove(SETTINGS_KEY);
     let mut batch = BatchWriter { writer, limits, pending: Vec::new(), bytes: 0, records: 0, has_marker: false };
     let mut result = Ok(());
     state.for_each_entry(|key, value| {
@@ -104,6 +108,14 @@ pub(super) fn reseed<M: StateMachine>(
     });
     result?;
     hashes.keys().try_for_each(|key| batch.push(key, None))?;
+    let settings = committed_settings(state);
+    let from = batch.writer.end(Topic::Changelog);
+    origin.settings_record = settings.record_number().map(|number| SettingsPointer { from, number });
+    origin.semantics = settings.encode();
+    if origin.settings_record.is_some() {
+        let value = SettingsRecord { hash: settings.hash(), text: std::mem::take(&mut origin.semantics) }.encode();
+        batch.pending.insert(0, record(SETTINGS_KEY, Some(&value)));
+    }
     if had_marker || batch.has_marker {
         batch.pending.push(record(RESEED_KEY, None));
     }

@@ -94,6 +94,12 @@ impl<M: StateMachine> Context<M> {
         if newest.is_none() {
             settings = self.for_empty(partition, &settings).map_err(RestoreError::Settings)?;
         }
+        if let Some(newest) = &newest
+            && newest.lacks_settings()
+            && newest.progress.semantics_hash != settings.hash()
+        {
+            settings = self.settings_in_checkpoints(partition, newest.progress.semantics_hash)?;
+        }
         self.locate_input(partition, &settings).map_err(RestoreError::Settings)?;
         let requirements = Requirements {
             cluster: self.checkpoints.cluster.clone(),
@@ -105,6 +111,15 @@ impl<M: StateMachine> Context<M> {
             bounds: Some((start, end)),
         };
         Ok(Changelog { requirements, newest, settings })
+    }
+
+    /// Finds the settings that a trimmed changelog has lost.
+    fn settings_in_checkpoints(&self, partition: PartitionId, hash: u64) -> Result<Arc<M::Settings>, RestoreError> {
+        let directory = Directory::open_to_read(self.checkpoints.folder.join(partition.to_string()));
+        let files = directory.list_with_set_aside();
+        let found = files.iter().find_map(|file| self.semantics.decode(&file.header()?.origin?.semantics, hash));
+        found.map(Arc::new).ok_or_else(|| RestoreError::Settings(format!("the changelog has lost the record of its settings (hash {hash:016x}). Repair: none is needed while a running \
+                 node holds the state; otherwise, run hotspare state reseed on a node with a checkpoint")))
     }
 
     fn for_empty(&self, partition: PartitionId, settings: &Arc<M::Settings>) -> Result<Arc<M::Settings>, String> {

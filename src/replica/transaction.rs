@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use hotspare_kafka::{Message, OwnedRecord, Topic, Writer};
 use hotspare_types::batch::{Batch, BatchBuffers};
-use hotspare_types::changelog::{Headers, Origin, PROGRESS_KEY, ProgressCounters};
+use hotspare_types::changelog::{Headers, Origin, PROGRESS_KEY, ProgressCounters, SETTINGS_KEY};
 use hotspare_types::invariants::Commit;
 use hotspare_types::record::DeadLetter;
 
@@ -18,6 +18,8 @@ const PUBLISHED: [Topic; 3] = [Topic::Output, Topic::Alarms, Topic::DeadLetters]
 /// What one transaction writes.
 #[derive(Debug)]
 pub struct Transaction {
+    /// The value of the settings record, if the changelog lacks it.
+    pub(super) settings: Option<Vec<u8>>,
     /// Keys of unreadable changelog records, with their right values.
     repaired: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// Published records of earlier commits that Kafka did not keep, and the events that clear the alarms of lost commits.
@@ -44,7 +46,19 @@ impl Transaction {
         let (rewritten, suppressed, shortened, headers) = Default::default();
         let Batch { buffers, dead_letters, progress } = batch;
         let (commit, progress) = (progress.as_commit(), progress.encode());
-        Self { progress, commit, repaired, rewritten, buffers, dead_letters, suppressed, shortened, origin, headers }
+        Self {
+            settings: None,
+            progress,
+            commit,
+            repaired,
+            rewritten,
+            buffers,
+            dead_letters,
+            suppressed,
+            shortened,
+            origin,
+            headers,
+        }
     }
 
     /// Fills in the receipts for the next attempt with this writer.
@@ -55,15 +69,21 @@ impl Transaction {
                 (receipt.from, receipt.records, receipt.last_hash) = (writer.end(topic), records, last_hash);
             }
         }
+        if let Some(pointer) = &mut self.origin.settings_record
+            && self.settings.is_some()
+        {
+            pointer.from = writer.end(Topic::Changelog);
+        }
         self.headers.take();
     }
 
-    /// All messages in write order: changelog entries, outputs, alarm events, dead letters, and finally the progress record.
+    /// All messages in write order: settings, changelog entries, outputs, alarm events, dead letters, and finally the progress record.
     #[must_use]
     pub fn messages(&self) -> Vec<Message<'_>> {
         let Self { repaired, buffers, dead_letters, progress, .. } = self;
         let headers = self.headers.get_or_init(|| self.origin.headers());
         let mut messages = Vec::with_capacity(self.letters_at() + dead_letters.len() + 1);
+        messages.extend(self.settings.iter().map(|value| message(Topic::Changelog, SETTINGS_KEY, Some(value))));
         messages.extend(repaired.iter().map(|(key, value)| message(Topic::Changelog, key, value.as_deref())));
         messages.extend(buffers.entries.changelog().map(|entry| message(Topic::Changelog, entry.key, entry.value)));
         messages.extend(PUBLISHED.into_iter().flat_map(|topic| self.published(topic)));
@@ -105,7 +125,11 @@ impl Transaction {
     /// The index of the batch's first dead letter among the messages.
     fn letters_at(&self) -> usize {
         let outputs = self.buffers.outputs.len() + self.buffers.alarms.len() - self.suppressed.len();
-        self.repaired.len() + self.buffers.entries.changelog().len() + self.rewritten.len() + outputs
+        usize::from(self.settings.is_some())
+            + self.repaired.len()
+            + self.buffers.entries.changelog().len()
+            + self.rewritten.len()
+            + outputs
     }
 
     /// Shrinks a dead letter that is too large for the broker: first drops its value, then also its original key and headers.

@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::alarm_event::{AlarmEvent, AlarmMatch, ReplayStage};
 use crate::batch::{Batch, BatchSize};
-use crate::changelog::{ChangelogError, Progress, ProgressCounters, RestoreOutcome};
+use crate::changelog::{ChangelogError, Origin, Progress, ProgressCounters, RestoreOutcome};
 use crate::record::InputRecord;
 use crate::release::{ReleaseRequest, Released};
 use crate::{DeviceTroubles, Epoch, InputPartition, InputSilence, Offset, OperationId, PartitionId};
@@ -188,7 +188,7 @@ pub trait StateMachine: Send + Sized + 'static {
     }
 }
 
-/// The settings that determine a state machine's results, with the history of their changes. Every commit records them.
+/// The settings that determine a state machine's results, with the history of their changes. Every commit names them.
 pub trait MachineSettings: Send + Sync + Sized + 'static {
     /// Identifies the settings and their history in progress records and checkpoints.
     fn hash(&self) -> u64;
@@ -196,8 +196,12 @@ pub trait MachineSettings: Send + Sync + Sized + 'static {
     /// The hashes of all settings whose state can continue with these settings, starting with [`Self::hash`].
     fn compatible_hashes(self: &Arc<Self>) -> impl Iterator<Item = u64>;
 
-    /// Serializes the settings for the origin of a commit.
-    fn encode(&self) -> &str;
+    fn encode(&self) -> String;
+
+    /// The number of changes that led to these settings, if they get a changelog record of their own. Otherwise every commit repeats them.
+    fn record_number(&self) -> Option<u64> {
+        None
+    }
 
     /// Decodes the settings of a commit, if they have this hash and a node configured with `self` can run them.
     fn decode(&self, encoded: &str, hash: u64) -> Option<Self>;
@@ -246,8 +250,8 @@ pub trait MachineSettings: Send + Sync + Sized + 'static {
         false
     }
 
-    /// Whether the encoded settings are predecessors that are too old to appear in [`Self::compatible_hashes`].
-    fn has_forgotten(&self, _encoded: &str) -> bool {
+    /// Whether the settings of a commit are predecessors that are too old to appear in [`Self::compatible_hashes`].
+    fn has_forgotten(&self, _origin: &Origin) -> bool {
         false
     }
 
@@ -402,4 +406,10 @@ pub fn recompute_digest(state: &impl StateMachine) -> u128 {
         digest = digest.wrapping_add(xxh3_128(&entry));
     });
     digest
+}
+
+/// The settings of a state's last commit. A restored state may have newer ones already.
+pub fn committed_settings<M: StateMachine>(state: &M) -> Arc<M::Settings> {
+    let named = state.progress().and_then(|progress| state.settings().version(progress.semantics_hash));
+    named.unwrap_or_else(|| Arc::clone(state.settings()))
 }

@@ -9,6 +9,7 @@
 //! | 4 identity | device, metric, 16-byte deduplication key | the log time at which the reading was counted |
 //! | 5 reseed | empty | empty; marks an unfinished reseed and is not part of the state |
 //! | 7 auxiliary | lane, `[[window]]` index, device, metric, time | a pane, encoded as a window, or see `auxiliary.rs` |
+//! | 8 settings | empty | their hash and their JSON text; not part of the state |
 //! | 16 schema | the id in the schema registry | input offset of its first use, texts (`store/schemas.rs`) |
 //! | 17 unfinished record | empty | how far the next input record has been applied (`unfinished.rs`) |
 //! | 18 arrival | input offset | who sets the timestamps from that offset on, and when the records were read (`fact.rs`) |

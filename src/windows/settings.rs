@@ -5,6 +5,7 @@ mod compatible;
 mod compile;
 mod eras;
 mod fingerprint;
+mod history;
 mod level_4;
 mod lineage;
 mod output;
@@ -16,8 +17,12 @@ mod topics;
 mod warnings;
 mod window;
 
+use std::sync::{Arc, OnceLock};
+
 pub(crate) use change::GivenUp;
-pub use change::{Change, Predecessor, ReconfigureError};
+pub use change::{Change, ReconfigureError};
+use compile::Compiler;
+pub use history::Predecessor;
 use hotspare_types::InputPartition;
 use hotspare_types::text_file::quotes_hint;
 pub use output::{DeadLetterOutcome, Emit, OutputRules, OutputSection};
@@ -58,8 +63,13 @@ pub struct Semantics {
     hash: u64,
     /// The hash of the configured values alone, without the computation version, time zone data and change history.
     settings_hash: u64,
+    /// The JSON object, without its member `history`.
     serialized: String,
-    predecessor: Option<Predecessor>,
+    /// The recent changes, oldest first.
+    history: Vec<Arc<Predecessor>>,
+    /// See [`Self::previous`].
+    previous: OnceLock<Option<Arc<Self>>>,
+    compiler: Compiler,
     /// The number of changes that led to these settings, including those that the history no longer lists.
     changes: usize,
     rules: rules::Rules,

@@ -132,7 +132,7 @@ impl Partition {
         self.world.wait(Duration::from_millis(1));
         let batch = self.store.batch(self.epoch, Offset(self.next));
         self.store.committed();
-        self.origin.semantics = self.store.semantics().serialized().to_owned();
+        self.origin.semantics = self.store.semantics().serialized();
         if let Some((receipt, last)) = self.origin.receipts.output.as_mut().zip(batch.outputs().last()) {
             let last = Message { topic: Topic::Output, key: Some(last.key), value: Some(last.value), headers: &[] };
             receipt.from = self.log.bounds(Topic::Output, P0).unwrap().1;
@@ -193,7 +193,7 @@ impl Partition {
     }
 
     fn reseed(&mut self, moves_input: bool) {
-        self.origin.semantics = self.store.semantics().serialized().to_owned();
+        self.origin.semantics = self.store.semantics().serialized();
         self.origin.begun_anew_at = if moves_input { u64::MAX } else { 0 };
         let limits = Limits { entries: 1, bytes: 1000 };
         let progress = reseed_offline(&self.log, &self.store, self.origin.clone(), limits).unwrap();

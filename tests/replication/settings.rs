@@ -5,7 +5,7 @@ use std::sync::Arc;
 use hotspare_kafka::{CommitResult, Message, Topic};
 use hotspare_replica::machine::{FollowError, Replica};
 use hotspare_replica::transaction::Transaction;
-use hotspare_types::changelog::Origin;
+use hotspare_types::changelog::{Origin, SETTINGS_KEY};
 use hotspare_types::record::InputRecord;
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::EntryKey;
@@ -84,8 +84,10 @@ fn records_that_precede_their_settings_force_a_rebuild_if_any_was_skipped() {
         read(&mut active, 0, 1);
         assert_eq!(follow(&mut standby, &commit(&mut active, 1), 0), Ok(true));
         change(&mut active, "idle_close = \"5s\"\n", 1);
-        // Compaction has removed the commit that changed the settings.
-        let _gone = commit(&mut active, 1);
+        // Compaction has removed the progress record of the change.
+        let changed = commit(&mut active, 1);
+        let Message { key, value, .. } = changed.messages()[0];
+        assert_eq!(standby.follow(standby.next(), key, value, || None), Ok(false));
         read(&mut active, 1, 2);
         let next = commit(&mut active, 2);
         if has_identity {
@@ -112,4 +114,37 @@ fn a_replica_that_has_read_half_of_a_later_commit_is_not_handed_over() {
     assert!(!standby.has_applied(until), "its digest is that of no commit");
     assert_eq!(follow(&mut standby, &next, 1), Ok(true));
     assert!(standby.has_applied(until));
+}
+
+fn writes_settings(transaction: &Transaction) -> bool {
+    transaction.messages().iter().any(|message| message.key == Some(SETTINGS_KEY))
+}
+
+#[test]
+fn a_commit_is_as_small_after_500_changes_and_a_new_standby_follows_them_all() {
+    let mut active = replica();
+    let mut log = vec![commit(&mut active, 0), commit(&mut active, 0)];
+    for seconds in 1..=500 {
+        change(&mut active, &format!("grace = '{seconds}s'"), 0);
+        log.extend([commit(&mut active, 0), commit(&mut active, 0)]);
+    }
+    assert!(log.chunks(2).all(|pair| writes_settings(&pair[0]) && !writes_settings(&pair[1])));
+    let bytes = |transaction: &Transaction| transaction.messages().iter().map(Message::bytes).sum::<usize>();
+    assert!(bytes(&log[1001]) <= bytes(&log[1]) + 8, "only two numbers have grown");
+    let mut standby = Replica::new(Store::new(Arc::clone(active.settings()), PartitionId(0)), Offset(0));
+    for transaction in &log {
+        assert_eq!(follow(&mut standby, transaction, 0), Ok(true));
+    }
+    assert!(!writes_settings(&commit(&mut standby, 0)));
+}
+
+#[test]
+fn a_standby_that_misses_the_settings_rebuilds_and_one_that_sees_them_deleted_writes_them_again() {
+    let [mut active, mut standby, mut late] = [replica(), replica(), replica()];
+    change(&mut active, "grace = '1s'", 0);
+    let first = commit(&mut active, 0);
+    assert_eq!(follow(&mut late, &first, 1), Err(FollowError::OutdatedSettings));
+    assert_eq!(follow(&mut standby, &first, 0), Ok(true));
+    assert_eq!(standby.follow(standby.next(), Some(SETTINGS_KEY), None, || None), Ok(false));
+    assert!(writes_settings(&commit(&mut standby, 0)) && !writes_settings(&commit(&mut standby, 0)));
 }

@@ -179,7 +179,7 @@ impl Partition {
     }
 
     fn switch(&mut self, settings: Arc<Semantics>) {
-        let decoded = Semantics::from_serialized(settings.serialized()).unwrap();
+        let decoded = Semantics::from_serialized(&settings.serialized()).unwrap();
         assert_eq!(decoded.hash(), settings.hash());
         self.active.switch_settings(settings, false);
         self.standby.switch_settings(Arc::new(decoded), true);

@@ -2,7 +2,7 @@
 
 use hotspare_config::Config;
 use hotspare_kafka::{LogError, Topic, Topics};
-use hotspare_replica::last_commit::last_commit;
+use hotspare_replica::last_commit::last_commit_with_settings;
 use hotspare_replica::scan::scan;
 use hotspare_system::task::block_on;
 use hotspare_types::changelog::RESEED_KEY;
@@ -30,7 +30,7 @@ pub(super) struct ProvenState {
 /// The newest commit, or `None` if there is none or the changelog partition does not exist.
 pub(super) fn newest_commit(log: &dyn Topics, partition: PartitionId) -> Result<Option<LastCommit>, LogError> {
     if partition.0 < log.partitions(Topic::Changelog)?.unwrap_or(0) {
-        block_on(last_commit::<Counters>(log, partition))
+        block_on(last_commit_with_settings::<Counters>(log, partition))
     } else {
         Ok(None)
     }
@@ -44,7 +44,11 @@ pub(super) fn read_state(
 ) -> Result<Option<ProvenState>, BackupError> {
     let refused = |why: &str| BackupError::Refused(format!("changelog partition {partition}: {why}"));
     let Some(newest) = newest_commit(log, partition)? else { return Ok(None) };
-    let settings = settings_of(config, newest.progress.semantics_hash, newest.origin.as_ref()).ok_or_else(|| {
+    let settings = settings_of(config, newest.progress.semantics_hash, newest.origin.as_ref());
+    if settings.is_none() && newest.lacks_settings() {
+        return Ok(None);
+    }
+    let settings = settings.ok_or_else(|| {
         refused("it was written with unknown settings. Repair: use the same version and configuration as the nodes")
     })?;
     let mut store = Store::new(settings, partition);
@@ -71,7 +75,7 @@ pub(super) fn read_state(
             return Err(refused("the settings changed while it was read. Repair: run the command again"));
         }
         if !is_reseeding && (progress.digest, progress.entries) == (store.digest(), store.entries()) {
-            let origin = Origin { semantics: store.semantics().serialized().to_owned(), ..origin.unwrap_or_default() };
+            let origin = Origin { semantics: store.semantics().serialized(), ..origin.unwrap_or_default() };
             return Ok(Some(ProvenState { store, progress, origin, end }));
         }
     }

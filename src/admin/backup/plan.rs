@@ -79,8 +79,7 @@ impl Plan {
         for mut step in self.steps {
             let store = step.load()?;
             step.check_unchanged(log)?;
-            let origin = Origin { semantics: step.settings.serialized().to_owned(), ..step.origin };
-            let written = reseed_offline(log, &store, origin, limits);
+            let written = reseed_offline(log, &store, step.origin, limits);
             done(step.partition, &written.map_err(|error| BackupError::Unfinished(step.partition, error))?);
         }
         Ok(())

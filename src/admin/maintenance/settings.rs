@@ -163,9 +163,7 @@ fn rules(settings: &Arc<Semantics>) -> Option<String> {
     if settings.has_rules_upgrade() {
         return Some(format!("{rules}; this version has newer rules, see hotspare upgrade status"));
     }
-    let mut changes = settings.lineage().filter_map(|settings| settings.predecessor());
-    let before = changes.find(|before| before.settings.describe_rules() != rules)?;
-    Some(format!("{rules}, from input offset {} on", before.change.offset))
+    Some(format!("{rules}, from input offset {} on", settings.rules_since()?))
 }
 
 /// One row for each setting that differs: its key, the cluster's value, the new value and the effect of the change.

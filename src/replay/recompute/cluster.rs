@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use hotspare_config::Config;
 use hotspare_kafka::Topic;
-use hotspare_replica::last_commit::{LastCommit, last_commit};
+use hotspare_replica::last_commit::{LastCommit, last_commit_with_settings};
 use hotspare_system::task::block_on;
 use hotspare_types::Offset;
 use hotspare_windows::changelog::{Counters, EntryKey};
@@ -69,7 +69,7 @@ pub(super) fn stored_schemas(
 impl Cluster {
     pub(super) fn find(config: &Config, input: &RangeReader<'_>, topic_id: &str) -> Result<Option<Self>, VerifyError> {
         let Some(changelog) = sibling(input, Topic::Changelog, config.topics.changelog()) else { return Ok(None) };
-        let found = block_on(last_commit::<Counters>(input.log, input.partition))
+        let found = block_on(last_commit_with_settings::<Counters>(input.log, input.partition))
             .map_err(|source| VerifyError::Log { what: changelog.describe(), source })?;
         let Some(LastCommit { progress, origin, .. }) = found else { return Ok(None) };
         let (origin, next_input) = (origin.unwrap_or_default(), progress.next_input_offset);

@@ -153,7 +153,7 @@ impl Plant {
             store.committed();
             batch.outputs().for_each(|it| self.output.push(it.key, Some(it.value), 0, Vec::new()));
             batch.entries().for_each(|it| self.changelog.push(it.key, it.value, 0, Vec::new()));
-            let (input_topic_id, semantics) = (self.topic.id.clone(), store.semantics().serialized().to_owned());
+            let (input_topic_id, semantics) = (self.topic.id.clone(), store.semantics().serialized());
             let origin = Origin { input_topic_id, semantics, ..Origin::default() };
             self.changelog.push(PROGRESS_KEY, Some(&batch.progress.encode()), 0, origin.headers());
         }

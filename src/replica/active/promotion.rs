@@ -254,7 +254,8 @@ impl<M: StateMachine> Tenure<M> {
         // Keep the previous topic id if the broker reports none.
         let input_topic_id = Some(input.topic_id()).filter(|id| !id.is_empty()).unwrap_or(before.input_topic_id);
         let (cluster_id, node) = (self.order.cluster_id.to_string(), self.context.node_name.clone());
-        let mut origin = Origin { input_topic_id, cluster_id, node, ..before };
+        let mut origin =
+            Origin { input_topic_id, cluster_id, node, semantics: String::new(), settings_record: None, ..before };
         if replica.progress().is_none() && next_input > Offset(0) {
             // Record that the state does not cover the input from offset 0, so that verification starts at this commit.
             origin.begun_anew_at = 1;

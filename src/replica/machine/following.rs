@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use hotspare_types::Offset;
-use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress, RESEED_KEY, RestoreOutcome};
+use hotspare_types::changelog::{
+    Origin, PROGRESS_KEY, Progress, RESEED_KEY, RestoreOutcome, SETTINGS_KEY, SettingsRecord,
+};
 use hotspare_types::invariants::{self, CommitGap};
 use hotspare_types::state_machine::{MachineSettings, StateMachine, recompute_digest};
 
@@ -82,6 +84,10 @@ impl<M: StateMachine> Replica<M> {
             }
             return Ok(false);
         }
+        if key == SETTINGS_KEY {
+            self.followed_settings = Some(value.and_then(SettingsRecord::decode).unwrap_or_default());
+            return Ok(false);
+        }
         let reseed = |replica: &Self| replica.origin().map(|origin| (origin.reseeded_at, origin.changelog_start));
         let reseed_before = reseed(self);
         if key == PROGRESS_KEY {
@@ -129,14 +135,25 @@ impl<M: StateMachine> Replica<M> {
     /// settings need no change.
     fn follow_settings(&mut self, found: u64) -> Result<(), FollowError> {
         let is_complete = !std::mem::take(&mut self.has_skipped) && self.unreadable.is_empty();
+        let written = self
+            .followed_settings
+            .as_mut()
+            .filter(|record| record.hash == found)
+            .map(|record| std::mem::take(&mut record.text));
         let own = self.settings();
-        if own.compatible_hashes().any(|hash| hash == found)
-            || own.has_forgotten(self.origin.as_ref().map_or("", |origin| &origin.semantics))
-        {
+        if own.compatible_hashes().any(|hash| hash == found) {
             return Ok(());
         }
-        let (here, recorded) =
-            (own.hash(), self.origin.as_ref().and_then(|origin| own.decode(&origin.semantics, found)));
+        let origin = self.origin.clone().unwrap_or_default();
+        if own.has_forgotten(&origin) {
+            return Ok(());
+        }
+        if origin.settings_record.is_some() && written.is_none() {
+            // Compaction has replaced the record with a later one.
+            return Err(FollowError::OutdatedSettings);
+        }
+        let here = own.hash();
+        let recorded = own.decode(written.as_ref().unwrap_or(&origin.semantics), found);
         // If compaction removed the commit that changed the settings, records may have been decoded with the wrong
         // settings. The replica must then be rebuilt.
         let next = Arc::new(recorded.ok_or(FollowError::UnknownSettings { found, here })?);

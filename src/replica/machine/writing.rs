@@ -7,7 +7,7 @@ use std::sync::Arc;
 use hotspare_kafka::CommitResult;
 use hotspare_system::failpoints;
 use hotspare_types::batch::{Batch, BatchSize};
-use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress};
+use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress, SettingsPointer, SettingsRecord};
 use hotspare_types::invariants::{self, CommitGap};
 use hotspare_types::record::InputRecord;
 use hotspare_types::state_machine::{MachineSettings, StateMachine};
@@ -66,14 +66,33 @@ impl<M: StateMachine> Replica<M> {
         let before = self.progress().map(Progress::as_commit);
         let batch = self.state.seal(epoch, next_input);
         let after = batch.progress.as_commit();
-        let origin = Origin { semantics: self.settings().encode().to_owned(), ..self.tenure_origin.clone() };
+        let mut origin = self.tenure_origin.clone();
+        let is_same = before.is_some_and(|before| before.semantics_hash == after.semantics_hash);
+        let settings = self.name_settings(&mut origin, is_same);
         let checked = before.map_or(Ok(()), |before| check_succession(before, &after, Some(&origin), CommitGap::None));
         invariants::uphold(checked, Some(self.partition));
         let repaired = self.repair(&batch);
         self.phase = Phase::InFlight;
         let mut transaction = Transaction::new(batch, repaired, origin);
+        transaction.settings = settings;
         self.publisher.prepare(&mut transaction, &self.state);
         transaction
+    }
+
+    /// Lets the origin of the next commit name the settings. Returns the value of their record, if that commit has to write it.
+    fn name_settings(&self, origin: &mut Origin, is_same: bool) -> Option<Vec<u8>> {
+        let settings = self.settings();
+        let Some(number) = settings.record_number() else {
+            origin.semantics = settings.encode();
+            return None;
+        };
+        let is_overwritten = self.followed_settings.as_ref().is_some_and(|record| record.hash != settings.hash());
+        origin.settings_record = self.origin().and_then(|last| last.settings_record);
+        if origin.settings_record.is_some() && is_same && !is_overwritten {
+            return None;
+        }
+        origin.settings_record = Some(SettingsPointer { from: self.next, number });
+        Some(SettingsRecord { hash: settings.hash(), text: settings.encode() }.encode())
     }
 
     /// The correct values for the keys of unreadable records, except for keys that the batch already writes.
@@ -110,6 +129,7 @@ impl<M: StateMachine> Replica<M> {
         CommitResult { changelog_next }: CommitResult,
     ) {
         self.origin = Some(Arc::new(origin));
+        self.followed_settings = None;
         self.unreadable.clear();
         self.next = changelog_next;
         self.progress_offset = Some(Offset(changelog_next.0 - 1));

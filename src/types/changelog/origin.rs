@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 
 use super::receipts::{Receipts, is_default};
+use super::settings::SettingsPointer;
 use crate::{Offset, OperationId};
 
 const HEADER: &str = "hotspare.origin";
@@ -34,9 +35,11 @@ pub struct Origin {
     /// The operation that last restarted the input, so that a successor can report it as done.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restarted_by: Option<OperationId>,
-    /// The serialized settings that the commit was computed with; empty if unknown.
+    /// The serialized settings that the commit was computed with; empty if unknown. With a `settings_record`, only checkpoints have them.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub semantics: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub settings_record: Option<SettingsPointer>,
     /// The leader epoch of the last consumed input batch, used to detect truncation of the input.
     #[serde(default, skip_serializing_if = "is_default")]
     pub input_leader_epoch: Option<i32>,

@@ -117,7 +117,7 @@ impl Rule {
 /// The compiled `[[alarm]]` tables.
 #[derive(Clone, Debug, Default)]
 pub struct Alarms {
-    rules: Vec<Rule>,
+    rules: Arc<[Rule]>,
     /// Whether some rule watches whole devices.
     has_device_rule: bool,
     /// The metrics that rules watch, or `None` for all.
@@ -159,7 +159,7 @@ impl Alarms {
             longest_wait_ms: rules.iter().flat_map(Rule::waits_ms).max().unwrap_or(0),
             has_other_signs: rules.iter().any(|rule| rule.sign_of_life != SignOfLife::NewReading),
             has_filters: rules.iter().any(Rule::has_filter),
-            rules,
+            rules: rules.into(),
             has_device_rule,
             watched_metrics,
             labels,
@@ -246,7 +246,7 @@ impl Alarms {
     pub(crate) fn fingerprint(&self, canonical: &mut Canonical) {
         canonical.number("input.alarm_retention", self.extra_retention_ms, EXTRA_RETENTION_MS);
         for Rule { name, kind, metrics, conditions, wait_ms, clear_wait_ms, sign_of_life, only, labels, summary } in
-            &self.rules
+            self.rules()
         {
             canonical.text("alarm.name", name);
             canonical.number("alarm.kind", kind.code().into(), -1);

@@ -4,12 +4,11 @@
 use std::sync::Arc;
 
 use hotspare_types::Offset;
-use hotspare_types::state_machine::DeviceReset;
 use serde::{Deserialize, Serialize};
 
 use super::compatible::{with_basic_changes, with_compatible_changes};
 use super::tables::Difference;
-use super::{Emit, Semantics, Switch};
+use super::{Semantics, Switch};
 
 /// The position in a partition at which new settings take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,16 +32,6 @@ pub struct Change {
 pub(crate) struct GivenUp {
     pub(crate) start_ms: i64,
     pub(crate) end_ms: i64,
-}
-
-/// The settings before a change.
-#[derive(Clone, Debug)]
-pub struct Predecessor {
-    pub settings: Arc<Semantics>,
-    /// The position at which these settings were replaced.
-    pub change: Change,
-    /// Set if the change is the reset of a device, which leaves the settings as they are.
-    pub reset: Option<DeviceReset>,
 }
 
 /// The reason why an existing state cannot switch to new settings.
@@ -75,41 +64,17 @@ fn describe_differences(differences: &[Difference]) -> String {
 }
 
 impl Semantics {
-    /// The settings before the last change, if there was a change.
-    #[must_use]
-    pub fn predecessor(&self) -> Option<&Predecessor> {
-        self.predecessor.as_ref()
-    }
-
     /// The number of changes that led to these settings.
     #[must_use]
     pub fn changes(&self) -> u64 {
         self.changes as u64
     }
 
-    /// Iterates over these settings and their predecessors, newest first.
-    pub fn lineage(self: &Arc<Self>) -> impl Iterator<Item = &Arc<Self>> {
-        std::iter::successors(Some(self), |settings| settings.predecessor.as_ref().map(|before| &before.settings))
-    }
-
-    /// Whether a correct partition can have published a window twice with the same count, or twice as final.
-    #[must_use]
-    pub fn may_repeat_outputs(self: &Arc<Self>) -> bool {
-        let reopens = |before: &Predecessor| before.reset.is_some() || before.change.set_back_ms.is_some();
-        self.lineage().any(|it| it.emit == Emit::OnTime || it.predecessor().is_some_and(reopens))
-    }
-
-    /// Whether these settings or one of their predecessors have this hash.
-    #[must_use]
-    pub fn descends_from(self: &Arc<Self>, hash: u64) -> bool {
-        self.lineage().any(|settings| settings.hash == hash)
-    }
-
     /// Returns these settings without their change history, for a new, empty state. Keeps the computation version and time zone
     /// data.
     #[must_use]
     pub fn without_lineage(&self) -> Option<Self> {
-        self.tables().compile().ok()?.with_rules(self.rules.clone())
+        self.compiler.compile(&self.tables()).ok()?.with_rules(self.rules.clone())
     }
 
     /// Returns the differences from `wanted` that an existing state cannot adopt.
@@ -205,7 +170,7 @@ mod tests {
             third.clone().input.value_start_times().iter().map(|(_, since)| **since).collect::<Vec<_>>(),
             [i64::MIN, 90_000]
         );
-        let (read, third) = (Arc::new(Semantics::from_serialized(third.serialized()).unwrap()), Arc::new(third));
+        let (read, third) = (Arc::new(Semantics::from_serialized(&third.serialized()).unwrap()), Arc::new(third));
         assert_eq!((read.hash(), read.serialized()), (third.hash(), third.serialized()));
         assert_eq!(read.input.clone().value_start_times(), third.input.clone().value_start_times());
         assert_eq!(read.windows, third.windows);

@@ -1,5 +1,10 @@
 //! Validates the configuration tables and compiles them into [`Semantics`].
 
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use serde_json::Value;
+
 use super::eras::Eras;
 use super::output::OutputRules;
 use super::rules::Rules;
@@ -9,15 +14,52 @@ use crate::alarms;
 use hotspare_readings::Input;
 use hotspare_readings::checks::Errors;
 
-impl Tables {
-    pub(super) fn compile(&self) -> Result<Semantics, Vec<SemanticsError>> {
-        let mut errors = Errors::default();
-        self.input.check_topics(&mut errors);
-        let mut semantics =
-            if self.input.has_several_topics() { self.compile_topics(errors)? } else { compile_topic(self, errors)? };
-        semantics.serialized = tables::write(self);
+/// A change needs two versions. Topics with mappings of their own need more.
+const CACHED_MAX: usize = 4;
+
+/// Remembers the last versions that it has compiled. Settings pass it on to those that they lead to, so that the partitions of a node
+/// share one.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Compiler(Arc<Mutex<VecDeque<(Tables, Semantics)>>>);
+
+impl Compiler {
+    pub(super) fn compile(&self, tables: &Tables) -> Result<Semantics, Vec<SemanticsError>> {
+        let mut shared = tables.clone();
+        if let Some(source) = &mut shared.source {
+            source.partition = 0;
+        }
+        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = cache.iter().position(|(known, _)| *known == shared).and_then(|index| cache.remove(index));
+        let mut semantics = match cached {
+            Some((_, semantics)) => semantics,
+            None => shared.compile_results()?,
+        };
+        cache.push_front((shared, semantics.clone()));
+        cache.truncate(CACHED_MAX);
+        drop(cache);
+        semantics.source.clone_from(&tables.source);
+        semantics.alarms.source.clone_from(&tables.source);
+        semantics.compiler = self.clone();
+        semantics.serialized = tables::write(tables);
         semantics.record_rules(Rules::of_program(&semantics));
         Ok(semantics)
+    }
+
+    pub(super) fn compile_json(&self, tables: Value) -> Result<Semantics, Vec<SemanticsError>> {
+        let error = |error: serde_json::Error| vec![SemanticsError { key: String::new(), message: error.to_string() }];
+        self.compile(&serde_json::from_value(tables).map_err(error)?)
+    }
+}
+
+impl Tables {
+    pub(super) fn compile(&self) -> Result<Semantics, Vec<SemanticsError>> {
+        Compiler::default().compile(self)
+    }
+
+    fn compile_results(&self) -> Result<Semantics, Vec<SemanticsError>> {
+        let mut errors = Errors::default();
+        self.input.check_topics(&mut errors);
+        if self.input.has_several_topics() { self.compile_topics(errors) } else { compile_topic(self, errors) }
     }
 }
 
@@ -39,7 +81,6 @@ pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Seman
         retention_ms: window_rules.as_ref().and_then(|(_, retention_ms)| *retention_ms),
     };
     let mut alarms = alarms::compile(alarm, &context, &mut errors);
-    alarms.source.clone_from(source);
     if let Some(text) = &input.alarm_retention
         && let Some(extra_ms) = errors.length_ms("input.alarm_retention", text)
     {
@@ -74,7 +115,9 @@ pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Seman
                 hash: 0,
                 settings_hash: 0,
                 serialized: String::new(),
-                predecessor: None,
+                history: Vec::new(),
+                previous: OnceLock::new(),
+                compiler: Compiler::default(),
                 changes: 0,
                 rules: Rules::default(),
                 eras: Eras::default(),

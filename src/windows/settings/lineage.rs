@@ -1,27 +1,29 @@
-//! Serializes the settings and their history of changes (the lineage) for the progress record.
+//! Links settings to their predecessors (the lineage), and parses the result.
 //!
-//! The text is a JSON object with `input`, `window`, `output` and, where needed, `alarm`, `source`, `rules`, `changes` (oldest first) and `summary`.
-//! The summary replaces old changes, which bounds the length of the lineage and the depth of its chain in memory.
+//! The text is a JSON object with `input`, `window`, `output` and, where needed, `alarm`, `source`, `rules` and `summary`, which has the
+//! lasting effects of changes. With [`Switch::SettingsRecord`], the summary covers all changes and `history` follows. Earlier rules list
+//! the `changes` since the summary, each with whole tables.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hotspare_types::state_machine::DeviceReset;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::eras::EraTables;
 use super::tables::TABLES;
 use super::window::{GraceEra, ZoneEra};
-use super::{Change, GivenUp, Predecessor, Semantics, Switch};
+use super::{Change, Compiler, GivenUp, Predecessor, Semantics, Switch};
 
 /// The maximum number of settings changes that the serialized history lists. Older releases (format level 4) refuse longer lists.
-const CHANGES_MAX: usize = 100;
+pub(super) const CHANGES_MAX: usize = 100;
 /// The number of recent settings changes that stay listed when the older ones are compacted into a `Summary`.
 const CHANGES_KEPT: usize = 50;
-/// A longer text keeps only its last change, because it is in every progress record and each change can hold schemas.
-const TEXT_BYTES_MAX: usize = 256 << 10;
+/// A longer text keeps fewer changes, because it must fit in a record and each change can hold schemas.
+pub(super) const TEXT_BYTES_MAX: usize = 256 << 10;
 
 type JsonObject = Map<String, Value>;
 
@@ -111,9 +113,9 @@ fn parse(serialized: &str) -> JsonObject {
 }
 
 /// Compiles serialized settings with the computation version and time zone data in their `rules` member.
-fn compile(mut text: JsonObject) -> Option<Semantics> {
+fn compile(compiler: &Compiler, mut text: JsonObject) -> Option<Semantics> {
     let rules = text.remove("rules").map(serde_json::from_value).transpose().ok()?;
-    Semantics::from_json(Value::Object(text)).ok()?.with_rules(rules.unwrap_or_default())
+    compiler.compile_json(Value::Object(text)).ok()?.with_rules(rules.unwrap_or_default())
 }
 
 /// Serializes `new` with the change history of `old`, extended by the change from `old` to `new`.
@@ -151,7 +153,6 @@ impl Semantics {
     }
 
     fn link(self: &Arc<Self>, mut next: Self, change: Change, reset: Option<DeviceReset>) -> Option<Self> {
-        let serialized = write(self, &next, change, reset.clone());
         let Change { log_time_ms, newest_ms, .. } = change;
         let (cutoff_ms, set_back_ms) = (self.oldest_end_ms(log_time_ms), change.set_back_ms.unwrap_or(i64::MAX));
         next.expired_until_ms =
@@ -196,27 +197,53 @@ impl Semantics {
         if let Some(to_ms) = change.set_back_ms.or(change.idle_since_ms) {
             next.hash ^= xxh3_64(&to_ms.to_be_bytes());
         }
-        (next.serialized, next.predecessor) =
-            (serialized, Some(Predecessor { settings: Arc::clone(self), change, reset }));
+        next.set_previous(self, change, reset.clone());
+        if next.has(Switch::SettingsRecord) {
+            return next.with_patches();
+        }
+        next.serialized = write(self, &next, change, reset);
         Some(next)
+    }
+
+    /// These settings with the effects of all their changes, as JSON.
+    pub(super) fn snapshot(&self) -> Option<Value> {
+        let mut text = parse(&self.serialized);
+        text.remove("changes");
+        if self.changes > 0 {
+            text.insert("summary".to_owned(), json!(Summary::of(self)?));
+        }
+        Some(Value::Object(text))
     }
 
     /// Parses the result of [`Semantics::serialized`]. Returns `None` if the text is invalid or needs a newer release.
     #[must_use]
     pub fn from_serialized(serialized: &str) -> Option<Self> {
-        let mut text: JsonObject = serde_json::from_str(serialized).ok()?;
+        Self::decode_with(&Compiler::default(), serialized)
+    }
+
+    /// Like [`Self::from_serialized`], but shares the work with the other partitions of the node.
+    pub(crate) fn decode_related(&self, serialized: &str) -> Option<Self> {
+        Self::decode_with(&self.compiler, serialized)
+    }
+
+    fn decode_with(compiler: &Compiler, serialized: &str) -> Option<Self> {
+        let mut members: BTreeMap<String, &RawValue> = serde_json::from_str(serialized).ok()?;
+        let history: Vec<Predecessor> =
+            serde_json::from_str(members.remove("history").map_or("[]", RawValue::get)).ok()?;
+        let mut text = parse(&serde_json::to_string(&members).ok()?);
         let summary: Option<Summary> = text.remove("summary").map(serde_json::from_value).transpose().ok()?;
         let changes = text.remove("changes").unwrap_or_else(|| json!([]));
         let changes: Vec<ChangeEntry> = serde_json::from_value(changes).ok()?;
-        if changes.len() > CHANGES_MAX {
+        if changes.len() + history.len() > CHANGES_MAX {
             return None;
         }
         let mut steps = Vec::with_capacity(changes.len());
         for ChangeEntry { change, was, reset } in changes.into_iter().rev() {
-            steps.push((compile(text.clone())?, change, reset));
+            steps.push((compile(compiler, text.clone())?, change, reset));
             text.extend(was);
         }
-        let mut settings = compile(text)?;
+        let mut settings = compile(compiler, text)?;
+        settings.history = history.into_iter().map(Arc::new).collect();
         if let Some(summary) = summary {
             settings = summary.apply(settings)?;
         }
@@ -233,22 +260,16 @@ impl Semantics {
     pub(super) fn folded(self) -> Option<Self> {
         let (listed_max, kept) =
             if self.serialized.len() > TEXT_BYTES_MAX { (1, 1) } else { (CHANGES_MAX, CHANGES_KEPT) };
-        if self.changes - self.folded_changes() <= listed_max {
+        if self.history.len() <= listed_max || self.has(Switch::SettingsRecord) {
             return Some(self);
         }
         let mut text = parse(&self.serialized);
         let changes = text.get_mut("changes")?.as_array_mut()?;
         changes.drain(..changes.len().checked_sub(kept)?);
+        let compiler = self.compiler.clone();
         let summary = Summary::of(Arc::new(self).lineage().nth(kept)?)?;
         text.insert("summary".to_owned(), json!(summary));
-        Self::from_serialized(&Value::Object(text).to_string())
-    }
-
-    /// The number of old changes whose offsets and settings are no longer recorded.
-    #[must_use]
-    pub fn folded_changes(&self) -> usize {
-        let oldest = self.predecessor.as_ref().and_then(|before| before.settings.lineage().last());
-        oldest.map_or(self.changes, |oldest| oldest.changes)
+        Self::decode_with(&compiler, &Value::Object(text).to_string())
     }
 
     /// Whether `serialized` is older than all settings still listed in the change history, so that [`Semantics::descends_from`]

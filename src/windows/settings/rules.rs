@@ -205,7 +205,10 @@ impl Semantics {
         let older = |version| self.without_lineage()?.with_rules(Rules { version, ..Rules::default() });
         let baseline =
             || (FIRST_RULES_VERSION..RULES_VERSION).filter_map(older).find(|it| it.hash == hash).map(Arc::new);
-        self.lineage().find(|settings| settings.hash == hash).cloned().or_else(baseline)
+        match self.hashes().position(|known| known == hash) {
+            Some(age) => (0..age).try_fold(self, |settings, _| settings.previous()).cloned(),
+            None => baseline(),
+        }
     }
 
     fn upgraded_rules(&self) -> Rules {

@@ -5,7 +5,9 @@ use hotspare_types::units::Timespan;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{AlarmSection, InputSection, InputStart, OutputSection, Semantics, SemanticsError, WindowsSection};
+use super::{
+    AlarmSection, Compiler, InputSection, InputStart, OutputSection, Semantics, SemanticsError, WindowsSection,
+};
 
 /// The names of the tables that determine results.
 pub(super) const TABLES: [&str; 4] = ["input", "window", "output", "alarm"];
@@ -126,13 +128,6 @@ fn keyed_by_name<'a, Section: Serialize>(all: &'a [Section], name: impl Fn(&'a S
 }
 
 impl Semantics {
-    /// The JSON text that commits record: the non-default settings, plus the computation version, time zone data and change
-    /// history.
-    #[must_use]
-    pub fn serialized(&self) -> &str {
-        &self.serialized
-    }
-
     /// Returns only the settings, in the form that [`Semantics::from_json`] accepts.
     #[must_use]
     pub fn settings_json(&self) -> Value {
@@ -165,8 +160,12 @@ impl Semantics {
     /// Compiles a JSON object with the members `input`, `window`, `output` and `alarm`. Errors are as for
     /// [`Semantics::from_toml`].
     pub fn from_json(tables: Value) -> Result<Self, Vec<SemanticsError>> {
-        let error = |error: serde_json::Error| vec![SemanticsError { key: String::new(), message: error.to_string() }];
-        serde_json::from_value::<Tables>(tables).map_err(error)?.compile()
+        Compiler::default().compile_json(tables)
+    }
+
+    /// Like [`Self::from_json`], but shares the work with the other partitions of the node.
+    pub(crate) fn compile_requested(&self, json: &str) -> Option<Self> {
+        self.compiler.compile_json(json.parse().ok()?).ok()
     }
 
     /// Lists the differing settings by key.
@@ -205,7 +204,7 @@ mod tests {
     fn serialized_settings_round_trip() {
         for text in [SHORT, LONG] {
             let semantics = Semantics::from_toml(text).unwrap();
-            let read = Semantics::from_serialized(semantics.serialized())
+            let read = Semantics::from_serialized(&semantics.serialized())
                 .unwrap_or_else(|| panic!("{}", semantics.serialized()));
             assert_eq!((read.hash(), read.serialized()), (semantics.hash(), semantics.serialized()));
         }

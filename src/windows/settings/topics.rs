@@ -131,7 +131,7 @@ impl Semantics {
         if !self.has_several_topics {
             return Ok(Arc::clone(self));
         }
-        let compiled = Tables { source: Some(input.clone()), ..tables }.compile();
+        let compiled = self.compiler.compile(&Tables { source: Some(input.clone()), ..tables });
         let settings =
             compiled.map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))?;
         settings.with_rules(self.rules.clone()).map(Arc::new).ok_or_else(|| "the rules are unknown".to_owned())

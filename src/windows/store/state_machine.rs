@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::records::WINDOWS_PER_PART;
 use super::{Backing, Batch, BatchSize, RestoreOutcome, Store};
-use crate::changelog::{ChangelogError, Counters, EntryKey, Fact, Progress};
+use crate::changelog::{ChangelogError, Counters, EntryKey, Fact, Origin, Progress};
 use crate::settings::{Semantics, Switch};
 use crate::window::OutputKey;
 use hotspare_readings::InputRecord;
@@ -146,7 +146,7 @@ impl StateMachine for Store {
         allows_upgrade: bool,
         now_ms: i64,
     ) -> SettingsPlan<Semantics> {
-        let wanted = serde_json::from_str(&request.settings).ok().and_then(|tables| Semantics::from_json(tables).ok());
+        let wanted = self.semantics.compile_requested(&request.settings);
         let wanted = wanted
             .ok_or("the active cannot read these settings: its version differs from the client's")
             .map(Arc::new)?;
@@ -290,18 +290,22 @@ impl MachineSettings for Semantics {
     }
 
     fn compatible_hashes(self: &Arc<Self>) -> impl Iterator<Item = u64> {
-        self.lineage().map(|settings| settings.hash())
+        self.hashes()
     }
 
-    fn encode(&self) -> &str {
+    fn encode(&self) -> String {
         self.serialized()
+    }
+
+    fn record_number(&self) -> Option<u64> {
+        self.has(Switch::SettingsRecord).then(|| self.changes())
     }
 
     fn decode(&self, encoded: &str, hash: u64) -> Option<Self> {
         // A cluster with one input topic never switches to another.
         let has_topic =
             |found: &Self| found.topic() == self.topic() || found.has_several_topics() || self.has_several_topics();
-        Self::from_serialized(encoded).filter(|found| found.hash() == hash && has_topic(found))
+        self.decode_related(encoded).filter(|found| found.hash() == hash && has_topic(found))
     }
 
     fn input_of(&self, partition: PartitionId) -> Option<InputPartition> {
@@ -349,8 +353,11 @@ impl MachineSettings for Semantics {
         !self.alarms().is_empty()
     }
 
-    fn has_forgotten(&self, encoded: &str) -> bool {
-        self.supersedes(encoded)
+    fn has_forgotten(&self, origin: &Origin) -> bool {
+        match origin.settings_record {
+            Some(record) => record.number < self.folded_changes() as u64,
+            None => self.supersedes(&origin.semantics),
+        }
     }
 
     /// Returns a hash that identifies the output's window, and a version that orders that window's outputs: the reading count, or

@@ -207,8 +207,8 @@ impl Time {
 
     /// Stores the retention cutoff at the upgrade to rules version 4. Version 3 stored it only for topics with `CreateTime`.
     pub(crate) fn keep_retention_cutoff(&mut self, semantics: &Semantics, open: &mut OpenBatch) {
-        if let Some(before) =
-            semantics.predecessor().filter(|before| !before.settings.has(Switch::CutoffByForgottenSeries))
+        if let Some(before) = semantics.predecessor()
+            && semantics.previous().is_some_and(|previous| !previous.has(Switch::CutoffByForgottenSeries))
             && semantics.has(Switch::CutoffByForgottenSeries)
             && semantics.retention_ms().is_some()
             && self.facts.producer_arrival_ms().is_none()

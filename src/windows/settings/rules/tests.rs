@@ -55,7 +55,7 @@ fn assert_computes_alike(one: &Semantics, other: &Semantics) {
 }
 
 fn assert_round_trip(settings: &Semantics) {
-    let read = Semantics::from_serialized(settings.serialized()).unwrap();
+    let read = Semantics::from_serialized(&settings.serialized()).unwrap();
     assert_eq!((read.hash(), read.serialized()), (settings.hash(), settings.serialized()));
     assert_computes_alike(&read, settings);
 }
@@ -110,12 +110,12 @@ fn folding_and_rebasing_keep_all_that_is_in_force() {
         let more = format!("grace = \"{}h\"\n{retention}[[input.value]]\nname = \"b\"\npointer = \"/b\"\n", step % 7);
         let (wanted, change) = (days(&more, early_winter()), change(october(12, step)));
         let next = Arc::new(folded.changed(&wanted, change).unwrap());
-        assert!(next.descends_from(folded.hash()) && !folded.supersedes(next.serialized()));
+        assert!(next.descends_from(folded.hash()) && !folded.supersedes(&next.serialized()));
         assert_eq!(next.needs_newer_program(&folded), step == 99);
         (folded, whole) = (next, Arc::new(whole.followed_by(wanted, change).unwrap()));
     }
     assert_eq!((folded.hash(), folded.folded_changes(), folded.lineage().count()), (whole.hash(), 102, 60));
-    assert!(whole.lineage().all(|old| folded.descends_from(old.hash()) != folded.supersedes(old.serialized())));
+    assert!(whole.lineage().all(|old| folded.descends_from(old.hash()) != folded.supersedes(&old.serialized())));
     let moved = folded.rebased("other").unwrap();
     assert!(moved.topic() == "other" && moved.predecessor().is_none() && moved.hash() != folded.hash());
     for settings in [&*folded, &moved] {
@@ -152,7 +152,7 @@ fn settings_that_older_versions_cannot_read_need_the_newest_rules_and_have_their
     for text in settings {
         let settings = Arc::new(Semantics::from_toml(&format!("[input]\ntopic = 't'\n{text}")).unwrap());
         assert!(hashes.insert(settings.hash()), "{text}");
-        assert_eq!(Semantics::from_serialized(settings.serialized()).unwrap().hash(), settings.hash(), "{text}");
+        assert_eq!(Semantics::from_serialized(&settings.serialized()).unwrap().hash(), settings.hash(), "{text}");
         assert_eq!(
             [4, 5, 6].map(|level| settings.at_format_level(level).is_ok()),
             [text.is_empty(), text.is_empty(), true],
@@ -173,7 +173,7 @@ fn expressions_use_the_recorded_zone_data() {
     for (rules, hour) in [(Rules::default(), 14), (early_winter(), 13)] {
         let settings = Semantics::from_toml(text).unwrap().with_rules(Rules { version: 4, ..rules }).unwrap();
         assert!(settings.describe_rules().contains("zone data"));
-        let restored = Semantics::from_serialized(settings.serialized()).unwrap();
+        let restored = Semantics::from_serialized(&settings.serialized()).unwrap();
         let mut store = crate::store::Store::new(restored.into(), hotspare_types::PartitionId(0));
         let mut record = hotspare_readings::testing::record(br#"{"device_id":"a"}"#);
         record.timestamp_ms = october(15, 12);

@@ -99,7 +99,10 @@ impl<'a> AlarmRunner<'a> {
     /// The rules before the last change, and the time of that change. Rules version 3 applies new rules only to new readings.
     fn replaced_rules(&self) -> Option<(&'a Alarms, i64)> {
         let before = self.semantics.predecessor().filter(|_| self.semantics.has(Switch::ChangedRulesActAtOnce))?;
-        Some((before.settings.alarms(), self.time.log_time_ms().max(before.change.idle_since_ms.unwrap_or(i64::MIN))))
+        Some((
+            self.semantics.previous()?.alarms(),
+            self.time.log_time_ms().max(before.change.idle_since_ms.unwrap_or(i64::MIN)),
+        ))
     }
 
     fn adds_silence(&self) -> bool {

@@ -67,7 +67,7 @@ impl Partition {
     }
 
     fn switch(&mut self, settings: Arc<Semantics>) {
-        let decoded = Semantics::from_serialized(settings.serialized()).unwrap();
+        let decoded = Semantics::from_serialized(&settings.serialized()).unwrap();
         assert_eq!(decoded.hash(), settings.hash());
         self.pair.active.switch_settings(settings, false);
         self.pair.standby.switch_settings(Arc::new(decoded), true);

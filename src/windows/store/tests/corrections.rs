@@ -36,7 +36,7 @@ impl Partition {
         self.outputs.extend(batch.outputs().map(|output| serde_json::from_slice::<Value>(output.value).unwrap()));
         self.changelog.extend(batch.entries().map(|entry| (entry.key.to_vec(), entry.value.map(<[u8]>::to_vec))));
         self.changelog.push((Progress::key().to_vec(), Some(batch.progress.encode())));
-        let recorded = Semantics::from_serialized(self.store.semantics().serialized()).unwrap();
+        let recorded = Semantics::from_serialized(&self.store.semantics().serialized()).unwrap();
         assert_eq!(recorded.hash(), batch.progress.semantics_hash);
         self.store = Store::new(Arc::new(recorded), PartitionId(0));
         for (key, value) in &self.changelog {
