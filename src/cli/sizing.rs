@@ -68,9 +68,12 @@ pub(crate) fn estimate(fleet: &FleetArgs, config: &Config) -> Option<String> {
         metrics.iter().map(|metric| SeriesCost::estimate(config.semantics(), metric, interval_ms, commit_ms)).collect();
     let mean = |figure: fn(&SeriesCost) -> f64| costs.iter().map(figure).sum::<f64>() / costs.len() as f64;
 
-    let (entries, checkpoint) = (series * mean(|cost| cost.entries), series * mean(|cost| cost.checkpoint_bytes));
+    let facts = SeriesCost::of_facts(config.semantics(), 1000.0 * partitions / rate);
+    let total = |figure: fn(&SeriesCost) -> f64| series * mean(figure) + partitions * figure(&facts);
+    let entries = total(|cost| cost.entries);
+    let checkpoint = total(|cost| cost.checkpoint_bytes);
     let working = (series * WORKING_BYTES).min(partitions * WORKING_BYTES_MAX);
-    let state = series * mean(|cost| cost.memory_bytes) + working + partitions * PARTITION_BYTES;
+    let state = total(|cost| cost.memory_bytes) + working + partitions * PARTITION_BYTES;
     let commits = rate.min(partitions * 1000.0 / commit_ms);
     let producer = config.kafka.producer_properties().unwrap_or_default();
     let is_compressed = !producer.iter().any(|(name, value)| name.starts_with("compression.") && value == "none");
@@ -80,6 +83,7 @@ pub(crate) fn estimate(fleet: &FleetArgs, config: &Config) -> Option<String> {
     let rows = [
         ("series", format!("{series:.0}")),
         ("entries", format!("{entries:.0}")),
+        ("of these, facts about time at most", format!("{:.0}", partitions * facts.entries)),
         ("state", format!("{:.1} MiB", state / MIB)),
         (
             "memory of a node that holds every partition",
@@ -92,8 +96,11 @@ pub(crate) fn estimate(fleet: &FleetArgs, config: &Config) -> Option<String> {
         format!("{devices} devices, {rate} readings/s in all (one per series every {:.3} s)", interval_ms / 1000.0);
     let mut text =
         table(&[(&title, Left), ("estimate", Right)], &rows.map(|(name, value)| vec![name.to_owned(), value]));
+    let limited_entries = series * mean(|cost| cost.entries);
     let limits = &config.input.limits;
-    for (name, needed, limit) in [("series", series, limits.max_series), ("entries", entries, limits.max_entries)] {
+    for (name, needed, limit) in
+        [("series", series, limits.max_series), ("entries", limited_entries, limits.max_entries)]
+    {
         let needed = (needed / partitions).ceil();
         let repair = format!("Repair: input.limits.max_{name} = {:.0}", 2.0 * needed);
         text += &match limit {

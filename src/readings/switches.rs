@@ -136,6 +136,8 @@ switches! {
     PartialTotals: 5..,
     /// The settings have a changelog record of their own, which holds the earlier versions as patches.
     SettingsRecord: 5..,
+    /// One arrival fact covers all records that arrive with a steady delay.
+    DelayFacts: 5..,
     /// The settings that came with format level 8 are available.
     Level8Settings: 5..,
 }

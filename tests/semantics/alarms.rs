@@ -161,7 +161,7 @@ fn scenario(seed: u64) -> (String, String) {
             entries.push(json!({ "partition": 0, "log_time": now_ms }));
         }
         if offset == producers_from || (offset > producers_from && random.random_bool(0.3)) {
-            entries.push(json!({ "partition": 0, "arrival": now_ms, "ahead": random.random_bool(0.5) }));
+            entries.push(json!({ "partition": 0, "arrival": now_ms, "ahead": random.random_bool(0.5), "delay_s": entries.len() % 3 }));
         }
         if offset > 0 && random.random_bool(0.012) {
             change(random, &mut rules, windows);

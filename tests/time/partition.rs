@@ -204,6 +204,9 @@ impl Partition {
         for (before, fact) in recorded_facts(&self.active) {
             let line = match fact {
                 TimeFact::LogTime(time_ms) => json!({"partition": 0, "log_time": time_ms}),
+                TimeFact::Arrival(Timestamps::Delayed { time_ms, delay_s }) => {
+                    json!({"partition": 0, "arrival": time_ms, "delay_s": delay_s})
+                }
                 TimeFact::Arrival(Timestamps::Producer(time_ms)) => json!({"partition": 0, "arrival": time_ms}),
                 TimeFact::Outage(from_ms, to_ms, kind) => {
                     json!({"partition": 0, "outage": [from_ms, to_ms], "silent_topic": kind == OutageKind::SilentTopic})

@@ -20,6 +20,7 @@ struct Line {
     arrival: Option<i64>,
     #[serde(default)]
     ahead: bool,
+    delay_s: Option<u16>,
     outage: Option<(i64, i64)>,
     #[serde(default)]
     silent_topic: bool,
@@ -69,8 +70,14 @@ impl Entry {
         let text = str::from_utf8(text).map_or_else(|_| String::from_utf8_lossy(text), Into::into);
         let line: Line = serde_json::from_str(&text).map_err(|error| format!("invalid record: {error}"))?;
         let partition = PartitionId(line.partition);
-        let arrival =
-            line.arrival.map(if line.ahead { Timestamps::Ahead } else { Timestamps::Producer }).map(TimeFact::Arrival);
+        let arrival = line
+            .arrival
+            .map(|time_ms| match line.delay_s {
+                _ if line.ahead => Timestamps::Ahead(time_ms),
+                Some(delay_s) => Timestamps::Delayed { time_ms, delay_s },
+                None => Timestamps::Producer(time_ms),
+            })
+            .map(TimeFact::Arrival);
         let kind = if line.silent_topic { OutageKind::SilentTopic } else { OutageKind::Unreadable };
         let outage = line.outage.map(|(from_ms, to_ms)| TimeFact::Outage(from_ms, to_ms, kind));
         let hold =

@@ -184,17 +184,26 @@ pub enum Timestamps {
     Producer(i64),
     /// `CreateTime`, and some timestamps are ahead: each record counts as having arrived at this time, whatever its timestamp.
     Ahead(i64),
+    /// Like [`Self::Producer`], and no record has arrived earlier than this long after its timestamp.
+    Delayed { time_ms: i64, delay_s: u16 },
 }
 
 impl Timestamps {
     const AHEAD: i64 = 1 << 62;
+    const DELAYED: i64 = 1 << 61;
+    /// The delay takes the 16 bits below [`Self::DELAYED`].
+    const DELAY_UNIT: i64 = 1 << 45;
 
-    /// The two highest bits of the stored number tell the variants apart.
+    /// The three highest bits of the stored number tell the variants apart.
     #[must_use]
     pub fn from_value(value: i64) -> Self {
         match value {
             ..0 => Self::Broker(!value),
             Self::AHEAD.. => Self::Ahead(value - Self::AHEAD),
+            Self::DELAYED..Self::AHEAD => Self::Delayed {
+                time_ms: value % Self::DELAY_UNIT,
+                delay_s: u16::try_from((value - Self::DELAYED) / Self::DELAY_UNIT).unwrap_or(0),
+            },
             _ => Self::Producer(value),
         }
     }
@@ -202,13 +211,17 @@ impl Timestamps {
     pub(crate) fn value(self) -> i64 {
         match self {
             Self::Broker(time_ms) => !time_ms.max(0),
-            Self::Producer(time_ms) => time_ms.clamp(0, Self::AHEAD - 1),
+            Self::Producer(time_ms) => time_ms.clamp(0, Self::DELAYED - 1),
+            Self::Delayed { time_ms, delay_s } => {
+                Self::DELAYED + i64::from(delay_s) * Self::DELAY_UNIT + time_ms.clamp(0, Self::DELAY_UNIT - 1)
+            }
             Self::Ahead(time_ms) => time_ms.max(0) | Self::AHEAD,
         }
     }
 
     pub(crate) fn time_ms(self) -> i64 {
-        let (Self::Broker(time_ms) | Self::Producer(time_ms) | Self::Ahead(time_ms)) = self;
+        let (Self::Broker(time_ms) | Self::Producer(time_ms) | Self::Ahead(time_ms) | Self::Delayed { time_ms, .. }) =
+            self;
         time_ms
     }
 

@@ -7,12 +7,15 @@ use hotspare_types::{Epoch, Offset, PartitionId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Store;
+use super::tables::facts::FACTS_MAX;
+use super::time::FACTS_KEPT_MS;
 use crate::settings::{Emit, Semantics, WindowRules};
 use crate::window::Shape;
 use hotspare_readings::{Identity, Reading};
 
 const DEVICE: &str = "device-000000001";
 const LABEL: &[u8] = b"label-01";
+const FACT_BYTES: f64 = 32.0;
 const START_MS: i64 = 1_704_067_200_000;
 /// A faster series is extrapolated from two slower ones.
 const READINGS_MAX: f64 = 100_000.0;
@@ -123,6 +126,20 @@ impl SeriesCost {
         } else {
             semantics.windows().iter().map(share).sum::<f64>().min(1.0)
         }
+    }
+
+    /// The most that the facts about time cost a partition with a record every `interval_ms`.
+    #[must_use]
+    pub fn of_facts(semantics: &Semantics, interval_ms: f64) -> Self {
+        if !semantics.uses_log_time() {
+            return Self::default();
+        }
+        let count = |step_ms: i64| (FACTS_KEPT_MS as f64 / interval_ms.max(step_ms as f64)).min(FACTS_MAX as f64);
+        let arrivals = count(semantics.time_step_ms());
+        let log_times = if semantics.emit() == Emit::OnTime { count(Semantics::TIME_STEP_MIN_MS) } else { arrivals };
+        let holds = if semantics.outage_max_ms().is_some() { log_times } else { 0.0 };
+        let entries = arrivals + log_times + holds;
+        Self { entries, memory_bytes: entries * FACT_BYTES, checkpoint_bytes: entries * FACT_BYTES, ..Self::default() }
     }
 
     /// Estimates the cost of a series with a reading every `interval_ms`, which must be above 0 and at most a year.

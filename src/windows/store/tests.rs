@@ -4,6 +4,7 @@ mod clocks;
 mod corrections;
 mod crashes;
 mod expiry;
+mod facts;
 mod formats;
 mod layouts;
 mod limits;

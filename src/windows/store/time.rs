@@ -1,12 +1,12 @@
 //! Log time, the times of the current record, and the facts from which a replay derives the same. SEMANTICS 7.
 
-pub(crate) mod arrivals;
+mod arrivals;
 pub(crate) mod input_watch;
 
 use std::ops::Range;
 
 use hotspare_types::Offset;
-use hotspare_types::state_machine::InputObservation;
+use hotspare_types::state_machine::{Arrival, InputObservation};
 
 use super::open_batch::OpenBatch;
 use super::tables::facts::Facts;
@@ -14,7 +14,9 @@ use crate::changelog::{Fact, OutageKind, Timestamps};
 use crate::settings::{Semantics, Switch};
 
 /// How long facts with an offset stay in the state. `verify` and `recompute` need them to replay the input.
-const FACTS_KEPT_MS: i64 = 7 * 86_400_000;
+pub(crate) const FACTS_KEPT_MS: i64 = 7 * 86_400_000;
+/// How many facts expire at a time, so that the commit limits hold after a long pause.
+const DROPPED_MAX: usize = 1_024;
 /// A producer's timestamp that is at most this far from the time of reading serves as the arrival time.
 const ARRIVAL_TOLERANCE_MS: i64 = 1_000;
 /// Log time can lag by nearly this much without a backlog.
@@ -25,6 +27,7 @@ const TIMESTAMP_AHEAD_MAX_MS: i64 = 86_400_000;
 #[derive(Debug)]
 pub(crate) struct Time {
     facts: Facts,
+    delay: arrivals::RecentDelay,
     log_time_ms: i64,
     /// The timestamp of the current record.
     timestamp_ms: i64,
@@ -41,6 +44,7 @@ impl Time {
     pub(crate) fn new() -> Self {
         Self {
             facts: Facts::default(),
+            delay: arrivals::RecentDelay::default(),
             log_time_ms: 0,
             timestamp_ms: i64::MIN,
             plausible_until_ms: i64::MAX,
@@ -148,6 +152,9 @@ impl Time {
         let recorded_ms = match self.facts.last_arrival() {
             Some(Timestamps::Ahead(time_ms)) => time_ms,
             Some(Timestamps::Producer(time_ms)) => time_ms.max(self.timestamp_ms),
+            Some(Timestamps::Delayed { time_ms, delay_s }) => {
+                time_ms.max(arrivals::delayed_ms(self.timestamp_ms, delay_s))
+            }
             Some(Timestamps::Broker(_)) | None => self.assumed_arrival_ms.max(self.timestamp_ms),
         };
         self.log_time_ms.max(recorded_ms)
@@ -196,7 +203,8 @@ impl Time {
     }
 
     pub(crate) fn drop_old_facts(&mut self, now_ms: i64, open: &mut OpenBatch) {
-        while let Some((fact, offset)) = self.facts.expired(now_ms.saturating_sub(FACTS_KEPT_MS)) {
+        for _ in 0..DROPPED_MAX {
+            let Some((fact, offset)) = self.facts.expired(now_ms.saturating_sub(FACTS_KEPT_MS)) else { return };
             self.facts.change(fact, None, open);
             // A broker's timestamps repeat what the facts said. A producer's do not.
             if self.facts.get(Fact::ActiveSince).is_some() || matches!(fact, Fact::Release(_) | Fact::Hold(..)) {
@@ -215,6 +223,11 @@ impl Time {
         {
             self.facts.raise(Fact::ForgottenEnd, semantics.oldest_end_ms(before.change.log_time_ms), open);
         }
+    }
+
+    #[inline]
+    pub(crate) fn missing_arrival(&mut self, semantics: &Semantics, arrival: Arrival) -> Option<Timestamps> {
+        arrivals::missing_fact(&self.facts, &mut self.delay, semantics, arrival)
     }
 
     /// Whether an arrival fact would postpone any deadline.
@@ -238,6 +251,7 @@ impl Time {
         open: &mut OpenBatch,
     ) {
         open.has_clock_changes = true;
+        self.delay.count_fact();
         if self.facts.has_any_after(from) {
             // Later offsets will name other records.
             self.facts.delete(open, |fact, value| match fact {

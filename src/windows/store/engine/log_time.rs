@@ -9,7 +9,6 @@ use hotspare_types::state_machine::Arrival;
 use super::Engine;
 use crate::changelog::Fact;
 use crate::settings::{Semantics, Switch};
-use crate::store::time::arrivals;
 
 /// With producers' timestamps, log time follows the real time in steps of `dedup.keep` divided by this.
 const STEPS_PER_KEEP: i64 = 16;
@@ -161,7 +160,7 @@ impl Engine {
     /// Records an arrival fact unless the fact in force describes the next record. The timers that it would move fire first.
     #[inline]
     fn note_arrival(&mut self, semantics: &Semantics, arrival: Arrival, steps_max: usize) -> bool {
-        let missing = arrivals::missing_fact(self.time.facts(), semantics, arrival);
+        let missing = self.time.missing_arrival(semantics, arrival);
         let Some(timestamps) = missing.filter(|_| !self.is_mid_record()) else { return true };
         if !self.move_log_time(semantics, i64::MIN, steps_max)
             || (self.time.moves_deadlines(semantics, timestamps) && !self.fire_overdue(semantics, &mut { steps_max }))

@@ -14,6 +14,9 @@ use crate::store::open_batch::OpenBatch;
 /// How long producers may take to reconnect after an outage.
 const RECONNECT_MAX_MS: i64 = 60_000;
 
+/// The limit for each of log-time, arrival and hold facts. At one a second, a daily `verify` still finds them all.
+pub(crate) const FACTS_MAX: usize = 100_000;
+
 /// The value of each [`Fact`]. The kinds are kept apart, because every record looks up the last of each.
 #[derive(Debug, Default)]
 pub(crate) struct Facts {
@@ -188,17 +191,21 @@ impl Facts {
         self.last_arrival()?.producer_ms()
     }
 
-    /// The oldest fact with a time up to `until_ms`, and its offset. The arrival fact and the hold in force never expire.
+    /// The oldest fact with a time up to `until_ms` or beyond the limit, and its offset. The arrival fact and the hold in force never expire.
     pub(crate) fn expired(&self, until_ms: i64) -> Option<(Fact, Offset)> {
         if let Some((&(from_ms, offset), &held_ms)) = self.holds.first_key_value()
-            && from_ms <= until_ms
+            && (from_ms <= until_ms || self.holds.len() > FACTS_MAX)
             && (self.holds.len() > 1 || held_ms == Fact::NO_HOLD)
         {
             return Some((Fact::Hold(from_ms, offset), offset));
         }
-        let log_time = self.log_times.first_key_value().filter(|(_, time_ms)| **time_ms <= until_ms);
+        let log_time = self
+            .log_times
+            .first_key_value()
+            .filter(|(_, time_ms)| **time_ms <= until_ms || self.log_times.len() > FACTS_MAX);
         let is_expired = |value: i64| self.arrivals.len() > 1 && Timestamps::from_value(value).time_ms() <= until_ms;
-        let arrival = self.arrivals.first_key_value().filter(|(_, value)| is_expired(**value));
+        let arrival =
+            self.arrivals.first_key_value().filter(|(_, value)| is_expired(**value) || self.arrivals.len() > FACTS_MAX);
         let log_time = log_time.map(|(offset, _)| (Fact::LogTime(*offset), *offset));
         log_time.or(arrival.map(|(offset, _)| (Fact::Arrival(*offset), *offset))).or_else(|| {
             let (release, _) = self.releases.first_key_value().filter(|(_, time_ms)| **time_ms <= until_ms)?;

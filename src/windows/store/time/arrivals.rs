@@ -7,14 +7,57 @@ use crate::changelog::Timestamps;
 use crate::settings::{Semantics, Switch};
 use crate::store::tables::facts::Facts;
 
+/// A delay counts as steady once this many facts in a row have been needed for it.
+const STEADY_AFTER_FACTS: u32 = 3;
+
+/// The delay of recent records, from their timestamp until they were read. It is not part of the state.
+#[derive(Debug, Default)]
+pub(crate) struct RecentDelay {
+    delay_ms: i64,
+    /// The facts that were recorded since a record had another delay.
+    facts: u32,
+}
+
+impl RecentDelay {
+    #[inline]
+    fn observe(&mut self, arrival: Arrival) {
+        let delay_ms = arrival.now_ms.saturating_sub(arrival.timestamp_ms);
+        if delay_ms.abs_diff(self.delay_ms) > ARRIVAL_TOLERANCE_MS.unsigned_abs() / 2 {
+            *self = Self { delay_ms, facts: 0 };
+        }
+    }
+
+    pub(super) fn count_fact(&mut self) {
+        self.facts = self.facts.saturating_add(1);
+    }
+
+    fn steady_seconds(&self) -> Option<u16> {
+        let seconds = u16::try_from(self.delay_ms.saturating_add(500) / 1000).ok()?;
+        (seconds > 0 && self.facts >= STEADY_AFTER_FACTS).then_some(seconds)
+    }
+}
+
+#[inline]
+pub(super) fn delayed_ms(timestamp_ms: i64, delay_s: u16) -> i64 {
+    timestamp_ms.saturating_add(1000 * i64::from(delay_s))
+}
+
 /// The arrival fact that the next record needs, unless the fact in force describes it.
 #[inline]
-pub(crate) fn missing_fact(facts: &Facts, semantics: &Semantics, arrival: Arrival) -> Option<Timestamps> {
+pub(super) fn missing_fact(
+    facts: &Facts,
+    delay: &mut RecentDelay,
+    semantics: &Semantics,
+    arrival: Arrival,
+) -> Option<Timestamps> {
     let last = facts.last_arrival();
     let is_ahead = is_ahead(semantics, arrival);
     let is_described = match last {
         None => !is_ahead && !semantics.uses_log_time(),
-        Some(last) => !facts.has_any_after(arrival.offset) && describes(semantics, last, arrival, is_ahead),
+        Some(last) => {
+            delay.observe(arrival);
+            !facts.has_any_after(arrival.offset) && describes(semantics, last, arrival, is_ahead)
+        }
     };
     if is_described || !semantics.has(Switch::ArrivalFacts) {
         return None;
@@ -23,7 +66,12 @@ pub(crate) fn missing_fact(facts: &Facts, semantics: &Semantics, arrival: Arriva
     Some(match arrival {
         Arrival { is_append_time: true, now_ms, .. } => Timestamps::Broker(now_ms),
         Arrival { now_ms, .. } if is_ahead => Timestamps::Ahead(now_ms + lease_ms),
-        Arrival { now_ms, .. } => Timestamps::Producer(now_ms + lease_ms),
+        Arrival { now_ms, .. } => match delay.steady_seconds() {
+            Some(delay_s) if semantics.has(Switch::DelayFacts) => {
+                Timestamps::Delayed { time_ms: now_ms + lease_ms, delay_s }
+            }
+            _ => Timestamps::Producer(now_ms + lease_ms),
+        },
     })
 }
 
@@ -46,6 +94,10 @@ fn describes(semantics: &Semantics, fact: Timestamps, arrival: Arrival, is_ahead
         // A fact far in the future comes from a clock that has been corrected since.
         _ if arrival.is_append_time || fact.time_ms() > arrival.now_ms + Semantics::TIME_STEP_MAX_MS => false,
         Timestamps::Ahead(time_ms) => time_ms >= earliest_ms,
+        Timestamps::Delayed { time_ms, delay_s } => {
+            let assumed_ms = delayed_ms(arrival.timestamp_ms, delay_s);
+            time_ms.max(assumed_ms) >= earliest_ms && assumed_ms <= arrival.now_ms + ARRIVAL_TOLERANCE_MS
+        }
         Timestamps::Producer(time_ms) => {
             !is_ahead && (time_ms.max(arrival.timestamp_ms) >= earliest_ms || !semantics.uses_log_time())
         }
