@@ -138,6 +138,8 @@ switches! {
     SettingsRecord: 5..,
     /// One arrival fact covers all records that arrive with a steady delay.
     DelayFacts: 5..,
+    /// Records may overtake a change of the rules. Subjects note the settings under which they were last written.
+    OverdueChanges: 5..,
     /// The settings that came with format level 8 are available.
     Level8Settings: 5..,
 }

@@ -86,7 +86,10 @@ impl<M: StateMachine> ActiveLoop<M> {
                 return Ok(Err(format!("the alarm topic cannot be used: {error}. Repair: hotspare topics create")));
             }
             self.commit_settings(Arc::clone(next)).await?;
-            self.commit_changes().await?;
+            // What the change leaves overdue is done between the next records.
+            if next.is_retired() || !self.has_due_timers() {
+                self.commit_changes().await?;
+            }
             if next.is_retired() {
                 let leader_epoch = self.input.leader_epoch(self.tenure.partition, self.next_input);
                 self.input = Box::new(NoInput::default());

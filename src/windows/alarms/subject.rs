@@ -25,6 +25,8 @@ pub(crate) struct Subject {
     pub(crate) heard_ms: Option<i64>,
     /// Whether the subject has been silent for longer than `retention`.
     pub(crate) is_dead: bool,
+    /// The number of changes that the settings had when the subject was last written.
+    pub(crate) settings_changes: u32,
     /// Kept only for rules with another `sign_of_life`. Until the next record, the active time stands in.
     pub(crate) signs: Option<Box<Signs>>,
     pub(crate) followed: Option<Followed>,
@@ -149,6 +151,21 @@ impl Subject {
             *since_ms = since_ms.saturating_add(time_ms.saturating_sub(last.time_ms));
         }
         last.time_ms = time_ms;
+    }
+
+    /// Moves all later arrivals back to this time.
+    pub(crate) fn set_back(&mut self, to_ms: i64) {
+        self.active_ms = self.active_ms.min(to_ms);
+        if let Some(followed) = &mut self.followed {
+            followed.arrival_ms = followed.arrival_ms.min(to_ms);
+        }
+        if let Some(disorder) = &mut self.disorder {
+            disorder.behind.take_if(|behind| behind.anchor.arrival_ms > to_ms);
+        }
+        if let Some(signs) = &mut self.signs {
+            signs.record_ms = signs.record_ms.min(to_ms);
+            signs.counted_ms = signs.counted_ms.min(to_ms);
+        }
     }
 
     pub(super) fn last_sign_ms(&self, sign: SignOfLife) -> i64 {

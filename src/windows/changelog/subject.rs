@@ -18,6 +18,7 @@ const CLEARING: u8 = 4;
 /// From format level 8 on.
 const DEAD: u8 = 5;
 const SIGNS: u8 = 6;
+const SETTINGS_CHANGES: u8 = 7;
 
 /// Writes the kind, the device and, for a series, the metric.
 pub(super) fn write_key(out: &mut Vec<u8>, SubjectKey { device, metric }: SubjectKey<'_>) {
@@ -124,6 +125,10 @@ pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
         write_signed(out, signs.record_ms);
         write_signed(out, signs.counted_ms);
     });
+    if subject.settings_changes > 0 {
+        out.push(SETTINGS_CHANGES);
+        write_varint(out, subject.settings_changes.into());
+    }
     write_option(out, subject.followed, |out, followed| write_reading(out, followed, subject.active_ms));
     write_bytes(out, &subject.labels);
     write_varint(out, subject.raises);
@@ -149,6 +154,9 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
     let signs = read_tagged(reader, SIGNS, |reader| {
         Some(Box::new(Signs { record_ms: reader.signed()?, counted_ms: reader.signed()? }))
     })?;
+    let settings_changes = read_tagged(reader, SETTINGS_CHANGES, |reader| {
+        u32::try_from(reader.varint()?).ok().filter(|count| *count > 0)
+    })?;
     let followed = read_option(reader, |reader| read_reading(reader, active_ms))?;
     let (labels, raises) = (reader.bytes()?.into(), reader.varint().filter(|raises| *raises <= COUNTER_MAX)?);
     let mut alarms = Vec::new();
@@ -172,6 +180,7 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
         active_ms,
         heard_ms,
         is_dead,
+        settings_changes: settings_changes.unwrap_or(0),
         signs,
         followed,
         disorder,
@@ -204,6 +213,7 @@ mod tests {
             active_ms: 10,
             heard_ms: None,
             is_dead: false,
+            settings_changes: 0,
             signs: None,
             followed: Some(Followed { time_ms: 9, value: 2.0, arrival_ms: 10 }),
             disorder: None,

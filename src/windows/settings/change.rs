@@ -64,6 +64,11 @@ fn describe_differences(differences: &[Difference]) -> String {
 }
 
 impl Semantics {
+    /// Whether records may be applied before all subjects have followed the last change.
+    pub(crate) fn may_overtake_change(&self) -> bool {
+        self.has(Switch::OverdueChanges) && self.predecessor().is_some_and(|before| before.change.set_back_ms.is_none())
+    }
+
     /// The number of changes that led to these settings.
     #[must_use]
     pub fn changes(&self) -> u64 {

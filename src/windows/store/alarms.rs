@@ -8,6 +8,7 @@ use hotspare_readings::expression::RecordBudget;
 use hotspare_readings::{Candidate, Outcome, Reading};
 use hotspare_types::PartitionId;
 
+use self::changes::Sweep;
 use self::emitter::{Diagnostics, Emitter, Matches};
 use self::failures::Failures;
 use super::open_batch::OpenBatch;
@@ -23,10 +24,7 @@ use crate::settings::{Semantics, Switch};
 #[derive(Debug)]
 pub(crate) struct AlarmState {
     subjects: Subjects,
-    /// The subjects that have yet to follow the last change of settings, in reverse order. `None` until they are looked for.
-    changing: Option<Vec<SubjectId>>,
-    /// The series below this slot have the subjects that a new `silent` rule needs.
-    covered_slots: u32,
+    sweep: Sweep,
     diagnostics: Diagnostics,
     budget: RecordBudget,
     /// Buffers for hashing a restored subject.
@@ -38,8 +36,7 @@ impl AlarmState {
     pub(crate) fn new() -> Self {
         Self {
             subjects: Subjects::new(),
-            changing: None,
-            covered_slots: 0,
+            sweep: Sweep::default(),
             diagnostics: Diagnostics::default(),
             budget: RecordBudget::default(),
             old_value: Vec::new(),
@@ -59,8 +56,7 @@ impl AlarmState {
 
     /// Has an unfinished change look for its subjects again, because a rollback may have restored some.
     pub(crate) fn restart_change(&mut self) {
-        self.changing = None;
-        self.covered_slots = 0;
+        self.sweep = Sweep::default();
     }
 
     /// The steps that conditions have spent on the current record.
@@ -124,8 +120,24 @@ pub(crate) struct AlarmRunner<'a> {
 }
 
 impl AlarmRunner<'_> {
+    /// The value of [`Subject::settings_changes`] under the current settings.
+    #[inline]
+    fn settings_changes(&self) -> u32 {
+        if self.semantics.has(Switch::OverdueChanges) { self.semantics.changes() as u32 } else { 0 }
+    }
+
+    /// Changes a subject that has followed the last change of settings.
     #[inline]
     fn watch(&mut self, id: SubjectId, change: impl FnOnce(&mut Watch<'_, Emitter<'_>>)) {
+        let settings_changes = self.settings_changes();
+        self.change_subject(id, |watch| {
+            watch.subject.settings_changes = settings_changes;
+            change(watch);
+        });
+    }
+
+    #[inline]
+    fn change_subject(&mut self, id: SubjectId, change: impl FnOnce(&mut Watch<'_, Emitter<'_>>)) {
         let AlarmState { subjects, diagnostics, budget, .. } = self.state;
         let alarms = self.semantics.alarms();
         let (key, subject) = subjects.change(id, self.open);

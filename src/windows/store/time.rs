@@ -191,6 +191,11 @@ impl Time {
             || [Fact::SetBack, Fact::SubjectsChanging].into_iter().any(|fact| self.facts.get(fact).is_some())
     }
 
+    #[inline(always)]
+    pub(crate) fn are_subjects_changing(&self) -> bool {
+        self.facts.get(Fact::SubjectsChanging).is_some()
+    }
+
     /// No series counts as silent before this time.
     #[inline]
     pub(crate) fn silent_since_ms(&self, semantics: &Semantics) -> i64 {

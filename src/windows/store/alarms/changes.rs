@@ -2,13 +2,41 @@
 
 use std::cmp::Reverse;
 
-use super::AlarmRunner;
+use super::{AlarmRunner, AlarmState};
 use crate::alarms::{Alarms, Subject, SubjectKey};
 use crate::changelog::Fact;
 use crate::settings::Switch;
 use crate::store::ids::SeriesId;
 use crate::store::series::definition::Definition;
-use crate::store::tables::subjects::SubjectId;
+use crate::store::tables::subjects::{SubjectId, Subjects};
+
+/// This many subjects at a time are sorted by name, so that no step takes long.
+const SORTED_MAX: usize = 1024;
+
+/// How far this process has got with an unfinished change.
+#[derive(Debug, Default)]
+pub(super) struct Sweep {
+    /// The subjects below this slot have followed, or are in `queue`.
+    next_slot: u32,
+    /// In reverse order.
+    queue: Vec<SubjectId>,
+    is_covering: Option<bool>,
+    /// The series below this slot have the subjects that a new `silent` rule needs.
+    covered_slots: u32,
+}
+
+impl Sweep {
+    fn next_subject(&mut self, subjects: &Subjects) -> Option<SubjectId> {
+        if self.queue.is_empty() {
+            for slot in (self.next_slot..subjects.slots()).take(SORTED_MAX) {
+                self.queue.push(SeriesId(slot));
+                self.next_slot = slot + 1;
+            }
+            self.queue.sort_unstable_by_key(|id| Reverse(subjects.key(*id)));
+        }
+        self.queue.pop()
+    }
+}
 
 impl<'a> AlarmRunner<'a> {
     /// The subjects that match, in reverse order.
@@ -34,66 +62,94 @@ impl<'a> AlarmRunner<'a> {
         }
     }
 
-    /// Lets up to `actions_max` subjects follow the last change. Returns false if more remain.
-    #[inline]
-    pub(crate) fn continue_change(&mut self, actions_max: usize) -> bool {
-        self.time.facts().get(Fact::SubjectsChanging).is_none() || self.change_subjects(actions_max)
+    /// Takes up to `steps_max` steps of the last change. Returns false if more remain.
+    #[cold]
+    pub(crate) fn continue_change(&mut self, steps_max: usize) -> bool {
+        for _ in 0..steps_max {
+            if !self.time.are_subjects_changing() {
+                break;
+            }
+            self.step_change();
+        }
+        !self.time.are_subjects_changing()
     }
 
-    /// Changes nothing the second time, so a successor can look for the remaining subjects again.
-    #[cold]
-    fn change_subjects(&mut self, actions_max: usize) -> bool {
-        let semantics = self.semantics;
-        let alarms = semantics.alarms();
-        let log_time_ms = self.time.log_time_ms();
-        let latest_ms = semantics.predecessor().and_then(|before| before.change.set_back_ms).unwrap_or(i64::MAX);
-        let replaced = self.replaced_rules();
-        let has_new_rule = |metric: Option<&str>| {
-            replaced.is_some_and(|(before, _)| !alarms.watching(metric).all(|rule| rule.is_unchanged(before, metric)))
-        };
-        let mut changing = self.state.changing.take().unwrap_or_else(|| {
-            self.select_subjects(|key, subject| {
-                let is_ahead =
-                    subject.active_ms > latest_ms || subject.followed.is_some_and(|it| it.arrival_ms > latest_ms);
-                is_ahead
-                    || (subject.signs.is_some()
-                        && (subject.last_heard_ms() > latest_ms || !alarms.needs_signs(key.metric)))
-                    || !alarms.watches(key.metric)
-                    || subject.has_removed_rules(alarms, key.metric)
-                    || has_new_rule(key.metric)
-            })
-        });
+    /// Lets one subject follow the last change, or covers one series. A successor starts again at the first.
+    pub(crate) fn step_change(&mut self) {
         self.open.has_clock_changes = true;
-        for id in std::iter::from_fn(|| changing.pop()).take(actions_max) {
-            let mut is_gone = false;
-            self.watch(id, |watch| {
-                is_gone = !alarms.watches(watch.key.metric);
-                watch.subject.active_ms = watch.subject.active_ms.min(latest_ms);
-                watch.subject.followed.iter_mut().for_each(|it| it.arrival_ms = it.arrival_ms.min(latest_ms));
-                if let Some(disorder) = &mut watch.subject.disorder {
-                    disorder.behind.take_if(|behind| behind.anchor.arrival_ms > latest_ms);
-                }
-                watch.subject.signs.take_if(|_| !alarms.needs_signs(watch.key.metric));
-                if let Some(signs) = &mut watch.subject.signs {
-                    signs.record_ms = signs.record_ms.min(latest_ms);
-                    signs.counted_ms = signs.counted_ms.min(latest_ms);
-                }
-                watch.drop_removed_rules(is_gone, log_time_ms);
-                if let Some((before, now_ms)) = replaced.filter(|_| !is_gone) {
-                    watch.judge_again(before, now_ms);
-                }
-            });
-            if is_gone {
-                self.state.subjects.remove(id);
+        let AlarmState { subjects, sweep, .. } = &mut *self.state;
+        let series = SeriesId(sweep.covered_slots);
+        if let Some(id) = sweep.next_subject(subjects) {
+            self.follow_change(id);
+            // Without subjects and rules, no further step would be taken.
+            if self.state.subjects.len() > 0 || self.is_covering() {
+                return;
             }
-            self.schedule_subject(id);
+        } else if series.0 < self.series.slots() && self.is_covering() {
+            self.state.sweep.covered_slots += 1;
+            if let Some(names) = self.series.names_of(series) {
+                for metric in [None, Some(names.metric)] {
+                    self.cover_if_needed(SubjectKey { device: names.device, metric });
+                }
+            }
+            return;
         }
-        if changing.is_empty() && self.cover_known_series(actions_max) {
-            self.time.facts_mut().change(Fact::SubjectsChanging, None, self.open);
-            return true;
+        self.time.facts_mut().change(Fact::SubjectsChanging, None, self.open);
+        self.state.restart_change();
+    }
+
+    /// Lets one subject follow the last change before its turn, because a record is about to touch it.
+    pub(crate) fn follow_change_early(&mut self, key: SubjectKey<'_>) {
+        match self.state.subjects.find(key) {
+            Some(id) => self.follow_change(id),
+            None => self.cover_if_needed(key),
         }
-        self.state.changing = Some(changing);
-        false
+    }
+
+    /// Changes nothing the second time.
+    fn follow_change(&mut self, id: SubjectId) {
+        let Some((key, subject)) = self.state.subjects.get(id) else { return };
+        if subject.settings_changes > 0 && subject.settings_changes == self.settings_changes() {
+            return;
+        }
+        let alarms = self.semantics.alarms();
+        let latest_ms = self.semantics.predecessor().and_then(|before| before.change.set_back_ms).unwrap_or(i64::MAX);
+        let replaced = self.replaced_rules();
+        let is_ahead = subject.active_ms.max(subject.last_heard_ms()) > latest_ms
+            || subject.followed.is_some_and(|followed| followed.arrival_ms > latest_ms);
+        let has_unused_signs = subject.signs.is_some() && !alarms.needs_signs(key.metric);
+        let is_gone = !alarms.watches(key.metric);
+        let has_new_rule = replaced
+            .is_some_and(|(before, _)| !alarms.watching(key.metric).all(|rule| rule.is_unchanged(before, key.metric)));
+        if !(is_ahead || has_unused_signs || is_gone || has_new_rule || subject.has_removed_rules(alarms, key.metric)) {
+            return;
+        }
+        let log_time_ms = self.log_time_of_change_ms();
+        self.change_subject(id, |watch| {
+            if has_unused_signs {
+                watch.subject.signs = None;
+            }
+            watch.subject.set_back(latest_ms);
+            watch.drop_removed_rules(is_gone, log_time_ms);
+            if let Some((before, now_ms)) = replaced
+                && !is_gone
+            {
+                watch.judge_again(before, now_ms);
+            }
+        });
+        if is_gone {
+            self.state.subjects.remove(id);
+        } else if !self.state.subjects.skip_if_unchanged(id, self.open) {
+            self.state.subjects.change(id, self.open).1.settings_changes = self.settings_changes();
+        }
+        self.schedule_subject(id);
+    }
+
+    fn log_time_of_change_ms(&self) -> i64 {
+        match self.semantics.predecessor() {
+            Some(before) if self.semantics.may_overtake_change() => before.change.log_time_ms,
+            _ => self.time.log_time_ms(),
+        }
     }
 
     /// The rules before the last change, and the time of that change. Rules version 3 applies new rules only to new readings.
@@ -101,7 +157,7 @@ impl<'a> AlarmRunner<'a> {
         let before = self.semantics.predecessor().filter(|_| self.semantics.has(Switch::ChangedRulesActAtOnce))?;
         Some((
             self.semantics.previous()?.alarms(),
-            self.time.log_time_ms().max(before.change.idle_since_ms.unwrap_or(i64::MIN)),
+            self.log_time_of_change_ms().max(before.change.idle_since_ms.unwrap_or(i64::MIN)),
         ))
     }
 
@@ -111,21 +167,21 @@ impl<'a> AlarmRunner<'a> {
             .is_some_and(|(before, _)| metrics.any(|it| self.semantics.alarms().adds_silence(before, it)))
     }
 
-    /// Creates the subjects that a new `silent` rule needs for up to `series_max` known series. Returns false if more remain.
-    fn cover_known_series(&mut self, series_max: usize) -> bool {
-        let Some((before, now_ms)) = self.replaced_rules().filter(|_| self.adds_silence()) else { return true };
-        let table = self.series;
-        for slot in (self.state.covered_slots..table.slots()).take(series_max) {
-            self.state.covered_slots = slot + 1;
-            let Some(names) = table.names_of(SeriesId(slot)) else { continue };
-            for metric in [None, Some(names.metric)] {
-                let key = SubjectKey { device: names.device, metric };
-                if self.semantics.alarms().adds_silence(before, metric) && self.state.subjects.find(key).is_none() {
-                    self.cover(key, now_ms);
-                }
-            }
+    /// Whether the unfinished change creates subjects.
+    pub(crate) fn is_covering(&mut self) -> bool {
+        let is_covering = self.state.sweep.is_covering.unwrap_or_else(|| self.adds_silence());
+        *self.state.sweep.is_covering.insert(is_covering)
+    }
+
+    /// Creates the subject that a new `silent` rule needs for a known device or series.
+    fn cover_if_needed(&mut self, key: SubjectKey<'_>) {
+        if let Some((before, now_ms)) = self.replaced_rules()
+            && self.semantics.alarms().adds_silence(before, key.metric)
+            && self.state.subjects.find(key).is_none()
+            && key.metric.is_none_or(|metric| self.series.metric_number(metric).is_some())
+        {
+            self.cover(key, now_ms);
         }
-        self.state.covered_slots >= table.slots()
     }
 
     /// Creates a subject from the series with its newest reading.

@@ -16,6 +16,8 @@ use crate::store::tables::subjects::SubjectId;
 /// What one step does. The numbers are deadlines.
 #[derive(Clone, Copy)]
 pub(super) enum Expiry {
+    /// One step of an unfinished change of the rules. It precedes all deadlines.
+    Change,
     /// The oldest deduplication key.
     Identity,
     Series(SeriesId, ExpiryAction, i64),
@@ -75,6 +77,7 @@ impl Engine {
         match expiry {
             Expiry::EarlySeries(id, due_ms) => return self.series.timers_mut().postpone(due_ms, id),
             Expiry::EarlySubject(id, due_ms) => return self.alarms.subjects_mut().timers_mut().postpone(due_ms, id),
+            Expiry::Change => self.alarm_runner(semantics).step_change(),
             Expiry::Identity => {
                 let Some((id, identity)) = self.series.identities_mut().pop_oldest() else { return };
                 self.expire_identity(semantics, id, identity);
@@ -92,6 +95,9 @@ impl Engine {
 
     /// Returns the first step that is due at `until_ms`, with its time.
     fn next_expiry(&mut self, semantics: &Semantics, until_ms: i64) -> Option<(i64, Expiry)> {
+        if self.time.are_subjects_changing() {
+            return Some((i64::MIN, Expiry::Change));
+        }
         self.repair_timers();
         let next = match self.identity_deadline_ms(semantics).filter(|due_ms| *due_ms <= until_ms) {
             Some(due_ms) => self.next_of_series(semantics, due_ms - 1).or(Some((due_ms, Expiry::Identity))),

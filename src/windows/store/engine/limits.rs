@@ -65,12 +65,16 @@ impl Engine {
     }
 
     /// Whether a limit could apply to a record with this many readings, either now or once the overdue timers have fired.
-    pub(super) fn may_reach_limit(&self, semantics: &Semantics, readings: u64, has_new_name: bool) -> bool {
+    pub(super) fn may_reach_limit(&mut self, semantics: &Semantics, readings: u64, has_new_name: bool) -> bool {
         let rules = &semantics.input().rules;
         let series = self.series_count() + readings;
+        let is_covering = self.time.are_subjects_changing() && self.alarm_runner(semantics).is_covering();
+        let covered = if is_covering { 2 * series } else { 0 };
         let has_window_alarms = semantics.alarms().rules().iter().any(|rule| matches!(rule.kind, Kind::Windows(_)));
-        let subjects = self.alarms.subjects().len() + 2 * readings + if has_window_alarms { series } else { 0 };
-        let entries = || self.entries_with_dead() + series * growth_max(semantics) + readings * READING_GROWTH_MAX;
+        let subjects =
+            self.alarms.subjects().len() + covered + 2 * readings + if has_window_alarms { series } else { 0 };
+        let entries =
+            || self.entries_with_dead() + covered + series * growth_max(semantics) + readings * READING_GROWTH_MAX;
         let factor = if has_new_name { 1 } else { HEADROOM };
         rules.entries_max.is_some_and(|max| entries() >= factor * u64::from(max))
             || rules.series_max.is_some_and(|max| has_new_name && series.max(subjects / 2) >= u64::from(max))

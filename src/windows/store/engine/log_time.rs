@@ -56,10 +56,13 @@ impl Engine {
         self.series.has_series_entries() || !semantics.alarms().is_empty() || !self.alarms.subjects().is_unused()
     }
 
-    /// Continues what the last change of settings has begun. Returns false if more remains.
+    /// Continues what the last change of settings has begun, unless that may stay overdue. Returns false if more remains.
     #[inline(always)]
     fn continue_change(&mut self, semantics: &Semantics, steps_max: usize) -> bool {
-        self.continue_set_back(semantics, steps_max) && self.alarm_runner(semantics).continue_change(steps_max)
+        self.continue_set_back(semantics, steps_max)
+            && (!self.time.are_subjects_changing()
+                || semantics.may_overtake_change()
+                || self.alarm_runner(semantics).continue_change(steps_max))
     }
 
     /// Like [`Self::raise_log_time`], and also stores the new log time as a fact at input offset `before`.

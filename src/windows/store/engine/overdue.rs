@@ -2,13 +2,13 @@
 //!
 //! The results are as if all timers had fired first, so a replay needs no record of the order. A timer changes only its own series
 //! and subject, and those timers fire before the record. The exceptions are the limits and the retention cutoff, which all series
-//! share: a record that may depend on them waits for all timers.
+//! share: a record that may depend on them waits for all timers. A change of the rules is like a first timer of every subject.
 
 use hotspare_readings::{Candidate, Reading};
 
 use super::Engine;
 use super::expiry::Expiry;
-use crate::alarms::SubjectKey;
+use crate::alarms::{Deadline, SubjectKey};
 use crate::settings::{Semantics, Switch};
 use crate::store::ids::SeriesId;
 use crate::store::series::definition::Definition;
@@ -52,7 +52,8 @@ impl Engine {
         let log_time_ms = self.time.log_time_ms();
         self.uses_timers(semantics)
             && semantics.has(Switch::OverdueTimers)
-            && (self.series.timers().may_be_due(log_time_ms)
+            && (self.time.are_subjects_changing()
+                || self.series.timers().may_be_due(log_time_ms)
                 || self.alarms.subjects().timers().may_be_due(log_time_ms)
                 || self.identity_deadline_ms(semantics).is_some_and(|due_ms| due_ms <= log_time_ms)
                 || self.series.timers().has_ended_hold(self.time.facts().held_ms())
@@ -99,7 +100,8 @@ impl Engine {
 
     /// Fires the overdue timers of alarms, unless the other timers have kept up so far. Returns false if the steps run out first.
     pub(super) fn fire_overdue_alarms(&mut self, semantics: &Semantics, steps: &mut usize) -> bool {
-        if self.overdue.since_ms.is_none() || !semantics.has(Switch::OverdueTimers) {
+        if self.overdue.since_ms.is_none() || self.time.are_subjects_changing() || !semantics.has(Switch::OverdueTimers)
+        {
             return true;
         }
         while let Some((_, mut expiry)) = self.next_of_subjects(semantics, self.time.log_time_ms()) {
@@ -142,6 +144,9 @@ impl Engine {
         }
         let mut series = None;
         for key @ SubjectKey { device, metric } in SubjectKey::named_by(candidate) {
+            if self.time.are_subjects_changing() {
+                self.alarm_runner(semantics).follow_change_early(key);
+            }
             series = metric.and_then(|metric| self.series.find(device, metric));
             let mut subject = self.alarms.subjects_mut().find(key);
             while let Some(expiry) = self.next_own(semantics, series, subject) {
@@ -149,7 +154,12 @@ impl Engine {
                     needs.is_incomplete = true;
                     return;
                 };
-                self.run(semantics, expiry);
+                // A forgotten subject must not be covered again, so the change has to end first.
+                let is_forgetting = matches!(expiry, Expiry::Subject(_, Deadline::Forget, _));
+                self.run(
+                    semantics,
+                    if is_forgetting && self.time.are_subjects_changing() { Expiry::Change } else { expiry },
+                );
                 needs.steps = left;
                 subject = self.alarms.subjects_mut().find(key);
             }

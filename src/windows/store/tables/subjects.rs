@@ -257,6 +257,17 @@ impl Subjects {
         (SubjectKey { device, metric: metric.as_deref() }, subject.get_or_insert_default())
     }
 
+    /// Takes the subject out of the open batch if it was added last, and is as it was committed. Returns whether it did.
+    pub(crate) fn skip_if_unchanged(&mut self, id: SubjectId, open: &mut OpenBatch) -> bool {
+        let slot = &mut self.slots[id.index()];
+        let is_unchanged = self.changed.pop_if(|(last, old)| *last == id && *old == slot.subject).is_some();
+        if is_unchanged {
+            slot.change = None;
+            open.discount_entry(slot.device.len());
+        }
+        is_unchanged
+    }
+
     /// Removes a subject that the open batch has changed.
     pub(crate) fn remove(&mut self, id: SubjectId) {
         self.replace(id, None);

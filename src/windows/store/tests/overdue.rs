@@ -42,6 +42,10 @@ impl Partition {
         batch
     }
 
+    fn subjects(&self) -> BTreeMap<crate::alarms::SubjectKey<'_>, &crate::alarms::Subject> {
+        self.pair.active.engine.alarms().subjects().iter().map(|(_, key, subject)| (key, subject)).collect()
+    }
+
     fn observe(&mut self, now_ms: i64) {
         let seen = InputObservation { now_ms, since_ms: 0, interruption_ms: None, last_record_ms: Some(now_ms) };
         self.pair.active.observe_input(self.next(), seen);
@@ -71,6 +75,14 @@ impl Partition {
         self.pair.active.tick(self.next(), until_ms, self.timers_max)
     }
 
+    fn change(&mut self, settings: &str) {
+        self.catch_up();
+        let next = self.pair.active.plan_reconfiguration(&semantics(settings), self.next()).unwrap();
+        self.pair.active.apply_change(Arc::clone(&next));
+        self.commit();
+        self.pair.standby.reconfigure(next);
+    }
+
     fn catch_up(&mut self) {
         while !self.tick(i64::MIN) {
             self.commit();
@@ -83,10 +95,13 @@ fn record(device: &str, time_ms: i64, value: &str, timestamp_ms: i64) -> Record 
     Record { timestamp_ms, value: Some(format!(r#"{{"device_id":"{device}","ts":{time_ms},"a":{value},"b":1}}"#)) }
 }
 
+fn fleet_settings(more: &str) -> String {
+    format!("{more}\n[window]\nsize = '1m'\nidle_close = '10s'\nretention = '1h'\n{HIGH}")
+}
+
 /// A fleet whose windows all close after one minute.
 fn fleet(devices: usize, more: &str) -> Partition {
-    let mut partition =
-        Partition::new(&format!("{more}\n[window]\nsize = '1m'\nidle_close = '10s'\nretention = '1h'\n{HIGH}"), 64);
+    let mut partition = Partition::new(&fleet_settings(more), 64);
     (0..devices)
         .for_each(|device| _ = partition.read(&record(&format!("d{device}"), BASE_MS, "1", BASE_MS), true, BASE_MS));
     partition.commit();
@@ -113,6 +128,20 @@ fn an_alarm_waits_for_as_few_steps_in_a_large_fleet_as_in_a_small_one_even_after
     for fails_over in [false, true] {
         let [small, large] = [2_000, 20_000].map(|devices| steps(devices, fails_over));
         assert!(large < 2 * small, "{small} {large}");
+    }
+}
+
+#[test]
+fn an_alarm_passes_a_changed_an_added_and_a_removed_rule() {
+    let low = "[[alarm]]\nname = 'low'\nmetrics = ['b']\nraise = 'value < 0'\n";
+    for (rules, events) in [(low.replace('0', "2"), 5_000), (format!("{low}{OFFLINE}"), 0), (String::new(), 0)] {
+        let mut partition = fleet(5_000, low);
+        partition.change(&fleet_settings(&rules));
+        assert_eq!(partition.read(&record("d4321", BASE_MS + 1, "9", BASE_MS + 1), true, BASE_MS + 1), 0);
+        assert!(partition.commit().entries().len() < 200 && partition.pair.active.is_mid_change());
+        assert!(partition.published.values().flatten().any(|event| event["alarm"] == "high"));
+        partition.catch_up();
+        assert_eq!(partition.published.values().flatten().count(), 1 + events);
     }
 }
 
@@ -187,6 +216,7 @@ proptest! {
     #[test]
     fn the_results_do_not_depend_on_when_overdue_timers_fire(
         settings in settings(),
+        mut others in prop::collection::vec(settings(), 0..4),
         is_append_time: bool,
         steps in prop::collection::vec((0..8u8, select(vec![0, 0, 0, 1, 4, 15, 45]), select(vec![0, 0, 0, 7, 60, 150]), 0..10u8, 0..8u8), 1..60),
     ) {
@@ -210,6 +240,13 @@ proptest! {
                     while !lazy.tick(now_ms) && lazy.pair.active.log_time_ms() < now_ms {}
                     eager.pair.active.record_log_time(eager.next(), lazy.pair.active.log_time_ms(), usize::MAX);
                 }
+                5 if let Some(other) = others.pop() => {
+                    let rules_at = |text: &str| text.find("[[alarm]]").unwrap_or(text.len());
+                    let rules = other[rules_at(&other)..].replace("> 3", &format!("> {value}"));
+                    let changed = format!("{}{rules}", &settings[..rules_at(&settings)]);
+                    [&mut lazy, &mut eager].into_iter().for_each(|partition| partition.change(&changed));
+                    eager.catch_up();
+                }
                 _ => {}
             }
             let time_ms = now_ms - delay * 1000;
@@ -223,6 +260,7 @@ proptest! {
         }
         [&mut lazy, &mut eager].into_iter().for_each(Partition::catch_up);
         prop_assert_eq!(&lazy.published, &eager.published);
+        prop_assert_eq!(lazy.subjects(), eager.subjects());
         prop_assert_eq!(lazy.pair.active.counters(), eager.pair.active.counters());
         prop_assert_eq!(lazy.pair.active.open_windows(), eager.pair.active.open_windows());
     }
