@@ -227,6 +227,7 @@ fn replica(partition: PartitionId, role: Role, epoch: Epoch) -> ReplicaReport {
         loop_age_ms: 0,
         next_input: None,
         readings_per_s: 0,
+        keys_added: None,
         open_alarms: None,
         problem: None,
         problem_code: None,

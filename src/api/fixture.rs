@@ -53,6 +53,7 @@ fn report(partition: u32, role: Role, applied: i64, lso: i64) -> ReplicaReport {
         loop_age_ms: 1,
         next_input: None,
         readings_per_s: 0,
+        keys_added: None,
         open_alarms: None,
         problem: None,
         problem_code: None,

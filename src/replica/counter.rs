@@ -77,6 +77,7 @@ impl StateMachine for Counter {
             log_time_ms: 0,
             has_changes: !self.pending().is_empty(),
             consumed: *records,
+            keys_added: 0,
             keys: sums.len(),
             bytes: 0,
             stored_bytes: 0,

@@ -56,6 +56,9 @@ pub struct ReplicaReport {
     /// The most memory that the stored state has taken in the last one to two hours. 0 before format level 8.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub bytes: u64,
+    /// Active only: grows whenever the replica gains a series or a device. Absent before format level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys_added: Option<u64>,
     /// The number of open alarms, if the settings have rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_alarms: Option<u64>,

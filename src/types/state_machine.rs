@@ -278,6 +278,8 @@ pub struct Summary {
     pub consumed: u64,
     /// The number of independent keys. One key can have several entries.
     pub keys: usize,
+    /// Grows whenever this copy of the state gains a key.
+    pub keys_added: u64,
     /// The approximate memory use.
     pub bytes: u64,
     /// The part of `bytes` that every replica needs, without the working copies and buffers of an active.

@@ -286,6 +286,7 @@ fn replica(partition: PartitionId) -> ReplicaReport {
         waited_ms: 0,
         next_input: None,
         readings_per_s: 0,
+        keys_added: None,
         open_alarms: None,
         problem: None,
         problem_code: None,

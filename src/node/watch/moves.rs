@@ -13,7 +13,7 @@ use hotspare_system::wall_clock_ms;
 use hotspare_types::PartitionId;
 use hotspare_windows::settings::{Switch, rules_version_at};
 use hotspare_windows::store::{HoldingsPage, Store};
-use plan::{Held, Planner};
+use plan::{Held, KeyVersions, Planner};
 use tokio::time::{sleep, timeout};
 
 use crate::replication::Statuses;
@@ -23,6 +23,7 @@ const SCAN_INTERVAL_MAX: Duration = Duration::from_mins(2);
 /// The pause grows with the size of the topics, which bounds the share of the processor that scans take.
 const PAUSE_PER_HOLDING: Duration = Duration::from_micros(200);
 const PAGE_TIMEOUT: Duration = Duration::from_secs(5);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 const OPERATION_POLL: Duration = Duration::from_millis(100);
 /// Bounds the size of a Raft entry.
 const MOVES_PER_OPERATION: usize = 2_000;
@@ -39,18 +40,29 @@ pub(crate) async fn run(cluster: Cluster, statuses: Statuses) -> Infallible {
                 planners.clear();
                 break;
             }
+            let mut planner = planners.remove(&topic).unwrap_or_default();
+            let mut versions = key_versions(&view, &partitions);
+            if planner.is_settled(versions.as_ref()) {
+                planners.insert(topic, planner);
+                continue;
+            }
             let mut held = Vec::new();
             // A partition that does not respond is left out, which can only postpone a release.
             for partition in partitions {
-                read_holdings(&cluster, &statuses, &view, partition, &mut held).await;
+                if read_holdings(&cluster, &statuses, &view, partition, &mut held).await.is_none() {
+                    versions = None;
+                }
             }
             pause += PAUSE_PER_HOLDING.saturating_mul(held.len().try_into().unwrap_or(u32::MAX));
-            let mut planner = planners.remove(&topic).unwrap_or_default();
+            planner.begin_scan(versions);
             let plan = move || (planner.plan(held, wall_clock_ms(), Instant::now()), planner);
             let Ok((moves, planner)) = tokio::task::spawn_blocking(plan).await else { continue };
             planners.insert(topic, planner);
             for moves in moves.chunks(MOVES_PER_OPERATION) {
-                release(&cluster, &view, OperationKind::ReleaseDevices { moves: moves.to_vec() }).await;
+                let kind = OperationKind::ReleaseDevices { moves: moves.to_vec() };
+                if timeout(RELEASE_TIMEOUT, release(&cluster, &view, kind)).await.is_err() {
+                    break;
+                }
             }
         }
     }
@@ -66,6 +78,19 @@ fn grown_topics(cluster: &Cluster) -> BTreeMap<String, Vec<PartitionId>> {
     }
     topics.retain(|_, partitions| partitions.iter().any(|partition| assignments[partition].extends_topic()));
     topics.into_iter().map(|(topic, partitions)| (topic.to_owned(), partitions)).collect()
+}
+
+fn key_versions(view: &View, partitions: &[PartitionId]) -> Option<KeyVersions> {
+    let version = |partition: &PartitionId| {
+        let active = view.partitions.iter().find(|entry| entry.partition == *partition)?.active?;
+        let replica = view.node(active)?.report.as_ref()?.replica(*partition)?;
+        Some((replica.epoch, replica.keys_added?))
+    };
+    partitions.iter().map(version).collect()
+}
+
+fn is_releasing(cluster: &Cluster) -> bool {
+    cluster.tasks().values().any(|task| matches!(task.kind, OperationKind::ReleaseDevices { .. }))
 }
 
 async fn read_holdings(
@@ -108,7 +133,7 @@ async fn release(cluster: &Cluster, view: &View, kind: OperationKind) {
         OperationRequest { kind, by: view.slot.clone(), reason, request_id: None, dry_run: false, changes: Vec::new() };
     let result = cluster.submit(request, None).await;
     tracing::info!(?result, "releasing devices that have moved");
-    while cluster.tasks().values().any(|task| matches!(task.kind, OperationKind::ReleaseDevices { .. })) {
+    while is_releasing(cluster) {
         sleep(OPERATION_POLL).await;
     }
 }

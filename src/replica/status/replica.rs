@@ -53,6 +53,7 @@ pub struct ReplicaStatus<C> {
     pub rate: Rate,
     /// The number of series in the state.
     pub series: usize,
+    pub keys_added: u64,
     /// About how many bytes of memory the state takes.
     pub state_bytes: u64,
     /// The same without the working copies and buffers, and its recent peak.
@@ -185,6 +186,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
         self.applied = replica.next();
         self.lso = self.lso.max(self.applied);
         self.series = summary.keys;
+        self.keys_added = summary.keys_added;
         self.state_bytes = summary.bytes;
         self.record_size(summary.stored_bytes, Instant::now());
         self.limit = summary.limit;
@@ -264,6 +266,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             next_input: self.progress.as_ref().map(|progress| progress.next_input_offset),
             readings_per_s: self.rate.per_s,
             bytes: self.stored_bytes_peak.map_or(0, |peak| peak.get(now)).max(self.stored_bytes),
+            keys_added: (self.role == Role::Active).then_some(self.keys_added),
             open_alarms: self.alarms.iter().map(|count| count.open).reduce(u64::saturating_add),
             problem_code: problem.as_ref().map(|problem| problem.code),
             problem: problem.map(|problem| problem.text.chars().take(PROBLEM_CHARS_MAX).collect()),

@@ -46,6 +46,7 @@ impl StateMachine for Store {
             has_changes: self.has_changes(),
             consumed: self.consumed(),
             keys: self.series(),
+            keys_added: self.engine.series().inserted() + self.engine.alarms().subjects().inserted(),
             bytes: self.bytes(),
             stored_bytes: self.engine.bytes(),
             limit: self.nearest_limit(),

@@ -152,6 +152,7 @@ fn without_progress(mut heartbeat: Heartbeat) -> Heartbeat {
         replica.next_input = None;
         replica.readings_per_s = 0;
         replica.bytes = 0;
+        replica.keys_added = None;
         replica.open_alarms = None;
         replica.open_transaction = None;
         replica.last_record_s = None;

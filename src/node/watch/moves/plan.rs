@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use hotspare_types::PartitionId;
 use hotspare_types::release::{DeviceMove, NameHash, ReleaseKind};
+use hotspare_types::{Epoch, PartitionId};
 use hotspare_windows::store::Holding;
 
 /// A reading that is further ahead does not show where its device is.
@@ -20,13 +20,28 @@ pub(super) struct Held {
     pub(super) holding: Holding,
 }
 
+/// For each partition of a topic, a value that changes when the partition gains a name.
+pub(super) type KeyVersions = Vec<(Epoch, u64)>;
+
 #[derive(Default)]
 pub(super) struct Planner {
+    /// The versions before the last scan, if that scan was complete and found no name twice.
+    settled_at: Option<KeyVersions>,
     /// The time of each name's last release, and the pause that follows it.
     released: BTreeMap<NameHash, (Instant, Duration)>,
 }
 
 impl Planner {
+    /// Whether a scan would find nothing. A device that moves is a new name in its new partition.
+    pub(super) fn is_settled(&self, versions: Option<&KeyVersions>) -> bool {
+        versions.is_some() && versions == self.settled_at.as_ref()
+    }
+
+    /// Call it before [`Self::plan`], with `None` if the holdings are incomplete.
+    pub(super) fn begin_scan(&mut self, versions: Option<KeyVersions>) {
+        self.settled_at = versions;
+    }
+
     /// Takes the holdings of one topic.
     pub(super) fn plan(&mut self, mut held: Vec<Held>, now_ms: i64, now: Instant) -> Vec<DeviceMove> {
         self.released.retain(|_, (at, _)| now - *at < 2 * BACKOFF_MAX);
@@ -35,6 +50,7 @@ impl Planner {
         held.dedup_by_key(|it| (it.name, it.partition));
         let mut moves = Vec::new();
         for holders in held.chunk_by(|one, other| one.name == other.name).filter(|holders| holders.len() > 1) {
+            self.settled_at = None;
             let name = holders[0].name;
             let last = self.released.get(&name).copied();
             if last.is_some_and(|(at, pause)| now - at < pause) {
@@ -92,6 +108,23 @@ mod tests {
             .iter()
             .map(|it| (it.from.0, it.kind))
             .collect()
+    }
+
+    #[test]
+    fn scans_rest_while_no_name_is_held_twice_or_added() {
+        let held = |partition| Held {
+            name: NameHash::of("a", None),
+            partition: PartitionId(partition),
+            holding: Holding::default(),
+        };
+        let versions = vec![(Epoch(1), 7)];
+        let mut planner = Planner::default();
+        for holders in [2, 1] {
+            planner.begin_scan(Some(versions.clone()));
+            planner.plan((0..holders).map(held).collect(), 0, Instant::now());
+            assert_eq!(planner.is_settled(Some(&versions)), holders == 1);
+        }
+        assert!(!planner.is_settled(Some(&vec![(Epoch(1), 8)])) && !planner.is_settled(None));
     }
 
     #[test]

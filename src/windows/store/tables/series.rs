@@ -52,6 +52,8 @@ pub(crate) struct SeriesTable {
     seed: u64,
     /// The number of committed entries in all series, without their metadata.
     entries: u64,
+    /// How many series this process has inserted.
+    inserted: u64,
     identities: Identities,
     timers: Timers,
     /// Whether the settings give series any deadlines.
@@ -84,6 +86,7 @@ impl SeriesTable {
             storage,
             index: HashTable::default(),
             entries: 0,
+            inserted: 0,
             identities: Identities::default(),
             timers: Timers::default(),
             has_deadlines: semantics.has_expiry(),
@@ -111,6 +114,10 @@ impl SeriesTable {
         self.unload_all();
         self.storage.series_since_ms = semantics.series_since_ms();
         self.has_deadlines = semantics.has_expiry();
+    }
+
+    pub(crate) fn inserted(&self) -> u64 {
+        self.inserted
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -233,6 +240,7 @@ impl SeriesTable {
             entry.into_iter().for_each(|(id, value)| write_entry(cell, id, value));
         })?;
         self.storage.names.retain(metric);
+        self.inserted += 1;
         self.index.insert(IndexEntry { hash, slot });
         if let Some(events) = &mut self.events {
             events.push(SeriesEvent { device_hash: xxh3_64(device), series: SeriesId(slot), is_added: true });

@@ -88,6 +88,8 @@ pub(crate) struct Subjects {
     changed: Vec<(SubjectId, Option<Subject>)>,
     /// The number of subjects, including the open batch.
     len: u64,
+    /// How many subjects this process has inserted.
+    inserted: u64,
     /// The subjects with an open alarm at the last commit.
     with_open_alarms: BTreeSet<SubjectId>,
     /// The number of open alarms of each rule at the last commit.
@@ -107,6 +109,10 @@ fn hash(seed: u64, device: &[u8], metric: Option<&str>) -> u32 {
 impl Subjects {
     pub(crate) fn new() -> Self {
         Self { seed: RandomState::new().hash_one(0), ..Self::default() }
+    }
+
+    pub(crate) fn inserted(&self) -> u64 {
+        self.inserted
     }
 
     pub(crate) fn len(&self) -> u64 {
@@ -234,6 +240,7 @@ impl Subjects {
 
     /// Adds an empty slot, which the caller must change or restore.
     pub(crate) fn insert(&mut self, key: SubjectKey<'_>) -> SubjectId {
+        self.inserted += 1;
         let id = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot::default());
             SeriesId(u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 subjects fit in memory"))
