@@ -1,6 +1,7 @@
 //! Replicas of the window store on the in-memory Kafka, with failovers, lost requests, and replaced topics and clusters.
 
 mod losses;
+mod restored;
 mod settings;
 mod unreadable;
 

@@ -9,7 +9,7 @@ use hotspare_config::Config;
 use hotspare_delivery::ports::{OpenAlarms, PageQuery, Replicas, Tenure};
 use hotspare_kafka::{Log, Topic};
 use hotspare_replica::queries::QueryError;
-use hotspare_types::alarm_event::ReplayStage;
+use hotspare_types::replay::ReplayStage;
 use hotspare_types::{PartitionId, Role};
 use hotspare_windows::store::{Query, QueryKind, Store};
 

@@ -6,6 +6,7 @@ mod committing;
 mod contact;
 mod gate;
 mod handover;
+mod noting;
 mod pacing;
 mod promotion;
 mod reading;
@@ -215,6 +216,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         let Promotion { mut stats, turn, caught_up_at, predecessor, restarted, .. } = promotion;
         let (partition, epoch) = (self.tenure.partition, self.tenure.epoch());
         let before_commit_at = self.tenure.status.update(|status| status.before_commit_at);
+        self.note_lost_commits().await?;
         self.find_real_time().await?;
         self.update_pace();
         self.input.set_linger(self.pace.linger);
@@ -298,7 +300,8 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.advance_log_time();
         let pending = self.replica().pending();
         self.update_pace();
-        if at_once || self.commit_due_in() == Some(Duration::ZERO) {
+        let has_replay_work = self.owned.replica.advance_replay(self.next_input);
+        if at_once || has_replay_work || self.commit_due_in() == Some(Duration::ZERO) {
             self.commit(at_once).await?;
             return Ok(pending.records);
         }

@@ -4,26 +4,32 @@
 //! (`TransactionMarkerChannelManager.addTxnMarkersToBrokerQueue`). The producer's next marker in that partition then decides the records,
 //! so an abort can take back a commit, in some topics and not in others. A power cut or an unclean election loses the records themselves.
 
-use std::collections::BTreeMap;
+mod transactions;
 
-use hotspare_kafka::{Chunk, Log, LogEntry, LogError, Message, OwnedRecord, Topic, Writer};
+use hotspare_kafka::{Chunk, Log, LogError, Message, OwnedRecord, Topic, Writer};
 use hotspare_types::changelog::{PROGRESS_KEY, Receipt, Receipts};
+use hotspare_types::replay::{Destination, PublishedRecord};
 use hotspare_types::{Offset, PartitionId};
-use xxhash_rust::xxh3::Xxh3Default;
 
-/// The scan of a topic that other applications share ends after this many of their records, so that they cannot delay a failover.
-const FOREIGN_RECORDS_MAX: usize = 50_000;
+pub(super) use self::transactions::{LoggedTransaction, TransactionScan};
 
 /// The hash by which a receipt identifies a record.
 #[must_use]
 pub fn hash(message: &Message<'_>) -> u64 {
-    let mut hasher = Xxh3Default::new();
-    let headers = message.headers.iter().flat_map(|(name, value)| [Some(name.as_bytes()), value.as_deref()]);
-    for part in [message.key, message.value].into_iter().chain(headers) {
-        hasher.update(&part.map_or(u64::MAX, |part| part.len() as u64).to_le_bytes());
-        hasher.update(part.unwrap_or_default());
+    published(message).hash()
+}
+
+pub(super) fn destination(topic: Topic) -> Destination {
+    match topic {
+        Topic::Output => Destination::Outputs,
+        Topic::Alarms => Destination::Alarms,
+        _ => Destination::DeadLetters,
     }
-    hasher.digest()
+}
+
+pub(super) fn published<'a>(message: &Message<'a>) -> PublishedRecord<'a> {
+    let Message { topic, key, value, headers } = *message;
+    PublishedRecord { destination: destination(topic), key, value, headers }
 }
 
 /// The fate of the transaction that a receipt describes.
@@ -39,21 +45,20 @@ pub(super) enum Outcome {
     Open,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum ScanEnd {
-    Complete,
-    /// The writer has records without a marker.
-    Open,
-    TooManyForeignRecords,
+/// What a topic has from a receipt on.
+pub(super) struct Audit {
+    pub(super) outcome: Outcome,
+    /// Whether the writer has committed records after those of the receipt.
+    pub(super) is_ahead: bool,
+    /// The producer ids that the writer has had.
+    pub(super) producers: Vec<i64>,
 }
 
-/// A transaction in the log, or a record outside of transactions.
-pub(super) struct LoggedTransaction {
-    producer_id: Option<i64>,
-    is_committed: bool,
-    /// The timestamp of the last record before its marker.
-    pub(super) timestamp_ms: i64,
-    pub(super) records: Vec<OwnedRecord>,
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// The scan ends as soon as the result is certain.
+    UntilKnown,
+    ToEnd,
 }
 
 /// What the topics hold if Kafka has kept the last commit of a replica.
@@ -103,10 +108,12 @@ impl Auditor<'_> {
             return Ok(Some("the changelog does not end with the last commit".to_owned()));
         }
         for ((topic, receipt), chunk) in expected.receipts.iter().zip(chunks) {
-            let mut is_ahead = false;
-            if is_replaced(receipt, &chunk)
-                || self.outcome(*topic, receipt, chunk, &mut |_| is_ahead = true).await? != Outcome::Kept
-            {
+            if is_replaced(receipt, &chunk) {
+                return Ok(Some(format!("the {topic} topic was recreated")));
+            }
+            let Audit { outcome, is_ahead, .. } =
+                self.audit(*topic, receipt, chunk, Extent::UntilKnown, &mut |_| {}).await?;
+            if outcome != Outcome::Kept {
                 return Ok(Some(format!("the {topic} topic does not end with the last commit")));
             }
             if is_ahead {
@@ -119,126 +126,86 @@ impl Auditor<'_> {
     /// Whether the expected progress record is the last committed one, and no transaction of the writer is open.
     pub(super) async fn has_last_commit(&self, expected: &Expectation, changelog: Chunk) -> Result<bool, LogError> {
         let mut last = None;
-        let end = self
-            .scan(Topic::Changelog, changelog, &mut |transaction| {
-                let progress =
-                    transaction.records.into_iter().rfind(|record| record.key.as_deref() == Some(PROGRESS_KEY));
-                if let Some(record) = progress.filter(|_| transaction.is_committed) {
-                    last = record.value;
-                }
-            })
-            .await?;
-        Ok(end != ScanEnd::Open && last == expected.progress)
+        let mut scan = self.scan(Topic::Changelog, changelog);
+        while let Some(transaction) = scan.next(self.log).await? {
+            let progress = transaction.records.into_iter().rfind(|record| record.key.as_deref() == Some(PROGRESS_KEY));
+            if let Some(record) = progress
+                && transaction.is_committed
+            {
+                last = record.value;
+            }
+        }
+        Ok(!scan.is_own_open() && last == expected.progress)
     }
 
-    /// Finds the transaction of a receipt, and passes each record that the writer committed after it to `later`.
-    pub(super) async fn outcome(
+    /// Finds the transaction of a receipt, and passes the records that the writer committed after it to `later`. After an aborted
+    /// transaction, these are always all.
+    pub(super) async fn audit(
         &self,
         topic: Topic,
         receipt: &Receipt,
         chunk: Chunk,
+        extent: Extent,
         later: &mut (dyn FnMut(&Message<'_>) + Send),
-    ) -> Result<Outcome, LogError> {
+    ) -> Result<Audit, LogError> {
+        let mut producers = vec![self.writer.producer_id()];
+        let has_open = chunk.stable < chunk.end;
         if chunk.is_denied {
-            return Ok(if chunk.stable < chunk.end { Outcome::Open } else { Outcome::Kept });
+            return Ok(Audit {
+                outcome: if has_open { Outcome::Open } else { Outcome::Kept },
+                is_ahead: false,
+                producers,
+            });
         }
         let is_expected = receipt.records > 0 && receipt.from >= chunk.start;
         let mut outcome = (receipt.records == 0).then_some(Outcome::Kept);
-        // Also accept the producer id of the receipt's transaction. It differs from the writer's if the transactional id has
-        // expired since.
-        let (mut own, mut has_later) = (vec![self.writer.producer_id()], false);
-        let end = self
-            .scan(topic, chunk, &mut |LoggedTransaction { producer_id, is_committed, mut records, .. }| {
-                // Search all records for the receipt's hash, because a transaction whose marker was lost merges with the next
-                // one.
-                if outcome.is_none()
-                    && let Some(last) =
-                        records.iter().rposition(|record| hash(&record.message(topic)) == receipt.last_hash)
-                {
-                    let found: Vec<_> =
-                        records.drain(..=last).skip((last + 1).saturating_sub(receipt.records)).collect();
-                    own.extend(producer_id);
-                    outcome = Some(if is_committed { Outcome::Kept } else { Outcome::Aborted(found) });
-                }
-                if is_committed && producer_id.is_some_and(|id| own.contains(&id)) {
-                    has_later |= !records.is_empty();
-                    records.iter().for_each(|record| later(&record.message(topic)));
-                }
-            })
-            .await?;
-        Ok(match (end, outcome) {
-            (ScanEnd::Open, _) => Outcome::Open,
-            (_, Some(outcome)) => outcome,
-            // The records of a receipt count as lost only if the topic has no later commit.
-            // Otherwise compaction or an earlier repair has replaced them.
-            (ScanEnd::Complete, None) if is_expected && !has_later => Outcome::Lost,
-            (_, None) => Outcome::Kept,
-        })
-    }
-
-    /// Passes each committed transaction from this offset on to `each`.
-    pub(super) async fn for_each_commit(
-        &self,
-        topic: Topic,
-        from: Offset,
-        each: &mut (dyn FnMut(LoggedTransaction) + Send),
-    ) -> Result<(), LogError> {
-        self.scan(topic, self.chunk(topic, from).await?, &mut |transaction| {
-            if transaction.producer_id.is_some() && transaction.is_committed {
-                each(transaction);
+        let mut is_ahead = false;
+        let mut scan = self.scan(topic, chunk);
+        while let Some(LoggedTransaction { producer_id, is_committed, mut records, .. }) = scan.next(self.log).await? {
+            // Search all records for the receipt's hash, because a transaction whose marker was lost merges with the next one.
+            if outcome.is_none()
+                && let Some(last) = records.iter().rposition(|record| hash(&record.message(topic)) == receipt.last_hash)
+            {
+                let found: Vec<_> = records.drain(..=last).skip((last + 1).saturating_sub(receipt.records)).collect();
+                // It differs from the writer's if the transactional id has expired since.
+                producers.extend(producer_id);
+                outcome = Some(if is_committed { Outcome::Kept } else { Outcome::Aborted(found) });
             }
-        })
-        .await?;
-        Ok(())
-    }
-
-    /// Calls `each` for every committed or aborted transaction, from `chunk` to the end of the log.
-    async fn scan(
-        &self,
-        topic: Topic,
-        mut chunk: Chunk,
-        each: &mut (dyn FnMut(LoggedTransaction) + Send),
-    ) -> Result<ScanEnd, LogError> {
-        let (own, end) = (self.writer.producer_id(), chunk.end.max(self.writer.end(topic)));
-        let mut open: BTreeMap<i64, Vec<OwnedRecord>> = BTreeMap::new();
-        let (mut foreign_records, mut last_ms) = (0, 0);
-        loop {
-            for entry in chunk.entries {
-                let (producer_id, is_committed, records) = match entry {
-                    LogEntry::Record { producer_id, timestamp_ms, record } => {
-                        foreign_records = if producer_id == Some(own) { 0 } else { foreign_records + 1 };
-                        last_ms = timestamp_ms;
-                        if let Some(producer_id) = producer_id {
-                            open.entry(producer_id).or_default().push(record);
-                            continue;
-                        }
-                        (None, true, vec![record])
-                    }
-                    LogEntry::Marker { producer_id, is_commit } => {
-                        (Some(producer_id), is_commit, open.remove(&producer_id).unwrap_or_default())
-                    }
-                };
-                each(LoggedTransaction { producer_id, is_committed, timestamp_ms: last_ms, records });
+            if is_committed && producer_id.is_some_and(|id| producers.contains(&id)) {
+                is_ahead |= !records.is_empty();
+                records.iter().for_each(|record| later(&record.message(topic)));
             }
-            let next = chunk.next;
-            if next >= end {
-                return Ok(if open.contains_key(&own) { ScanEnd::Open } else { ScanEnd::Complete });
-            }
-            if foreign_records > FOREIGN_RECORDS_MAX && !open.contains_key(&own) {
-                return Ok(ScanEnd::TooManyForeignRecords);
-            }
-            chunk = self.chunk(topic, next).await?;
-            if chunk.next == next && chunk.end >= end && topic.may_hide(end.0 - next.0) {
-                chunk.next = end;
-            }
-            // An empty fetch before the expected end does not prove a loss: the high watermark of a new leader may lag.
-            if chunk.next <= next {
-                return Err(LogError::Unavailable(format!(
-                    "the {topic} topic ends at offset {}, not {end}",
-                    chunk.next
-                )));
+            if is_ahead && extent == Extent::UntilKnown && !matches!(outcome, Some(Outcome::Aborted(_))) {
+                return Ok(Audit { outcome: Outcome::Kept, is_ahead, producers });
             }
         }
+        let outcome = match outcome {
+            _ if scan.is_own_open() => Outcome::Open,
+            Some(outcome) => outcome,
+            // The records of a receipt count as lost only if the topic has no later commit.
+            // Otherwise compaction or an earlier repair has replaced them.
+            None if scan.is_complete() && is_expected && !is_ahead => Outcome::Lost,
+            None => Outcome::Kept,
+        };
+        Ok(Audit { outcome, is_ahead, producers })
+    }
+
+    /// The timestamp of the last commit from this offset on.
+    pub(super) async fn last_commit_ms(&self, topic: Topic, from: Offset) -> Result<Option<i64>, LogError> {
+        let mut last_ms = None;
+        let mut scan = self.scan(topic, self.chunk(topic, from).await?);
+        while let Some(transaction) = scan.next(self.log).await? {
+            if transaction.producer_id.is_some() && transaction.is_committed {
+                last_ms = Some(transaction.timestamp_ms);
+            }
+        }
+        Ok(last_ms)
+    }
+
+    /// Reads from `chunk` to the end of the log.
+    fn scan(&self, topic: Topic, chunk: Chunk) -> TransactionScan {
+        let end = chunk.end.max(self.writer.end(topic));
+        TransactionScan::for_audit(topic, self.partition, chunk, end, self.writer.producer_id())
     }
 }
 

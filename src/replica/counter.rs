@@ -9,6 +9,7 @@ use hotspare_types::batch::{Batch, BatchBuffers, BatchSize, Records};
 use hotspare_types::bytes::{Reader, write_varint};
 use hotspare_types::changelog::{ChangelogError, PROGRESS_KEY, Progress, ProgressCounters, RestoreOutcome, VERSION};
 use hotspare_types::record::InputRecord;
+use hotspare_types::replay::Deduplication;
 use hotspare_types::state_machine::{MachineSettings, SettingsPlan, SettingsRequest, StateMachine, Summary};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
@@ -47,6 +48,8 @@ pub(crate) fn empty_progress(commit: u64) -> Progress<RecordCount> {
         semantics_hash: 0,
     }
 }
+
+impl Deduplication for Counter {}
 
 impl StateMachine for Counter {
     type Settings = NoSettings;

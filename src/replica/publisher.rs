@@ -2,30 +2,24 @@
 //! records that are ahead of the state are not published twice when the input is replayed.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
 use std::sync::Arc;
 
 use hotspare_kafka::{Chunk, LogError, Message, OwnedRecord, Topic, Writer};
 use hotspare_system::wall_clock_ms;
-use hotspare_types::alarm_event::ReplayStage;
 use hotspare_types::changelog::{Receipt, Receipts};
+use hotspare_types::replay::ReplayStage;
 use hotspare_types::state_machine::{Clock, StateMachine};
 use hotspare_types::{IncidentKind, Offset, WallTime};
 
-use self::orphans::Orphans;
-use crate::audit::{Auditor, Outcome, hash, is_replaced, receipt_of};
+use crate::audit::{Audit, Auditor, Extent, Outcome, hash, is_replaced, receipt_of};
 use crate::transaction::Transaction;
 
-mod orphans;
+mod replay;
 
 /// An active keeps this many bytes of its newest records for each topic, in case the topic loses its tail.
 const JOURNAL_BYTES_MAX: usize = 2 << 20;
 /// How many offsets before a loss are searched for the last commit that survived.
 const LOOK_BACK: i64 = 1_000;
-/// Bounds the deduplication after a replay, because each promotion has to read the published records meanwhile.
-const AHEAD_FOR_MAX_MS: i64 = 2 * 86_400_000;
-/// Limits the size of the receipts, which every progress record includes.
-const ABANDONED_MAX: usize = 4;
 
 /// The kind of an incident, and its description for the operator.
 pub(super) type Finding = (IncidentKind, String);
@@ -47,10 +41,12 @@ pub(super) struct Recovery<'a> {
 pub(super) struct Publisher {
     /// The alarm topic comes last, while it is in use.
     topics: Vec<TopicPublisher>,
-    /// The replay ends when an input record at or after this offset is committed, and no timer is overdue.
+    /// The end of the input at the promotion. No lost commit has read further.
     pub(super) replay_end: Offset,
-    /// [`Clock::waited_until_ms`] at the last transaction.
+    /// [`Clock::waited_until_ms`] when the replay last advanced.
     waited_until_ms: i64,
+    /// Whether the notes of this tenure are no entries, so that a successor has to take them again.
+    pub(super) has_local_notes: bool,
 }
 
 struct TopicPublisher {
@@ -59,16 +55,15 @@ struct TopicPublisher {
     journal: Journal,
     /// Lost records that the next transaction writes again.
     missing: Vec<OwnedRecord>,
-    /// While input is replayed, the records that the topic already holds and that must not be published again.
-    ahead: Option<PublishedSet>,
-    orphans: Orphans,
+    /// `None` once the state is known to have no notes of this topic.
+    stage: Option<ReplayStage>,
     is_denied: bool,
 }
 
 impl Default for Publisher {
     fn default() -> Self {
         let topics = [Topic::Output, Topic::DeadLetters].map(|topic| TopicPublisher::new(topic, Receipt::default()));
-        Self { topics: topics.into(), replay_end: Offset(0), waited_until_ms: i64::MAX }
+        Self { topics: topics.into(), replay_end: Offset(0), waited_until_ms: i64::MAX, has_local_notes: false }
     }
 }
 
@@ -87,7 +82,10 @@ impl Publisher {
                 own.journal = Journal::after(receipt.clone());
             }
             own.receipt = receipt;
+            own.stage = Some(ReplayStage::Input);
         }
+        self.waited_until_ms = i64::MAX;
+        self.has_local_notes = false;
     }
 
     /// The writer must have the topic.
@@ -100,12 +98,6 @@ impl Publisher {
 
     pub(super) fn receipts(&self) -> impl Iterator<Item = (Topic, &Receipt)> {
         self.topics.iter().map(|own| (own.topic, &own.receipt))
-    }
-
-    /// How far the replay has come at this input offset, if the topic is ahead of the state.
-    pub(super) fn replay_stage(&self, topic: Topic, next_input: Offset) -> Option<ReplayStage> {
-        self.topics.iter().find(|own| own.topic == topic)?.ahead.as_ref()?;
-        Some(if next_input < self.replay_end { ReplayStage::Input } else { ReplayStage::Timers })
     }
 
     /// The topics that Kafka's ACLs allow this client to read.
@@ -126,33 +118,21 @@ impl Publisher {
         Ok(with.findings)
     }
 
-    /// Adds the missing records to a transaction, and removes those that are already published.
+    /// Adds the missing records and the receipts to a transaction.
     pub(super) fn prepare(&mut self, transaction: &mut Transaction, state: &impl StateMachine) {
-        let clock = state.clock();
-        let before_ms = std::mem::replace(&mut self.waited_until_ms, clock.waited_until_ms);
-        // Cap the step, because a larger jump may be an outage, which pauses the timers.
-        let waited_ms = clock.waited_until_ms.saturating_sub(before_ms).clamp(0, 2 * clock.step_ms);
+        self.end_finished_replays(state);
         if !state.uses_alarms() && transaction.published(Topic::Alarms).next().is_none() {
             // From here on, the operator may delete the topic.
-            self.topics.retain(|own| own.topic != Topic::Alarms || !own.missing.is_empty() || !own.orphans.is_empty());
+            self.topics.retain(|own| own.topic != Topic::Alarms || !own.missing.is_empty() || own.stage.is_some());
             transaction.origin.receipts.alarms = None;
         }
         for own in &mut self.topics {
-            if let Some(ahead) = &own.ahead {
-                transaction.suppress(own.topic, |message| ahead.covers(message));
-            }
-            let stage = if transaction.commit.next_input > self.replay_end && !clock.has_overdue_timers {
-                own.receipt.ahead_for_ms = (own.receipt.ahead_for_ms - waited_ms).max(0);
-                if own.receipt.ahead_for_ms == 0 || !clock.is_used { ReplayStage::Done } else { ReplayStage::Timers }
-            } else {
-                ReplayStage::Input
-            };
             transaction.rewritten.extend(own.missing.drain(..).map(|record| (own.topic, record)));
-            own.orphans.clear_due(transaction, state, stage);
-            if stage == ReplayStage::Done && own.orphans.is_empty() {
-                (own.ahead, own.receipt.ahead_from) = (None, None);
+            let mut receipt = own.receipt.clone();
+            if self.has_local_notes {
+                receipt.unnoted = None;
             }
-            *receipt_of(&mut transaction.origin.receipts, own.topic) = Some(own.receipt.clone());
+            *receipt_of(&mut transaction.origin.receipts, own.topic) = Some(receipt);
         }
     }
 
@@ -160,9 +140,15 @@ impl Publisher {
     pub(super) fn committed(&mut self, transaction: &Transaction) {
         let mut receipts = transaction.origin.receipts.clone();
         for own in &mut self.topics {
-            if let Some(receipt) = receipt_of(&mut receipts, own.topic).take_if(|receipt| *receipt != own.receipt) {
-                own.journal.push(receipt.clone(), &transaction.published(own.topic).collect::<Vec<_>>());
-                own.receipt = receipt;
+            let messages: Vec<_> = transaction.published(own.topic).collect();
+            if let Some(receipt) = receipt_of(&mut receipts, own.topic).take()
+                && !messages.is_empty()
+            {
+                // The replay may have come further while the transaction was in flight.
+                own.receipt.from = receipt.from;
+                own.receipt.records = receipt.records;
+                own.receipt.last_hash = receipt.last_hash;
+                own.journal.push(receipt, &messages);
             }
         }
     }
@@ -171,15 +157,7 @@ impl Publisher {
 impl TopicPublisher {
     fn new(topic: Topic, receipt: Receipt) -> Self {
         let journal = Journal::after(receipt.clone());
-        Self {
-            topic,
-            receipt,
-            journal,
-            missing: Vec::new(),
-            ahead: None,
-            orphans: Orphans::default(),
-            is_denied: false,
-        }
+        Self { topic, receipt, journal, missing: Vec::new(), stage: Some(ReplayStage::Input), is_denied: false }
     }
 
     async fn recover(&mut self, with: &mut Recovery<'_>, chunk: Chunk) -> Result<(), LogError> {
@@ -208,13 +186,11 @@ impl TopicPublisher {
             return Ok(());
         }
         let mut published = PublishedSet::new(&with.identify);
-        self.orphans = Orphans::default();
-        let mut read_ahead = |message: &Message<'_>| {
-            published.insert(message);
-            self.orphans.read(message);
-        };
-        let outcome = auditor.outcome(topic, &self.receipt, chunk, &mut read_ahead).await?;
-        let (is_ahead, is_kept) = (!published.versions.is_empty(), outcome == Outcome::Kept);
+        let Audit { outcome, is_ahead, producers } = auditor
+            .audit(topic, &self.receipt, chunk, Extent::UntilKnown, &mut |message| published.insert(message))
+            .await?;
+        let is_kept = outcome == Outcome::Kept;
+        self.resume_replay(fresh.from);
         self.missing = match outcome {
             Outcome::Kept => Vec::new(),
             Outcome::Aborted(records) => published.missing(topic, &records),
@@ -236,38 +212,14 @@ impl TopicPublisher {
                  are not published again"
             );
             with.findings.push((IncidentKind::OutputsAhead, detail));
-            self.abandon(from..fresh.from, with.clock);
+            self.begin_replay(fresh.from, producers, with.clock);
         }
-        if let Some(from) = self.receipt.ahead_from {
-            auditor
-                .for_each_commit(topic, from, &mut |transaction| {
-                    for message in transaction.records.iter().map(|record| record.message(topic)) {
-                        published.insert(&message);
-                        self.orphans.read(&message);
-                    }
-                })
-                .await?;
-        }
-        let ahead_from = self.receipt.ahead_from.or(is_ahead.then_some(self.receipt.from));
-        (self.ahead, self.is_denied) = (ahead_from.map(|_| published), false);
+        self.is_denied = false;
         if is_ahead || !is_kept || self.receipt.records == 0 {
-            let Receipt { ahead_for_ms, abandoned, .. } = std::mem::take(&mut self.receipt);
-            self.receipt = Receipt { ahead_from, ahead_for_ms, abandoned, ..fresh };
+            let Receipt { ahead_from, unnoted, ahead_for_ms, abandoned, .. } = std::mem::take(&mut self.receipt);
+            self.receipt = Receipt { ahead_from, unnoted, ahead_for_ms, abandoned, ..fresh };
         }
         Ok(())
-    }
-
-    /// Notes the records of lost commits. A replayed reading starts its series' silence again, so a timer of those commits can fire a
-    /// second time after the replay. It has waited for at most the age of the state.
-    fn abandon(&mut self, offsets: Range<Offset>, clock: Clock) {
-        if !clock.is_used || self.topic == Topic::DeadLetters {
-            return;
-        }
-        let Receipt { ahead_for_ms, abandoned, .. } = &mut self.receipt;
-        let lost_ms = wall_clock_ms().saturating_sub(clock.waited_until_ms).clamp(0, AHEAD_FOR_MAX_MS);
-        *ahead_for_ms = (*ahead_for_ms).max(lost_ms + 4 * clock.step_ms + clock.tolerance_ms);
-        abandoned.push(offsets);
-        abandoned.drain(..abandoned.len().saturating_sub(ABANDONED_MAX));
     }
 
     /// Returns the lost records of which the active still has copies. Reports an incident if older records are lost too.
@@ -276,14 +228,16 @@ impl TopicPublisher {
         let chunk = auditor.chunk(topic, before.from).await?;
         let (start, end) = (chunk.start, chunk.end);
         let mut kept = PublishedSet::new(&with.identify);
-        let aborted = match auditor.outcome(topic, before, chunk, &mut |message| kept.insert(message)).await? {
+        let aborted = match auditor
+            .audit(topic, before, chunk, Extent::ToEnd, &mut |message| kept.insert(message))
+            .await?
+            .outcome
+        {
             Outcome::Aborted(records) => records,
             Outcome::Kept | Outcome::Open => Vec::new(),
             Outcome::Lost => {
-                let (from, mut since_ms) = (Offset(before.from.min(end).0 - LOOK_BACK).max(start), None);
-                auditor
-                    .for_each_commit(topic, from, &mut |transaction| since_ms = Some(transaction.timestamp_ms))
-                    .await?;
+                let since_ms =
+                    auditor.last_commit_ms(topic, Offset(before.from.min(end).0 - LOOK_BACK).max(start)).await?;
                 with.findings.push((IncidentKind::OutputsLost, describe_loss(topic, since_ms)));
                 Vec::new()
             }

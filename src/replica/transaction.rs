@@ -1,7 +1,7 @@
 //! The records of one commit.
 
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hotspare_kafka::{Message, OwnedRecord, Topic, Writer};
@@ -22,13 +22,11 @@ pub struct Transaction {
     pub(super) settings: Option<Vec<u8>>,
     /// Keys of unreadable changelog records, with their right values.
     repaired: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    /// Published records of earlier commits that Kafka did not keep, and the events that clear the alarms of lost commits.
+    /// Published records of earlier commits that Kafka did not keep.
     pub(super) rewritten: Vec<(Topic, OwnedRecord)>,
     buffers: BatchBuffers,
     dead_letters: Vec<Arc<DeadLetter>>,
     pub(super) commit: Commit,
-    /// The indexes of the batch's outputs and alarm events that are already published.
-    suppressed: BTreeSet<(Topic, usize)>,
     /// Shortened replacements for dead letters that were too large for the broker, by index.
     shortened: BTreeMap<usize, DeadLetter>,
     pub(super) origin: Origin,
@@ -43,7 +41,7 @@ impl Transaction {
         repaired: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
         origin: Origin,
     ) -> Self {
-        let (rewritten, suppressed, shortened, headers) = Default::default();
+        let (rewritten, shortened, headers) = Default::default();
         let Batch { buffers, dead_letters, progress } = batch;
         let (commit, progress) = (progress.as_commit(), progress.encode());
         Self {
@@ -54,7 +52,7 @@ impl Transaction {
             rewritten,
             buffers,
             dead_letters,
-            suppressed,
+
             shortened,
             origin,
             headers,
@@ -91,40 +89,26 @@ impl Transaction {
         messages
     }
 
-    /// The batch's outputs or alarm events, with their indexes.
-    fn results(&self, topic: Topic) -> impl Iterator<Item = (usize, Message<'_>)> {
+    /// The batch's outputs or alarm events.
+    fn results(&self, topic: Topic) -> impl Iterator<Item = Message<'_>> {
         let records = if topic == Topic::Alarms { &self.buffers.alarms } else { &self.buffers.outputs };
         let results = records.outputs().take_while(move |_| topic != Topic::DeadLetters);
-        results.map(move |result| message(topic, result.key, Some(result.value))).enumerate()
+        results.map(move |result| message(topic, result.key, Some(result.value)))
     }
 
     /// The messages for a topic other than the changelog.
     pub(super) fn published(&self, topic: Topic) -> impl Iterator<Item = Message<'_>> {
         let rewritten =
             self.rewritten.iter().filter(move |(to, _)| *to == topic).map(|(to, record)| record.message(*to));
-        let outputs = self.results(topic).filter(move |(index, _)| !self.suppressed.contains(&(topic, *index)));
-        let outputs = outputs.map(|(_, message)| message);
         let letters = (self.dead_letters.iter().enumerate())
             .take_while(move |_| topic == Topic::DeadLetters)
             .map(|(index, letter)| letter_message(self.shortened.get(&index).unwrap_or(letter)));
-        rewritten.chain(outputs).chain(letters)
-    }
-
-    /// Leaves out the batch's records that a topic already holds.
-    pub(super) fn suppress(&mut self, topic: Topic, is_published: impl Fn(&Message<'_>) -> bool) {
-        let published = self.results(topic).filter(|(_, message)| is_published(message));
-        let published: Vec<_> = published.map(|(index, _)| (topic, index)).collect();
-        self.suppressed.extend(published);
-        if topic == Topic::DeadLetters {
-            self.dead_letters.retain(|letter: &Arc<DeadLetter>| {
-                !shorter_forms(letter).iter().chain([&**letter]).any(|form| is_published(&letter_message(form)))
-            });
-        }
+        rewritten.chain(self.results(topic)).chain(letters)
     }
 
     /// The index of the batch's first dead letter among the messages.
     fn letters_at(&self) -> usize {
-        let outputs = self.buffers.outputs.len() + self.buffers.alarms.len() - self.suppressed.len();
+        let outputs = self.buffers.outputs.len() + self.buffers.alarms.len();
         usize::from(self.settings.is_some())
             + self.repaired.len()
             + self.buffers.entries.changelog().len()
@@ -138,13 +122,9 @@ impl Transaction {
         let Some(index) = index.checked_sub(self.letters_at()) else { return false };
         let Some(letter) = self.dead_letters.get(index) else { return false };
         let bytes = self.shortened.get(&index).unwrap_or(letter).bytes();
-        let shorter = shorter_forms(letter).into_iter().find(|shorter| shorter.bytes() < bytes);
+        let shorter = letter.shorter_forms().into_iter().find(|shorter| shorter.bytes() < bytes);
         shorter.map(|shorter| self.shortened.insert(index, shorter)).is_some()
     }
-}
-
-fn shorter_forms(letter: &DeadLetter) -> [DeadLetter; 2] {
-    [letter.without_value(), letter.without_record()]
 }
 
 fn message<'a>(topic: Topic, key: &'a [u8], value: Option<&'a [u8]>) -> Message<'a> {

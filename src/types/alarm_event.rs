@@ -1,4 +1,4 @@
-//! Parses published alarm events for the publisher and `verify`.
+//! Parses published alarm events for a restored state and for `verify`.
 
 use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_128;
@@ -48,25 +48,4 @@ impl AlarmEvent {
             .replace(r#","history":true}"#, "}")
             .into_bytes()
     }
-}
-
-/// How far a restored state has repeated the work of the lost commits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReplayStage {
-    /// Their input is being read again.
-    Input,
-    /// Their timers may still fire again.
-    Timers,
-    Done,
-}
-
-/// What a restored state knows of an alarm that is open in the topic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AlarmMatch {
-    /// It is open in the state too, which will clear it.
-    Open,
-    /// The state may yet raise it, or its cause may still hold.
-    Undecided,
-    /// The state will neither raise nor clear it.
-    Orphaned,
 }

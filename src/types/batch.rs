@@ -127,6 +127,12 @@ impl Records {
         self.ends.clear();
     }
 
+    pub fn retain(&mut self, mut keeps: impl FnMut(Output<'_>) -> bool) {
+        for record in std::mem::take(self).outputs().filter(|record| keeps(*record)) {
+            self.put(record.key, |value| value.extend_from_slice(record.value));
+        }
+    }
+
     /// Replaces the contents with a copy of `others`, reusing the allocation.
     #[inline]
     pub fn copy_from(&mut self, others: &Records) {

@@ -13,7 +13,7 @@ mod unreadable;
 pub use error::{ChangelogError, VERSION, strip_version};
 pub use origin::{Headers, Origin};
 pub use progress::{COUNTER_MAX, PROGRESS_KEY, Progress, ProgressCounters};
-pub use receipts::{Receipt, Receipts};
+pub use receipts::{Receipt, Receipts, Unnoted};
 pub use settings::{SETTINGS_KEY, SettingsPointer, SettingsRecord};
 pub use unreadable::UnreadableRecords;
 

@@ -20,6 +20,7 @@ mod recent_max;
 pub mod record;
 pub mod rejection;
 pub mod release;
+pub mod replay;
 mod report;
 pub mod state_machine;
 pub mod table;

@@ -72,6 +72,12 @@ impl DeadLetter {
         letter
     }
 
+    /// What is written instead if the broker refuses the size.
+    #[must_use]
+    pub fn shorter_forms(&self) -> [Self; 2] {
+        [self.without_value(), self.without_record()]
+    }
+
     /// The approximate size in a batch.
     pub fn bytes(&self) -> usize {
         let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);

@@ -6,18 +6,18 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::alarm_event::{AlarmEvent, AlarmMatch, ReplayStage};
 use crate::batch::{Batch, BatchSize};
 use crate::changelog::{ChangelogError, Origin, Progress, ProgressCounters, RestoreOutcome};
 use crate::record::InputRecord;
 use crate::release::{ReleaseRequest, Released};
+use crate::replay::{Deduplication, PublishedRecord};
 use crate::{DeviceTroubles, Epoch, InputPartition, InputSilence, Offset, OperationId, PartitionId};
 
 /// The deterministic state of one partition, stored as key-value entries.
 ///
 /// An active applies input records to an *open batch* and seals the batch into a transaction. A standby restores the entries
 /// of committed batches. Both must reach the same entries, wherever the batches were cut.
-pub trait StateMachine: Send + Sized + 'static {
+pub trait StateMachine: Deduplication + Send + Sized + 'static {
     type Settings: MachineSettings;
     type Counters: ProgressCounters;
     /// Node-local storage options, which must not affect the results.
@@ -77,11 +77,6 @@ pub trait StateMachine: Send + Sized + 'static {
 
     fn alarm_counts(&self) -> Vec<AlarmCount> {
         Vec::new()
-    }
-
-    /// Checks whether this state has, or may still raise, an alarm that is open in the topic.
-    fn match_alarm(&self, _raised: &AlarmEvent, _stage: ReplayStage) -> AlarmMatch {
-        AlarmMatch::Orphaned
     }
 
     /// Closes the open batch as the next commit, and opens a new batch.
@@ -255,9 +250,9 @@ pub trait MachineSettings: Send + Sync + Sized + 'static {
         false
     }
 
-    /// The deduplication key and version of an output that later outputs can replace. Replaying the input publishes only newer
-    /// versions. With `None`, the output is deduplicated by its bytes.
-    fn identify_output(&self, _value: &[u8]) -> Option<(u128, u64)> {
+    /// The deduplication key and version of a record. A lost record is not written again if a version at least as new is
+    /// published. With `None`, the record is deduplicated by its bytes.
+    fn identify(&self, _record: PublishedRecord<'_>) -> Option<(u128, u64)> {
         None
     }
 }

@@ -19,6 +19,8 @@
 //! | 22 release | input offset, log time, hashes of device and metric | when an operation removed a series or its alarms (`fact.rs`) |
 //! | 23 silent topic | input offset, the start | the end of a silence that `max_outage` has held (`fact.rs`) |
 //! | 24 hold | input offset, log time | the latest deadline of silence that may pass from then on (`fact.rs`) |
+//! | 25 published run | topic, hash of a sequence, first position | the last position that lost commits have published (`note.rs`) |
+//! | 26 undecided alarm | hashes of device and id | the `raised` event of a lost commit (`note.rs`) |
 //!
 //! Variable-length integers use the shortest LEB128 form, and all other numbers are big-endian. Every state has exactly
 //! one encoding, and decoders refuse all others.
@@ -34,6 +36,7 @@ mod auxiliary;
 mod counters;
 mod entry;
 mod fact;
+mod note;
 mod progress;
 mod series;
 mod subject;
@@ -45,6 +48,7 @@ pub use entry::{EntryKey, WindowKey};
 pub(crate) use entry::{decode_window, last_ms_of, read_window_value, write_window_value};
 pub use fact::{Fact, OutageKind, Release, ReleasePoint, Timestamps};
 pub use hotspare_types::changelog::{ChangelogError, Headers, Origin, Receipt, Receipts, VERSION};
+pub use note::{AlarmKey, NoteKey, RunKey};
 pub use progress::Progress;
 pub(crate) use series::{
     SeriesKey, SeriesMetadata, decode_log_time, decode_series, log_time_value, read_series_value, write_series_value,
@@ -74,13 +78,15 @@ pub mod kind {
     pub const RELEASE: u8 = 22;
     pub const SILENT_TOPIC: u8 = 23;
     pub const HOLD: u8 = 24;
+    pub const PUBLISHED_RUN: u8 = 25;
+    pub const UNDECIDED_ALARM: u8 = 26;
 }
 
 /// The version byte of window, series and subject values that do not fit format version 1.
 const EXTENDED_VERSION: u8 = 2;
 
 /// Checks the version byte of an entry's value and returns the bytes after it.
-fn strip_version<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], ChangelogError> {
+pub(crate) fn strip_version<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], ChangelogError> {
     let newest = if matches!(key, [kind::WINDOW | kind::SERIES | kind::AUXILIARY | kind::SUBJECT, ..]) {
         EXTENDED_VERSION
     } else {

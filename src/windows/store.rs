@@ -20,7 +20,6 @@ mod plans;
 mod query;
 mod records;
 mod releases;
-mod restored_alarms;
 mod schemas;
 mod series;
 mod sizing;

@@ -204,7 +204,7 @@ impl Checks {
         if nodes.len() < self.shape.nodes {
             return Err("a node does not run".into());
         }
-        if nodes.iter().any(|node| self.inputs.awaits_retirement(node)) {
+        if nodes.iter().any(|node| self.inputs.awaits_retirement(node, kafka, config.topics.changelog())) {
             return Err("the topic is not retired".into());
         }
         let views: Vec<_> = nodes.iter().map(|node| node.cluster.view()).collect();

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use hotspare_cluster::OperationKind;
-use hotspare_kafka::model::{Kafka, TopicConfig};
+use hotspare_kafka::model::{Isolation, Kafka, TopicConfig};
 use hotspare_system::simulation::faults::Dice;
 use hotspare_types::PartitionId;
+use hotspare_types::changelog::{SETTINGS_KEY, SettingsRecord};
 use hotspare_windows::settings::Semantics;
 use serde_json::{Value, json};
 
@@ -98,7 +99,7 @@ impl Inputs {
     }
 
     /// The operation that the change still needs, as far as this node knows.
-    pub fn next_operation(&self, node: &Seen, now: Duration) -> Option<OperationKind> {
+    pub fn next_operation(&self, node: &Seen, kafka: &Kafka, changelog: &str, now: Duration) -> Option<OperationKind> {
         let inputs = self
             .change
             .map(|_| node.cluster.view())
@@ -108,15 +109,18 @@ impl Inputs {
         if !inputs.is_empty() {
             return Some(OperationKind::AdoptPartitions { count: inputs.len().try_into().expect("few"), inputs });
         }
-        let current = settings_of(node).filter(|it| self.is_due(Change::Retired, now) && !it.is_retired())?;
+        if !self.is_due(Change::Retired, now) {
+            return None;
+        }
+        let current = settings_of(node, kafka, changelog).filter(|settings| !settings.is_retired())?;
         let mut settings = self.settings(current.settings_json(), now);
         settings.as_object_mut()?.remove("source");
         Some(OperationKind::Configure { settings: settings.to_string(), before: None })
     }
 
     /// Whether a retirement has yet to reach this node's replica.
-    pub fn awaits_retirement(&self, node: &Seen) -> bool {
-        self.retires(1) && settings_of(node).is_some_and(|settings| !settings.is_retired())
+    pub fn awaits_retirement(&self, node: &Seen, kafka: &Kafka, changelog: &str) -> bool {
+        self.retires(1) && settings_of(node, kafka, changelog).is_some_and(|settings| !settings.is_retired())
     }
 
     /// Checks that a published record names its input, and returns it as a cluster with one topic would have written it.
@@ -131,6 +135,10 @@ impl Inputs {
 }
 
 /// The settings of the node's replica of partition 1.
-fn settings_of(node: &Seen) -> Option<Semantics> {
-    Semantics::from_serialized(&node.statuses.all().get(&PartitionId(1))?.origin.as_ref()?.semantics)
+fn settings_of(node: &Seen, kafka: &Kafka, changelog: &str) -> Option<Semantics> {
+    let pointer = node.statuses.get(PartitionId(1))?.origin?.settings_record?;
+    let (entries, _) = kafka.fetch(changelog, 1, pointer.from.0, Isolation::Committed, 100).ok()?;
+    let record =
+        entries.iter().filter_map(|entry| entry.data()).find(|data| data.key.as_deref() == Some(SETTINGS_KEY))?;
+    Semantics::from_serialized(&SettingsRecord::decode(record.value.as_deref()?)?.text)
 }

@@ -131,7 +131,7 @@ pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<Probl
     }
     if let Some(node) = reseeding_node(view, partition) {
         let text = format!(
-            "partition {}: {} is reseeding the changelog from its state; outputs resume afterwards",
+            "partition {}: {} is reseeding the changelog from its state, or from what lost commits have published; outputs resume afterwards",
             partition.partition, node.slot
         );
         return Some(Problem::Reseeding.report(text));

@@ -49,12 +49,13 @@ pub(super) fn compare(partition: PartitionId, changelog: &Store, clean: &Store, 
     }
 }
 
-/// The state digest without the facts about time. Facts are an input of the recomputation, not a result, and once input offsets have
+/// The state digest without the notes of a restore and the facts about time.
+/// Facts are an input of the recomputation, not a result, and once input offsets have
 /// been reused, their expiry depends on commit boundaries.
 fn digest_without_facts(store: &Store) -> u128 {
     let mut digest = 0u128;
     store.for_each_entry(|key, value| {
-        if !matches!(EntryKey::decode(key), Some(EntryKey::Fact(_))) {
+        if !matches!(EntryKey::decode(key), Some(EntryKey::Fact(_) | EntryKey::Note(_))) {
             digest = digest.wrapping_add(xxh3_128(&[key, value].concat()));
         }
     });

@@ -9,14 +9,13 @@ use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Chunk, Event, LogError, Topic, Writer};
 use hotspare_system::task;
-use hotspare_types::alarm_event::AlarmEvent;
 use hotspare_types::changelog::Origin;
 use hotspare_types::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{IncidentKind, Offset, Problem};
 
 use self::plan::{Facts, Repair, plan};
 use super::{ActiveLoop, Tenure, TenureEnd};
-use crate::audit::{Auditor, Expectation};
+use crate::audit::{Auditor, Expectation, published};
 use crate::checkpointer::OwnedReplica;
 use crate::last_commit::highest_epoch;
 use crate::machine::Replica;
@@ -143,11 +142,7 @@ impl<M: StateMachine> Tenure<M> {
             return Ok(found);
         }
         let settings = Arc::clone(replica.settings());
-        let identify: IdentifyOutput = Arc::new(move |message| match message.topic {
-            Topic::Output => settings.identify_output(message.value?),
-            Topic::Alarms => Some((AlarmEvent::parse(message.value?)?.identity(), u64::MAX)),
-            _ => None,
-        });
+        let identify: IdentifyOutput = Arc::new(move |message| settings.identify(published(message)));
         let recovery =
             Recovery { auditor, is_detached, identify, clock: replica.state().clock(), findings: Vec::new() };
         found.findings = replica.publisher.recover(recovery, chunks).await?;

@@ -59,11 +59,17 @@ impl<M: StateMachine> Replica<M> {
         &mut self.state
     }
 
+    /// Returns whether a replay after lost commits needs a commit, even without input.
+    pub(crate) fn advance_replay(&mut self, next_input: Offset) -> bool {
+        self.publisher.advance_replay(&mut self.state, next_input)
+    }
+
     /// Seals the open batch into a transaction. The next batch may be filled, but not sealed, while this transaction is
     /// in flight.
     pub fn transaction(&mut self, epoch: Epoch, next_input: Offset) -> Transaction {
         debug_assert!(self.phase != Phase::InFlight, "a transaction before the last one is committed");
         let before = self.progress().map(Progress::as_commit);
+        self.advance_replay(next_input);
         let batch = self.state.seal(epoch, next_input);
         let after = batch.progress.as_commit();
         let mut origin = self.tenure_origin.clone();
@@ -151,6 +157,7 @@ impl<M: StateMachine> Replica<M> {
         } else {
             self.state.roll_back();
         }
+        self.state.end_replay();
     }
 
     /// Whether a tenure needs the alarm topic: for new events, or to check the last ones.

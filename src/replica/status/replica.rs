@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use hotspare_kafka::Topic;
 use hotspare_system::sync::Mutex;
-use hotspare_types::alarm_event::ReplayStage;
 use hotspare_types::changelog::{Origin, Progress, ProgressCounters};
+use hotspare_types::replay::ReplayStage;
 use hotspare_types::state_machine::{AlarmCount, LimitUsage, StateMachine};
 use hotspare_types::{
     DeviceTroubles, Epoch, Offset, OpenTransaction, PartitionId, Problem, ProblemReport, RecentMax, ReplicaReport,

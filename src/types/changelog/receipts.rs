@@ -34,6 +34,9 @@ pub struct Receipt {
     /// During a replay: from this offset on, the topic holds records that the replay will produce again.
     #[serde(skip_serializing_if = "is_default")]
     pub ahead_from: Option<Offset>,
+    /// During a replay: which of those records the state has yet to note. If this is absent, the state has no notes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unnoted: Option<Unnoted>,
     /// The remaining time for which deduplication continues after the replay.
     #[serde(skip_serializing_if = "is_default")]
     pub ahead_for_ms: i64,
@@ -41,6 +44,22 @@ pub struct Receipt {
     /// log-time facts were lost with them.
     #[serde(skip_serializing_if = "is_default")]
     pub abandoned: Vec<Range<Offset>>,
+}
+
+/// Records of lost commits.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Unnoted {
+    pub offsets: Range<Offset>,
+    /// The ids of their producers. If it is empty, every transaction counts.
+    #[serde(skip_serializing_if = "is_default")]
+    pub producers: Vec<i64>,
+    /// The hash of the last record that the state has published itself, if the offsets begin with that transaction.
+    #[serde(skip_serializing_if = "is_default")]
+    pub after_hash: Option<u64>,
+    /// Whether the notes in the state have to be dropped first.
+    #[serde(skip_serializing_if = "is_default")]
+    pub voids_notes: bool,
 }
 
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -3,7 +3,7 @@
 use hotspare_types::bytes::{Reader, write_bytes};
 
 use super::series::{self, SeriesKey};
-use super::{ChangelogError, EXTENDED_VERSION, Fact, VERSION, kind, strip_version, subject};
+use super::{ChangelogError, EXTENDED_VERSION, Fact, NoteKey, VERSION, kind, strip_version, subject};
 use crate::aggregates::{EncodedBasic, PartSet, Parts};
 use crate::alarms::SubjectKey;
 use crate::window::{Accumulator, Shape};
@@ -28,6 +28,7 @@ pub enum EntryKey<'a> {
     Auxiliary(u8, WindowKey<'a>),
     Series(SeriesKey<'a>),
     Fact(Fact),
+    Note(NoteKey),
     Identity(SeriesKey<'a>, Identity),
     /// A schema from the registry, with its encoded id.
     Schema(&'a [u8]),
@@ -67,6 +68,7 @@ impl<'a> EntryKey<'a> {
             EntryKey::UnfinishedRecord => out.push(kind::UNFINISHED_RECORD),
             EntryKey::Schema(id) => out.extend([kind::SCHEMA].iter().chain(*id)),
             EntryKey::Subject(key) => subject::write_key(out, *key),
+            EntryKey::Note(key) => key.write(out),
             EntryKey::Unknown => {}
         }
     }
@@ -90,6 +92,9 @@ impl<'a> EntryKey<'a> {
             (&kind::UNFINISHED_RECORD, rest) => rest.is_empty().then_some(EntryKey::UnfinishedRecord),
             (&kind::SCHEMA, id) => Some(EntryKey::Schema(id)),
             (&kind::SUBJECT, rest) => subject::read_key(rest).map(EntryKey::Subject),
+            (&kind @ (kind::PUBLISHED_RUN | kind::UNDECIDED_ALARM), rest) => {
+                NoteKey::read(kind, rest).map(EntryKey::Note)
+            }
             _ => Some(EntryKey::Unknown),
         }
     }

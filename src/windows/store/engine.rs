@@ -11,6 +11,7 @@ mod log_time;
 mod overdue;
 mod readings;
 mod records;
+pub(crate) mod replay;
 mod restore;
 mod silence;
 mod troubles;
@@ -21,6 +22,7 @@ use hotspare_types::batch::BatchSize;
 use hotspare_types::rejection::IdleLosses;
 
 use self::overdue::Overdue;
+use self::replay::Replay;
 use self::troubles::Troubles;
 use super::alarms::{AlarmRunner, AlarmState};
 use super::ids::SeriesId;
@@ -29,6 +31,7 @@ use super::open_batch::OpenBatch;
 use super::part::Part;
 use super::tables::Table;
 use super::tables::digest::Digest;
+use super::tables::notes::Notes;
 use super::tables::restore_buffer::RestoreBuffer;
 use super::tables::schemas::SchemaTable;
 use super::tables::series::{SeriesEvent, SeriesTable};
@@ -48,6 +51,8 @@ pub(crate) struct Engine {
     time: Time,
     schemas: SchemaTable,
     unfinished: Unfinished,
+    notes: Notes,
+    replay: Replay,
     counters: Counters,
     /// The number of readings, valid or not, plus null records. An invariant checks that it equals the sum of the outcome
     /// counters.
@@ -100,6 +105,8 @@ impl Engine {
             time: Time::new(),
             schemas: SchemaTable::default(),
             unfinished: Unfinished::default(),
+            notes: Notes::default(),
+            replay: Replay::default(),
             counters: Counters::default(),
             consumed: 0,
             committed: Totals::default(),
@@ -116,12 +123,19 @@ impl Engine {
     }
 
     /// All tables, in the order in which a commit writes them.
-    pub(crate) fn tables(&self) -> [&dyn Table; 5] {
-        [&self.series, self.alarms.subjects(), self.time.facts(), &self.schemas, &self.unfinished]
+    pub(crate) fn tables(&self) -> [&dyn Table; 6] {
+        [&self.series, self.alarms.subjects(), self.time.facts(), &self.schemas, &self.unfinished, &self.notes]
     }
 
-    fn tables_mut(&mut self) -> [&mut dyn Table; 5] {
-        [&mut self.series, self.alarms.subjects_mut(), self.time.facts_mut(), &mut self.schemas, &mut self.unfinished]
+    fn tables_mut(&mut self) -> [&mut dyn Table; 6] {
+        [
+            &mut self.series,
+            self.alarms.subjects_mut(),
+            self.time.facts_mut(),
+            &mut self.schemas,
+            &mut self.unfinished,
+            &mut self.notes,
+        ]
     }
 
     #[inline(always)]

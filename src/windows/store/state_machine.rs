@@ -3,8 +3,9 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use hotspare_types::alarm_event::{AlarmEvent, AlarmMatch, ReplayStage};
+use hotspare_types::alarm_event::AlarmEvent;
 use hotspare_types::release::{ReleaseRequest, Released};
+use hotspare_types::replay::{Deduplication, Destination, PublishedRecord, ReplayStage};
 use hotspare_types::state_machine::{
     AlarmCount, Arrival, Clock, DeviceReset, InputObservation, MachineSettings, SettingsChange, SettingsPlan,
     SettingsRequest, StateMachine, Summary,
@@ -94,7 +95,9 @@ impl StateMachine for Store {
     }
 
     fn uses_alarms(&self) -> bool {
-        self.semantics.has_alarms() || !self.engine.alarms().subjects().is_unused()
+        self.semantics.has_alarms()
+            || !self.engine.alarms().subjects().is_unused()
+            || self.has_notes(Destination::Alarms)
     }
 
     fn has_alarm_events(&self) -> bool {
@@ -107,10 +110,6 @@ impl StateMachine for Store {
 
     fn alarm_counts(&self) -> Vec<AlarmCount> {
         self.alarm_counts()
-    }
-
-    fn match_alarm(&self, raised: &AlarmEvent, stage: ReplayStage) -> AlarmMatch {
-        self.match_alarm(raised, stage)
     }
 
     fn seal(&mut self, epoch: Epoch, next_input: Offset) -> Batch {
@@ -278,10 +277,29 @@ impl StateMachine for Store {
             EntryKey::Fact(Fact::Release(_)) => return Some("release of a device".to_owned()),
             EntryKey::Fact(_) => return Some("clock of the partition".to_owned()),
             EntryKey::UnfinishedRecord => return Some("unfinished record".to_owned()),
+            EntryKey::Note(_) => return Some("note of a published record".to_owned()),
             EntryKey::Schema(_) => return Some("schema".to_owned()),
             EntryKey::Progress | EntryKey::Unknown => return None,
         };
         Some(format!("{kind} of device {device:?}, metric {metric:?}"))
+    }
+}
+
+impl Deduplication for Store {
+    fn note_published(&mut self, record: PublishedRecord<'_>, is_replicated: bool) {
+        self.engine.note_published(&self.semantics, record, is_replicated);
+    }
+
+    fn has_notes(&self, destination: Destination) -> bool {
+        self.engine.notes().has_any(destination)
+    }
+
+    fn set_replay_stage(&mut self, destination: Destination, stage: ReplayStage) -> bool {
+        self.engine.set_replay_stage(&self.semantics, destination, stage)
+    }
+
+    fn end_replay(&mut self) {
+        self.engine.end_replay();
     }
 }
 
@@ -361,10 +379,15 @@ impl MachineSettings for Semantics {
         }
     }
 
-    /// Returns a hash that identifies the output's window, and a version that orders that window's outputs: the reading count, or
-    /// `u64::MAX` for the final output.
-    fn identify_output(&self, value: &[u8]) -> Option<(u128, u64)> {
-        let key = OutputKey::of(self.output().format, value)?;
-        Some((xxh3_128(key.window.concat().as_bytes()), if key.is_final { u64::MAX } else { key.count }))
+    /// The version of an output is its count, or `u64::MAX` if it is final.
+    fn identify(&self, record: PublishedRecord<'_>) -> Option<(u128, u64)> {
+        match record.destination {
+            Destination::Outputs => {
+                let key = OutputKey::of(self.output().format, record.value?)?;
+                Some((xxh3_128(key.window.concat().as_bytes()), if key.is_final { u64::MAX } else { key.count }))
+            }
+            Destination::Alarms => Some((AlarmEvent::parse(record.value?)?.identity(), u64::MAX)),
+            Destination::DeadLetters => None,
+        }
     }
 }

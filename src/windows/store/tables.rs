@@ -5,6 +5,7 @@
 pub(crate) mod digest;
 pub(crate) mod facts;
 pub(crate) mod identities;
+pub(crate) mod notes;
 pub(crate) mod restore_buffer;
 pub(crate) mod schemas;
 pub(crate) mod series;

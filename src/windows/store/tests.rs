@@ -15,6 +15,7 @@ mod pages;
 mod pair;
 mod query;
 mod records;
+mod replay;
 mod scaling;
 
 use std::sync::Arc;

@@ -69,12 +69,7 @@ pub fn without_provisional(format: OutputFormat, output: &[u8]) -> Option<Vec<u8
 
 /// Reads the start and the end of the window of a final output. Returns `None` for any other bytes.
 pub fn final_bounds(format: OutputFormat, output: &[u8]) -> Option<(i64, i64)> {
-    let [_, start_ns] = OutputKey::of(format, output).filter(|key| key.is_final)?.window;
-    let field = |name| str::from_utf8(output).ok()?.split_once(name)?.1.split([',', 'i']).next()?.parse().ok();
-    if format == OutputFormat::Influx {
-        return i64::try_from(start_ns.parse::<i128>().ok()? / 1_000_000).ok().zip(field(" window_end_ms="));
-    }
-    field(",\"window_start_ms\":").zip(field(",\"window_end_ms\":"))
+    OutputKey::of(format, output).filter(|key| key.is_final)?.bounds(format, output)
 }
 
 /// Identifies one output among all outputs of a partition.
@@ -88,6 +83,21 @@ pub struct OutputKey<'a> {
 }
 
 impl<'a> OutputKey<'a> {
+    /// The start and the end of the window, given the output with this key.
+    pub(crate) fn bounds(&self, format: OutputFormat, output: &[u8]) -> Option<(i64, i64)> {
+        let [_, start_ns] = self.window;
+        let field = |name| str::from_utf8(output).ok()?.split_once(name)?.1.split([',', 'i']).next()?.parse().ok();
+        if format == OutputFormat::Influx {
+            return i64::try_from(start_ns.parse::<i128>().ok()? / 1_000_000).ok().zip(field(" window_end_ms="));
+        }
+        field(",\"window_start_ms\":").zip(field(",\"window_end_ms\":"))
+    }
+
+    /// The part of [`Self::window`] that all windows of one series and definition share.
+    pub(crate) fn series(&self) -> &'a str {
+        self.window[0].rsplit_once(",\"window_start_ms\":").map_or(self.window[0], |(series, _)| series)
+    }
+
     /// Returns `None` if the bytes are not an output in this format.
     pub fn of(format: OutputFormat, output: &'a [u8]) -> Option<Self> {
         let is_final = is_final(format, output)?;

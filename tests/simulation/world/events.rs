@@ -140,7 +140,11 @@ impl World {
 
     /// Adopts new input partitions, or retires a topic.
     pub(super) fn change_inputs(&self) {
-        let next = |host| Some((host, self.producers.inputs.next_operation(&self.seen(host)?, self.simulation.now())?));
+        let changelog = self.configs[0].topics.changelog();
+        let now = self.simulation.now();
+        let next = |host| {
+            Some((host, self.producers.inputs.next_operation(&self.seen(host)?, &self.kafka.lock(), changelog, now)?))
+        };
         if let Some((host, kind)) = self.shape.hosts().find_map(next) {
             self.ask(host, kind);
         }

@@ -103,6 +103,7 @@ fn unknown_versions_and_damaged_zone_data_are_refused() {
 
 #[test]
 fn folding_and_rebasing_keep_all_that_is_in_force() {
+    let early_winter = || Rules { version: 4, ..early_winter() };
     let first = Arc::new(switched(days("", Rules::default()), early_winter(), 10));
     let (mut folded, mut whole) = (Arc::clone(&first), Arc::clone(&first));
     for step in 0..160 {

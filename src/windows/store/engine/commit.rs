@@ -14,7 +14,7 @@ use crate::store::tables::digest::{Digest, EntryWriter};
 
 impl Engine {
     /// Builds the records of one transaction in a single pass over the changes. With `takes_outputs`, the final outputs move
-    /// into the result instead of being copied, so the caller must commit at once.
+    /// into the result instead of being copied, and a replay uses up its notes. So the caller must commit at once.
     pub(crate) fn batch(
         &mut self,
         semantics: &Semantics,
@@ -25,6 +25,18 @@ impl Engine {
     ) -> Batch {
         self.check_conservation();
         let mut written = std::mem::take(&mut self.open.written);
+        let outputs = Arc::make_mut(&mut written.outputs);
+        if takes_outputs {
+            std::mem::swap(outputs, &mut self.open.outputs);
+        } else {
+            outputs.copy_from(&self.open.outputs);
+        }
+        if semantics.emit() != Emit::Final {
+            emit_changes(self.series.touched(), semantics, self.partition, &self.open, self.unfinished.get(), outputs);
+        }
+        if takes_outputs {
+            self.deduplicate(semantics, outputs);
+        }
         let digest = self.encode_changes(Arc::make_mut(&mut written.entries));
         let progress = Progress {
             format: VERSION,
@@ -38,15 +50,6 @@ impl Engine {
             semantics_hash: semantics.hash(),
         };
         self.open.prepared = Some(progress.clone());
-        let outputs = Arc::make_mut(&mut written.outputs);
-        if takes_outputs {
-            std::mem::swap(outputs, &mut self.open.outputs);
-        } else {
-            outputs.copy_from(&self.open.outputs);
-        }
-        if semantics.emit() != Emit::Final {
-            emit_changes(self.series.touched(), semantics, self.partition, &self.open, self.unfinished.get(), outputs);
-        }
         Arc::make_mut(&mut written.alarms).copy_from(&self.open.alarms);
         self.open.written = written.clone();
         Batch { buffers: written, dead_letters: self.open.dead_letters.clone(), progress }

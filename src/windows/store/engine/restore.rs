@@ -5,8 +5,8 @@ use hotspare_readings::Identity;
 
 use super::{Engine, Totals};
 use crate::changelog::{
-    ChangelogError, EntryKey, Progress, SeriesKey, UnfinishedRecord, decode_log_time, decode_series, decode_subject,
-    log_time_value,
+    ChangelogError, EntryKey, NoteKey, Progress, SeriesKey, UnfinishedRecord, decode_log_time, decode_series,
+    decode_subject, log_time_value, strip_version,
 };
 use crate::settings::Semantics;
 use crate::store::RestoreOutcome;
@@ -29,6 +29,11 @@ impl Engine {
         match entry {
             EntryKey::UnfinishedRecord => {
                 self.unfinished.replace(value.map(|value| UnfinishedRecord::decode(key, value)).transpose()?);
+            }
+            EntryKey::Note(NoteKey::Run(run)) => self.notes.runs.put(run, log_time()?, &mut self.open),
+            EntryKey::Note(NoteKey::Alarm(alarm)) => {
+                let event = value.map(|value| strip_version(key, value)).transpose()?;
+                self.notes.alarms.put(alarm, event.map(Vec::from), &mut self.open);
             }
             EntryKey::Schema(id) => self.schemas.put(id, value),
             EntryKey::Fact(fact) => self.time.facts_mut().change(fact, log_time()?, &mut self.open),

@@ -281,7 +281,7 @@ impl Subjects {
     }
 
     /// The key, the committed value and the current value of each changed subject.
-    fn changes(&self) -> impl Iterator<Item = (SubjectKey<'_>, [Option<&Subject>; 2])> {
+    pub(crate) fn changes(&self) -> impl Iterator<Item = (SubjectKey<'_>, [Option<&Subject>; 2])> {
         self.changed.iter().enumerate().map(|(number, (id, old))| {
             if let Some((upcoming, _)) = self.changed.get(number + SERIES_AHEAD) {
                 prefetch(&self.slots[upcoming.index()]);

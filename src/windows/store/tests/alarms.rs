@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use hotspare_types::alarm_event::AlarmMatch::{Open, Orphaned, Undecided};
-use hotspare_types::alarm_event::{AlarmEvent, ReplayStage};
+use hotspare_types::alarm_event::AlarmEvent;
 use hotspare_types::release::{DeviceMove, NameHash, ReleaseKind, ReleaseRequest};
+use hotspare_types::replay::ReplayStage;
 use hotspare_types::state_machine::{Arrival, DeviceReset, StateMachine};
 use hotspare_types::{Epoch, Offset, OperationId, PartitionId};
 use proptest::prelude::*;
@@ -14,6 +14,7 @@ use super::pair::Pair;
 use super::{BASE_MS, MINUTE_MS, Record, reading, semantics, store};
 use crate::changelog::Progress;
 use crate::settings::Semantics;
+use crate::store::engine::replay::AlarmMatch::{Open, Orphaned, Undecided};
 use crate::store::{Batch, Query, QueryKind, Store};
 
 const HIGH: &str = "[[alarm]]\nname = 'high'\nmetrics = ['a']\nraise = 'value > 5'\n";
@@ -130,7 +131,11 @@ fn an_alarm_of_a_lost_commit_is_orphaned_once_the_replay_cannot_raise_it() {
     ] {
         let (_, restored) = replay(readings);
         let stages = [ReplayStage::Input, ReplayStage::Timers, ReplayStage::Done];
-        assert_eq!(stages.map(|stage| restored.match_alarm(&raised, stage)), wanted, "{readings:?}");
+        assert_eq!(
+            stages.map(|stage| restored.engine.match_alarm(restored.semantics(), &raised, stage)),
+            wanted,
+            "{readings:?}"
+        );
     }
     let cleared = AlarmEvent::parse(&raised.cleared_by_restore(text)).unwrap();
     assert!(cleared.is_cleared_by_restore() && cleared.id == raised.id);

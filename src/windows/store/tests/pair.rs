@@ -46,6 +46,11 @@ impl Pair {
     pub(super) fn commit(&mut self) -> Batch {
         let batch = self.active.batch(Epoch(1), Offset(self.cost.records.try_into().unwrap()));
         self.active.committed();
+        self.replicate(&batch);
+        batch
+    }
+
+    pub(super) fn replicate(&mut self, batch: &Batch) {
         self.cost.active_steps += STEPS.take();
         self.cost.outputs += batch.outputs().len();
         for entry in batch.entries() {
@@ -57,6 +62,5 @@ impl Pair {
         self.standby.apply_changelog(Progress::key(), Some(&batch.progress.encode())).unwrap();
         self.cost.standby_steps += STEPS.take();
         assert_eq!(self.standby.digest(), batch.progress.digest);
-        batch
     }
 }

@@ -1,0 +1,124 @@
+//! Leads the state through the stages of a replay, for each topic that is ahead of it.
+
+use hotspare_kafka::Topic;
+use hotspare_system::wall_clock_ms;
+use hotspare_types::Offset;
+use hotspare_types::changelog::Unnoted;
+use hotspare_types::replay::ReplayStage;
+use hotspare_types::state_machine::{Clock, StateMachine};
+
+use super::{Publisher, TopicPublisher};
+use crate::audit::destination;
+
+/// Bounds how long an alarm of a lost commit stays undecided.
+const AHEAD_FOR_MAX_MS: i64 = 2 * 86_400_000;
+/// Limits the size of the receipts, which every progress record includes.
+const ABANDONED_MAX: usize = 4;
+
+impl Publisher {
+    /// The next records that the state has to note.
+    pub(crate) fn unnoted(&self) -> Option<(Topic, Unnoted)> {
+        self.topics.iter().find_map(|own| Some((own.topic, own.unnoted()?.clone())))
+    }
+
+    /// Takes effect with the next commit.
+    pub(crate) fn set_unnoted(&mut self, topic: Topic, unnoted: &Unnoted) {
+        if let Some(own) = self.topics.iter_mut().find(|own| own.topic == topic) {
+            own.receipt.unnoted = Some(unnoted.clone());
+        }
+    }
+
+    /// Whether the input or only the timers are being replayed at this input offset, if the topic is ahead of the state.
+    pub(crate) fn replay_stage(&self, topic: Topic, next_input: Offset) -> Option<ReplayStage> {
+        self.topics.iter().find(|own| own.topic == topic)?.stage?;
+        Some(if next_input < self.replay_end { ReplayStage::Input } else { ReplayStage::Timers })
+    }
+
+    /// Tells the state how far the replay has come. Returns whether the state needs a commit for that.
+    pub(crate) fn advance_replay(&mut self, state: &mut impl StateMachine, next_input: Offset) -> bool {
+        if self.topics.iter().all(|own| own.stage.is_none()) {
+            return false;
+        }
+        let clock = state.clock();
+        let before_ms = std::mem::replace(&mut self.waited_until_ms, clock.waited_until_ms);
+        // Cap the step, because a larger jump may be an outage, which pauses the timers.
+        let waited_ms = clock.waited_until_ms.saturating_sub(before_ms).clamp(0, 2 * clock.step_ms);
+        // Without timers there is no wait after the replay, and producers may yet repeat what the input has lost.
+        let has_read = next_input > self.replay_end || (next_input == self.replay_end && clock.is_used);
+        let is_caught_up = has_read && !clock.has_overdue_timers;
+        let mut needs_commit = false;
+        for own in &mut self.topics {
+            let Some(before) = own.stage else { continue };
+            let stage = match own.unnoted() {
+                Some(unnoted) if unnoted.voids_notes => ReplayStage::Void,
+                Some(_) => ReplayStage::Noting,
+                None if own.receipt.ahead_from.is_none() => ReplayStage::Void,
+                None if is_caught_up => {
+                    own.receipt.ahead_for_ms = (own.receipt.ahead_for_ms - waited_ms).max(0);
+                    if own.receipt.ahead_for_ms > 0 && clock.is_used { ReplayStage::Timers } else { ReplayStage::Done }
+                }
+                None if matches!(before, ReplayStage::Timers | ReplayStage::Done) => before,
+                None => ReplayStage::Input,
+            };
+            own.stage = Some(stage);
+            needs_commit |= state.set_replay_stage(destination(own.topic), stage);
+        }
+        needs_commit
+    }
+
+    /// Call it when a batch is sealed.
+    pub(super) fn end_finished_replays(&mut self, state: &impl StateMachine) {
+        for own in &mut self.topics {
+            if own.stage.is_some() && own.unnoted().is_none() && !state.has_notes(destination(own.topic)) {
+                own.stage = None;
+                own.receipt.ahead_from = None;
+                own.receipt.unnoted = None;
+                own.receipt.ahead_for_ms = 0;
+            }
+        }
+    }
+}
+
+impl TopicPublisher {
+    fn unnoted(&self) -> Option<&Unnoted> {
+        self.receipt.unnoted.as_ref().filter(|unnoted| !unnoted.offsets.is_empty() || unnoted.voids_notes)
+    }
+
+    /// Continues the replay of an earlier tenure, in a topic with this end.
+    pub(super) fn resume_replay(&mut self, end: Offset) {
+        let Some(from) = self.receipt.ahead_from else { return };
+        match &mut self.receipt.unnoted {
+            None => self.receipt.unnoted = Some(Unnoted { offsets: from..end, ..Unnoted::default() }),
+            Some(unnoted) if end < unnoted.offsets.end => {
+                unnoted.offsets = from..end;
+                unnoted.voids_notes = true;
+            }
+            Some(_) => {}
+        }
+    }
+
+    /// The topic has records of lost commits between the receipt and `end`.
+    pub(super) fn begin_replay(&mut self, end: Offset, mut producers: Vec<i64>, clock: Clock) {
+        let unfinished = self.unnoted().cloned();
+        let receipt = &mut self.receipt;
+        let offsets = receipt.from..end;
+        producers.dedup();
+        receipt.ahead_from.get_or_insert(receipt.from);
+        receipt.unnoted = Some(match unfinished {
+            Some(unnoted) => Unnoted { offsets: unnoted.offsets.start..end, producers: Vec::new(), ..unnoted },
+            None => {
+                let after_hash = (receipt.records > 0).then_some(receipt.last_hash);
+                Unnoted { offsets: offsets.clone(), producers, after_hash, voids_notes: false }
+            }
+        });
+        if !clock.is_used || self.topic == Topic::DeadLetters {
+            return;
+        }
+        // A replayed reading starts its series' silence again, so a timer of those commits can fire a second time after the replay.
+        // It has waited for at most the age of the state.
+        let lost_ms = wall_clock_ms().saturating_sub(clock.waited_until_ms).clamp(0, AHEAD_FOR_MAX_MS);
+        receipt.ahead_for_ms = receipt.ahead_for_ms.max(lost_ms + 4 * clock.step_ms + clock.tolerance_ms);
+        receipt.abandoned.push(offsets);
+        receipt.abandoned.drain(..receipt.abandoned.len().saturating_sub(ABANDONED_MAX));
+    }
+}

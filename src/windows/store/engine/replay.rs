@@ -1,0 +1,168 @@
+//! Keeps a restored state from publishing again what its lost commits have published.
+//!
+//! A note goes when the replay has produced its record. What remains can only be repeated by a timer.
+
+mod alarms;
+
+use std::sync::Arc;
+
+use hotspare_types::batch::Records;
+use hotspare_types::record::DeadLetter;
+use hotspare_types::replay::{Destination, PublishedRecord, ReplayStage};
+use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
+
+#[cfg(test)]
+pub(crate) use self::alarms::AlarmMatch;
+use super::Engine;
+use crate::changelog::RunKey;
+use crate::settings::Semantics;
+use crate::store::tables::notes::Notes;
+use crate::window::{OutputFormat, OutputKey};
+
+/// How many notes of a kind one commit drops or judges beyond those that its records concern.
+const SLICE_MAX: usize = 1_000;
+
+/// What only the active knows of a replay.
+#[derive(Debug, Default)]
+pub(super) struct Replay {
+    /// By destination.
+    stages: [Option<ReplayStage>; 3],
+    review: alarms::Review,
+}
+
+/// The position of a record that belongs to no sequence.
+fn single(destination: Destination, hash: u128) -> RunKey {
+    RunKey { destination, sequence: hash.to_be_bytes(), first: 0 }
+}
+
+struct OutputPositions {
+    /// The place of the final output among the adjacent windows of the same series and length.
+    of_final: RunKey,
+    /// The run of the window's other outputs, whose positions are their counts.
+    of_counts: RunKey,
+    /// `None` for the final output.
+    count: Option<i64>,
+}
+
+impl OutputPositions {
+    fn of(format: OutputFormat, output: &[u8]) -> Option<Self> {
+        let key = OutputKey::of(format, output)?;
+        let (start_ms, end_ms) = key.bounds(format, output)?;
+        let length_ms = end_ms.checked_sub(start_ms)?.max(1);
+        let series = xxh3_128(key.series().as_bytes());
+        let sequence = |time_ms: i64, seed| {
+            let times = [length_ms, time_ms].map(i64::to_be_bytes);
+            single(Destination::Outputs, series ^ xxh3_128_with_seed(times.as_flattened(), seed))
+        };
+        Some(Self {
+            of_final: RunKey { first: start_ms.div_euclid(length_ms), ..sequence(start_ms.rem_euclid(length_ms), 0) },
+            of_counts: sequence(start_ms, 1),
+            count: if key.is_final { None } else { Some(key.count.try_into().ok()?) },
+        })
+    }
+}
+
+fn letter_position(letter: &DeadLetter) -> RunKey {
+    let destination = Destination::DeadLetters;
+    let record = PublishedRecord {
+        destination,
+        key: letter.key.as_deref(),
+        value: letter.value.as_deref(),
+        headers: &letter.headers,
+    };
+    single(destination, record.hash().into())
+}
+
+impl Engine {
+    pub(crate) fn notes(&self) -> &Notes {
+        &self.notes
+    }
+
+    pub(crate) fn note_published(&mut self, semantics: &Semantics, record: PublishedRecord<'_>, is_replicated: bool) {
+        if !is_replicated && !Destination::ALL.into_iter().any(|destination| self.notes.has_any(destination)) {
+            self.notes.is_local = true;
+        }
+        self.open.has_clock_changes = true;
+        let value = record.value.unwrap_or_default();
+        match record.destination {
+            Destination::Outputs => self.note_output(semantics, value),
+            Destination::Alarms => self.note_event(value),
+            Destination::DeadLetters => {
+                self.notes.insert(single(record.destination, record.hash().into()), &mut self.open)
+            }
+        }
+    }
+
+    fn note_output(&mut self, semantics: &Semantics, output: &[u8]) {
+        let Some(found) = OutputPositions::of(semantics.output().format, output) else { return };
+        let noted = self.notes.runs.get(&found.of_counts).copied();
+        if let Some(count) = found.count {
+            return self.notes.runs.put(found.of_counts, Some(count.max(noted.unwrap_or(0))), &mut self.open);
+        }
+        self.notes.insert(found.of_final, &mut self.open);
+        if noted.is_some() {
+            self.notes.runs.put(found.of_counts, None, &mut self.open);
+        }
+    }
+
+    /// Whether this output, or a newer one of its window, is published.
+    fn take_output(&mut self, semantics: &Semantics, output: &[u8]) -> bool {
+        let Some(found) = OutputPositions::of(semantics.output().format, output) else { return false };
+        if let Some(&noted) = self.notes.runs.get(&found.of_counts) {
+            if found.count.is_some_and(|count| count <= noted) {
+                return true;
+            }
+            self.notes.runs.put(found.of_counts, None, &mut self.open);
+        }
+        match found.count {
+            Some(_) => self.notes.contains(found.of_final),
+            None => self.notes.take(found.of_final, &mut self.open),
+        }
+    }
+
+    fn take_letter(&mut self, letter: &DeadLetter) -> bool {
+        let mut take = |form: &DeadLetter| self.notes.take(letter_position(form), &mut self.open);
+        take(letter) || letter.shorter_forms().iter().any(take)
+    }
+
+    pub(crate) fn set_replay_stage(
+        &mut self,
+        semantics: &Semantics,
+        destination: Destination,
+        stage: ReplayStage,
+    ) -> bool {
+        self.replay.stages[destination as usize] = Some(stage);
+        let has_stale_runs =
+            matches!(stage, ReplayStage::Done | ReplayStage::Void) && self.notes.runs_of(destination).next().is_some();
+        has_stale_runs || (destination == Destination::Alarms && self.next_to_review(semantics, stage).is_some())
+    }
+
+    pub(crate) fn end_replay(&mut self) {
+        self.replay = Replay::default();
+        if self.notes.is_local {
+            self.notes = Notes::default();
+        }
+    }
+
+    /// Removes from the batch what is already published, and does one slice of the work that the notes need.
+    pub(super) fn deduplicate(&mut self, semantics: &Semantics, outputs: &mut Records) {
+        for (destination, stage) in Destination::ALL.into_iter().zip(self.replay.stages) {
+            let Some(stage) = stage.filter(|_| self.notes.has_any(destination)) else { continue };
+            match destination {
+                Destination::Alarms => self.deduplicate_events(semantics, stage),
+                _ if stage == ReplayStage::Void => {}
+                Destination::Outputs => outputs.retain(|output| !self.take_output(semantics, output.value)),
+                Destination::DeadLetters => {
+                    let mut letters = std::mem::take(&mut self.open.dead_letters);
+                    letters.retain(|letter: &Arc<DeadLetter>| !self.take_letter(letter));
+                    self.open.dead_letters = letters;
+                }
+            }
+            if matches!(stage, ReplayStage::Done | ReplayStage::Void) {
+                for run in Vec::from_iter(self.notes.runs_of(destination).take(SLICE_MAX)) {
+                    self.notes.runs.put(run, None, &mut self.open);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Clears the alarms that lost commits have raised, unless the replay raises them again. SEMANTICS 11.
+
+use std::collections::BTreeSet;
+
+use hotspare_types::alarm_event::AlarmEvent;
+use hotspare_types::replay::{Destination, ReplayStage};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{Engine, SLICE_MAX, single};
+use crate::alarms::{Kind, SubjectKey};
+use crate::changelog::AlarmKey;
+use crate::settings::Semantics;
+
+/// What a restored state knows of an alarm that is open in the topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AlarmMatch {
+    /// It is open in the state too, which will clear it.
+    Open,
+    /// The state may yet raise it, or its cause may still hold.
+    Undecided,
+    /// The state will neither raise nor clear it.
+    Orphaned,
+}
+
+/// What the verdict on an alarm depends on, apart from its subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Grounds {
+    stage: ReplayStage,
+    is_history: bool,
+    settings_hash: u64,
+}
+
+/// One pass over all undecided alarms. It starts again when the grounds change.
+#[derive(Debug, Default)]
+pub(super) struct Review {
+    grounds: Option<Grounds>,
+    next: Option<AlarmKey>,
+}
+
+fn key_of(event: &AlarmEvent) -> AlarmKey {
+    AlarmKey { device: xxh3_64(event.device.as_bytes()), id: xxh3_64(event.id.as_bytes()) }
+}
+
+impl Engine {
+    pub(super) fn note_event(&mut self, text: &[u8]) {
+        let Some(event) = AlarmEvent::parse(text) else { return };
+        self.notes.insert(single(Destination::Alarms, event.identity()), &mut self.open);
+        self.notes.alarms.put(key_of(&event), event.is_raised().then(|| text.to_vec()), &mut self.open);
+        self.open.bytes += text.len();
+    }
+
+    pub(super) fn next_to_review(&mut self, semantics: &Semantics, stage: ReplayStage) -> Option<AlarmKey> {
+        let grounds = Some(Grounds { stage, is_history: self.time.is_history(), settings_hash: semantics.hash() });
+        if self.replay.review.grounds != grounds {
+            self.replay.review = Review { grounds, next: self.notes.alarms.keys_from(AlarmKey::default()).next() };
+        }
+        self.replay.review.next
+    }
+
+    /// The `cleared` events precede those of the batch, which may raise a successor.
+    pub(super) fn deduplicate_events(&mut self, semantics: &Semantics, stage: ReplayStage) {
+        if stage == ReplayStage::Noting {
+            // The `cleared` event of an alarm may be among the records that are still to come.
+            return;
+        }
+        let mut events = std::mem::take(&mut self.open.alarms);
+        events.retain(|event| stage == ReplayStage::Void || !self.take_event(event.value));
+        for key in self.alarms_to_judge(semantics, stage) {
+            self.judge_alarm(semantics, key, stage);
+        }
+        for event in events.outputs() {
+            self.open.alarms.put(event.key, |text| text.extend_from_slice(event.value));
+        }
+    }
+
+    /// Whether this event is published. Its alarm is no longer undecided, because the state has it.
+    fn take_event(&mut self, text: &[u8]) -> bool {
+        let Some(event) = AlarmEvent::parse(text) else { return false };
+        let is_open_in_topic = self.notes.alarms.get(&key_of(&event)).is_some();
+        self.notes.alarms.put(key_of(&event), None, &mut self.open);
+        let is_noted = self.notes.take(single(Destination::Alarms, event.identity()), &mut self.open);
+        is_noted || (is_open_in_topic && event.is_raised())
+    }
+
+    /// The undecided alarms of the devices in the batch, and the next slice of the review.
+    fn alarms_to_judge(&mut self, semantics: &Semantics, stage: ReplayStage) -> BTreeSet<AlarmKey> {
+        let mut keys = BTreeSet::new();
+        if let Some(first) = self.next_to_review(semantics, stage) {
+            let mut rest = self.notes.alarms.keys_from(first);
+            keys.extend(rest.by_ref().take(SLICE_MAX));
+            self.replay.review.next = rest.next();
+        }
+        for (subject, _) in self.alarms.subjects().changes() {
+            let device = xxh3_64(subject.device.as_bytes());
+            keys.extend(self.notes.alarms.keys_from(AlarmKey { device, id: 0 }).take_while(|key| key.device == device));
+        }
+        keys
+    }
+
+    fn judge_alarm(&mut self, semantics: &Semantics, key: AlarmKey, stage: ReplayStage) {
+        if stage != ReplayStage::Void
+            && let Some(text) = self.notes.alarms.get(&key)
+            && let Some(raised) = AlarmEvent::parse(text)
+        {
+            match self.match_alarm(semantics, &raised, stage) {
+                AlarmMatch::Undecided => return,
+                AlarmMatch::Open => {}
+                AlarmMatch::Orphaned => {
+                    self.open
+                        .alarms
+                        .put(raised.device.as_bytes(), |cleared| cleared.extend(raised.cleared_by_restore(text)));
+                }
+            }
+        }
+        self.notes.alarms.put(key, None, &mut self.open);
+    }
+
+    pub(crate) fn match_alarm(&self, semantics: &Semantics, raised: &AlarmEvent, stage: ReplayStage) -> AlarmMatch {
+        let key = SubjectKey { device: &raised.device, metric: raised.metric.as_deref() };
+        let subjects = self.alarms().subjects();
+        let subject = subjects.look_up(key).and_then(|id| subjects.get(id)).map(|(_, subject)| subject);
+        let open = subject.and_then(|it| it.event(key, it.open_alarms().find(|alarm| *alarm.rule == raised.alarm)?));
+        if open.is_some_and(|event| u128::from_str_radix(&raised.id, 16) == Ok(event.id(self.partition()))) {
+            return AlarmMatch::Open;
+        }
+        let has_successor = open.is_some_and(|event| event.raised_ms >= raised.raised_ms);
+        // A replayed reading can arrive long after it was sent, so its own time must be later too.
+        let is_heard = subject.and_then(|it| Some(it.followed?.time_ms.min(it.active_ms))) > Some(raised.raised_ms);
+        let is_orphaned = match (semantics.alarms().rule(&raised.alarm).map(|rule| rule.kind), stage) {
+            // Wait, because delivery treats any event without `history` as the end of the history.
+            _ if self.time().is_history() => false,
+            (_, ReplayStage::Done) => true,
+            (Some(Kind::Silence), _) | (Some(Kind::Readings), ReplayStage::Timers) => has_successor || is_heard,
+            (_, ReplayStage::Timers) => has_successor,
+            // Event time can go backwards, so the remaining input may still raise this alarm.
+            _ => false,
+        };
+        if is_orphaned { AlarmMatch::Orphaned } else { AlarmMatch::Undecided }
+    }
+}

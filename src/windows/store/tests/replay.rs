@@ -1,0 +1,109 @@
+//! A state that is a day old publishes nothing twice, and its notes stay small.
+
+use hotspare_types::alarm_event::AlarmEvent;
+use hotspare_types::replay::{Deduplication, Destination, PublishedRecord, ReplayStage};
+use hotspare_types::state_machine::StateMachine;
+
+use super::pair::Pair;
+use super::*;
+use crate::changelog::kind;
+
+const DAY: i64 = 24 * 60;
+const OFFLINE: &str = "[[alarm]]\nname = 'offline'\nsilent = '2h'\n";
+
+type Published = Vec<(Destination, Vec<u8>)>;
+
+/// Seals the open batch. Returns what it publishes.
+fn commit(pair: &mut Pair, stage: ReplayStage) -> Published {
+    for destination in Destination::ALL {
+        pair.active.set_replay_stage(destination, stage);
+    }
+    let batch = pair.active.seal(Epoch(1), Offset(0));
+    pair.replicate(&batch);
+    let outputs = batch.outputs().map(|output| (Destination::Outputs, output.value.to_vec()));
+    outputs.chain(batch.alarms().map(|event| (Destination::Alarms, event.value.to_vec()))).collect()
+}
+
+fn fail_over(pair: &mut Pair) {
+    pair.active.end_replay();
+    std::mem::swap(&mut pair.active, &mut pair.standby);
+}
+
+/// Three devices send every ten minutes, and every commit is followed by a failover.
+fn read_a_day(pair: &mut Pair) -> Published {
+    let mut published = Vec::new();
+    for minute in (0..DAY).step_by(10) {
+        for device in ["a", "b", "c"] {
+            pair.active.apply(&reading(device, minute, "1").borrowed(0));
+        }
+        published.extend(commit(pair, ReplayStage::Input));
+        fail_over(pair);
+    }
+    published
+}
+
+fn wait_until(pair: &mut Pair, minute: i64) -> Published {
+    pair.active.raise_log_time(BASE_MS + minute * MINUTE_MS, usize::MAX);
+    commit(pair, ReplayStage::Timers)
+}
+
+fn restored(settings: &Arc<Semantics>, published: &Published) -> Pair {
+    let mut pair = Pair::new(settings);
+    for (destination, value) in published {
+        let record = PublishedRecord { destination: *destination, key: None, value: Some(value), headers: &[] };
+        pair.active.note_published(record, true);
+    }
+    assert_eq!(commit(&mut pair, ReplayStage::Noting), []);
+    fail_over(&mut pair);
+    pair
+}
+
+fn notes(pair: &Pair) -> usize {
+    let mut count = 0;
+    pair.standby
+        .for_each_entry(|key, _| count += usize::from(matches!(key[0], kind::PUBLISHED_RUN | kind::UNDECIDED_ALARM)));
+    count
+}
+
+#[test]
+fn a_day_of_windows_takes_few_notes_and_the_replay_and_its_timers_use_them_up() {
+    for (window, runs) in [("size = '10m'", 1), ("kind = 'hopping'\nsize = '1h'\nadvance = '20m'", 3)] {
+        for output in ["format = 'influx'", "format = 'connect'", "emit = 'changes'", "emit = 'on_time'"] {
+            let settings = semantics(&format!("[window]\n{window}\nidle_close = '1h'\n[output]\n{output}\n{OFFLINE}"));
+            let mut lost = Pair::new(&settings);
+            let published = [read_a_day(&mut lost), wait_until(&mut lost, DAY + 180)].concat();
+            let mut pair = restored(&settings, &published);
+            assert_eq!((published.len() > 200, notes(&pair)), (true, 3 * (runs + 2)), "{window} {output}");
+            assert_eq!([read_a_day(&mut pair), wait_until(&mut pair, DAY + 180)].concat(), []);
+            assert_eq!(notes(&pair), 0);
+        }
+    }
+}
+
+#[test]
+fn a_window_that_the_lost_commits_have_left_out_is_published() {
+    let settings = semantics("");
+    let mut published = read_a_day(&mut Pair::new(&settings));
+    let missing = published.remove(30);
+    assert_eq!(read_a_day(&mut restored(&settings, &published)), [missing]);
+}
+
+#[test]
+fn alarms_that_the_state_never_raises_are_cleared_once_and_in_slices() {
+    let settings = semantics(OFFLINE);
+    let mut lost = Pair::new(&settings);
+    (0..2_500).for_each(|device| lost.active.apply(&reading(&format!("d{device}"), 0, "1").borrowed(0)));
+    let published = wait_until(&mut lost, 180);
+    for (stage, wanted) in [(ReplayStage::Done, [1_000, 1_000, 499, 0]), (ReplayStage::Void, [0; 4])] {
+        let mut pair = restored(&settings, &published);
+        assert_eq!(commit(&mut pair, ReplayStage::Timers), []);
+        pair.active.apply(&reading("d7", 200, "1").borrowed(0));
+        let [(_, heard)] = &commit(&mut pair, ReplayStage::Timers)[..] else { panic!("one event") };
+        assert!(AlarmEvent::parse(heard).is_some_and(|event| event.is_cleared_by_restore() && event.device == "d7"));
+        for count in wanted {
+            fail_over(&mut pair);
+            assert_eq!(commit(&mut pair, stage).len(), count);
+        }
+        assert_eq!(notes(&pair), 0);
+    }
+}
