@@ -256,7 +256,8 @@ pub fn broker() -> Arc<Mutex<Kafka>> {
 pub fn committed(kafka: &Mutex<Kafka>, topic: &str) -> Vec<String> {
     let mut kafka = kafka.lock();
     kafka.write_markers();
-    let (found, _) = kafka.fetch(topic, 0, 0, Isolation::Committed, usize::MAX).expect("it is there");
+    let start = kafka.bounds(topic, 0).expect("it is there").start;
+    let (found, _) = kafka.fetch(topic, 0, start, Isolation::Committed, usize::MAX).expect("it is there");
     let text = |record: &NewRecord| String::from_utf8_lossy(record.value.as_deref().unwrap_or_default()).into_owned();
     found.iter().filter_map(|entry| entry.data()).map(text).collect()
 }

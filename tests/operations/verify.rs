@@ -193,7 +193,6 @@ impl Partition {
     }
 
     fn reseed(&mut self, moves_input: bool) {
-        self.origin.semantics = self.store.semantics().serialized();
         self.origin.begun_anew_at = if moves_input { u64::MAX } else { 0 };
         let limits = Limits { entries: 1, bytes: 1000 };
         let progress = reseed_offline(&self.log, &self.store, self.origin.clone(), limits).unwrap();
@@ -348,7 +347,7 @@ fn replicas_and_verify_follow_more_than_a_hundred_changes() {
         partition.configure(&format!("grace = \"{seconds}s\"\n"));
         partition.feed(1);
     }
-    partition.assert_verified(75..130);
+    partition.assert_verified(29..130);
     // A standby begins with the first settings, a restored replica with the newest.
     for settings in [partition.config.semantics(), partition.store.semantics()] {
         let mut replica = Replica::new(Store::new(Arc::clone(settings), P0), Offset(0));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use hotspare_kafka::{CommitResult, Topic};
 use hotspare_readings::InputRecord;
 use hotspare_replica::machine::{FollowError, Replica, SyncState};
+use hotspare_types::changelog::SETTINGS_KEY;
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::Progress;
 use hotspare_windows::settings::Semantics;
@@ -34,7 +35,7 @@ impl Pair {
         Self { active: replica(), standby: replica(), log: Vec::new(), inputs: 0 }
     }
 
-    /// Commits one reading per device and returns the changelog records.
+    /// Commits one reading per device and returns the changelog records, without the settings.
     fn commit(&mut self, devices: &[&str]) -> Vec<Record> {
         for device in devices {
             let value = format!("{{\"device_id\":\"{device}\",\"ts\":{BASE_MS},\"a\":{}}}", self.inputs);
@@ -51,7 +52,7 @@ impl Pair {
         let transaction = self.active.transaction(Epoch(1), Offset(self.inputs));
         let messages = transaction.messages().into_iter().filter(|message| message.topic == Topic::Changelog);
         let records = messages.map(|message| (message.key.unwrap().to_vec(), message.value.map(<[u8]>::to_vec)));
-        let records: Vec<Record> = records.collect();
+        let records: Vec<Record> = records.filter(|(key, _)| key != SETTINGS_KEY).collect();
         self.log.extend_from_slice(&records);
         let changelog_next = Offset(i64::try_from(self.log.len()).unwrap());
         self.active.committed(&transaction, CommitResult { changelog_next });

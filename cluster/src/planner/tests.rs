@@ -103,7 +103,7 @@ impl World {
                 return (*id, NodeFacts { liveness: sim.liveness, ..NodeFacts::default() });
             }
             let facts = NodeFacts {
-                report_age_ms: 0,
+                report_age_ms: 5,
                 liveness: sim.liveness,
                 shut_down: Default::default(),
                 incarnation: Some(sim.incarnation),

@@ -43,9 +43,7 @@ impl Publisher {
         let before_ms = std::mem::replace(&mut self.waited_until_ms, clock.waited_until_ms);
         // Cap the step, because a larger jump may be an outage, which pauses the timers.
         let waited_ms = clock.waited_until_ms.saturating_sub(before_ms).clamp(0, 2 * clock.step_ms);
-        // Without timers there is no wait after the replay, and producers may yet repeat what the input has lost.
-        let has_read = next_input > self.replay_end || (next_input == self.replay_end && clock.is_used);
-        let is_caught_up = has_read && !clock.has_overdue_timers;
+        let is_caught_up = next_input >= self.replay_end && !clock.has_overdue_timers;
         let mut needs_commit = false;
         for own in &mut self.topics {
             let Some(before) = own.stage else { continue };

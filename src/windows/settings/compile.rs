@@ -51,6 +51,19 @@ impl Compiler {
     }
 }
 
+impl Semantics {
+    /// Compiles a JSON object with the members `input`, `window`, `output` and `alarm`. Errors are as for
+    /// [`Semantics::from_toml`].
+    pub fn from_json(tables: Value) -> Result<Self, Vec<SemanticsError>> {
+        Compiler::default().compile_json(tables)
+    }
+
+    /// Like [`Self::from_json`], but shares the work with the other partitions of the node.
+    pub(crate) fn compile_requested(&self, json: &str) -> Option<Self> {
+        self.compiler.compile_json(json.parse().ok()?).ok()
+    }
+}
+
 impl Tables {
     pub(super) fn compile(&self) -> Result<Semantics, Vec<SemanticsError>> {
         Compiler::default().compile(self)

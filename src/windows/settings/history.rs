@@ -8,8 +8,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::lineage::{CHANGES_MAX, TEXT_BYTES_MAX};
 use super::{Change, Emit, Semantics};
+
+/// The maximum number of settings changes that the serialized history lists. Older releases (format level 4) refuse longer lists.
+pub(super) const CHANGES_MAX: usize = 100;
+/// A longer text keeps fewer changes, because it must fit in a record and each change can hold schemas.
+pub(super) const TEXT_BYTES_MAX: usize = 256 << 10;
 
 /// The settings before a change.
 #[derive(Clone, Debug, Serialize, Deserialize)]

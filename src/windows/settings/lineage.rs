@@ -14,16 +14,13 @@ use serde_json::{Map, Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::eras::EraTables;
+use super::history::{CHANGES_MAX, TEXT_BYTES_MAX};
 use super::tables::TABLES;
 use super::window::{GraceEra, ZoneEra};
 use super::{Change, Compiler, GivenUp, Predecessor, Semantics, Switch};
 
-/// The maximum number of settings changes that the serialized history lists. Older releases (format level 4) refuse longer lists.
-pub(super) const CHANGES_MAX: usize = 100;
 /// The number of recent settings changes that stay listed when the older ones are compacted into a `Summary`.
 const CHANGES_KEPT: usize = 50;
-/// A longer text keeps fewer changes, because it must fit in a record and each change can hold schemas.
-pub(super) const TEXT_BYTES_MAX: usize = 256 << 10;
 
 type JsonObject = Map<String, Value>;
 

@@ -5,9 +5,7 @@ use hotspare_types::units::Timespan;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{
-    AlarmSection, Compiler, InputSection, InputStart, OutputSection, Semantics, SemanticsError, WindowsSection,
-};
+use super::{AlarmSection, InputSection, InputStart, OutputSection, Semantics, SemanticsError, WindowsSection};
 
 /// The names of the tables that determine results.
 pub(super) const TABLES: [&str; 4] = ["input", "window", "output", "alarm"];
@@ -155,17 +153,6 @@ impl Semantics {
         let Ok(mut tables) = parsed else { return Self::from_toml(text) };
         tables.input.load_schemas(file)?;
         tables.compile()
-    }
-
-    /// Compiles a JSON object with the members `input`, `window`, `output` and `alarm`. Errors are as for
-    /// [`Semantics::from_toml`].
-    pub fn from_json(tables: Value) -> Result<Self, Vec<SemanticsError>> {
-        Compiler::default().compile_json(tables)
-    }
-
-    /// Like [`Self::from_json`], but shares the work with the other partitions of the node.
-    pub(crate) fn compile_requested(&self, json: &str) -> Option<Self> {
-        self.compiler.compile_json(json.parse().ok()?).ok()
     }
 
     /// Lists the differing settings by key.
