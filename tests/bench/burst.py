@@ -28,10 +28,10 @@ PROBE_GAP_S, USUAL_S, CLOSING_S_MAX = 0.1, 5, 120
 WINDOWS_FINAL = re.compile(r'^hotspare_windows_final_total\{.*partition="(\d+)".*\} (\S+)$', re.MULTILINE)
 
 
-def send(bootstrap: str, topic: str, meters: int, time_ms: int) -> None:
+def send(bootstrap: str, topic: str, meters: int, time_ms: int, value: int | None = None) -> None:
     producer = Producer({"bootstrap.servers": bootstrap, "queue.buffering.max.messages": meters})
     for meter in range(meters):
-        producer.produce(topic, f'{{"device_id":"m{meter}","ts":{time_ms},"energy":{meter},"value":{meter}}}', f"m{meter}")
+        producer.produce(topic, f'{{"device_id":"m{meter}","ts":{time_ms},"energy":{meter},"value":{value or meter}}}', f"m{meter}")
     if producer.flush(60):
         raise RuntimeError("the readings were not all sent")
 

@@ -11,9 +11,10 @@ import sys
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -27,10 +28,25 @@ RELAY = Path(__file__).with_name("relay.py")
 # With the optimising compiler, as a broker is used. Its threads stay, so that their CPU can be left out.
 JVM_OPTIONS = "-XX:TieredStopAtLevel=4 -XX:-UseDynamicNumberOfCompilerThreads"
 FLOOR_TIMES = 20
+# The rules of the guide, for the generated fleet.
+ALARMS = """
+[[alarm]]
+name = "too-warm"
+raise = "value > 2e9"
+clear = "value < 1e9"
+for = "5m"
+clear_for = "10m"
+labels = { severity = "critical" }
+[[alarm]]
+name = "offline"
+silent = "30m"
+only = '!device.startsWith("spare")'
+"""
 # What ends the turn of a program, and not the whole run.
 FAILURES = (RuntimeError, OSError, ValueError, LookupError, TypeError, subprocess.SubprocessError)
 
 Row = dict[str, str]
+Case = Callable[[argparse.Namespace, ExitStack, Path], list[Row]]
 
 
 class Brokers:
@@ -103,13 +119,18 @@ class Brokers:
 class Turn:
     """One program in one case: its cluster, and its row of the table."""
 
-    def __init__(self, options: argparse.Namespace, brokers: Brokers, program: Path, partitions: int, nodes: int = 3) -> None:
+    def __init__(
+        self, options: argparse.Namespace, brokers: Brokers, program: Path, partitions: int, nodes: int = 3, settings: str = ""
+    ) -> None:
         self.options, self.brokers, self.partitions = options, brokers, partitions
         work = Path(tempfile.mkdtemp(prefix="nodes.", dir=brokers.work))
-        overrides = f"kafka.properties = {toml_value(brokers.properties)}\noutput.emit = 'final'"
+        overrides = f"kafka.properties = {toml_value(brokers.properties)}\noutput.emit = 'final'\n{settings}"
         name = f"scale-{len(list(brokers.work.glob('nodes.*')))}"
+        voters = nodes if nodes <= 5 else 3
         # No commit interval is set: a program may treat one that is set differently from its default.
-        self.cluster = Cluster(program, work, "", partitions, nodes, 1, None, "1h", copies=brokers.count, name=name, overrides=overrides)
+        self.cluster = Cluster(
+            program, work, "", partitions, nodes, 1, None, "1h", copies=brokers.count, name=name, voters=voters, overrides=overrides
+        )
         self.row = {"program": str(program), "partitions": str(partitions)}
         self.load: Load | None = None
         self.outages_ms: dict[signal.Signals, list[float]] = {signal.SIGKILL: [], signal.SIGSTOP: []}
@@ -232,8 +253,9 @@ def case_partitions(options: argparse.Namespace, ends: ExitStack, work: Path) ->
     rows: list[Row] = []
     medians_ms: dict[int, float] = {}
     for index, partitions in enumerate(options.partitions or [4, 96, 480]):
-        for number, program in enumerate(options.program):
-            turn = Turn(options, brokers, program, partitions)
+        for number, (program, alarms) in enumerate(product(options.program, options.alarms)):
+            turn = Turn(options, brokers, program, partitions, settings=ALARMS if alarms == "on" else "")
+            turn.row["alarms"] = alarms
             with turn.running(rows):
                 turn.start()
                 turn.whole()
@@ -357,7 +379,7 @@ def case_floor(options: argparse.Namespace, ends: ExitStack, work: Path) -> list
     return rows
 
 
-CASES = {"partitions": case_partitions, "traffic": case_traffic, "many": case_many, "floor": case_floor}
+CASES: dict[str, Case] = {"partitions": case_partitions, "traffic": case_traffic, "many": case_many, "floor": case_floor}
 
 
 def table(rows: list[Row]) -> str:
@@ -371,12 +393,13 @@ def numbers(text: str) -> list[int]:
     return [int(word) for word in text.split(",")]
 
 
-def parse_options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="tests/bench/scale")
+def parse_options(cases: dict[str, Case]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog=f"tests/bench/{Path(sys.argv[0]).stem}")
     add = parser.add_argument
     add("--program", type=Path, action="append", required=True, help="the nodes; may be repeated. The first one also sends the load")
-    add("--only", type=lambda text: text.split(","), default=list(CASES), metavar="NAME,...", help=f"of {','.join(CASES)}")
+    add("--only", type=lambda text: text.split(","), default=list(cases), metavar="NAME,...", help=f"of {','.join(cases)}")
     add("--partitions", type=numbers, metavar="N,...", help="default by case: 4,96,480; 16; 480; 4")
+    add("--alarms", nargs="+", choices=["on", "off"], default=["on"], help="in `partitions`; default: on")
     add("--kills", type=int, metavar="N", help="default: 5, and 2 in `many`")
     add("--rate", type=int, metavar="N", help="readings a second; default: 2000, and 160 in `traffic`")
     add("--rtt-ms", type=float, metavar="MS", help="round trip from nodes to brokers, not in `traffic`; default: 2 in `floor`, else none")
@@ -390,8 +413,8 @@ def parse_options() -> argparse.Namespace:
         add(name, type=float, default=default, metavar="S", help=f"{text}; default: {default} s")
     add("--keep", action="store_true", help="keep configurations, logs and data also if all passes")
     options = parser.parse_args()
-    if unknown := set(options.only) - CASES.keys():
-        parser.error(f"--only: there is no {', '.join(sorted(unknown))}; there are {', '.join(CASES)}")
+    if unknown := set(options.only) - cases.keys():
+        parser.error(f"--only: there is no {', '.join(sorted(unknown))}; there are {', '.join(cases)}")
     options.program = [program.absolute() for program in options.program]
     for program in options.program:
         if not program.is_file():
@@ -399,8 +422,8 @@ def parse_options() -> argparse.Namespace:
     return options
 
 
-def main() -> None:
-    options = parse_options()
+def main(cases: dict[str, Case]) -> None:
+    options = parse_options(cases)
     # As by Ctrl-C, so that all that was started ends.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     work = Path(tempfile.mkdtemp(prefix="hotspare-scale."))
@@ -410,7 +433,7 @@ def main() -> None:
         for name in options.only:
             say(f"{name}: starting Kafka")
             with ExitStack() as ends:
-                rows = CASES[name](options, ends, work)
+                rows = cases[name](options, ends, work)
             print(f"\n{name}\n\n{table(rows)}\n", flush=True)
             results += [row["result"] for row in rows]
         is_clean = set(results) == {"pass"}
@@ -423,4 +446,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    main(CASES)
