@@ -68,9 +68,11 @@ fn replica(node: &NodeView, partition: PartitionId) -> Option<&ReplicaReport> {
 
 /// Whether a node is the partition's active or could take over immediately.
 fn can_serve(view: &View, node: &NodeView, partition: &PartitionView) -> bool {
+    if node.has_broken_path(partition.partition) {
+        return false;
+    }
     let role = replica(node, partition.partition).map(|replica| replica.role);
     match role {
-        _ if node.has_broken_path(partition.partition) => false,
         Some(Role::Active) if partition.active == Some(node.node_id) => true,
         // The promotion may be confirmed in the replicated state before a heartbeat reports the new role.
         Some(Role::Promoting | Role::Standby) if partition.active == Some(node.node_id) => partition.confirmed,

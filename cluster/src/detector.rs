@@ -428,7 +428,10 @@ impl Detector {
     /// Time since the peer's last message, or `None` if there was none.
     pub(crate) fn age(&self, slot: &Slot, now: Moment) -> Option<Duration> {
         let peer = self.peers.get(slot)?;
-        (peer.incarnation != 0).then(|| now.saturating_sub(peer.last_heard))
+        if peer.incarnation == 0 {
+            return None;
+        }
+        Some(now.saturating_sub(peer.last_heard))
     }
 
     /// How long each peer may currently be silent before it is suspected.

@@ -10,10 +10,10 @@ pub(crate) const RECORD_HEADER_BYTES: usize = 8;
 
 /// Appends `length, crc32, payload` to `to`.
 pub(crate) fn frame(payload: &[u8], to: &mut Vec<u8>) -> io::Result<()> {
-    let length = u32::try_from(payload.len())
-        .ok()
-        .filter(|_| payload.len() <= RECORD_BYTES_MAX)
-        .ok_or_else(|| io::Error::other(format!("a record of {} bytes is too long", payload.len())))?;
+    let length = match u32::try_from(payload.len()) {
+        Ok(length) if payload.len() <= RECORD_BYTES_MAX => length,
+        _ => return Err(io::Error::other(format!("a record of {} bytes is too long", payload.len()))),
+    };
     to.extend_from_slice(&length.to_be_bytes());
     to.extend_from_slice(&crc32fast::hash(payload).to_be_bytes());
     to.extend_from_slice(payload);

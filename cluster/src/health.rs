@@ -172,7 +172,7 @@ pub(crate) fn working_node<'a>(view: &'a View, partition: &PartitionView) -> Opt
 fn state_on(node: &NodeView, partition: &PartitionView) -> PartitionState {
     match node.state {
         Liveness::Unknown => PartitionState::Unknown,
-        Liveness::Suspect if node.last_heard_ms >= Some(STUCK_MS) => PartitionState::Unknown,
+        Liveness::Suspect if node.last_heard_ms.is_some_and(|ms| ms >= STUCK_MS) => PartitionState::Unknown,
         Liveness::Dead | Liveness::Stopped => PartitionState::NoActive,
         Liveness::Live | Liveness::Suspect => match replica_on(node, partition.partition) {
             None => PartitionState::Unknown,
@@ -194,8 +194,9 @@ fn replica_on(node: &NodeView, partition: PartitionId) -> Option<&ReplicaReport>
 /// The live node that is reseeding the changelog of a partition, if any.
 #[must_use]
 pub fn reseeding_node<'a>(view: &'a View, partition: &PartitionView) -> Option<&'a NodeView> {
-    let active = view.node(partition.active?).filter(|node| node.state == Liveness::Live)?;
-    replica_on(active, partition.partition)?.reseeding.then_some(active)
+    let active = view.node(partition.active?)?;
+    let is_reseeding = active.state == Liveness::Live && replica_on(active, partition.partition)?.reseeding;
+    is_reseeding.then_some(active)
 }
 
 /// The first problem that a replica of the partition reports, starting with the active.
@@ -232,8 +233,10 @@ pub enum InputStall {
 #[must_use]
 pub fn input_stall(view: &View, partition: &PartitionView) -> Option<InputStall> {
     let active = partition.active.and_then(|id| view.node(id))?;
-    let replica =
-        replica_on(active, partition.partition).filter(|replica| replica.role == Role::Active && !replica.reseeding)?;
+    let replica = replica_on(active, partition.partition)?;
+    if replica.role != Role::Active || replica.reseeding {
+        return None;
+    }
     // The reported durations end when the report was sent, so add the time since then.
     let now = |ms: u64| ms.saturating_add(active.last_heard_ms.unwrap_or(0));
     let cause = || replica.problem.clone().or_else(|| active.report.as_ref()?.kafka_problem.clone());
@@ -244,7 +247,8 @@ pub fn input_stall(view: &View, partition: &PartitionView) -> Option<InputStall>
         Some((_, for_ms @ STANDSTILL_MS..)) => return Some(InputStall::Standstill { for_ms, cause: cause() }),
         _ => {}
     }
-    if replica.loop_age_ms >= if partition.failovers_recent > 0 { RELAPSE_MS } else { STUCK_MS } {
+    let stuck_ms = if partition.failovers_recent > 0 { RELAPSE_MS } else { STUCK_MS };
+    if replica.loop_age_ms >= stuck_ms {
         let offset = replica.next_input.unwrap_or_default();
         let stuck = || format!("the active on {} is stuck at or after input offset {offset}", active.slot);
         let cause = Some(replica.problem.clone().unwrap_or_else(stuck));

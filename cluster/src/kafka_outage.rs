@@ -18,8 +18,13 @@ pub enum KafkaOutage {
 impl KafkaOutage {
     /// Returns `None` if the reports come from a minority, which may itself be cut off.
     pub(crate) fn from_reports<'a>(live: impl Iterator<Item = &'a NodeReport>, voters: usize) -> Option<Self> {
-        let has_lost_kafka = |report: &&NodeReport| report.kafka_age_ms.max(report.kafka_gap_ms) >= SILENCE_MS;
-        let reports: Vec<_> = live.map(|report| Some(report).filter(has_lost_kafka)).collect::<Option<_>>()?;
+        let mut reports = Vec::new();
+        for report in live {
+            if report.kafka_age_ms.max(report.kafka_gap_ms) < SILENCE_MS {
+                return None;
+            }
+            reports.push(report);
+        }
         if reports.len() <= voters / 2 {
             return None;
         }

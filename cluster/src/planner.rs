@@ -264,41 +264,43 @@ fn find_trigger(
         return Some(Trigger { proved: true, intent, ..Trigger::new(EventKind::Failover, Reason::Operator) });
     }
     let Some(active) = entry.active else {
-        let first = entry.epoch == Epoch(0);
-        let (kind, reason) =
-            if first { (EventKind::Initial, Reason::Initial) } else { (EventKind::Failover, Reason::ProcessDead) };
-        return Some(Trigger { proved: true, ..Trigger::new(kind, reason) });
+        let trigger = if entry.epoch == Epoch(0) {
+            Trigger::new(EventKind::Initial, Reason::Initial)
+        } else {
+            Trigger::new(EventKind::Failover, Reason::ProcessDead)
+        };
+        return Some(Trigger { proved: true, ..trigger });
     };
     let seen = facts.nodes.get(&active)?;
     let verdict = |incarnation: u64| {
         let known = seen.verdicts.iter().find(|v| v.incarnation == incarnation || incarnation == 0);
         known.map(|v| (*v).clone())
     };
-    let planned = seen.shut_down.contains(&entry.active_incarnation).then_some(Reason::Shutdown);
+    let was_shut_down = seen.shut_down.contains(&entry.active_incarnation);
+    let reason = if was_shut_down { Reason::Shutdown } else { Reason::ProcessDead };
+    let ended = Trigger { proved: true, ..Trigger::new(EventKind::Failover, reason) };
     match seen.liveness {
         Liveness::Dead | Liveness::Stopped => {
             let verdict = verdict(entry.active_incarnation).or_else(|| verdict(0));
-            let silent = verdict.as_ref().is_some_and(|v| v.cause == Cause::Silent);
-            let reason = planned.unwrap_or(if silent { Reason::Silent } else { Reason::ProcessDead });
-            let last_sign = verdict.as_ref().filter(|_| silent).map(|verdict| verdict.last_sign);
-            let evidence = last_sign.map(|at| stall::still_commits(facts, state, partition, entry, at, settings));
-            let evidence = evidence.unwrap_or_default();
-            return Some(Trigger { verdict, proved: !silent, evidence, ..Trigger::new(EventKind::Failover, reason) });
+            if let Some(silence) = &verdict
+                && silence.cause == Cause::Silent
+            {
+                let reason = if was_shut_down { Reason::Shutdown } else { Reason::Silent };
+                let evidence = stall::still_commits(facts, state, partition, entry, silence.last_sign, settings);
+                return Some(Trigger { verdict, evidence, ..Trigger::new(EventKind::Failover, reason) });
+            }
+            return Some(Trigger { verdict, ..ended });
         }
         Liveness::Unknown | Liveness::Suspect => return None,
         Liveness::Live => {}
     }
-    if seen.incarnation.is_some_and(|i| i != entry.active_incarnation) {
-        let verdict = verdict(entry.active_incarnation);
+    if seen.incarnation.is_some_and(|incarnation| incarnation != entry.active_incarnation) {
+        if let Some(verdict) = verdict(entry.active_incarnation) {
+            return Some(Trigger { verdict: Some(verdict), ..ended });
+        }
         // A leader that has just started, perhaps on that very node, never saw the old process.
-        let restart = || Evidence { seen_by: state.slot_of(active), what: "new_incarnation".to_owned(), at_ms: 0.0 };
-        let evidence = verdict.is_none().then(restart).into_iter().collect();
-        return Some(Trigger {
-            verdict,
-            proved: true,
-            evidence,
-            ..Trigger::new(EventKind::Failover, planned.unwrap_or(Reason::ProcessDead))
-        });
+        let restart = Evidence { seen_by: state.slot_of(active), what: "new_incarnation".to_owned(), at_ms: 0.0 };
+        return Some(Trigger { evidence: vec![restart], ..ended });
     }
     if entry.floor >= entry.epoch || entry.stage == Stage::Superseded {
         return Some(Trigger::new(EventKind::Failover, Reason::EpochJump));
@@ -322,7 +324,9 @@ fn find_trigger(
     if let Some(trigger) = stall::find_trigger(facts, state, partition, entry, is_wait_shared) {
         return Some(trigger);
     }
-    if let Some(intent) = operations::switchover(state, partition).filter(|_| entry.stage == Stage::Confirmed) {
+    if entry.stage == Stage::Confirmed
+        && let Some(intent) = operations::switchover(state, partition)
+    {
         return Some(Trigger { intent, ..Trigger::new(EventKind::Switchover, Reason::Operator) });
     }
     let node = state.nodes.get(&active)?;
@@ -353,10 +357,17 @@ fn order(
     let target_incarnation = facts.nodes.get(&target).and_then(|n| n.incarnation).unwrap_or(0);
     let epoch = Epoch(entry.epoch.max(entry.floor).max(choice.highest_epoch).0 + 1);
     let mut standbys = entry.standbys.clone();
-    standbys.extend(entry.active.filter(|a| !entry.standbys.contains(a)));
-    standbys.retain(|s| *s != target);
+    if let Some(active) = entry.active
+        && !standbys.contains(&active)
+    {
+        standbys.push(active);
+    }
+    standbys.retain(|standby| *standby != target);
     let (evidence, phases_ms, last_sign) = timing(facts, partition, &trigger);
-    let inherits_wait = matches!(trigger.reason, Reason::Stalled | Reason::PromotionFailed);
+    let inherited_wait = match trigger.reason {
+        Reason::Stalled | Reason::PromotionFailed => facts.wait(partition, entry),
+        _ => None,
+    };
     plan.last_signs.insert((partition, epoch), last_sign);
     plan.commands.push(Command::Order(Box::new(OrderCommand {
         partition,
@@ -372,7 +383,7 @@ fn order(
         evidence,
         phases_ms,
         passed_over: choice.passed_over,
-        waited_ms: facts.wait(partition, entry).filter(|_| inherits_wait).map(|wait| wait.for_ms),
+        waited_ms: inherited_wait.map(|wait| wait.for_ms),
         antiflap_window_ms: millis(settings.antiflap_window),
         operation: trigger.intent.operation,
     })));

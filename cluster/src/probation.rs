@@ -29,13 +29,16 @@ pub(crate) fn processes(history: &History, now: WallTime, settings: &Settings) -
             faults.entry(event.from_incarnation).or_default().push(event);
         }
     }
-    let probation = |(incarnation, mut faults): (u64, Vec<&HistoryEvent>)| {
+    let mut on_probation = BTreeSet::new();
+    for (incarnation, mut faults) in faults {
         faults.dedup_by(|earlier, later| later.at.ms_since(earlier.at) < SAME_FAULT_MS);
         let last = faults[0];
         let doublings = u32::try_from(faults.len() - 1).unwrap_or(u32::MAX).min(DOUBLINGS_MAX);
-        let is_over =
-            age_ms(last) >= length_ms(doublings) || promoted_at.get(&last.from.as_ref()?.node_id) >= Some(&last.seq);
-        (!is_over).then_some(incarnation)
-    };
-    faults.into_iter().filter_map(probation).collect()
+        let Some(node) = &last.from else { continue };
+        let was_promoted_since = promoted_at.get(&node.node_id).is_some_and(|seq| *seq >= last.seq);
+        if age_ms(last) < length_ms(doublings) && !was_promoted_since {
+            on_probation.insert(incarnation);
+        }
+    }
+    on_probation
 }

@@ -67,20 +67,31 @@ pub fn judge_voters<'a>(
     nodes: impl Iterator<Item = &'a NodeView>,
 ) -> Vec<(&'a NodeView, Option<&'static str>)> {
     let voters: Vec<_> = nodes.filter(|node| node.voter && node.state == Liveness::Live).collect();
-    let own_obstacle = |node: &NodeView| match node.last_log_index {
-        _ if node.report.is_none() => Some("has sent no heartbeat"),
-        _ if node.raft_stopped() => Some("cannot write the Raft log"),
-        Some(last) if Some(last.saturating_add(RAFT_LAG_ENTRIES_MAX)) < view.committed_index => {
-            Some("lacks the Raft log")
-        }
-        _ => None,
-    };
-    let working = voters.iter().copied().filter(|node| own_obstacle(node).is_none()).collect();
+    let working = voters.iter().copied().filter(|node| own_obstacle(view, node).is_none()).collect();
     let linked = without_bad_links(working, |one, other| are_cut_off(one, other) || are_too_distant(one, other));
-    let link_obstacle = |node: &NodeView| {
-        linked.iter().all(|it| it.node_id != node.node_id).then_some("has a bad link to another voter")
-    };
-    voters.into_iter().map(|node| (node, own_obstacle(node).or_else(|| link_obstacle(node)))).collect()
+    let mut judged = Vec::new();
+    for node in voters {
+        let mut obstacle = own_obstacle(view, node);
+        if obstacle.is_none() && linked.iter().all(|voter| voter.node_id != node.node_id) {
+            obstacle = Some("has a bad link to another voter");
+        }
+        judged.push((node, obstacle));
+    }
+    judged
+}
+
+/// Why a live voter does not count, whatever its links are like.
+fn own_obstacle(view: &View, node: &NodeView) -> Option<&'static str> {
+    if node.report.is_none() {
+        return Some("has sent no heartbeat");
+    }
+    if node.raft_stopped() {
+        return Some("cannot write the Raft log");
+    }
+    if node.last_log_index?.saturating_add(RAFT_LAG_ENTRIES_MAX) < view.committed_index? {
+        return Some("lacks the Raft log");
+    }
+    None
 }
 
 /// This node's contact with the members that may be running.

@@ -218,7 +218,7 @@ impl Group {
             last_log_index: m.last_log_index,
             applied_index: m.last_applied.as_ref().map(|id| id.index),
             committed_index,
-            led_index: committed_index.filter(|_| is_leader && has_committed),
+            led_index: if is_leader && has_committed { committed_index } else { None },
             voters: membership.voter_ids().map(NodeId).collect(),
             members: membership.nodes().map(|(id, _)| NodeId(*id)).collect(),
             quorum_age_ms: if is_leader && membership.voter_ids().eq([self.me.0]) {
@@ -343,8 +343,9 @@ impl Group {
             RaftRequest::Vote { vote, last, transfer, transfer_from } => {
                 let mut request = VoteRequest::new(vote.into(), last.map(LogId::from));
                 // An older candidate does not name the leader whose lease it ends, and means the current one.
-                request.leadership_transfer_from =
-                    transfer.then(|| transfer_from.map_or_else(|| self.vote(), Vote::from));
+                if transfer {
+                    request.leadership_transfer_from = Some(transfer_from.map_or_else(|| self.vote(), Vote::from));
+                }
                 let r = self.raft.vote(request).await.map_err(|e| e.to_string())?;
                 Ok(voted(&r.vote, r.vote_granted, r.last_log_id.as_ref()))
             }
@@ -355,7 +356,8 @@ impl Group {
             }
             RaftRequest::Chunk { vote, total, at, bytes } => self.receive_snapshot_chunk(vote, total, at, bytes).await,
             RaftRequest::Transfer { vote, to, last } => {
-                *self.prompted.lock() = (to == self.me.0).then(|| (Vote::from(vote).leader_id.term + 1, "transfer"));
+                let next_term = Vote::from(vote).leader_id.term + 1;
+                *self.prompted.lock() = if to == self.me.0 { Some((next_term, "transfer")) } else { None };
                 let request = TransferLeaderRequest::new(vote.into(), to, last.map(LogId::from));
                 match self.raft.handle_transfer_leader(request).await.map_err(|e| e.to_string())? {
                     Ok(()) => Ok(RaftResponse::Transferred),

@@ -114,7 +114,9 @@ impl Core {
             }
             Event::Refused(reason) => *self.known.refusals.entry(reason.as_ref().to_owned()).or_default() += 1,
             Event::Proposed { took, at } => {
-                took.inspect(|took| cx.options.meters.time(&RAFT_COMMIT, &[], *took));
+                if let Some(took) = took {
+                    cx.options.meters.time(&RAFT_COMMIT, &[], took);
+                }
                 self.leader.on_proposal_done(&mut self.known, took.is_some(), at);
             }
             Event::MembersChanged => self.leader.on_membership_change_done(),
@@ -159,7 +161,9 @@ impl Core {
     }
 
     fn on_state_change(&mut self, cx: &Context<'_>) {
-        cx.options.seeds.iter().for_each(|address| self.dial(address, cx));
+        for address in &cx.options.seeds {
+            self.dial(address, cx);
+        }
         for member in cx.state.nodes.values() {
             self.known.detector.track(&member.slot, cx.now);
             self.dial(&member.address, cx);
@@ -189,7 +193,9 @@ impl Core {
             let incident = Incident::new(cx.wall, cx.options.slot.clone(), report);
             Arc::make_mut(&mut self.known.pending_incidents).insert(incident);
         }
-        if let Some(oldest) = self.known.pending_incidents.iter().next().filter(|_| !self.is_recording_incident) {
+        if !self.is_recording_incident
+            && let Some(oldest) = self.known.pending_incidents.iter().next()
+        {
             self.is_recording_incident = true;
             self.actions.push(Action::RecordIncident(oldest.clone()));
         }
@@ -288,7 +294,7 @@ impl Core {
                     tracing::info!(%slot, incarnation, falsely_deposed, "peer_is_back");
                     self.leader.on_liveness_change(cx.now);
                     // Every node reports this, because there may be no leader right now. The command is idempotent.
-                    if let Some(peer) = self.known.peers.get(&slot).filter(|_| falsely_deposed) {
+                    if falsely_deposed && let Some(peer) = self.known.peers.get(&slot) {
                         self.report(Command::FalsePositive { node: peer.heartbeat.node_id, incarnation }, cx);
                     }
                 }

@@ -255,8 +255,9 @@ async fn proof(node: &Node, slot: &Slot, incarnation: u64) -> Response {
 /// Admits a node with an empty data folder, once the previous holder of its slot has been silent for long enough. Leader only.
 async fn join(node: &Node, from: &Hello, new: NewNode) -> Response {
     let status = node.raft_status();
-    let Some(group) = node.group().filter(|_| status.is_leader) else {
-        return Response::NotLeader(status.leader);
+    let group = match node.group() {
+        Some(group) if status.is_leader => group,
+        _ => return Response::NotLeader(status.leader),
     };
     if new.slot != from.slot || new.store_uuid != from.store_uuid {
         return Response::Failed("the join request does not match the sender's slot and data folder".into());

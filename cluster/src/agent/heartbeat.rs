@@ -79,19 +79,24 @@ fn add_links(known: &Snapshot, cx: &Context<'_>, report: &mut NodeReport) {
     let is_heard = |slot: &Slot| {
         known.is_live(slot) && known.peers.get(slot).map(|peer| peer.incarnation) == known.detector.incarnation(slot)
     };
-    let mut slowest = None;
+    let mut round_trips = Vec::new();
     for (id, member) in cx.state.nodes.iter().filter(|(_, member)| member.slot != cx.options.slot) {
-        let Some(round_trip) = cx.links.round_trip(&member.slot).filter(|_| is_heard(&member.slot)) else {
-            report.unheard.push(*id);
-            continue;
+        let round_trip = match cx.links.round_trip(&member.slot) {
+            Some(round_trip) if is_heard(&member.slot) => round_trip,
+            _ => {
+                report.unheard.push(*id);
+                continue;
+            }
         };
         // The lease of a Raft leader runs from the time at which its heartbeat was due.
         if round_trip + settings.raft_heartbeat_interval > settings.raft_election_timeout_max {
             report.too_distant.push(*id);
         }
-        slowest = slowest.max(Some((round_trip, &member.slot)));
+        round_trips.push((round_trip, &member.slot));
     }
-    if let Some((round_trip, slot)) = slowest.filter(|(time, _)| *time > settings.raft_heartbeat_interval) {
+    if let Some((round_trip, slot)) = round_trips.into_iter().max()
+        && round_trip > settings.raft_heartbeat_interval
+    {
         let effect = if report.too_distant.is_empty() { "slows down failovers" } else { "is too long for a quorum" };
         report.warnings.push(Problem::PeerLinkSlow.report(format!(
             "a round trip from {} to {slot} takes {} ms, which {effect}. Repair: check the network, or raise \

@@ -78,7 +78,8 @@ fn restarts<'a>(known: &'a Snapshot, cx: &'a Context<'_>) -> impl Iterator<Item 
 /// The end of the node that ran longest, if all of them were down at the same time. It stands for a node that has not come back.
 fn common_end(restarts: &[Restart]) -> Option<LastRun> {
     let last = restarts.iter().map(|restart| restart.previous).max_by_key(|run| run.until)?;
-    restarts.iter().all(|restart| restart.at >= last.until).then_some(last)
+    let were_all_down = restarts.iter().all(|restart| restart.at >= last.until);
+    were_all_down.then_some(last)
 }
 
 impl Restart {

@@ -106,13 +106,16 @@ async fn send(node: &Node, reports: Vec<AgedReport>) -> bool {
         return false;
     };
     for _ in 0..2 {
-        let request = match &reports[..] {
-            _ if takes_batches(node, &slot) => Request::Reports(reports.clone()),
-            [AgedReport { report: Report::Outcome(outcome), .. }] => Request::Outcome(outcome.clone()),
-            [AgedReport { report: Report::Command(command), .. }] => {
-                Request::Propose(Batch { commands: vec![command.clone()] })
+        let request = if takes_batches(node, &slot) {
+            Request::Reports(reports.clone())
+        } else {
+            match &reports[..] {
+                [AgedReport { report: Report::Outcome(outcome), .. }] => Request::Outcome(outcome.clone()),
+                [AgedReport { report: Report::Command(command), .. }] => {
+                    Request::Propose(Batch { commands: vec![command.clone()] })
+                }
+                _ => return false,
             }
-            _ => return false,
         };
         match node.links.request(&slot, &request, COMMIT_TIMEOUT).await {
             Ok(Response::Done) => return true,

@@ -80,7 +80,10 @@ impl Peer {
     /// How far the peer's wall clock is ahead of ours, or `None` if the report had no timestamp.
     pub(crate) fn clock_ahead_ms(&self, cx: &Context<'_>) -> Option<i64> {
         let wall_ms = self.heartbeat.wall_ms;
-        (wall_ms != 0).then(|| wall_ms.saturating_add_unsigned(self.report_age_ms(cx.now)).saturating_sub(cx.wall.0))
+        if wall_ms == 0 {
+            return None;
+        }
+        Some(wall_ms.saturating_add_unsigned(self.report_age_ms(cx.now)).saturating_sub(cx.wall.0))
     }
 }
 

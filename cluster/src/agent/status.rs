@@ -85,7 +85,7 @@ fn build(known: &Snapshot, cx: &Context<'_>, foreign: Option<&str>) -> View {
         leader: status.leader,
         is_leader: status.is_leader,
         term: status.term,
-        quorum_age_ms: status.quorum_age_ms.filter(|_| status.is_leader),
+        quorum_age_ms: if status.is_leader { status.quorum_age_ms } else { None },
         applied_index: status.applied_index,
         committed_index: status.committed_index,
         led_index: leader.and_then(|leader| leader.led_index),
@@ -123,7 +123,8 @@ fn build(known: &Snapshot, cx: &Context<'_>, foreign: Option<&str>) -> View {
 /// The last heartbeat of the leader, if it was sent as the leader of the current term.
 fn leader_heartbeat<'a>(known: &'a Snapshot, status: &RaftStatus) -> Option<&'a Heartbeat> {
     let (_, heartbeat) = known.peer(status.leader?)?;
-    (heartbeat.leader == status.leader && heartbeat.term == status.term).then_some(heartbeat)
+    let is_current = heartbeat.leader == status.leader && heartbeat.term == status.term;
+    is_current.then_some(heartbeat)
 }
 
 fn nodes(known: &Snapshot, cx: &Context<'_>, own: &Heartbeat) -> Vec<NodeView> {
@@ -185,7 +186,10 @@ fn partitions(state: &State, settings: &Settings, wall: WallTime) -> Vec<Partiti
             standbys: entry.standbys.clone(),
             since: entry.since,
             confirmed: entry.stage == Stage::Confirmed,
-            handover_from: switchover.filter(|_| entry.stage == Stage::Ordered).and_then(|o| o.from),
+            handover_from: match switchover {
+                Some(order) if entry.stage == Stage::Ordered => order.from,
+                _ => None,
+            },
             pause: entry.pause.clone().filter(|pause| pause.until > wall),
             failovers_recent: u32::try_from(flap.recent).unwrap_or(u32::MAX),
             next_failover_held_ms: flap.remaining.map_or(0, ms),

@@ -276,9 +276,11 @@ impl Storage {
 
     async fn on_refusal(&self, store_uuid: &str, refusal: Refusal) {
         let identity = self.current().identity;
-        match refusal.reason {
+        if store_uuid != identity.store_uuid {
             // A late refusal of the identity from before a rejoin.
-            _ if store_uuid != identity.store_uuid => {}
+            return;
+        }
+        match refusal.reason {
             RefusalReason::Tombstoned if !identity.removed => {
                 self.publish(|stored| stored.removal = refusal.removal);
                 self.retire(identity, &refusal.detail).await;

@@ -297,9 +297,11 @@ impl HistoryEvent {
     /// `total_ms`, and have no total if the Raft leader changed.
     #[must_use]
     pub fn downtime_ms(&self) -> Option<f64> {
-        let is_change = self.kind != EventKind::Initial && self.result == EventResult::Success;
-        is_change
-            .then(|| self.pause_ms.or(self.total_ms).unwrap_or(self.phases_ms.until_decision() + self.promotion_ms()))
+        if self.kind == EventKind::Initial || self.result != EventResult::Success {
+            return None;
+        }
+        let phases_ms = self.phases_ms.until_decision() + self.promotion_ms();
+        Some(self.pause_ms.or(self.total_ms).unwrap_or(phases_ms))
     }
 
     /// From the decision to the first commit.

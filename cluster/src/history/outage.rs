@@ -83,7 +83,7 @@ impl Outage {
         // A standstill and the promotions that end it are one outage.
         let (mut outages, mut last_standstill) = (Vec::<Self>::new(), None);
         for (part, is_standstill) in parts {
-            let previous = outages.len().checked_sub(1).filter(|_| is_standstill);
+            let previous = if is_standstill { outages.len().checked_sub(1) } else { None };
             let index = [last_standstill, previous].into_iter().flatten().find(|index| outages[*index].overlaps(&part));
             match index {
                 Some(index) => outages[index].absorb(part),

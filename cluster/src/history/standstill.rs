@@ -99,7 +99,10 @@ impl Standstills {
 
     /// The start of the oldest standstill, if older ones may have been dropped.
     pub(super) fn trimmed_before(&self) -> Option<WallTime> {
-        self.list.front().filter(|_| self.list.len() >= STANDSTILLS_MAX).map(|oldest| oldest.at)
+        if self.list.len() < STANDSTILLS_MAX {
+            return None;
+        }
+        Some(self.list.front()?.at)
     }
 
     /// Returns the partition-milliseconds that were not counted before.
@@ -115,13 +118,15 @@ impl Standstills {
                 partitions.insert(partition);
             }
         }
+        if partitions.is_empty() {
+            return 0;
+        }
         let is_same = |it: &&mut Standstill| {
             (it.cause, it.stop) == (cause, stop)
                 && at <= it.until.after(MERGE_WITHIN_MS)
                 && it.at <= until.after(MERGE_WITHIN_MS)
         };
         match self.list.iter_mut().rev().take(RECENT).find(is_same) {
-            _ if partitions.is_empty() => {}
             Some(known) => {
                 known.at = known.at.min(at);
                 known.until = known.until.max(until);
@@ -129,10 +134,16 @@ impl Standstills {
                 known.partitions.append(&mut partitions);
             }
             None => {
-                let (overlap_ms, input_catch_up_ms) = (0, None);
-                let new =
-                    Standstill { at, until, cause, stop, partitions, unavailable_ms, overlap_ms, input_catch_up_ms };
-                self.list.push_back(new);
+                self.list.push_back(Standstill {
+                    at,
+                    until,
+                    cause,
+                    stop,
+                    partitions,
+                    unavailable_ms,
+                    overlap_ms: 0,
+                    input_catch_up_ms: None,
+                });
             }
         }
         if self.list.len() > STANDSTILLS_MAX {
@@ -160,7 +171,7 @@ impl Standstills {
             it.partitions.contains(&partition) && (it.at..it.until.after(END_REPORTED_WITHIN_MS)).contains(&resumed_at)
         };
         if let Some(standstill) = self.list.iter_mut().rev().take(RECENT).find(has_ended) {
-            standstill.input_catch_up_ms = standstill.input_catch_up_ms.max(Some(took_ms));
+            standstill.input_catch_up_ms = Some(took_ms.max(standstill.input_catch_up_ms.unwrap_or(0)));
         }
     }
 }

@@ -76,15 +76,16 @@ pub(crate) fn choose(
         let is_warm = judge.is_warm(node);
         let is_close = applied == highest || (is_warm && commit(node) + CLOSE_COMMITS >= newest);
         let is_trusted = !facts.is_on_probation(node);
+        let rounded_offset = if is_close { highest } else { applied };
         Rank {
             reaches_kafka: facts.broken_path(node, partition).is_none(),
             is_ready: (is_warm && is_trusted) || !planned,
             stays_up: (trigger.reason == Reason::Shutdown).then(|| judge.rollout_rank(node)),
             is_preferred: is_warm && is_trusted && facts.is_preferred(node),
-            rounded_offset: (!planned).then_some(if is_close { highest } else { applied }),
+            rounded_offset: if planned { None } else { Some(rounded_offset) },
             is_trusted,
             actives: Reverse(loads.actives(node)),
-            offset: (!planned).then_some(applied),
+            offset: if planned { None } else { Some(applied) },
             is_follower: node != facts.me,
             position: Reverse(position),
         }

@@ -63,7 +63,8 @@ pub(crate) fn next_change(
     let spares: Vec<NodeId> = state.nodes.keys().copied().filter(spare).collect();
     for (id, known) in &state.nodes {
         let step = if let Some(old) = known.replaces {
-            removal_step(status, old, Some(*id).filter(|new| status.members.contains(new) && fit(*new)), false, me)
+            let is_ready = status.members.contains(id) && fit(*id);
+            removal_step(status, old, is_ready.then_some(*id), false, me)
         } else if known.leaving.is_some() {
             removal_step(status, *id, spares.first().copied(), true, me)
         } else {

@@ -35,7 +35,10 @@ fn intent(
     wanted: impl Fn(&OperationKind) -> Option<(Option<&Slot>, bool, bool)>,
 ) -> Option<OperatorIntent> {
     state.operations.running().find_map(|operation| {
-        let (to, allow_cold, allow_nofailover) = wanted(&operation.kind).filter(|_| operation.awaits(partition))?;
+        if !operation.awaits(partition) {
+            return None;
+        }
+        let (to, allow_cold, allow_nofailover) = wanted(&operation.kind)?;
         Some(OperatorIntent {
             operation: Some(operation.id),
             by: Some(operation.by.clone()),

@@ -84,6 +84,9 @@ pub(crate) fn shortfall(facts: &Facts<'_>, state: &State, settings: &Settings) -
 fn shortfall_without(inventory: &Inventory<'_>, without: Vec<NodeId>) -> Option<Shortfall> {
     let inventory = inventory.without(&without);
     let partitions = Vec::from_iter(wanted::layout(&Layout::current(&inventory), false).left_out);
+    if partitions.is_empty() {
+        return None;
+    }
     let bytes = partitions.iter().map(|partition| inventory.bytes(*partition)).sum();
-    (!partitions.is_empty()).then_some(Shortfall { without, partitions, bytes })
+    Some(Shortfall { without, partitions, bytes })
 }

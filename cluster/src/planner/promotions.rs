@@ -18,11 +18,15 @@ pub(super) fn is_ordered(entry: &Partition, kind: EventKind) -> bool {
 
 /// The live nodes that have a promotion waiting for Kafka.
 pub(super) fn busy_nodes(facts: &Facts<'_>) -> BTreeSet<NodeId> {
-    facts
-        .nodes
-        .iter()
-        .filter_map(|(id, node)| node.report()?.replicas.iter().any(|it| it.role == Role::Promoting).then_some(*id))
-        .collect()
+    let mut busy = BTreeSet::new();
+    for (id, node) in &facts.nodes {
+        if let Some(report) = node.report()
+            && report.replicas.iter().any(|replica| replica.role == Role::Promoting)
+        {
+            busy.insert(*id);
+        }
+    }
+    busy
 }
 
 /// Whether no other node could start a new partition sooner, because no replica is ready or all standbys are on busy nodes. Creating

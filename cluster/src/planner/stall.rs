@@ -76,8 +76,10 @@ impl Active<'_> {
     fn stuck(&self) -> Option<Trigger> {
         let replica = self.running().filter(|replica| self.entry.stage == Stage::Confirmed && !replica.reseeding)?;
         let age = self.without_pause(replica.loop_age_ms);
-        let what = || format!("loop_stopped {} ms", replica.loop_age_ms);
-        (age >= self.facts.stuck_after).then(|| self.trigger(Reason::Stuck, age, what()))
+        if age < self.facts.stuck_after {
+            return None;
+        }
+        Some(self.trigger(Reason::Stuck, age, format!("loop_stopped {} ms", replica.loop_age_ms)))
     }
 
     /// The active waits, and its probes fail where those of a standby succeed.
@@ -110,7 +112,8 @@ impl Active<'_> {
         let wait = self.report.replica(self.partition)?.wait()?;
         let waited = self.without_pause(wait.own_ms);
         let is_for_kafka = wait.on.depends_on_node() || wait.on == WaitingOn::Refused;
-        (is_for_kafka && waited >= self.facts.stalled_after * SLOWER_FACTOR).then_some((wait, waited))
+        let is_long = waited >= self.facts.stalled_after * SLOWER_FACTOR;
+        if is_for_kafka && is_long { Some((wait, waited)) } else { None }
     }
 
     fn running(&self) -> Option<&ReplicaReport> {

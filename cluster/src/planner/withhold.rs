@@ -26,7 +26,7 @@ pub(super) fn check(
     if automatic && settings.observe_only {
         return Some(withheld(WithheldReason::ObserveOnly, None));
     }
-    if let Some(pause) = state.blocking_pause(Some(partition), facts.wall).filter(|_| automatic) {
+    if automatic && let Some(pause) = state.blocking_pause(Some(partition), facts.wall) {
         let left = u64::try_from(pause.until.0.saturating_sub(facts.wall.0)).unwrap_or(0);
         return Some(withheld(WithheldReason::Paused, Some(Duration::from_millis(left))));
     }
@@ -36,10 +36,13 @@ pub(super) fn check(
     if let Some(remaining) = antiflap(facts, state, partition, trigger, settings) {
         let stuck = is_crash_looping(state, partition);
         let reason = if stuck { WithheldReason::SameOffset } else { WithheldReason::Antiflap };
-        let input_offset = stuck.then(|| next_input(facts, partition)).flatten();
+        let input_offset = if stuck { next_input(facts, partition) } else { None };
         return Some(Withheld { input_offset, ..withheld(reason, Some(remaining)) });
     }
-    choice.target.is_none().then(|| withheld(WithheldReason::NoCandidate, None))
+    if choice.target.is_none() {
+        return Some(withheld(WithheldReason::NoCandidate, None));
+    }
+    None
 }
 
 /// Records a withheld failover in the history, once for each reason.
@@ -160,7 +163,10 @@ fn antiflap(
     trigger: &Trigger,
     settings: &Settings,
 ) -> Option<Duration> {
-    let entry = state.partitions.get(&partition).filter(|_| trigger.kind == EventKind::Failover)?;
+    if trigger.kind != EventKind::Failover {
+        return None;
+    }
+    let entry = state.partitions.get(&partition)?;
     let Backoff { pause, remaining, .. } = match trigger.reason {
         Reason::ProcessDead | Reason::Silent | Reason::Stuck | Reason::Stalled => {
             let backoff = failover_backoff(state, partition, entry, facts.wall, settings, is_proved(trigger));

@@ -58,7 +58,9 @@ impl DiskWatch {
         let mut writes = self.0.lock();
         writes.recent = [took, writes.recent[0], writes.recent[1]];
         writes.longest = writes.longest.max(took);
-        writes.meters.iter().for_each(|meters| meters.time(&RAFT_FSYNC, &[], took));
+        if let Some(meters) = &writes.meters {
+            meters.time(&RAFT_FSYNC, &[], took);
+        }
     }
 
     pub(super) fn needs_probe(&self) -> bool {
@@ -71,7 +73,11 @@ impl DiskWatch {
         let writes = self.0.lock();
         let lasting = writes.recent[0].min(writes.recent[1]);
         let waited = writes.busy_since.map_or(lasting, |since| since.elapsed().max(lasting));
-        let hangs = (waited >= hung_after).then(|| format!("a write has waited {} s for the disk", waited.as_secs()));
-        DiskHealth { problem: hangs.or_else(|| writes.error.clone()), usual_fsync: lasting.min(writes.recent[2]) }
+        let problem = if waited >= hung_after {
+            Some(format!("a write has waited {} s for the disk", waited.as_secs()))
+        } else {
+            writes.error.clone()
+        };
+        DiskHealth { problem, usual_fsync: lasting.min(writes.recent[2]) }
     }
 }

@@ -38,7 +38,10 @@ pub(crate) fn read(folder: &Path, events_max: usize) -> io::Result<OfflineState>
     let (entries, vote) = Log::read(&folder.join("log"))?;
     let mut last = meta.last_log_id;
     let mut membership = meta.last_membership.membership().clone();
-    for entry in entries.into_values().filter(|entry| Some(entry.log_id) > meta.last_log_id) {
+    for entry in entries.into_values() {
+        if meta.last_log_id.is_some_and(|in_snapshot| entry.log_id <= in_snapshot) {
+            continue;
+        }
         last = Some(entry.log_id);
         match entry.payload {
             EntryPayload::Blank => {}

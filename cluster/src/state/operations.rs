@@ -127,8 +127,13 @@ impl Operations {
                 continue;
             }
             let failed = operation.steps.iter().filter(|step| step.state == StepState::Failed).count();
-            operation.state = if failed == 0 { OperationState::Done } else { OperationState::Failed };
-            operation.detail = (failed > 0).then(|| format!("{failed} of {} not done", operation.steps.len()));
+            if failed == 0 {
+                operation.state = OperationState::Done;
+                operation.detail = None;
+            } else {
+                operation.state = OperationState::Failed;
+                operation.detail = Some(format!("{failed} of {} not done", operation.steps.len()));
+            }
             operation.ended_at = Some(at);
             if let OperationKind::ReleaseDevices { moves } = &mut operation.kind {
                 *moves = Vec::new();

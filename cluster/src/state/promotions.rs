@@ -84,7 +84,9 @@ impl State {
             entry.failovers.retain(|t| *t >= oldest);
             let surplus = entry.failovers.len().saturating_sub(FAILOVERS_MAX);
             entry.failovers.drain(..surplus);
-            entry.unproven_failovers.extend((order.reason != Reason::ProcessDead).then_some(order.at));
+            if order.reason != Reason::ProcessDead {
+                entry.unproven_failovers.push(order.at);
+            }
             entry.unproven_failovers.retain(|at| entry.failovers.contains(at));
         }
         entry.returns_to = match order.reason {
@@ -152,9 +154,11 @@ impl State {
     /// The first successful promotion sets `had_state`, even if its event is no longer in the history.
     pub(super) fn note_first_commit(&mut self, outcome: &PromotionOutcome) -> Option<Effect> {
         let entry = self.partitions.get_mut(&outcome.partition)?;
-        let is_first = outcome.result == PromotionResult::Ok && !entry.had_state;
-        entry.had_state |= is_first;
-        is_first.then_some(Effect::Assigned(outcome.partition))
+        if outcome.result != PromotionResult::Ok || entry.had_state {
+            return None;
+        }
+        entry.had_state = true;
+        Some(Effect::Assigned(outcome.partition))
     }
 
     pub(super) fn record_outcome(
@@ -185,8 +189,15 @@ impl State {
                 (EventResult::Superseded, Some(format!("epoch {seen} stands in the changelog")))
             }
         };
-        event.total_ms = timing.map(|t| t.total_ms).filter(|_| event.result == EventResult::Success);
-        event.resumed_at = event.total_ms.and(Some(at));
+        if event.result == EventResult::Success
+            && let Some(timing) = timing
+        {
+            event.total_ms = Some(timing.total_ms);
+            event.resumed_at = Some(at);
+        } else {
+            event.total_ms = None;
+            event.resumed_at = None;
+        }
         let result = event.result;
         let event = event.clone();
         if first {
@@ -215,8 +226,8 @@ impl State {
         let falsely: Vec<_> = self.history.falsely_deposed(node, incarnation).map(|event| event.seq).collect();
         for event in self.history.events.iter_mut().filter(|event| falsely.contains(&event.seq)) {
             event.false_positive = true;
-            if let Some(entry) =
-                self.partitions.get_mut(&event.partition).filter(|_| event.reason == Reason::ProcessDead)
+            if event.reason == Reason::ProcessDead
+                && let Some(entry) = self.partitions.get_mut(&event.partition)
             {
                 entry.unproven_failovers.push(event.at);
             }

@@ -259,13 +259,14 @@ fn listed(names: &[String]) -> String {
 
 /// Explains the mismatch if a peer's certificate does not name the slot that the peer announced.
 pub(crate) fn wrong_slot(names: &[String], slot: &Slot) -> Option<String> {
-    (!names_slot(names, slot)).then(|| {
-        format!(
-            "a peer says it is {slot}, but its certificate names {}; give it one with the DNS name {slot} or {slot}.… \
-                 (tls.peer_cert), or correct its node.slot",
-            listed(names)
-        )
-    })
+    if names_slot(names, slot) {
+        return None;
+    }
+    Some(format!(
+        "a peer says it is {slot}, but its certificate names {}; give it one with the DNS name {slot} or {slot}.… \
+         (tls.peer_cert), or correct its node.slot",
+        listed(names)
+    ))
 }
 
 /// Explains a failed handshake if the cause is TLS rather than the network.

@@ -179,12 +179,13 @@ fn wrong_version(new: &Hello, old: &Hello) -> Option<String> {
             old.slot, old.version, new.slot, new.cluster_level
         ));
     }
-    compat::is_too_old(&old.version, &new.version).then(|| {
-        format!(
-            "{} has version {}, {} has {}: their major versions differ; run the same major version on all nodes",
-            old.slot, old.version, new.slot, new.version
-        )
-    })
+    if !compat::is_too_old(&old.version, &new.version) {
+        return None;
+    }
+    Some(format!(
+        "{} has version {}, {} has {}: their major versions differ; run the same major version on all nodes",
+        old.slot, old.version, new.slot, new.version
+    ))
 }
 
 #[cfg(test)]

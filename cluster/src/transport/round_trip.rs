@@ -27,6 +27,9 @@ impl RoundTrip {
 
     /// Zero until there are enough samples.
     pub(super) fn get(&self) -> Duration {
-        self.samples.iter().copied().min().filter(|_| self.samples.len() == SAMPLES).unwrap_or_default()
+        if self.samples.len() < SAMPLES {
+            return Duration::ZERO;
+        }
+        self.samples.iter().copied().min().unwrap_or_default()
     }
 }

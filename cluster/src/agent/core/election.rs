@@ -17,7 +17,8 @@ pub(super) struct Elections {
     /// When this node last polled the voters about a dead leader.
     polled_at: Option<Moment>,
     /// The last term in which this node has led, and when that began.
-    led: (u64, Moment),
+    led_term: u64,
+    led_since: Moment,
 }
 
 impl Elections {
@@ -29,14 +30,14 @@ impl Elections {
     /// A leader without a quorum must not keep renewing its lease at the followers that still hear it. It pauses its heartbeats
     /// in every other `raft.quorum_loss_probe_interval`.
     fn lets_others_elect(&mut self, cx: &Context<'_>) -> bool {
-        if self.led.0 != cx.raft.term {
-            self.led = (cx.raft.term, cx.now);
+        if self.led_term != cx.raft.term {
+            self.led_term = cx.raft.term;
+            self.led_since = cx.now;
         }
         let settings = &cx.options.settings;
-        let age = cx.raft.quorum_age_ms.map_or(cx.now - self.led.1, Duration::from_millis);
-        let overdue = age.checked_sub(settings.raft_election_timeout_max + QUORUM_PATIENCE);
-        let phase =
-            overdue.and_then(|time| time.as_millis().checked_div(settings.quorum_loss_probe_interval.as_millis()));
+        let age = cx.raft.quorum_age_ms.map_or(cx.now - self.led_since, Duration::from_millis);
+        let Some(overdue) = age.checked_sub(settings.raft_election_timeout_max + QUORUM_PATIENCE) else { return false };
+        let phase = overdue.as_millis().checked_div(settings.quorum_loss_probe_interval.as_millis());
         phase.is_some_and(|phase| phase.is_multiple_of(2))
     }
 

@@ -135,7 +135,9 @@ impl Leader {
             if noted.0 != entry.epoch || progressing.contains(&entry.active) {
                 *noted = (entry.epoch, now);
             }
-            self.unconfirmed.extend((entry.stage == Stage::Ordered).then_some(*partition));
+            if entry.stage == Stage::Ordered {
+                self.unconfirmed.insert(*partition);
+            }
         }
     }
 

@@ -24,12 +24,11 @@ impl ElectionTracker {
             }
             self.leader = Some(leader);
         }
-        let is_candidate = status.voted_for_me && status.term > self.candidate;
-        if let Some(before) = self.open.filter(|_| is_candidate || status.term > self.candidate) {
-            meters.count(&RAFT_ELECTIONS, &[before, "lost"]);
-            self.open = None;
+        let is_new_term = status.term > self.candidate;
+        if is_new_term && let Some(lost) = self.open.take() {
+            meters.count(&RAFT_ELECTIONS, &[lost, "lost"]);
         }
-        if is_candidate {
+        if is_new_term && status.voted_for_me {
             self.candidate = status.term;
             self.open = Some(status.election_cause);
         }

@@ -64,13 +64,15 @@ pub(super) fn switchover(layout: &Layout<'_>) -> Option<Switchover> {
         let excess = inventory.hosts[&from].excess(bytes, source.bytes, Estimate::Emptier);
         for (&to, target) in &targets {
             let new_highest = (source.weight - weight).max(target.weight + weight);
-            let is_useful =
+            let is_useful = if source.is_misplaced {
+                source.urgency() == most_urgent
+            } else {
                 match inventory.hosts[&to].excess(bytes, target.bytes + bytes, Estimate::Fuller).cmp(&excess) {
-                    _ if source.is_misplaced => source.urgency() == most_urgent,
                     Ordering::Less => true,
                     Ordering::Equal => source.urgency() == most_urgent && new_highest + WEIGHT <= source.weight,
                     Ordering::Greater => false,
-                };
+                }
+            };
             if is_useful && let Some(effort) = effort(layout, partition, from, to) {
                 moves.push((Reverse(excess), target.weight, effort, new_highest, partition, to));
             }
@@ -110,8 +112,11 @@ fn effort(layout: &Layout<'_>, partition: PartitionId, from: NodeId, to: NodeId)
     if layout.holders(partition).contains(to) {
         return Some(if layout.inventory.is_warm(partition, to) { Effort::Switchover } else { Effort::CatchUp });
     }
+    if !layout.fits(partition, to, Need::Balance) {
+        return None;
+    }
     let excess = |node| i128::from(layout.cost(partition, node, from, Estimate::Reported).excess_bytes);
-    layout.fits(partition, to, Need::Balance).then(|| Effort::Restore { added_excess_bytes: excess(to) - excess(from) })
+    Some(Effort::Restore { added_excess_bytes: excess(to) - excess(from) })
 }
 
 /// An active stays while the backoff would hold its failover, because the receiving node may die again.

@@ -83,8 +83,10 @@ fn may_drop(wanted: &Wanted<'_>, partition: PartitionId, node: NodeId, drops_sur
     let assigned = &inventory.state.partitions[&partition].standbys;
     let warm = staying.iter().filter(|other| assigned.contains(other) && inventory.is_warm(partition, **other));
     let standbys = inventory.facts.standbys as usize;
+    if wanted.evicted.contains(&(partition, node)) {
+        return true;
+    }
     match inventory.status(node) {
-        _ if wanted.evicted.contains(&(partition, node)) => true,
         Status::Excluded => true,
         Status::Expired => warm.count() >= standbys,
         Status::Evacuating => warm.count() >= inventory.possible_standbys(),

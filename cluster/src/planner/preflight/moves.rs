@@ -109,7 +109,9 @@ impl MoveCheck<'_> {
             let is_move = !operation.kind.runs_on_actives();
             is_move && operation.steps.iter().any(|step| step.partition == partition && running(&step.state))
         });
-        if let Some(busy) = busy.filter(|_| self.reason == Reason::Operator) {
+        if self.reason == Reason::Operator
+            && let Some(busy) = busy
+        {
             return Some(format!("{} of partition {partition} is running as {}", busy.kind.name(), busy.id));
         }
         if let Some(to) = trigger.intent.to.filter(|to| entry.active == Some(*to)) {
@@ -134,7 +136,7 @@ impl MoveCheck<'_> {
         let candidates = others.map(|node| {
             let passed = choice.passed_over.iter().find(|p| p.node_id == node).map(|p| &p.reason);
             let holds = entry.standbys.contains(&node);
-            let reason = passed.or_else(|| (!holds).then_some(&CandidateReason::NoReplica));
+            let reason = if passed.is_none() && !holds { Some(&CandidateReason::NoReplica) } else { passed };
             Candidate {
                 slot: self.state.slot_of(node),
                 node_id: node,

@@ -22,12 +22,13 @@ pub(super) fn unsupported(state: &State, kind: &OperationKind, without: Option<N
         let low = low.join(", ");
         return Some(format!("{name} needs format level {needed} on every node, but {low}; upgrade them first"));
     }
-    (!state.has_format_level(needed)).then(|| {
-        let now = level(state.format_level);
-        format!(
-            "{name} needs format level {needed}, but the cluster has {now}: hotspare upgrade finalize raises the level permanently"
-        )
-    })
+    if state.has_format_level(needed) {
+        return None;
+    }
+    let now = level(state.format_level);
+    Some(format!(
+        "{name} needs format level {needed}, but the cluster has {now}: hotspare upgrade finalize raises the level permanently"
+    ))
 }
 
 /// Explains why the cluster's format level cannot be raised to `wanted`.

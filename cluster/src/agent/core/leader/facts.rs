@@ -95,7 +95,7 @@ fn peer_facts<'a>(known: &'a Snapshot, cx: &Context<'_>, id: NodeId, slot: &Slot
     };
     // A different node id in the same slot means that the disk was replaced, so the old node is gone.
     let is_replaced = peer.heartbeat.node_id != id;
-    let incarnation = detector.incarnation(slot).filter(|_| !is_replaced);
+    let incarnation = if is_replaced { None } else { detector.incarnation(slot) };
     NodeFacts {
         liveness: if is_replaced && liveness == Liveness::Live { Liveness::Dead } else { liveness },
         incarnation,
@@ -114,17 +114,22 @@ fn peer_facts<'a>(known: &'a Snapshot, cx: &Context<'_>, id: NodeId, slot: &Slot
 
 /// The processes that were counted `before`, or that report all their assigned replicas as restored.
 pub(super) fn counted(facts: &Facts<'_>, state: &State, before: &BTreeSet<u64>) -> BTreeSet<u64> {
-    let counted = facts.nodes.iter().filter_map(|(id, node)| {
-        let incarnation = node.incarnation?;
-        if before.contains(&incarnation) {
-            return Some(incarnation);
+    let mut counted = BTreeSet::new();
+    for (id, node) in &facts.nodes {
+        if let Some(incarnation) = node.incarnation
+            && (before.contains(&incarnation) || has_restored_all(state, *id, node))
+        {
+            counted.insert(incarnation);
         }
-        let report = node.report()?;
-        let mut assigned = state.partitions.iter().filter(|(_, it)| it.active == Some(*id) || it.standbys.contains(id));
-        let is_restored = |partition| report.replica(partition).is_some_and(|replica| replica.role != Role::Restoring);
-        assigned.all(|(partition, _)| is_restored(*partition)).then_some(incarnation)
-    });
-    counted.collect()
+    }
+    counted
+}
+
+fn has_restored_all(state: &State, id: NodeId, node: &NodeFacts<'_>) -> bool {
+    let Some(report) = node.report() else { return false };
+    let mut assigned =
+        state.partitions.iter().filter(|(_, entry)| entry.active == Some(id) || entry.standbys.contains(&id));
+    assigned.all(|(partition, _)| report.replica(*partition).is_some_and(|replica| replica.role != Role::Restoring))
 }
 
 /// Lists the partitions and epochs for which each node reports the active role.

@@ -40,7 +40,7 @@ impl Leader {
         if self.since.is_none() || cx.raft.led_index.is_none() {
             return Decision::Break(Err(OperationError::NoLeader));
         }
-        let request_id = request.request_id.as_deref().filter(|_| !request.dry_run);
+        let request_id = if request.dry_run { None } else { request.request_id.as_deref() };
         match request_id.and_then(|id| cx.state.operations.find_by_request_id(id)) {
             Some(earlier) if earlier.kind != request.kind => Decision::Break(Err(OperationError::refused(format!(
                 "this request id belongs to a different operation, {}; choose a new request id",
