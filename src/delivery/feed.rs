@@ -55,7 +55,7 @@ impl Feed {
             id,
             tenure,
             lease: Lease::new(now),
-            stage: Stage::Closed { failed_at: position.is_some().then_some(now) },
+            stage: Stage::Closed { failed_at: if position.is_some() { Some(now) } else { None } },
             held: VecDeque::new(),
             held_since: now,
             fetched: Offset(0),
@@ -86,7 +86,7 @@ impl Feed {
     }
 
     pub(crate) fn held_since(&self) -> Option<Instant> {
-        (!self.held.is_empty()).then_some(self.held_since)
+        if self.held.is_empty() { None } else { Some(self.held_since) }
     }
 
     pub(crate) fn error(&self) -> Option<&String> {

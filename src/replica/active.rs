@@ -206,7 +206,10 @@ impl<M: StateMachine> ActiveLoop<M> {
         let pending = !self.replica().pending().is_empty();
         let result = self.settle(pending).await;
         fail_point!("handover_after_last_commit");
-        let next_input = matches!(result, Ok(()) | Err(TenureEnd::Stopped)).then_some(self.batch_begin);
+        let next_input = match result {
+            Ok(()) | Err(TenureEnd::Stopped) => Some(self.batch_begin),
+            Err(_) => None,
+        };
         let last_commit = stopped_at.elapsed();
         self.tenure.report(TenureEvent::Finished(HandoverResult { next_input, stopped_at, last_commit }));
         result

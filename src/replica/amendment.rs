@@ -67,10 +67,12 @@ impl InputRestart {
     pub fn describe(&self, until_ms: Option<i64>) -> String {
         let Self { from, to, since_ms, is_same_topic, .. } = *self;
         let (since, until) = (WallTime(since_ms), WallTime(until_ms.unwrap_or_else(wall_clock_ms).max(since_ms)));
-        let what = match self.lost() {
-            _ if !is_same_topic => format!("the input topic was recreated after offset {from}"),
-            0 => format!("the input ends before offset {from}"),
-            lost => format!("{lost} input records from offset {from} on were deleted unread"),
+        let what = if !is_same_topic {
+            format!("the input topic was recreated after offset {from}")
+        } else if self.lost() == 0 {
+            format!("the input ends before offset {from}")
+        } else {
+            format!("{} input records from offset {from} on were deleted unread", self.lost())
         };
         format!("{what}; reading resumed at {to}. Windows between {since} and {until} may lack readings")
     }

@@ -158,7 +158,7 @@ impl Auditor<'_> {
             });
         }
         let is_expected = receipt.records > 0 && receipt.from >= chunk.start;
-        let mut outcome = (receipt.records == 0).then_some(Outcome::Kept);
+        let mut outcome = if receipt.records == 0 { Some(Outcome::Kept) } else { None };
         let mut is_ahead = false;
         let mut scan = self.scan(topic, chunk);
         while let Some(LoggedTransaction { producer_id, is_committed, mut records, .. }) = scan.next(self.log).await? {
@@ -179,13 +179,16 @@ impl Auditor<'_> {
                 return Ok(Audit { outcome: Outcome::Kept, is_ahead, producers });
             }
         }
-        let outcome = match outcome {
-            _ if scan.is_own_open() => Outcome::Open,
-            Some(outcome) => outcome,
+        let outcome = if scan.is_own_open() {
+            Outcome::Open
+        } else if let Some(outcome) = outcome {
+            outcome
+        } else if scan.is_complete() && is_expected && !is_ahead {
             // The records of a receipt count as lost only if the topic has no later commit.
             // Otherwise compaction or an earlier repair has replaced them.
-            None if scan.is_complete() && is_expected && !is_ahead => Outcome::Lost,
-            None => Outcome::Kept,
+            Outcome::Lost
+        } else {
+            Outcome::Kept
         };
         Ok(Audit { outcome, is_ahead, producers })
     }

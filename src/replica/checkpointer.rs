@@ -169,7 +169,10 @@ impl<M: StateMachine> Checkpointer<M> {
             let (_turn, begin) = (turn, Instant::now());
             let result =
                 context.scheduler.workers.block_in_place(|| directory.write(&header, |sink| snapshot.drain(sink)));
-            result.inspect(|_| context.statuses.meters().time(&CHECKPOINT_SECONDS, &[], begin.elapsed()))
+            if result.is_ok() {
+                context.statuses.meters().time(&CHECKPOINT_SECONDS, &[], begin.elapsed());
+            }
+            result
         }))
     }
 

@@ -119,7 +119,10 @@ impl Directive {
             Duty::Follow | Duty::Release => Some(Ending::Stop),
             Duty::ShutDown => Some(Ending::Finish),
             Duty::Lead(order) if order.epoch > epoch => Some(Ending::Finish),
-            Duty::Lead(_) | Duty::HandOver => (self.successor > Some(epoch)).then_some(Ending::Finish),
+            Duty::Lead(_) | Duty::HandOver => match self.successor {
+                Some(successor) if successor > epoch => Some(Ending::Finish),
+                _ => None,
+            },
         }
     }
 

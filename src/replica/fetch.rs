@@ -67,9 +67,15 @@ pub(super) fn fetch(
 /// Asks a peer for its newest checkpoint.
 fn newest_of(peers: &dyn Peers, from: &str, partition: PartitionId) -> Option<CheckpointChunk> {
     let response = peers.chunk(from, ChunkRequest { partition, file: None, at: 0, bytes_max: 0 });
-    let log = |why: &String| tracing::info!(%partition, from, why, "no response to the checkpoint request");
-    let newest = response.inspect_err(log).ok()??;
-    (parse_name(&newest.file)?.0 == newest.changelog_offset).then_some(newest)
+    let newest = match response {
+        Ok(newest) => newest?,
+        Err(why) => {
+            tracing::info!(%partition, from, why, "no response to the checkpoint request");
+            return None;
+        }
+    };
+    let (named_offset, _) = parse_name(&newest.file)?;
+    if named_offset == newest.changelog_offset { Some(newest) } else { None }
 }
 
 /// Writes the file that `offer` describes to `path`. `read` requests the chunk at a position.

@@ -73,7 +73,9 @@ pub async fn read_inputs<M: StateMachine>(
         if !has_several_topics {
             break;
         }
-        if let Some(input) = settings.input_of(partition).filter(|_| newest.is_some()) {
+        if newest.is_some()
+            && let Some(input) = settings.input_of(partition)
+        {
             log.inputs().set(partition, input);
             all.insert(partition, settings);
         }

@@ -125,7 +125,6 @@ impl<M: StateMachine> Replica<M> {
             checks: DigestChecks::default(),
             origin: None,
             followed_settings: None,
-
             followed_input_ms: None,
             tenure_origin: Origin::default(),
             observer: None,
@@ -139,7 +138,9 @@ impl<M: StateMachine> Replica<M> {
 
     /// Reports this replica's commits to the observer until the replica is dropped.
     pub(crate) fn set_observer(&mut self, observer: Option<Arc<dyn StateObserver<M>>>) {
-        observer.iter().for_each(|observer| observer.attach(&mut self.state));
+        if let Some(observer) = &observer {
+            observer.attach(&mut self.state);
+        }
         self.observer = observer;
         self.notify_observer();
     }

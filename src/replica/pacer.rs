@@ -228,16 +228,18 @@ impl Pacer {
         if has_due_timers && !has_unread_input && self.has(Rule::TimerBatch) {
             limits.entries = limits.entries.min(TIMER_BATCH_ENTRIES);
         }
-        let linger = match is_quiet && !situation.batch.is_empty() {
-            _ if uses_alarms || !self.has(Rule::Linger) => Duration::ZERO,
-            true => options.commit_interval,
-            false => (options.commit_interval / LINGER_DIVISOR).min(LINGER_MAX),
+        let linger = if uses_alarms || !self.has(Rule::Linger) {
+            Duration::ZERO
+        } else if is_quiet && !situation.batch.is_empty() {
+            options.commit_interval
+        } else {
+            (options.commit_interval / LINGER_DIVISOR).min(LINGER_MAX)
         };
         let cost = if self.has(Rule::AlarmCredit) { interval.length } else { Duration::ZERO };
         let poll = (POLL * self.actives().div_ceil(ACTIVES_PER_POLL)).min(POLL_MAX);
         Pace {
             interval,
-            early_cost: (has_alarm_events && self.has(Rule::Alarm)).then_some(cost),
+            early_cost: if has_alarm_events && self.has(Rule::Alarm) { Some(cost) } else { None },
             limits,
             linger,
             poll: if has_due_timers { Duration::ZERO } else { poll },
@@ -247,25 +249,23 @@ impl Pacer {
     /// The longest interval that any rule asks for.
     fn interval(&self, base: Duration, is_quiet: bool, situation: Situation, now: Instant) -> Interval {
         let is_quiet = is_quiet && (situation.batch.records < REPLAY_RECORDS_MAX || !self.has(Rule::ReplayLimit));
-        let in_flight = || self.committing.union(&self.promoting).count();
-        let crowded = |excess: usize| QUIET_INTERVAL.saturating_mul(u32::try_from(1 + excess).unwrap_or(u32::MAX));
-        let wishes = [
-            (Rule::Quiet, is_quiet.then_some(QUIET_INTERVAL)),
-            (
-                Rule::Crowded,
-                is_quiet
-                    .then(|| crowded(in_flight().saturating_sub(IN_FLIGHT_USUAL)).min(QUIET_INTERVAL_MAX))
-                    .filter(|length| *length > QUIET_INTERVAL),
-            ),
-            (Rule::Backlog, (situation.has_unread_input && !is_quiet).then(|| base * BACKLOG_FACTOR)),
-            (Rule::BusyBroker, Some(self.queueing.slowdown().min(self.slowdown_max()))),
-        ];
         let mut interval = Interval { length: base, reason: None };
-        for (rule, length) in wishes {
-            if let Some(length) = length.filter(|length| *length > interval.length && self.has(rule)) {
+        let mut lengthen = |rule, length| {
+            if length > interval.length && self.has(rule) {
                 interval = Interval { length, reason: Some(rule) };
             }
+        };
+        if is_quiet {
+            lengthen(Rule::Quiet, QUIET_INTERVAL);
+            let excess = self.committing.union(&self.promoting).count().saturating_sub(IN_FLIGHT_USUAL);
+            if excess > 0 {
+                let factor = u32::try_from(1 + excess).unwrap_or(u32::MAX);
+                lengthen(Rule::Crowded, QUIET_INTERVAL.saturating_mul(factor).min(QUIET_INTERVAL_MAX));
+            }
+        } else if situation.has_unread_input {
+            lengthen(Rule::Backlog, base * BACKLOG_FACTOR);
         }
+        lengthen(Rule::BusyBroker, self.queueing.slowdown().min(self.slowdown_max()));
         let is_recent = self.promoted_at.is_some_and(|at| now.saturating_duration_since(at) < GIVE_WAY_MAX);
         if is_recent && !self.promoting.is_empty() && self.has(Rule::Promotion) {
             interval = Interval { length: interval.length + GIVE_WAY_MAX, reason: Some(Rule::Promotion) };

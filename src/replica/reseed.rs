@@ -155,7 +155,8 @@ struct BatchWriter<'a> {
 impl BatchWriter<'_> {
     fn push(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CommitError> {
         if self.pending.len() >= self.limits.entries || self.bytes >= self.limits.bytes {
-            if !std::mem::replace(&mut self.has_marker, true) {
+            if !self.has_marker {
+                self.has_marker = true;
                 self.pending.insert(0, record(RESEED_KEY, Some(&[VERSION])));
             }
             self.commit()?;

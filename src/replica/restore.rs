@@ -72,7 +72,8 @@ impl<M: StateMachine> Context<M> {
             if matches!(error, RestoreError::Log(_)) {
                 self.statuses.meters().count(&KAFKA_ERRORS, &["queries", "retriable"]);
             }
-            if !std::mem::replace(&mut has_logged, true) {
+            if !has_logged {
+                has_logged = true;
                 tracing::warn!(%partition, %error, "cannot restore yet, trying again");
             }
             status.update(|status| status.problem = Some(Problem::RestoreFailed.report(error.to_string())));
@@ -171,7 +172,10 @@ impl<M: StateMachine> Context<M> {
         let directory = &*checkpoints.directory;
         let (mut loaded, mut source) = (Ok(self.newest_checkpoint(directory, &changelog)), "checkpoint");
         let is_worth_fetching = matches!(loaded, Ok(None)) && end.0.saturating_sub(start.0) >= FETCH_RECORDS_MIN;
-        if let Some(peers) = self.peers.as_deref().filter(|_| is_worth_fetching && !is_distrusted) {
+        if is_worth_fetching
+            && !is_distrusted
+            && let Some(peers) = self.peers.as_deref()
+        {
             source = "peer";
             let accept = || {
                 // The peer's checkpoint may be newer than what the changelog showed before the download.
@@ -200,7 +204,9 @@ impl<M: StateMachine> Context<M> {
             let is_aborted = || self.is_aborted(&loaded.header);
             check_commit(&loaded.progress()?, newest, is_aborted).map_err(|reason| loaded.refused(reason))?;
             let mut state = M::empty(Arc::clone(semantics), partition, &self.storage);
-            self.observer.iter().for_each(|observer| observer.attach(&mut state));
+            if let Some(observer) = &self.observer {
+                observer.attach(&mut state);
+            }
             load_checkpoint(&mut state, &mut loaded)?;
             let Header { changelog_offset: offset, entries, origin, .. } = loaded.header;
             tracing::info!(%partition, %offset, entries, "restored from a checkpoint");

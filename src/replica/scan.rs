@@ -23,7 +23,11 @@ pub fn scan(
     mut each: impl FnMut(&Record<'_>) + Send,
 ) -> Result<(), LogError> {
     let mut reader = log.partition_reader(topic, partition, "state")?;
-    let within = |record: &Record<'_>| _ = range.contains(&record.offset).then(|| each(record));
+    let within = |record: &Record<'_>| {
+        if range.contains(&record.offset) {
+            each(record);
+        }
+    };
     block_on(read_through(&mut *reader, partition, range.clone(), STALL_TIMEOUT, within))
 }
 

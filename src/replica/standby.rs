@@ -132,9 +132,11 @@ impl<M: StateMachine> Standby<M> {
         let (pause, before, mut stop) = (AtomicBool::new(false), owned.replica.next(), None);
         let watched = directives.clone();
         let mut sink = |event: Event<'_>| {
+            if stop.is_some() {
+                return;
+            }
             let is_unconfirmed = owned.replica.is_unconfirmed();
             stop = match event {
-                _ if stop.is_some() => return,
                 Event::Record(_, record) => {
                     let gives_way = || *is_promoting || watched.read(Directive::is_to_lead);
                     match apply(owned, retained.as_deref_mut().map(|it| &*it), &record, status, gives_way) {
@@ -167,7 +169,9 @@ impl<M: StateMachine> Standby<M> {
             () = directives.changed() => {}
         }
         fail_point!("standby_read");
-        if let Some(Err(error)) = stop.map(|end| self.reach_end(end?)) {
+        if let Some(reached) = stop
+            && let Err(error) = reached.and_then(|end| self.reach_end(end))
+        {
             return self.handle_error(error).await;
         }
         if self.owned.replica.next() != before {

@@ -111,7 +111,8 @@ impl<M: StateMachine> Published<M> {
             if serves_queries(role) {
                 return Some(role);
             }
-            timeout(ROLE_CHANGE_MAX.checked_sub(since?.elapsed())?, changes.changed()).await.ok()?.ok()?;
+            let time_left = ROLE_CHANGE_MAX.checked_sub(since?.elapsed())?;
+            let Ok(Ok(())) = timeout(time_left, changes.changed()).await else { return None };
         }
     }
 
@@ -167,8 +168,10 @@ impl<M: StateMachine> Statuses<M> {
             caught_up_at = Some(now);
             replica.update(|status| status.caught_up_at = status.caught_up_at.max(caught_up_at));
         }
-        let stale = || QueryError::Stale(caught_up_at.map(|at| at.elapsed()));
-        let caught_up_at = caught_up_at.filter(|at| at.elapsed() <= max_age).ok_or_else(stale)?;
+        let caught_up_at = match caught_up_at {
+            Some(at) if at.elapsed() <= max_age => at,
+            older => return Err(QueryError::Stale(older.map(|at| at.elapsed()))),
+        };
         let (found, position) =
             replica.queries.submit(|state| Ok((read(state)?, state.progress().map(Progress::as_commit)))).await?;
         let (commit, lag_records) = (position.unwrap_or_default(), replica.status.lock().lag_records());
@@ -245,15 +248,14 @@ impl<M: StateMachine> Statuses<M> {
 
     /// Adds the status of a replica that is about to be restored, until [`Published::withdraw`].
     pub(crate) fn publish(&self, partition: PartitionId) -> Arc<Published<M>> {
-        let (queries, watched, topic_record_ms, status) = Default::default();
         let published = Arc::new(Published {
             changing_since: watch::Sender::default(),
             partition,
             node: self.clone(),
-            queries,
-            watched,
-            topic_record_ms,
-            status,
+            queries: Queries::default(),
+            watched: Mutex::default(),
+            topic_record_ms: Mutex::default(),
+            status: Mutex::default(),
         });
         self.0.replicas.lock().insert(partition, Arc::clone(&published));
         published

@@ -41,21 +41,18 @@ impl Transaction {
         repaired: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
         origin: Origin,
     ) -> Self {
-        let (rewritten, shortened, headers) = Default::default();
         let Batch { buffers, dead_letters, progress } = batch;
-        let (commit, progress) = (progress.as_commit(), progress.encode());
         Self {
             settings: None,
-            progress,
-            commit,
+            commit: progress.as_commit(),
+            progress: progress.encode(),
             repaired,
-            rewritten,
+            rewritten: Vec::new(),
             buffers,
             dead_letters,
-
-            shortened,
+            shortened: BTreeMap::new(),
             origin,
-            headers,
+            headers: OnceCell::new(),
         }
     }
 
@@ -122,8 +119,11 @@ impl Transaction {
         let Some(index) = index.checked_sub(self.letters_at()) else { return false };
         let Some(letter) = self.dead_letters.get(index) else { return false };
         let bytes = self.shortened.get(&index).unwrap_or(letter).bytes();
-        let shorter = letter.shorter_forms().into_iter().find(|shorter| shorter.bytes() < bytes);
-        shorter.map(|shorter| self.shortened.insert(index, shorter)).is_some()
+        let Some(shorter) = letter.shorter_forms().into_iter().find(|shorter| shorter.bytes() < bytes) else {
+            return false;
+        };
+        self.shortened.insert(index, shorter);
+        true
     }
 }
 

@@ -11,11 +11,15 @@ const SECRET_BYTES: std::ops::RangeInclusive<usize> = 24..=64;
 
 /// Returns `None` unless the text has at least one secret, and nothing else.
 pub(crate) fn parse_secrets(text: &str) -> Option<Vec<hmac::Key>> {
-    let parse = |line: &str| {
+    let mut keys = Vec::new();
+    for line in text.split_whitespace() {
         let secret = STANDARD.decode(line.strip_prefix("whsec_").unwrap_or(line)).ok()?;
-        SECRET_BYTES.contains(&secret.len()).then(|| hmac::Key::new(hmac::HMAC_SHA256, &secret))
-    };
-    text.split_whitespace().map(parse).collect::<Option<Vec<_>>>().filter(|keys| !keys.is_empty())
+        if !SECRET_BYTES.contains(&secret.len()) {
+            return None;
+        }
+        keys.push(hmac::Key::new(hmac::HMAC_SHA256, &secret));
+    }
+    if keys.is_empty() { None } else { Some(keys) }
 }
 
 pub(crate) fn body(event: &Event, cluster: &str) -> String {
@@ -37,7 +41,9 @@ pub(crate) fn headers(event: &Event, body: &str, keys: &[hmac::Key], now_ms: i64
     let signatures: Vec<_> =
         keys.iter().map(|key| format!("v1,{}", STANDARD.encode(hmac::sign(key, signed.as_bytes())))).collect();
     let mut headers = vec![("webhook-id", id), ("webhook-timestamp", now_s.to_string())];
-    headers.extend((!keys.is_empty()).then(|| ("webhook-signature", signatures.join(" "))));
+    if !keys.is_empty() {
+        headers.push(("webhook-signature", signatures.join(" ")));
+    }
     headers
 }
 

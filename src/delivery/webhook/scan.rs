@@ -62,7 +62,7 @@ impl Scan {
 
     pub(super) fn end_load(&mut self, batch: Batch, now: Instant) {
         self.is_loading = false;
-        self.failed_at = batch.error.is_some().then_some(now);
+        self.failed_at = if batch.error.is_some() { Some(now) } else { None };
         self.records.extend(batch.records);
         if let Some(offsets) = self.unloaded.take()
             && batch.next < offsets.end

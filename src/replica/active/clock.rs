@@ -56,19 +56,18 @@ pub(super) struct InputClock {
 
 impl InputClock {
     pub(super) fn new(log_time_ms: i64, now: Instant) -> Self {
-        let (broker, timestamp_ms, reached, awaited, advanced_at) = Default::default();
         Self {
-            broker,
+            broker: None,
             first_broker: None,
             cluster: None,
             lacks_append_time: false,
             has_committed: false,
             is_append_time: false,
-            timestamp_ms,
+            timestamp_ms: None,
             anchor: (log_time_ms, now),
-            reached,
-            awaited,
-            advanced_at,
+            reached: None,
+            awaited: None,
+            advanced_at: None,
         }
     }
 

@@ -36,12 +36,18 @@ impl<M: StateMachine> ActiveLoop<M> {
 
     /// The time until the open batch must be committed, or `None` if it is empty.
     pub(super) fn commit_due_in(&self) -> Option<Duration> {
-        let pending = Some(self.owned.replica.pending()).filter(|pending| !pending.is_empty())?;
+        let pending = self.owned.replica.pending();
+        if pending.is_empty() {
+            return None;
+        }
         if self.pace.limits.is_full(pending) {
             return Some(Duration::ZERO);
         }
         let due_in = self.pace.interval.length.saturating_sub(self.committed_at.elapsed());
-        Some(self.pace.early_cost.map_or(due_in, |cost| due_in.min(self.early_commits.wait(cost, Instant::now()))))
+        match self.pace.early_cost {
+            Some(cost) => Some(due_in.min(self.early_commits.wait(cost, Instant::now()))),
+            None => Some(due_in),
+        }
     }
 
     /// Call it before each commit.

@@ -120,8 +120,8 @@ impl<M: StateMachine> Tenure<M> {
             input.set_linger(LINGER_MAX);
         }
         self.read_ahead(standby.newest(), &mut *input)?;
-        let (offsets, has_alarms) =
-            (last_commit_offsets(standby.newest()).filter(|_| has_input), standby.newest().needs_alarm_topic());
+        let offsets = if has_input { last_commit_offsets(standby.newest()) } else { None };
+        let has_alarms = standby.newest().needs_alarm_topic();
         self.context.scheduler.pacer().begin_promotion(partition, begin);
         let is_idle = self.is_known_as_idle(standby.newest().next_input(), &mut *input).await;
         let mut turn = self.context.scheduler.promotion_turn(is_idle).await;
@@ -252,7 +252,8 @@ impl<M: StateMachine> Tenure<M> {
         let log_time_ms = replica.state().summary().log_time_ms;
         let before = replica.origin().map(|origin| Origin::clone(origin)).unwrap_or_default();
         // Keep the previous topic id if the broker reports none.
-        let input_topic_id = Some(input.topic_id()).filter(|id| !id.is_empty()).unwrap_or(before.input_topic_id);
+        let reported_id = input.topic_id();
+        let input_topic_id = if reported_id.is_empty() { before.input_topic_id } else { reported_id };
         let (cluster_id, node) = (self.order.cluster_id.to_string(), self.context.node_name.clone());
         let mut origin =
             Origin { input_topic_id, cluster_id, node, semantics: String::new(), settings_record: None, ..before };
@@ -303,15 +304,18 @@ impl<M: StateMachine> Tenure<M> {
 
     /// Bars the promotion if the changelog belongs to another cluster or to a replaced input topic.
     fn check_origin(&self, replica: &Replica<M>, input: &dyn Reader) -> Result<(), TenureEnd> {
-        let (found, next) = (replica.origin(), replica.next_input());
-        let Some(origin) = found else { return Ok(()) };
-        let foreign = origin.cluster_mismatch(&self.order.cluster_id);
+        let Some(origin) = replica.origin() else { return Ok(()) };
+        let barred =
+            |code, why| TenureEnd::Barred(PromotionBar { why, code, origin: Some(origin.clone()), next_input: None });
+        if let Some(why) = origin.cluster_mismatch(&self.order.cluster_id) {
+            return Err(barred(Problem::ChangelogForeign, why));
+        }
         let may_restart = self.directives.read(Directive::requested_restart).is_some();
-        let replaced = || origin.topic_mismatch(&input.topic_id(), next.unwrap_or_default()).filter(|_| !may_restart);
-        let code = if foreign.is_some() { Problem::ChangelogForeign } else { Problem::InputReplaced };
-        foreign.or_else(replaced).map_or(Ok(()), |why| {
-            Err(TenureEnd::Barred(PromotionBar { why, code, origin: found.cloned(), next_input: None }))
-        })
+        let next = replica.next_input().unwrap_or_default();
+        if !may_restart && let Some(why) = origin.topic_mismatch(&input.topic_id(), next) {
+            return Err(barred(Problem::InputReplaced, why));
+        }
+        Ok(())
     }
 
     /// Positions the input reader at the committed offset, the configured start, or the position of a requested

@@ -56,7 +56,10 @@ impl<M: StateMachine> Applier<'_, M> {
             state.prefetch(key);
         }
         let record = InputRecord { offset, timestamp_ms, key, value, headers: fetched.headers() };
-        if self.gate.as_mut().is_some_and(|gate| !state.is_mid_record() && !gate.admit(state, &record)) {
+        if let Some(gate) = &mut self.gate
+            && !state.is_mid_record()
+            && !gate.admit(state, &record)
+        {
             return Err(ReadOutcome::Held);
         }
         let arrival = Arrival { offset, timestamp_ms, is_append_time, now_ms };
@@ -68,7 +71,9 @@ impl<M: StateMachine> Applier<'_, M> {
             let applied = self.replica.apply(&record);
             let is_full = self.limits.is_full(self.replica.pending());
             self.is_full.store(is_full, Ordering::Relaxed);
-            applied.map_err(|_| ReadOutcome::Again(offset))?;
+            if applied.is_err() {
+                return Err(ReadOutcome::Again(offset));
+            }
             if !self.replica.state().is_mid_record() {
                 return Ok(());
             }
@@ -105,7 +110,9 @@ impl<M: StateMachine> ActiveLoop<M> {
                     let now = Now::read();
                     let now_ms = clock.real_time_ms(now);
                     contact.received(now.instant, now_ms);
-                    contact.observation(None).map(|seen| applier.replica.state_mut().observe_input(*next_input, seen));
+                    if let Some(seen) = contact.observation(None) {
+                        applier.replica.state_mut().observe_input(*next_input, seen);
+                    }
                     now_ms
                 });
                 if clock.needs_broker_time(record.timestamp_ms, now_ms) {
@@ -182,7 +189,7 @@ impl<M: StateMachine> ActiveLoop<M> {
             }
             status.input.silence = silence;
             status.input.commit_interval = Some(self.pace.interval);
-            status.input.last_record_ms = self.contact.last_record_ms().filter(|_| clock.is_used);
+            status.input.last_record_ms = if clock.is_used { self.contact.last_record_ms() } else { None };
             status.input.timestamp_ms = self.clock.timestamp_ms;
             status.input.log_time_ahead = is_ahead.then_some(WallTime(clock.log_time_ms));
         });
@@ -192,8 +199,13 @@ impl<M: StateMachine> ActiveLoop<M> {
     pub(super) fn advance_log_time(&mut self) {
         let (state, next, now) = (self.owned.replica.state_mut(), self.next_input, Now::read());
         let before = state.clock();
-        let until_ms = self.clock.tick(before, next, now).max(self.unfinished_tick_ms.take());
-        let Some(until_ms) = until_ms.or(before.has_overdue_timers.then_some(i64::MIN)) else { return };
+        let ticks_ms = [self.clock.tick(before, next, now), self.unfinished_tick_ms.take()];
+        let until_ms = match ticks_ms.into_iter().flatten().max() {
+            Some(until_ms) => until_ms,
+            // Overdue timers fire without an advance of log time.
+            None if before.has_overdue_timers => i64::MIN,
+            None => return,
+        };
         if state.is_mid_record() {
             return;
         }

@@ -262,7 +262,9 @@ impl<M: StateMachine> ActiveLoop<M> {
     /// Publishes the input lag that the last lookup has found. Reads the last commit back if that lookup found an unexpected offset.
     pub(super) async fn check_offsets(&mut self) -> Result<(), TenureEnd> {
         let (found, next) = (std::mem::take(&mut self.tenure.status.watched.lock().found), self.next_input);
-        if let Some((stable, end)) = found.input_ends.filter(|_| !self.owned.replica.settings().is_retired()) {
+        if !self.owned.replica.settings().is_retired()
+            && let Some((stable, end)) = found.input_ends
+        {
             self.tenure.status.update(|status| {
                 status.input_lag_records = Some((end.0 - next.0).max(0));
                 // Records in a producer's open transaction cannot be read, so they do not wait.

@@ -147,7 +147,9 @@ impl Directory {
     /// The call blocks for as long as the rate limit requires.
     pub fn write(&self, header: &Header, fill: impl FnOnce(EntrySink<'_>)) -> Result<WrittenFile, CheckpointError> {
         let _guard = self.lock();
-        self.write_file(header, fill).inspect(|written| self.prune(&written.path, header))
+        let written = self.write_file(header, fill)?;
+        self.prune(&written.path, header);
+        Ok(written)
     }
 
     fn write_file(&self, header: &Header, fill: impl FnOnce(EntrySink<'_>)) -> Result<WrittenFile, CheckpointError> {
@@ -206,6 +208,8 @@ fn name_of(header: &Header) -> String {
 /// The changelog offset and the time in a file name. Only digits are accepted, so a valid name cannot lead to another folder.
 pub(crate) fn parse_name(name: &str) -> Option<(Offset, i64)> {
     let (offset, at_ms) = name.strip_suffix(SUFFIX)?.split_once('-')?;
-    let number = |text: &str| text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()));
-    Some((Offset(number(offset)?), number(at_ms)?))
+    if !offset.bytes().chain(at_ms.bytes()).all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    Some((Offset(offset.parse().ok()?), at_ms.parse().ok()?))
 }

@@ -61,12 +61,13 @@ impl CheckpointFile {
     /// Compares the digest of the restored state with the digest in the header.
     pub(crate) fn check_digest(&self, found: u128) -> Result<(), RefusedCheckpoint> {
         let wanted = self.header.digest;
-        (found == wanted).then_some(()).ok_or_else(|| {
-            self.refused(RefusalReason::damage(format!(
-                "its entries have the digest {found:032x}, its header says {wanted:032x}: the state was damaged before it was \
-                 written; check the memory of the host that wrote it"
-            )))
-        })
+        if found == wanted {
+            return Ok(());
+        }
+        Err(self.refused(RefusalReason::damage(format!(
+            "its entries have the digest {found:032x}, its header says {wanted:032x}: the state was damaged before it was \
+             written; check the memory of the host that wrote it"
+        ))))
     }
 
     /// Decodes the progress record in the header.
@@ -129,8 +130,10 @@ impl<R: Read> Source<R> {
         let at_byte = self.position - head_bytes as u64;
         self.extend(bytes + 4, part)?;
         let (checked, stored) = self.section.split_at(head_bytes + bytes);
-        let is_sound = crc32fast::hash(checked) == u32_at(stored, 0);
-        is_sound.then(|| &checked[head_bytes..]).ok_or_else(|| checksum(at_byte, part))
+        if crc32fast::hash(checked) != u32_at(stored, 0) {
+            return Err(checksum(at_byte, part));
+        }
+        Ok(&checked[head_bytes..])
     }
 
     fn header(&mut self) -> Result<Header, RefusalReason> {

@@ -49,7 +49,9 @@ impl Requirements {
         } else if !own_id.is_empty() && id != own_id {
             let problem = format!("it belongs to the changelog topic with id {id}, but the topic now has id {own_id}");
             ("topic_id", problem, "the topic was deleted and recreated")
-        } else if let Some(own) = hashes.first().filter(|_| !hashes.contains(&header.semantics_hash)) {
+        } else if !hashes.contains(&header.semantics_hash)
+            && let Some(own) = hashes.first()
+        {
             return Err(RefusalReason::other_settings(header.semantics_hash, *own));
         } else if self.age_max_ms.is_some() && age_ms < -FUTURE_TOLERANCE_MS {
             let problem = format!("its time is {time} ahead of this machine's clock, so its age is unknown");

@@ -36,8 +36,10 @@ pub(super) fn write(
     let (mut out, json) = (Output { file, bytes: 0, whole: Xxh3::new(), blocks: 0 }, serde_json::to_vec(header)?);
     out.put_with_checksum(&[&MAGIC, &header.format().to_le_bytes(), &length(&json), &json])?;
     let (begin, mut block, mut entries, mut result) = (Instant::now(), Block::default(), 0_u64, Ok(()));
-    let mut close = |block: Block| {
-        out.put_block(&block).inspect(|()| thread::sleep(pause(out.bytes, bytes_per_s_max, begin.elapsed())))
+    let mut close = |block: Block| -> io::Result<()> {
+        out.put_block(&block)?;
+        thread::sleep(pause(out.bytes, bytes_per_s_max, begin.elapsed()));
+        Ok(())
     };
     fill(&mut |key, value| {
         let bytes = block.payload.len() + ENTRY_HEAD_BYTES + key.len() + value.len();

@@ -115,7 +115,10 @@ impl<M: StateMachine> Replica<M> {
         // commit. The digest is still compared.
         let is_reseeded = reseed_before.zip(reseed(self)).is_some_and(|(old, new)| old != new);
         let is_continuous = self.progress_offset.replace(offset).is_some() && !is_reseeded;
-        if let Some(before) = before.filter(|_| !is_superseded && is_continuous) {
+        if is_continuous
+            && !is_superseded
+            && let Some(before) = before
+        {
             let checked = check_succession(before, &progress.as_commit(), self.origin.as_deref(), CommitGap::Compacted);
             invariants::uphold(checked, partition);
         }
@@ -218,14 +221,15 @@ impl<M: StateMachine> Replica<M> {
     /// A warning about unreadable changelog records that do not affect this replica.
     #[must_use]
     pub fn warning(&self) -> Option<String> {
-        (!self.unreadable.is_empty()).then(|| {
-            format!(
-                "a changelog record cannot be read: {}. This replica is complete and has the active's digest, but one \
-                 that is rebuilt may lack the entry. Repair: stop the active gracefully (SIGTERM): the next one writes the \
-                 key again",
-                self.unreadable
-            )
-        })
+        if self.unreadable.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "a changelog record cannot be read: {}. This replica is complete and has the active's digest, but one \
+             that is rebuilt may lack the entry. Repair: stop the active gracefully (SIGTERM): the next one writes the \
+             key again",
+            self.unreadable
+        ))
     }
 
     /// Changelog records that cannot be read and were not replaced yet.

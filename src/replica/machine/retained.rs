@@ -27,13 +27,15 @@ impl<M: StateMachine> Replica<M> {
     pub(crate) fn fallback_from(&mut self, rebuilt: Box<Self>) -> Option<Box<Self>> {
         let lineage = |replica: &Self| Some((replica.progress()?.semantics_hash, replica.origin()?.begun_anew_at));
         self.epoch_seen = self.epoch_seen.max(rebuilt.epoch_seen);
-        Some(rebuilt).filter(|rebuilt| rebuilt.is_proven() && lineage(rebuilt) == lineage(self))
+        if rebuilt.is_proven() && lineage(&rebuilt) == lineage(self) { Some(rebuilt) } else { None }
     }
 
     /// The offset from which to follow the changelog. The replica reads its last progress record again, to confirm it.
     pub fn rewind(&mut self) -> Offset {
-        let offset = self.progress_offset.filter(|_| self.position.is_at_commit());
-        let Some(offset) = offset else { return self.next };
+        if !self.position.is_at_commit() {
+            return self.next;
+        }
+        let Some(offset) = self.progress_offset else { return self.next };
         self.position = Position::Unconfirmed;
         self.next = Offset(offset.0 + 1);
         offset

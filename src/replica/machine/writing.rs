@@ -48,10 +48,11 @@ impl<M: StateMachine> Replica<M> {
             }
             state.apply(record);
         }));
-        applied.inspect_err(|_| {
+        if applied.is_err() {
             self.state.roll_back();
             self.poisoned.insert(record.offset);
-        })
+        }
+        applied
     }
 
     #[inline]
@@ -75,8 +76,9 @@ impl<M: StateMachine> Replica<M> {
         let mut origin = self.tenure_origin.clone();
         let is_same = before.is_some_and(|before| before.semantics_hash == after.semantics_hash);
         let settings = self.name_settings(&mut origin, is_same);
-        let checked = before.map_or(Ok(()), |before| check_succession(before, &after, Some(&origin), CommitGap::None));
-        invariants::uphold(checked, Some(self.partition));
+        if let Some(before) = before {
+            invariants::uphold(check_succession(before, &after, Some(&origin), CommitGap::None), Some(self.partition));
+        }
         let repaired = self.repair(&batch);
         self.phase = Phase::InFlight;
         let mut transaction = Transaction::new(batch, repaired, origin);

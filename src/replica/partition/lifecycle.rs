@@ -70,7 +70,8 @@ impl Lifecycle {
             (State::BackingOff { until, .. }, _) if until > now => Command::Wait(Some(until - now)),
             (State::BackingOff { is_distrusted, .. }, _) => Command::Restore { is_distrusted },
             (State::Following, Duty::Lead(order)) => {
-                let renew_at = self.renew_at.filter(|_| !is_barred || directive.requested_restart().is_some());
+                let may_renew = !is_barred || directive.requested_restart().is_some();
+                let renew_at = if may_renew { self.renew_at } else { None };
                 let is_renewed = order.epoch <= self.attempted;
                 if is_renewed && renew_at.is_none_or(|at| at > now) {
                     return Some(Command::Wait(renew_at.map(|at| at - now)));

@@ -36,7 +36,7 @@ impl InputStatus {
         error: Option<String>,
         now: Instant,
     ) {
-        let due_at = self.due_at.filter(|_| !has_records).unwrap_or(now);
+        let due_at = if has_records { now } else { self.due_at.unwrap_or(now) };
         let due_at = fetch.map_or(due_at, |fetch| due_at.max(fetch.next_due_at));
         self.due_at = Some(due_at);
         self.is_unreadable = now.saturating_duration_since(due_at) >= OVERDUE_MAX;
@@ -52,7 +52,10 @@ impl InputStatus {
 
     /// How long the input has been unreadable, or zero.
     pub(super) fn unreadable_for(&self) -> Duration {
-        self.due_at.filter(|_| self.is_unreadable).map_or(Duration::ZERO, |due_at| due_at.elapsed())
+        match self.due_at {
+            Some(due_at) if self.is_unreadable => due_at.elapsed(),
+            _ => Duration::ZERO,
+        }
     }
 
     pub(super) fn problem(&self) -> Option<ProblemReport> {

@@ -72,8 +72,11 @@ async fn check<M: StateMachine>(log: &dyn Log, round: &[Arc<Published<M>>], with
         wanted.push(now);
     }
     let stable = look_up(log, stable, OffsetSpec::Stable).await;
-    let inputs = actives.iter().filter(|_| with_input_ends).map(|it| (Topic::Input, *it));
-    let input_ends = look_up(log, inputs.collect(), OffsetSpec::End).await;
+    let mut inputs = Vec::new();
+    if with_input_ends {
+        inputs.extend(actives.iter().map(|partition| (Topic::Input, *partition)));
+    }
+    let input_ends = look_up(log, inputs, OffsetSpec::End).await;
     let starts = look_up(log, actives.iter().map(|it| (Topic::Changelog, *it)).collect(), OffsetSpec::Start).await;
     for (replica, wanted) in round.iter().zip(wanted) {
         let of = |offsets: &Offsets, topic| offsets.get(&(topic, replica.partition)).copied();
@@ -84,7 +87,7 @@ async fn check<M: StateMachine>(log: &dyn Log, round: &[Arc<Published<M>>], with
         found.changelog_end = of(&stable, Topic::Changelog);
         if let Wanted::Commit { ends, changelog_start } = wanted {
             let is_short = ends.iter().any(|(topic, end)| of(&stable, *topic).is_some_and(|stable| stable < *end));
-            let is_trimmed = of(&starts, Topic::Changelog) > Some(changelog_start);
+            let is_trimmed = of(&starts, Topic::Changelog).is_some_and(|start| start > changelog_start);
             found.is_suspicious |= is_short || is_trimmed;
             found.input_ends =
                 of(&stable, Topic::Input).map(|stable| (stable, input_end.unwrap_or(stable).max(stable)));

@@ -276,10 +276,12 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             reseeding: self.reseeding && matches!(self.role, Role::Promoting | Role::Active),
             last_record_s: self.input.last_record_ms.map(|time_ms| time_ms / 1000),
             input_silence: self.input.silence,
-            open_transaction: self
-                .open_transaction
-                .filter(|_| self.role == Role::Active)
-                .map(|(offset, since)| OpenTransaction { offset, for_ms: age_ms(since) }),
+            open_transaction: match self.open_transaction {
+                Some((offset, since)) if self.role == Role::Active => {
+                    Some(OpenTransaction { offset, for_ms: age_ms(since) })
+                }
+                _ => None,
+            },
         }
     }
 }

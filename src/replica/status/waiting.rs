@@ -29,7 +29,9 @@ impl Waiting {
 
     /// Work of the replica's own has ended, such as a catch-up or a reseed. Its duration says nothing about Kafka.
     pub(crate) fn restart(&mut self, now: Instant) {
-        self.commit = self.commit.and(Some(now));
+        if let Some(since) = &mut self.commit {
+            *since = now;
+        }
     }
 
     pub(crate) fn commit_due(&mut self, now: Instant) {
@@ -50,7 +52,11 @@ impl Waiting {
     }
 
     pub(crate) fn set_unread(&mut self, has_unread: bool, now: Instant) {
-        self.unread = has_unread.then(|| self.unread.unwrap_or(now));
+        if has_unread {
+            self.unread.get_or_insert(now);
+        } else {
+            self.unread = None;
+        }
     }
 
     pub(crate) fn set_held(&mut self, is_held: bool, now: Instant) {
@@ -58,7 +64,11 @@ impl Waiting {
             self.fetch = None;
             self.unread = None;
         }
-        self.schema = is_held.then(|| self.schema.unwrap_or(now));
+        if is_held {
+            self.schema.get_or_insert(now);
+        } else {
+            self.schema = None;
+        }
     }
 
     /// The oldest wait. A commit that hangs also stops the polls, so it is the cause once it makes up most of that wait.

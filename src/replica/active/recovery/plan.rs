@@ -38,7 +38,8 @@ pub(super) fn plan(facts: Facts, epoch: Epoch) -> Option<Repair> {
         // Within one epoch, standbys would keep their newer states.
         Facts { can_replay_outputs: true, epoch_seen, .. } if epoch_seen >= epoch => Some(Repair::NewEpoch),
         Facts { can_replay_outputs: true, .. } => Some(Repair::FallBack),
-        Facts { lacks_state, .. } => lacks_state.then_some(Repair::Reseed),
+        Facts { lacks_state: true, .. } => Some(Repair::Reseed),
+        _ => None,
     }
 }
 

@@ -27,7 +27,9 @@ impl Directory {
         fill: impl FnOnce(EntrySink<'_>),
     ) -> Result<WrittenFile, CheckpointError> {
         let (_guard, aside) = (self.lock(), self.aside().prepare()?);
-        aside.write_file(header, fill).inspect(|_| aside.prune_set_aside())
+        let written = aside.write_file(header, fill)?;
+        aside.prune_set_aside();
+        Ok(written)
     }
 
     /// Sets a checkpoint aside: restores and peers no longer use it, but `hotspare state reseed` can.
@@ -44,7 +46,10 @@ impl Directory {
     /// Only logs a failure.
     pub(super) fn move_aside(&self, path: &Path, is_damaged: bool) {
         let aside = self.aside();
-        let target = aside.path.join(path.file_name().filter(|_| !is_damaged).unwrap_or(DAMAGED.as_ref()));
+        let target = match path.file_name() {
+            Some(name) if !is_damaged => aside.path.join(name),
+            _ => aside.path.join(DAMAGED),
+        };
         let moved = fs::create_dir_all(&aside.path).and_then(|()| fs::rename(path, &target));
         match moved.and_then(|()| [&aside.path, &self.path].into_iter().try_for_each(|it| atomic_file::sync_folder(it)))
         {
