@@ -104,7 +104,8 @@ impl Cluster {
         let lock = identity::lock(&options.data_dir)?;
         let identity = identity::load(&options.data_dir, &options.cluster_name, &options.slot)?;
         if identity.format_level > options.format_level {
-            let (version, known) = (options.version, options.format_level);
+            let version = options.version;
+            let known = options.format_level;
             return Err(StartError::TooOld { version, known, cluster: identity.format_level });
         }
         let listener = net::listen(&options.listen)
@@ -118,7 +119,8 @@ impl Cluster {
         let storage = storage.map_err(|why| StartError::Raft { folder, why })?;
         let (node, ends) = Node::new(storage, replicas, incarnation, restart);
         // Check the replicated state too: a crash may have kept a committed format level out of the identity file.
-        let (cluster, known) = (node.replicated.read().format_level, node.options.format_level);
+        let cluster = node.replicated.read().format_level;
+        let known = node.options.format_level;
         if cluster > known {
             let version = node.options.version.clone();
             node.stop().await;

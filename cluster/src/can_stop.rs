@@ -23,7 +23,8 @@ pub fn can_stop(view: &View, slots: &[Slot]) -> Result<Vec<String>, String> {
     let voters = judged.len() - lacking.len();
     let quorum = view.voters.len() / 2 + 1;
     if voters < quorum {
-        let (all, lacking) = (view.voters.len(), lacking.concat());
+        let all = view.voters.len();
+        let lacking = lacking.concat();
         objections.push(format!("{voters} of {all} voters would be left, and a quorum needs {quorum}{lacking}"));
     }
     if view.leader.is_none() {

@@ -263,7 +263,8 @@ impl Detector {
             peer.pause = Pause { length: gap, ended_at: now };
         }
         peer.incarnation = incarnation;
-        (peer.probed, peer.accepts_at) = (false, None);
+        peer.probed = false;
+        peer.accepts_at = None;
         peer.last_heard = now;
         peer.silent_from = now;
         if handshake {
@@ -296,7 +297,8 @@ impl Detector {
             evidence_of(&me, Symptom::ConnectionReset.as_ref(), reset_at, reset_at),
             evidence_of(&me, "reconnect_refused", reset_at, now),
         ];
-        let (incarnation, cause) = (peer.incarnation, Cause::ProcessDead);
+        let incarnation = peer.incarnation;
+        let cause = Cause::ProcessDead;
         peer.status = Status::Gone(Verdict { incarnation, cause, last_sign: reset_at, at: now, evidence });
         peer.reset_at = None;
         vec![Finding::Gone(slot.clone())]

@@ -61,7 +61,8 @@ impl Plan {
     pub(crate) fn without_quorum(mut self) -> Self {
         for command in std::mem::take(&mut self.commands) {
             if let Command::Order(order) = command {
-                let (partition, candidates) = (order.partition, order.passed_over);
+                let partition = order.partition;
+                let candidates = order.passed_over;
                 self.withheld.push(Withheld {
                     partition,
                     reason: WithheldReason::NoQuorum,
@@ -150,7 +151,8 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
     register_nodes(facts, state, &mut plan);
     place_new_partitions(facts, state, settings, &mut plan);
     let mut moves = switchovers_in_progress(state);
-    let (mut loads, is_kafka_down) = (Loads::of(state), facts.is_kafka_down());
+    let mut loads = Loads::of(state);
+    let is_kafka_down = facts.is_kafka_down();
     let busy_nodes = promotions::busy_nodes(facts);
     let trouble = facts.kafka_trouble();
     for (partition, entry) in state.partitions.iter().filter(|(_, entry)| !entry.is_new()) {
@@ -220,7 +222,8 @@ fn register_nodes(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
         let level = seen.format_level;
         let same = node.incarnation == incarnation && node.format_level == level;
         if !same || node.address != seen.address || node.zone != seen.zone {
-            let (address, zone) = (seen.address.clone(), seen.zone.clone());
+            let address = seen.address.clone();
+            let zone = seen.zone.clone();
             plan.commands.push(Command::NodeUp { node: *id, incarnation, address, zone, format_level: level });
         }
     }

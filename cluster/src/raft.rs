@@ -147,7 +147,8 @@ pub fn is_raft_panic(panic: &std::panic::PanicHookInfo<'_>) -> bool {
 /// After a failed fsync, the page cache may hold bytes that never reach the disk. The rewrite makes everything that Raft reads
 /// back durable.
 pub(crate) fn rewrite_log(data_dir: &Path) -> io::Result<()> {
-    let (log, probe) = (data_dir.join("raft/log"), data_dir.join("raft/space-probe"));
+    let log = data_dir.join("raft/log");
+    let probe = data_dir.join("raft/space-probe");
     let result = atomic_file::write(&probe, &vec![0xff; RESUME_FREE_BYTES])
         .and_then(|()| atomic_file::write(&log, &std::fs::read(&log)?));
     let _ = std::fs::remove_file(probe);

@@ -94,7 +94,9 @@ impl RecentReadings {
         self.device_troubles.merge(&other.device_troubles);
         for (rule, other) in &other.failing_rules {
             let known = self.failing_rules.entry(rule.clone());
-            known.and_modify(|it| it.series = it.series.saturating_add(other.series)).or_insert_with(|| other.clone());
+            known
+                .and_modify(|rule| rule.series = rule.series.saturating_add(other.series))
+                .or_insert_with(|| other.clone());
         }
         if let Some(other) = &other.refusing {
             let refusing = self.refusing.get_or_insert_default();

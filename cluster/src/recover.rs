@@ -64,7 +64,8 @@ impl Survivor {
         if identity.node_id == NodeId(0) || identity.removed {
             return refused(format!("{slot} in {} belongs to no cluster", folder.display()));
         }
-        let (raft, fresh) = (folder.join("raft"), folder.join("raft.new"));
+        let raft = folder.join("raft");
+        let fresh = folder.join("raft.new");
         let io = |what: String| move |source| RecoverError::Io { what, source };
         if !raft.exists() && fresh.exists() {
             // An earlier recovery was interrupted after it moved `raft` aside. Finish it by renaming `raft.new`.
@@ -114,7 +115,8 @@ impl Survivor {
             }
         }
         let gone: BTreeSet<NodeId> = lost.iter().map(|node| node.node_id).collect();
-        let (voters, left) = (self.offline.voters.len(), self.offline.voters.difference(&gone).count());
+        let voters = self.offline.voters.len();
+        let left = self.offline.voters.difference(&gone).count();
         let quorum = voters / 2 + 1;
         if left >= quorum {
             return refused(format!(
@@ -161,7 +163,8 @@ impl Survivor {
         let member = Member { slot: self.identity.slot.0.clone(), address };
         let recovery = Recovery { me, cluster_id: cluster_id.clone(), lost, highest, by, reason, at };
         let state = self.offline.state.clone().recovered(recovery);
-        let (raft, fresh) = (self.folder.join("raft"), self.folder.join("raft.new"));
+        let raft = self.folder.join("raft");
+        let fresh = self.folder.join("raft.new");
         let short: String = self.identity.cluster_id.chars().take(8).collect();
         let aside = self.folder.join(format!("raft.before-recovery-{short}"));
         let io = |what: &str| {

@@ -191,9 +191,12 @@ impl State {
                 Some(known) => {
                     if known.incarnation != incarnation {
                         // A restart under the same node id proves that the disk was not lost.
-                        (known.stopping, known.lost) = (false, false);
+                        known.stopping = false;
+                        known.lost = false;
                     }
-                    (known.incarnation, known.address, known.zone) = (incarnation, address, zone);
+                    known.incarnation = incarnation;
+                    known.address = address;
+                    known.zone = zone;
                     known.format_level = format_level;
                     Vec::new()
                 }
@@ -291,7 +294,8 @@ impl State {
         if !self.cluster_id.is_empty() {
             return vec![Effect::Ignored("the cluster is formed already")];
         }
-        (self.cluster_id, self.format_level) = (cluster_id, format_level);
+        self.cluster_id = cluster_id;
+        self.format_level = format_level;
         for new in nodes {
             let id = new.node_id;
             self.nodes.insert(id, new.into_node(None));
@@ -314,7 +318,8 @@ impl State {
 
     /// Says what adopting partitions would do, or why it is refused. The numbering only grows.
     pub(crate) fn check_adoption(&self, count: u32, inputs: &[InputPartition]) -> Result<String, String> {
-        let (known, recorded) = (self.partitions.len(), || self.partitions.values().map(|entry| entry.input.as_ref()));
+        let known = self.partitions.len();
+        let recorded = || self.partitions.values().map(|entry| entry.input.as_ref());
         let names_more = !inputs.is_empty() && recorded().any(|input| input.is_none());
         if count as usize + usize::from(names_more) <= known || count > PARTITIONS_MAX {
             return Err(format!("there are {known} partitions already, and at most {PARTITIONS_MAX} are possible"));

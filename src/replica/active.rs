@@ -217,7 +217,8 @@ impl<M: StateMachine> ActiveLoop<M> {
 
     async fn first_commit(&mut self, promotion: Promotion) -> Result<(), TenureEnd> {
         let Promotion { mut stats, turn, caught_up_at, predecessor, restarted, .. } = promotion;
-        let (partition, epoch) = (self.tenure.partition, self.tenure.epoch());
+        let partition = self.tenure.partition;
+        let epoch = self.tenure.epoch();
         let before_commit_at = self.tenure.status.update(|status| status.before_commit_at);
         self.note_lost_commits().await?;
         self.find_real_time().await?;

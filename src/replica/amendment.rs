@@ -66,7 +66,8 @@ impl InputRestart {
     #[must_use]
     pub fn describe(&self, until_ms: Option<i64>) -> String {
         let Self { from, to, since_ms, is_same_topic, .. } = *self;
-        let (since, until) = (WallTime(since_ms), WallTime(until_ms.unwrap_or_else(wall_clock_ms).max(since_ms)));
+        let since = WallTime(since_ms);
+        let until = WallTime(until_ms.unwrap_or_else(wall_clock_ms).max(since_ms));
         let what = if !is_same_topic {
             format!("the input topic was recreated after offset {from}")
         } else if self.lost() == 0 {
@@ -90,7 +91,8 @@ pub fn amend<C: ProgressCounters>(
     let mut origin = newest.origin.take().unwrap_or_default();
     newest.progress.commit += 1;
     change(&mut newest.progress, &mut origin);
-    let (value, headers) = (newest.progress.encode(), origin.headers());
+    let value = newest.progress.encode();
+    let headers = origin.headers();
     let record = Message { topic: Topic::Changelog, key: Some(PROGRESS_KEY), value: Some(&value), headers: &headers };
     block_on(writer.transact(&[record]))?;
     Ok(Some(LastCommit { origin: Some(origin), ..newest }))

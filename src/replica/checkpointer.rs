@@ -89,7 +89,8 @@ impl<M: StateMachine> Checkpointer<M> {
     /// The file carries the origin at every format level, because older releases never read that folder.
     pub(crate) fn save_aside(&self, replica: &Replica<M>) {
         let Some(header) = self.header(replica) else { return };
-        let (partition, state) = (self.status.partition, replica.state());
+        let partition = self.status.partition;
+        let state = replica.state();
         match self.directory.write_aside(&header, |sink| state.for_each_entry(sink)) {
             Ok(written) => tracing::info!(%partition, path = %written.path.display(), "state saved"),
             Err(error) => self.report(&error),
@@ -146,7 +147,8 @@ impl<M: StateMachine> Checkpointer<M> {
         let turn = self.context.scheduler.checkpoint_turn(self.status.node.is_memory_tight())?;
         let mut header = self.header(replica)?;
         header.origin.take_if(|_| self.status.node.format_level() < ORIGIN_FORMAT_LEVEL);
-        let (workers, mut snapshot) = (&self.context.scheduler.workers, Snapshot::default());
+        let workers = &self.context.scheduler.workers;
+        let mut snapshot = Snapshot::default();
         let mut entries = 0_u64;
         let copy = |key: &[u8], value: &[u8]| {
             if entries.is_multiple_of(ENTRIES_PER_CHECK) && gives_way() {
@@ -164,9 +166,11 @@ impl<M: StateMachine> Checkpointer<M> {
         self.last_at = Some(Instant::now());
         self.last_offset = replica.next();
         self.status.update(|status| status.snapshot_bytes = snapshot.bytes());
-        let (directory, context) = (Arc::clone(&self.directory), Arc::clone(&self.context));
+        let directory = Arc::clone(&self.directory);
+        let context = Arc::clone(&self.context);
         Some(workers.spawn(async move {
-            let (_turn, begin) = (turn, Instant::now());
+            let _turn = turn;
+            let begin = Instant::now();
             let result =
                 context.scheduler.workers.block_in_place(|| directory.write(&header, |sink| snapshot.drain(sink)));
             if result.is_ok() {
@@ -196,7 +200,8 @@ impl<M: StateMachine> Checkpointer<M> {
         // Tombstones that were written since the replica was last caught up may expire unread.
         let caught_up_at = self.status.update(|status| status.caught_up_at);
         let stale_ms = caught_up_at.map_or(0, |at| at.elapsed().as_millis().try_into().unwrap_or(i64::MAX));
-        let (cluster, partition) = (&self.context.checkpoints.cluster, self.status.partition);
+        let cluster = &self.context.checkpoints.cluster;
+        let partition = self.status.partition;
         Some(Header {
             created_at_ms: wall_clock_ms() - stale_ms,
             origin: replica.origin_with_settings(),

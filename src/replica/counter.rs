@@ -118,7 +118,9 @@ impl StateMachine for Counter {
     fn seal(&mut self, epoch: Epoch, next_input_offset: Offset) -> Batch<RecordCount> {
         assert!(self.created.load(Ordering::Relaxed) & PANICS_IN_SEAL == 0, "in seal");
         self.before_seal = std::mem::replace(&mut self.sealed, self.open.clone());
-        let (old, new, mut changes) = (&self.before_seal.sums, &self.sealed.sums, Records::default());
+        let old = &self.before_seal.sums;
+        let new = &self.sealed.sums;
+        let mut changes = Records::default();
         let added = new.keys().filter(|key| !old.contains_key(*key));
         for key in old.keys().filter(|key| old.get(*key) != new.get(*key)).chain(added) {
             changes.put(key, |out| out.extend(new.get(key)));
@@ -136,7 +138,8 @@ impl StateMachine for Counter {
     }
 
     fn roll_back(&mut self) {
-        (self.open, self.outputs) = (self.sealed.clone(), Records::default());
+        self.open = self.sealed.clone();
+        self.outputs = Records::default();
     }
 
     fn unseal(&mut self) {
@@ -147,7 +150,8 @@ impl StateMachine for Counter {
     fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<RestoreOutcome<RecordCount>, ChangelogError> {
         let applied = if key == PROGRESS_KEY {
             let progress = Progress::<RecordCount>::decode(value.unwrap_or_default())?;
-            (self.sealed.records, self.sealed.progress) = (progress.counters.0, Some(progress.clone()));
+            self.sealed.records = progress.counters.0;
+            self.sealed.progress = Some(progress.clone());
             RestoreOutcome::Progress(progress.into())
         } else if let Some(value) = value {
             self.sealed.sums.insert(key.to_vec(), value[0]);

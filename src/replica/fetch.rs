@@ -47,7 +47,8 @@ pub(super) fn fetch(
         let Some((from, offer)) = untried.min_by_key(|(_, offer)| Reverse(offer.changelog_offset)) else { break };
         let CheckpointChunk { file, total: bytes, .. } = &offer;
         tracing::info!(%partition, from, file, bytes, "fetching a checkpoint");
-        let (begin, path) = (Instant::now(), folder.join(file));
+        let begin = Instant::now();
+        let path = folder.join(file);
         let read = |at| {
             peers.chunk(from, ChunkRequest { partition, file: Some(file.clone()), at, bytes_max: CHUNK_BYTES_MAX })
         };
@@ -85,7 +86,9 @@ fn download(
     path: &Path,
     wanted: &dyn Fn() -> bool,
 ) -> io::Result<()> {
-    let (mut file, mut at, mut received_at) = (AtomicFile::create(path)?, 0, Instant::now());
+    let mut file = AtomicFile::create(path)?;
+    let mut at = 0;
+    let mut received_at = Instant::now();
     while at < offer.total {
         if !wanted() {
             return Err(io::Error::other("the restore was cancelled"));

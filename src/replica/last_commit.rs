@@ -66,7 +66,8 @@ pub async fn read_inputs<M: StateMachine>(
     log: &dyn Topics,
     own: &Arc<M::Settings>,
 ) -> Result<Option<BTreeMap<PartitionId, Arc<M::Settings>>>, LogError> {
-    let (mut has_several_topics, mut all) = (own.has_several_topics(), BTreeMap::new());
+    let mut has_several_topics = own.has_several_topics();
+    let mut all = BTreeMap::new();
     for partition in (0..log.partitions(Topic::Changelog)?.unwrap_or(0)).map(PartitionId) {
         let (newest, settings) = effective_settings::<M>(log, own, partition).await?;
         has_several_topics |= settings.has_several_topics();
@@ -131,7 +132,9 @@ pub async fn last_commit<C: ProgressCounters>(
     partition: PartitionId,
 ) -> Result<Option<LastCommit<C>>, LogError> {
     let (start, end) = log.range(Topic::Changelog, partition).await?;
-    let (mut look_back, mut from, mut newest) = (LOOK_BACK, end, None);
+    let mut look_back = LOOK_BACK;
+    let mut from = end;
+    let mut newest = None;
     while newest.is_none() && from > start {
         from = Offset(start.0.max(end.0.saturating_sub(look_back)));
         look_back = look_back.saturating_mul(8);
@@ -140,7 +143,8 @@ pub async fn last_commit<C: ProgressCounters>(
                 return;
             }
             if let Some(Ok(progress)) = record.value.map(Progress::decode) {
-                let (origin, at_ms) = (Origin::from_headers(&record.headers()), record.timestamp_ms);
+                let origin = Origin::from_headers(&record.headers());
+                let at_ms = record.timestamp_ms;
                 newest = Some(LastCommit { progress, origin, at_ms, is_last: true });
             } else if let Some(newest) = &mut newest {
                 newest.is_last = false;

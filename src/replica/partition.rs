@@ -30,7 +30,8 @@ impl PartitionHandle {
     pub fn start<M: StateMachine>(context: &Arc<Context<M>>, partition: PartitionId) -> Self {
         let (sender, receiver) = watch::channel(Directive::default());
         let status = context.statuses.publish(partition);
-        let (directives, lifecycle) = (Directives(receiver), Lifecycle::default());
+        let directives = Directives(receiver);
+        let lifecycle = Lifecycle::default();
         let task = Partition { context: Arc::clone(context), directives, lifecycle, status, standby: None };
         context.scheduler.workers.spawn_service("partition", task.run());
         Self(sender)
@@ -73,7 +74,9 @@ impl<M: StateMachine> Partition<M> {
                 }
                 status.barred.is_some()
             });
-            let Some(command) = self.directives.read(|it| self.lifecycle.next(it, is_barred, Instant::now())) else {
+            let Some(command) =
+                self.directives.read(|directive| self.lifecycle.next(directive, is_barred, Instant::now()))
+            else {
                 break;
             };
             let result = AssertUnwindSafe(self.execute(command)).catch_unwind().await;
@@ -107,8 +110,9 @@ impl<M: StateMachine> Partition<M> {
                 self.standby = Some(standby);
             }
             (Command::Lead { order, is_renewed }, Some(standby)) => {
-                let (context, status, directives) =
-                    (self.context.clone(), self.status.clone(), self.directives.clone());
+                let context = self.context.clone();
+                let status = self.status.clone();
+                let directives = self.directives.clone();
                 let tenure = Tenure { partition: status.partition, order, is_renewed, context, status, directives };
                 let (end, standby) = tenure.run(standby).await;
                 self.end_tenure(end, standby.is_ok());
@@ -132,7 +136,8 @@ impl<M: StateMachine> Partition<M> {
         self.lifecycle.on(Event::Dropped(dropped), Instant::now());
         let Dropped::Rebuild { distrust, .. } = dropped else { return };
         self.report(PartitionEvent::Rebuilding(self.lifecycle.rebuild_backoff));
-        let (context, partition) = (&self.context, self.status.partition);
+        let context = &self.context;
+        let partition = self.status.partition;
         let set_aside = || context.checkpoint_directory(partition).map(|directory| directory.set_all_aside());
         if distrust && let Err(error) = context.scheduler.block(set_aside).await {
             tracing::error!(%partition, %error, "checkpoints cannot be set aside");
@@ -141,12 +146,14 @@ impl<M: StateMachine> Partition<M> {
 
     /// Does nothing unless a tenure was running.
     fn end_tenure(&mut self, end: TenureEnd, has_replica: bool) {
-        let (partition, now) = (self.status.partition, Instant::now());
+        let partition = self.status.partition;
+        let now = Instant::now();
         let Some((epoch, had_lasted)) = self.lifecycle.tenure(now) else { return };
         self.lifecycle.on(Event::TenureEnded(&end), now);
         self.context.scheduler.pacer().end_tenure(partition);
         tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, ?end, "tenure over");
-        let is_assigned = self.directives.read(|it| matches!(&it.duty, Duty::Lead(order) if order.epoch == epoch));
+        let is_assigned =
+            self.directives.read(|directive| matches!(&directive.duty, Duty::Lead(order) if order.epoch == epoch));
         self.status.update(|status| match &end {
             TenureEnd::Interrupted(reason) | TenureEnd::TimedOut(reason) => status.failure = Some(reason.clone()),
             // A dropped replica has a more precise problem.

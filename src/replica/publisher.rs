@@ -161,7 +161,8 @@ impl TopicPublisher {
     }
 
     async fn recover(&mut self, with: &mut Recovery<'_>, chunk: Chunk) -> Result<(), LogError> {
-        let (topic, auditor) = (self.topic, with.auditor);
+        let topic = self.topic;
+        let auditor = with.auditor;
         let fresh = Receipt { topic_id: chunk.topic_id.clone(), from: auditor.writer.end(topic), ..Receipt::default() };
         if chunk.is_denied && chunk.stable < chunk.end {
             return Err(LogError::Unavailable(format!(
@@ -224,9 +225,12 @@ impl TopicPublisher {
 
     /// Returns the lost records of which the active still has copies. Reports an incident if older records are lost too.
     async fn recover_tail(&self, with: &mut Recovery<'_>) -> Result<Vec<OwnedRecord>, LogError> {
-        let (topic, before, auditor) = (self.topic, &self.journal.before, with.auditor);
+        let topic = self.topic;
+        let before = &self.journal.before;
+        let auditor = with.auditor;
         let chunk = auditor.chunk(topic, before.from).await?;
-        let (start, end) = (chunk.start, chunk.end);
+        let start = chunk.start;
+        let end = chunk.end;
         let mut kept = PublishedSet::new(&with.identify);
         let aborted = match auditor
             .audit(topic, before, chunk, Extent::ToEnd, &mut |message| kept.insert(message))
@@ -303,7 +307,8 @@ impl Journal {
         });
         self.bytes += bytes;
         while let Some(oldest) = self.transactions.pop_front_if(|_| self.bytes > JOURNAL_BYTES_MAX) {
-            (self.bytes, self.before) = (self.bytes - oldest.bytes, oldest.receipt);
+            self.bytes -= oldest.bytes;
+            self.before = oldest.receipt;
         }
     }
 }

@@ -108,7 +108,8 @@ impl<M: StateMachine> Queries<M> {
         }
         let mut reader = log.reader(Topic::Changelog, "query")?;
         reader.assign(partition, next)?;
-        let (begin, mut found) = (Instant::now(), None);
+        let begin = Instant::now();
+        let mut found = None;
         while found.is_none() && begin.elapsed() < TAIL_TIMEOUT {
             let mut sink = |event: Event<'_>| {
                 let is_caught_up = match event {

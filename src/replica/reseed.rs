@@ -81,7 +81,9 @@ pub(super) fn reseed<M: StateMachine>(
 ) -> Result<ReseedCommit<M::Counters>, RewriteError> {
     let own = state.progress().filter(|own| own.digest == recompute_digest(state)).ok_or(RewriteError::Unproven)?;
     // The hash of the value of each live key, and the last progress record.
-    let (partition, mut hashes, mut newest) = (state.summary().partition, BTreeMap::new(), None);
+    let partition = state.summary().partition;
+    let mut hashes = BTreeMap::new();
+    let mut newest = None;
     let (start, end) = log.bounds(Topic::Changelog, partition)?;
     let index = |record: &Record<'_>| match (record.key.unwrap_or_default(), record.value) {
         (PROGRESS_KEY, Some(value)) => newest = Progress::<M::Counters>::decode(value).ok().or(newest.take()),
@@ -95,7 +97,8 @@ pub(super) fn reseed<M: StateMachine>(
     if origin.begun_anew_at > own.commit {
         origin.begun_anew_at = commit;
     }
-    (origin.reseeded_at, origin.changelog_start) = (commit, start);
+    origin.reseeded_at = commit;
+    origin.changelog_start = start;
 
     let had_marker = hashes.remove(RESEED_KEY).is_some();
     hashes.remove(SETTINGS_KEY);

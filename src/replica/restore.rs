@@ -52,7 +52,9 @@ impl<M: StateMachine> Context<M> {
         is_distrusted: bool,
         wanted: impl Fn() -> bool + Sync,
     ) -> Option<OwnedReplica<M>> {
-        let (partition, mut has_logged, begin) = (status.partition, false, Instant::now());
+        let partition = status.partition;
+        let mut has_logged = false;
+        let begin = Instant::now();
         while wanted() {
             let attempt = async {
                 let changelog = self.read_changelog(partition).await?;
@@ -162,7 +164,8 @@ impl<M: StateMachine> Context<M> {
         is_distrusted: bool,
         wanted: &dyn Fn() -> bool,
     ) -> Result<(OwnedReplica<M>, &'static str), RestoreError> {
-        let (partition, (start, end)) = (status.partition, changelog.requirements.bounds.unwrap_or_default());
+        let partition = status.partition;
+        let (start, end) = changelog.requirements.bounds.unwrap_or_default();
         let differences = changelog.settings.differing_keys(&self.semantics);
         if !differences.is_empty() {
             tracing::warn!(%partition, settings = differences.join(", "), "this node's configuration differs from the \
@@ -170,7 +173,8 @@ impl<M: StateMachine> Context<M> {
         }
         let mut checkpoints = Checkpointer::open(self, status, changelog.requirements.identity.clone())?;
         let directory = &*checkpoints.directory;
-        let (mut loaded, mut source) = (Ok(self.newest_checkpoint(directory, &changelog)), "checkpoint");
+        let mut loaded = Ok(self.newest_checkpoint(directory, &changelog));
+        let mut source = "checkpoint";
         let is_worth_fetching = matches!(loaded, Ok(None)) && end.0.saturating_sub(start.0) >= FETCH_RECORDS_MIN;
         if is_worth_fetching
             && !is_distrusted
@@ -198,7 +202,9 @@ impl<M: StateMachine> Context<M> {
 
     /// Restores a replica from the newest valid local checkpoint.
     fn newest_checkpoint(&self, directory: &Directory, changelog: &Changelog<M>) -> Option<Box<Replica<M>>> {
-        let (expect, semantics, newest) = (&changelog.requirements, &changelog.settings, changelog.newest.as_ref());
+        let expect = &changelog.requirements;
+        let semantics = &changelog.settings;
+        let newest = changelog.newest.as_ref();
         let partition = expect.partition;
         let load = |mut loaded: CheckpointFile| {
             let is_aborted = || self.is_aborted(&loaded.header);
@@ -246,7 +252,9 @@ fn check_commit<C: ProgressCounters>(
     newest: Option<&LastCommit<C>>,
     is_aborted: impl FnOnce() -> bool,
 ) -> Result<(), RefusalReason> {
-    let (commit, reseeded_at, newest) = (progress.commit, reseeded_at(newest), newest.map(|it| &it.progress));
+    let commit = progress.commit;
+    let reseeded_at = reseeded_at(newest);
+    let newest = newest.map(|it| &it.progress);
     let problem = if commit < reseeded_at {
         format!("and the changelog was reseeded at commit {reseeded_at}")
     } else if newest.is_none_or(|newest| commit >= newest.commit && progress != newest) || is_aborted() {

@@ -40,9 +40,12 @@ pub(crate) async fn read_through(
     mut each: impl FnMut(&Record<'_>) + Send,
 ) -> Result<(), LogError> {
     reader.assign(partition, range.start)?;
-    let (mut next, mut moved_at, mut ended_at) = (range.start, Instant::now(), None);
+    let mut next = range.start;
+    let mut moved_at = Instant::now();
+    let mut ended_at = None;
     while next < range.end {
-        let (before, mut result) = (next, Ok(()));
+        let before = next;
+        let mut result = Ok(());
         let mut sink = |event: Event<'_>| match event {
             Event::Record(_, record) => {
                 next = Offset(record.offset.0 + 1);

@@ -129,7 +129,9 @@ impl<M: StateMachine> Standby<M> {
     /// Applies what one fetch returns. Waits for it until `timeout` is over, a query arrives or the directive changes.
     pub(crate) async fn follow(&mut self, timeout: Duration, directives: &mut Directives) -> Result<(), Dropped> {
         let Self { owned, retained, reader, status, is_promoting, .. } = self;
-        let (pause, before, mut stop) = (AtomicBool::new(false), owned.replica.next(), None);
+        let pause = AtomicBool::new(false);
+        let before = owned.replica.next();
+        let mut stop = None;
         let watched = directives.clone();
         let mut sink = |event: Event<'_>| {
             if stop.is_some() {
@@ -157,7 +159,8 @@ impl<M: StateMachine> Standby<M> {
                 ) => Some(Err(FollowError::Discontinuity(error.to_string()))),
                 Event::Error(_, error) => {
                     status.node.meters().count(&KAFKA_ERRORS, &["standby", error.class()]);
-                    return status.update(|it| it.problem = Some(Problem::KafkaError.report(error.to_string())));
+                    return status
+                        .update(|status| status.problem = Some(Problem::KafkaError.report(error.to_string())));
                 }
             };
             pause.store(true, Ordering::Relaxed);
@@ -189,7 +192,8 @@ impl<M: StateMachine> Standby<M> {
 
     fn reach_end(&mut self, end: Offset) -> Result<(), FollowError> {
         let sync_state = self.owned.replica.reached_end(end);
-        let (problem, now) = (self.judge(sync_state)?, Instant::now());
+        let problem = self.judge(sync_state)?;
+        let now = Instant::now();
         self.end = Some((end, now));
         // One update, so that a caught-up status always has the matching progress.
         let restoring = self.status.update(|status| {
@@ -221,7 +225,8 @@ impl<M: StateMachine> Standby<M> {
 
     /// Returns `Ok` if the standby goes on with a retained replica.
     async fn handle_error(&mut self, error: FollowError) -> Result<(), Dropped> {
-        let (partition, was_in_sync) = (self.status.partition, self.owned.replica.is_following());
+        let partition = self.status.partition;
+        let was_in_sync = self.owned.replica.is_following();
         let rebuild = |distrust| Dropped::Rebuild { distrust, was_in_sync };
         let reason = error.to_string();
         let (role, problem, dropped) = match error {
@@ -263,7 +268,8 @@ impl<M: StateMachine> Standby<M> {
         let sync_state = self.owned.replica.sync_state();
         match self.judge(sync_state) {
             Ok(problem) if self.role == Role::Divergent => {
-                self.status.update(|it| it.problem = problem.map(|text| Problem::ChangelogDamaged.report(text)));
+                self.status
+                    .update(|status| status.problem = problem.map(|text| Problem::ChangelogDamaged.report(text)));
                 Ok(())
             }
             Ok(_) => Ok(()),

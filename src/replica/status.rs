@@ -156,7 +156,7 @@ impl<M: StateMachine> Statuses<M> {
     ) -> Result<QueryResponse<T>, QueryError> {
         let replica = self.0.replicas.lock().get(&partition).cloned().ok_or(QueryError::NotHere)?;
         let role = replica.serving_role().await.ok_or(QueryError::NotHere)?;
-        let (applied, mut caught_up_at) = replica.update(|it| (it.applied, it.caught_up_at));
+        let (applied, mut caught_up_at) = replica.update(|status| (status.applied, status.caught_up_at));
         let now = Instant::now();
         if caught_up_at.is_none_or(|at| at.elapsed() > max_age)
             && let Some(log) = log
@@ -174,7 +174,8 @@ impl<M: StateMachine> Statuses<M> {
         };
         let (found, position) =
             replica.queries.submit(|state| Ok((read(state)?, state.progress().map(Progress::as_commit)))).await?;
-        let (commit, lag_records) = (position.unwrap_or_default(), replica.status.lock().lag_records());
+        let commit = position.unwrap_or_default();
+        let lag_records = replica.status.lock().lag_records();
         Ok(QueryResponse { found, commit, role, lag_records, age: caught_up_at.elapsed() })
     }
 
@@ -273,7 +274,8 @@ impl<M: StateMachine> Statuses<M> {
 
     #[must_use]
     pub fn all(&self) -> BTreeMap<PartitionId, ReplicaStatus<M::Counters>> {
-        let (mut all, checks_before) = (BTreeMap::new(), self.0.checks_before.lock().clone());
+        let mut all = BTreeMap::new();
+        let checks_before = self.0.checks_before.lock().clone();
         self.for_each(|partition, status| {
             let status = all.entry(partition).or_insert(status.clone());
             status.checks.add(checks_before.get(&partition).copied().unwrap_or_default());

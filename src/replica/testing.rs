@@ -132,7 +132,8 @@ pub(crate) fn context<M: StateMachine>(
 }
 
 pub(crate) fn order(epoch: u64, cluster_id: &str) -> Order {
-    let (cluster_id, input_start) = (cluster_id.into(), StartPosition::Earliest);
+    let cluster_id = cluster_id.into();
+    let input_start = StartPosition::Earliest;
     Order {
         epoch: Epoch(epoch),
         cluster_id,
@@ -165,8 +166,10 @@ impl<M: StateMachine> Node<M> {
         faults: (u64, u32),
         options: ActiveOptions,
     ) -> Self {
-        let (world, folder) = (RealTimeWorld::new(faults.0, faults.1), tempfile::tempdir().expect("a folder"));
-        let (troubles, running) = (Arc::<Mutex<Vec<String>>>::default(), Arc::<Mutex<Option<Running>>>::default());
+        let world = RealTimeWorld::new(faults.0, faults.1);
+        let folder = tempfile::tempdir().expect("a folder");
+        let troubles = Arc::<Mutex<Vec<String>>>::default();
+        let running = Arc::<Mutex<Option<Running>>>::default();
         let shared = (Arc::clone(&troubles), Arc::clone(&running));
         let report = Box::new(move |_, event| match event {
             PartitionEvent::Rebuilding(_) => shared.0.lock().push(format!("{event:?}")),
@@ -178,7 +181,8 @@ impl<M: StateMachine> Node<M> {
             PartitionEvent::Tenure(..) | PartitionEvent::Ended => {}
         });
         let context = Context { options, report, ..context(kafka, &world, semantics, &folder) }.start();
-        let (log, statuses) = (Arc::clone(&context.log), context.statuses.clone());
+        let log = Arc::clone(&context.log);
+        let statuses = context.statuses.clone();
         let partition = Arc::new(PartitionHandle::start(&context, P0));
         let node = Self { world, log, statuses, cluster_id: "ours", troubles, context, folder, partition, running };
         wait_known(&node, "the restore", |status| status.settings_hash.is_some() || status.problem.is_some());

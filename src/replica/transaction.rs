@@ -61,7 +61,9 @@ impl Transaction {
         for topic in PUBLISHED {
             let last = self.published(topic).zip(1..).last().map(|(message, count)| (count, hash(&message)));
             if let (Some((records, last_hash)), Some(receipt)) = (last, receipt_of(&mut self.origin.receipts, topic)) {
-                (receipt.from, receipt.records, receipt.last_hash) = (writer.end(topic), records, last_hash);
+                receipt.from = writer.end(topic);
+                receipt.records = records;
+                receipt.last_hash = last_hash;
             }
         }
         if let Some(pointer) = &mut self.origin.settings_record
@@ -132,6 +134,7 @@ fn message<'a>(topic: Topic, key: &'a [u8], value: Option<&'a [u8]>) -> Message<
 }
 
 fn letter_message(letter: &DeadLetter) -> Message<'_> {
-    let (key, value) = (letter.key.as_deref(), letter.value.as_deref());
+    let key = letter.key.as_deref();
+    let value = letter.value.as_deref();
     Message { topic: Topic::DeadLetters, key, value, headers: &letter.headers }
 }

@@ -25,9 +25,11 @@ const REFRESH_EVERY_MS: u64 = 10_000;
 
 /// Runs until the agent stops.
 pub(super) async fn watch(node: Arc<Node>) -> Infallible {
-    let (mut tracker, mut computed_for) = (Tracker::default(), None);
+    let mut tracker = Tracker::default();
+    let mut computed_for = None;
     loop {
-        let (view, now) = (status::view(&node), node.now());
+        let view = status::view(&node);
+        let now = node.now();
         let version = Some((view.applied_index, ms(now) / REFRESH_EVERY_MS));
         if std::mem::replace(&mut computed_for, version) != version {
             let statistics = {

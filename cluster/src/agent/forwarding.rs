@@ -62,7 +62,8 @@ pub(crate) async fn query(node: &Arc<Node>, slot: &Slot, query: PeerQuery) -> Pe
         return Err("its version does not serve forwarded queries".to_owned());
     }
     let _permit = node.forwarded_queries.acquire().await;
-    let (handler, request) = (handler::Server(Arc::clone(node)), Request::Query(query));
+    let handler = handler::Server(Arc::clone(node));
+    let request = Request::Query(query);
     match request_once(&peer.heartbeat.address, slot, &handler, &node.transport_options(), &request).await {
         Ok(Response::Query(response)) => response,
         Ok(other) => Err(format!("unexpected response {other:?}")),

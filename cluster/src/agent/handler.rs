@@ -47,7 +47,10 @@ impl Handler for Server {
             if refusal.reason == RefusalReason::Tombstoned {
                 let state = self.0.replicated.read();
                 let kind = OperationKind::Remove { slot: theirs.slot.clone() };
-                let removal = state.operations.iter().rfind(|it| it.kind == kind && it.state == OperationState::Done);
+                let removal = state
+                    .operations
+                    .iter()
+                    .rfind(|operation| operation.kind == kind && operation.state == OperationState::Done);
                 refusal.removal = removal.cloned().map(Box::new);
             }
             refusal
@@ -61,7 +64,8 @@ impl Handler for Server {
 
     async fn notice(&self, from: &Hello, notice: Notice) {
         let node = &self.0;
-        let (slot, at) = (from.slot.clone(), node.now());
+        let slot = from.slot.clone();
+        let at = node.now();
         match notice {
             Notice::Heartbeat(heartbeat) => {
                 node.links.set_node_id(&slot, heartbeat.node_id);

@@ -40,8 +40,8 @@ pub(super) async fn keep_noting(node: Arc<Node>) -> Infallible {
 
 /// Writes the note in place and does not flush it, so that it costs no disk IO of its own.
 pub(super) async fn note(node: Arc<Node>, stop: Stop) {
-    let (run, path) =
-        (LastRun { incarnation: node.incarnation, until: Node::wall(), stop }, node.options.data_dir.join(FILE));
+    let run = LastRun { incarnation: node.incarnation, until: Node::wall(), stop };
+    let path = node.options.data_dir.join(FILE);
     let write = move || -> io::Result<()> {
         let text = format!("{:FILE_BYTES$}", serde_json::to_string(&run)?);
         File::options().create(true).write(true).truncate(false).open(path)?.write_all(text.as_bytes())
@@ -68,10 +68,9 @@ pub(super) fn were_all_down(known: &Snapshot, cx: &Context<'_>, run: &LastRun) -
 
 /// How the process of each node started, by this node's clock.
 fn restarts<'a>(known: &'a Snapshot, cx: &'a Context<'_>) -> impl Iterator<Item = (&'a Slot, Option<Restart>)> {
-    let others = known
-        .peers
-        .iter()
-        .map(|(slot, it)| (slot, it.heartbeat.restart.map(|run| run.earlier_by(it.clock_ahead_ms(cx).unwrap_or(0)))));
+    let others = known.peers.iter().map(|(slot, peer)| {
+        (slot, peer.heartbeat.restart.map(|run| run.earlier_by(peer.clock_ahead_ms(cx).unwrap_or(0))))
+    });
     others.chain([(&cx.options.slot, cx.restart)])
 }
 

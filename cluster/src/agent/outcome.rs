@@ -50,7 +50,8 @@ fn standstill(
 
 /// The commands that record a promotion, and the time without nodes that it ended, if any.
 fn promotion(known: &Snapshot, cx: &Context<'_>, outcome: PromotionOutcome, age: Duration) -> Vec<Command> {
-    let (partition, at) = (outcome.partition, cx.wall.before(ms(age)));
+    let partition = outcome.partition;
+    let at = cx.wall.before(ms(age));
     let attempts: Vec<_> = cx.state.history.unfinished(partition, outcome.epoch).collect();
     let Some((event, earlier)) = attempts.split_first() else {
         return vec![Command::Outcome { outcome, timing: None, at }];

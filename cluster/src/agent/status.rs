@@ -35,7 +35,7 @@ fn build(known: &Snapshot, cx: &Context<'_>, foreign: Option<&str>) -> View {
     let nodes = nodes(known, cx, &own);
     let leader = if status.is_leader { Some(&own) } else { leader_heartbeat(known, status) };
     let counts_this_process =
-        |leader: &Heartbeat| leader.counted.as_ref().is_none_or(|it| it.contains(&cx.incarnation));
+        |leader: &Heartbeat| leader.counted.as_ref().is_none_or(|counted| counted.contains(&cx.incarnation));
     let recent_incidents = super::incidents::known(known, state, |incident| incident.shown_until() > cx.wall);
     let drilled = state.history.totals.drill_failovers.iter().flat_map(|it| it.false_failovers.values()).sum();
     let mut problems = findings.problems;

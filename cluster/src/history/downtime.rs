@@ -44,15 +44,15 @@ impl Downtime {
         let counted = &mut self.0;
         let mut uncounted = Uncounted { at: period.at, ms: period.until.ms_since(period.at) };
         let mut merged = period;
-        for touching in counted.extract_if(.., |it| it.at <= period.until && period.at <= it.until) {
+        for touching in counted.extract_if(.., |known| known.at <= period.until && period.at <= known.until) {
             uncounted.ms -= touching.shared_ms(period);
             if touching.at <= uncounted.at {
                 uncounted.at = touching.until.min(period.until);
             }
             merged = Period { at: merged.at.min(touching.at), until: merged.until.max(touching.until) };
         }
-        counted.retain(|it| period.at.ms_since(it.until) < KEPT_MS);
-        counted.insert(counted.partition_point(|it| *it < merged), merged);
+        counted.retain(|known| period.at.ms_since(known.until) < KEPT_MS);
+        counted.insert(counted.partition_point(|known| *known < merged), merged);
         counted.drain(..counted.len().saturating_sub(PERIODS_MAX));
         uncounted
     }

@@ -81,7 +81,8 @@ impl Outage {
             promotions.chain(standstills.into_iter().map(|it| (Self::of_standstill(it), true))).collect();
         parts.sort_by_key(|(outage, _)| outage.at);
         // A standstill and the promotions that end it are one outage.
-        let (mut outages, mut last_standstill) = (Vec::<Self>::new(), None);
+        let mut outages = Vec::<Self>::new();
+        let mut last_standstill = None;
         for (part, is_standstill) in parts {
             let previous = if is_standstill { outages.len().checked_sub(1) } else { None };
             let index = [last_standstill, previous].into_iter().flatten().find(|index| outages[*index].overlaps(&part));
@@ -199,7 +200,8 @@ impl Outage {
 fn by_fault<'a>(events: impl IntoIterator<Item = &'a HistoryEvent>) -> Vec<Outage> {
     let mut events: Vec<_> = events.into_iter().collect();
     events.sort_by_key(|event| event.seq);
-    let (mut outages, mut newest) = (Vec::<Outage>::new(), BTreeMap::new());
+    let mut outages = Vec::<Outage>::new();
+    let mut newest = BTreeMap::new();
     for (event, part) in events.into_iter().filter_map(|event| Some((event, Outage::of_event(event)?))) {
         let fault = (event.kind, event.reason, event.from_incarnation, event.operation);
         let is_same = |outage: &&mut Outage| {

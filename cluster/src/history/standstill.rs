@@ -109,7 +109,9 @@ impl Standstills {
     pub(super) fn record(&mut self, report: &StandstillReport) -> u64 {
         fail::fail_point!("standstill_unrecorded", |_| 0);
         let StandstillReport { at: until, cause, stop, .. } = *report;
-        let (mut at, mut partitions, mut unavailable_ms) = (until, BTreeSet::new(), 0);
+        let mut at = until;
+        let mut partitions = BTreeSet::new();
+        let mut unavailable_ms = 0;
         for &(partition, for_ms) in &report.partitions {
             let uncounted = self.count(partition, Period::ending(until, for_ms));
             if uncounted.ms > 0 {
@@ -121,10 +123,10 @@ impl Standstills {
         if partitions.is_empty() {
             return 0;
         }
-        let is_same = |it: &&mut Standstill| {
-            (it.cause, it.stop) == (cause, stop)
-                && at <= it.until.after(MERGE_WITHIN_MS)
-                && it.at <= until.after(MERGE_WITHIN_MS)
+        let is_same = |known: &&mut Standstill| {
+            (known.cause, known.stop) == (cause, stop)
+                && at <= known.until.after(MERGE_WITHIN_MS)
+                && known.at <= until.after(MERGE_WITHIN_MS)
         };
         match self.list.iter_mut().rev().take(RECENT).find(is_same) {
             Some(known) => {
@@ -157,7 +159,7 @@ impl Standstills {
         let period = Period::ending(end, total_ms);
         let overlap_ms = total_ms - self.count(partition, period).ms;
         let mut left_ms = overlap_ms;
-        for standstill in self.list.iter_mut().rev().filter(|it| it.partitions.contains(&partition)) {
+        for standstill in self.list.iter_mut().rev().filter(|known| known.partitions.contains(&partition)) {
             let limit_ms = left_ms.min(standstill.unavailable_ms.saturating_sub(standstill.overlap_ms));
             let shared_ms = standstill.period().shared_ms(period).min(limit_ms);
             standstill.overlap_ms += shared_ms;
@@ -167,8 +169,9 @@ impl Standstills {
     }
 
     pub(super) fn record_catch_up(&mut self, partition: PartitionId, resumed_at: WallTime, took_ms: u64) {
-        let has_ended = |it: &&mut Standstill| {
-            it.partitions.contains(&partition) && (it.at..it.until.after(END_REPORTED_WITHIN_MS)).contains(&resumed_at)
+        let has_ended = |known: &&mut Standstill| {
+            known.partitions.contains(&partition)
+                && (known.at..known.until.after(END_REPORTED_WITHIN_MS)).contains(&resumed_at)
         };
         if let Some(standstill) = self.list.iter_mut().rev().take(RECENT).find(has_ended) {
             standstill.input_catch_up_ms = Some(took_ms.max(standstill.input_catch_up_ms.unwrap_or(0)));

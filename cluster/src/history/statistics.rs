@@ -100,7 +100,8 @@ fn percentile(values: impl Iterator<Item = f64>, percent: usize) -> Option<f64> 
 
 fn typical<'a>(events: impl DoubleEndedIterator<Item = &'a HistoryEvent>) -> Option<TypicalFailover> {
     let sample = |event: &HistoryEvent| {
-        let (Phases { detect, elect, .. }, promotion_ms) = (event.phases_ms, event.promotion_ms());
+        let Phases { detect, elect, .. } = event.phases_ms;
+        let promotion_ms = event.promotion_ms();
         let elect = if elect > ELECTION_MS_MAX { 0.0 } else { elect };
         TypicalFailover { samples: 1, total_ms: detect + elect + promotion_ms, detect_ms: detect, promotion_ms }
     };
@@ -136,9 +137,10 @@ fn durations<'a>(failovers: impl Iterator<Item = &'a Outage>, now: WallTime) -> 
 
 fn unavailable_ms(events: &[&HistoryEvent], standstills: &Standstills, since: WallTime) -> f64 {
     let promotions = events.iter().filter(|event| event.at >= since).filter_map(|event| event.downtime_ms());
-    let standstills = standstills.list.iter().map(|it| {
-        let share_in_period = float_ms(it.until.ms_since(it.at.max(since))) / float_ms(it.until.ms_since(it.at).max(1));
-        share_in_period * float_ms(it.unavailable_ms.saturating_sub(it.overlap_ms))
+    let standstills = standstills.list.iter().map(|standstill| {
+        let share_in_period = float_ms(standstill.until.ms_since(standstill.at.max(since)))
+            / float_ms(standstill.until.ms_since(standstill.at).max(1));
+        share_in_period * float_ms(standstill.unavailable_ms.saturating_sub(standstill.overlap_ms))
     });
     promotions.chain(standstills).sum()
 }

@@ -79,7 +79,10 @@ impl Facts<'_> {
     }
 
     pub(super) fn is_on_probation(&self, node: NodeId) -> bool {
-        self.nodes.get(&node).and_then(|node| node.incarnation).is_some_and(|it| self.probations.contains(&it))
+        self.nodes
+            .get(&node)
+            .and_then(|node| node.incarnation)
+            .is_some_and(|process| self.probations.contains(&process))
     }
 
     pub(super) fn kafka_outage(&self) -> Option<KafkaOutage> {

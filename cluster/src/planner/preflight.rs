@@ -38,7 +38,8 @@ pub(crate) fn preflight(facts: &Facts<'_>, state: &State, kind: &OperationKind) 
             moves(EventKind::Switchover, Reason::Operator).check(which, to.as_ref(), intent)
         }
         OperationKind::Failover { which, to, allow_cold, allow_nofailover } => {
-            let (allow_cold, allow_nofailover) = (*allow_cold, *allow_nofailover);
+            let allow_cold = *allow_cold;
+            let allow_nofailover = *allow_nofailover;
             let intent = OperatorIntent { allow_cold, allow_nofailover, ..OperatorIntent::default() };
             moves(EventKind::Failover, Reason::Operator).check(which, to.as_ref(), intent)
         }

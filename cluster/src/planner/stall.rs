@@ -195,7 +195,8 @@ pub(super) fn still_commits(
             node.report()?.replica(partition).filter(|r| r.role == Role::Standby && r.epoch == entry.epoch)?;
         let age = Duration::from_millis(replica.commit_age_ms?.saturating_add(node.report_age_ms));
         let at = facts.now.checked_sub(age).filter(|at| *at >= after)?;
-        let (seen_by, what) = (state.slot_of(*standby), Symptom::StillCommits.as_ref().to_owned());
+        let seen_by = state.slot_of(*standby);
+        let what = Symptom::StillCommits.as_ref().to_owned();
         Some(Evidence { seen_by, what, at_ms: ms_between(last_sign, at) })
     };
     entry.standbys.iter().filter_map(seen).collect()

@@ -200,14 +200,17 @@ fn promotion_backoff(facts: &Facts<'_>, state: &State, partition: PartitionId, s
     let longest = settings.antiflap_max.saturating_mul(RETRY_BACKOFF_FACTOR);
     let events = state.history.events.iter().rev().take(EVENTS_SCANNED_MAX);
     let tenures = events.filter(|event| event.partition == partition && event.result != EventResult::Withheld);
-    let (mut recent, mut last, mut next) = (0, None, facts.wall);
+    let mut recent = 0;
+    let mut last = None;
+    let mut next = facts.wall;
     for event in tenures {
         let has_lasted =
             event.result == EventResult::Success && next.0.saturating_sub(event.at.0) > 2 * millis(longest);
         if has_lasted || !matches!(event.reason, Reason::PromotionFailed | Reason::EpochJump) {
             break;
         }
-        (recent, next) = (recent + 1, event.at);
+        recent += 1;
+        next = event.at;
         last.get_or_insert(event.at);
     }
     let Some(passed) = last.map(|last| u64::try_from(facts.wall.0.saturating_sub(last.0)).unwrap_or(0)) else {

@@ -219,7 +219,8 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = Vec<u8>;
 
     async fn build_snapshot(&mut self) -> io::Result<OurSnapshot> {
-        let (meta, path) = (self.meta.clone(), self.path.clone());
+        let meta = self.meta.clone();
+        let path = self.path.clone();
         let state = self.state.take().ok_or_else(|| io::Error::other("a builder builds one snapshot"))?;
         blocking(move || Ok(Snapshot { snapshot: write_snapshot(&path, &meta, state)?, meta })).await
     }

@@ -101,7 +101,11 @@ impl State {
             }
         }
         if let Some(own) = self.nodes.get_mut(&me) {
-            (own.replaces, own.leaving, own.drain, own.lost, own.stopping) = (None, None, None, false, false);
+            own.replaces = None;
+            own.leaving = None;
+            own.drain = None;
+            own.lost = false;
+            own.stopping = false;
         }
         for (partition, entry) in &mut self.partitions {
             entry.active = entry.active.filter(|active| *active == me);

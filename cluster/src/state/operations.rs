@@ -62,8 +62,9 @@ impl Operations {
     }
 
     fn push(&mut self, operation: Operation) {
-        let is_release = |it: &Operation| !it.is_running() && matches!(it.kind, OperationKind::ReleaseDevices { .. });
-        if self.kept.iter().filter(|it| is_release(it)).count() >= RELEASES_KEPT_MAX
+        let is_release =
+            |kept: &Operation| !kept.is_running() && matches!(kept.kind, OperationKind::ReleaseDevices { .. });
+        if self.kept.iter().filter(|kept| is_release(kept)).count() >= RELEASES_KEPT_MAX
             && let Some(oldest) = self.kept.iter().position(is_release)
         {
             self.kept.remove(oldest);
@@ -157,7 +158,8 @@ impl State {
             return vec![self.target_drill(drill, slots)];
         }
         if let Some(known) = request.request_id.as_deref().and_then(|id| self.operations.find_by_request_id(id)) {
-            let (id, same) = (known.id, known.kind == request.kind);
+            let id = known.id;
+            let same = known.kind == request.kind;
             if same {
                 self.renew_drill(id, at);
             }
@@ -301,7 +303,8 @@ impl State {
 
     fn pause(&mut self, id: OperationId, partition: Option<PartitionId>, for_ms: u64, at: WallTime) {
         let Some(operation) = self.operations.get(id) else { return };
-        let (by, reason) = (operation.by.clone(), operation.reason.clone());
+        let by = operation.by.clone();
+        let reason = operation.reason.clone();
         let until = at.after(for_ms);
         *self.pause_of(partition) = Some(Pause { by, reason, at, until });
         self.end(id, OperationState::Done, Some(format!("until {until}")), at);
@@ -361,14 +364,17 @@ impl State {
             && is_done
             && let Some(event) = self.history.find_mut(partition, epoch)
         {
-            (event.operation, event.note) = (Some(id), Some(detail));
+            event.operation = Some(id);
+            event.note = Some(detail);
         }
         Vec::new()
     }
 
     pub(super) fn end(&mut self, id: OperationId, state: OperationState, detail: Option<String>, at: WallTime) {
         if let Some(operation) = self.operations.get_mut(id).filter(|operation| operation.is_running()) {
-            (operation.state, operation.detail, operation.ended_at) = (state, detail, Some(at));
+            operation.state = state;
+            operation.detail = detail;
+            operation.ended_at = Some(at);
         }
     }
 
@@ -389,7 +395,8 @@ impl State {
             };
             *detail = None;
             let drain = Drain { by: by.clone(), reason: reason.clone(), at, evacuate: *evacuate, operation: *id };
-            let (id, slot) = (*id, slot.clone());
+            let id = *id;
+            let slot = slot.clone();
             match self.nodes.values_mut().find(|node| node.slot == slot) {
                 Some(node) => node.drain = Some(drain),
                 None => self.end(id, OperationState::Failed, Some(format!("{slot} is gone")), at),
@@ -405,7 +412,8 @@ impl State {
             let same = matches!(&operation.kind, OperationKind::Drain { slot, .. } if slot == holder);
             if same {
                 operation.state = OperationState::Done;
-                (operation.detail, operation.ended_at) = (Some(format!("{holder} is drained already")), Some(at));
+                operation.detail = Some(format!("{holder} is drained already"));
+                operation.ended_at = Some(at);
             } else {
                 operation.detail = Some(text.clone());
             }
@@ -462,7 +470,8 @@ impl State {
             .steps_mut()
             .find(|(of, step)| *of == id && step.partition == partition && step.state == StepState::Waiting);
         let Some((_, step)) = step else { return vec![Effect::Ignored("no such step waits")] };
-        (step.state, step.detail) = (StepState::Failed, Some(detail));
+        step.state = StepState::Failed;
+        step.detail = Some(detail);
         self.operations.finish_completed(at);
         Vec::new()
     }
@@ -474,12 +483,18 @@ impl State {
         for (id, step) in self.operations.steps_mut().filter(|(_, step)| step.partition == order.partition) {
             match step.state {
                 StepState::Waiting if order.operation == Some(id) => {
-                    (step.state, step.to, step.epoch) = (StepState::Ordered, Some(to.clone()), Some(order.epoch));
+                    step.state = StepState::Ordered;
+                    step.to = Some(to.clone());
+                    step.epoch = Some(order.epoch);
                 }
-                StepState::Waiting => (step.state, step.detail) = (StepState::Failed, Some(what.clone())),
+                StepState::Waiting => {
+                    step.state = StepState::Failed;
+                    step.detail = Some(what.clone());
+                }
                 StepState::Ordered => {
                     let detail = format!("undone: {what}");
-                    (step.state, step.detail) = (StepState::Failed, Some(detail));
+                    step.state = StepState::Failed;
+                    step.detail = Some(detail);
                 }
                 StepState::Done | StepState::Failed => {}
             }
@@ -491,7 +506,9 @@ impl State {
     pub(super) fn step_ended(&mut self, event: &HistoryEvent, at: WallTime) {
         let of_event = |step: &Step| step.partition == event.partition && step.epoch == Some(event.epoch);
         for (_, step) in self.operations.steps_mut().filter(|(_, step)| of_event(step)) {
-            (step.phases_ms, step.pause_ms, step.detail) = (event.phases_ms, event.pause_ms, event.error.clone());
+            step.phases_ms = event.phases_ms;
+            step.pause_ms = event.pause_ms;
+            step.detail = event.error.clone();
             // After a failed promotion, the step stays open until the partition's next promotion is ordered.
             if event.result == EventResult::Success {
                 step.state = StepState::Done;

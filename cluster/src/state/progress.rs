@@ -36,7 +36,8 @@ impl State {
                     let from = entry.order.as_ref().and_then(|order| order.from);
                     entry.active == Some(node) || (from == Some(node) && entry.stage == Stage::Ordered)
                 };
-                let (actives, copies) = (held(&is_source), held(&|entry| entry.standbys.contains(&node)));
+                let actives = held(&is_source);
+                let copies = held(&|entry| entry.standbys.contains(&node));
                 if !actives.is_empty() {
                     return Some(format!("waits: {slot} still works on {}", listed(&actives)));
                 }
@@ -53,7 +54,8 @@ impl State {
                 Some(format!("waits until node id {node} of {slot} has left the Raft group"))
             }
             OperationKind::Switchover { .. } | OperationKind::Failover { .. } => {
-                let (waiting, ordered) = (of(StepState::Waiting), of(StepState::Ordered));
+                let waiting = of(StepState::Waiting);
+                let ordered = of(StepState::Ordered);
                 match (waiting.is_empty(), ordered.is_empty()) {
                     (_, false) => Some(format!("waits for the successor of {} to commit", listed(&ordered))),
                     (false, true) => Some(format!("waits: no successor has been chosen for {} yet", listed(&waiting))),

@@ -35,7 +35,8 @@ pub(crate) async fn serve_forever<H: Handler>(
         let permit = permits.clone().acquire_owned().await;
         match net::accept(&listener).await {
             Ok((stream, from)) => {
-                let (handler, limits) = (handler.clone(), limits.clone());
+                let handler = handler.clone();
+                let limits = limits.clone();
                 let spawner = handler.clone();
                 spawner.spawn(async move {
                     let _permit = permit;
@@ -138,7 +139,9 @@ async fn handle_frame<H: Handler>(
         }
         Kind::Request => {
             let request: Request = frame.decode()?;
-            let (serving, theirs, out) = (handler.clone(), theirs.clone(), out.clone());
+            let serving = handler.clone();
+            let theirs = theirs.clone();
+            let out = out.clone();
             handler.spawn(async move {
                 let response = serving.serve(&theirs, request).await;
                 if let Ok(frame) = Frame::encode(Kind::Response, id, &response) {
@@ -147,7 +150,8 @@ async fn handle_frame<H: Handler>(
             });
         }
         Kind::RaftRequest => {
-            let (serving, out) = (handler.clone(), out.clone());
+            let serving = handler.clone();
+            let out = out.clone();
             handler.spawn(async move {
                 let body = serving.serve_raft(frame.body).await;
                 let _ = out.send(Frame { kind: Kind::RaftResponse, id, body }).await;

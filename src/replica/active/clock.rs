@@ -119,7 +119,10 @@ impl InputClock {
     pub(super) fn observe(&mut self, newest: Option<ObservedEnd>, next: Offset) {
         self.reached = self.awaited.take_if(|awaited| awaited.end <= next).or(self.reached);
         match newest {
-            Some(newest) if newest.end <= next => (self.reached, self.awaited) = (Some(newest), None),
+            Some(newest) if newest.end <= next => {
+                self.reached = Some(newest);
+                self.awaited = None;
+            }
             // A lower end means that the input was truncated.
             Some(newest) if self.awaited.is_none_or(|awaited| newest.end < awaited.end) => self.awaited = Some(newest),
             _ => {}

@@ -53,7 +53,8 @@ impl<M: StateMachine> CommitJob<M> {
     }
 
     async fn commit_with_retries(&mut self) -> Result<CommitResult, TenureEnd> {
-        let (meters, partition) = (self.context.statuses.meters(), self.status.partition);
+        let meters = self.context.statuses.meters();
+        let partition = self.status.partition;
         let transaction_timeout = self.context.options.transaction_timeout;
         let committed = loop {
             self.transaction.seal(&*self.writer);
@@ -90,7 +91,8 @@ impl<M: StateMachine> CommitJob<M> {
             // The abort has waited for all markers.
             check(auditor, &self.expected, Duration::ZERO).await?;
         };
-        let (duration, throttle) = (self.begin.elapsed(), self.writer.throttle());
+        let duration = self.begin.elapsed();
+        let throttle = self.writer.throttle();
         let sample = CommitSample { duration, bytes: self.size.bytes, throttle, transaction_timeout };
         self.context.scheduler.pacer().record(sample, Instant::now());
         meters.count(&COMMITS, &["committed"]);
@@ -122,7 +124,9 @@ impl<M: StateMachine> ActiveLoop<M> {
         let takes_checkpoint = self.tenure.takes_checkpoints() && self.owned.checkpoints.is_due(&self.owned.replica);
         self.owned.checkpoints.take_uncommitted(&self.owned.replica);
         let writer = self.writer.take().expect("the last commit has returned the writer");
-        let (partition, epoch, next_input) = (self.tenure.partition, self.tenure.epoch(), self.next_input);
+        let partition = self.tenure.partition;
+        let epoch = self.tenure.epoch();
+        let next_input = self.next_input;
         self.record_commit();
         self.first_record_ms = self.first_record_ms.or(self.oldest_ms);
         let mut commit = CommitJob {

@@ -40,7 +40,8 @@ impl<M: StateMachine> Tenure<M> {
             self.follow(standby, RESEND_INTERVAL).await?;
         }
         self.read_ahead(standby.newest(), input)?;
-        let (mut resend_at, mut answer) = (Instant::now(), None);
+        let mut resend_at = Instant::now();
+        let mut answer = None;
         while answer.is_none() && Instant::now() < deadline {
             if Instant::now() >= resend_at {
                 resend_at = Instant::now() + RESEND_INTERVAL;

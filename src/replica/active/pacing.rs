@@ -13,7 +13,8 @@ const POLL_WHILE_COMMITTING: Duration = Duration::from_millis(2);
 impl<M: StateMachine> ActiveLoop<M> {
     /// Asks the pacer about the open batch. Also sets the pace of the input reader.
     pub(super) fn update_pace(&mut self) {
-        let (state, context) = (self.owned.replica.state(), &self.tenure.context);
+        let state = self.owned.replica.state();
+        let context = &self.tenure.context;
         let situation = Situation {
             batch: state.pending(),
             has_outputs: state.has_outputs(),

@@ -67,7 +67,8 @@ pub(super) fn millis(time: Duration) -> f64 {
 impl<M: StateMachine> Tenure<M> {
     /// Returns how the tenure has ended, and the standby that follows it.
     pub(crate) async fn run(mut self, mut standby: Standby<M>) -> (TenureEnd, Result<Standby<M>, Dropped>) {
-        let (partition, epoch) = (self.partition, self.epoch());
+        let partition = self.partition;
+        let epoch = self.epoch();
         tracing::info!(event_id = %EventId(partition, epoch), %partition, %epoch, renewed = self.is_renewed, "promoting");
         self.report(TenureEvent::Began);
         let stalled_for = if self.is_renewed { Duration::ZERO } else { self.order.stalled_for };
@@ -80,7 +81,8 @@ impl<M: StateMachine> Tenure<M> {
             }
             Err(Interruption::Dropped(dropped)) => return (self.unusable(), Err(dropped)),
         };
-        let (context, status) = (Arc::clone(&self.context), Arc::clone(&self.status));
+        let context = Arc::clone(&self.context);
+        let status = Arc::clone(&self.status);
         let (mut owned, fallback) = standby.into_replica();
         let (end, owned) = match (self.prepare(&mut owned, fallback, &mut fenced).await, fenced) {
             (Ok(next_input), fenced) => self.lead(owned, fenced, next_input).await,
@@ -91,10 +93,13 @@ impl<M: StateMachine> Tenure<M> {
 
     /// Fences every earlier writer, and applies the changelog to its end.
     async fn fence_and_catch_up(&mut self, standby: &mut Standby<M>) -> Result<Fenced, Interruption> {
-        let (partition, epoch, ordered_at) = (self.partition, self.epoch(), Instant::now());
+        let partition = self.partition;
+        let epoch = self.epoch();
+        let ordered_at = Instant::now();
         (self.context.on_promotion)(PromotionPoint::Ordered, partition, epoch);
         let input = self.open_input(standby, ordered_at).await?;
-        let (has_input, mut input) = (input.is_some(), input.unwrap_or_else(|| Box::new(NoInput::default())));
+        let has_input = input.is_some();
+        let mut input = input.unwrap_or_else(|| Box::new(NoInput::default()));
         // Check the changelog's owner before fencing, so that another cluster's active is never fenced.
         while self.status.update(|status| status.caught_up_at.is_none()) {
             self.follow_in_time(standby, ordered_at, "read to its end").await?;
@@ -104,12 +109,14 @@ impl<M: StateMachine> Tenure<M> {
         }
         let prefetched_for = standby.newest().origin().cloned();
         self.check_origin(standby.newest(), &*input)?;
-        let (mut stats, mut predecessor) = (PromotionStats::default(), None);
+        let mut stats = PromotionStats::default();
+        let mut predecessor = None;
         if self.order.has_predecessor && !self.is_renewed {
             predecessor = self.take_over(standby, &mut *input, ordered_at).await?;
             stats.phases.prepare = millis(predecessor.map_or_else(Instant::now, |it| it.stopped_at) - ordered_at);
         }
-        let (begin, applied_before) = (Instant::now(), standby.newest().next());
+        let begin = Instant::now();
+        let applied_before = standby.newest().next();
         standby.set_promoting(true);
         if let Some(predecessor) = predecessor {
             stats.phases.last_commit = millis(predecessor.last_commit);
@@ -144,7 +151,8 @@ impl<M: StateMachine> Tenure<M> {
         }
         fail_point!("after_fence");
         (self.context.on_promotion)(PromotionPoint::Fenced, partition, epoch);
-        let (fenced_at, lso) = (Instant::now(), result.changelog_end);
+        let fenced_at = Instant::now();
+        let lso = result.changelog_end;
         fail_point!("between_fence_and_catch_up");
         while !standby.has_applied(lso) {
             standby.stop_lingering();
@@ -208,7 +216,8 @@ impl<M: StateMachine> Tenure<M> {
             return Err(TenureEnd::Overtaken(owned.replica.epoch_seen()));
         }
         if owned.replica.settings().is_retired() {
-            (*input, fenced.has_input) = (Box::new(NoInput::default()), false);
+            *input = Box::new(NoInput::default());
+            fenced.has_input = false;
         } else if !fenced.has_input && !self.is_to_retire(owned.replica.settings()) {
             return Err(TenureEnd::Failed("the retirement of the input topic was cancelled".to_owned()));
         }
@@ -223,7 +232,10 @@ impl<M: StateMachine> Tenure<M> {
             fenced.input_bounds = Some([owned.replica.next_input().unwrap_or_default(); 2].into());
         }
         let next = self.begin_input(&mut owned.replica, fenced).await?;
-        if let Some(reported) = fenced.promotion.predecessor.and_then(|it| it.next_input).filter(|it| *it != next) {
+        if let Some(predecessor) = fenced.promotion.predecessor
+            && let Some(reported) = predecessor.next_input
+            && reported != next
+        {
             tracing::error!(partition = %self.partition, %reported, found = %next,
                 "the old active reported an input offset that differs from the changelog's");
         }
@@ -238,7 +250,8 @@ impl<M: StateMachine> Tenure<M> {
     ) -> (TenureEnd, OwnedReplica<M>) {
         let Fenced { result, input, promotion, .. } = fenced;
         *self.status.watched.lock() = Watched::default();
-        let (replica, now) = (&mut owned.replica, Instant::now());
+        let replica = &mut owned.replica;
+        let now = Instant::now();
         self.status.update(|status| {
             status.role = Role::Active;
             status.epoch = self.epoch();
@@ -254,7 +267,8 @@ impl<M: StateMachine> Tenure<M> {
         // Keep the previous topic id if the broker reports none.
         let reported_id = input.topic_id();
         let input_topic_id = if reported_id.is_empty() { before.input_topic_id } else { reported_id };
-        let (cluster_id, node) = (self.order.cluster_id.to_string(), self.context.node_name.clone());
+        let cluster_id = self.order.cluster_id.to_string();
+        let node = self.context.node_name.clone();
         let mut origin =
             Origin { input_topic_id, cluster_id, node, semantics: String::new(), settings_record: None, ..before };
         if replica.progress().is_none() && next_input > Offset(0) {
@@ -321,7 +335,8 @@ impl<M: StateMachine> Tenure<M> {
     /// Positions the input reader at the committed offset, the configured start, or the position of a requested
     /// restart.
     async fn begin_input(&self, replica: &mut Replica<M>, fenced: &mut Fenced) -> Result<Offset, TenureEnd> {
-        let (input, begin) = (&mut fenced.input, fenced.promotion.begin);
+        let input = &mut fenced.input;
+        let begin = fenced.promotion.begin;
         let (first, end) = match fenced.input_bounds {
             Some(bounds) => bounds,
             None => self.retry_until_deadline(begin, || self.context.log.range(Topic::Input, self.partition)).await?,
@@ -332,7 +347,8 @@ impl<M: StateMachine> Tenure<M> {
                 StartPosition::Earliest => first,
                 StartPosition::Latest => end,
                 StartPosition::AtMs(time_ms) => {
-                    let (partitions, spec) = ([(Topic::Input, self.partition)], OffsetSpec::Since(time_ms));
+                    let partitions = [(Topic::Input, self.partition)];
+                    let spec = OffsetSpec::Since(time_ms);
                     let look_up = || async { self.context.log.offsets(&partitions, spec).await.remove(0) };
                     // `end` is older than this lookup, so a record that has arrived since is not skipped.
                     let since = self.retry_until_deadline(begin, look_up).await?;
@@ -357,7 +373,8 @@ impl<M: StateMachine> Tenure<M> {
                  read. Repair: raise retention.ms of the input topic; hotspare restart-input --from start --all continues \
                  without them"
             );
-            let (code, origin) = (Problem::InputExpired, replica.origin().cloned());
+            let code = Problem::InputExpired;
+            let origin = replica.origin().cloned();
             return Err(TenureEnd::Barred(PromotionBar { why, code, origin, next_input: Some(next) }));
         }
         let leader_epoch = replica.origin().and_then(|origin| origin.input_leader_epoch);
@@ -437,7 +454,8 @@ impl<M: StateMachine> Tenure<M> {
 /// Where each topic has the replica's last commit, if that is known.
 fn last_commit_offsets<M: StateMachine>(replica: &Replica<M>) -> Option<Vec<(Topic, Offset)>> {
     let receipts = &replica.origin()?.receipts;
-    let (output, letters) = (receipts.output.as_ref()?.from, receipts.dead_letters.as_ref()?.from);
+    let output = receipts.output.as_ref()?.from;
+    let letters = receipts.dead_letters.as_ref()?.from;
     let mut offsets = vec![(Topic::Output, output), (Topic::DeadLetters, letters)];
     if replica.needs_alarm_topic() {
         offsets.push((Topic::Alarms, receipts.alarms.as_ref()?.from));

@@ -89,7 +89,8 @@ impl<M: StateMachine> ActiveLoop<M> {
     pub(super) async fn read(&mut self, wait: Duration, insists: bool) -> ReadOutcome {
         self.follow_cluster_time();
         let Self { tenure, owned, input, next_input, position, clock, contact, .. } = self;
-        let (status, is_full) = (&tenure.status, AtomicBool::new(false));
+        let status = &tenure.status;
+        let is_full = AtomicBool::new(false);
         let mut applier = Applier {
             gate: self.gate.as_mut().filter(|gate| gate.is_needed(owned.replica.state())),
             replica: &mut owned.replica,
@@ -97,7 +98,9 @@ impl<M: StateMachine> ActiveLoop<M> {
             oldest_ms: &mut self.oldest_ms,
             is_full: &is_full,
         };
-        let (mut outcome, mut read_ms, mut failure) = (ReadOutcome::More, None, None);
+        let mut outcome = ReadOutcome::More;
+        let mut read_ms = None;
+        let mut failure = None;
         let mut sink = |event: Event<'_>| match event {
             _ if !matches!(outcome, ReadOutcome::More) => {}
             Event::Record(_, record) if record.offset < *next_input => {}
@@ -168,7 +171,9 @@ impl<M: StateMachine> ActiveLoop<M> {
     }
 
     fn publish_input(&mut self, has_records: bool, failure: Option<String>) {
-        let (partition, now, clock) = (self.tenure.partition, Now::read(), self.owned.replica.state().clock());
+        let partition = self.tenure.partition;
+        let now = Now::read();
+        let clock = self.owned.replica.state().clock();
         let fetch = self.input.fetch_status(partition);
         self.clock.observe(fetch.and_then(|fetch| fetch.observed), self.next_input);
         let now_ms = self.clock.real_time_ms(now);
@@ -197,7 +202,9 @@ impl<M: StateMachine> ActiveLoop<M> {
 
     /// Fires one slice of the timers that are due at the latest moment up to which the input is consumed.
     pub(super) fn advance_log_time(&mut self) {
-        let (state, next, now) = (self.owned.replica.state_mut(), self.next_input, Now::read());
+        let state = self.owned.replica.state_mut();
+        let next = self.next_input;
+        let now = Now::read();
         let before = state.clock();
         let ticks_ms = [self.clock.tick(before, next, now), self.unfinished_tick_ms.take()];
         let until_ms = match ticks_ms.into_iter().flatten().max() {

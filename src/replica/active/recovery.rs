@@ -128,7 +128,8 @@ impl<M: StateMachine> Tenure<M> {
             writer.add_alarm_topic().await?;
         }
         replica.publisher.start(receipts, writer, has_alarms);
-        let (expected, is_detached) = (replica.expectation(), replica.is_detached);
+        let expected = replica.expectation();
+        let is_detached = replica.is_detached;
         let auditor = Auditor { log: &*self.context.log, partition: self.partition, writer };
         let mut chunks = match early {
             Some((offsets, chunks)) if offsets == expected.offsets() => chunks,
@@ -156,8 +157,8 @@ impl<M: StateMachine> Tenure<M> {
     /// topics are readable for deduplication.
     async fn can_replay(&self, newer: &mut Replica<M>, from: Option<Offset>) -> Result<bool, LogError> {
         let Some(from) = from else { return Ok(false) };
-        let (to, (start, end)) =
-            (newer.next_input().unwrap_or_default(), self.context.log.range(Topic::Input, self.partition).await?);
+        let to = newer.next_input().unwrap_or_default();
+        let (start, end) = self.context.log.range(Topic::Input, self.partition).await?;
         if from < start || to > end || newer.publisher.readable_topics().count() < newer.publisher.receipts().count() {
             return Ok(false);
         }
@@ -242,7 +243,9 @@ impl<M: StateMachine> Tenure<M> {
             match highest.await {
                 Ok(epoch) if epoch > self.epoch() => break TenureEnd::Fenced { reason, timed_out: false },
                 Ok(_) => break TenureEnd::Interrupted(reason),
-                Err(error) => self.status.update(|it| it.problem = Some(Problem::KafkaError.report(error.to_string()))),
+                Err(error) => {
+                    self.status.update(|status| status.problem = Some(Problem::KafkaError.report(error.to_string())))
+                }
             }
             task::sleep(PROBE_EVERY).await;
         };
@@ -261,7 +264,8 @@ fn changelog_lost() -> PromotionBar {
 impl<M: StateMachine> ActiveLoop<M> {
     /// Publishes the input lag that the last lookup has found. Reads the last commit back if that lookup found an unexpected offset.
     pub(super) async fn check_offsets(&mut self) -> Result<(), TenureEnd> {
-        let (found, next) = (std::mem::take(&mut self.tenure.status.watched.lock().found), self.next_input);
+        let found = std::mem::take(&mut self.tenure.status.watched.lock().found);
+        let next = self.next_input;
         if !self.owned.replica.settings().is_retired()
             && let Some((stable, end)) = found.input_ends
         {
@@ -275,12 +279,14 @@ impl<M: StateMachine> ActiveLoop<M> {
             return Ok(());
         }
         self.await_commit().await?;
-        let (Tenure { context, status, .. }, Some(writer)) = (&self.tenure, self.writer.as_deref()) else {
+        let Tenure { context, status, .. } = &self.tenure;
+        let Some(writer) = self.writer.as_deref() else {
             return Ok(());
         };
         let auditor = Auditor { log: &*context.log, partition: status.partition, writer };
         status.update(|status| status.set_in_kafka_call(true));
-        let (patience, expected) = (context.scheduler.pacer().marker_patience(), self.owned.replica.expectation());
+        let patience = context.scheduler.pacer().marker_patience();
+        let expected = self.owned.replica.expectation();
         let result = check(auditor, &expected, patience).await;
         if let Some(waited) = result.as_ref().copied().ok().filter(|waited| !waited.is_zero()) {
             // The lookup only expects the markers of commits before its previous round.

@@ -116,7 +116,8 @@ impl<M: StateMachine> ActiveLoop<M> {
     /// Resets a device, or else log time, at the next input offset and in a commit of its own.
     async fn reset(&mut self, device: Option<&DeviceReset>, task: &Task) -> Result<Result<String, String>, TenureEnd> {
         self.commit_changes().await?;
-        let (state, next) = (self.owned.replica.state(), self.next_input);
+        let state = self.owned.replica.state();
+        let next = self.next_input;
         let (kind, plan) = match device {
             Some(reset) => (IncidentKind::DeviceReset, state.plan_reset(reset, next)),
             None => (IncidentKind::LogTimeReset, state.plan_set_back(next, self.clock.real_time_ms(Now::read()))),
@@ -159,7 +160,8 @@ impl<M: StateMachine> ActiveLoop<M> {
     /// Switches to the newest computation rules of this release, starting at the next input offset.
     async fn upgrade_rules(&mut self) -> Result<(), TenureEnd> {
         self.commit_changes().await?;
-        let (partition, offset) = (self.tenure.partition, self.next_input);
+        let partition = self.tenure.partition;
+        let offset = self.next_input;
         match self.replica().state().plan_upgrade(offset) {
             Some(Ok(SettingsChange { settings: Some(next), description })) => {
                 self.commit_settings(next).await?;
@@ -175,7 +177,8 @@ impl<M: StateMachine> ActiveLoop<M> {
     pub(super) async fn commit_changes(&mut self) -> Result<(), TenureEnd> {
         self.unfinished_tick_ms = None;
         // A full batch, also one of the previous active, may have fired only some timers of the next millisecond.
-        let (next, limits) = (self.next_input, self.pace.limits);
+        let next = self.next_input;
+        let limits = self.pace.limits;
         let until_ms = self.replica().state().summary().log_time_ms.saturating_add(1);
         while !fire_timers(self.replica().state_mut(), limits, |state, max| state.tick(next, until_ms, max)) {
             self.commit(true).await?;

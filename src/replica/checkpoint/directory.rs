@@ -77,7 +77,9 @@ impl Directory {
         path: impl Into<PathBuf>,
         settings: DirectoryOptions,
     ) -> Result<Directory, CheckpointError> {
-        let rank = |bytes: &[u8]| Progress::<C>::decode(bytes).ok().map(|it| (it.commit, it.counters.input_records()));
+        let rank = |bytes: &[u8]| {
+            Progress::<C>::decode(bytes).ok().map(|progress| (progress.commit, progress.counters.input_records()))
+        };
         Directory { settings, rank, ..Self::open_to_read(path) }.prepare()
     }
 
@@ -158,7 +160,8 @@ impl Directory {
         let mut file = AtomicFile::create(&path).map_err(failed)?;
         let bytes = write(&mut file, header, self.settings.bytes_per_s_max, fill).map_err(failed)?;
         let temporary = file.sync().map_err(failed)?;
-        read_back(temporary).map_err(|it| CheckpointError::ReadBack { path: path.clone(), reason: it.reason })?;
+        read_back(temporary)
+            .map_err(|refused| CheckpointError::ReadBack { path: path.clone(), reason: refused.reason })?;
         fail::fail_point!("checkpoint_before_rename");
         file.persist().map_err(failed)?;
         fail::fail_point!("checkpoint_after_rename");

@@ -48,7 +48,8 @@ impl CheckpointFile {
     /// Visits all entries and verifies the checksums. The caller must also call `check_digest`, and must
     /// discard the entries after an error.
     pub fn for_each_entry(&mut self, mut entry: impl FnMut(&[u8], &[u8])) -> Result<(), RefusedCheckpoint> {
-        let (half, mut seen) = (self.header.entries / 2, 0);
+        let half = self.header.entries / 2;
+        let mut seen = 0;
         self.scan(|both, key_bytes| {
             if seen == half {
                 fail::fail_point!("restore_mid");
@@ -138,7 +139,8 @@ impl<R: Read> Source<R> {
 
     fn header(&mut self) -> Result<Header, RefusalReason> {
         let prefix = self.begin(PREFIX_BYTES, "the header")?;
-        let (format, bytes) = (u32_at(prefix, 8), u32_at(prefix, 12) as usize);
+        let format = u32_at(prefix, 8);
+        let bytes = u32_at(prefix, 12) as usize;
         if !prefix.starts_with(&MAGIC) {
             return Err(malformed(0, "the magic bytes are missing"));
         }
@@ -157,11 +159,16 @@ impl<R: Read> Source<R> {
 
     /// Verifies everything except the state digest. Calls `entry` with the key followed by the value, and the length of the key.
     fn scan(mut self, mut entry: impl FnMut(&[u8], usize)) -> Result<(), RefusalReason> {
-        let (wanted, mut blocks, mut found) = (self.header()?.entries, 0_u32, 0_u64);
+        let wanted = self.header()?.entries;
+        let mut blocks = 0_u32;
+        let mut found = 0_u64;
         loop {
-            let (at_byte, part) = (self.position, format!("block {blocks}"));
+            let at_byte = self.position;
+            let part = format!("block {blocks}");
             let head = self.begin(FRAME_HEAD_BYTES, &part)?;
-            let (kind, bytes, count) = (u32_at(head, 0), u32_at(head, 4) as usize, u32_at(head, 8));
+            let kind = u32_at(head, 0);
+            let bytes = u32_at(head, 4) as usize;
+            let count = u32_at(head, 8);
             let mut payload = match kind {
                 KIND_BLOCK if bytes <= BLOCK_BYTES_MAX => self.payload(bytes, &part)?,
                 KIND_TRAILER if bytes == TRAILER_PAYLOAD_BYTES => {

@@ -32,9 +32,12 @@ pub struct Requirements {
 impl Requirements {
     pub fn check(&self, header: &Header) -> Result<(), RefusalReason> {
         let Header { cluster, partition, changelog_offset: offset, .. } = header;
-        let (kafka, id) = (&header.kafka_cluster_id, &header.changelog_topic_id);
+        let kafka = &header.kafka_cluster_id;
+        let id = &header.changelog_topic_id;
         let LogIdentity { kafka_cluster_id: own_kafka, changelog_topic_id: own_id } = &self.identity;
-        let (own_cluster, own_partition, hashes) = (&self.cluster, self.partition, &self.semantics_hashes);
+        let own_cluster = &self.cluster;
+        let own_partition = self.partition;
+        let hashes = &self.semantics_hashes;
         let age_ms = self.now_ms.saturating_sub(header.created_at_ms);
         let time = age(age_ms.unsigned_abs());
         let (label, problem, cause) = if cluster != own_cluster {

@@ -49,7 +49,8 @@ impl CheckpointServer {
     }
 
     fn read(&self, request: &ChunkRequest) -> io::Result<CheckpointChunk> {
-        let (folder, missing) = (self.folder.join(request.partition.to_string()), io::ErrorKind::NotFound);
+        let folder = self.folder.join(request.partition.to_string());
+        let missing = io::ErrorKind::NotFound;
         let name = match &request.file {
             Some(name) => name.clone(),
             None => {
@@ -77,7 +78,8 @@ impl CheckpointServer {
         if self.bytes_per_s_max == 0 || bytes == 0 {
             return true;
         }
-        let (mut free_at, now) = (self.free_at.lock(), Instant::now());
+        let mut free_at = self.free_at.lock();
+        let now = Instant::now();
         let wait = free_at.saturating_duration_since(now);
         if wait > WAIT_MAX {
             return false;

@@ -33,9 +33,13 @@ pub(super) fn write(
     bytes_per_s_max: u64,
     fill: impl FnOnce(EntrySink<'_>),
 ) -> io::Result<u64> {
-    let (mut out, json) = (Output { file, bytes: 0, whole: Xxh3::new(), blocks: 0 }, serde_json::to_vec(header)?);
+    let mut out = Output { file, bytes: 0, whole: Xxh3::new(), blocks: 0 };
+    let json = serde_json::to_vec(header)?;
     out.put_with_checksum(&[&MAGIC, &header.format().to_le_bytes(), &length(&json), &json])?;
-    let (begin, mut block, mut entries, mut result) = (Instant::now(), Block::default(), 0_u64, Ok(()));
+    let begin = Instant::now();
+    let mut block = Block::default();
+    let mut entries = 0_u64;
+    let mut result = Ok(());
     let mut close = |block: Block| -> io::Result<()> {
         out.put_block(&block)?;
         thread::sleep(pause(out.bytes, bytes_per_s_max, begin.elapsed()));

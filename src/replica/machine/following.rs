@@ -169,7 +169,8 @@ impl<M: StateMachine> Replica<M> {
 
     /// Compares the digest and the entry count with the last progress record.
     fn compare_digest(&mut self) {
-        let (expected, summary) = (self.progress().map(|it| (it.digest, it.entries)), self.state.summary());
+        let expected = self.progress().map(|it| (it.digest, it.entries));
+        let summary = self.state.summary();
         self.is_digest_equal = expected.unwrap_or_default() == (summary.digest, summary.entries);
     }
 

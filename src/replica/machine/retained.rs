@@ -56,8 +56,10 @@ impl<M: StateMachine> Replica<M> {
     #[must_use]
     pub fn supersedes(&self, other: &Self) -> bool {
         let rank = |replica: &Self| replica.progress().map(|progress| (progress.epoch, progress.commit));
-        let is_foreign =
-            self.origin().zip(other.origin()).is_some_and(|(own, it)| own.cluster_mismatch(&it.cluster_id).is_some());
+        let is_foreign = self
+            .origin()
+            .zip(other.origin())
+            .is_some_and(|(own, other)| own.cluster_mismatch(&other.cluster_id).is_some());
         self.is_proven() && (is_foreign || rank(self) >= rank(other))
     }
 

@@ -29,7 +29,8 @@ impl Budget {
 
     /// Returns whether the transaction was large.
     pub(super) fn record(&mut self, sample: CommitSample, actives: u32, now: Instant) -> bool {
-        let (bytes, share) = (self.bytes(now), self.share(actives, now));
+        let bytes = self.bytes(now);
+        let share = self.share(actives, now);
         // The share may have grown since the transaction was full.
         let is_large = sample.bytes >= share / 2;
         if sample.throttle > sample.transaction_timeout / THROTTLE_DIVISOR {

@@ -24,7 +24,7 @@ impl<M: StateMachine> Standby<M> {
         let OwnedReplica { replica, checkpoints } = &mut self.owned;
         self.role = Role::Standby;
         if let Some(copy) =
-            self.retained.as_ref().filter(|it| sync_state != SyncState::InSync || !replica.supersedes(it))
+            self.retained.as_ref().filter(|retained| sync_state != SyncState::InSync || !replica.supersedes(retained))
         {
             let commit = copy.progress().map_or(0, |progress| progress.commit);
             return Ok(Some(format!(

@@ -56,7 +56,9 @@ pub(crate) async fn run<M: StateMachine>(log: Weak<dyn Log>, statuses: Statuses<
 }
 
 async fn check<M: StateMachine>(log: &dyn Log, round: &[Arc<Published<M>>], with_input_ends: bool) {
-    let (mut stable, mut actives, mut wanted) = (Vec::new(), Vec::new(), Vec::new());
+    let mut stable = Vec::new();
+    let mut actives = Vec::new();
+    let mut wanted = Vec::new();
     for Published { partition, watched, .. } in round.iter().map(Arc::as_ref) {
         let mut watched = watched.lock();
         let mut now = watched.wanted.clone();
@@ -65,7 +67,9 @@ async fn check<M: StateMachine>(log: &dyn Log, round: &[Arc<Published<M>>], with
             Wanted::ChangelogEnd => stable.push((Topic::Changelog, *partition)),
             Wanted::Commit { ends, .. } => {
                 std::mem::swap(ends, &mut watched.earlier_ends);
-                stable.extend(ends.iter().map(|(topic, _)| *topic).chain([Topic::Input]).map(|it| (it, *partition)));
+                stable.extend(
+                    ends.iter().map(|(topic, _)| *topic).chain([Topic::Input]).map(|topic| (topic, *partition)),
+                );
                 actives.push(*partition);
             }
         }
@@ -77,7 +81,8 @@ async fn check<M: StateMachine>(log: &dyn Log, round: &[Arc<Published<M>>], with
         inputs.extend(actives.iter().map(|partition| (Topic::Input, *partition)));
     }
     let input_ends = look_up(log, inputs, OffsetSpec::End).await;
-    let starts = look_up(log, actives.iter().map(|it| (Topic::Changelog, *it)).collect(), OffsetSpec::Start).await;
+    let starts =
+        look_up(log, actives.iter().map(|partition| (Topic::Changelog, *partition)).collect(), OffsetSpec::Start).await;
     for (replica, wanted) in round.iter().zip(wanted) {
         let of = |offsets: &Offsets, topic| offsets.get(&(topic, replica.partition)).copied();
         let Watched { found, input_end, .. } = &mut *replica.watched.lock();

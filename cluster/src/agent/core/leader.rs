@@ -128,7 +128,8 @@ impl Leader {
         let is_confirmed = |(partition, entry): &(&PartitionId, &Partition)| {
             entry.stage == Stage::Confirmed && self.unconfirmed.contains(partition)
         };
-        let progressing: BTreeSet<_> = state.partitions.iter().filter(is_confirmed).map(|(_, it)| it.active).collect();
+        let progressing: BTreeSet<_> =
+            state.partitions.iter().filter(is_confirmed).map(|(_, entry)| entry.active).collect();
         self.unconfirmed.clear();
         for (partition, entry) in &state.partitions {
             let noted = self.ordered_at.entry(*partition).or_insert((entry.epoch, now));
@@ -184,7 +185,8 @@ impl Leader {
                 }
                 Command::Withheld(withheld) => {
                     if let (Some(reason), Some(event)) = (&withheld.why, &withheld.event) {
-                        let (to, cause) = (&event.to.slot, event.cause());
+                        let to = &event.to.slot;
+                        let cause = event.cause();
                         tracing::warn!(partition = %withheld.partition, reason, cause, %to, "failover_withheld");
                     }
                 }
@@ -213,7 +215,8 @@ impl Leader {
 /// The cluster's first command, once every member has sent a heartbeat.
 fn form(known: &Snapshot, cx: &Context<'_>) -> Option<Command> {
     let own = heartbeat(known, cx);
-    let (mut nodes, mut format_level) = (Vec::new(), u32::MAX);
+    let mut nodes = Vec::new();
+    let mut format_level = u32::MAX;
     for id in &cx.raft.members {
         let (slot, heartbeat) = if *id == cx.me() { (&cx.options.slot, &own) } else { known.peer(*id)? };
         format_level = format_level.min(compat::level(heartbeat.format_level));

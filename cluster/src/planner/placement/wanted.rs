@@ -67,7 +67,8 @@ impl Wanted<'_> {
     fn cancel_oversized_restores(&mut self, node: NodeId, working: &[PartitionId]) {
         let inventory = self.layout.inventory;
         while !self.layout.has_memory(node, 0, Need::Essential) {
-            let restoring = evictable(&self.layout, node, working).filter(|it| inventory.is_unloaded(*it, node));
+            let restoring =
+                evictable(&self.layout, node, working).filter(|partition| inventory.is_unloaded(*partition, node));
             let Some(partition) = restoring.max_by_key(|partition| self.layout.copies(*partition)) else { return };
             self.layout.remove_standby(partition, node);
             self.evicted.insert((partition, node));

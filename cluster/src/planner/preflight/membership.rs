@@ -83,7 +83,8 @@ fn check_quorum_without(
     let mut voters = facts.voters.clone();
     voters.remove(&node);
     voters.extend(successor);
-    let (alive, quorum) = (voters.iter().filter(|id| live(id)).count(), voters.len() / 2 + 1);
+    let alive = voters.iter().filter(|id| live(id)).count();
+    let quorum = voters.len() / 2 + 1;
     if alive < quorum {
         return refused(format!(
             "without {slot}, {alive} of {} voters would be live, and a quorum needs {quorum}: bring one back, or add a \

@@ -71,7 +71,9 @@ impl MoveCheck<'_> {
         drained: Option<&Slot>,
     ) -> Result<Approval, OperationError> {
         let mut loads = Loads::of(self.state);
-        let (mut shown, mut steps, mut problems) = (Vec::new(), Vec::new(), Vec::new());
+        let mut shown = Vec::new();
+        let mut steps = Vec::new();
+        let mut problems = Vec::new();
         for partition in partitions {
             let Some(entry) = self.state.partitions.get(partition) else { continue };
             let choice = choose(self.facts, self.state, *partition, entry, trigger, &loads);

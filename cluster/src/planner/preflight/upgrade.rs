@@ -14,7 +14,8 @@ fn describe_level(reported: u32) -> String {
 
 /// Explains why a node other than `without`, or the cluster, does not support an operation yet.
 pub(super) fn unsupported(state: &State, kind: &OperationKind, without: Option<NodeId>) -> Option<String> {
-    let (needed, name) = (kind.format_level(), kind.name());
+    let needed = kind.format_level();
+    let name = kind.name();
     let low = state.nodes.iter().filter(|(id, node)| Some(**id) != without && level(node.format_level) < needed);
     let low: Vec<String> =
         low.map(|(_, node)| format!("{} {}", node.slot, describe_level(node.format_level))).collect();

@@ -26,7 +26,8 @@ impl Directory {
         header: &Header,
         fill: impl FnOnce(EntrySink<'_>),
     ) -> Result<WrittenFile, CheckpointError> {
-        let (_guard, aside) = (self.lock(), self.aside().prepare()?);
+        let _guard = self.lock();
+        let aside = self.aside().prepare()?;
         let written = aside.write_file(header, fill)?;
         aside.prune_set_aside();
         Ok(written)
@@ -51,8 +52,9 @@ impl Directory {
             _ => aside.path.join(DAMAGED),
         };
         let moved = fs::create_dir_all(&aside.path).and_then(|()| fs::rename(path, &target));
-        match moved.and_then(|()| [&aside.path, &self.path].into_iter().try_for_each(|it| atomic_file::sync_folder(it)))
-        {
+        match moved.and_then(|()| {
+            [&aside.path, &self.path].into_iter().try_for_each(|folder| atomic_file::sync_folder(folder))
+        }) {
             Ok(()) => tracing::info!(path = %target.display(), "checkpoint set aside"),
             Err(error) => return tracing::error!(path = %path.display(), %error, "checkpoint not set aside"),
         }
