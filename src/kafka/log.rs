@@ -141,7 +141,7 @@ pub trait Writer: Send + Sync {
     fn end(&self, topic: Topic) -> Offset;
 
     /// Lets the writer write to the alarm topic too, unless it already does. Fails if the topic is missing or forbidden.
-    async fn add_alarm_topic(&mut self) -> Result<(), LogError>;
+    async fn add_urgent_topic(&mut self) -> Result<(), LogError>;
 
     /// The longest pause that a broker's quota asked for during the last transaction.
     fn throttle(&self) -> Duration {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use hotspare_system::sync::Mutex;
 use hotspare_types::bytes::Reader;
+use hotspare_types::replay::Destination;
 use hotspare_types::{InputPartition, Offset, PartitionId};
 
 /// Each record also exposes the key of the record this many positions ahead, so that the caller can prefetch that key's state.
@@ -111,6 +112,21 @@ pub enum Topic {
 }
 
 impl Topic {
+    /// The topics beside the changelog, in write order.
+    pub const PUBLISHED: [Self; 3] = [Self::Output, Self::Alarms, Self::DeadLetters];
+    /// The one published topic that is optional. Its records do not wait for the commit interval.
+    pub const URGENT: Self = Self::Alarms;
+
+    /// The name by which a state machine knows a published topic.
+    #[must_use]
+    pub fn destination(self) -> Destination {
+        match self {
+            Self::Output => Destination::Outputs,
+            Self::Alarms => Destination::Alarms,
+            _ => Destination::DeadLetters,
+        }
+    }
+
     /// Whether this many offsets at the end of a partition count as empty, if its leader returns nothing for them.
     ///
     /// Redpanda has such offsets: the begin of a transaction, and markers that compaction has removed. Apache Kafka returns nothing

@@ -99,7 +99,7 @@ struct ActiveLoop<M: StateMachine> {
     committed_input: Offset,
     /// When the last commit began.
     committed_at: Instant,
-    /// Limits how often alarm events bring a commit forward.
+    /// Limits how often urgent batches bring a commit forward.
     early_commits: EarlyCommits,
     reported_at: Instant,
     clock: InputClock,
@@ -169,7 +169,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         // The final input position is known only after the in-flight commit has finished.
         let end = match self.await_commit().await.err().unwrap_or(end) {
             TenureEnd::Interrupted(reason) => {
-                self.tenure.await_kafka(reason, self.owned.replica.needs_alarm_topic()).await
+                self.tenure.await_kafka(reason, self.owned.replica.needs_urgent_topic()).await
             }
             end => end,
         };
@@ -226,7 +226,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.input.set_linger(self.pace.linger);
         let readings = self.step(true).await?;
         if self.owned.replica.settings().is_retired() {
-            // Publish the windows that a predecessor had left when it died during the retirement.
+            // Fire the timers that a predecessor had left when it died during the retirement.
             self.commit_changes().await?;
         }
         self.tenure.context.scheduler.pacer().end_promotion(partition, Instant::now());

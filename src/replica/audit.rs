@@ -7,8 +7,8 @@
 mod transactions;
 
 use hotspare_kafka::{Chunk, Log, LogError, Message, OwnedRecord, Topic, Writer};
-use hotspare_types::changelog::{PROGRESS_KEY, Receipt, Receipts};
-use hotspare_types::replay::{Destination, PublishedRecord};
+use hotspare_types::changelog::{PROGRESS_KEY, Receipt};
+use hotspare_types::replay::PublishedRecord;
 use hotspare_types::{Offset, PartitionId};
 
 pub(super) use self::transactions::{LoggedTransaction, TransactionScan};
@@ -19,17 +19,9 @@ pub fn hash(message: &Message<'_>) -> u64 {
     published(message).hash()
 }
 
-pub(super) fn destination(topic: Topic) -> Destination {
-    match topic {
-        Topic::Output => Destination::Outputs,
-        Topic::Alarms => Destination::Alarms,
-        _ => Destination::DeadLetters,
-    }
-}
-
 pub(super) fn published<'a>(message: &Message<'a>) -> PublishedRecord<'a> {
     let Message { topic, key, value, headers } = *message;
-    PublishedRecord { destination: destination(topic), key, value, headers }
+    PublishedRecord { destination: topic.destination(), key, value, headers }
 }
 
 /// The fate of the transaction that a receipt describes.
@@ -215,15 +207,6 @@ impl Auditor<'_> {
 /// Whether the receipt belongs to an earlier topic of the same name.
 pub(super) fn is_replaced(receipt: &Receipt, chunk: &Chunk) -> bool {
     !receipt.topic_id.is_empty() && !chunk.topic_id.is_empty() && receipt.topic_id != chunk.topic_id
-}
-
-/// The receipt of a topic other than the changelog.
-pub(super) fn receipt_of(receipts: &mut Receipts, topic: Topic) -> &mut Option<Receipt> {
-    match topic {
-        Topic::Output => &mut receipts.output,
-        Topic::Alarms => &mut receipts.alarms,
-        _ => &mut receipts.dead_letters,
-    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use hotspare_types::PartitionId;
-use hotspare_types::batch::BatchSize;
+use hotspare_types::batch::{BatchSize, Urgency};
 
 use self::budget::Budget;
 pub(crate) use self::early_commits::EarlyCommits;
@@ -69,15 +69,15 @@ pub enum Rule {
     Promotion,
     /// Few promotions at a time are between their fence and their first commit, or they would expire on a slow broker.
     PromotionLimit,
-    /// A batch with an alarm event is committed at once.
-    Alarm,
-    /// Each such commit uses up one interval of credit, so a flapping sensor causes no more commits than any other input.
-    AlarmCredit,
+    /// An urgent batch is committed at once.
+    Urgent,
+    /// Each such commit uses up one interval of credit, so steady urgency causes no more commits than any other input.
+    UrgentCredit,
     /// Transactions start small and follow the quota, whose pause must be shorter than the transaction timeout.
     Quota,
-    /// Batches of overdue timers stay small, because an alarm event waits for them.
+    /// Batches of overdue timers stay small, because an urgent record waits for them.
     TimerBatch,
-    /// The input reader pauses to fetch more with one request, unless a reading may raise an alarm.
+    /// The input reader pauses to fetch more with one request, unless the next record may make the batch urgent.
     Linger,
 }
 
@@ -85,9 +85,8 @@ pub enum Rule {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Situation {
     pub(crate) batch: BatchSize,
-    pub(crate) has_outputs: bool,
-    pub(crate) has_alarm_events: bool,
-    pub(crate) uses_alarms: bool,
+    pub(crate) urgency: Urgency,
+    pub(crate) uses_urgent_topic: bool,
     pub(crate) has_unread_input: bool,
     pub(crate) has_due_timers: bool,
 }
@@ -214,8 +213,8 @@ impl Pacer {
     }
 
     pub(crate) fn pace(&self, options: &ActiveOptions, situation: Situation, now: Instant) -> Pace {
-        let Situation { has_outputs, has_alarm_events, uses_alarms, has_unread_input, has_due_timers, .. } = situation;
-        let is_quiet = options.is_interval_flexible && !has_outputs && !has_alarm_events;
+        let Situation { urgency, uses_urgent_topic, has_unread_input, has_due_timers, .. } = situation;
+        let is_quiet = options.is_interval_flexible && urgency == Urgency::Quiet;
         let interval = if options.is_interval_flexible {
             self.interval(options.commit_interval, is_quiet, situation, now)
         } else {
@@ -228,18 +227,18 @@ impl Pacer {
         if has_due_timers && !has_unread_input && self.has(Rule::TimerBatch) {
             limits.entries = limits.entries.min(TIMER_BATCH_ENTRIES);
         }
-        let linger = if uses_alarms || !self.has(Rule::Linger) {
+        let linger = if uses_urgent_topic || !self.has(Rule::Linger) {
             Duration::ZERO
         } else if is_quiet && !situation.batch.is_empty() {
             options.commit_interval
         } else {
             (options.commit_interval / LINGER_DIVISOR).min(LINGER_MAX)
         };
-        let cost = if self.has(Rule::AlarmCredit) { interval.length } else { Duration::ZERO };
+        let cost = if self.has(Rule::UrgentCredit) { interval.length } else { Duration::ZERO };
         let poll = (POLL * self.actives().div_ceil(ACTIVES_PER_POLL)).min(POLL_MAX);
         Pace {
             interval,
-            early_cost: if has_alarm_events && self.has(Rule::Alarm) { Some(cost) } else { None },
+            early_cost: if urgency == Urgency::Urgent && self.has(Rule::Urgent) { Some(cost) } else { None },
             limits,
             linger,
             poll: if has_due_timers { Duration::ZERO } else { poll },

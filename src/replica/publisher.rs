@@ -1,4 +1,4 @@
-//! Keeps the output, dead-letter and alarm topics in step with the state. Records that Kafka aborted or lost are written again, and
+//! Keeps the published topics in step with the state. Records that Kafka aborted or lost are written again, and
 //! records that are ahead of the state are not published twice when the input is replayed.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -11,7 +11,7 @@ use hotspare_types::replay::ReplayStage;
 use hotspare_types::state_machine::{Clock, StateMachine};
 use hotspare_types::{IncidentKind, Offset, WallTime};
 
-use crate::audit::{Audit, Auditor, Extent, Outcome, hash, is_replaced, receipt_of};
+use crate::audit::{Audit, Auditor, Extent, Outcome, hash, is_replaced};
 use crate::transaction::Transaction;
 
 mod replay;
@@ -24,7 +24,7 @@ const LOOK_BACK: i64 = 1_000;
 /// The kind of an incident, and its description for the operator.
 pub(super) type Finding = (IncidentKind, String);
 
-/// Returns the deduplication key and the version of an output or alarm event, as the state machine's settings define them.
+/// Returns the deduplication key and the version of a published record, as the state machine's settings define them.
 pub(super) type IdentifyOutput = Arc<dyn Fn(&Message<'_>) -> Option<(u128, u64)> + Send + Sync>;
 
 /// What the recovery of all topics has in common.
@@ -39,7 +39,7 @@ pub(super) struct Recovery<'a> {
 
 /// Tracks what an active has written to the topics beside the changelog.
 pub(super) struct Publisher {
-    /// The alarm topic comes last, while it is in use.
+    /// The urgent topic comes last, while it is in use.
     topics: Vec<TopicPublisher>,
     /// The end of the input at the promotion. No lost commit has read further.
     pub(super) replay_end: Offset,
@@ -69,15 +69,16 @@ impl Default for Publisher {
 
 impl Publisher {
     /// Starts a tenure from the receipts of the last commit.
-    pub(super) fn start(&mut self, mut receipts: Receipts, writer: &dyn Writer, has_alarms: bool) {
-        if has_alarms {
-            self.add_alarm_topic(writer);
+    pub(super) fn start(&mut self, mut receipts: Receipts, writer: &dyn Writer, has_urgent_topic: bool) {
+        if has_urgent_topic {
+            self.add_urgent_topic(writer);
         } else {
-            self.topics.retain(|own| own.topic != Topic::Alarms);
+            self.topics.retain(|own| own.topic != Topic::URGENT);
         }
         for own in &mut self.topics {
             let from = writer.end(own.topic);
-            let receipt = receipt_of(&mut receipts, own.topic).take().unwrap_or(Receipt { from, ..Receipt::default() });
+            let receipt =
+                receipts.of_mut(own.topic.destination()).take().unwrap_or(Receipt { from, ..Receipt::default() });
             if own.journal.newest() != Some((receipt.from, receipt.last_hash)) {
                 own.journal = Journal::after(receipt.clone());
             }
@@ -89,10 +90,10 @@ impl Publisher {
     }
 
     /// The writer must have the topic.
-    pub(super) fn add_alarm_topic(&mut self, writer: &dyn Writer) {
-        if self.topics.iter().all(|own| own.topic != Topic::Alarms) {
-            let receipt = Receipt { from: writer.end(Topic::Alarms), ..Receipt::default() };
-            self.topics.push(TopicPublisher::new(Topic::Alarms, receipt));
+    pub(super) fn add_urgent_topic(&mut self, writer: &dyn Writer) {
+        if self.topics.iter().all(|own| own.topic != Topic::URGENT) {
+            let receipt = Receipt { from: writer.end(Topic::URGENT), ..Receipt::default() };
+            self.topics.push(TopicPublisher::new(Topic::URGENT, receipt));
         }
     }
 
@@ -121,10 +122,10 @@ impl Publisher {
     /// Adds the missing records and the receipts to a transaction.
     pub(super) fn prepare(&mut self, transaction: &mut Transaction, state: &impl StateMachine) {
         self.end_finished_replays(state);
-        if !state.uses_alarms() && transaction.published(Topic::Alarms).next().is_none() {
+        if !state.uses_urgent_topic() && transaction.published(Topic::URGENT).next().is_none() {
             // From here on, the operator may delete the topic.
-            self.topics.retain(|own| own.topic != Topic::Alarms || !own.missing.is_empty() || own.stage.is_some());
-            transaction.origin.receipts.alarms = None;
+            self.topics.retain(|own| own.topic != Topic::URGENT || !own.missing.is_empty() || own.stage.is_some());
+            *transaction.origin.receipts.of_mut(Topic::URGENT.destination()) = None;
         }
         for own in &mut self.topics {
             transaction.rewritten.extend(own.missing.drain(..).map(|record| (own.topic, record)));
@@ -132,7 +133,7 @@ impl Publisher {
             if self.has_local_notes {
                 receipt.unnoted = None;
             }
-            *receipt_of(&mut transaction.origin.receipts, own.topic) = Some(receipt);
+            *transaction.origin.receipts.of_mut(own.topic.destination()) = Some(receipt);
         }
     }
 
@@ -141,7 +142,7 @@ impl Publisher {
         let mut receipts = transaction.origin.receipts.clone();
         for own in &mut self.topics {
             let messages: Vec<_> = transaction.published(own.topic).collect();
-            if let Some(receipt) = receipt_of(&mut receipts, own.topic).take()
+            if let Some(receipt) = receipts.of_mut(own.topic.destination()).take()
                 && !messages.is_empty()
             {
                 // The replay may have come further while the transaction was in flight.
@@ -253,11 +254,7 @@ impl TopicPublisher {
 }
 
 fn describe_loss(topic: Topic, since_ms: Option<i64>) -> String {
-    let what = match topic {
-        Topic::Output => "windows that were published",
-        Topic::Alarms => "alarm events that were published",
-        _ => "dead letters that were written",
-    };
+    let what = topic.destination().describe_records();
     let now = WallTime(wall_clock_ms());
     let when = since_ms.map_or_else(|| format!("before {now}"), |ms| format!("between {} and {now}", WallTime(ms)));
     format!(

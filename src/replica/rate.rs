@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// The measuring period. It is longer than typical reporting intervals of devices.
+/// The measuring period. It is longer than the usual pauses of an input.
 const PERIOD: Duration = Duration::from_secs(60);
 
 /// How fast a counter grows, over whole minutes.

@@ -133,12 +133,17 @@ pub fn receipts_since(
     log: &dyn Log,
     partition: PartitionId,
     time_ms: i64,
-    has_alarms: bool,
+    has_urgent_topic: bool,
 ) -> Result<Receipts, LogError> {
-    let since =
-        |topic| log.offset_for_time(topic, partition, time_ms).map(|from| Some(Receipt { from, ..Receipt::default() }));
-    let alarms = if has_alarms && log.partitions(Topic::Alarms)?.is_some() { since(Topic::Alarms)? } else { None };
-    Ok(Receipts { output: since(Topic::Output)?, dead_letters: since(Topic::DeadLetters)?, alarms })
+    let has_urgent_topic = has_urgent_topic && log.partitions(Topic::URGENT)?.is_some();
+    let mut receipts = Receipts::default();
+    for &topic in Topic::written(has_urgent_topic) {
+        if topic != Topic::Changelog {
+            let from = log.offset_for_time(topic, partition, time_ms)?;
+            *receipts.of_mut(topic.destination()) = Some(Receipt { from, ..Receipt::default() });
+        }
+    }
+    Ok(receipts)
 }
 
 fn record(key: &[u8], value: Option<&[u8]>) -> OwnedRecord {

@@ -10,10 +10,7 @@ use hotspare_types::changelog::{Headers, Origin, PROGRESS_KEY, ProgressCounters,
 use hotspare_types::invariants::Commit;
 use hotspare_types::record::DeadLetter;
 
-use crate::audit::{hash, receipt_of};
-
-/// The topics beside the changelog, in write order.
-const PUBLISHED: [Topic; 3] = [Topic::Output, Topic::Alarms, Topic::DeadLetters];
+use crate::audit::hash;
 
 /// What one transaction writes.
 #[derive(Debug)]
@@ -58,9 +55,11 @@ impl Transaction {
 
     /// Fills in the receipts for the next attempt with this writer.
     pub(super) fn seal(&mut self, writer: &dyn Writer) {
-        for topic in PUBLISHED {
+        for topic in Topic::PUBLISHED {
             let last = self.published(topic).zip(1..).last().map(|(message, count)| (count, hash(&message)));
-            if let (Some((records, last_hash)), Some(receipt)) = (last, receipt_of(&mut self.origin.receipts, topic)) {
+            if let (Some((records, last_hash)), Some(receipt)) =
+                (last, self.origin.receipts.of_mut(topic.destination()))
+            {
                 receipt.from = writer.end(topic);
                 receipt.records = records;
                 receipt.last_hash = last_hash;
@@ -74,7 +73,7 @@ impl Transaction {
         self.headers.take();
     }
 
-    /// All messages in write order: settings, changelog entries, outputs, alarm events, dead letters, and finally the progress record.
+    /// All messages in write order: settings, changelog entries, the published records, and finally the progress record.
     #[must_use]
     pub fn messages(&self) -> Vec<Message<'_>> {
         let Self { repaired, buffers, dead_letters, progress, .. } = self;
@@ -83,31 +82,26 @@ impl Transaction {
         messages.extend(self.settings.iter().map(|value| message(Topic::Changelog, SETTINGS_KEY, Some(value))));
         messages.extend(repaired.iter().map(|(key, value)| message(Topic::Changelog, key, value.as_deref())));
         messages.extend(buffers.entries.changelog().map(|entry| message(Topic::Changelog, entry.key, entry.value)));
-        messages.extend(PUBLISHED.into_iter().flat_map(|topic| self.published(topic)));
+        messages.extend(Topic::PUBLISHED.into_iter().flat_map(|topic| self.published(topic)));
         messages.push(Message { headers, ..message(Topic::Changelog, PROGRESS_KEY, Some(progress)) });
         messages
-    }
-
-    /// The batch's outputs or alarm events.
-    fn results(&self, topic: Topic) -> impl Iterator<Item = Message<'_>> {
-        let records = if topic == Topic::Alarms { &self.buffers.alarms } else { &self.buffers.outputs };
-        let results = records.outputs().take_while(move |_| topic != Topic::DeadLetters);
-        results.map(move |result| message(topic, result.key, Some(result.value)))
     }
 
     /// The messages for a topic other than the changelog.
     pub(super) fn published(&self, topic: Topic) -> impl Iterator<Item = Message<'_>> {
         let rewritten =
             self.rewritten.iter().filter(move |(to, _)| *to == topic).map(|(to, record)| record.message(*to));
-        let letters = (self.dead_letters.iter().enumerate())
-            .take_while(move |_| topic == Topic::DeadLetters)
-            .map(|(index, letter)| letter_message(self.shortened.get(&index).unwrap_or(letter)));
-        rewritten.chain(self.results(topic)).chain(letters)
+        let outputs = self.buffers.published(topic.destination()).outputs();
+        let outputs = outputs.map(move |output| message(topic, output.key, Some(output.value)));
+        let letters = if topic == Topic::DeadLetters { &self.dead_letters[..] } else { &[] };
+        let letters = letters.iter().enumerate().map(|(index, letter)| self.shortened.get(&index).unwrap_or(letter));
+        rewritten.chain(outputs).chain(letters.map(letter_message))
     }
 
     /// The index of the batch's first dead letter among the messages.
     fn letters_at(&self) -> usize {
-        let outputs = self.buffers.outputs.len() + self.buffers.alarms.len();
+        let outputs: usize =
+            Topic::PUBLISHED.iter().map(|topic| self.buffers.published(topic.destination()).len()).sum();
         usize::from(self.settings.is_some())
             + self.repaired.len()
             + self.buffers.entries.changelog().len()

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::changelog::Progress;
 use crate::prefetch::prefetch_spare;
 use crate::record::DeadLetter;
+use crate::replay::Destination;
 
 /// Buffers that grow beyond this size are reused only while batches fill a quarter of them, as they do in a backlog.
 const KEPT_BYTES_MAX: usize = 4 << 20;
@@ -28,6 +29,17 @@ impl BatchSize {
     pub fn is_empty(&self) -> bool {
         self.entries == 0 && self.records == 0
     }
+}
+
+/// How long the open batch may wait for its commit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Urgency {
+    /// The batch publishes nothing, so no consumer waits for it.
+    #[default]
+    Quiet,
+    Normal,
+    /// The batch has records for the urgent topic.
+    Urgent,
 }
 
 /// The records of one transaction.
@@ -79,6 +91,19 @@ pub struct BatchBuffers {
     pub entries: Arc<Records>,
     pub outputs: Arc<Records>,
     pub alarms: Arc<Records>,
+}
+
+impl BatchBuffers {
+    /// The outputs for a topic. Dead letters have headers, so they are not in a buffer.
+    #[must_use]
+    pub fn published(&self, destination: Destination) -> &Records {
+        static EMPTY: Records = Records { bytes: Vec::new(), ends: Vec::new() };
+        match destination {
+            Destination::Outputs => &self.outputs,
+            Destination::Alarms => &self.alarms,
+            Destination::DeadLetters => &EMPTY,
+        }
+    }
 }
 
 /// Key-value records packed into one buffer.

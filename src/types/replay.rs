@@ -12,6 +12,16 @@ pub enum Destination {
 
 impl Destination {
     pub const ALL: [Self; 3] = [Self::Outputs, Self::Alarms, Self::DeadLetters];
+
+    /// Names the records in a message about their loss.
+    #[must_use]
+    pub fn describe_records(self) -> &'static str {
+        match self {
+            Self::Outputs => "windows that were published",
+            Self::Alarms => "alarm events that were published",
+            Self::DeadLetters => "dead letters that were written",
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::batch::{Batch, BatchSize};
+use crate::batch::{Batch, BatchSize, Urgency};
 use crate::changelog::{ChangelogError, Origin, Progress, ProgressCounters, RestoreOutcome};
 use crate::record::InputRecord;
 use crate::release::{ReleaseRequest, Released};
@@ -56,18 +56,12 @@ pub trait StateMachine: Deduplication + Send + Sized + 'static {
     /// The size of the open batch.
     fn pending(&self) -> BatchSize;
 
-    /// Whether a commit of the open batch may publish an output or a dead letter.
-    fn has_outputs(&self) -> bool {
-        true
+    fn urgency(&self) -> Urgency {
+        Urgency::Normal
     }
 
-    /// Whether a batch may have records for the alarm topic.
-    fn uses_alarms(&self) -> bool {
-        false
-    }
-
-    /// Whether the open batch has records for the alarm topic, which should not wait for the commit interval.
-    fn has_alarm_events(&self) -> bool {
+    /// Whether any batch may be urgent. Otherwise the urgent topic need not exist.
+    fn uses_urgent_topic(&self) -> bool {
         false
     }
 
@@ -240,8 +234,8 @@ pub trait MachineSettings: Send + Sync + Sized + 'static {
         false
     }
 
-    /// Whether these settings need the alarm topic.
-    fn has_alarms(&self) -> bool {
+    /// Whether these settings need the urgent topic.
+    fn needs_urgent_topic(&self) -> bool {
         false
     }
 

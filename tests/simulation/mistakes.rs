@@ -243,8 +243,8 @@ impl Sloppy {
 
 #[async_trait]
 impl Writer for Sloppy {
-    async fn add_alarm_topic(&mut self) -> Result<(), LogError> {
-        self.writer.add_alarm_topic().await
+    async fn add_urgent_topic(&mut self) -> Result<(), LogError> {
+        self.writer.add_urgent_topic().await
     }
 
     fn end(&self, topic: Topic) -> Offset {

@@ -56,8 +56,8 @@ fn trial(rule: Rule) -> Trial {
                 0,
             )
         }
-        Rule::Alarm => (Workload { settings: ALARM, alarm_every_ms: 230, ..one }, |costs| costs.alarm_ms, 30),
-        Rule::AlarmCredit => (Workload { settings: ALARM, alarm_every_ms: 10, ..one }, |costs| costs.commits, 150),
+        Rule::Urgent => (Workload { settings: ALARM, alarm_every_ms: 230, ..one }, |costs| costs.alarm_ms, 30),
+        Rule::UrgentCredit => (Workload { settings: ALARM, alarm_every_ms: 10, ..one }, |costs| costs.commits, 150),
         Rule::Quota => {
             let broker = BrokerLoad { quota: 1_000, ..BrokerLoad::default() };
             let workload = Workload { backlog: 30_000, devices: 30_000, rate: 0, seconds: 40, broker, ..one };

@@ -308,7 +308,7 @@ impl Writer for ModelWriter {
         result
     }
 
-    async fn add_alarm_topic(&mut self) -> Result<(), LogError> {
+    async fn add_urgent_topic(&mut self) -> Result<(), LogError> {
         if !self.has_alarms {
             let bounds = |kafka: &mut Kafka| kafka.bounds(&self.options.topics.alarms, self.partition.0);
             let bounds = self.link.retry_until_deadline(self.options.operation_timeout, bounds).await?;

@@ -480,7 +480,7 @@ impl Writer for TransactionWriter {
         }
     }
 
-    async fn add_alarm_topic(&mut self) -> Result<(), LogError> {
+    async fn add_urgent_topic(&mut self) -> Result<(), LogError> {
         if self.leaders.topics.len() < WRITTEN_TOPICS.len() {
             self.ends[topic_index(Topic::Alarms)] = self.leaders.add_topic(&self.alarm_topic).await?;
         }

@@ -165,7 +165,7 @@ impl<M: StateMachine> ActiveLoop<M> {
     fn complete_commit(&mut self, (job, result): CommitOutcome<M>) -> Result<(), TenureEnd> {
         let CommitJob { writer, transaction, begin, .. } = job;
         let published = self.owned.replica.publisher.receipts().map(|(topic, _)| (topic, writer.end(topic)));
-        let replay = self.owned.replica.publisher.replay_stage(Topic::Alarms, transaction.commit.next_input);
+        let replay = self.owned.replica.publisher.replay_stage(Topic::URGENT, transaction.commit.next_input);
         let own_commit = OwnCommit { began_at: begin, ends: published.collect(), replay };
         let topics = self.owned.replica.publisher.readable_topics().chain([Topic::Changelog]);
         let ends = topics.map(|topic| (topic, writer.end(topic))).collect();

@@ -5,7 +5,7 @@ use hotspare_types::changelog::Unnoted;
 use hotspare_types::state_machine::StateMachine;
 
 use super::{ActiveLoop, TenureEnd};
-use crate::audit::{LoggedTransaction, TransactionScan, destination, hash, published};
+use crate::audit::{LoggedTransaction, TransactionScan, hash, published};
 
 /// From this format level on, all nodes can apply notes as entries.
 const NOTES_FORMAT_LEVEL: u32 = 8;
@@ -26,7 +26,7 @@ impl<M: StateMachine> ActiveLoop<M> {
     }
 
     async fn note_topic(&mut self, topic: Topic, mut unnoted: Unnoted) -> Result<(), TenureEnd> {
-        while unnoted.voids_notes && self.replica().state().has_notes(destination(topic)) {
+        while unnoted.voids_notes && self.replica().state().has_notes(topic.destination()) {
             self.commit(true).await?;
         }
         unnoted.voids_notes = false;

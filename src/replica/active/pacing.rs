@@ -17,9 +17,8 @@ impl<M: StateMachine> ActiveLoop<M> {
         let context = &self.tenure.context;
         let situation = Situation {
             batch: state.pending(),
-            has_outputs: state.has_outputs(),
-            has_alarm_events: state.has_alarm_events(),
-            uses_alarms: state.uses_alarms(),
+            urgency: state.urgency(),
+            uses_urgent_topic: state.uses_urgent_topic(),
             has_unread_input: self.position == ReadPosition::Unread,
             has_due_timers: self.has_due_timers(),
         };

@@ -128,7 +128,7 @@ impl<M: StateMachine> Tenure<M> {
         }
         self.read_ahead(standby.newest(), &mut *input)?;
         let offsets = if has_input { last_commit_offsets(standby.newest()) } else { None };
-        let has_alarms = standby.newest().needs_alarm_topic();
+        let has_urgent_topic = standby.newest().needs_urgent_topic();
         self.context.scheduler.pacer().begin_promotion(partition, begin);
         let is_idle = self.is_known_as_idle(standby.newest().next_input(), &mut *input).await;
         let mut turn = self.context.scheduler.promotion_turn(is_idle).await;
@@ -140,7 +140,7 @@ impl<M: StateMachine> Tenure<M> {
         let fence = || async {
             match &offsets {
                 Some(offsets) => self.context.log.fence_and_read(partition, offsets).await,
-                None => Ok((self.context.log.fence_topics(partition, has_alarms).await?, None)),
+                None => Ok((self.context.log.fence_topics(partition, has_urgent_topic).await?, None)),
             }
         };
         let (result, reads) = self.retry_until_deadline(begin, fence).await?;
@@ -454,11 +454,11 @@ impl<M: StateMachine> Tenure<M> {
 /// Where each topic has the replica's last commit, if that is known.
 fn last_commit_offsets<M: StateMachine>(replica: &Replica<M>) -> Option<Vec<(Topic, Offset)>> {
     let receipts = &replica.origin()?.receipts;
-    let output = receipts.output.as_ref()?.from;
-    let letters = receipts.dead_letters.as_ref()?.from;
-    let mut offsets = vec![(Topic::Output, output), (Topic::DeadLetters, letters)];
-    if replica.needs_alarm_topic() {
-        offsets.push((Topic::Alarms, receipts.alarms.as_ref()?.from));
+    let mut offsets = Vec::new();
+    for &topic in Topic::written(replica.needs_urgent_topic()) {
+        if topic != Topic::Changelog {
+            offsets.push((topic, receipts.of(topic.destination())?.from));
+        }
     }
     offsets.push((Topic::Changelog, replica.progress_offset?));
     Some(offsets)

@@ -122,12 +122,12 @@ impl<M: StateMachine> Tenure<M> {
             return Ok(found);
         }
         let receipts = replica.origin().map(|origin| origin.receipts.clone()).unwrap_or_default();
-        let has_alarms = replica.needs_alarm_topic();
-        if has_alarms {
-            // The fence lacks the topic if the commit that added the alarms came with the catch-up.
-            writer.add_alarm_topic().await?;
+        let has_urgent_topic = replica.needs_urgent_topic();
+        if has_urgent_topic {
+            // The fence lacks the topic if the commit that added it came with the catch-up.
+            writer.add_urgent_topic().await?;
         }
-        replica.publisher.start(receipts, writer, has_alarms);
+        replica.publisher.start(receipts, writer, has_urgent_topic);
         let expected = replica.expectation();
         let is_detached = replica.is_detached;
         let auditor = Auditor { log: &*self.context.log, partition: self.partition, writer };
@@ -222,7 +222,7 @@ impl<M: StateMachine> Tenure<M> {
 
     /// Waits until all topics are available again. This replica thus stays the active through a Kafka outage, because only it has
     /// copies of the recent outputs that Kafka may have lost.
-    pub(super) async fn await_kafka(&self, reason: String, has_alarms: bool) -> TenureEnd {
+    pub(super) async fn await_kafka(&self, reason: String, has_urgent_topic: bool) -> TenureEnd {
         let partition = self.partition;
         tracing::warn!(%partition, epoch = %self.epoch(), reason, "interrupted, reading back when kafka is available");
         self.status.update(|status| {
@@ -235,7 +235,7 @@ impl<M: StateMachine> Tenure<M> {
                 break TenureEnd::Stopped;
             }
             let highest = async {
-                for topic in Topic::written(has_alarms).iter().filter(|topic| **topic != Topic::Changelog) {
+                for topic in Topic::written(has_urgent_topic).iter().filter(|topic| **topic != Topic::Changelog) {
                     self.context.log.range(*topic, partition).await?;
                 }
                 highest_epoch::<M::Counters>(&*self.context.log, partition).await

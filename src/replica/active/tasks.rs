@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_kafka::{LogError, NoInput};
+use hotspare_kafka::{LogError, NoInput, Topic};
 use hotspare_types::IncidentKind;
 use hotspare_types::release::ReleaseRequest;
 use hotspare_types::state_machine::{DeviceReset, MachineSettings, SettingsChange, SettingsRequest, StateMachine};
@@ -80,10 +80,13 @@ impl<M: StateMachine> ActiveLoop<M> {
         let now_ms = self.clock.real_time_ms(Now::read());
         let plan = self.owned.replica.state().plan_change(request, self.next_input, allows_upgrade, now_ms);
         if let Ok(SettingsChange { settings: Some(next), .. }) = &plan {
-            if next.has_alarms()
-                && let Err(error) = self.add_alarm_topic().await
+            if next.needs_urgent_topic()
+                && let Err(error) = self.add_urgent_topic().await
             {
-                return Ok(Err(format!("the alarm topic cannot be used: {error}. Repair: hotspare topics create")));
+                return Ok(Err(format!(
+                    "the {} topic cannot be used: {error}. Repair: hotspare topics create",
+                    Topic::URGENT
+                )));
             }
             self.commit_settings(Arc::clone(next)).await?;
             // What the change leaves overdue is done between the next records.
@@ -106,10 +109,10 @@ impl<M: StateMachine> ActiveLoop<M> {
     }
 
     /// No commit may be in flight.
-    async fn add_alarm_topic(&mut self) -> Result<(), LogError> {
+    async fn add_urgent_topic(&mut self) -> Result<(), LogError> {
         let writer = self.writer.as_mut().expect("the last commit has returned the writer");
-        writer.add_alarm_topic().await?;
-        self.owned.replica.publisher.add_alarm_topic(&**writer);
+        writer.add_urgent_topic().await?;
+        self.owned.replica.publisher.add_urgent_topic(&**writer);
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use hotspare_kafka::CommitResult;
+use hotspare_kafka::{CommitResult, Topic};
 use hotspare_system::failpoints;
 use hotspare_types::batch::{Batch, BatchSize};
 use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress, SettingsPointer, SettingsRecord};
@@ -162,9 +162,10 @@ impl<M: StateMachine> Replica<M> {
         self.state.end_replay();
     }
 
-    /// Whether a tenure needs the alarm topic: for new events, or to check the last ones.
-    pub(crate) fn needs_alarm_topic(&self) -> bool {
-        self.state.uses_alarms() || self.origin().is_some_and(|origin| origin.receipts.alarms.is_some())
+    /// Whether a tenure needs the urgent topic: for new records, or to check the last ones.
+    pub(crate) fn needs_urgent_topic(&self) -> bool {
+        self.state.uses_urgent_topic()
+            || self.origin().is_some_and(|origin| origin.receipts.of(Topic::URGENT.destination()).is_some())
     }
 
     /// What the topics must contain if Kafka has kept the last commit.

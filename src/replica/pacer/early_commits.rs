@@ -1,4 +1,4 @@
-//! The credit of one active for commits that alarm events bring forward.
+//! The credit of one active for commits that urgent batches bring forward.
 
 use std::time::{Duration, Instant};
 

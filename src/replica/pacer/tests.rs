@@ -51,7 +51,7 @@ fn late_markers_slow_many_actives_down_although_their_commits_are_fast() {
 }
 
 #[test]
-fn alarm_events_are_committed_at_once_but_a_flapping_sensor_only_once_an_interval() {
+fn an_urgent_batch_is_committed_at_once_but_a_stream_of_them_only_once_an_interval() {
     let mut now = Instant::now();
     let mut commits = EarlyCommits::new(now);
     let mut commit_after = |pause: Duration| {

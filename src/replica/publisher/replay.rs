@@ -8,9 +8,8 @@ use hotspare_types::replay::ReplayStage;
 use hotspare_types::state_machine::{Clock, StateMachine};
 
 use super::{Publisher, TopicPublisher};
-use crate::audit::destination;
 
-/// Bounds how long an alarm of a lost commit stays undecided.
+/// Bounds how long a record of a lost commit stays undecided.
 const AHEAD_FOR_MAX_MS: i64 = 2 * 86_400_000;
 /// Limits the size of the receipts, which every progress record includes.
 const ABANDONED_MAX: usize = 4;
@@ -59,7 +58,7 @@ impl Publisher {
                 None => ReplayStage::Input,
             };
             own.stage = Some(stage);
-            needs_commit |= state.set_replay_stage(destination(own.topic), stage);
+            needs_commit |= state.set_replay_stage(own.topic.destination(), stage);
         }
         needs_commit
     }
@@ -67,7 +66,7 @@ impl Publisher {
     /// Call it when a batch is sealed.
     pub(super) fn end_finished_replays(&mut self, state: &impl StateMachine) {
         for own in &mut self.topics {
-            if own.stage.is_some() && own.unnoted().is_none() && !state.has_notes(destination(own.topic)) {
+            if own.stage.is_some() && own.unnoted().is_none() && !state.has_notes(own.topic.destination()) {
                 own.stage = None;
                 own.receipt.ahead_from = None;
                 own.receipt.unnoted = None;
@@ -112,7 +111,7 @@ impl TopicPublisher {
         if !clock.is_used || self.topic == Topic::DeadLetters {
             return;
         }
-        // A replayed reading starts its series' silence again, so a timer of those commits can fire a second time after the replay.
+        // A replayed record restarts timeouts, so a timer of those commits can fire a second time after the replay.
         // It has waited for at most the age of the state.
         let lost_ms = wall_clock_ms().saturating_sub(clock.waited_until_ms).clamp(0, AHEAD_FOR_MAX_MS);
         receipt.ahead_for_ms = receipt.ahead_for_ms.max(lost_ms + 4 * clock.step_ms + clock.tolerance_ms);

@@ -21,7 +21,7 @@ use crate::rate::Rate;
 const PROBLEM_CHARS_MAX: usize = 1_000;
 /// An active queues for a thread when its input arrives, when its commit ends, and when it yields.
 const WAITS_PER_LOOP: u32 = 3;
-/// A state grows and shrinks with its windows, so the planner gets its peak of at least this long.
+/// A state grows and shrinks periodically, so the planner gets its peak of at least this long.
 const SIZE_PERIOD: Duration = Duration::from_hours(1);
 
 /// The status that a replica's task last published.
@@ -109,7 +109,7 @@ pub struct OwnCommit {
     pub began_at: Instant,
     /// The offset after the commit in each topic beside the changelog.
     pub ends: Vec<(Topic, Offset)>,
-    /// Set while the alarm topic has events that the state lacks, as after a restore.
+    /// Set while the urgent topic has records that the state lacks, as after a restore.
     pub replay: Option<ReplayStage>,
 }
 

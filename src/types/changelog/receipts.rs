@@ -5,6 +5,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use crate::Offset;
+use crate::replay::Destination;
 
 /// One receipt for each published topic. A topic without a receipt is not checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,6 +15,25 @@ pub struct Receipts {
     pub dead_letters: Option<Receipt>,
     #[serde(skip_serializing_if = "is_default")]
     pub alarms: Option<Receipt>,
+}
+
+impl Receipts {
+    #[must_use]
+    pub fn of(&self, destination: Destination) -> Option<&Receipt> {
+        match destination {
+            Destination::Outputs => self.output.as_ref(),
+            Destination::Alarms => self.alarms.as_ref(),
+            Destination::DeadLetters => self.dead_letters.as_ref(),
+        }
+    }
+
+    pub fn of_mut(&mut self, destination: Destination) -> &mut Option<Receipt> {
+        match destination {
+            Destination::Outputs => &mut self.output,
+            Destination::Alarms => &mut self.alarms,
+            Destination::DeadLetters => &mut self.dead_letters,
+        }
+    }
 }
 
 /// Identifies the last transaction that wrote to a topic. Earlier transactions need no receipt, because the offsets that Kafka

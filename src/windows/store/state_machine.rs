@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use hotspare_types::alarm_event::AlarmEvent;
+use hotspare_types::batch::Urgency;
 use hotspare_types::release::{ReleaseRequest, Released};
 use hotspare_types::replay::{Deduplication, Destination, PublishedRecord, ReplayStage};
 use hotspare_types::state_machine::{
@@ -16,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::records::WINDOWS_PER_PART;
 use super::{Backing, Batch, BatchSize, RestoreOutcome, Store};
 use crate::changelog::{ChangelogError, Counters, EntryKey, Fact, Origin, Progress};
-use crate::settings::{Semantics, Switch};
+use crate::settings::{Emit, Semantics, Switch};
 use crate::window::OutputKey;
 use hotspare_readings::InputRecord;
 
@@ -88,20 +89,22 @@ impl StateMachine for Store {
         self.pending()
     }
 
-    fn has_outputs(&self) -> bool {
+    fn urgency(&self) -> Urgency {
         let open = self.engine.open();
         let is_quiet = open.outputs.outputs().len() == 0 && open.revised.is_empty() && open.dead_letters.is_empty();
-        !is_quiet || self.semantics.emit() == crate::settings::Emit::Changes
+        if !open.alarms.is_empty() {
+            Urgency::Urgent
+        } else if is_quiet && self.semantics.emit() != Emit::Changes {
+            Urgency::Quiet
+        } else {
+            Urgency::Normal
+        }
     }
 
-    fn uses_alarms(&self) -> bool {
-        self.semantics.has_alarms()
+    fn uses_urgent_topic(&self) -> bool {
+        self.semantics.needs_urgent_topic()
             || !self.engine.alarms().subjects().is_unused()
             || self.has_notes(Destination::Alarms)
-    }
-
-    fn has_alarm_events(&self) -> bool {
-        !self.engine.open().alarms.is_empty()
     }
 
     fn device_troubles(&self) -> DeviceTroubles {
@@ -213,7 +216,7 @@ impl StateMachine for Store {
 
     fn begin_history(&mut self, until: Offset) {
         let has_ended = self.engine.time().facts().get(Fact::HistoryEnded).is_some();
-        if self.semantics.has(Switch::History) && self.semantics.has_alarms() && !has_ended {
+        if self.semantics.has(Switch::History) && !self.semantics.alarms().is_empty() && !has_ended {
             self.engine.change_time(|time, open| time.set_history(Some(until), open));
         }
     }
@@ -368,7 +371,7 @@ impl MachineSettings for Semantics {
         self.differences(other).into_iter().map(|difference| difference.key).collect()
     }
 
-    fn has_alarms(&self) -> bool {
+    fn needs_urgent_topic(&self) -> bool {
         !self.alarms().is_empty()
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use hotspare_types::alarm_event::AlarmEvent;
+use hotspare_types::batch::Urgency;
 use hotspare_types::release::{DeviceMove, NameHash, ReleaseKind, ReleaseRequest};
 use hotspare_types::replay::ReplayStage;
 use hotspare_types::state_machine::{Arrival, DeviceReset, StateMachine};
@@ -88,10 +89,10 @@ fn ten_thousand_devices_fall_silent_and_lose_their_rule_within_the_commit_limits
     let first = events(&pair.commit());
     // The standby takes over in the middle, and no further reading comes.
     std::mem::swap(&mut pair.active, &mut pair.standby);
-    assert!(pair.active.clock().is_used && pair.active.uses_alarms());
+    assert!(pair.active.clock().is_used && pair.active.uses_urgent_topic());
     let commits = [vec![first], tick_minutes(&mut pair, 31..=31)].concat();
     assert!(commits.iter().all(|events| events.len() <= 50) && commits.concat() == wanted("cleared rule_removed"));
-    assert!(!pair.active.uses_alarms() && !pair.standby.uses_alarms());
+    assert!(!pair.active.uses_urgent_topic() && !pair.standby.uses_urgent_topic());
 }
 
 #[test]
@@ -188,7 +189,7 @@ fn a_late_reading_raises_an_alarm_and_queries_show_it_only_after_the_commit() {
     pair.apply(&reading("d", 0, "1"));
     pair.commit();
     pair.apply(&reading("d", 5, "9"));
-    assert_eq!((pair.active.counters().late, open(&pair.active), pair.active.has_alarm_events()), (1, 0, true));
+    assert_eq!((pair.active.counters().late, open(&pair.active), pair.active.urgency()), (1, 0, Urgency::Urgent));
     pair.commit();
     pair.apply(&reading("d", 6, "1"));
     assert_eq!([open(&pair.active), open(&pair.standby)], [1, 1]);
