@@ -45,7 +45,7 @@ impl Replicas for AlarmSource {
             let mut ends = status.own_commit.iter().flat_map(|commit| &commit.ends);
             let tenure = Tenure {
                 epoch: status.epoch,
-                has_rules: !status.alarms.is_empty(),
+                has_rules: !status.stats.alarms.is_empty(),
                 commit_began_at: status.own_commit.as_ref().map(|commit| commit.began_at),
                 alarms_end: ends.find(|(topic, _)| *topic == Topic::Alarms).map(|(_, end)| *end),
             };

@@ -35,7 +35,7 @@ use hotspare_system::failpoints;
 use hotspare_system::failpoints::VersionOverride;
 use hotspare_system::services;
 use hotspare_system::sync::Mutex;
-use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport, Problem, Role};
+use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport, Problem, ReplicaReport, Role};
 pub use process::run_process;
 use supervisor::{Supervisor, SupervisorOptions};
 use tokio::signal::unix::{SignalKind, signal};
@@ -100,13 +100,13 @@ impl Replicas for Reporter {
         let now = Instant::now();
         let mut alarm_rules = Vec::new();
         self.statuses.for_each(|partition, status| {
-            replicas.push(status.report(partition, now));
+            replicas.push(ReplicaReport { open_alarms: status.stats.open_alarms(), ..status.report(partition, now) });
             limits.extend(status.limit.filter(|_| status.role == Role::Active).map(|limit| (partition, limit)));
             in_force.extend(status.settings_hash);
             disk_failed = disk_failed.take().or_else(|| status.checkpoint_problem.clone());
             sizes.add(status);
             if alarm_rules.is_empty() {
-                alarm_rules.extend(status.alarms.iter().map(|count| count.rule.to_string()));
+                alarm_rules.extend(status.stats.alarms.iter().map(|count| count.rule.to_string()));
             }
         });
         self.statuses.set_memory_tight(sizes.is_memory_tight());

@@ -221,7 +221,7 @@ impl Supervisor {
         let has_new = wanted.iter().any(|partition| self.warm.binary_search(partition).is_err());
         if has_new || self.warmed_at.elapsed() > WARM_EVERY {
             let mut has_alarms = false;
-            self.context.statuses.for_each(|_, status| has_alarms |= !status.alarms.is_empty());
+            self.context.statuses.for_each(|_, status| has_alarms |= !status.stats.alarms.is_empty());
             self.context.log.keep_warm(&wanted, has_alarms);
             self.warm = wanted;
             self.warmed_at = Instant::now();

@@ -56,6 +56,7 @@ impl StateMachine for Counter {
     type Counters = RecordCount;
     /// Counts the state machines that a node has created, so that tests can detect a rebuild.
     type Storage = Arc<AtomicU32>;
+    type Stats = ();
 
     fn empty(_: Arc<NoSettings>, _: PartitionId, created: &Arc<AtomicU32>) -> Self {
         created.fetch_add(1, Ordering::Relaxed);

@@ -22,7 +22,7 @@ use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId, ProblemReport, Role};
 pub use input::InputStatus;
 use offset_watch::Watched;
-pub use replica::{Activity, OwnCommit, PromotionBar, ReplicaStatus};
+pub use replica::{Activity, OwnCommit, PromotionBar, ReplicaStatus, StatusOf};
 use tokio::sync::watch;
 use tokio::time::timeout;
 pub use waiting::Waiting;
@@ -83,7 +83,7 @@ pub(crate) struct Published<M: StateMachine> {
     pub(crate) watched: Mutex<Watched>,
     /// When any partition of the input topic last got a record, as the actives report it.
     pub(crate) topic_record_ms: Mutex<Option<i64>>,
-    status: Mutex<ReplicaStatus<M::Counters>>,
+    status: Mutex<StatusOf<M>>,
     /// Since when a replica that has served queries is between two roles.
     changing_since: watch::Sender<Option<Instant>>,
 }
@@ -93,7 +93,7 @@ fn serves_queries(role: Role) -> bool {
 }
 
 impl<M: StateMachine> Published<M> {
-    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut ReplicaStatus<M::Counters>) -> T) -> T {
+    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut StatusOf<M>) -> T) -> T {
         let mut status = self.status.lock();
         let has_served = serves_queries(status.role);
         let result = change(&mut status);
@@ -128,7 +128,7 @@ impl<M: StateMachine> Published<M> {
         self.replace(ReplicaStatus::default());
     }
 
-    fn replace(&self, status: ReplicaStatus<M::Counters>) {
+    fn replace(&self, status: StatusOf<M>) {
         *self.watched.lock() = Watched::default();
         let gone = std::mem::replace(&mut *self.status.lock(), status);
         self.node.0.checks_before.lock().entry(self.partition).or_default().add(gone.checks);
@@ -263,17 +263,17 @@ impl<M: StateMachine> Statuses<M> {
     }
 
     /// Visits the replicas in the order of their partitions, without copying their statuses.
-    pub fn for_each(&self, mut visit: impl FnMut(PartitionId, &ReplicaStatus<M::Counters>)) {
+    pub fn for_each(&self, mut visit: impl FnMut(PartitionId, &StatusOf<M>)) {
         self.0.replicas.lock().values().for_each(|replica| visit(replica.partition, &replica.status.lock()));
     }
 
     #[must_use]
-    pub fn get(&self, partition: PartitionId) -> Option<ReplicaStatus<M::Counters>> {
+    pub fn get(&self, partition: PartitionId) -> Option<StatusOf<M>> {
         self.0.replicas.lock().get(&partition).map(|replica| replica.status.lock().clone())
     }
 
     #[must_use]
-    pub fn all(&self) -> BTreeMap<PartitionId, ReplicaStatus<M::Counters>> {
+    pub fn all(&self) -> BTreeMap<PartitionId, StatusOf<M>> {
         let mut all = BTreeMap::new();
         let checks_before = self.0.checks_before.lock().clone();
         self.for_each(|partition, status| {
@@ -289,7 +289,7 @@ mod tests {
     use hotspare_types::{Offset, Problem};
 
     use super::*;
-    use crate::counter::{Counter, RecordCount};
+    use crate::counter::Counter;
     use crate::scheduler::Scheduler;
 
     #[test]
@@ -320,7 +320,7 @@ mod tests {
 
     #[test]
     fn waiting_behind_other_partitions_does_not_age_a_loop() {
-        let (mut status, longest) = (ReplicaStatus::<RecordCount>::default(), Scheduler::default().queue_delay);
+        let (mut status, longest) = (StatusOf::<Counter>::default(), Scheduler::default().queue_delay);
         status.activity.looped_at -= Duration::from_secs(2);
         status.activity.queue_delay = Some(Arc::clone(&longest));
         assert!(!status.loop_age().is_zero());

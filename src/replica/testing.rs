@@ -18,7 +18,7 @@ use crate::control::{Duty, Order, PartitionEvent, StartPosition, TenureEnd};
 use crate::options::{ActiveOptions, CheckpointOptions};
 use crate::partition::PartitionHandle;
 use crate::scheduler::Scheduler;
-use crate::status::{ReplicaStatus, Statuses};
+use crate::status::{StatusOf, Statuses};
 
 pub const P0: PartitionId = PartitionId(0);
 
@@ -229,11 +229,7 @@ impl<M: StateMachine> Node<M> {
 }
 
 /// Waits until the replica's status meets the condition.
-pub fn wait_known<M: StateMachine>(
-    node: &Node<M>,
-    what: &str,
-    mut condition: impl FnMut(&ReplicaStatus<M::Counters>) -> bool,
-) {
+pub fn wait_known<M: StateMachine>(node: &Node<M>, what: &str, mut condition: impl FnMut(&StatusOf<M>) -> bool) {
     let begin = Instant::now();
     while !node.statuses.get(P0).is_some_and(|status| condition(&status)) {
         assert!(begin.elapsed() < WITHIN, "{what}: {:?}", node.statuses.get(P0));

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Epoch, Offset, PartitionId, Problem};
 
 /// State of one replica.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ReplicaReport {
     pub partition: PartitionId,
     pub role: Role,

@@ -1,5 +1,6 @@
 //! The interface between replication and the state that it replicates.
 
+use std::fmt::Debug;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use crate::changelog::{ChangelogError, Origin, Progress, ProgressCounters, Resto
 use crate::record::InputRecord;
 use crate::release::{ReleaseRequest, Released};
 use crate::replay::{Deduplication, PublishedRecord};
-use crate::{DeviceTroubles, Epoch, InputPartition, InputSilence, Offset, OperationId, PartitionId};
+use crate::{Epoch, InputPartition, InputSilence, Offset, OperationId, PartitionId};
 
 /// The deterministic state of one partition, stored as key-value entries.
 ///
@@ -22,6 +23,8 @@ pub trait StateMachine: Deduplication + Send + Sized + 'static {
     type Counters: ProgressCounters;
     /// Node-local storage options, which must not affect the results.
     type Storage: Clone + Default + Send + Sync;
+    /// What the machine adds to the status of a replica. Replication does not read it.
+    type Stats: Clone + Debug + Default + Send + Sync;
 
     fn empty(settings: Arc<Self::Settings>, partition: PartitionId, storage: &Self::Storage) -> Self;
 
@@ -32,6 +35,11 @@ pub trait StateMachine: Deduplication + Send + Sized + 'static {
 
     /// Returns the state's digest and statistics. Must be cheap, because replicas call it in every loop iteration.
     fn summary(&self) -> Summary;
+
+    /// Called after each commit.
+    fn stats(&self) -> Self::Stats {
+        Self::Stats::default()
+    }
 
     /// Visits the key and value of every entry in any order, including the changes of the open batch.
     fn try_for_each_entry(&self, visit: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>) -> ControlFlow<()>;
@@ -63,14 +71,6 @@ pub trait StateMachine: Deduplication + Send + Sized + 'static {
     /// Whether any batch may be urgent. Otherwise the urgent topic need not exist.
     fn uses_urgent_topic(&self) -> bool {
         false
-    }
-
-    fn device_troubles(&self) -> DeviceTroubles {
-        DeviceTroubles::default()
-    }
-
-    fn alarm_counts(&self) -> Vec<AlarmCount> {
-        Vec::new()
     }
 
     /// Closes the open batch as the next commit, and opens a new batch.
@@ -277,17 +277,6 @@ pub struct Summary {
     pub limit: Option<LimitUsage>,
     /// The hash of the settings without their history, which is comparable with a configuration file.
     pub settings_hash: u64,
-}
-
-/// The alarms of one rule.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AlarmCount {
-    pub rule: Arc<str>,
-    /// The open alarms at the last commit.
-    pub open: u64,
-    /// How often a condition was neither true nor false, since this replica was built.
-    pub failures: u64,
-    pub failing: Option<crate::FailingRule>,
 }
 
 /// What the active knows about the time of an input record.

@@ -24,6 +24,7 @@ mod schemas;
 mod series;
 mod sizing;
 mod state_machine;
+mod stats;
 mod streaks;
 mod tables;
 mod time;
@@ -45,6 +46,7 @@ pub use query::{Cursor, OpenWindow, Query, QueryKind, QueryPage, StaleCursor};
 pub use releases::{Holding, HoldingsPage};
 pub use schemas::StoredSchemas;
 pub use sizing::SeriesCost;
+pub use stats::{AlarmCount, Stats};
 pub use tables::series::SeriesEvent;
 use xxhash_rust::xxh3::xxh3_64;
 

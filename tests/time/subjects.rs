@@ -95,7 +95,7 @@ fn a_device_is_named_while_all_its_readings_are_refused() {
             &json!({"device_id": "partly", "ts": ms(minute), "a": "?", "value": 1, "b": "?"}).to_string(),
         );
         partition.send("lost", if minute < 6 { minute } else { ms(minute) }, 1.0);
-        let refused = partition.active.device_troubles().refused;
+        let refused = partition.active.stats().device_troubles.refused;
         let named: String = refused.iter().map(|(reason, devices)| format!("{reason}: {devices}")).collect();
         assert_eq!(
             named,

@@ -83,7 +83,7 @@ fn replica(role: Role, applied: i64, lso: i64, now: Instant) -> ReplicaStatus {
             semantics_hash: 0xabcd,
         }),
         consumed: counters().consumed(),
-        series: 4,
+        keys: 4,
         state_bytes: 1_024,
         snapshot_bytes: 1_024,
         limit: Some(hotspare_types::state_machine::LimitUsage { key: "input.limits.max_series", used: 4, max: 16 }),

@@ -63,7 +63,7 @@ fn replica(partition: PartitionId, status: &ReplicaStatus, now: Instant) -> Loca
         lag_ms: lag.map(ms),
         commit_age_ms: age_ms(status.commit_at),
         progress: status.progress.as_ref().map(progress),
-        series: status.series.try_into().unwrap_or(u64::MAX),
+        series: status.keys.try_into().unwrap_or(u64::MAX),
         input_lag_records: status.input_lag_records,
         digest_equal: status.digest_equal,
         digest_checks_equal: status.checks.equal,

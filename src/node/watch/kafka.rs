@@ -156,7 +156,7 @@ impl KafkaWatch {
         let mut targets = Vec::new();
         self.statuses.for_each(|partition, status| {
             let has_input = self.log.inputs().get(partition).is_none_or(|input| !retired.contains(&input.topic));
-            targets.push(ProbeTarget { partition, has_input, has_alarms: !status.alarms.is_empty() });
+            targets.push(ProbeTarget { partition, has_input, has_alarms: !status.stats.alarms.is_empty() });
         });
         targets
     }

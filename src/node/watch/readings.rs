@@ -87,9 +87,10 @@ impl Sampler {
                 self.partitions.entry(*partition).or_insert(PartitionSamples { previous, increases: VecDeque::new() });
             samples.record(progress.counters.clone(), now);
             if is_active {
-                let failing = status.alarms.iter().filter_map(|it| Some((it.rule.to_string(), it.failing.clone()?)));
+                let failing =
+                    status.stats.alarms.iter().filter_map(|it| Some((it.rule.to_string(), it.failing.clone()?)));
                 recent.add(&RecentReadings { failing_rules: failing.collect(), ..samples.recent(*partition, now) });
-                recent.device_troubles.merge(&status.device_troubles);
+                recent.device_troubles.merge(&status.stats.device_troubles);
             }
         }
         let period = self.started_at.map_or(Duration::ZERO, |at| (now - at).min(PERIOD));

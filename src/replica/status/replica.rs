@@ -7,10 +7,9 @@ use hotspare_kafka::Topic;
 use hotspare_system::sync::Mutex;
 use hotspare_types::changelog::{Origin, Progress, ProgressCounters};
 use hotspare_types::replay::ReplayStage;
-use hotspare_types::state_machine::{AlarmCount, LimitUsage, StateMachine};
+use hotspare_types::state_machine::{LimitUsage, StateMachine};
 use hotspare_types::{
-    DeviceTroubles, Epoch, Offset, OpenTransaction, PartitionId, Problem, ProblemReport, RecentMax, ReplicaReport,
-    Role, WaitingOn,
+    Epoch, Offset, OpenTransaction, PartitionId, Problem, ProblemReport, RecentMax, ReplicaReport, Role, WaitingOn,
 };
 
 use super::{InputStatus, RECENT_PERIOD, Waiting};
@@ -24,9 +23,11 @@ const WAITS_PER_LOOP: u32 = 3;
 /// A state grows and shrinks periodically, so the planner gets its peak of at least this long.
 const SIZE_PERIOD: Duration = Duration::from_hours(1);
 
+pub type StatusOf<M> = ReplicaStatus<<M as StateMachine>::Counters, <M as StateMachine>::Stats>;
+
 /// The status that a replica's task last published.
 #[derive(Debug, Clone, Default)]
-pub struct ReplicaStatus<C> {
+pub struct ReplicaStatus<C, S> {
     pub role: Role,
     /// The epoch of the replica's tenure, or the highest epoch that it has seen.
     pub epoch: Epoch,
@@ -51,8 +52,8 @@ pub struct ReplicaStatus<C> {
     pub consumed_at: Option<Instant>,
     /// Readings per second in this partition, across tenures.
     pub rate: Rate,
-    /// The number of series in the state.
-    pub series: usize,
+    /// The number of keys in the state.
+    pub keys: usize,
     pub keys_added: u64,
     /// About how many bytes of memory the state takes.
     pub state_bytes: u64,
@@ -63,9 +64,8 @@ pub struct ReplicaStatus<C> {
     pub snapshot_bytes: u64,
     /// The limit of the state that is nearest to being reached.
     pub limit: Option<LimitUsage>,
-    /// One count for each rule.
-    pub alarms: Vec<AlarmCount>,
-    pub device_troubles: DeviceTroubles,
+    /// The state machine's own figures at the last commit.
+    pub stats: S,
     /// The number of unread input records. Set only for an active.
     pub input_lag_records: Option<i64>,
     /// Whether the digest equals the active's.
@@ -158,9 +158,9 @@ impl PromotionBar {
     }
 }
 
-impl<C: ProgressCounters> ReplicaStatus<C> {
+impl<C: ProgressCounters, S> ReplicaStatus<C, S> {
     /// Updates the status from the replica.
-    pub fn observe<M: StateMachine<Counters = C>>(&mut self, replica: &Replica<M>) {
+    pub fn observe<M: StateMachine<Counters = C, Stats = S>>(&mut self, replica: &Replica<M>) {
         let summary = replica.state().summary();
         let commit =
             |progress: Option<&Progress<M::Counters>>| progress.map(|progress| (progress.epoch, progress.commit));
@@ -172,8 +172,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
                 self.consumed_at = self.commit_at;
             }
             self.consumed = summary.consumed;
-            self.alarms = replica.state().alarm_counts();
-            self.device_troubles = replica.state().device_troubles();
+            self.stats = replica.state().stats();
             self.failure = None;
         }
         self.barred.take_if(|bar| !bar.still_applies(replica));
@@ -185,7 +184,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
         self.epoch = self.epoch.max(replica.epoch_seen());
         self.applied = replica.next();
         self.lso = self.lso.max(self.applied);
-        self.series = summary.keys;
+        self.keys = summary.keys;
         self.keys_added = summary.keys_added;
         self.state_bytes = summary.bytes;
         self.record_size(summary.stored_bytes, Instant::now());
@@ -236,7 +235,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
         (self.lso.0 - self.applied.0).max(0)
     }
 
-    /// The short report for the heartbeat.
+    /// The short report for the heartbeat. The node adds the state machine's figures.
     #[must_use]
     pub fn report(&self, partition: PartitionId, now: Instant) -> ReplicaReport {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
@@ -267,7 +266,6 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
             readings_per_s: self.rate.per_s,
             bytes: self.stored_bytes_peak.map_or(0, |peak| peak.get(now)).max(self.stored_bytes),
             keys_added: (self.role == Role::Active).then_some(self.keys_added),
-            open_alarms: self.alarms.iter().map(|count| count.open).reduce(u64::saturating_add),
             problem_code: problem.as_ref().map(|problem| problem.code),
             problem: problem.map(|problem| problem.text.chars().take(PROBLEM_CHARS_MAX).collect()),
             barred: self.barred.is_some(),
@@ -282,6 +280,7 @@ impl<C: ProgressCounters> ReplicaStatus<C> {
                 }
                 _ => None,
             },
+            ..ReplicaReport::default()
         }
     }
 }
@@ -293,7 +292,7 @@ mod tests {
 
     #[test]
     fn a_state_that_swings_with_each_hour_reports_a_steady_size() {
-        let mut status = ReplicaStatus::<<Counter as StateMachine>::Counters>::default();
+        let mut status = StatusOf::<Counter>::default();
         let begin = Instant::now();
         for minute in 0..300 {
             let now = begin + Duration::from_mins(minute);

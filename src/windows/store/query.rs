@@ -4,13 +4,12 @@
 use std::sync::Arc;
 
 use hotspare_types::PartitionId;
-use hotspare_types::state_machine::AlarmCount;
 
 use super::series::Series;
 use super::series::definition::Definition;
 use super::series::fold::Fold;
 use super::tables::series::SeriesTable;
-use super::{SeriesId, Store};
+use super::{AlarmCount, SeriesId, Store};
 use crate::settings::Semantics;
 use crate::window::{Content, OutputFormat, WindowView};
 use hotspare_readings::text::as_string;

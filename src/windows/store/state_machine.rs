@@ -8,14 +8,14 @@ use hotspare_types::batch::Urgency;
 use hotspare_types::release::{ReleaseRequest, Released};
 use hotspare_types::replay::{Deduplication, Destination, PublishedRecord, ReplayStage};
 use hotspare_types::state_machine::{
-    AlarmCount, Arrival, Clock, DeviceReset, InputObservation, MachineSettings, SettingsChange, SettingsPlan,
-    SettingsRequest, StateMachine, Summary,
+    Arrival, Clock, DeviceReset, InputObservation, MachineSettings, SettingsChange, SettingsPlan, SettingsRequest,
+    StateMachine, Summary,
 };
-use hotspare_types::{DeviceTroubles, Epoch, InputPartition, InputSilence, Offset, PartitionId, WallTime};
+use hotspare_types::{Epoch, InputPartition, InputSilence, Offset, PartitionId, WallTime};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::records::WINDOWS_PER_PART;
-use super::{Backing, Batch, BatchSize, RestoreOutcome, Store};
+use super::{Backing, Batch, BatchSize, RestoreOutcome, Stats, Store};
 use crate::changelog::{ChangelogError, Counters, EntryKey, Fact, Origin, Progress};
 use crate::settings::{Emit, Semantics, Switch};
 use crate::window::OutputKey;
@@ -25,6 +25,7 @@ impl StateMachine for Store {
     type Settings = Semantics;
     type Counters = Counters;
     type Storage = Backing;
+    type Stats = Stats;
 
     fn empty(settings: Arc<Semantics>, partition: PartitionId, backing: &Backing) -> Self {
         Self::with_backing(settings, partition, backing)
@@ -107,12 +108,8 @@ impl StateMachine for Store {
             || self.has_notes(Destination::Alarms)
     }
 
-    fn device_troubles(&self) -> DeviceTroubles {
-        self.engine.device_troubles()
-    }
-
-    fn alarm_counts(&self) -> Vec<AlarmCount> {
-        self.alarm_counts()
+    fn stats(&self) -> Stats {
+        Stats { alarms: self.alarm_counts(), device_troubles: self.engine.device_troubles() }
     }
 
     fn seal(&mut self, epoch: Epoch, next_input: Offset) -> Batch {

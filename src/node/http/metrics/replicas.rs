@@ -103,7 +103,7 @@ fn state(page: &mut Page, facts: &ScrapeInput<'_>) {
     each(page, facts, &all::LAST_APPLIED, |status| at(status.commit_at));
     each(page, facts, &all::LAST_COMMIT, |status| at(status.commit_at.filter(|_| status.role == Role::Active)));
     each(page, facts, &all::STATE_ENTRIES, |status| status.progress.as_ref().map(|progress| number(progress.entries)));
-    each(page, facts, &all::STATE_SERIES, |status| Some(count(status.series)));
+    each(page, facts, &all::STATE_SERIES, |status| Some(count(status.keys)));
     each(page, facts, &all::STATE_BYTES, |status| Some(number(status.state_bytes + status.snapshot_bytes)));
     let ratio = |limit: Option<LimitUsage>| Some(limit.map_or(0.0, |limit| number(limit.used) / number(limit.max)));
     each(page, facts, &all::STATE_LIMIT_RATIO, |status| ratio(status.limit));
@@ -173,8 +173,9 @@ fn outcomes(page: &mut Page, facts: &ScrapeInput<'_>) {
 }
 
 fn alarms(page: &mut Page, facts: &ScrapeInput<'_>) {
-    let counts =
-        || facts.replicas.iter().flat_map(|(id, status)| status.alarms.iter().map(move |it| (id, status.role, it)));
+    let counts = || {
+        facts.replicas.iter().flat_map(|(id, status)| status.stats.alarms.iter().map(move |it| (id, status.role, it)))
+    };
     page.fill(&all::ALARMS_OPEN, |series| {
         for (partition, _, count) in counts().filter(|(_, role, _)| *role == Role::Active) {
             series.add(&[&partition.to_string(), &count.rule], number(count.open));

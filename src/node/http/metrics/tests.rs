@@ -152,8 +152,8 @@ fn every_metric_of_the_catalogue_is_exported_and_no_other_with_its_labels_and_va
         }
         let failing =
             Some(hotspare_types::FailingRule { series: 1, summary: "division by zero".into(), ..Default::default() });
-        let alarms = hotspare_types::state_machine::AlarmCount { rule: "high".into(), open: 2, failures: 1, failing };
-        scene.replicas.values_mut().for_each(|replica| replica.alarms = vec![alarms.clone()]);
+        let alarms = hotspare_windows::store::AlarmCount { rule: "high".into(), open: 2, failures: 1, failing };
+        scene.replicas.values_mut().for_each(|replica| replica.stats.alarms = vec![alarms.clone()]);
         let interval = Interval { length: Duration::from_secs(3), reason: Some(Rule::Quiet) };
         scene.replicas.values_mut().for_each(|replica| replica.input.commit_interval = Some(interval));
     });
