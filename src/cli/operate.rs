@@ -12,6 +12,7 @@ use hotspare_cluster::{
     Candidate, Operation, OperationKind, OperationState, PartitionPreflight, Preflight, Step, StepState,
 };
 use hotspare_types::OperationId;
+use hotspare_types::release::UnknownDevice;
 use hotspare_types::units::Timespan;
 use serde_json::{Value, json};
 
@@ -166,10 +167,7 @@ fn watch(
             Ok((operation, reply)) if !operation.is_running() => {
                 print_reply(&reply, args.client.format, out, render)?;
                 if let OperationKind::ForgetDevice { device } = &operation.kind
-                    && operation
-                        .steps
-                        .iter()
-                        .all(|step| step.detail.as_ref().is_some_and(|it| it.starts_with("has no device")))
+                    && operation.steps.iter().all(|step| step.detail == Some(UnknownDevice(device).to_string()))
                 {
                     writeln!(
                         err,

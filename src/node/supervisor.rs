@@ -14,10 +14,9 @@ use hotspare_replica::context::Context;
 use hotspare_replica::control::{Duty, Order, PartitionEvent, StartPosition, Task, TaskKind};
 use hotspare_replica::partition::PartitionHandle;
 use hotspare_types::release::ReleaseRequest;
-use hotspare_types::state_machine::{DeviceReset, SettingsRequest};
 use hotspare_types::{Epoch, NodeId, PartitionId};
-use hotspare_windows::settings::{RULES_FORMAT_LEVEL, program_rules};
-use hotspare_windows::store::Store;
+use hotspare_windows::settings::{DeviceReset, RULES_FORMAT_LEVEL, program_rules};
+use hotspare_windows::store::{Operation, SettingsRequest, Store};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::devices::Devices;
@@ -42,7 +41,7 @@ pub(super) struct SupervisorOptions {
 
 /// The supervisor's record of one partition's task. It ends with that task, so a partition never has two replicas on one node.
 struct Supervised {
-    handle: PartitionHandle,
+    handle: PartitionHandle<Store>,
     /// The epoch of the running tenure.
     tenure: Option<Epoch>,
     /// The switchover in which this node gives up the active role, if any.
@@ -252,21 +251,23 @@ fn all_nodes_know_rules(view: &View) -> bool {
         })
 }
 
-fn replica_task(hotspare_cluster::Task { operation, by, kind }: hotspare_cluster::Task) -> Option<Task> {
-    let kind = match kind {
+fn replica_task(hotspare_cluster::Task { operation, by, kind }: hotspare_cluster::Task) -> Option<Task<Operation>> {
+    let request = match kind {
         OperationKind::Configure { settings, before } => {
-            TaskKind::Configure(SettingsRequest { settings, expected_hash: before })
+            Operation::Configure(SettingsRequest { settings, expected_hash: before })
         }
-        OperationKind::RestartInput { from, .. } => TaskKind::RestartInput(from),
+        OperationKind::RestartInput { from, .. } => {
+            return Some(Task { operation, by, kind: TaskKind::RestartInput(from) });
+        }
         OperationKind::ResetDevice { device, time } => {
             let to_ms = time.map_or_else(hotspare_system::wall_clock_ms, |time| time.0);
-            TaskKind::ResetDevice(DeviceReset { operation, device, to_ms })
+            Operation::ResetDevice(DeviceReset { operation, device, to_ms })
         }
-        OperationKind::ResetLogTime => TaskKind::ResetLogTime,
-        OperationKind::ForgetDevice { device } => TaskKind::Release(ReleaseRequest::Device(device)),
-        OperationKind::ReleaseDevices { moves } => TaskKind::Release(ReleaseRequest::Moves(moves)),
+        OperationKind::ResetLogTime => Operation::ResetLogTime,
+        OperationKind::ForgetDevice { device } => Operation::Release(ReleaseRequest::Device(device)),
+        OperationKind::ReleaseDevices { moves } => Operation::Release(ReleaseRequest::Moves(moves)),
         // The active has no part in other operations.
         _ => return None,
     };
-    Some(Task { operation, by, kind })
+    Some(Task { operation, by, kind: TaskKind::Machine(request) })
 }

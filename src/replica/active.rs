@@ -27,6 +27,7 @@ use hotspare_types::state_machine::{MachineSettings as _, StateMachine};
 use hotspare_types::{Epoch, EventId, Offset, OperationId, PartitionId, PromotionPoint};
 use promotion::{Promotion, millis};
 use reading::{ReadOutcome, ReadPosition};
+use tasks::WaitingTask;
 
 use crate::checkpointer::OwnedReplica;
 use crate::context::{Context, GateState, InputGate};
@@ -79,7 +80,7 @@ pub(crate) struct Tenure<M: StateMachine> {
     pub(crate) is_renewed: bool,
     pub(crate) context: Arc<Context<M>>,
     pub(crate) status: Arc<Published<M>>,
-    pub(crate) directives: Directives,
+    pub(crate) directives: Directives<M::Operation>,
 }
 
 struct ActiveLoop<M: StateMachine> {
@@ -110,10 +111,7 @@ struct ActiveLoop<M: StateMachine> {
     catch_up: CatchUp,
     /// The last operation whose task this tenure has run.
     done: Option<OperationId>,
-    /// The operation whose task waits for the end of the input, because it retires the topic.
-    retiring: Option<OperationId>,
-    /// When the release of moved devices began to wait for the unread input.
-    releasing_since: Option<Instant>,
+    waiting_task: Option<WaitingTask>,
     /// Whether the tenure has looked for newer computation rules under the current settings.
     has_checked_rules: bool,
     /// Whether the gate holds the next record.

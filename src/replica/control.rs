@@ -5,22 +5,21 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_types::release::ReleaseRequest;
-use hotspare_types::state_machine::{DeviceReset, SettingsRequest};
 use hotspare_types::{Epoch, InputPosition, Offset, OperationId, PromotionPhases};
 use tokio::sync::watch;
 
 use crate::status::PromotionBar;
 
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Directive {
+/// `O` is the type of the state machine's operations.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Directive<O> {
     pub duty: Duty,
     /// Whether the active takes checkpoints, because the partition has no live standby.
     pub takes_checkpoints: bool,
     /// Whether every node of the cluster supports the newest computation rules of this release.
     pub allows_new_rules: bool,
     /// Each tenure runs it once.
-    pub task: Option<Arc<Task>>,
+    pub task: Option<Arc<Task<O>>>,
     /// The epoch of a successor that is ready. Earlier tenures finish.
     pub successor: Option<Epoch>,
     /// For the tenure of this epoch, how the old active has stopped, or `None` if its node is dead.
@@ -70,25 +69,22 @@ pub enum StartPosition {
 
 /// The work that one partition's active does for an operator's request, such as `configure`.
 #[derive(Debug)]
-pub struct Task {
+pub struct Task<O> {
     pub operation: OperationId,
     /// The requesting operator.
     pub by: String,
-    pub kind: TaskKind,
+    pub kind: TaskKind<O>,
 }
 
-impl PartialEq for Task {
+impl<O> PartialEq for Task<O> {
     fn eq(&self, other: &Self) -> bool {
         self.operation == other.operation
     }
 }
 
 #[derive(Debug)]
-pub enum TaskKind {
-    Configure(SettingsRequest),
-    ResetDevice(DeviceReset),
-    ResetLogTime,
-    Release(ReleaseRequest),
+pub enum TaskKind<O> {
+    Machine(O),
     /// Resume at this position if the committed input offset no longer exists.
     RestartInput(InputPosition),
 }
@@ -113,7 +109,20 @@ pub(crate) enum Ending {
     Finish,
 }
 
-impl Directive {
+impl<O> Default for Directive<O> {
+    fn default() -> Self {
+        Self {
+            duty: Duty::Follow,
+            takes_checkpoints: false,
+            allows_new_rules: false,
+            task: None,
+            successor: None,
+            predecessor: None,
+        }
+    }
+}
+
+impl<O> Directive<O> {
     pub(crate) fn ending(&self, epoch: Epoch) -> Option<Ending> {
         match &self.duty {
             Duty::Follow | Duty::Release => Some(Ending::Stop),
@@ -144,10 +153,10 @@ impl Directive {
 
 /// The task's side of the directives.
 #[derive(Clone)]
-pub(crate) struct Directives(pub(crate) watch::Receiver<Directive>);
+pub(crate) struct Directives<O>(pub(crate) watch::Receiver<Directive<O>>);
 
-impl Directives {
-    pub(crate) fn read<T>(&self, read: impl FnOnce(&Directive) -> T) -> T {
+impl<O> Directives<O> {
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&Directive<O>) -> T) -> T {
         read(&self.0.borrow())
     }
 

@@ -1,6 +1,7 @@
 //! A minimal state machine for tests. It sums the values of each key, and publishes and deletes a sum that reaches 100.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -10,7 +11,7 @@ use hotspare_types::bytes::{Reader, write_varint};
 use hotspare_types::changelog::{ChangelogError, PROGRESS_KEY, Progress, ProgressCounters, RestoreOutcome, VERSION};
 use hotspare_types::record::InputRecord;
 use hotspare_types::replay::Deduplication;
-use hotspare_types::state_machine::{MachineSettings, SettingsPlan, SettingsRequest, StateMachine, Summary};
+use hotspare_types::state_machine::{MachineSettings, StateMachine, Summary};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -57,6 +58,7 @@ impl StateMachine for Counter {
     /// Counts the state machines that a node has created, so that tests can detect a rebuild.
     type Storage = Arc<AtomicU32>;
     type Stats = ();
+    type Operation = Infallible;
 
     fn empty(_: Arc<NoSettings>, _: PartitionId, created: &Arc<AtomicU32>) -> Self {
         created.fetch_add(1, Ordering::Relaxed);
@@ -166,10 +168,6 @@ impl StateMachine for Counter {
     }
 
     fn switch_settings(&mut self, _: Arc<NoSettings>, _: bool) {}
-
-    fn plan_change(&self, _: &SettingsRequest, _: Offset, _: bool, _: i64) -> SettingsPlan<NoSettings> {
-        Err("the counter has no settings".to_owned())
-    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

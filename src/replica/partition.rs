@@ -23,11 +23,11 @@ use crate::status::{Published, Waiting};
 const IDLE_MAX: Duration = Duration::from_millis(500);
 
 /// The node's side of a partition's task. Dropping it releases the replica.
-pub struct PartitionHandle(watch::Sender<Directive>);
+pub struct PartitionHandle<M: StateMachine>(watch::Sender<Directive<M::Operation>>);
 
-impl PartitionHandle {
+impl<M: StateMachine> PartitionHandle<M> {
     #[must_use]
-    pub fn start<M: StateMachine>(context: &Arc<Context<M>>, partition: PartitionId) -> Self {
+    pub fn start(context: &Arc<Context<M>>, partition: PartitionId) -> Self {
         let (sender, receiver) = watch::channel(Directive::default());
         let status = context.statuses.publish(partition);
         let directives = Directives(receiver);
@@ -38,7 +38,7 @@ impl PartitionHandle {
     }
 
     /// Changes the directive. The task wakes only if the result differs.
-    pub fn direct(&self, change: impl FnOnce(&mut Directive)) {
+    pub fn direct(&self, change: impl FnOnce(&mut Directive<M::Operation>)) {
         self.0.send_if_modified(|directive| {
             let before = directive.clone();
             change(directive);
@@ -47,7 +47,7 @@ impl PartitionHandle {
     }
 }
 
-impl Drop for PartitionHandle {
+impl<M: StateMachine> Drop for PartitionHandle<M> {
     fn drop(&mut self) {
         self.direct(|directive| directive.duty = Duty::Release);
     }
@@ -55,7 +55,7 @@ impl Drop for PartitionHandle {
 
 struct Partition<M: StateMachine> {
     context: Arc<Context<M>>,
-    directives: Directives,
+    directives: Directives<M::Operation>,
     lifecycle: Lifecycle,
     status: Arc<Published<M>>,
     /// The replica, unless it is being restored or a tenure has it.

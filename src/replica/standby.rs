@@ -127,7 +127,11 @@ impl<M: StateMachine> Standby<M> {
     }
 
     /// Applies what one fetch returns. Waits for it until `timeout` is over, a query arrives or the directive changes.
-    pub(crate) async fn follow(&mut self, timeout: Duration, directives: &mut Directives) -> Result<(), Dropped> {
+    pub(crate) async fn follow(
+        &mut self,
+        timeout: Duration,
+        directives: &mut Directives<M::Operation>,
+    ) -> Result<(), Dropped> {
         let Self { owned, retained, reader, status, is_promoting, .. } = self;
         let pause = AtomicBool::new(false);
         let before = owned.replica.next();

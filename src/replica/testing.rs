@@ -14,7 +14,7 @@ use hotspare_types::{Epoch, Offset, PartitionId};
 
 use crate::checkpoint::DirectoryOptions;
 use crate::context::Context;
-use crate::control::{Duty, Order, PartitionEvent, StartPosition, TenureEnd};
+use crate::control::{Duty, Ending, Order, PartitionEvent, StartPosition, TenureEnd};
 use crate::options::{ActiveOptions, CheckpointOptions};
 use crate::partition::PartitionHandle;
 use crate::scheduler::Scheduler;
@@ -70,16 +70,14 @@ impl World for RealTimeWorld {
 /// A tenure, which runs until it ends for another reason than an interruption.
 #[derive(Clone)]
 pub struct Running {
-    partition: Arc<PartitionHandle>,
-    epoch: Epoch,
+    end_by: Arc<dyn Fn(Ending) + Send + Sync>,
     pub end: Arc<OnceLock<TenureEnd>>,
 }
 
 impl Running {
     /// Ends the tenure without a last commit.
     pub fn stop(&self) {
-        let is_own = |duty: &Duty| matches!(duty, Duty::Lead(order) if order.epoch == self.epoch);
-        self.partition.direct(|it| it.duty = if is_own(&it.duty) { Duty::Follow } else { it.duty.clone() });
+        (self.end_by)(Ending::Stop);
     }
 
     pub fn join(&self) -> TenureEnd {
@@ -96,7 +94,7 @@ pub struct Node<M: StateMachine> {
     pub troubles: Arc<Mutex<Vec<String>>>,
     pub context: Arc<Context<M>>,
     pub folder: tempfile::TempDir,
-    partition: Arc<PartitionHandle>,
+    partition: Arc<PartitionHandle<M>>,
     running: Arc<Mutex<Option<Running>>>,
 }
 
@@ -176,7 +174,10 @@ impl<M: StateMachine> Node<M> {
             // The partition renews its tenure.
             PartitionEvent::TenureEnded { end: TenureEnd::Interrupted(_), .. } => {}
             PartitionEvent::TenureEnded { end, .. } => {
-                _ = shared.1.lock().take().inspect(Running::stop).map(|it| it.end.set(end))
+                if let Some(running) = shared.1.lock().take() {
+                    running.stop();
+                    _ = running.end.set(end);
+                }
             }
             PartitionEvent::Tenure(..) | PartitionEvent::Ended => {}
         });
@@ -203,7 +204,15 @@ impl<M: StateMachine> Node<M> {
     }
 
     pub fn promote(&self, epoch: u64) -> Running {
-        let running = Running { partition: Arc::clone(&self.partition), epoch: Epoch(epoch), end: Arc::default() };
+        let partition = Arc::clone(&self.partition);
+        let end_by = move |ending| {
+            partition.direct(|directive| match (ending, &directive.duty) {
+                (Ending::Finish, _) => directive.successor = Some(Epoch(epoch + 1)),
+                (Ending::Stop, Duty::Lead(order)) if order.epoch == Epoch(epoch) => directive.duty = Duty::Follow,
+                (Ending::Stop, _) => {}
+            });
+        };
+        let running = Running { end_by: Arc::new(end_by), end: Arc::default() };
         *self.running.lock() = Some(running.clone());
         self.partition.direct(|directive| directive.duty = Duty::Lead(order(epoch, self.cluster_id)));
         running
@@ -263,6 +272,6 @@ pub fn committed(kafka: &Mutex<Kafka>, topic: &str) -> Vec<String> {
 }
 
 pub fn finish(running: Running) -> TenureEnd {
-    running.partition.direct(|directive| directive.successor = Some(Epoch(running.epoch.0 + 1)));
+    (running.end_by)(Ending::Finish);
     running.join()
 }

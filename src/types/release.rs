@@ -47,7 +47,7 @@ pub struct DeviceMove {
     pub newest_ms: i64,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReleaseRequest {
     /// A scrapped device.
     Device(String),
@@ -61,3 +61,8 @@ pub struct Released {
     pub count: usize,
     pub is_done: bool,
 }
+
+/// The result of an operation in a partition that lacks the device. The Raft log and the API of every release carry it as this text.
+#[derive(Debug, thiserror::Error)]
+#[error("has no device {0:?}")]
+pub struct UnknownDevice<'a>(pub &'a str);

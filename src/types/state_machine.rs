@@ -4,15 +4,17 @@ use std::fmt::Debug;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::batch::{Batch, BatchSize, Urgency};
 use crate::changelog::{ChangelogError, Origin, Progress, ProgressCounters, RestoreOutcome};
 use crate::record::InputRecord;
-use crate::release::{ReleaseRequest, Released};
 use crate::replay::{Deduplication, PublishedRecord};
-use crate::{Epoch, InputPartition, InputSilence, Offset, OperationId, PartitionId};
+use crate::{Epoch, InputPartition, InputSilence, Offset, PartitionId};
+
+mod operation;
+
+pub use operation::{InputWait, MachineOperation, OperationContext, OperationStep};
 
 /// The deterministic state of one partition, stored as key-value entries.
 ///
@@ -25,6 +27,7 @@ pub trait StateMachine: Deduplication + Send + Sized + 'static {
     type Storage: Clone + Default + Send + Sync;
     /// What the machine adds to the status of a replica. Replication does not read it.
     type Stats: Clone + Debug + Default + Send + Sync;
+    type Operation: MachineOperation<Self>;
 
     fn empty(settings: Arc<Self::Settings>, partition: PartitionId, storage: &Self::Storage) -> Self;
 
@@ -90,39 +93,6 @@ pub trait StateMachine: Deduplication + Send + Sized + 'static {
     /// Switches to compatible settings between two batches. If `is_committed` is false, the switch belongs to the next batch,
     /// and [`Self::unseal`] reverts it.
     fn switch_settings(&mut self, settings: Arc<Self::Settings>, is_committed: bool);
-
-    /// Plans the change that an operator requested, starting at an input offset. An error explains the refusal.
-    /// `now_ms` is the real time.
-    fn plan_change(
-        &self,
-        request: &SettingsRequest,
-        offset: Offset,
-        allows_upgrade: bool,
-        now_ms: i64,
-    ) -> SettingsPlan<Self::Settings>;
-
-    /// Plans the reset of a device as a change of the settings, so that their history records it. An uncommitted
-    /// [`Self::switch_settings`] carries it out. The plan has the current settings if the reset is already committed.
-    fn plan_reset(&self, _reset: &DeviceReset, _offset: Offset) -> SettingsPlan<Self::Settings> {
-        Err("this state has no devices".to_owned())
-    }
-
-    /// Plans to set log time back to the real time `now_ms`, as a change of the settings like [`Self::plan_reset`].
-    fn plan_set_back(&self, _offset: Offset, _now_ms: i64) -> SettingsPlan<Self::Settings> {
-        Err("this state has no log time".to_owned())
-    }
-
-    /// Removes devices just before an input offset, until the open batch has about `entries_max` entries. The batch must be empty,
-    /// and no timer overdue. Unless the result says that it is done, the caller commits and calls again.
-    fn release(
-        &mut self,
-        _request: &ReleaseRequest,
-        _before: Offset,
-        _now_ms: i64,
-        _entries_max: usize,
-    ) -> Result<Released, String> {
-        Err("this state has no devices".to_owned())
-    }
 
     /// Notes in an empty state that the input records before this offset are history: they are older than the partition.
     fn begin_history(&mut self, _until: Offset) {}
@@ -226,11 +196,6 @@ pub trait MachineSettings: Send + Sync + Sized + 'static {
 
     /// Whether the partition has stopped reading for good. All its timers are due then.
     fn is_retired(&self) -> bool {
-        false
-    }
-
-    /// Whether this request would retire a partition with these settings.
-    fn is_retired_by(&self, _request: &SettingsRequest) -> bool {
         false
     }
 
@@ -346,23 +311,6 @@ impl LimitUsage {
     pub fn percent(&self) -> u64 {
         self.used.saturating_mul(100) / self.max.max(1)
     }
-}
-
-/// An operator's request for new settings.
-#[derive(Clone, Debug)]
-pub struct SettingsRequest {
-    pub settings: String,
-    /// If set, the change is refused unless [`Summary::settings_hash`] has this hexadecimal value.
-    pub expected_hash: Option<String>,
-}
-
-/// An operator's request to set the event time of a device back.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DeviceReset {
-    /// Tells a successor that the reset is already committed.
-    pub operation: OperationId,
-    pub device: String,
-    pub to_ms: i64,
 }
 
 /// A planned change of settings, or the reason why the change is refused.

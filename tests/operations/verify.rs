@@ -15,10 +15,9 @@ use hotspare_replica::reseed::{Limits, reseed_offline};
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_system::task::block_on;
 use hotspare_types::changelog::{RESEED_KEY, Receipt};
-use hotspare_types::state_machine::{DeviceReset, StateMachine as _};
 use hotspare_types::{Epoch, Offset, OperationId, PartitionId};
 use hotspare_windows::changelog::{Origin, Progress};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::{DeviceReset, Semantics};
 use hotspare_windows::store::Store;
 
 const P0: PartitionId = PartitionId(0);

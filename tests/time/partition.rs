@@ -6,11 +6,11 @@ use std::sync::Arc;
 use hotspare_readings::InputRecord;
 pub use hotspare_readings::RULES_VERSION;
 use hotspare_replay::replay::{TimeFact, recorded_facts};
-use hotspare_types::state_machine::{Arrival, InputObservation, SettingsRequest, StateMachine};
+use hotspare_types::state_machine::{Arrival, InputObservation, StateMachine};
 use hotspare_types::{Epoch, InputSilence, Offset, PartitionId};
 use hotspare_windows::changelog::{EntryKey, Fact, OutageKind, Progress, Timestamps};
 use hotspare_windows::settings::{Semantics, Switch};
-use hotspare_windows::store::Store;
+use hotspare_windows::store::{SettingsRequest, Store};
 use serde_json::{Value, json};
 
 /// A full hour.

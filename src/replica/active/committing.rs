@@ -35,7 +35,7 @@ pub(super) struct CommitJob<M: StateMachine> {
     oldest_ms: Option<i64>,
     begin: Instant,
     epoch: Epoch,
-    directives: Directives,
+    directives: Directives<M::Operation>,
     status: Arc<Published<M>>,
     context: Arc<Context<M>>,
 }

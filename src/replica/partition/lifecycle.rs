@@ -63,7 +63,7 @@ pub(super) enum Command {
 
 impl Lifecycle {
     /// Returns `None` when the task is to end. `is_barred` keeps a refused promotion from being repeated.
-    pub(super) fn next(&mut self, directive: &Directive, is_barred: bool, now: Instant) -> Option<Command> {
+    pub(super) fn next<O>(&mut self, directive: &Directive<O>, is_barred: bool, now: Instant) -> Option<Command> {
         let command = match (self.state, &directive.duty) {
             (_, Duty::ShutDown | Duty::Release) => return None,
             (State::New, _) => Command::Restore { is_distrusted: false },
@@ -129,7 +129,7 @@ mod tests {
         let (mut lifecycle, now) = (Lifecycle::default(), Instant::now());
         let mut pause_s = |was_in_sync| {
             lifecycle.on(Event::Dropped(Dropped::Rebuild { distrust: true, was_in_sync }), now);
-            match lifecycle.next(&Directive::default(), false, now) {
+            match lifecycle.next(&Directive::<()>::default(), false, now) {
                 Some(Command::Wait(Some(pause))) => pause.as_secs(),
                 Some(Command::Restore { is_distrusted: true }) => 0,
                 other => panic!("{other:?}"),
@@ -145,7 +145,7 @@ mod tests {
         let mut run = |epoch, is_barred, second, end: TenureEnd| {
             let now = begin + Duration::from_secs(second);
             lifecycle.on(Event::Following, now);
-            let directive = Directive { duty: Duty::Lead(order(epoch, "ours")), ..Directive::default() };
+            let directive = Directive { duty: Duty::Lead(order(epoch, "ours")), ..Directive::<()>::default() };
             let Command::Lead { is_renewed, .. } = lifecycle.next(&directive, is_barred, now)? else { return None };
             lifecycle.on(Event::TenureEnded(&end), now);
             Some(is_renewed)

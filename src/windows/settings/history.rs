@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use hotspare_types::Offset;
-use hotspare_types::state_machine::DeviceReset;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::{Change, Emit, Semantics};
+use super::{Change, DeviceReset, Emit, Semantics};
 
 /// The maximum number of settings changes that the serialized history lists. Older releases (format level 4) refuse longer lists.
 pub(super) const CHANGES_MAX: usize = 100;

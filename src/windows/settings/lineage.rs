@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hotspare_types::state_machine::DeviceReset;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
@@ -17,7 +16,7 @@ use super::eras::EraTables;
 use super::history::{CHANGES_MAX, TEXT_BYTES_MAX};
 use super::tables::TABLES;
 use super::window::{GraceEra, ZoneEra};
-use super::{Change, Compiler, GivenUp, Predecessor, Semantics, Switch};
+use super::{Change, Compiler, DeviceReset, GivenUp, Predecessor, Semantics, Switch};
 
 /// The number of recent settings changes that stay listed when the older ones are compacted into a `Summary`.
 const CHANGES_KEPT: usize = 50;

@@ -2,16 +2,60 @@
 
 use std::sync::Arc;
 
-use hotspare_types::state_machine::{DeviceReset, SettingsChange, SettingsPlan};
+use hotspare_types::release::UnknownDevice;
+use hotspare_types::state_machine::{MachineSettings as _, SettingsChange, SettingsPlan};
 use hotspare_types::{Offset, WallTime};
 
 use super::Store;
 use super::series::definition::Definition;
-use crate::settings::{Change, ReconfigureError, Semantics, Switch};
+use crate::settings::{Change, DeviceReset, ReconfigureError, Semantics, Switch};
 
 impl Store {
+    /// Plans the change that an operator requested, starting at an input offset. `now_ms` is the real time.
+    pub fn plan_change(
+        &self,
+        request: &SettingsRequest,
+        offset: Offset,
+        allows_upgrade: bool,
+        now_ms: i64,
+    ) -> SettingsPlan<Semantics> {
+        let wanted = self.semantics.compile_requested(&request.settings);
+        let wanted = wanted
+            .ok_or("the active cannot read these settings: its version differs from the client's")
+            .map(Arc::new)?;
+        let current = self.semantics();
+        let describe = |settings: &Semantics| match settings.predecessor() {
+            Some(before) if settings.is_retired() => format!("retired at input offset {}", before.change.offset),
+            Some(before) => {
+                let is_new = |switch_ms: &i64| *switch_ms > before.change.newest_ms;
+                let switch_ms = settings.earlier_mappings().last().map(|(switch_ms, _)| *switch_ms).filter(is_new);
+                let mapping =
+                    switch_ms.map(|ms| format!("; the new mapping applies to readings from {} on", WallTime(ms)));
+                format!("from input offset {} on{}", before.change.offset, mapping.unwrap_or_default())
+            }
+            None => "from the beginning".to_owned(),
+        };
+        // Succeed if the settings already match: the previous active may have committed the change and died before reporting it.
+        if current.settings_hash() == wanted.settings_hash() {
+            return Ok(SettingsChange { settings: None, description: describe(current) });
+        }
+        if request.expected_hash.as_ref().is_some_and(|hash| *hash != format!("{:016x}", current.settings_hash())) {
+            return Err("the settings were changed since they were compared: run hotspare config diff again".to_owned());
+        }
+        let input = current.input_of(self.partition()).filter(|_| wanted.has_several_topics());
+        let wanted = input.map_or(Ok(Arc::clone(&wanted)), |input| wanted.for_input(&input))?;
+        let next = current.changed(&wanted, self.change_for(&wanted, offset, now_ms)?);
+        let next = Arc::new(next.map_err(|error| error.to_string())?);
+        if next.needs_newer_program(current) && !allows_upgrade {
+            return Err("older versions cannot read this change, because it exceeds their limit of 100 changes or uses a new time zone. \
+                Repair: start all nodes with the same version, and run hotspare upgrade finalize"
+                .to_owned());
+        }
+        Ok(SettingsChange { description: describe(&next), settings: Some(next) })
+    }
+
     /// Plans a reset between two batches. A device that is unknown or not ahead needs no change.
-    pub(crate) fn plan_device_reset(&self, reset: &DeviceReset, offset: Offset) -> SettingsPlan<Semantics> {
+    pub fn plan_reset(&self, reset: &DeviceReset, offset: Offset) -> SettingsPlan<Semantics> {
         let (semantics, state, DeviceReset { operation, device, to_ms }) =
             (&self.semantics, self.engine.series(), reset);
         let unchanged = |description| Ok(SettingsChange { settings: None, description });
@@ -33,7 +77,7 @@ impl Store {
                 open_from_ms = open_from_ms.max(series.closed_end_after_reset(definition, *to_ms));
             }
         }
-        let Some(newest) = newest_ms.map(WallTime) else { return unchanged(format!("has no device {device:?}")) };
+        let Some(newest) = newest_ms.map(WallTime) else { return unchanged(UnknownDevice(device).to_string()) };
         if newest.0 <= *to_ms {
             return unchanged(format!("{device:?} is not ahead: its time is {newest}"));
         }
@@ -98,4 +142,12 @@ impl Store {
         }
         Ok(Change { set_back_ms: Some(to_ms), ..self.change_at(offset) })
     }
+}
+
+/// An operator's request for new settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SettingsRequest {
+    pub settings: String,
+    /// If set, the change is refused unless [`Semantics::settings_hash`] has this hexadecimal value.
+    pub expected_hash: Option<String>,
 }

@@ -101,8 +101,9 @@ impl Store {
         found
     }
 
-    /// See [`hotspare_types::state_machine::StateMachine::release`].
-    pub(crate) fn release(
+    /// Removes devices just before an input offset, until the open batch has about `entries_max` entries. The batch must be empty,
+    /// and no timer overdue. Unless the result says that it is done, the caller commits and calls again.
+    pub fn release(
         &mut self,
         request: &ReleaseRequest,
         before: Offset,

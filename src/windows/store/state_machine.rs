@@ -5,17 +5,15 @@ use std::sync::Arc;
 
 use hotspare_types::alarm_event::AlarmEvent;
 use hotspare_types::batch::Urgency;
-use hotspare_types::release::{ReleaseRequest, Released};
 use hotspare_types::replay::{Deduplication, Destination, PublishedRecord, ReplayStage};
 use hotspare_types::state_machine::{
-    Arrival, Clock, DeviceReset, InputObservation, MachineSettings, SettingsChange, SettingsPlan, SettingsRequest,
-    StateMachine, Summary,
+    Arrival, Clock, InputObservation, MachineSettings, SettingsChange, SettingsPlan, StateMachine, Summary,
 };
-use hotspare_types::{Epoch, InputPartition, InputSilence, Offset, PartitionId, WallTime};
+use hotspare_types::{Epoch, InputPartition, InputSilence, Offset, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::records::WINDOWS_PER_PART;
-use super::{Backing, Batch, BatchSize, RestoreOutcome, Stats, Store};
+use super::{Backing, Batch, BatchSize, Operation, RestoreOutcome, Stats, Store};
 use crate::changelog::{ChangelogError, Counters, EntryKey, Fact, Origin, Progress};
 use crate::settings::{Emit, Semantics, Switch};
 use crate::window::OutputKey;
@@ -26,6 +24,7 @@ impl StateMachine for Store {
     type Counters = Counters;
     type Storage = Backing;
     type Stats = Stats;
+    type Operation = Operation;
 
     fn empty(settings: Arc<Semantics>, partition: PartitionId, backing: &Backing) -> Self {
         Self::with_backing(settings, partition, backing)
@@ -139,56 +138,6 @@ impl StateMachine for Store {
         }
     }
 
-    fn plan_change(
-        &self,
-        request: &SettingsRequest,
-        offset: Offset,
-        allows_upgrade: bool,
-        now_ms: i64,
-    ) -> SettingsPlan<Semantics> {
-        let wanted = self.semantics.compile_requested(&request.settings);
-        let wanted = wanted
-            .ok_or("the active cannot read these settings: its version differs from the client's")
-            .map(Arc::new)?;
-        let current = self.semantics();
-        let describe = |settings: &Semantics| match settings.predecessor() {
-            Some(before) if settings.is_retired() => format!("retired at input offset {}", before.change.offset),
-            Some(before) => {
-                let is_new = |switch_ms: &i64| *switch_ms > before.change.newest_ms;
-                let switch_ms = settings.earlier_mappings().last().map(|(switch_ms, _)| *switch_ms).filter(is_new);
-                let mapping =
-                    switch_ms.map(|ms| format!("; the new mapping applies to readings from {} on", WallTime(ms)));
-                format!("from input offset {} on{}", before.change.offset, mapping.unwrap_or_default())
-            }
-            None => "from the beginning".to_owned(),
-        };
-        // Succeed if the settings already match: the previous active may have committed the change and died before reporting it.
-        if current.settings_hash() == wanted.settings_hash() {
-            return Ok(SettingsChange { settings: None, description: describe(current) });
-        }
-        if request.expected_hash.as_ref().is_some_and(|hash| *hash != format!("{:016x}", current.settings_hash())) {
-            return Err("the settings were changed since they were compared: run hotspare config diff again".to_owned());
-        }
-        let input = current.input_of(self.partition()).filter(|_| wanted.has_several_topics());
-        let wanted = input.map_or(Ok(Arc::clone(&wanted)), |input| wanted.for_input(&input))?;
-        let next = current.changed(&wanted, self.change_for(&wanted, offset, now_ms)?);
-        let next = Arc::new(next.map_err(|error| error.to_string())?);
-        if next.needs_newer_program(current) && !allows_upgrade {
-            return Err("older versions cannot read this change, because it exceeds their limit of 100 changes or uses a new time zone. \
-                Repair: start all nodes with the same version, and run hotspare upgrade finalize"
-                .to_owned());
-        }
-        Ok(SettingsChange { description: describe(&next), settings: Some(next) })
-    }
-
-    fn plan_reset(&self, reset: &DeviceReset, offset: Offset) -> SettingsPlan<Semantics> {
-        self.plan_device_reset(reset, offset)
-    }
-
-    fn plan_set_back(&self, offset: Offset, now_ms: i64) -> SettingsPlan<Semantics> {
-        self.plan_set_back(offset, now_ms)
-    }
-
     fn plan_upgrade(&self, offset: Offset) -> Option<SettingsPlan<Semantics>> {
         self.semantics().has_rules_upgrade().then(|| {
             let next = self.semantics().upgraded(self.change_at(offset));
@@ -199,16 +148,6 @@ impl StateMachine for Store {
 
     fn clock(&self) -> Clock {
         self.clock()
-    }
-
-    fn release(
-        &mut self,
-        request: &ReleaseRequest,
-        before: Offset,
-        now_ms: i64,
-        entries_max: usize,
-    ) -> Result<Released, String> {
-        self.release(request, before, now_ms, entries_max)
     }
 
     fn begin_history(&mut self, until: Offset) {
@@ -341,11 +280,6 @@ impl MachineSettings for Semantics {
 
     fn has_several_topics(&self) -> bool {
         self.has_several_topics()
-    }
-
-    fn is_retired_by(&self, request: &SettingsRequest) -> bool {
-        let tables: serde_json::Value = request.settings.parse().unwrap_or_default();
-        tables["input"]["retired"].as_array().is_some_and(|topics| topics.iter().any(|topic| topic == self.topic()))
     }
 
     fn is_retired(&self) -> bool {

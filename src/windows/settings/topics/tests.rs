@@ -1,10 +1,10 @@
 use hotspare_readings::InputRecord;
-use hotspare_types::state_machine::{SettingsRequest, StateMachine};
+use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset, PartitionId};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::store::Store;
+use crate::store::{SettingsRequest, Store};
 
 const TWO: &str = "[input]\ntopics = ['a', 'b']\ndevice.expression = 'topic + \"/\" + body.id'\n\
     [input.override.b]\nformat = 'influx'\ndevice = { from = 'key' }\n[[alarm]]\nname = 'high'\nraise = 'value > 1 && topic == \"a\"'\n";

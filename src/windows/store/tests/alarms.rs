@@ -6,7 +6,7 @@ use hotspare_types::alarm_event::AlarmEvent;
 use hotspare_types::batch::Urgency;
 use hotspare_types::release::{DeviceMove, NameHash, ReleaseKind, ReleaseRequest};
 use hotspare_types::replay::ReplayStage;
-use hotspare_types::state_machine::{Arrival, DeviceReset, StateMachine};
+use hotspare_types::state_machine::{Arrival, StateMachine};
 use hotspare_types::{Epoch, Offset, OperationId, PartitionId};
 use proptest::prelude::*;
 use serde_json::Value;
@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::pair::Pair;
 use super::{BASE_MS, MINUTE_MS, Record, reading, semantics, store};
 use crate::changelog::Progress;
-use crate::settings::Semantics;
+use crate::settings::{DeviceReset, Semantics};
 use crate::store::engine::replay::AlarmMatch::{Open, Orphaned, Undecided};
 use crate::store::{Batch, Query, QueryKind, Store};
 

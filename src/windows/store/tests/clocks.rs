@@ -1,11 +1,12 @@
 //! Producers' clocks, and a log time that is ahead.
 
-use hotspare_types::state_machine::{Arrival, InputObservation, SettingsRequest, StateMachine};
+use hotspare_types::state_machine::{Arrival, InputObservation, StateMachine};
 use serde_json::Value;
 
 use super::pair::Pair;
 use super::*;
 use crate::changelog::Fact;
+use crate::store::SettingsRequest;
 
 const DAY_MINUTES: i64 = 24 * 60;
 const IDLE: &str = "[window]\nidle_close = '10m'\n";

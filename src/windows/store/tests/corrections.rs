@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use hotspare_types::state_machine::{DeviceReset, StateMachine as _};
+use hotspare_types::state_machine::StateMachine as _;
 use hotspare_types::{Epoch, Offset, OperationId, PartitionId};
 use serde_json::{Value, json};
 
 use crate::changelog::Progress;
-use crate::settings::Semantics;
+use crate::settings::{DeviceReset, Semantics};
 use crate::store::{RestoreOutcome, Store};
 use hotspare_readings::InputRecord;
 

@@ -1,0 +1,67 @@
+//! What operators can ask of the active's store.
+
+use hotspare_types::IncidentKind;
+use hotspare_types::release::{ReleaseRequest, UnknownDevice};
+use hotspare_types::state_machine::{InputWait, MachineOperation, OperationContext, OperationStep};
+
+use super::{SettingsRequest, Store};
+use crate::settings::{DeviceReset, Semantics};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Operation {
+    Configure(SettingsRequest),
+    ResetDevice(DeviceReset),
+    ResetLogTime,
+    Release(ReleaseRequest),
+}
+
+impl MachineOperation<Store> for Operation {
+    fn input_wait(&self, settings: &Semantics) -> InputWait {
+        match self {
+            Self::Configure(request) if retires(request, settings.topic()) => InputWait::All,
+            // A device that has moved may still have unread records here.
+            Self::Release(ReleaseRequest::Moves(_)) => InputWait::Earlier,
+            _ => InputWait::None,
+        }
+    }
+
+    fn step(&self, store: &mut Store, context: OperationContext) -> Result<OperationStep<Semantics>, String> {
+        let OperationContext { next_input, now_ms, allows_upgrade, .. } = context;
+        Ok(match self {
+            Self::Configure(request) => {
+                OperationStep::Configure(store.plan_change(request, next_input, allows_upgrade, now_ms)?)
+            }
+            Self::ResetDevice(reset) => {
+                OperationStep::Correct(store.plan_reset(reset, next_input)?, IncidentKind::DeviceReset)
+            }
+            Self::ResetLogTime => {
+                OperationStep::Correct(store.plan_set_back(next_input, now_ms)?, IncidentKind::LogTimeReset)
+            }
+            Self::Release(request) => release(store, request, context)?,
+        })
+    }
+}
+
+fn retires(request: &SettingsRequest, topic: &str) -> bool {
+    let tables: serde_json::Value = request.settings.parse().unwrap_or_default();
+    tables["input"]["retired"].as_array().is_some_and(|topics| topics.iter().any(|retired| retired == topic))
+}
+
+fn release(
+    store: &mut Store,
+    request: &ReleaseRequest,
+    context: OperationContext,
+) -> Result<OperationStep<Semantics>, String> {
+    let offset = context.next_input;
+    let released = store.release(request, offset, context.now_ms, context.entries_max)?;
+    if !released.is_done {
+        return Ok(OperationStep::Change { count: released.count, result: None });
+    }
+    let total = context.changed + released.count;
+    let result = match request {
+        ReleaseRequest::Device(device) if total == 0 => UnknownDevice(device).to_string(),
+        ReleaseRequest::Device(device) => format!("{device:?} was forgotten at input offset {offset}"),
+        ReleaseRequest::Moves(_) => format!("{total} series and devices were released at input offset {offset}"),
+    };
+    Ok(OperationStep::Change { count: released.count, result: Some(result) })
+}
