@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use hotspare_types::Offset;
-use hotspare_types::state_machine::StateMachine as _;
+use hotspare_types::state_machine::Timers;
 use hotspare_windows::changelog::{Fact, OutageKind, Timestamps};
 use hotspare_windows::store::Store;
 

@@ -11,7 +11,7 @@ use hotspare_types::bytes::{Reader, write_varint};
 use hotspare_types::changelog::{ChangelogError, PROGRESS_KEY, Progress, ProgressCounters, RestoreOutcome, VERSION};
 use hotspare_types::record::InputRecord;
 use hotspare_types::replay::Deduplication;
-use hotspare_types::state_machine::{MachineSettings, StateMachine, Summary};
+use hotspare_types::state_machine::{MachineSettings, StateMachine, Summary, Timers};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -51,6 +51,7 @@ pub(crate) fn empty_progress(commit: u64) -> Progress<RecordCount> {
 }
 
 impl Deduplication for Counter {}
+impl Timers for Counter {}
 
 impl StateMachine for Counter {
     type Settings = NoSettings;

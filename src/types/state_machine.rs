@@ -10,17 +10,19 @@ use crate::batch::{Batch, BatchSize, Urgency};
 use crate::changelog::{ChangelogError, Origin, Progress, ProgressCounters, RestoreOutcome};
 use crate::record::InputRecord;
 use crate::replay::{Deduplication, PublishedRecord};
-use crate::{Epoch, InputPartition, InputSilence, Offset, PartitionId};
+use crate::{Epoch, InputPartition, Offset, PartitionId};
 
 mod operation;
+mod timers;
 
 pub use operation::{InputWait, MachineOperation, OperationContext, OperationStep};
+pub use timers::{Arrival, Clock, InputObservation, Timers};
 
 /// The deterministic state of one partition, stored as key-value entries.
 ///
 /// An active applies input records to an *open batch* and seals the batch into a transaction. A standby restores the entries
 /// of committed batches. Both must reach the same entries, wherever the batches were cut.
-pub trait StateMachine: Deduplication + Send + Sized + 'static {
+pub trait StateMachine: Deduplication + Timers + Send + Sized + 'static {
     type Settings: MachineSettings;
     type Counters: ProgressCounters;
     /// Node-local storage options, which must not affect the results.
@@ -94,12 +96,6 @@ pub trait StateMachine: Deduplication + Send + Sized + 'static {
     /// and [`Self::unseal`] reverts it.
     fn switch_settings(&mut self, settings: Arc<Self::Settings>, is_committed: bool);
 
-    /// Notes in an empty state that the input records before this offset are history: they are older than the partition.
-    fn begin_history(&mut self, _until: Offset) {}
-
-    /// Notes the end of the input, which is below the end of the history if the input has lost records.
-    fn limit_history(&mut self, _input_end: Offset) {}
-
     /// Plans a switch to the newest computation rules of this release, if the settings were recorded with older rules.
     fn plan_upgrade(&self, _offset: Offset) -> Option<SettingsPlan<Self::Settings>> {
         None
@@ -109,27 +105,6 @@ pub trait StateMachine: Deduplication + Send + Sized + 'static {
     /// next input, and must then apply it again.
     fn is_mid_record(&self) -> bool {
         false
-    }
-
-    fn clock(&self) -> Clock {
-        Clock::default()
-    }
-
-    /// Takes what the active has seen of its input, before the records and the tick of a poll. Reports a silent topic.
-    fn observe_input(&mut self, _next_input: Offset, _observation: InputObservation) -> Option<InputSilence> {
-        None
-    }
-
-    /// Advances log time as far as the arrival of the next record allows, firing at most about `timers_max` timers. Returns false if more
-    /// have to fire before the record; the caller may then commit, and calls again. Timers that the record does not depend on may stay overdue.
-    fn advance_time(&mut self, _arrival: Arrival, _timers_max: usize) -> bool {
-        true
-    }
-
-    /// Advances log time to a moment by which the input had no record from `next_input` on, if that fires any timer. Fires
-    /// at most about `timers_max` timers, overdue ones included, and returns false if more are due.
-    fn tick(&mut self, _next_input: Offset, _log_time_ms: i64, _timers_max: usize) -> bool {
-        true
     }
 
     /// Applies the entries that [`Self::restore`] has buffered.
@@ -242,59 +217,6 @@ pub struct Summary {
     pub limit: Option<LimitUsage>,
     /// The hash of the settings without their history, which is comparable with a configuration file.
     pub settings_hash: u64,
-}
-
-/// What the active knows about the time of an input record.
-#[derive(Clone, Copy, Debug)]
-pub struct Arrival {
-    pub offset: Offset,
-    pub timestamp_ms: i64,
-    /// Whether the broker set the timestamp.
-    pub is_append_time: bool,
-    /// The real time at which the active reads the record.
-    pub now_ms: i64,
-}
-
-/// What the active has seen of its input. All times are real times.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct InputObservation {
-    pub now_ms: i64,
-    /// When Kafka first responded in this tenure.
-    pub since_ms: i64,
-    /// The start and the end of the last time since then in which Kafka did not respond.
-    pub interruption_ms: Option<(i64, i64)>,
-    /// When any partition of the input topic last got a record.
-    pub last_record_ms: Option<i64>,
-}
-
-/// How a state keeps time.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Clock {
-    /// Log time, including the open batch.
-    pub log_time_ms: i64,
-    /// The time up to which timers have been checked. With producers' timestamps, log time stays behind this until one fires.
-    pub waited_until_ms: i64,
-    /// Whether any result depends on log time.
-    pub is_used: bool,
-    /// Whether log time may have passed timers that have yet to fire.
-    pub has_overdue_timers: bool,
-    /// Whether log time may be raised to the real time. Otherwise it follows timestamps that may be far behind.
-    pub is_real_time: bool,
-    /// The least time between two ticks that advance log time.
-    pub step_ms: i64,
-    /// How much too early the state may take the arrival of a record to be. Ticks stay this far behind, so that no timeout is cut short.
-    pub tolerance_ms: i64,
-}
-
-impl Clock {
-    /// Brokers' clocks may differ by this much without an alarm.
-    const AHEAD_MAX_MS: i64 = 10_000;
-
-    /// Whether a wrong clock has raised log time beyond the real time `now_ms`.
-    #[must_use]
-    pub fn is_ahead(&self, now_ms: i64) -> bool {
-        self.log_time_ms > now_ms.saturating_add(Self::AHEAD_MAX_MS)
-    }
 }
 
 /// How much of a limit is in use.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use hotspare_readings::InputRecord;
 pub use hotspare_readings::RULES_VERSION;
 use hotspare_replay::replay::{TimeFact, recorded_facts};
-use hotspare_types::state_machine::{Arrival, InputObservation, StateMachine};
+use hotspare_types::state_machine::{Arrival, InputObservation, StateMachine, Timers};
 use hotspare_types::{Epoch, InputSilence, Offset, PartitionId};
 use hotspare_windows::changelog::{EntryKey, Fact, OutageKind, Progress, Timestamps};
 use hotspare_windows::settings::{Semantics, Switch};
@@ -126,7 +126,7 @@ impl Partition {
     /// A fetch finds that the input is consumed.
     pub fn prove(&mut self) {
         self.observe();
-        let clock = StateMachine::clock(&self.active);
+        let clock = Timers::clock(&self.active);
         let proven_ms =
             self.now_ms - clock.tolerance_ms.max(250) + if clock.is_real_time { 0 } else { self.lead_ms.min(0) };
         while proven_ms > clock.log_time_ms && !self.active.tick(self.next, proven_ms, 2) {

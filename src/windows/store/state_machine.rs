@@ -7,7 +7,7 @@ use hotspare_types::alarm_event::AlarmEvent;
 use hotspare_types::batch::Urgency;
 use hotspare_types::replay::{Deduplication, Destination, PublishedRecord, ReplayStage};
 use hotspare_types::state_machine::{
-    Arrival, Clock, InputObservation, MachineSettings, SettingsChange, SettingsPlan, StateMachine, Summary,
+    Arrival, Clock, InputObservation, MachineSettings, SettingsChange, SettingsPlan, StateMachine, Summary, Timers,
 };
 use hotspare_types::{Epoch, InputPartition, InputSilence, Offset, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
@@ -146,6 +146,46 @@ impl StateMachine for Store {
         })
     }
 
+    fn flush(&mut self) {
+        self.flush();
+    }
+
+    fn prefetch(&mut self, key: &[u8]) {
+        self.prefetch(key);
+    }
+
+    fn reserve(&mut self, entries: u64) {
+        self.reserve(entries);
+    }
+
+    fn describe_key(key: &[u8]) -> Option<String> {
+        let (kind, device, metric) = match EntryKey::decode(key)? {
+            EntryKey::Window(window) => (format!("window from {} ms", window.start_ms), window.device, window.metric),
+            EntryKey::Auxiliary(lane, key) => {
+                (format!("entry of lane {lane} at {} ms", key.start_ms), key.device, key.metric)
+            }
+            EntryKey::Series(series) => ("series".to_owned(), series.device, series.metric),
+            EntryKey::Identity(series, _) => ("identity".to_owned(), series.device, series.metric),
+            EntryKey::Subject(key) => match key.metric {
+                Some(metric) => ("alarms".to_owned(), key.device, metric),
+                None => return Some(format!("alarms of device {:?}", key.device)),
+            },
+            EntryKey::Fact(Fact::LogTime(before)) => {
+                return Some(format!("log-time fact before input offset {before}"));
+            }
+            EntryKey::Fact(Fact::Arrival(from)) => return Some(format!("arrival fact at input offset {from}")),
+            EntryKey::Fact(Fact::Release(_)) => return Some("release of a device".to_owned()),
+            EntryKey::Fact(_) => return Some("clock of the partition".to_owned()),
+            EntryKey::UnfinishedRecord => return Some("unfinished record".to_owned()),
+            EntryKey::Note(_) => return Some("note of a published record".to_owned()),
+            EntryKey::Schema(_) => return Some("schema".to_owned()),
+            EntryKey::Progress | EntryKey::Unknown => return None,
+        };
+        Some(format!("{kind} of device {device:?}, metric {metric:?}"))
+    }
+}
+
+impl Timers for Store {
     fn clock(&self) -> Clock {
         self.clock()
     }
@@ -183,44 +223,6 @@ impl StateMachine for Store {
         let is_done = self.engine.tick(&self.semantics, next_input, log_time_ms, timers_max);
         self.ticked_ms = self.ticked_ms.max(is_done.then_some(log_time_ms));
         is_done
-    }
-
-    fn flush(&mut self) {
-        self.flush();
-    }
-
-    fn prefetch(&mut self, key: &[u8]) {
-        self.prefetch(key);
-    }
-
-    fn reserve(&mut self, entries: u64) {
-        self.reserve(entries);
-    }
-
-    fn describe_key(key: &[u8]) -> Option<String> {
-        let (kind, device, metric) = match EntryKey::decode(key)? {
-            EntryKey::Window(window) => (format!("window from {} ms", window.start_ms), window.device, window.metric),
-            EntryKey::Auxiliary(lane, key) => {
-                (format!("entry of lane {lane} at {} ms", key.start_ms), key.device, key.metric)
-            }
-            EntryKey::Series(series) => ("series".to_owned(), series.device, series.metric),
-            EntryKey::Identity(series, _) => ("identity".to_owned(), series.device, series.metric),
-            EntryKey::Subject(key) => match key.metric {
-                Some(metric) => ("alarms".to_owned(), key.device, metric),
-                None => return Some(format!("alarms of device {:?}", key.device)),
-            },
-            EntryKey::Fact(Fact::LogTime(before)) => {
-                return Some(format!("log-time fact before input offset {before}"));
-            }
-            EntryKey::Fact(Fact::Arrival(from)) => return Some(format!("arrival fact at input offset {from}")),
-            EntryKey::Fact(Fact::Release(_)) => return Some("release of a device".to_owned()),
-            EntryKey::Fact(_) => return Some("clock of the partition".to_owned()),
-            EntryKey::UnfinishedRecord => return Some("unfinished record".to_owned()),
-            EntryKey::Note(_) => return Some("note of a published record".to_owned()),
-            EntryKey::Schema(_) => return Some("schema".to_owned()),
-            EntryKey::Progress | EntryKey::Unknown => return None,
-        };
-        Some(format!("{kind} of device {device:?}, metric {metric:?}"))
     }
 }
 

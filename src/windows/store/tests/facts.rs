@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hotspare_types::record::InputRecord;
-use hotspare_types::state_machine::{Arrival, StateMachine};
+use hotspare_types::state_machine::{Arrival, StateMachine, Timers};
 use hotspare_types::{Epoch, Offset, PartitionId};
 
 use crate::changelog::Fact;
