@@ -1,19 +1,28 @@
-//! A minimal state machine for tests. It sums the values of each key, and publishes and deletes a sum that reaches 100.
+//! The smallest replicated state, which the tests of this crate use. It sums the values of each key, and publishes and deletes a sum
+//! that reaches 100.
+//!
+//! 1. **Changelog.** `apply` changes only a working copy. `seal` turns the changes into records with whole sums, never deltas.
+//! 2. **State.** A sealed batch counts only once Kafka has committed it; otherwise `unseal` takes it back. A standby's state changes
+//!    only in `restore`, from committed records.
+//! 3. **Offset.** The input offset is in the progress record, which is the last record of the same transaction.
 
-use std::collections::BTreeMap;
+mod progress;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use hotspare_types::batch::{Batch, BatchBuffers, BatchSize, Records};
-use hotspare_types::bytes::{Reader, write_varint};
-use hotspare_types::changelog::{ChangelogError, PROGRESS_KEY, Progress, ProgressCounters, RestoreOutcome, VERSION};
+use hotspare_types::changelog::{ChangelogError, PROGRESS_KEY, Progress, RestoreOutcome};
 use hotspare_types::record::InputRecord;
 use hotspare_types::replay::Deduplication;
-use hotspare_types::state_machine::{MachineSettings, StateMachine, Summary, Timers};
+use hotspare_types::state_machine::{StateMachine, Summary, Timers};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
+
+pub(crate) use self::progress::{NoSettings, RecordCount, empty_progress};
 
 #[derive(Default)]
 pub(crate) struct Counter {
@@ -21,6 +30,7 @@ pub(crate) struct Counter {
     /// Includes the open batch.
     open: State,
     sealed: State,
+    /// What remains if Kafka does not commit the last batch.
     before_seal: State,
     outputs: Records,
     created: Arc<AtomicU32>,
@@ -36,17 +46,17 @@ struct State {
     progress: Option<Progress<RecordCount>>,
 }
 
-pub(crate) fn empty_progress(commit: u64) -> Progress<RecordCount> {
-    Progress {
-        format: VERSION,
-        epoch: Epoch(1),
-        commit,
-        next_input_offset: Offset(0),
-        log_time_ms: 0,
-        counters: RecordCount(0),
-        digest: 0,
-        entries: 0,
-        semantics_hash: 0,
+impl State {
+    /// The whole sum of each key that has changed, and a tombstone for each key that is gone.
+    fn changes_since(&self, old: &Self) -> Records {
+        let mut changes = Records::default();
+        for key in BTreeSet::from_iter(old.sums.keys().chain(self.sums.keys())) {
+            let sum = self.sums.get(key);
+            if sum != old.sums.get(key) {
+                changes.put(key, |out| out.extend(sum));
+            }
+        }
+        changes
     }
 }
 
@@ -122,19 +132,12 @@ impl StateMachine for Counter {
     fn seal(&mut self, epoch: Epoch, next_input_offset: Offset) -> Batch<RecordCount> {
         assert!(self.created.load(Ordering::Relaxed) & PANICS_IN_SEAL == 0, "in seal");
         self.before_seal = std::mem::replace(&mut self.sealed, self.open.clone());
-        let old = &self.before_seal.sums;
-        let new = &self.sealed.sums;
-        let mut changes = Records::default();
-        let added = new.keys().filter(|key| !old.contains_key(*key));
-        for key in old.keys().filter(|key| old.get(*key) != new.get(*key)).chain(added) {
-            changes.put(key, |out| out.extend(new.get(key)));
-        }
         let Summary { digest, entries, consumed, .. } = self.summary();
         let next = empty_progress(self.before_seal.progress.as_ref().map_or(1, |last| last.commit + 1));
         let progress = Progress { epoch, next_input_offset, digest, entries, counters: RecordCount(consumed), ..next };
         self.sealed.progress = Some(progress.clone());
         let buffers = BatchBuffers {
-            entries: changes.into(),
+            entries: self.sealed.changes_since(&self.before_seal).into(),
             outputs: std::mem::take(&mut self.outputs).into(),
             ..BatchBuffers::default()
         };
@@ -169,54 +172,4 @@ impl StateMachine for Counter {
     }
 
     fn switch_settings(&mut self, _: Arc<NoSettings>, _: bool) {}
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RecordCount(pub(crate) u64);
-
-impl ProgressCounters for RecordCount {
-    fn encode(&self, out: &mut Vec<u8>) {
-        write_varint(out, self.0);
-    }
-
-    fn decode(reader: &mut Reader<'_>) -> Option<Self> {
-        reader.varint().map(Self)
-    }
-
-    fn input_records(&self) -> u64 {
-        self.0
-    }
-}
-
-#[derive(Default)]
-pub(crate) struct NoSettings;
-
-impl MachineSettings for NoSettings {
-    fn hash(&self) -> u64 {
-        0
-    }
-
-    fn compatible_hashes(self: &Arc<Self>) -> impl Iterator<Item = u64> {
-        std::iter::once(0)
-    }
-
-    fn encode(&self) -> String {
-        String::new()
-    }
-
-    fn decode(&self, _: &str, hash: u64) -> Option<Self> {
-        (hash == 0).then_some(Self)
-    }
-
-    fn version(self: &Arc<Self>, hash: u64) -> Option<Arc<Self>> {
-        (hash == 0).then(Arc::default)
-    }
-
-    fn for_new_state(&self) -> Option<Self> {
-        Some(Self)
-    }
-
-    fn differing_keys(&self, _: &Self) -> Vec<String> {
-        Vec::new()
-    }
 }
