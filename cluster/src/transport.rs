@@ -156,6 +156,10 @@ impl Links {
         Some(self.get(slot)?.round_trip.lock().get())
     }
 
+    pub(crate) fn round_trips(&self) -> BTreeMap<Slot, Duration> {
+        self.links().iter().map(|(slot, link)| (slot.clone(), link.round_trip.lock().get())).collect()
+    }
+
     async fn timed_request(
         &self,
         link: &Link,

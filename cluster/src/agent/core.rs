@@ -26,6 +26,8 @@ mod election;
 mod leader;
 mod metrics;
 mod reporting;
+#[cfg(test)]
+mod tests;
 
 /// Delay between attempts to form or join a cluster.
 const BOOTSTRAP_INTERVAL: Duration = Duration::from_millis(100);
@@ -95,9 +97,13 @@ impl Core {
     fn apply(&mut self, event: Event, cx: &Context<'_>) {
         match event {
             Event::Tick => self.tick(cx),
-            Event::HeartbeatDue => {
+            Event::HeartbeatDue(incidents) => {
                 self.check_clock(cx);
-                self.collect_incidents(cx);
+                for report in incidents {
+                    let incident = Incident::new(cx.wall, cx.options.slot.clone(), report);
+                    Arc::make_mut(&mut self.known.pending_incidents).insert(incident);
+                }
+                self.record_oldest_incident();
                 self.send_heartbeat(cx);
             }
             Event::RaftChanged => {}
@@ -125,12 +131,12 @@ impl Core {
                 self.is_recording_incident = false;
                 if let Some(incident) = recorded {
                     Arc::make_mut(&mut self.known.pending_incidents).remove(&incident);
-                    self.collect_incidents(cx);
+                    self.record_oldest_incident();
                 }
             }
             Event::Statistics(statistics) => self.known.statistics = statistics.into(),
             Event::Operation { request, reply } => {
-                self.actions.extend(self.leader.handle_operation(&self.known, cx, *request, reply));
+                self.actions.push(self.leader.handle_operation(&self.known, cx, *request, reply));
             }
             Event::Report(report, at) => {
                 if let Report::Outcome(outcome) = &*report
@@ -187,12 +193,7 @@ impl Core {
         }
     }
 
-    /// Takes new incidents from the replicas, and has the oldest pending one recorded.
-    fn collect_incidents(&mut self, cx: &Context<'_>) {
-        for report in cx.replicas.take_incidents() {
-            let incident = Incident::new(cx.wall, cx.options.slot.clone(), report);
-            Arc::make_mut(&mut self.known.pending_incidents).insert(incident);
-        }
+    fn record_oldest_incident(&mut self) {
         if !self.is_recording_incident
             && let Some(oldest) = self.known.pending_incidents.iter().next()
         {
@@ -285,7 +286,7 @@ impl Core {
                     self.actions.extend(address.map(|address| Action::Probe { slot, address }));
                 }
                 Finding::Confirm(about) => {
-                    let reporters = cx.links.connected().into_iter().filter(|slot| self.known.is_live(slot));
+                    let reporters = cx.local.round_trips.keys().filter(|slot| self.known.is_live(slot)).cloned();
                     self.actions
                         .extend(reporters.map(|reporter| Action::AskForView { about: about.clone(), reporter }));
                 }

@@ -29,7 +29,7 @@ fn announced_cluster_id(cx: &Context<'_>) -> String {
 }
 
 pub(crate) fn heartbeat(known: &Snapshot, cx: &Context<'_>) -> Heartbeat {
-    let mut report = cx.replicas.report();
+    let mut report = cx.local.report.clone();
     report.stopping |= known.is_stopping;
     add_disk(cx, &mut report);
     add_links(known, cx, &mut report);
@@ -81,7 +81,7 @@ fn add_links(known: &Snapshot, cx: &Context<'_>, report: &mut NodeReport) {
     };
     let mut round_trips = Vec::new();
     for (id, member) in cx.state.nodes.iter().filter(|(_, member)| member.slot != cx.options.slot) {
-        let round_trip = match cx.links.round_trip(&member.slot) {
+        let round_trip = match cx.local.round_trips.get(&member.slot).copied() {
             Some(round_trip) if is_heard(&member.slot) => round_trip,
             _ => {
                 report.unheard.push(*id);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hotspare_types::{Epoch, PartitionId, Slot};
+use hotspare_types::{Epoch, IncidentReport, PartitionId, Slot};
 use tokio::sync::oneshot;
 
 use crate::detector::{Moment, Observation, PeerView};
@@ -19,7 +19,8 @@ pub(crate) type OperationReply = oneshot::Sender<Result<OperationResponse, Opera
 pub(crate) enum Event {
     /// Time has passed.
     Tick,
-    HeartbeatDue,
+    /// With the replicas' incidents since the last one.
+    HeartbeatDue(Vec<IncidentReport>),
     /// The Raft status may have changed.
     RaftChanged,
     /// The replicated state or the identity has changed.
@@ -103,6 +104,8 @@ pub(crate) enum Action {
     },
     ProposePlan(Vec<Command>),
     BeginOperation(Box<Command>, OperationReply),
+    /// Respond to an operation request that needs no commit.
+    Reply(OperationReply, Box<Result<OperationResponse, OperationError>>),
     ChangeMembers(MembershipChange),
     /// Queue a report, which was made at this time, for the leader.
     Report(Box<Report>, Moment),

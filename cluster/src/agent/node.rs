@@ -1,5 +1,6 @@
 //! The handle through which the agent's tasks reach the owners of its state: the core, the storage and Raft.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,7 +9,7 @@ use hotspare_types::{NodeId, Slot, WallTime};
 use tokio::sync::{Semaphore, broadcast, mpsc, watch};
 
 use super::messages::Event;
-use super::snapshot::{Context, Snapshot};
+use super::snapshot::{Context, Local, Snapshot};
 use super::storage::{Storage, StorageHandle};
 use crate::detector::Moment;
 use crate::identity::Identity;
@@ -117,8 +118,7 @@ impl Node {
             identity: &stored.identity,
             raft,
             state: &state,
-            replicas: &*self.replicas,
-            links: &self.links,
+            local: &LazyCell::new(|| Local { report: self.replicas.report(), round_trips: self.links.round_trips() }),
         };
         read(&known, &context)
     }

@@ -57,7 +57,7 @@ impl Runtime {
         loop {
             let event = tokio::select! {
                 biased;
-                _ = heartbeats.tick() => Event::HeartbeatDue,
+                _ = heartbeats.tick() => Event::HeartbeatDue(node.replicas.take_incidents()),
                 Ok(()) = stored.changed() => {
                     raft = node.group().map(|group| group.watch()).unwrap_or_default();
                     Event::StateChanged
@@ -113,6 +113,8 @@ impl Runtime {
             Action::BeginOperation(command, reply) => {
                 tasks.spawn("operation", proposals::begin_operation(node, *command, reply));
             }
+            // The caller may have stopped waiting.
+            Action::Reply(reply, response) => drop(reply.send(*response)),
             Action::ChangeMembers(change) => tasks.spawn("membership", proposals::change_members(node, change)),
             Action::Report(report, at) => drop(self.outbox.send((at, *report))),
             Action::RecordIncident(incident) => tasks.spawn("incident", async move {

@@ -1,7 +1,9 @@
 //! The core's state. The core publishes a copy after every event, and all other tasks read that copy.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 
 use hotspare_types::{Epoch, NodeId, PartitionId, ProblemReport, Slot, WallTime};
 
@@ -13,9 +15,9 @@ use crate::identity::Identity;
 use crate::options::Options;
 use crate::planner::Withheld;
 use crate::raft::RaftStatus;
-use crate::report::Replicas;
+use crate::report::NodeReport;
 use crate::state::State;
-use crate::transport::{Heartbeat, Links, Restart};
+use crate::transport::{Heartbeat, Restart};
 use crate::view::Liveness;
 
 /// What the core reads but does not own, at one moment.
@@ -28,8 +30,16 @@ pub(crate) struct Context<'a> {
     pub(crate) identity: &'a Identity,
     pub(crate) raft: RaftStatus,
     pub(crate) state: &'a State,
-    pub(crate) replicas: &'a dyn Replicas,
-    pub(crate) links: &'a Links,
+    /// Behind a `Deref`, so that it is gathered only for the few events that need it.
+    pub(crate) local: &'a dyn Deref<Target = Local>,
+}
+
+/// The replicas and the connections of this process.
+#[derive(Default)]
+pub(crate) struct Local {
+    pub(crate) report: NodeReport,
+    /// Has an entry for each connected peer.
+    pub(crate) round_trips: BTreeMap<Slot, Duration>,
 }
 
 impl Context<'_> {

@@ -22,17 +22,13 @@ impl Leader {
         cx: &Context<'_>,
         request: OperationRequest,
         reply: OperationReply,
-    ) -> Option<Action> {
+    ) -> Action {
         match self.decide(known, cx, &request) {
             Decision::Continue(steps) => {
                 let command = Command::Begin { request: Box::new(request), steps, at: cx.wall };
-                Some(Action::BeginOperation(Box::new(command), reply))
+                Action::BeginOperation(Box::new(command), reply)
             }
-            Decision::Break(response) => {
-                // The caller may have stopped waiting.
-                let _ = reply.send(response);
-                None
-            }
+            Decision::Break(response) => Action::Reply(reply, Box::new(response)),
         }
     }
 
