@@ -11,7 +11,10 @@ use hotspare_system::simulation::HostId;
 use hotspare_system::simulation::faults::{Fault, TopicFault};
 use hotspare_types::{Epoch, PartitionId, Wait};
 
+use self::kills::Kills;
 use crate::kafka::BEGIN_MS;
+
+mod kills;
 
 /// Shorter standstills without a promotion are not recorded.
 const OUTAGE_MIN_MS: i64 = Wait::OUTAGE_MS.cast_signed();
@@ -31,6 +34,7 @@ pub struct Sample {
 
 struct Timeline {
     last: Sample,
+    sampled_at: i64,
     advanced_at: i64,
     waiting_since: Option<i64>,
     /// Whether the epoch has changed since `advanced_at`.
@@ -45,6 +49,9 @@ struct Timeline {
 pub struct Observer {
     partitions: BTreeMap<PartitionId, Timeline>,
     now_ms: i64,
+    kills: Kills,
+    calm_from_ms: i64,
+    slow_links: BTreeSet<(HostId, HostId)>,
     cuts: BTreeSet<(HostId, HostId)>,
     /// The faults that keep a standby from reading the changelog, by their names.
     read_faults: BTreeSet<String>,
@@ -60,12 +67,15 @@ impl Observer {
         self.now_ms = now_ms;
         let timeline = self.partitions.entry(partition).or_insert_with(|| Timeline {
             last: sample,
+            sampled_at: now_ms,
             advanced_at: now_ms,
             waiting_since: None,
             has_moved: false,
             gaps: std::iter::once(0..now_ms).collect(),
             waits: Vec::new(),
         });
+        self.kills.first_commits.entry((partition, sample.epoch)).or_insert(timeline.sampled_at..now_ms);
+        timeline.sampled_at = now_ms;
         timeline.has_moved |= sample.epoch != timeline.last.epoch;
         if sample.next_input != timeline.last.next_input {
             if std::mem::take(&mut timeline.has_moved) || now_ms - timeline.advanced_at >= TOLERANCE_MS {
@@ -82,7 +92,11 @@ impl Observer {
 
     /// Notes the faults that limit what the nodes can know.
     pub fn note(&mut self, fault: Fault) {
+        if matches!(fault, Fault::Frozen(..) | Fault::Topic(..)) {
+            self.calm_from_ms = self.now_ms + TOLERANCE_MS;
+        }
         match fault {
+            Fault::SlowLink(link, delay) => set(&mut self.slow_links, (link.from, link.to), !delay.is_zero()),
             Fault::Clock(..) => self.has_wrong_clock = true,
             Fault::Cut(cut, is_on) => set(&mut self.cuts, (cut.from, cut.to), is_on),
             Fault::Topic(topic @ (TopicFault::ChangelogDenied | TopicFault::ChangelogSilent), is_on) => {
@@ -101,6 +115,13 @@ impl Observer {
             Some(period) if !is_blind => period.end = self.now_ms,
             None if is_blind => self.blind.push(self.now_ms..i64::MAX),
             _ => {}
+        }
+    }
+
+    /// A kill is timed only if no other fault blurs its start.
+    pub fn note_kill(&mut self, incarnation: u64, now_ms: i64) {
+        if self.slow_links.is_empty() && now_ms >= self.calm_from_ms {
+            self.kills.killed_at.insert(incarnation, now_ms);
         }
     }
 
@@ -140,6 +161,9 @@ impl Observer {
         }
         if self.has_wrong_clock {
             return Ok(());
+        }
+        for event in &cluster.history() {
+            self.kills.check(event)?;
         }
         for outage in &outages {
             let seen_ms: i64 = outage.partitions.iter().flat_map(gaps).map(|gap| shared_ms(&gap, outage)).sum();

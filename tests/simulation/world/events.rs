@@ -41,7 +41,11 @@ impl World {
         match fault {
             Fault::Crash(host, how) => {
                 let seen = self.nodes[host.0].lock().take();
-                seen.iter().for_each(|seen| self.checks.counters(seen));
+                if let Some(seen) = &seen {
+                    self.checks.counters(seen);
+                    let now_ms = self.simulation.now().as_millis().try_into().expect("a short simulation");
+                    self.checks.observer.note_kill(seen.cluster.incarnation(), now_ms);
+                }
                 let mut survivors = self.shape.hosts().filter_map(|host| self.seen(host)).map(|it| it.cluster.view());
                 let has_leader = survivors.any(|view| view.is_leader && hotspare_cluster::has_quorum(&view));
                 self.checks.observer.forget_waits(has_leader);

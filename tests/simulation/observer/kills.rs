@@ -1,0 +1,43 @@
+//! Times the failovers after kills. The simulation knows both ends of such an outage, so the history must match closely.
+
+use std::collections::BTreeMap;
+
+use hotspare_cluster::HistoryEvent;
+use hotspare_types::{Epoch, PartitionId};
+
+use super::{Period, TOLERANCE_MS};
+
+/// The reset of a connection and the response to a commit each take time to arrive.
+const DELAY_MS: i64 = 20;
+
+#[derive(Default)]
+pub(super) struct Kills {
+    /// By incarnation.
+    pub(super) killed_at: BTreeMap<u64, i64>,
+    /// The two samples between which the first commit of each epoch appeared.
+    pub(super) first_commits: BTreeMap<(PartitionId, Epoch), Period>,
+}
+
+impl Kills {
+    pub(super) fn check(&self, event: &HistoryEvent) -> Result<(), String> {
+        let Some(seen) = self.downtime_ms(event) else { return Ok(()) };
+        let Some(recorded_ms) = event.downtime_ms() else { return Ok(()) };
+        if (seen.start - DELAY_MS..=seen.end + DELAY_MS).contains(&(recorded_ms as i64)) {
+            return Ok(());
+        }
+        Err(format!("a failover took {seen:?} ms from the kill, but the history has {recorded_ms} ms: {event:?}"))
+    }
+
+    /// Bounds a failover that only a kill has caused, and that no other fault has held up.
+    fn downtime_ms(&self, event: &HistoryEvent) -> Option<Period> {
+        let killed_at = *self.killed_at.get(&event.from_incarnation)?;
+        let commit = self.first_commits.get(&(event.partition, event.epoch))?;
+        let has_worked = self.first_commits.contains_key(&(event.partition, Epoch(event.epoch.0 - 1)));
+        // Without a reset, the leader can only count from the last heartbeat or note.
+        let was_reset = event.evidence.first().is_some_and(|evidence| evidence.what == "connection_reset");
+        if !was_reset || !has_worked || commit.end - killed_at > TOLERANCE_MS {
+            return None;
+        }
+        Some(commit.start - killed_at..commit.end - killed_at)
+    }
+}
