@@ -1,14 +1,13 @@
 //! Decides from node reports whether a replica can take over and whether a partition is making progress. The planner,
 //! preflight checks, `can-stop`, status and metrics all use these pure functions.
 
-use hotspare_types::{Epoch, Offset, PartitionId, ProblemReport, ReplicaReport, Role, Wait, WaitingOn};
+use hotspare_types::{Offset, PartitionId, ProblemReport, ReplicaReport, Role, Wait, WaitingOn};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::blame::own_broken_path;
 use crate::compat::is_too_old;
 use crate::history::CandidateReason;
-use crate::kafka_outage::KafkaOutage;
 use crate::paths::BrokenPath;
 use crate::quorum::are_cut_off;
 use crate::report::NodeReport;
@@ -21,9 +20,7 @@ const STANDSTILL_MS: u64 = 10_000;
 /// An active whose loop has not turned for this long is an outage. Kafka calls do not count, so the limit is lower.
 const STUCK_MS: u64 = 3_000;
 /// Replaces these limits after a failover or a Kafka outage, when the partition has yet to show that it works.
-const RELAPSE_MS: u64 = 1_000;
-/// After this much silence, the last report of a node no longer shows what its replicas do.
-const REPORT_AGE_MS_MAX: u64 = 1_000;
+pub(crate) const RELAPSE_MS: u64 = 1_000;
 
 /// The facts that decide whether a node can take over a partition.
 #[derive(Clone, Copy, Debug)]
@@ -187,7 +184,7 @@ fn state_on(node: &NodeView, partition: &PartitionView) -> PartitionState {
     }
 }
 
-fn replica_on(node: &NodeView, partition: PartitionId) -> Option<&ReplicaReport> {
+pub(crate) fn replica_on(node: &NodeView, partition: PartitionId) -> Option<&ReplicaReport> {
     node.report.as_ref()?.replica(partition)
 }
 
@@ -262,105 +259,4 @@ pub fn input_stall(view: &View, partition: &PartitionView) -> Option<InputStall>
 #[must_use]
 pub fn active_wait(view: &View, partition: &PartitionView) -> Option<Wait> {
     replica_on(view.node(partition.active?)?, partition.partition)?.wait()
-}
-
-/// If the partition is not being processed, returns for at least how long. The result is 0 if the reports do not show that.
-#[must_use]
-pub fn unavailable_for_ms(view: &View, partition: &PartitionView) -> Option<u64> {
-    let active = partition.active.and_then(|id| view.node(id));
-    let waiting_ms = || active_wait(view, partition).map(|wait| wait.for_ms);
-    match (KafkaOutage::of(view), partition_state(view, partition), input_stall(view, partition)) {
-        (Some(KafkaOutage::Ongoing { for_ms }), ..)
-        | (.., Some(InputStall::Standstill { for_ms, .. } | InputStall::Unreadable { for_ms, .. })) => Some(for_ms),
-        (_, PartitionState::NoActive | PartitionState::Promoting, _) => {
-            Some(active.and_then(|node| node.last_heard_ms).unwrap_or(0))
-        }
-        _ if reseeding_node(view, partition).is_some() => Some(0),
-        (Some(KafkaOutage::Recovering), ..) => waiting_ms().filter(|ms| *ms >= RELAPSE_MS),
-        (None, ..) => None,
-    }
-}
-
-pub(crate) fn is_silent(node: &NodeView) -> bool {
-    node.state != Liveness::Live || node.last_heard_ms.is_none_or(|ms| ms >= REPORT_AGE_MS_MAX)
-}
-
-/// Shorter waits are part of normal work. Longer ones that follow each other add up to an outage.
-const USUAL_WAIT_MS_MAX: u64 = 500;
-
-/// Like [`unavailable_for_ms`], for the history. It includes the waits that are too short to alarm anybody, and leaves out the
-/// time before a partition's first commit.
-pub(crate) fn downtime_ms(view: &View, partition: &PartitionView) -> Option<u64> {
-    if partition.epoch <= Epoch(1) && !partition.confirmed {
-        return None;
-    }
-    let Some(node) = working_node(view, partition) else { return Some(0) };
-    if is_silent(node) {
-        // An active that is cut off from its peers keeps committing, and its standbys see that.
-        let standbys = view.live_nodes().filter(|it| it.node_id != node.node_id);
-        let commit_age_ms = standbys.filter_map(|it| replica_on(it, partition.partition)?.commit_age_ms).min();
-        return match commit_age_ms {
-            Some(age_ms) if node.last_heard_ms.is_none_or(|ms| age_ms + REPORT_AGE_MS_MAX / 2 < ms) => {
-                Some(age_ms).filter(|ms| *ms >= Wait::OUTAGE_MS)
-            }
-            _ => Some(node.last_heard_ms.unwrap_or(0)),
-        };
-    }
-    let replica = replica_on(node, partition.partition);
-    // The loop of a standby also stands still while the changelog is unreadable, which does not stop the active.
-    let loop_age_ms = replica.filter(|it| it.role == Role::Active).map(|it| it.loop_age_ms);
-    let waiting_ms = replica.and_then(ReplicaReport::wait).map(|wait| wait.for_ms).max(loop_age_ms);
-    let waiting_ms = waiting_ms.filter(|ms| *ms >= USUAL_WAIT_MS_MAX);
-    // A Kafka outage is measured from the live nodes' last contact, but a previous active may have committed since.
-    // Use that duration only for a running active, and cap it at the age of its last commit.
-    if state_on(node, partition) != PartitionState::Active {
-        return waiting_ms.or(Some(0));
-    }
-    let commit_age_ms = replica.and_then(|it| it.commit_age_ms).unwrap_or(0);
-    waiting_ms.max(unavailable_for_ms(view, partition).map(|ms| ms.min(commit_age_ms)))
-}
-
-#[cfg(test)]
-mod tests {
-    use hotspare_types::{NodeId, WallTime};
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_standby_that_lost_kafka_first_does_not_date_the_downtime_of_any_active() {
-        let node = |id: u64, kafka_age_ms, kafka_heard_ms| {
-            let fields = json!({
-                "node_id": id, "slot": format!("n{id}"), "address": "", "zone": "", "state": "live", "last_heard_ms": 0,
-                "voter": true, "draining": false, "stopping": false,
-            });
-            let report = Some(NodeReport { kafka_age_ms, kafka_heard_ms, ..NodeReport::default() });
-            NodeView { report, ..serde_json::from_value(fields).unwrap() }
-        };
-        let nodes = vec![node(1, 4_000, 0), node(2, 600_000, 1_000)];
-        let mut view = View { nodes, voters: [1, 2, 3].map(NodeId).into(), ..View::default() };
-        let mut partition = PartitionView {
-            partition: PartitionId(0),
-            input: None,
-            epoch: Epoch(1),
-            active: Some(NodeId(1)),
-            standbys: vec![NodeId(2)],
-            since: WallTime(0),
-            confirmed: true,
-            handover_from: None,
-            pause: None,
-            failovers_recent: 0,
-            next_failover_held_ms: 0,
-        };
-        assert_eq!(KafkaOutage::of(&view), Some(KafkaOutage::Ongoing { for_ms: 600_000 }));
-        assert_eq!(downtime_ms(&view, &partition), Some(0), "the active has restarted");
-
-        let promoted = json!({
-            "partition": 0, "role": "active", "epoch": 2, "applied": 9, "lso": 9, "lag_records": 0, "lag_ms": 0, "commit": 3,
-            "commit_age_ms": 7, "loop_age_ms": 1,
-        });
-        view.nodes[1].report.as_mut().unwrap().replicas.push(serde_json::from_value(promoted).unwrap());
-        partition.active = Some(NodeId(2));
-        assert_eq!(downtime_ms(&view, &partition), Some(7), "the standby commits before its next poll of Kafka");
-    }
 }

@@ -6,7 +6,7 @@ use hotspare_types::metrics::TOTAL_BOUNDS_S;
 use hotspare_types::{Epoch, NodeId, PartitionId, WallTime, invariants};
 use serde::{Deserialize, Serialize};
 
-mod downtime;
+mod counted;
 mod event;
 mod incident;
 mod outage;

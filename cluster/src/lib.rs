@@ -11,6 +11,7 @@ mod can_stop;
 mod capacity;
 mod compat;
 mod detector;
+mod downtime;
 mod drill;
 mod framing;
 #[cfg(test)]
@@ -42,10 +43,11 @@ pub use assignment::{Assignment, Assignments, Order};
 pub use blame::is_kafka_at_fault;
 pub use can_stop::can_stop;
 pub use capacity::{Capacity, Limit, Shortfall};
+pub use downtime::ongoing::unavailable_for_ms;
 pub use drill::{DRILL_MS_MAX, DrillTotals, Fault, Verdict};
 pub use health::{
     InputStall, PartitionState, active_wait, input_stall, kafka_obstacle, partition_problem, partition_state,
-    reseeding_node, takeover_obstacle, unavailable_for_ms,
+    reseeding_node, takeover_obstacle,
 };
 pub use history::{
     CandidateReason, EventKind, EventResult, Evidence, HistoryEvent, INCIDENT_SHOWN_HOURS, Incident, LastChange,

@@ -4,20 +4,19 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::tracker::{Sample, Stalls, Tracker};
 use super::messages::Event;
 use super::node::Node;
 use super::{outbox, status};
 use crate::compat::DOWNTIME_REPORTS_SINCE;
 use crate::detector::{Moment, ms, ms_between};
-use crate::health::{downtime_ms, is_silent, working_node};
+use crate::downtime::ongoing::{downtime_ms, is_silent};
+use crate::downtime::tracker::{Sample, Stalls, Tracker};
+use crate::health::working_node;
 use crate::history::{StandstillCause, Statistics};
 use crate::kafka_outage::KafkaOutage;
 use crate::quorum::has_quorum;
 use crate::transport::{AgedReport, Report};
 use crate::view::{PartitionView, View};
-
-mod tracker;
 
 const TICK: Duration = Duration::from_millis(250);
 /// How often the statistics of an unchanged history are recomputed, so that old events leave their time ranges.
@@ -31,7 +30,8 @@ pub(super) async fn watch(node: Arc<Node>) -> Infallible {
         let view = status::view(&node);
         let now = node.now();
         let version = Some((view.applied_index, ms(now) / REFRESH_EVERY_MS));
-        if std::mem::replace(&mut computed_for, version) != version {
+        if computed_for != version {
+            computed_for = version;
             let statistics = {
                 let history = &node.replicated.read().history;
                 Statistics::of(&history.events, &history.standstills, Node::wall())

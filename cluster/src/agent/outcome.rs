@@ -9,7 +9,8 @@ use super::last_run;
 use super::snapshot::{Context, Snapshot};
 use crate::compat::STANDSTILLS_SINCE;
 use crate::detector::{Moment, ms, ms_between};
-use crate::history::{EventKind, HistoryEvent, Phases, Reason, StandstillCause, StandstillReport, whole_ms};
+use crate::downtime::promotion::Promotion;
+use crate::history::{EventKind, HistoryEvent, Phases, StandstillCause, StandstillReport};
 use crate::report::{PromotionOutcome, PromotionResult};
 use crate::state::{Command, State, Timing};
 use crate::transport::Report;
@@ -37,8 +38,13 @@ fn standstill(
     let mut by_end = BTreeMap::<_, Vec<_>>::new();
     for &(partition, epoch, for_ms) in stalls {
         let is_current = state.partitions.get(&partition).is_some_and(|entry| entry.epoch <= epoch);
-        let deposed_at = || state.history.successor(partition, epoch).map(|event| event.at.min(at));
-        let Some(until) = is_current.then_some(at).or_else(deposed_at) else { continue };
+        let until = if is_current {
+            at
+        } else if let Some(successor) = state.history.successor(partition, epoch) {
+            successor.at.min(at)
+        } else {
+            continue;
+        };
         let for_ms = for_ms.saturating_sub(at.ms_since(until));
         if for_ms >= Wait::OUTAGE_MS {
             by_end.entry(until).or_default().push((partition, for_ms));
@@ -56,42 +62,45 @@ fn promotion(known: &Snapshot, cx: &Context<'_>, outcome: PromotionOutcome, age:
     let Some((event, earlier)) = attempts.split_first() else {
         return vec![Command::Outcome { outcome, timing: None, at }];
     };
-    let unseen_end = |it: &HistoryEvent| last_run::unseen_end(known, cx, &it.from.as_ref()?.slot, it.from_incarnation);
-    let stop = attempts.iter().find_map(|it| unseen_end(it)).filter(|run| last_run::were_all_down(known, cx, run));
-    let Timing { mut phases_ms, mut total_ms } = timing(known, event, &outcome, cx.now.saturating_sub(age), at);
-    // The partition has been down since the first of several failovers, unless the standstill covers that time.
-    let first = earlier.iter().take_while(|it| it.kind == EventKind::Failover).last().unwrap_or(event);
-    let noted_end = unseen_end(first).filter(|_| !first.saw_the_end()).map(|run| run.until);
-    if stop.is_none() && (first.seq != event.seq || noted_end.is_some()) {
-        let since = noted_end.map_or(first.stopped_at(), |end| end.min(first.stopped_at()));
-        let earlier_ms = (Duration::from_millis(at.ms_since(since)).as_secs_f64() * 1000.0 - total_ms).max(0.0);
-        phases_ms.held += earlier_ms;
-        total_ms += earlier_ms;
+    let unseen_end = |attempt: &HistoryEvent| {
+        last_run::unseen_end(known, cx, &attempt.from.as_ref()?.slot, attempt.from_incarnation)
+    };
+    let last_run = attempts.iter().copied().find_map(unseen_end);
+    let full_stop = last_run.filter(|run| last_run::were_all_down(known, cx, run));
+    let first = earlier.iter().take_while(|attempt| attempt.kind == EventKind::Failover).last().unwrap_or(event);
+    let promotion = Promotion {
+        outcome: &outcome,
+        ended_at: at,
+        measured: timing(known, event, &outcome, cx.now.saturating_sub(age), at),
+        first,
+        last_run_until: if first.saw_the_end() { None } else { unseen_end(first).map(|run| run.until) },
+        all_down_since: full_stop.map(|run| run.until),
+        resumed_at: cx.state.history.resumed_at(partition),
+    };
+    let mut commands = Vec::new();
+    if outcome.result == PromotionResult::Ok
+        && let Some(for_ms) = promotion.standstill_ms()
+    {
+        let report = StandstillReport {
+            at,
+            cause: StandstillCause::NoProgress,
+            stop: full_stop.map(|run| run.stop),
+            partitions: vec![(partition, for_ms)],
+        };
+        commands.extend(note(cx.state, report));
     }
-    // A node may have lost Kafka before it became the active.
-    let resumed_at = cx.state.history.resumed_at(partition).filter(|it| first.reason == Reason::Stalled && *it < at);
-    if let Some(resumed_at) = resumed_at {
-        total_ms = total_ms.min(Duration::from_millis(at.ms_since(resumed_at)).as_secs_f64() * 1000.0);
-    }
-    // An active that is cut off from its peers keeps committing until it is fenced, and the clocks of two leaders may differ.
-    if let Some(since_commit_ms) = outcome.since_commit_ms {
-        total_ms = total_ms.min(since_commit_ms);
-    }
-    let timing = Some(Timing { phases_ms, total_ms: outcome.pause_ms.unwrap_or(total_ms) });
-    let stop = stop.filter(|_| outcome.result == PromotionResult::Ok).and_then(|run| {
-        let for_ms = at.ms_since(run.until).min(outcome.since_commit_ms.map_or(u64::MAX, whole_ms));
-        let partitions = vec![(partition, for_ms)];
-        note(cx.state, StandstillReport { at, cause: StandstillCause::NoProgress, stop: Some(run.stop), partitions })
-    });
-    stop.into_iter().chain([Command::Outcome { outcome, timing, at }]).collect()
+    commands.push(Command::Outcome { timing: Some(promotion.timing()), outcome, at });
+    commands
 }
 
 /// The command that records a standstill. There is none while an older program would drop it from its copy of the Raft log.
 fn note(state: &State, report: StandstillReport) -> Option<Command> {
     let is_supported = state.nodes.values().all(|it| it.format_level >= STANDSTILLS_SINCE);
+    if !is_supported || report.partitions.is_empty() {
+        return None;
+    }
     // No event has the number 0, so an older program ignores this note after a rollback.
-    let is_wanted = is_supported && !report.partitions.is_empty();
-    is_wanted.then(|| Command::Note { seq: 0, text: String::new(), incident: None, standstill: Some(report) })
+    Some(Command::Note { seq: 0, text: String::new(), incident: None, standstill: Some(report) })
 }
 
 /// The durations by this node's clock if it gave the order, otherwise by the wall clocks of both leaders.

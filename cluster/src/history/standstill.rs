@@ -6,7 +6,7 @@ use hotspare_types::{PartitionId, WallTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::downtime::{Downtime, Period, Uncounted};
+use super::counted::{CountedPeriods, Period, Uncounted};
 
 const STANDSTILLS_MAX: usize = 1_000;
 /// Reports with the same cause belong to one standstill unless this much time lies between them.
@@ -83,7 +83,7 @@ pub(crate) struct Standstills {
     /// The end of each partition's last downtime. Versions before format level 7 keep only this.
     counted_until: BTreeMap<PartitionId, WallTime>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    counted: BTreeMap<PartitionId, Downtime>,
+    counted: BTreeMap<PartitionId, CountedPeriods>,
 }
 
 impl Standstills {
@@ -94,7 +94,10 @@ impl Standstills {
     fn count(&mut self, partition: PartitionId, period: Period) -> Uncounted {
         let before = self.counted_until.get(&partition).copied();
         self.counted_until.insert(partition, before.map_or(period.until, |before| before.max(period.until)));
-        self.counted.entry(partition).or_insert_with(|| before.map(Downtime::before).unwrap_or_default()).count(period)
+        self.counted
+            .entry(partition)
+            .or_insert_with(|| before.map(CountedPeriods::before).unwrap_or_default())
+            .count(period)
     }
 
     /// The start of the oldest standstill, if older ones may have been dropped.

@@ -31,9 +31,9 @@ pub(super) struct Uncounted {
 
 /// The counted periods of one partition: disjoint, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Downtime(Vec<Period>);
+pub(super) struct CountedPeriods(Vec<Period>);
 
-impl Downtime {
+impl CountedPeriods {
     /// All time before `until` counts as counted.
     pub(super) fn before(until: WallTime) -> Self {
         Self(vec![Period::ending(until, KEPT_MS)])
@@ -67,7 +67,7 @@ mod tests {
     proptest! {
         #[test]
         fn each_millisecond_counts_once_in_any_order(periods in prop::collection::vec((0..200_i64, 0..40_u64), 0..PERIODS_MAX)) {
-            let (mut downtime, mut seen) = (Downtime::default(), std::collections::BTreeSet::new());
+            let (mut downtime, mut seen) = (CountedPeriods::default(), std::collections::BTreeSet::new());
             for (until, for_ms) in periods {
                 let period = Period::ending(WallTime(1_000 + until), for_ms);
                 let new: Vec<_> = (period.at.0..period.until.0).filter(|ms| seen.insert(*ms)).collect();

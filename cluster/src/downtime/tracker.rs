@@ -20,23 +20,23 @@ const SAMPLE_GAP_MAX: Duration = Duration::from_secs(1);
 
 /// What this node knows about a partition now.
 #[derive(Clone, Copy)]
-pub(super) struct Sample {
-    pub(super) partition: PartitionId,
-    pub(super) epoch: Epoch,
+pub(crate) struct Sample {
+    pub(crate) partition: PartitionId,
+    pub(crate) epoch: Epoch,
     /// Whether this node is the active.
-    pub(super) is_own: bool,
+    pub(crate) is_own: bool,
     /// Whether this node does not hear the active, which may be the fault of either.
-    pub(super) is_silent: bool,
+    pub(crate) is_silent: bool,
     /// If the partition is not working, a lower bound of the duration.
-    pub(super) downtime_ms: Option<u64>,
+    pub(crate) downtime_ms: Option<u64>,
 }
 
 /// Partitions that stood still until the same moment, each with its epoch and the duration in milliseconds.
 #[derive(Debug, PartialEq)]
-pub(super) struct Stalls {
-    pub(super) until: Moment,
-    pub(super) has_ended: bool,
-    pub(super) partitions: Vec<(PartitionId, Epoch, u64)>,
+pub(crate) struct Stalls {
+    pub(crate) until: Moment,
+    pub(crate) has_ended: bool,
+    pub(crate) partitions: Vec<(PartitionId, Epoch, u64)>,
 }
 
 #[derive(Clone, Copy)]
@@ -46,62 +46,124 @@ struct Stall {
 }
 
 #[derive(Default)]
-pub(super) struct Tracker {
+pub(crate) struct Tracker {
     stalls: BTreeMap<PartitionId, Stall>,
     last_samples: BTreeMap<PartitionId, Sample>,
     sampled_at: Moment,
     has_led: bool,
-    /// When this process last resumed from a pause. Its view of the other nodes is out of date then.
-    resumed_at: Option<Moment>,
+    /// After a pause of this process, its view of the other nodes is out of date until then.
+    settled_at: Moment,
     reported_at: Moment,
 }
 
 impl Tracker {
-    pub(super) fn observe(&mut self, samples: impl Iterator<Item = Sample>, leads: bool, now: Moment) -> Vec<Stalls> {
-        let before = std::mem::replace(&mut self.sampled_at, now);
-        let was_paused = now - before > SAMPLE_GAP_MAX;
-        self.resumed_at = was_paused.then_some(now).or(self.resumed_at.filter(|at| now - *at < SAMPLE_GAP_MAX));
-        let leads = leads && self.resumed_at.is_none();
-        let keeps_leading = std::mem::replace(&mut self.has_led, leads) && leads;
-        let is_due = leads && now - self.reported_at >= REPORT_EVERY;
-        let mut due = BTreeMap::<_, Vec<_>>::new();
-        let mut report = |stall: Option<Stall>, sample: Sample, has_ended: bool| {
-            let duration_min = if has_ended { OUTAGE_MIN } else { FIRST_REPORT_AFTER };
-            if let Some(Stall { since, seen_at }) = stall.filter(|it| it.seen_at - it.since >= duration_min) {
-                let stalls = due.entry((seen_at, has_ended)).or_default();
-                stalls.push((sample.partition, sample.epoch, ms(seen_at - since)));
-            }
-        };
+    pub(crate) fn observe(&mut self, samples: impl Iterator<Item = Sample>, leads: bool, now: Moment) -> Vec<Stalls> {
+        let round = self.begin_round(leads, now);
+        let mut reports = Reports::default();
         for sample in samples {
-            let partition = sample.partition;
-            let last = self.last_samples.insert(partition, sample).unwrap_or(Sample { is_own: false, ..sample });
-            if was_paused && last.is_own {
-                self.extend(partition, before, now);
+            if let Some(last) = self.last_samples.insert(sample.partition, sample) {
+                self.bridge(last, sample, &round, &mut reports);
             }
-            // Another leader has changed the active. This node may have heard of it late, so its timing ends here.
-            if !keeps_leading && (last.epoch != sample.epoch || last.is_own && !sample.is_own) {
-                report(self.stalls.remove(&partition).filter(|_| last.is_own), last, true);
-            }
-            match sample.downtime_ms {
-                Some(_) if sample.is_silent && !leads => {}
-                Some(for_ms) => {
-                    let stall = self.extend(partition, now.saturating_sub(Duration::from_millis(for_ms)), now);
-                    report(Some(stall).filter(|_| is_due), sample, false);
-                }
-                None => report(self.stalls.remove(&partition).filter(|_| leads || sample.is_own), sample, true),
-            }
+            self.track(sample, &round, &mut reports);
         }
-        if due.keys().any(|(_, has_ended)| !has_ended) {
+        let reports = Vec::from_iter(reports.0.into_values());
+        if reports.iter().any(|stalls| !stalls.has_ended) {
             self.reported_at = now;
         }
-        due.into_iter().map(|((until, has_ended), partitions)| Stalls { until, has_ended, partitions }).collect()
+        reports
+    }
+
+    fn begin_round(&mut self, leads: bool, now: Moment) -> Round {
+        let mut paused_since = None;
+        if now - self.sampled_at > SAMPLE_GAP_MAX {
+            paused_since = Some(self.sampled_at);
+            self.settled_at = now + SAMPLE_GAP_MAX;
+        }
+        let leads = leads && now >= self.settled_at;
+        let keeps_leading = leads && self.has_led;
+        self.sampled_at = now;
+        self.has_led = leads;
+        Round { now, paused_since, leads, keeps_leading }
+    }
+
+    /// Accounts for what has happened between two samples of a partition.
+    fn bridge(&mut self, last: Sample, sample: Sample, round: &Round, reports: &mut Reports) {
+        if last.is_own
+            && let Some(since) = round.paused_since
+        {
+            self.extend(sample.partition, since, round.now);
+        }
+        let has_new_active = last.epoch != sample.epoch || (last.is_own && !sample.is_own);
+        if has_new_active && !round.keeps_leading {
+            // Another leader has changed the active. This node may have heard of it late, so its timing ends here.
+            let Some(stall) = self.stalls.remove(&sample.partition) else { return };
+            if last.is_own {
+                reports.add_ended(stall, last);
+            }
+        }
+    }
+
+    fn track(&mut self, sample: Sample, round: &Round, reports: &mut Reports) {
+        match sample.downtime_ms {
+            Some(_) if sample.is_silent && !round.leads => {}
+            Some(for_ms) => {
+                let since = round.now.saturating_sub(Duration::from_millis(for_ms));
+                let stall = self.extend(sample.partition, since, round.now);
+                if round.leads && round.now - self.reported_at >= REPORT_EVERY {
+                    reports.add_ongoing(stall, sample);
+                }
+            }
+            None => {
+                let Some(stall) = self.stalls.remove(&sample.partition) else { return };
+                if round.leads || sample.is_own {
+                    reports.add_ended(stall, sample);
+                }
+            }
+        }
     }
 
     fn extend(&mut self, partition: PartitionId, since: Moment, now: Moment) -> Stall {
-        let known = self.stalls.get(&partition).filter(|it| since.saturating_sub(it.seen_at) <= SAMPLE_GAP_MAX);
-        let stall = Stall { since: known.map_or(since, |it| it.since.min(since)), seen_at: now };
+        let mut stall = Stall { since, seen_at: now };
+        if let Some(known) = self.stalls.get(&partition)
+            && since <= known.seen_at + SAMPLE_GAP_MAX
+        {
+            stall.since = since.min(known.since);
+        }
         self.stalls.insert(partition, stall);
         stall
+    }
+}
+
+/// What the samples of one moment have in common.
+struct Round {
+    now: Moment,
+    /// Set if this process has just resumed from a pause.
+    paused_since: Option<Moment>,
+    leads: bool,
+    /// Whether it also led in the last round.
+    keeps_leading: bool,
+}
+
+#[derive(Default)]
+struct Reports(BTreeMap<(Moment, bool), Stalls>);
+
+impl Reports {
+    fn add_ongoing(&mut self, stall: Stall, sample: Sample) {
+        if stall.seen_at - stall.since >= FIRST_REPORT_AFTER {
+            self.add(stall, sample, false);
+        }
+    }
+
+    fn add_ended(&mut self, stall: Stall, sample: Sample) {
+        if stall.seen_at - stall.since >= OUTAGE_MIN {
+            self.add(stall, sample, true);
+        }
+    }
+
+    fn add(&mut self, stall: Stall, sample: Sample, has_ended: bool) {
+        let until = stall.seen_at;
+        let stalls = self.0.entry((until, has_ended)).or_insert(Stalls { until, has_ended, partitions: Vec::new() });
+        stalls.partitions.push((sample.partition, sample.epoch, ms(until - stall.since)));
     }
 }
 
