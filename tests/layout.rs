@@ -84,6 +84,15 @@ fn the_windows_crate_and_its_tests_need_neither_tokio_nor_a_c_library() {
 }
 
 #[test]
+fn an_installed_program_has_neither_the_simulation_nor_its_deliberate_bugs() {
+    let has_simulation = |edges| {
+        cargo(&format!("tree --package hotspare --all-features --edges {edges} --format {{f}}")).contains("simulation")
+    };
+    assert!(has_simulation("normal,dev"));
+    assert!(!has_simulation("normal"));
+}
+
+#[test]
 fn no_folder_has_an_import_cycle() {
     for (name, source) in crates() {
         let module = |file: &PathBuf| {

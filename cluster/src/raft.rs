@@ -196,7 +196,7 @@ impl Group {
 
     /// Starts a write that proves the disk, if it has been idle. The status shows the result.
     pub(crate) fn probe_disk(&self) {
-        fail::fail_point!("disk_not_probed", |_| ());
+        hotspare_system::deliberate_bug!("disk_not_probed", return);
         if let Some(file) = self.file.upgrade() {
             file.probe();
         }

@@ -134,11 +134,6 @@ impl<M: StateMachine> Checkpointer<M> {
                 || new_records >= records_max)
     }
 
-    /// A deliberate bug that the simulation must detect: with the failpoint armed, checkpoints uncommitted state.
-    pub(super) fn take_uncommitted(&mut self, replica: &Replica<M>) {
-        fail::fail_point!("checkpoint_before_commit", |_| self.take_if_due(replica, || false));
-    }
-
     fn take(
         &mut self,
         replica: &Replica<M>,

@@ -40,7 +40,10 @@ impl CountedPeriods {
     }
 
     pub(super) fn count(&mut self, period: Period) -> Uncounted {
-        fail::fail_point!("downtime_counted_twice", |_| Uncounted { at: period.at, ms: period.shared_ms(period) });
+        hotspare_system::deliberate_bug!(
+            "downtime_counted_twice",
+            return Uncounted { at: period.at, ms: period.shared_ms(period) }
+        );
         let counted = &mut self.0;
         let mut uncounted = Uncounted { at: period.at, ms: period.until.ms_since(period.at) };
         let mut merged = period;

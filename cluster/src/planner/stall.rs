@@ -108,7 +108,7 @@ impl Active<'_> {
 
     /// The active's wait for Kafka and its own part of that wait, if it is longer than a leader change.
     fn long_wait(&self) -> Option<(Wait, Duration)> {
-        fail::fail_point!("stall_ignored", |_| None);
+        hotspare_system::deliberate_bug!("stall_ignored", return None);
         let wait = self.report.replica(self.partition)?.wait()?;
         let waited = self.without_pause(wait.own_ms);
         let is_for_kafka = wait.on.depends_on_node() || wait.on == WaitingOn::Refused;

@@ -184,7 +184,7 @@ fn antiflap(
 }
 
 fn is_proved(trigger: &Trigger) -> bool {
-    fail::fail_point!("proof_ignored", |_| false);
+    hotspare_system::deliberate_bug!("proof_ignored", return false);
     trigger.proved
 }
 

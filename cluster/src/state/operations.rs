@@ -517,9 +517,9 @@ impl State {
         self.operations.finish_completed(at);
     }
 
-    /// Like [`State::paused`], but with a failpoint that lets tests ignore the pause.
+    /// Like [`State::paused`], for the planner.
     pub(crate) fn blocking_pause(&self, partition: Option<PartitionId>, now: WallTime) -> Option<&Pause> {
-        fail::fail_point!("pause_forgotten", |_| None);
+        hotspare_system::deliberate_bug!("pause_forgotten", return None);
         self.paused(partition, now)
     }
 

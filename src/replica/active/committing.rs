@@ -122,7 +122,10 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.await_commit().await?;
         // Commit synchronously if a checkpoint is due, because a checkpoint must not include the next batch.
         let takes_checkpoint = self.tenure.takes_checkpoints() && self.owned.checkpoints.is_due(&self.owned.replica);
-        self.owned.checkpoints.take_uncommitted(&self.owned.replica);
+        hotspare_system::deliberate_bug!(
+            "checkpoint_before_commit",
+            self.owned.checkpoints.take_if_due(&self.owned.replica, || false)
+        );
         let writer = self.writer.take().expect("the last commit has returned the writer");
         let partition = self.tenure.partition;
         let epoch = self.tenure.epoch();

@@ -151,10 +151,9 @@ impl<M: StateMachine> Replica<M> {
     pub fn stand_by(&mut self) {
         self.is_digest_equal = true;
         let phase = std::mem::replace(&mut self.phase, Phase::CatchingUp);
-        // A deliberate bug that the simulation must detect.
-        fail::fail_point!("stand_by_without_undo", |_| ());
+        hotspare_system::deliberate_bug!("stand_by_without_undo", return);
         if phase == Phase::InFlight {
-            fail::fail_point!("stand_by_without_taking_back", |_| self.state.roll_back());
+            hotspare_system::deliberate_bug!("stand_by_without_taking_back", return self.state.roll_back());
             self.state.unseal();
         } else {
             self.state.roll_back();
