@@ -1,4 +1,4 @@
-{{- /* The files are copies of deploy/prometheus and deploy/grafana. What looks like a template in them is for Prometheus and Grafana. */}}
+{{- /* deploy/prometheus and deploy/grafana link to these files. What looks like a template in them is for Prometheus and Grafana. */}}
 {{- $runbooks := .Values.prometheusRule.runbookUrl | default (printf "%s://localhost:7401/runbooks" (include "hotspare.scheme" .)) }}
 {{- if .Values.prometheusRule.enabled }}
 apiVersion: monitoring.coreos.com/v1
