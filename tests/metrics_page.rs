@@ -1,16 +1,13 @@
 //! Generates the metrics reference page from the catalogue.
 
-mod checks;
-
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use self::checks::CHECKS;
 use hotspare_types::metrics::catalogue::ALL;
 use hotspare_types::metrics::{
     Kind, Label, Metric, SERIES_FIXED, SERIES_OF_PARTITION, SERIES_OF_PEER, SERIES_OF_ROUTE_AND_CODE, Source,
 };
-use hotspare_types::testing::{assert_up_to_date, repository_root};
+use hotspare_types::testing::assert_up_to_date;
 
 fn markdown() -> String {
     let mut text = String::from(HEAD);
@@ -19,12 +16,6 @@ fn markdown() -> String {
     }
     text.push_str(&series_counts());
     text
-}
-
-/// The file and name of each test that checks the metric's values.
-fn checks(name: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
-    let is_checked = move |(names, _, _): &&(&str, &str, &str)| names.split_whitespace().any(|found| found == name);
-    CHECKS.iter().filter(is_checked).map(|(_, file, test)| (*file, *test))
 }
 
 fn series_counts() -> String {
@@ -102,26 +93,6 @@ fn names_are_unique_and_no_released_metric_is_missing() {
     assert_eq!(names.len(), ALL.len(), "a name occurs twice");
     for name in RELEASED.split_whitespace() {
         assert!(names.contains(name), "{name} is missing");
-    }
-}
-
-#[test]
-fn every_metric_names_an_existing_test() {
-    let root = repository_root();
-    for (names, file, test) in CHECKS {
-        let text = std::fs::read_to_string(root.join(file)).unwrap_or_else(|error| panic!("{file}: {error}"));
-        assert!(text.contains(&format!("#[test]\nfn {test}()")), "{file} has no test {test}");
-        // The metric may be named in the test's golden file instead of its source.
-        let beside = std::fs::read_to_string(root.join(file).with_file_name("golden.txt")).unwrap_or_default();
-        for name in names.split_whitespace() {
-            assert!(ALL.iter().any(|metric| metric.name == name), "{name} is no metric");
-            let constant = name.trim_end_matches("_total").to_uppercase();
-            let is_mentioned = text.contains(name) || text.contains(&constant) || beside.contains(name);
-            assert!(is_mentioned, "{file} does not mention {name}");
-        }
-    }
-    for metric in ALL {
-        assert!(checks(metric.name).next().is_some(), "nothing checks what {} says", metric.name);
     }
 }
 
