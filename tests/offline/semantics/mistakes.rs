@@ -214,7 +214,7 @@ fn a_table_is_read_with_expressions_and_time_formats() {
 
 #[test]
 fn the_rules_of_the_guide_get_no_warning_and_do_not_fail() {
-    let rows = include_str!("../../docs/guide/alarms.md").lines().filter(|line| line.starts_with("| a "));
+    let rows = include_str!("../../../docs/guide/alarms.md").lines().filter(|line| line.starts_with("| a "));
     let rules: Vec<_> = rows.filter_map(|row| row.split('`').nth(1)).collect();
     assert_eq!(rules.len(), 5);
     let payload = r#"{"device_id":"m","ts":TS,"value":20,"limit":"5"}"#;
