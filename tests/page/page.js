@@ -1,4 +1,4 @@
-// The status page, used as people use it. `tests/page.rs` starts the cluster, names it in the environment, and kills nodes
+// The status page, used as people use it. `tests/process/page.rs` starts the cluster, names it in the environment, and kills nodes
 // when a line here asks for it:
 //
 //   PAGES     addresses of the nodes hotspare-0, hotspare-1, …

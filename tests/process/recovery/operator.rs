@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 
 use super::WITHIN;
 
-pub const RUNBOOKS: &str = include_str!("../../docs/operate/runbooks.md");
-pub const BACKUP: &str = include_str!("../../docs/operate/backup-and-migration.md");
+pub const RUNBOOKS: &str = include_str!("../../../docs/operate/runbooks.md");
+pub const BACKUP: &str = include_str!("../../../docs/operate/backup-and-migration.md");
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef01234567";
 const DEVICES: i64 = 10;

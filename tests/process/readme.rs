@@ -12,8 +12,8 @@ use hotspare_harness::records::Rec;
 use hotspare_harness::{WITHIN, skip, tail_of, wait_until_or_explain};
 use rustix::process::{Pid, Signal, kill_process_group};
 
-const README: &str = include_str!("../README.md");
-const GUIDE: &str = include_str!("../docs/guide/getting-started.md");
+const README: &str = include_str!("../../README.md");
+const GUIDE: &str = include_str!("../../docs/guide/getting-started.md");
 
 /// The code blocks of a language, in their order.
 fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {

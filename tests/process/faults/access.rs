@@ -69,7 +69,7 @@ fn allow(broker: &Broker, user: &str, words: &str) {
 
 /// Grants the ACLs that the manual lists under this shell function.
 fn grant(cluster: &TestCluster<'_>, user: &str, function: &str) {
-    let manual = include_str!("../../docs/operate/kafka.md");
+    let manual = include_str!("../../../docs/operate/kafka.md");
     let lines = manual.lines().filter_map(|line| line.strip_prefix(function)?.strip_prefix(" --"));
     let mut granted = 0;
     for line in lines {

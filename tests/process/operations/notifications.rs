@@ -111,7 +111,7 @@ fn the_upgrade_pages_nobody() {
 
 #[test]
 fn the_guides_route_notifies_by_severity_and_site_until_the_cluster_is_retired() {
-    let guide = include_str!("../../docs/guide/alarms.md");
+    let guide = include_str!("../../../docs/guide/alarms.md");
     let route = guide.split("```").find_map(|block| block.strip_prefix("yaml\n")).expect("the guide has a route");
     let Some(mut alertmanager) = Alertmanager::with_route("127.0.0.1", &route.replace("30s", "5s")) else { return };
     alertmanager.stop();

@@ -318,7 +318,7 @@ fn assert_metrics_are_listed(cluster: &TestCluster<'_>) {
             Vec::from_iter(page.lines().filter_map(|line| line.strip_prefix("# TYPE hotspare_")?.split(' ').next()));
         assert!(!names.is_empty(), "{page}");
         for name in names {
-            let is_listed = include_str!("offline/metrics_page/released.txt").lines().any(|line| line == name);
+            let is_listed = include_str!("../offline/metrics_page/released.txt").lines().any(|line| line == name);
             assert!(is_listed, "{name} is not listed; run tests/releases --metrics");
         }
     }

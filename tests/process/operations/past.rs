@@ -149,7 +149,7 @@ outputs = [line['output'] for line in map(json.loads, sys.argv[2].splitlines()) 
 db.executemany('INSERT INTO windows VALUES (:device, :metric, :window_start_ms, :final, :site, :increase)', outputs)
 print(json.dumps(db.execute(sys.argv[1]).fetchall()))";
     let (_, section) =
-        include_str!("../../docs/guide/database-sinks.md").split_once("## Totals by site").expect("a section");
+        include_str!("../../../docs/guide/database-sinks.md").split_once("## Totals by site").expect("a section");
     let block = |language| section.split("```").find_map(|block| block.strip_prefix(language)).expect("a block");
     let folder = tempfile::tempdir().expect("a folder");
     let meters = [("a", "north", 29_000, 4), ("b", "north", 10, 6), ("c", "south", 500, 3)];
