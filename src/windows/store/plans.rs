@@ -42,8 +42,10 @@ impl Store {
         if request.expected_hash.as_ref().is_some_and(|hash| *hash != format!("{:016x}", current.settings_hash())) {
             return Err("the settings were changed since they were compared: run hotspare config diff again".to_owned());
         }
-        let input = current.input_of(self.partition()).filter(|_| wanted.has_several_topics());
-        let wanted = input.map_or(Ok(Arc::clone(&wanted)), |input| wanted.for_input(&input))?;
+        let wanted = match current.input_of(self.partition()) {
+            Some(input) if wanted.has_several_topics() => wanted.for_input(&input)?,
+            _ => wanted,
+        };
         let next = current.changed(&wanted, self.change_for(&wanted, offset, now_ms)?);
         let next = Arc::new(next.map_err(|error| error.to_string())?);
         if next.needs_newer_program(current) && !allows_upgrade {

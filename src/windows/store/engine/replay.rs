@@ -25,7 +25,7 @@ const SLICE_MAX: usize = 1_000;
 /// What only the active knows of a replay.
 #[derive(Debug, Default)]
 pub(super) struct Replay {
-    /// By destination.
+    /// Indexed by [`Destination`].
     stages: [Option<ReplayStage>; 3],
     review: alarms::Review,
 }
@@ -147,7 +147,10 @@ impl Engine {
     /// Removes from the batch what is already published, and does one slice of the work that the notes need.
     pub(super) fn deduplicate(&mut self, semantics: &Semantics, outputs: &mut Records) {
         for (destination, stage) in Destination::ALL.into_iter().zip(self.replay.stages) {
-            let Some(stage) = stage.filter(|_| self.notes.has_any(destination)) else { continue };
+            let Some(stage) = stage else { continue };
+            if !self.notes.has_any(destination) {
+                continue;
+            }
             match destination {
                 Destination::Alarms => self.deduplicate_events(semantics, stage),
                 _ if stage == ReplayStage::Void => {}
