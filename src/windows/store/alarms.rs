@@ -222,13 +222,21 @@ impl AlarmRunner<'_> {
     fn hear(&mut self, heard: &Heard<'_>, outcome: Outcome) {
         let semantics = self.semantics;
         let Reading { device, metric, .. } = *heard.reading;
-        let is_known = || self.state.subjects.last_device(device).is_some_and(|subject| subject.has_heard(heard));
-        if semantics.alarms().has_rule_for(None) && !(semantics.has(Switch::ClockSteps) && is_known()) {
+
+        if semantics.alarms().has_rule_for(None) && !(semantics.has(Switch::ClockSteps) && self.has_heard_device(heard))
+        {
             self.hear_subject(SubjectKey { device, metric: None }, heard, outcome);
         }
         if !heard.is_missing && semantics.alarms().has_rule_for(Some(metric)) {
             self.hear_subject(SubjectKey { device, metric: Some(metric) }, heard, outcome);
         }
+    }
+
+    /// Whether hearing the reading would leave its device exactly as it is. A false result costs only time.
+    #[inline(always)]
+    fn has_heard_device(&self, heard: &Heard<'_>) -> bool {
+        let subject = self.state.subjects.last_device(heard.reading.device);
+        subject.is_some_and(|subject| subject.has_heard(heard) && subject.settings_changes == self.settings_changes())
     }
 
     fn count_ignored(&mut self, metric: Option<&str>) {

@@ -188,6 +188,21 @@ fn timers_go_first_once_they_have_been_overdue_for_five_minutes() {
     assert_eq!(waits, [false, false, true]);
 }
 
+#[test]
+fn the_state_of_a_device_does_not_depend_on_which_device_was_looked_up_last() {
+    let digests = [["d0", "d1"], ["d1", "d0"]].map(|devices| {
+        let mut partition = fleet(0, OFFLINE);
+        for device in devices {
+            partition.read(&record(device, BASE_MS, "1", BASE_MS), true, BASE_MS);
+        }
+        partition.change(&fleet_settings(&OFFLINE.replace("offline", "gone")));
+        partition.catch_up();
+        partition.read(&record("d1", BASE_MS, "1", BASE_MS), true, BASE_MS);
+        partition.commit().progress.digest
+    });
+    assert_eq!(digests[0], digests[1]);
+}
+
 prop_compose! {
     fn settings()(
         input in subsequence(vec![
