@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::path::Path;
 
-use proptest::test_runner::{Config, FileFailurePersistence};
+use proptest::test_runner::{Config, FileFailurePersistence, RngSeed};
 
 #[must_use]
 pub fn repository_root() -> &'static Path {
@@ -37,7 +37,10 @@ pub fn budget<T>(usual: T, long: T) -> T {
 }
 
 /// Runs this many cases, and keeps the seeds of failures in `FILE.regressions` beside the test's `FILE.rs`.
+///
+/// The cases are the same in each run, except in `tests/run long`. `PROPTEST_RNG_SEED` and `PROPTEST_CASES` draw others.
 #[must_use]
 pub fn cases(cases: u32) -> Config {
-    Config { cases, ..Config::with_failure_persistence(FileFailurePersistence::WithSource("regressions")) }
+    let rng_seed = budget(RngSeed::Fixed(1), RngSeed::Random);
+    Config { cases, rng_seed, ..Config::with_failure_persistence(FileFailurePersistence::WithSource("regressions")) }
 }

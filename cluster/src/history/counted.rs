@@ -68,6 +68,7 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn each_millisecond_counts_once_in_any_order(periods in prop::collection::vec((0..200_i64, 0..40_u64), 0..PERIODS_MAX)) {
             let (mut downtime, mut seen) = (CountedPeriods::default(), std::collections::BTreeSet::new());

@@ -200,6 +200,7 @@ fn only_the_evaluator_compares_equal_doubles() {
 }
 
 proptest! {
+    #![proptest_config(hotspare_types::testing::cases(256))]
     #[test]
     fn results_equal_those_of_the_crate(text in proptest::strategy::Union::new(typed(3))) {
         if let Some(wanted) = result_of_crate(&text) {
