@@ -1,6 +1,7 @@
 //! Reports from the data plane to the control plane.
 
 use hotspare_types::delivery::DeliveryReport;
+use hotspare_types::device_table::TableReport;
 use hotspare_types::{
     CheckpointChunk, ChunkRequest, Epoch, IncidentReport, InputPartition, NodeId, Offset, PartitionId, Problem,
     ProblemReport, PromotionPhases, ReplicaReport,
@@ -119,6 +120,9 @@ pub struct NodeReport {
     /// One report for each configured receiver of alarms.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub delivery: Vec<DeliveryReport>,
+    /// The node's copy of the device table. Only one node reports counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub devices: Option<TableReport>,
     /// Problems that do not stop the node, such as a slow disk or a limit that is nearly reached.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<ProblemReport>,

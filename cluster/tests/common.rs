@@ -228,6 +228,7 @@ fn replica(partition: PartitionId, role: Role, epoch: Epoch) -> ReplicaReport {
         next_input: None,
         readings_per_s: 0,
         keys_added: None,
+        devices_version: None,
         open_alarms: None,
         problem: None,
         problem_code: None,

@@ -4,6 +4,7 @@
 //! changes nothing. The operator confirms the plan, and then it is executed.
 
 mod changelog;
+mod devices;
 mod export;
 mod fingerprint;
 mod import;
@@ -46,7 +47,7 @@ pub enum BackupError {
     Topics(#[from] TopicsError),
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),
-    /// The manifest cannot be written.
+    /// The manifest or the device table cannot be written.
     #[error("cannot write {0:?}: {1}")]
     Io(PathBuf, io::Error),
     /// The changelog was written only in part.

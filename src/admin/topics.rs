@@ -9,7 +9,7 @@ mod error;
 use std::collections::BTreeSet;
 use std::fmt;
 
-pub use admin::{CreatedTopic, RepairPlan, TopicsReport, create, ensure, plan_repair, repair};
+pub use admin::{CreatedTopic, RepairPlan, TopicsReport, create, create_device_topic, ensure, plan_repair, repair};
 pub use error::TopicsError;
 use hotspare_config::Config;
 use hotspare_config::sections::TopicsSection;
@@ -24,6 +24,7 @@ pub enum Role {
     Output,
     DeadLetters,
     Alarms,
+    Devices,
 }
 
 impl fmt::Display for Role {
@@ -34,6 +35,7 @@ impl fmt::Display for Role {
             Role::Output => "output topic",
             Role::DeadLetters => "dead-letter topic",
             Role::Alarms => "alarm topic",
+            Role::Devices => "device topic",
         })
     }
 }
@@ -181,7 +183,21 @@ fn wanted_with(
         ours(Role::DeadLetters, topics.dead_letters(), plain_settings(topics)),
     ]);
     all.extend(settings.has_alarm_rules().then(|| ours(Role::Alarms, &topics.alarms, plain_settings(topics))));
+    all.extend(settings.devices().map(|_| device_topic(topics)));
     all
+}
+
+/// No problem of this topic is fatal, because the nodes have copies of the table.
+fn device_topic(topics: &TopicsSection) -> TopicSpec {
+    let mut settings = changelog_settings(topics);
+    settings.iter_mut().for_each(|setting| setting.severity = Severity::Warning);
+    TopicSpec {
+        role: Role::Devices,
+        name: topics.devices.clone(),
+        partitions: Some(1),
+        replication_factor: Some(topics.replication_factor),
+        settings,
+    }
 }
 
 fn setting(name: &'static str, value: impl ToString, rule: Comparison, severity: Severity) -> SettingSpec {
@@ -253,7 +269,7 @@ fn missing(config: &Config, wanted: &TopicSpec) -> TopicProblem {
         value: "no".to_owned(),
         wanted: "yes".to_owned(),
         rule: Comparison::Equal,
-        severity: if is_one_of_several { Severity::Warning } else { Severity::Fatal },
+        severity: if is_one_of_several || wanted.role == Role::Devices { Severity::Warning } else { Severity::Fatal },
         repair,
     }
 }

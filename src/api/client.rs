@@ -15,7 +15,8 @@ use crate::openapi::CLUSTER_HEADER;
 use crate::responses::{ErrorDoc, WindowsDoc};
 
 pub const RETRY_DELAY: Duration = Duration::from_millis(200);
-const RESPONSE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// The largest response is an export of the device table.
+const RESPONSE_BYTES_MAX: u64 = 2 * hotspare_types::device_table::TABLE_BYTES_MAX as u64;
 /// The maximum length quoted from an error response whose body is not `application/problem+json`.
 const SHOWN_CHARS_MAX: usize = 200;
 
@@ -138,6 +139,7 @@ pub struct Client {
 enum Method<'a> {
     Get,
     Post { body: &'a str, request_id: &'a str },
+    PostCsv(&'a [u8]),
 }
 
 impl Client {
@@ -208,6 +210,10 @@ impl Client {
         self.try_nodes(path, Method::Post { body, request_id })
     }
 
+    pub fn post_csv(&self, path: &str, body: &[u8]) -> Result<Reply, ClientError> {
+        self.try_nodes(path, Method::PostCsv(body))
+    }
+
     fn token(&self) -> Result<Option<String>, ClientError> {
         let Some(path) = &self.token_file else { return Ok(None) };
         let text = text_file::read(path).map_err(|error| ClientError::Token { path: path.clone(), error })?;
@@ -258,20 +264,21 @@ impl Client {
         let silent = |error: ureq::Error| Failure::NoResponse(error.to_string());
         let url = format!("{base}{path}");
         let bearer = token.map(|token| format!("Bearer {token}"));
+        let post = |content_type| {
+            let post = agent.post(&url).header("content-type", content_type);
+            let post = self.cluster.iter().fold(post, |post, name| post.header(CLUSTER_HEADER, name));
+            bearer.iter().fold(post, |post, bearer| post.header("authorization", bearer))
+        };
         let response = match method {
             Method::Get => match bearer {
                 Some(bearer) => agent.get(url).header("authorization", bearer).call(),
                 None => agent.get(url).call(),
             },
             Method::Post { body, request_id } => {
-                let post = agent.post(url).header("content-type", "application/json");
-                let post = post.header("idempotency-key", request_id);
-                let post = self.cluster.iter().fold(post, |post, name| post.header(CLUSTER_HEADER, name));
-                match bearer {
-                    Some(bearer) => post.header("authorization", bearer).send(body),
-                    None => post.send(body),
-                }
+                post("application/json").header("idempotency-key", request_id).send(body)
             }
+            // A node refuses a wrong token before it reads the file.
+            Method::PostCsv(body) => post("text/csv").header("expect", "100-continue").send(body),
         };
         let mut response = response.map_err(silent)?;
         let status = response.status().as_u16();

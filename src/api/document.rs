@@ -93,6 +93,9 @@ pub struct StatusDoc {
     /// The receivers of alarms, each with the worst that any node reports.
     #[serde(default)]
     pub delivery: Vec<DeliveryReport>,
+    /// Absent without a device table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub devices: Option<crate::devices::DevicesDoc>,
     /// The partitions that are not known to process their input. Their windows and alarms may be out of date.
     #[serde(default)]
     pub outdated_partitions: Vec<PartitionId>,

@@ -54,6 +54,7 @@ fn report(partition: u32, role: Role, applied: i64, lso: i64) -> ReplicaReport {
         next_input: None,
         readings_per_s: 0,
         keys_added: None,
+        devices_version: None,
         open_alarms: None,
         problem: None,
         problem_code: None,

@@ -1,6 +1,7 @@
 //! The HTTP API: the request and response types that the server and its clients share.
 
 pub mod client;
+pub mod devices;
 pub mod document;
 mod exit;
 #[cfg(any(test, feature = "testing"))]

@@ -1,10 +1,12 @@
 //! The OpenAPI 3.1 document. Its schemas and POST routes are generated from the Rust types.
 
 use hotspare_cluster::{Operation, Preflight};
+use hotspare_types::device_table::ChangeResult;
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
+use crate::devices::{self, DeviceList, RowDoc, SetCells};
 use crate::document::{PartitionDoc, StatusDoc};
 use crate::operations::{AcceptedResponse, Inject, InjectResponse, Join, JoinResponse, ROUTES, Route, TokenRole};
 use crate::request::inline_schema;
@@ -58,6 +60,17 @@ pub const RECORDS: &[Parameter] = &[
     ("wait", "string", "Wait up to this long for the first record, such as `5s`."),
 ];
 
+pub const EXPORT: &[Parameter] = &[("version", "integer", "Default: the newest.")];
+pub const ROW: &[Parameter] = &[("device", "string", "The name of the device. Required.")];
+pub const DEVICE_LIST: &[Parameter] = &[("limit", "integer", "At most this many names. Default: all.")];
+pub const APPLY_FILE: &[Parameter] = &[
+    ("remove", "integer", "Remove the rows that the file lacks. This must be their number."),
+    ("dry_run", "boolean", "Only say what would change."),
+    ("now", "boolean", "Also apply the change to input that is waiting."),
+    ("reason", "string", "Recorded in the history."),
+];
+pub const SET_CELLS: &[Parameter] = APPLY_FILE.split_at(1).1;
+
 /// The header with which a changing request names its cluster.
 pub const CLUSTER_HEADER: &str = "Hotspare-Cluster";
 const PREFLIGHT_PATH: &str = "/v1/preflight/{action}";
@@ -90,6 +103,10 @@ fn get_routes(schemas: &mut SchemaGenerator) -> Vec<(&'static str, &'static [Par
         ("/v1/alarms", ALARMS, content::<AlarmsDoc>(schemas), "The open alarms of the cluster."),
         ("/v1/outputs", RECORDS, content::<RecordsDoc>(schemas), "A long poll of the published windows."),
         ("/v1/alarm-events", RECORDS, content::<RecordsDoc>(schemas), "A long poll of the alarm events."),
+        (devices::TABLE_PATH, EXPORT, media("text/csv"), "The device table."),
+        (devices::ROW_PATH, ROW, content::<RowDoc>(schemas), "One row of the device table."),
+        (devices::MISSING_PATH, DEVICE_LIST, content::<DeviceList>(schemas), "Listed devices that have not reported."),
+        (devices::UNLISTED_PATH, DEVICE_LIST, content::<DeviceList>(schemas), "Reporting devices without a row."),
         ("/v1/operations", &[], content::<OperationList>(schemas), "Recent operations, newest first."),
         ("/v1/operations/{id}", WAIT, content::<Operation>(schemas), "One operation."),
         ("/v1/can-stop/{slot}", &[], content::<CanStopDoc>(schemas), "Whether these comma-separated nodes can stop."),
@@ -126,6 +143,16 @@ fn post(role: TokenRole, body: &Value, content: &Value) -> Value {
     })
 }
 
+fn post_devices(query: &[Parameter], body: &Value, summary: &str, schemas: &mut SchemaGenerator) -> Value {
+    let mut post = get("", query, &content::<ChangeResult>(schemas), summary);
+    post["security"] = json!([{"token": [devices::ROLE.to_string()]}]);
+    post["requestBody"] = json!({"required": true, "content": body});
+    if let Some(parameters) = post["parameters"].as_array_mut() {
+        parameters.push(json!({"$ref": "#/components/parameters/Cluster"}));
+    }
+    post
+}
+
 fn post_operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
     let mut body = (route.body_schema)();
     body["description"] = (route.schema)()["description"].take();
@@ -155,6 +182,10 @@ pub fn document() -> Value {
     }
     paths[Inject::PATH]["post"] = post(Inject::ROLE, &inline_schema::<Inject>(), &content::<InjectResponse>(schemas));
     paths[Join::PATH]["post"] = post(Join::ROLE, &inline_schema::<Join>(), &content::<JoinResponse>(schemas));
+    paths[devices::TABLE_PATH]["post"] =
+        post_devices(APPLY_FILE, &json!({"text/csv": {}}), "Applies a file of devices.", schemas);
+    paths[devices::ROW_PATH]["post"] =
+        post_devices(SET_CELLS, &content::<SetCells>(schemas), "Changes one row of the device table.", schemas);
     let error = json!({"application/problem+json": {"schema": schemas.subschema_for::<ErrorDoc>()}});
     json!({
         "openapi": "3.1.0",

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use hotspare_cluster::{HistoryEvent, Incident, Operation, Outage, PartitionPreflight, Standstill};
+use hotspare_types::device_table::TableChange;
 use hotspare_types::{Epoch, Offset, PartitionId, Role, Slot};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -78,6 +79,9 @@ pub struct HistoryDoc<E = HistoryEvent> {
     /// The changes of settings, partitions and the format level; empty on all pages but the first.
     #[serde(default)]
     pub operations: Vec<Operation>,
+    /// The changes of the device table, which count as operations; empty on all pages but the first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub device_changes: Vec<TableChange>,
 }
 
 /// A failover, a switchover or the first promotion of a partition.

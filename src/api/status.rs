@@ -1,6 +1,7 @@
 //! Computes the status document as a pure function of a snapshot.
 
 mod delivery;
+mod devices;
 mod kafka;
 pub mod prediction;
 mod readings;
@@ -54,9 +55,7 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         view.partitions.iter().map(|partition| partition_doc(partition, snapshot)).collect();
     let mut last_outages: Vec<_> = view.statistics.last.values().cloned().collect();
     last_outages.sort_by_key(|outage| std::cmp::Reverse(outage.until));
-    let is_outdated = |partition: &&PartitionView| {
-        partition_state(view, partition) != PartitionState::Active || unavailable_for_ms(view, partition).is_some()
-    };
+    let outdated_partitions = outdated_partitions(view);
     let mut document = StatusDoc {
         cluster: view.cluster.clone(),
         cluster_id: view.cluster_id.clone(),
@@ -77,7 +76,8 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         open_alarms: readings::open_alarms(view),
         alarm_rules: readings::alarm_rules(view),
         delivery: delivery::receivers(view),
-        outdated_partitions: view.partitions.iter().filter(is_outdated).map(|it| it.partition).collect(),
+        devices: devices::describe(view, &outdated_partitions),
+        outdated_partitions,
         settings: snapshot.settings,
         has_quorum: has_quorum(view),
         leader: view.leader.map(|id| member(view, id)),
@@ -106,6 +106,15 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
     };
     verdict::summarize(&mut document, snapshot);
     document
+}
+
+/// The partitions that are not known to process their input.
+#[must_use]
+pub fn outdated_partitions(view: &View) -> Vec<PartitionId> {
+    let is_outdated = |partition: &&PartitionView| {
+        partition_state(view, partition) != PartitionState::Active || unavailable_for_ms(view, partition).is_some()
+    };
+    view.partitions.iter().filter(is_outdated).map(|outdated| outdated.partition).collect()
 }
 
 #[must_use]

@@ -73,6 +73,11 @@ pub(crate) enum Command {
         #[command(flatten)]
         command: crate::alarms::AlarmsArgs,
     },
+    /// Change or show the table of devices, with their limits and sites.
+    Devices {
+        #[command(subcommand)]
+        command: crate::devices::DevicesCommand,
+    },
     /// Show the state of the cluster.
     Status(crate::status::StatusArgs),
     /// List the members of the Raft group.
@@ -162,11 +167,11 @@ pub(crate) enum ConfigCommand {
         #[command(flatten)]
         command: crate::config_check::CheckArgs,
     },
-    /// Print [input], [window], [output] and [[alarm]] of the running cluster as TOML.
+    /// Print [input], [window], [output], [[alarm]] and [devices] of the running cluster as TOML.
     Show(ConfigArguments),
-    /// Compare [input], [window], [output] and [[alarm]] with the settings of the running cluster. Exits with 3 if they differ.
+    /// Compare [input], [window], [output], [[alarm]] and [devices] with the settings of the running cluster. Exits with 3 if they differ.
     Diff(ConfigArguments),
-    /// Apply [input], [window], [output] and [[alarm]] to the running cluster. Refuses changes that are incompatible with its
+    /// Apply [input], [window], [output], [[alarm]] and [devices] to the running cluster. Refuses changes that are incompatible with its
     /// state.
     Apply {
         #[command(flatten)]

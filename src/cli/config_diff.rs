@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_admin::maintenance::settings::{
-    Comparison, create_alarm_topic, differences, in_effect, plan_apply, read_settings,
+    Comparison, create_optional_topics, differences, in_effect, plan_apply, read_settings,
 };
 use hotspare_api::Exit;
 use hotspare_api::client::Client;
@@ -86,7 +86,7 @@ pub(crate) fn apply(
         }
     }
     if !args.dry_run {
-        create_alarm_topic(config)?;
+        create_optional_topics(config)?;
     }
     let exit = args.submit(&request, out, err)?;
     let selection = |input: &InputSection| (input.topics.clone(), input.topic_pattern.clone());

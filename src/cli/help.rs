@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use clap::Command;
 
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Set up", &["config", "try", "topics", "local", "node", "completions"]),
+    ("Set up", &["config", "try", "devices", "topics", "local", "node", "completions"]),
     ("Observe", &["status", "outputs", "windows", "alarms", "dead-letters", "history", "members"]),
     ("Test", &["demo", "generate", "drill", "verify"]),
     ("Move partitions", &["switchover", "failover", "drain", "undrain", "pause", "resume"]),
@@ -23,6 +23,13 @@ hotspare config check --config hotspare.toml
 hotspare config diff --config hotspare.toml
 hotspare config apply --config hotspare.toml --token-file admin.token
 hotspare try --explain sample.jsonl
+hotspare devices apply devices.csv --dry-run --token-file oncall.token
+hotspare devices apply devices.csv --remove 12 --token-file oncall.token
+hotspare devices set freezer-7 maintenance=true --token-file oncall.token
+hotspare devices show freezer-7
+hotspare devices export --version 7
+hotspare devices missing
+hotspare devices unlisted -n 20
 hotspare topics check --config hotspare.toml
 hotspare topics create --config hotspare.toml --dry-run
 hotspare topics repair plant-changelog --config hotspare.toml

@@ -14,6 +14,7 @@ use hotspare_cluster::{
     CandidateReason, HistoryEvent, Incident, Operation, OperationKind, Outage, OutageKind, Phases, Standstill,
 };
 use hotspare_drill::html;
+use hotspare_types::device_table::TableChange;
 use hotspare_types::printable;
 use hotspare_types::units::age;
 use hotspare_types::{PartitionId, WallTime};
@@ -40,7 +41,7 @@ pub(crate) enum Kind {
     Incident,
     /// Periods in which partitions processed nothing, such as Kafka outages.
     Standstill,
-    /// Changes of settings, partitions and the format level.
+    /// Changes of settings, the device table, partitions and the format level.
     Operation,
 }
 
@@ -114,7 +115,16 @@ fn describe_partitions(partitions: &[PartitionId]) -> String {
 fn operation_lines(Operation { id, kind, by, reason, state, changes, .. }: &Operation, verbose: bool) -> String {
     let device = if let OperationKind::ForgetDevice { device } = kind { format!(" {device}") } else { String::new() };
     let line = format!("operation   {id}  {}{device}  by {by}  {}  {reason}", kind.name(), json_name(state));
-    let changes = changes.iter().filter(|_| verbose).map(|change| format!("\n       {}", printable(change)));
+    with_details(&line, if verbose { changes } else { &[] })
+}
+
+fn device_lines(change: &TableChange, verbose: bool) -> String {
+    let line = format!("devices     {change}  by {}  {}", change.by, change.reason);
+    with_details(&line, if verbose { &change.examples } else { &[] })
+}
+
+fn with_details(line: &str, changes: &[String]) -> String {
+    let changes = changes.iter().map(|change| format!("\n       {}", printable(change)));
     printable(line.trim_end()).into_owned() + &changes.collect::<String>()
 }
 
@@ -137,7 +147,8 @@ fn render_page(page: &HistoryDoc, verbose: bool) -> String {
     let standstills =
         page.standstills.iter().filter(|_| page.outages.is_empty()).map(|it| (it.at, standstill_line(it)));
     let operations = page.operations.iter().map(|it| (it.at, operation_lines(it, verbose)));
-    let mut lines: Vec<_> = incidents.chain(outages).chain(standstills).chain(operations).collect();
+    let devices = page.device_changes.iter().map(|change| (change.at, device_lines(change, verbose)));
+    let mut lines: Vec<_> = incidents.chain(outages).chain(standstills).chain(operations).chain(devices).collect();
     lines.sort_by_key(|(at, _)| std::cmp::Reverse(*at));
     for (at, line) in &lines {
         let (newer, older) = events.split_at(events.iter().take_while(|event| event.at >= *at).count());
@@ -336,6 +347,7 @@ mod tests {
             standstills: Vec::new(),
             outages: Outage::all([&event()], []),
             operations: Vec::new(),
+            device_changes: Vec::new(),
         };
         let text = render_page(&history, false);
         assert_eq!(text.lines().map(|line| line[..5].trim()).collect::<Vec<_>>(), ["119", "-", "118", "-"]);

@@ -8,6 +8,7 @@ mod config_diff;
 mod config_init;
 mod dead_letters;
 mod demo;
+mod devices;
 mod drill;
 mod failure;
 mod generate;
@@ -87,6 +88,7 @@ fn run(arguments: Arguments, mut parser: clap::Command, out: &mut dyn Write, err
             let config = (reads_topic && !config.is_absent()).then(|| config.load()).transpose()?;
             alarms::run(&command, config.as_ref(), out, err)
         }
+        Command::Devices { command } => devices::run(&command, out, err),
         Command::Status(args) => status::run(&args, out, err),
         Command::Members(args) => members::run(&args, out),
         Command::History(args) => history::run(&args, out),

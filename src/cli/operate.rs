@@ -74,7 +74,7 @@ impl OperationArgs {
 }
 
 /// Nodes check the cluster's name too, but older versions do not. Returns the arguments with the node that has responded first.
-fn check_cluster(args: &ClientArgs, err: &mut dyn Write) -> Result<ClientArgs, Failure> {
+pub(crate) fn check_cluster(args: &ClientArgs, err: &mut dyn Write) -> Result<ClientArgs, Failure> {
     let reply = match Client::new(args).get("/v1/status") {
         Err(error @ ClientError::Unreachable(_)) => return Err(error.into()),
         // The request itself will say what is wrong, and name the role that it needs.
@@ -126,7 +126,7 @@ pub(crate) fn can_stop(slots: &[String], args: &ClientArgs, out: &mut dyn Write)
 }
 
 /// Prints a 409 response as the command's result. Returns any other error.
-fn print_refusal(label: &str, error: ClientError, format: Format, out: &mut dyn Write) -> CommandResult {
+pub(crate) fn print_refusal(label: &str, error: ClientError, format: Format, out: &mut dyn Write) -> CommandResult {
     let ClientError::Refused { status: 409, detail, body, .. } = &error else { return Err(error.into()) };
     match format {
         Format::Json => writeln!(out, "{body}")?,

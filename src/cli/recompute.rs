@@ -35,10 +35,13 @@ pub(crate) struct RecomputeArgs {
     /// Also compute windows whose readings may no longer all be in the input.
     #[arg(long)]
     allow_partial: bool,
+    /// Take the labels from this CSV file of devices. Default: the versions of the table that the cluster has used.
+    #[arg(long = "devices", value_name = "FILE")]
+    table: Option<PathBuf>,
 }
 
 pub(crate) fn run(args: RecomputeArgs, config: &Config, err: &mut dyn Write) -> CommandResult {
-    let RecomputeArgs { from, to, device: devices, file, topic, allow_partial } = args;
+    let RecomputeArgs { from, to, device: devices, file, topic, allow_partial, table } = args;
     if from >= to {
         return Err(Failure::new(Exit::Usage, format!("--since {from} must be before --until {to}")));
     }
@@ -49,6 +52,10 @@ pub(crate) fn run(args: RecomputeArgs, config: &Config, err: &mut dyn Write) -> 
         );
         return Err(Failure::new(Exit::Refused, why));
     }
+    let table = table
+        .map(|path| hotspare_replay::device_table::read(&path, config.semantics()))
+        .transpose()
+        .map_err(Failure::other)?;
     let mut shown_at = None::<Instant>;
     let mut progress = |Report { offsets_read, offsets_total, windows, .. }: &Report| {
         if shown_at.is_none_or(|at| at.elapsed() >= PROGRESS_INTERVAL) {
@@ -57,12 +64,14 @@ pub(crate) fn run(args: RecomputeArgs, config: &Config, err: &mut dyn Write) -> 
             writeln!(err, "{percent:>3} %  {offsets_read} of {offsets_total} input offsets, {windows} windows").ok();
         }
     };
-    let done = recompute::run(config, &Options { from, to, devices, allow_partial }, &mut progress);
+    let done = recompute::run(config, &Options { from, to, devices, allow_partial, table }, &mut progress);
     let (results, report) = done.map_err(|error| match error {
         RecomputeError::Incomplete { .. } | RecomputeError::Differs { .. } => {
             Failure::new(Exit::Refused, format!("refused: {error}"))
         }
-        RecomputeError::Read(_) | RecomputeError::Registry(_) => Failure::new(Exit::Unreachable, error),
+        RecomputeError::Read(_) | RecomputeError::Table(_) | RecomputeError::Registry(_) => {
+            Failure::new(Exit::Unreachable, error)
+        }
         RecomputeError::Scratch(_) => Failure::other(error),
     })?;
     let (written, target) = match (file, topic) {
@@ -80,6 +89,10 @@ pub(crate) fn run(args: RecomputeArgs, config: &Config, err: &mut dyn Write) -> 
     for (count, note) in [
         (late, "late readings were not counted; to include them, use a longer grace, such as --set window.grace=1d"),
         (still_open, "of these windows have ended, but a reading that is still to come could change them"),
+        (
+            report.before_oldest_table,
+            "partitions were read from before their oldest recorded device table, and took its labels there",
+        ),
         (unfinished, "windows were left out because they have not ended"),
     ] {
         if count > 0 {

@@ -187,6 +187,7 @@ fn resume_at(args: &ImportArgs, config: &Config) -> Result<ResumeAt, BackupError
 fn summarize(folder: &Path, out: &mut dyn Write) -> CommandResult {
     let manifest = Manifest::read(folder)?;
     let files = manifest.open_files(folder)?;
+    manifest.open_devices(folder)?;
     let mut entries = 0;
     for file in &files {
         entries += file.progress::<Counters>().map_err(BackupError::Damaged)?.entries;
@@ -233,6 +234,9 @@ pub(crate) fn inspect(path: &Path, out: &mut dyn Write) -> CommandResult {
         "backup of cluster \"{cluster}\" with input topic \"{input_topic}\", of {}",
         WallTime(*created_at_ms)
     )?;
+    if let Some(newest) = manifest.open_devices(path)?.newest() {
+        writeln!(out, "device table: version {} with {} rows", newest.seal.version(), newest.seal.change.rows)?;
+    }
     note_missing_fingerprints(&manifest, out)?;
     show_files(&files, out)
 }

@@ -11,7 +11,7 @@ use crate::printable::results;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct TryArgs {
-    /// The configuration file. Only [input], [window], [output], [[alarm]], [kafka] and [schema_registry] are used.
+    /// The configuration file. Only [input], [window], [output], [[alarm]], [devices], [kafka] and [schema_registry] are used.
     #[arg(long, value_name = "FILE", default_value = hotspare_config::DEFAULT_PATH)]
     config: PathBuf,
     /// Show the outcome of each reading and the reason for it.
@@ -35,6 +35,9 @@ pub(crate) struct TryArgs {
     no_review: bool,
     /// A sample file: one payload per line, one JSON array, CSV, or the output of `kcat -J`. Default: the input topic.
     records: Option<PathBuf>,
+    /// A CSV file of devices. Default: the newest table of the cluster.
+    #[arg(long, value_name = "FILE")]
+    devices: Option<PathBuf>,
     /// With several input topics: the one whose settings apply, and which is sampled.
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
@@ -53,7 +56,8 @@ pub(crate) struct TryArgs {
 pub(crate) fn run(args: &TryArgs, err: &mut dyn Write) -> CommandResult {
     let mut out = io::BufWriter::new(results());
     let source = args.records.as_deref().map_or(Source::Topic { records_max: args.max_records }, Source::File);
-    let options = Options { topic: args.topic.as_deref(), skips_review: args.no_review };
+    let options =
+        Options { topic: args.topic.as_deref(), skips_review: args.no_review, devices: args.devices.as_deref() };
     let run = if args.explain { sample::explain } else { sample::run };
     let report = run(&args.config, options, source, &mut out).map_err(Failure::other)?;
     out.flush()?;

@@ -161,6 +161,7 @@ fn exit_code(error: &VerifyError) -> Exit {
         | VerifyError::StartedEmpty { .. }
         | VerifyError::Reseeding { .. }
         | VerifyError::NoStart { .. }
+        | VerifyError::NoTable { .. }
         | VerifyError::Replaced { .. }
         | VerifyError::Changelog { .. }
         | VerifyError::Interrupted => Exit::NoVerdict,

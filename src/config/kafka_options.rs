@@ -54,6 +54,7 @@ impl Sections {
     pub fn is_own_topic(&self, topic: &str) -> bool {
         [self.topics.changelog(), self.topics.output(), self.topics.dead_letters(), &self.topics.alarms]
             .contains(&topic)
+            || (!self.devices.is_empty() && topic == self.topics.devices)
     }
 
     /// The partition counts of the topics that `input` selects among those that `list` finds.
@@ -78,6 +79,7 @@ impl Sections {
             output: self.topics.output().to_owned(),
             dead_letters: self.topics.dead_letters().to_owned(),
             alarms: self.topics.alarms.clone(),
+            devices: self.topics.devices.clone(),
         }
     }
 }

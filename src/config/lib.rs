@@ -198,10 +198,12 @@ impl Config {
             drill: Drill { enabled: self.drill.enabled, probe: self.drill.probe },
         };
         // Serialising plain structs to memory does not fail; if it ever did, all nodes would still agree.
-        let text = serde_json::to_string(&settings).unwrap_or_default();
-        // Older versions have no alarm topic, and must compute the same hash unless it is named.
-        let default_alarm_topic = format!(",\"alarms\":\"{}-alarms\"", self.cluster.name);
-        xxhash_rust::xxh3::xxh3_64(text.replace(&default_alarm_topic, "").as_bytes())
+        let mut text = serde_json::to_string(&settings).unwrap_or_default();
+        // Older versions lack these topics, and must compute the same hash unless one is named.
+        for topic in ["alarms", "devices"] {
+            text = text.replace(&format!(",\"{topic}\":\"{}-{topic}\"", self.cluster.name), "");
+        }
+        xxhash_rust::xxh3::xxh3_64(text.as_bytes())
     }
 }
 
@@ -281,8 +283,9 @@ fn load_text(
     fill_derived_defaults(&mut sections, env);
 
     let loaded = sections.input.load_schemas(path);
-    let semantics =
-        loaded.and_then(|()| Semantics::compile(&sections.input, &sections.window, &sections.output, &sections.alarm));
+    let semantics = loaded.and_then(|()| {
+        Semantics::compile(&sections.input, &sections.window, &sections.output, &sections.alarm, &sections.devices)
+    });
     let mut found = Vec::new();
     for rule in rules::check(&sections, validator) {
         let keys = std::iter::once(&rule.key).chain(&rule.other_key);
@@ -379,6 +382,7 @@ fn fill_derived_defaults(sections: &mut Sections, env: &[(String, String)]) {
     or(&mut topics.changelog, format!("{}-changelog", cluster.name));
     or(&mut topics.output, format!("{}-windows", cluster.name));
     or(&mut topics.dead_letters, format!("{}-dead-letters", cluster.name));
+    or(&mut topics.devices, format!("{}-devices", cluster.name));
     or(&mut topics.alarms, format!("{}-alarms", cluster.name));
     or(&mut kafka.group_id, cluster.name.clone());
     or(&mut node.slot, host_name(env));

@@ -176,9 +176,10 @@ fn topics(sections: &Sections, violations: &mut Violations) {
     ];
     let mut taken = vec![("input.topic", &sections.input.topic)];
     taken.extend(sections.input.topics.iter().map(|topic| ("input.topics", topic)));
-    // An existing cluster may already use the default name of the alarm topic for something else.
+    // An existing cluster may already use the default name of an optional topic for something else.
     let alarms = (!sections.alarm.is_empty()).then_some(("topics.alarms", &topics.alarms));
-    for (key, name) in ours.into_iter().chain(alarms) {
+    let devices = (!sections.devices.is_empty()).then_some(("topics.devices", &topics.devices));
+    for (key, name) in ours.into_iter().chain(alarms).chain(devices) {
         if !hotspare_windows::settings::is_topic_name(name) {
             violations.add(
                 key,

@@ -11,7 +11,7 @@ mod service;
 pub use cluster::{ClusterSection, FailoverSection, Fencing, NodeSection, PeersSection, PlannerSection, RaftSection};
 pub use data::{ActiveSection, CheckpointSection, ReplicationSection, StateSection, TopicsSection};
 pub use endpoint::{DeliverySection, EndpointSection, WebhookSection, authority, check_url};
-use hotspare_windows::settings::{AlarmSection, InputSection, OutputSection, WindowsSection};
+use hotspare_windows::settings::{AlarmSection, DevicesSection, InputSection, OutputSection, WindowsSection};
 pub(crate) use kafka::RESERVED_PROPERTIES;
 pub use kafka::{KafkaSection, Properties, Property, SecretError};
 use serde::{Deserialize, Serialize};
@@ -68,6 +68,8 @@ pub struct Sections {
     pub output: OutputSection,
     /// Rules that raise and clear alarms.
     pub alarm: Vec<AlarmSection>,
+    /// The columns of the device table.
+    pub devices: DevicesSection,
     /// Where alarms are sent.
     pub delivery: DeliverySection,
     /// The active replica of a partition.

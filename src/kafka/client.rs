@@ -27,9 +27,10 @@ use crate::log::{
     includes_alarms,
 };
 use crate::producer::leaders::EndOffsets;
+use crate::producer::plain;
 use crate::producer::transaction::{TransactionWriter, WRITTEN_TOPICS, is_fence_complete};
 use crate::properties::{ClientKind, ignored_properties};
-use crate::record::{InputMap, Topic};
+use crate::record::{InputMap, OwnedRecord, Topic};
 use crate::refusals::Refusal;
 use crate::wire::brokers::CoordinatorType;
 use crate::wire::groups::{self, GroupOffset};
@@ -132,7 +133,12 @@ impl KafkaLog {
         let ClientFactory { options, reading, .. } = &*self.clients;
         let (name, number) = options.topics.locate(topic, partition);
         let found = bounds(reading, &name, partition_index(number), specs).await;
-        Ok(found.inspect_err(|error| self.clients.refusals.record(partition, error))?.map(Offset))
+        if let Err(error) = &found
+            && topic != Topic::Devices
+        {
+            self.clients.refusals.record(partition, error);
+        }
+        Ok(found?.map(Offset))
     }
 
     async fn new_writer(&self, partition: PartitionId, has_alarms: bool) -> Result<TransactionWriter, LogError> {
@@ -302,6 +308,12 @@ impl Log for KafkaLog {
                 result => return result,
             }
         }
+    }
+
+    async fn append(&self, topic: Topic, records: &[OwnedRecord]) -> Result<(), LogError> {
+        let ClientFactory { options, writing, .. } = &*self.clients;
+        let messages = records.iter().map(|record| record.message(topic));
+        Ok(plain::append(writing, options.topics.of(topic), messages, options.compressor()?).await?)
     }
 
     fn keep_warm(&self, partitions: &[PartitionId], has_alarms: bool) {

@@ -275,6 +275,10 @@ pub trait Log: Topics {
     /// no entries and a [`Chunk::next`] inside the log. A missing topic is [`LogError::Unavailable`].
     async fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError>;
 
+    /// Writes one batch to the first partition of a topic, without a transaction and without retries. After an error, the batch may
+    /// still have been written.
+    async fn append(&self, topic: Topic, records: &[OwnedRecord]) -> Result<(), LogError>;
+
     /// Keeps connections open for the partitions that this node may have to take over. Call it every few seconds.
     fn keep_warm(&self, partitions: &[PartitionId], has_alarms: bool);
 

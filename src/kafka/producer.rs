@@ -2,4 +2,5 @@
 
 pub(crate) mod coordinator;
 pub(crate) mod leaders;
+pub(crate) mod plain;
 pub(crate) mod transaction;

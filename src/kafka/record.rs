@@ -109,6 +109,8 @@ pub enum Topic {
     DeadLetters,
     /// Exists only for a cluster with alarms.
     Alarms,
+    /// Exists only for a cluster with a device table. It has one partition, and no transactions.
+    Devices,
 }
 
 impl Topic {
@@ -135,7 +137,7 @@ impl Topic {
     #[must_use]
     pub fn may_hide(self, offsets: i64) -> bool {
         let max = match self {
-            Self::Input => 0,
+            Self::Input | Self::Devices => 0,
             Self::Changelog => 8,
             Self::Output | Self::DeadLetters | Self::Alarms => 1,
         };
@@ -158,6 +160,7 @@ impl std::fmt::Display for Topic {
             Self::Output => "output",
             Self::DeadLetters => "dead-letter",
             Self::Alarms => "alarm",
+            Self::Devices => "device",
         })
     }
 }
@@ -190,6 +193,7 @@ pub struct TopicNames {
     pub output: String,
     pub dead_letters: String,
     pub alarms: String,
+    pub devices: String,
 }
 
 impl TopicNames {
@@ -201,6 +205,7 @@ impl TopicNames {
             Topic::Output => &self.output,
             Topic::DeadLetters => &self.dead_letters,
             Topic::Alarms => &self.alarms,
+            Topic::Devices => &self.devices,
         }
     }
 

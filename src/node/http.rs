@@ -3,6 +3,7 @@
 
 mod auth;
 mod connection;
+mod devices;
 mod error;
 mod events;
 mod guard;
@@ -56,6 +57,8 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
 use crate::closed_windows::closed_windows;
+use crate::device_table::NodeTable;
+use crate::device_table::census::{Census, Detail};
 use crate::devices::{Devices, SplitDevice};
 use crate::health::Health;
 use crate::replication::{QueryResponse, ReplicaStatus, Statuses};
@@ -102,6 +105,9 @@ pub trait Source: Send + Sync + 'static {
     fn windows(&self, partition: PartitionId, query: Query, max_age: Duration) -> QueryFuture<'_>;
     /// Lists the series and devices of a local replica, from a cursor on.
     fn holdings(&self, partition: PartitionId, from: u32) -> BoxFuture<'_, Option<HoldingsPage>>;
+    fn device_table(&self) -> Option<&NodeTable>;
+    /// Collects the devices of all actives.
+    fn census(&self, detail: Detail) -> BoxFuture<'_, Option<Census>>;
     /// Sends a query to a peer, for that node's replicas.
     fn forward(&self, slot: Slot, query: PeerQuery) -> BoxFuture<'_, PeerQueryResult>;
     /// Starts receiving the queries that peers forward.
@@ -122,6 +128,7 @@ pub struct App {
     pub cluster: Cluster,
     pub statuses: Statuses,
     pub devices: Devices,
+    pub table: Arc<NodeTable>,
     pub config: Arc<Config>,
     pub health: Arc<Health>,
     pub log: Arc<dyn Log>,
@@ -181,6 +188,14 @@ impl Source for App {
         Box::pin(crate::watch::moves::local_page(&self.statuses, partition, from))
     }
 
+    fn device_table(&self) -> Option<&NodeTable> {
+        Some(&self.table)
+    }
+
+    fn census(&self, detail: Detail) -> BoxFuture<'_, Option<Census>> {
+        Box::pin(self.table.census(&self.cluster, detail))
+    }
+
     fn forward(&self, slot: Slot, query: PeerQuery) -> BoxFuture<'_, PeerQueryResult> {
         Box::pin(async move { self.cluster.query(&slot, query).await })
     }
@@ -226,6 +241,8 @@ struct Shared {
     auth: auth::Auth,
     permits: permits::Permits,
     events: events::Events,
+    /// Each upload, export and list of devices can take much memory, so one of each kind runs at a time.
+    turns: devices::Turns,
 }
 
 impl Shared {
@@ -293,7 +310,7 @@ pub async fn run_source(
     let auth = auth::Auth::new(&options.tokens_file, options.failures_per_s_max);
     let (ending, mut ended) = watch::channel(false);
     let events = events::Events::new(ended.clone());
-    let shared = Arc::new(Shared { source, options, auth, permits, events });
+    let shared = Arc::new(Shared { source, options, auth, permits, events, turns: devices::Turns::default() });
     let mut monitoring_ended = ending.subscribe();
     let monitoring_router =
         routes::router(routes::monitoring(), &shared).into_make_service_with_connect_info::<connection::Caller>();

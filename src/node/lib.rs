@@ -4,6 +4,7 @@ mod alarm_source;
 mod capacity;
 pub mod certificates;
 mod closed_windows;
+pub mod device_table;
 pub mod devices;
 mod faults;
 mod folder;
@@ -44,6 +45,7 @@ use tokio::task::JoinHandle;
 use watch::inputs::{InputFindings, InputWatch, SharedFindings};
 use watch::kafka::KafkaWatch;
 
+use crate::device_table::NodeTable;
 use crate::health::{Health, LoadedConfig};
 use crate::http::{App, Auth};
 use crate::replication::Statuses;
@@ -90,6 +92,7 @@ struct Reporter {
     http_address: Option<String>,
     auth: Auth,
     delivery: Delivery,
+    table: Arc<NodeTable>,
 }
 
 impl Replicas for Reporter {
@@ -100,7 +103,11 @@ impl Replicas for Reporter {
         let now = Instant::now();
         let mut alarm_rules = Vec::new();
         self.statuses.for_each(|partition, status| {
-            replicas.push(ReplicaReport { open_alarms: status.stats.open_alarms(), ..status.report(partition, now) });
+            replicas.push(ReplicaReport {
+                open_alarms: status.stats.open_alarms(),
+                devices_version: status.stats.table.map(|table| table.version),
+                ..status.report(partition, now)
+            });
             limits.extend(status.limit.filter(|_| status.role == Role::Active).map(|limit| (partition, limit)));
             in_force.extend(status.settings_hash);
             disk_failed = disk_failed.take().or_else(|| status.checkpoint_problem.clone());
@@ -123,6 +130,7 @@ impl Replicas for Reporter {
                 inputs.warnings,
                 Vec::from_iter(loaded.problem(&self.config.node.slot)),
                 self.health.certificate_problems(),
+                Vec::from_iter(self.table.problem(&self.config.node.slot)),
             ]
             .concat(),
             partitions_of_input: inputs.partitions,
@@ -141,6 +149,7 @@ impl Replicas for Reporter {
             readings: Some(self.readings.lock().clone()),
             alarm_rules,
             delivery: self.delivery.reports(),
+            devices: self.table.report(&mut replicas),
             capacity: Some(sizes.capacity(&self.config)),
             machine: (!machine.is_empty()).then(|| machine.clone()),
             // The control plane adds what it knows about its peers.
@@ -202,6 +211,7 @@ async fn run(config: Config, queries: &tokio::runtime::Handle) -> Result<(), Nod
         cluster: cluster.clone(),
         statuses: parts.context.statuses.clone(),
         devices: parts.devices.clone(),
+        table: Arc::clone(&parts.table),
         config: Arc::clone(&config),
         health: Arc::clone(&health),
         log: Arc::clone(&parts.context.log),
@@ -218,6 +228,7 @@ async fn run(config: Config, queries: &tokio::runtime::Handle) -> Result<(), Nod
     let certificates = certificates::Watch::new(&config, tls, http_tls, Arc::clone(&health), meters);
     services::spawn("certificates", certificates.run(hangup));
     services::spawn_on(queries, "move-watch", watch::moves::run(cluster.clone(), parts.context.statuses.clone()));
+    services::spawn_on(queries, "device-census", Arc::clone(&parts.table).count_devices(cluster.clone()));
     watch::config::start(Arc::clone(&config), Arc::clone(&health), check_files)?;
     services::spawn("liveness", record_runtime_ticks(Arc::clone(&health), http_ended));
     health.set_started();
@@ -253,7 +264,9 @@ async fn start_control_plane(
         Arc::new(Mutex::new(config.semantics().has_several_topics().then(InputFindings::default)));
     health.set_config(LoadedConfig { settings_hash: config.semantics().settings_hash(), ..LoadedConfig::default() });
     let alarms = Arc::new(alarm_source::AlarmSource { statuses: statuses.clone(), log: Arc::clone(&log) });
+    let table = NodeTable::new(config, Arc::clone(&log), statuses.clone());
     let reporter = Reporter {
+        table: Arc::clone(&table),
         delivery: Delivery::start(config, routes, alarm_source::page_url(config), alarms, statuses.meters()),
         config: config.clone(),
         statuses: statuses.clone(),
@@ -285,7 +298,8 @@ async fn start_control_plane(
     let (sender, events) = tokio::sync::mpsc::unbounded_channel();
     let parts = SupervisorOptions {
         cluster,
-        context: options::replicas(config, log, statuses, &devices, sender),
+        context: options::replicas(config, log, statuses, &devices, Arc::clone(&table.service), sender),
+        table,
         events,
         devices,
         input_start: options::input_start(config),
@@ -301,13 +315,13 @@ pub async fn run_simulated(
     config: &Config,
     log: Arc<dyn Log>,
     routes: Routes,
-    started: impl FnOnce(&Cluster, &Statuses, &Arc<Health>),
+    started: impl FnOnce(&Cluster, &Statuses, &Arc<Health>, &Arc<NodeTable>),
     stop: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
     let health = Arc::new(Health::default());
     let (parts, _input_watch) =
         start_control_plane(config, log, routes, &health, &VersionOverride::default(), None).await?;
-    started(&parts.cluster, &parts.context.statuses, &health);
+    started(&parts.cluster, &parts.context.statuses, &health, &parts.table);
     let cluster = parts.cluster.clone();
     let (end_work, work_ended) = channel(false);
     let supervisor = services::spawn("supervisor", Supervisor::new(parts).run(until(work_ended)));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use hotspare_cluster::tls::PeerTls;
 use hotspare_cluster::{Options, Settings};
 use hotspare_config::Config;
+use hotspare_device_table::{TableGate, TableService};
 use hotspare_kafka::{Log, OffsetSpec, Topic};
 use hotspare_registry::{Registry, SchemaGate};
 use hotspare_replica::checkpoint;
@@ -106,12 +107,12 @@ fn active(config: &Config) -> ActiveOptions {
     }
 }
 
-fn schema_gate(config: &Config, log: Arc<dyn Log>) -> GateFactory<Store> {
+fn gates(config: &Config, log: Arc<dyn Log>, table: Arc<TableService>) -> GateFactory<Store> {
     let registry = Arc::new(Registry::new(&config.schema_registry));
     Box::new(move |partition| {
         let log = Arc::clone(&log);
         let input_end = move || block_on(log.offsets(&[(Topic::Input, partition)], OffsetSpec::End)).pop()?.ok();
-        Box::new(SchemaGate::new(Arc::clone(&registry), input_end))
+        Box::new((TableGate::new(Arc::clone(&table), partition), SchemaGate::new(Arc::clone(&registry), input_end)))
     })
 }
 
@@ -120,6 +121,7 @@ pub(super) fn replicas(
     log: Arc<dyn Log>,
     statuses: Statuses,
     devices: &Devices,
+    table: Arc<TableService>,
     events: UnboundedSender<(PartitionId, PartitionEvent)>,
 ) -> Context<Store> {
     let checkpoints = CheckpointOptions {
@@ -135,7 +137,7 @@ pub(super) fn replicas(
         age_max: config.topics.changelog_delete_retention.get(),
     };
     Context {
-        gate: Some(schema_gate(config, Arc::clone(&log))),
+        gate: Some(gates(config, Arc::clone(&log), table)),
         log,
         options: active(config),
         node_name: format!("{} at {}", config.node.slot, config.peers.advertise),

@@ -19,6 +19,7 @@ use hotspare_windows::settings::{DeviceReset, RULES_FORMAT_LEVEL, program_rules}
 use hotspare_windows::store::{Operation, SettingsRequest, Store};
 use tokio::sync::mpsc::UnboundedReceiver;
 
+use crate::device_table::NodeTable;
 use crate::devices::Devices;
 
 /// How often to retry opening the Kafka connections that standbys keep ready for a fast promotion.
@@ -35,6 +36,7 @@ pub(super) struct SupervisorOptions {
     pub(super) events: UnboundedReceiver<(PartitionId, PartitionEvent)>,
     pub(super) input_start: StartPosition,
     pub(super) devices: Devices,
+    pub(super) table: Arc<NodeTable>,
     /// How long a shutdown waits for the successors of this node's actives.
     pub(super) handover_timeout: Duration,
 }

@@ -70,6 +70,8 @@ struct Tally {
 }
 
 struct Label {
+    /// The column of the device table, if the label does not come from the sample.
+    column: Option<String>,
     name: String,
     readings: u64,
     values: Type,
@@ -134,7 +136,15 @@ impl Review {
             readings: 0,
             filters: vec![0; input.rules.filters.len()],
             labels: labels
-                .map(|name| Label { name, readings: 0, values: Kind::Text.into(), failures: 0, first_failure: None })
+                .zip(&input.rules.labels)
+                .map(|(name, source)| Label {
+                    name,
+                    column: source.column().map(str::to_owned),
+                    readings: 0,
+                    values: Kind::Text.into(),
+                    failures: 0,
+                    first_failure: None,
+                })
                 .collect(),
             metrics: BTreeMap::new(),
             types: SampledTypes::new(&input.rules),
@@ -233,6 +243,10 @@ impl Review {
             add("filter", &name, format!("matches {matches} of {bodies}"));
         }
         for label in &self.tally.labels {
+            if let Some(column) = &label.column {
+                add("label", &label.name, format!("the column {column} of the device table"));
+                continue;
+            }
             let example = label.values.example().map_or(String::new(), |text| format!(", such as {text:?}"));
             add("label", &label.name, format!("set in {} of {readings} readings{example}", label.readings));
         }
@@ -318,7 +332,9 @@ impl Review {
         for (name, _) in self.absent_values().filter(|(_, selector)| matches!(selector, Selector::Computed { .. })) {
             notes.push(format!("no record has the fields of input.value {name:?}. Repair: check their names"));
         }
-        for Label { name, .. } in labels.iter().filter(|label| label.readings == 0 && label.failures == 0) {
+        for Label { name, .. } in
+            labels.iter().filter(|label| label.readings == 0 && label.failures == 0 && label.column.is_none())
+        {
             notes.push(format!("input.label {name:?} is null in every reading. Repair: check the name of its field"));
         }
     }

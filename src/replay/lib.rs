@@ -1,6 +1,7 @@
 //! Reads topics and sample files without a node: `try`, `recompute`, `verify` and the dead letters.
 
 pub mod dead_letters;
+pub mod device_table;
 pub mod feed;
 pub mod librdkafka;
 pub mod observer;

@@ -12,12 +12,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use hotspare_config::Config;
+use hotspare_device_table::TableReader;
 use hotspare_kafka::{LogError, Topic, Topics};
 use hotspare_registry::RegistryError;
 use hotspare_replica::last_commit::read_inputs;
 use hotspare_system::task::block_on;
 use hotspare_system::wall_clock_ms;
 use hotspare_types::{InputPartition, PartitionId, WallTime};
+use hotspare_windows::devices::DeviceTable;
 use hotspare_windows::store::Store;
 pub use range::Loss;
 pub use results::Results;
@@ -38,6 +40,8 @@ pub struct Options {
     pub devices: Vec<String>,
     /// Whether to compute windows whose readings may no longer all be in the input.
     pub allow_partial: bool,
+    /// Gives all readings their labels, instead of the versions that the cluster has used.
+    pub table: Option<DeviceTable>,
 }
 
 impl Options {
@@ -78,6 +82,8 @@ pub struct Report {
     pub still_open: u64,
     /// Windows that were left out because they end in the future.
     pub unfinished: u64,
+    /// Partitions whose range begins before their oldest recorded version of the device table. That version stands in.
+    pub before_oldest_table: u64,
     pub counted: u64,
     pub late: u64,
     pub missing: u64,
@@ -100,6 +106,8 @@ pub enum RecomputeError {
     Differs { partition: PartitionId, windows: u64, last_end: WallTime },
     #[error(transparent)]
     Read(#[from] VerifyError),
+    #[error("{0}, or name a table with --devices FILE")]
+    Table(VerifyError),
     #[error(transparent)]
     Registry(#[from] RegistryError),
     #[error("cannot use a temporary file: {0}. Repair: set TMPDIR to a folder with free space")]
@@ -201,6 +209,9 @@ impl Run<'_> {
         let store = Store::new(Arc::clone(self.config.semantics()), input.partition);
         let facts = cluster.map(|cluster| cluster.facts(self.config, input)).transpose()?.unwrap_or_default();
         let mut replay = Replay { facts, ..Replay::new(store, self.options) };
+        if self.config.semantics().has_column_labels() {
+            self.choose_tables(&mut replay, coverage, input, cluster)?;
+        }
         replay.read(self.config, input, coverage.start..coverage.end, &mut |event| self.note(event, coverage))?;
         let closed = self.report.windows;
         replay.close(&mut |event| self.note(event, coverage))?;
@@ -210,6 +221,35 @@ impl Run<'_> {
         report.late += counters.late;
         report.missing += counters.missing;
         report.rejected += counters.rejected.total();
+        Ok(())
+    }
+
+    /// Takes the given device table, else the cluster's recorded switches, else the newest version.
+    fn choose_tables(
+        &mut self,
+        replay: &mut Replay<'_>,
+        coverage: &Coverage,
+        input: &RangeReader<'_>,
+        cluster: Option<&Cluster>,
+    ) -> Result<(), VerifyError> {
+        if let Some(table) = &self.options.table {
+            replay.store.supply_table(table.clone());
+            return Ok(());
+        }
+        if let Some(cluster) = cluster {
+            replay.switches = cluster.switches(self.config, input)?;
+        }
+        match replay.switches.front_mut() {
+            Some(oldest) if oldest.number > 1 && oldest.point.before > coverage.start => {
+                oldest.point.before = coverage.start;
+                self.report.before_oldest_table += 1;
+            }
+            Some(_) => {}
+            None => {
+                let newest = TableReader::new(input.log).version(None).map_err(verify::tables::unreadable)?;
+                replay.store.supply_table(newest.unwrap_or_default());
+            }
+        }
         Ok(())
     }
 

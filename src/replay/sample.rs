@@ -16,6 +16,7 @@ use hotspare_readings::{Advice, InputRecord};
 use hotspare_registry::SchemaSource;
 use hotspare_types::rejection::IdleLosses;
 use hotspare_types::{Epoch, InputPartition, Offset, PartitionId, printable, text_file};
+use hotspare_windows::devices::DeviceTable;
 use hotspare_windows::settings::{Emit, OutputFormat, Semantics};
 use hotspare_windows::store::{Account, Store, StoredSchemas};
 use hotspare_windows::window::is_final;
@@ -24,6 +25,7 @@ use self::lookahead::Lookahead;
 use self::source::list;
 pub use self::source::{Source, TryError};
 use self::spool::Spool;
+use crate::device_table;
 use crate::sample_file::{Entry, FileError, Target};
 
 /// Committing after this many records keeps the undo log short.
@@ -39,6 +41,8 @@ pub struct Options<'a> {
     pub topic: Option<&'a str>,
     /// Leaves out the table, and the warnings that need the sample.
     pub skips_review: bool,
+    /// A CSV file of devices. Default: the cluster's newest table.
+    pub devices: Option<&'a Path>,
 }
 
 /// What a person should know about a run.
@@ -91,6 +95,7 @@ struct Run {
     /// The configuration file, which may be a pipe that cannot be read again.
     config_text: String,
     semantics: Arc<Semantics>,
+    table: Option<DeviceTable>,
     partitions: BTreeMap<PartitionId, Partition>,
     collected: Collected,
     skips_review: bool,
@@ -135,6 +140,11 @@ impl Run {
             (only, None) => only,
         };
         Ok(Self {
+            table: options
+                .devices
+                .map(|path| device_table::read(path, &semantics))
+                .transpose()
+                .map_err(TryError::Devices)?,
             config_text: text,
             semantics,
             partitions: BTreeMap::new(),
@@ -158,6 +168,7 @@ impl Run {
             settings.input =
                 settings.input.for_topic(&source.topic).map_err(|error| TryError::Topic(error.to_string()))?;
         }
+        let table_note = self.find_table(&settings)?;
         let mut schemas = SchemaSource::new(&settings.schema_registry, StoredSchemas::default());
         let semantics = Arc::clone(&self.semantics);
         let mut account = (!self.skips_review).then(|| Account::new(&semantics));
@@ -172,6 +183,13 @@ impl Run {
                 }
                 Entry::Settings { partition, toml, line } => {
                     run.change(partition, &toml)?.map_err(|message| TryError::Change { line, message })?;
+                }
+                Entry::Devices { partition, csv, line } => {
+                    let Partition { store, next_offset } = run.partition(partition);
+                    let table = device_table::parse(csv.into_bytes(), store.semantics())
+                        .map_err(|message| TryError::Change { line, message })?;
+                    store.switch_table(table, *next_offset, i64::MIN, 0);
+                    store.raise_log_time(i64::MIN, usize::MAX);
                 }
                 Entry::Record(id, offset, record) => {
                     let (record, store) = (record.at(offset.0), &mut run.partition(id).store);
@@ -215,7 +233,19 @@ impl Run {
         };
         advice.warnings.extend(summary::nothing_counted(&stores));
         let table = account.map(|account| account.table(&stores)).unwrap_or_default();
-        Ok(Report { notes: layout.notes, advice, summary, table })
+        Ok(Report { notes: layout.notes.into_iter().chain(table_note).collect(), advice, summary, table })
+    }
+
+    /// Takes the cluster's device table, unless the run has one or needs none. Returns a note for the user.
+    fn find_table(&mut self, settings: &hotspare_config::Sections) -> Result<Option<String>, TryError> {
+        if self.table.is_some() || self.semantics.devices().is_none() {
+            return Ok(None);
+        }
+        self.table = device_table::newest(settings).map_err(TryError::DeviceTopic)?;
+        Ok(Some(match &self.table {
+            Some(table) => format!("The device table is version {} of the cluster", table.id.version),
+            None => "There is no device table, so all devices have the defaults. Name a file with --devices".to_owned(),
+        }))
     }
 
     fn partition(&mut self, id: PartitionId) -> &mut Partition {
@@ -224,9 +254,10 @@ impl Run {
 
     fn with_collected(&mut self, id: PartitionId) -> (&mut Partition, &mut Collected) {
         let own = || self.semantics.for_input(&InputPartition::new(self.semantics.topic(), id.0));
-        let new = || Partition {
-            store: Store::new(own().unwrap_or_else(|_| Arc::clone(&self.semantics)), id),
-            next_offset: Offset(0),
+        let new = || {
+            let mut store = Store::new(own().unwrap_or_else(|_| Arc::clone(&self.semantics)), id);
+            store.supply_table(self.table.clone().unwrap_or_default());
+            Partition { store, next_offset: Offset(0) }
         };
         (self.partitions.entry(id).or_insert_with(new), &mut self.collected)
     }

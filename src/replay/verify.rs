@@ -21,6 +21,7 @@ mod resume;
 pub(crate) mod sorter;
 mod start;
 mod state;
+pub(crate) mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -189,6 +190,10 @@ pub enum VerifyError {
     OtherSemantics { partition: PartitionId, found: u64, wanted: u64 },
     #[error("changelog of partition {partition} at offset {offset}: {source}")]
     Changelog { partition: PartitionId, offset: i64, source: ChangelogError },
+    #[error(
+        "partition {partition} has used version {version} of the device table, which its topic no longer has. Repair: choose a later --since"
+    )]
+    NoTable { partition: PartitionId, version: u64 },
     #[error("interrupted; there is no verdict")]
     Interrupted,
 }

@@ -269,7 +269,8 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.report_position();
         self.tenure.status.queries.serve(&self.owned.replica);
         self.update_pace();
-        if self.is_held {
+        if !self.is_supplied() || self.is_held {
+            self.settle(at_once).await?;
             self.wait_at_gate(self.pace.poll.max(RETRY_AFTER)).await;
             return Ok(0);
         }

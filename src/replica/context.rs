@@ -1,13 +1,13 @@
 //! What a node provides to all its partitions.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use hotspare_kafka::Log;
 use hotspare_types::record::InputRecord;
 use hotspare_types::state_machine::StateMachine;
-use hotspare_types::{Epoch, PartitionId, ProblemReport, PromotionPoint};
+use hotspare_types::{Epoch, Offset, PartitionId, ProblemReport, PromotionPoint};
 
 use crate::control::PartitionEvent;
 use crate::fetch::Peers;
@@ -49,9 +49,19 @@ impl<M: StateMachine> Context<M> {
     }
 }
 
-/// Fetches the data that input records refer to, and stores it in the state, where it is replicated like any other entry.
+/// Gives an active the data from other services that its state or its input records refer to.
 #[async_trait]
-pub trait InputGate<M>: Send + Sync {
+pub trait InputGate<M: StateMachine>: Send + Sync {
+    /// Supplies what the state needs for any work, without blocking. Until this returns true, the active only calls [`Self::wait`].
+    fn supply(&mut self, _state: &mut M) -> bool {
+        true
+    }
+
+    /// An operation that is due before this offset. All records that the input had at `consumed_as_of` precede it.
+    fn due_operation(&mut self, _next_input: Offset, _consumed_as_of: Option<Instant>) -> Option<M::Operation> {
+        None
+    }
+
     /// Whether records have to pass the gate under the current settings.
     fn is_needed(&self, state: &M) -> bool;
 
@@ -60,6 +70,35 @@ pub trait InputGate<M>: Send + Sync {
     fn admit(&mut self, state: &mut M, record: &InputRecord<'_>) -> bool;
 
     async fn wait(&mut self, timeout: Duration) -> GateState;
+}
+
+/// Two gates in a row.
+#[async_trait]
+impl<M: StateMachine, A: InputGate<M>, B: InputGate<M>> InputGate<M> for (A, B) {
+    fn supply(&mut self, state: &mut M) -> bool {
+        self.0.supply(state) && self.1.supply(state)
+    }
+
+    fn due_operation(&mut self, next_input: Offset, consumed_as_of: Option<Instant>) -> Option<M::Operation> {
+        self.0.due_operation(next_input, consumed_as_of).or_else(|| self.1.due_operation(next_input, consumed_as_of))
+    }
+
+    fn is_needed(&self, state: &M) -> bool {
+        self.0.is_needed(state) || self.1.is_needed(state)
+    }
+
+    fn admit(&mut self, state: &mut M, record: &InputRecord<'_>) -> bool {
+        let (first, second) = self;
+        (!first.is_needed(state) || first.admit(state, record))
+            && (!second.is_needed(state) || second.admit(state, record))
+    }
+
+    async fn wait(&mut self, timeout: Duration) -> GateState {
+        match self.0.wait(timeout).await {
+            GateState::Open => self.1.wait(timeout).await,
+            closed => closed,
+        }
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]

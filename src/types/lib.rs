@@ -6,6 +6,7 @@ pub mod bytes;
 pub mod changelog;
 mod chunk;
 pub mod delivery;
+pub mod device_table;
 mod device_troubles;
 mod huge_pages;
 mod ids;
@@ -22,6 +23,7 @@ pub mod rejection;
 pub mod release;
 pub mod replay;
 mod report;
+pub mod spreadsheet;
 pub mod state_machine;
 pub mod table;
 #[cfg(any(test, feature = "testing"))]

@@ -50,6 +50,7 @@ problems! {
     PartitionStalled: Outage, "hotsparenoactive";
     Reseeding: Outage, "the-changelog-lost-records-or-was-deleted";
     SchemaRegistryUnavailable: Outage, "the-schema-registry-is-unavailable";
+    DeviceTableUnavailable: Outage, "the-device-table-is-unavailable";
     InputUnreadable: Outage, "the-input-cannot-be-read";
     PartitionsNotAdopted: Outage, "hotsparetopicsettingwrong";
     ActiveUnknown: Degraded, "hotsparenoactive";
@@ -76,6 +77,8 @@ problems! {
     InputExpired: Degraded, "kafka-deleted-old-input-before-hotspare-had-read-it";
     InputRefused: Degraded, "hotsparereadingsrefused";
     DevicesRefused: Degraded, "hotsparereadingsrefused";
+    DeviceTableFailing: Degraded, "the-device-table-is-unavailable";
+    DevicesMissing: Degraded, "hotsparedevicesmissing";
     LabelFailing: Degraded, "hotsparealarmrulefailing";
     InputSilent: Degraded, "hotspareinputsilent";
     AlarmRuleFailing: Degraded, "hotsparealarmrulefailing";

@@ -62,6 +62,9 @@ pub struct ReplicaReport {
     /// The number of open alarms, if the settings have rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_alarms: Option<u64>,
+    /// The version of the device table in force, if the partition has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub devices_version: Option<u64>,
     /// Why the replica is blocked or its promotion failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
@@ -169,7 +172,7 @@ pub enum WaitingOn {
     Refused,
     /// Like `refused`, if the error is the size limit of a topic.
     SizeLimit,
-    /// The schema registry.
+    /// The schema registry, or the device table.
     Schema,
     /// The rewrite of the changelog.
     Reseed,

@@ -35,7 +35,12 @@ pub fn open(path: &Path) -> io::Result<BufReader<File>> {
 }
 
 pub fn read(path: &Path) -> io::Result<String> {
-    String::from_utf8(read_bytes(path)?).map_err(|error| {
+    to_text(fs::read(path)?)
+}
+
+/// Like [`read`], for the content of a file.
+pub fn to_text(bytes: Vec<u8>) -> io::Result<String> {
+    String::from_utf8(decode(bytes)?).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
         let bytes = error.as_bytes();
         let line = bytes[..at].iter().filter(|byte| **byte == b'\n').count() + 1;

@@ -17,6 +17,6 @@ pub(crate) use rules::{Kind, Rule, SignOfLife};
 pub use section::AlarmSection;
 pub(crate) use section::{Context, compile};
 pub use subject::SubjectKey;
-pub(crate) use subject::{Alarm, Deadline, Raised, Signs, Subject};
+pub(crate) use subject::{Alarm, Deadline, Exclusion, Raised, Signs, Subject};
 pub(crate) use warnings::{check, check_without_fill};
 pub(crate) use watch::{ClosedWindow, Observer, Watch};

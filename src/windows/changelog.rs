@@ -21,6 +21,7 @@
 //! | 24 hold | input offset, log time | the latest deadline of silence that may pass from then on (`fact.rs`) |
 //! | 25 published run | topic, hash of a sequence, first position | the last position that lost commits have published (`note.rs`) |
 //! | 26 undecided alarm | hashes of device and id | the `raised` event of a lost commit (`note.rs`) |
+//! | 27 table switch | input offset, log time, version | when the partition switched to a version of the device table (`fact.rs`) |
 //!
 //! Variable-length integers use the shortest LEB128 form, and all other numbers are big-endian. Every state has exactly
 //! one encoding, and decoders refuse all others.
@@ -46,7 +47,7 @@ pub(crate) use auxiliary::{Bookmark, Codec, FoldState, PendingPoint, Subtotal};
 pub use counters::{Counters, RejectionCounts};
 pub use entry::{EntryKey, WindowKey};
 pub(crate) use entry::{decode_window, last_ms_of, read_window_value, write_window_value};
-pub use fact::{Fact, OutageKind, Release, ReleasePoint, Timestamps};
+pub use fact::{Fact, OutageKind, Release, ReplayPoint, TableSwitch, Timestamps};
 pub use hotspare_types::changelog::{ChangelogError, Headers, Origin, Receipt, Receipts, VERSION};
 pub use note::{AlarmKey, NoteKey, RunKey};
 pub use progress::Progress;
@@ -80,6 +81,7 @@ pub mod kind {
     pub const HOLD: u8 = 24;
     pub const PUBLISHED_RUN: u8 = 25;
     pub const UNDECIDED_ALARM: u8 = 26;
+    pub const TABLE_SWITCH: u8 = 27;
 }
 
 /// The version byte of window, series and subject values that do not fit format version 1.

@@ -4,6 +4,7 @@
 mod aggregates;
 pub mod alarms;
 pub mod changelog;
+pub mod devices;
 pub mod proposal;
 pub mod settings;
 pub mod store;

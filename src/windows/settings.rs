@@ -1,4 +1,4 @@
-//! Validates and compiles the `[input]`, `[window]`, `[output]` and `[[alarm]]` settings, which together determine all results.
+//! Validates and compiles the `[input]`, `[window]`, `[output]`, `[[alarm]]` and `[devices]` settings, which together determine all results.
 
 mod change;
 mod compatible;
@@ -37,6 +37,8 @@ pub use window::{WindowKind, WindowRules, WindowSection, WindowsSection};
 use crate::aggregates::{Aggregates, PartSet};
 pub use crate::alarms::AlarmSection;
 use crate::alarms::Alarms;
+pub use crate::devices::DevicesSection;
+use crate::devices::Schema;
 use crate::window::Hops;
 pub use crate::window::{CalendarUnit, OutputFormat};
 pub use hotspare_readings::checks::SemanticsError;
@@ -91,9 +93,10 @@ impl Semantics {
         window: &WindowsSection,
         output: &OutputSection,
         alarm: &[AlarmSection],
+        devices: &DevicesSection,
     ) -> Result<Self, Vec<SemanticsError>> {
         let (input, window, output, alarm) = (input.clone(), window.clone(), output.clone(), alarm.to_vec());
-        tables::Tables { input, window, output, alarm, source: None }.compile()
+        tables::Tables { input, window, output, alarm, devices: devices.clone(), source: None }.compile()
     }
 
     /// Compiles the tables of a TOML text that determine results, and ignores other tables. A syntax
@@ -106,12 +109,13 @@ impl Semantics {
             window: WindowsSection,
             output: OutputSection,
             alarm: Vec<AlarmSection>,
+            devices: DevicesSection,
         }
         let sections: Sections = toml::from_str(text).map_err(|error| {
             let hint = error.span().map_or("", |span| quotes_hint(text, span.start));
             vec![SemanticsError { key: String::new(), message: format!("{}{hint}", error.to_string().trim_end()) }]
         })?;
-        Self::compile(&sections.input, &sections.window, &sections.output, &sections.alarm)
+        Self::compile(&sections.input, &sections.window, &sections.output, &sections.alarm, &sections.devices)
     }
 
     /// With several topics and no [`Self::source`], the first of them.
@@ -180,6 +184,18 @@ impl Semantics {
     #[inline]
     pub fn alarms(&self) -> &Alarms {
         &self.alarms
+    }
+
+    /// The columns of the device table, if there is one.
+    #[inline]
+    pub fn devices(&self) -> Option<&Arc<Schema>> {
+        self.alarms.schema.as_ref()
+    }
+
+    /// Whether the outputs have a label from the device table.
+    #[inline(always)]
+    pub fn has_column_labels(&self) -> bool {
+        !self.alarms.column_labels.is_empty()
     }
 
     pub fn output(&self) -> &OutputRules {

@@ -11,6 +11,7 @@ mod account;
 mod alarms;
 mod clock;
 mod compat;
+mod devices;
 mod engine;
 mod ids;
 mod memory;
@@ -36,6 +37,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 pub use account::Account;
+pub use devices::DevicesPage;
 use engine::Engine;
 pub use hotspare_types::batch::{BatchSize, ChangelogRecord, Output};
 pub use hotspare_types::record::DeadLetter;

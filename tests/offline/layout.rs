@@ -11,7 +11,7 @@ use hotspare_types::testing::repository_root;
 use serde_json::Value;
 
 /// Each crate, and the crates that it may import. The rule also covers its tests.
-const IMPORTS: [(&str, &str); 16] = [
+const IMPORTS: [(&str, &str); 17] = [
     ("types", ""),
     ("system", ""),
     ("readings", "types"),
@@ -21,13 +21,17 @@ const IMPORTS: [(&str, &str); 16] = [
     ("cluster", "types system"),
     ("config", "types system windows kafka"),
     ("registry", "types system readings windows replica config"),
+    ("device-table", "types system windows kafka replica"),
     ("api", "types cluster"),
     ("delivery", "types system windows kafka config api"),
-    ("admin", "types system readings windows kafka replica cluster config registry api"),
-    ("node", "types system readings windows kafka replica cluster config registry api delivery admin"),
-    ("replay", "types system readings windows kafka replica config registry"),
-    ("drill", "types system readings windows kafka replica cluster config registry api replay"),
-    ("cli", "types system readings windows kafka replica cluster config registry api delivery admin node replay drill"),
+    ("admin", "types system readings windows kafka replica cluster config registry device-table api"),
+    ("node", "types system readings windows kafka replica cluster config registry device-table api delivery admin"),
+    ("replay", "types system readings windows kafka replica config registry device-table"),
+    ("drill", "types system readings windows kafka replica cluster config registry device-table api replay"),
+    (
+        "cli",
+        "types system readings windows kafka replica cluster config registry device-table api delivery admin node replay drill",
+    ),
 ];
 
 fn cargo(arguments: &str) -> String {

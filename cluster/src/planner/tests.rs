@@ -287,6 +287,7 @@ fn replica(partition: PartitionId) -> ReplicaReport {
         next_input: None,
         readings_per_s: 0,
         keys_added: None,
+        devices_version: None,
         open_alarms: None,
         problem: None,
         problem_code: None,

@@ -11,10 +11,11 @@ use hotspare_types::state_machine::MachineSettings as _;
 use hotspare_types::{InputPartition, PartitionId};
 use hotspare_windows::changelog::Counters;
 
-use super::BackupError;
 use super::changelog::{ProvenState, read_state};
+use super::devices::UsedVersions;
 use super::fingerprint::Fingerprint;
 use super::manifest::{Manifest, PartitionFile, commit_hash};
+use super::{BackupError, devices};
 
 /// Writes the newest commit of each partition into a new or empty folder.
 ///
@@ -27,12 +28,15 @@ pub fn export(log: &dyn Log, config: &Config, folder: &Path) -> Result<(), Backu
     let count = log.partitions(Topic::Changelog)?.ok_or_else(|| {
         BackupError::Refused(format!("changelog topic \"{}\" does not exist", config.topics.changelog()))
     })?;
-    let partitions = (0..count).map(|partition| export_partition(log, config, folder, PartitionId(partition)));
+    let mut tables = UsedVersions::default();
+    let partitions =
+        (0..count).map(|partition| export_partition(log, config, folder, PartitionId(partition), &mut tables));
     let manifest = Manifest {
         cluster: config.cluster.name.clone(),
         input_topic: describe_inputs(config),
         created_at_ms: wall_clock_ms(),
         partitions: partitions.collect::<Result<_, _>>()?,
+        devices: devices::export(log, folder, &tables)?,
     };
     manifest.write(folder)
 }
@@ -47,6 +51,7 @@ fn export_partition(
     config: &Config,
     folder: &Path,
     partition: PartitionId,
+    tables: &mut UsedVersions,
 ) -> Result<PartitionFile, BackupError> {
     let Some(ProvenState { store, progress, origin, end }) = read_state(log, config, partition)? else {
         return Err(BackupError::Refused(format!(
@@ -54,6 +59,10 @@ fn export_partition(
              partition has an active, or run hotspare state reseed"
         )));
     };
+    if let Some(in_force) = store.table_in_force() {
+        tables.in_force.push(in_force);
+        tables.recent.extend(store.table_switches().keys().map(|switch| switch.table));
+    }
     let next = progress.next_input_offset;
     let input =
         store.semantics().input_of(partition).unwrap_or_else(|| InputPartition::new(&config.input.topic, partition.0));

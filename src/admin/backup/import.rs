@@ -30,7 +30,13 @@ pub fn plan_import(log: &dyn Log, config: &Config, folder: &Path, resume: &Resum
     let all = files.iter().map(|checkpoint| rebased_settings(config, checkpoint)).collect::<Result<Vec<_>, _>>()?;
     check_inputs(&topics, &all, resume)?;
     let writer = format!("hotspare state import of backup {}", manifest.checksum());
-    let mut plan = Plan::default();
+    let mut plan = Plan { devices: manifest.open_devices(folder)?, ..Plan::default() };
+    if let Some(change) = plan.devices.newest().map(|version| &version.seal.change) {
+        plan.lines.push(format!(
+            "device table: version {} with {} rows, unless its topic has a newer one",
+            change.version, change.rows
+        ));
+    }
     for ((checkpoint, entry), settings) in files.into_iter().zip(&manifest.partitions).zip(all) {
         let (partition, progress) = (checkpoint.header.partition, checkpoint.progress::<Counters>()?);
         let input_topic_id = topics.topics.get(settings.topic()).map_or("", |topic| &topic.id);
@@ -78,6 +84,9 @@ pub fn plan_import(log: &dyn Log, config: &Config, folder: &Path, resume: &Resum
         // Load the checkpoint now, so that an entry that this version cannot decode fails the import before anything is written.
         step.load()?;
         plan.steps.push(step);
+    }
+    if plan.steps.iter().any(|step| !step.keeps_facts) {
+        plan.devices.forget_offsets();
     }
     if plan.steps.iter().any(|step| step.origin.receipts.output.is_none()) {
         plan.lines.push(format!(

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use hotspare_replica::checkpoint::{CheckpointFile, Header};
 use hotspare_system::atomic_file;
 use hotspare_types::PartitionId;
+use hotspare_windows::devices::TableId;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -24,6 +25,9 @@ pub struct Manifest {
     pub created_at_ms: i64,
     /// The checkpoint file of each partition, in partition order.
     pub(super) partitions: Vec<PartitionFile>,
+    /// The exported versions of the device table.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) devices: Vec<TableId>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -102,6 +106,11 @@ impl Manifest {
             )))
         };
         (0..).map(PartitionId).zip(&self.partitions).map(open).collect()
+    }
+
+    /// Reads and checks the device table. The catalog is empty without one.
+    pub fn open_devices(&self, folder: &Path) -> Result<hotspare_device_table::Catalog, BackupError> {
+        super::devices::read(folder, &self.devices)
     }
 
     /// The partitions whose last consumed records were not in the input topic at the time of the export.

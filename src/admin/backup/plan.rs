@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use hotspare_config::Config;
+use hotspare_device_table::Catalog;
 use hotspare_kafka::{Log, Message, Topic};
 use hotspare_replica::checkpoint::CheckpointFile;
 use hotspare_replica::reseed::{Limits, reseed_offline};
@@ -27,6 +28,8 @@ pub struct Plan {
     /// Partitions whose state is lost and that this plan does not restore.
     pub unrepaired: Vec<PartitionId>,
     pub(super) steps: Vec<Step>,
+    /// It is written before the states that name it.
+    pub(super) devices: Catalog,
 }
 
 /// The planned write of one partition's state. The state is loaded on demand, so only one partition is in memory at a time.
@@ -67,11 +70,12 @@ impl Plan {
         }
         // Retired topics keep their partitions, but add none to a new changelog.
         let count = self.steps.iter().map(|step| step.partition.0 + 1).max().unwrap_or(0);
-        for growth in report.growth(count, |role| role != topics::Role::Input) {
+        for growth in report.growth(count) {
             topics::repair(config, &growth)?;
         }
         self.steps.iter().try_for_each(|step| step.check_unchanged(log))?;
         self.steps.iter().filter(|step| step.found.is_none()).try_for_each(|step| step.mark_unfinished(log))?;
+        super::devices::import(log, &self.devices)?;
         let limits = Limits {
             entries: usize::try_from(config.active.commit_entries_max).unwrap_or(usize::MAX),
             bytes: usize::try_from(config.active.commit_bytes_max.get()).unwrap_or(usize::MAX),

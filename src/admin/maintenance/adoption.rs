@@ -12,7 +12,7 @@ use hotspare_windows::store::Store;
 
 use super::{MaintenanceError, refuse};
 use crate::recorded_settings::recorded_settings;
-use crate::topics::{RepairPlan, Role, Severity, TopicsError, ensure};
+use crate::topics::{RepairPlan, Severity, TopicsError, ensure};
 
 const NEEDS_IDLE_CLOSE: &str = "some devices will move to other partitions, and nothing would close the windows that they leave \
     open. Repair: set window.idle_close, then hotspare config apply";
@@ -91,6 +91,6 @@ pub fn plan(
         }
         adoption.count = count;
     }
-    adoption.repairs = report.growth(adoption.count, |role| role != Role::Input);
+    adoption.repairs = report.growth(adoption.count);
     Ok(adoption)
 }

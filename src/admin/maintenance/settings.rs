@@ -93,13 +93,17 @@ pub fn plan_apply(config: &Config, outdated: &[Arc<Semantics>]) -> Result<Config
     Ok(Configure { settings: config.semantics().settings_json(), before })
 }
 
-/// Creates the alarm topic if the configuration needs it and allows that.
-pub fn create_alarm_topic(config: &Config) -> Result<(), MaintenanceError> {
-    if !config.semantics().has_alarm_rules() {
+/// Creates the topics for alarms and the device table, if the configuration needs them and allows that.
+pub fn create_optional_topics(config: &Config) -> Result<(), MaintenanceError> {
+    if !config.semantics().has_alarm_rules() && config.semantics().devices().is_none() {
         return Ok(());
     }
     let report = ensure(config, config.topics.create)?;
-    let problem = report.problems.iter().find(|it| it.role == Role::Alarms && it.severity == Severity::Fatal);
+    let problem = report.problems.iter().find(|problem| match problem.role {
+        Role::Alarms => problem.severity == Severity::Fatal,
+        Role::Devices => matches!(problem.setting, "exists" | "access"),
+        _ => false,
+    });
     problem.map_or(Ok(()), |problem| refuse(problem.to_string()))
 }
 
@@ -205,13 +209,14 @@ fn effect(difference: &Difference, is_refused: bool) -> &'static str {
     let table = below("input.").or(below("output.")).unwrap_or_default();
     let is_new = difference.one.is_none();
     match difference.key.rsplit('.').next() {
+        _ if is_refused && below("devices.").is_some() => "a column keeps its type; add one with another name",
         _ if is_refused => "needs a second cluster",
         _ if difference.key == "input.retired" => "publishes the open windows of these topics as final",
         _ if matches!(table, "topic" | "topics" | "topic_pattern") => "new topics are read from their start",
         _ if below("alarm.").is_some() && difference.other.is_none() && difference.key.matches('.').count() == 1 => {
             "clears its open alarms"
         }
-        _ if below("alarm.").is_some() => "from the next reading on",
+        _ if below("alarm.").or(below("devices.")).is_some() => "at once, also for the last values",
         _ if MAPPING.contains(&table) && !(is_new && difference.key.matches('.').count() == 2 && table == "value") => {
             "for readings from the next window on"
         }

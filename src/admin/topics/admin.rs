@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use hotspare_config::Config;
 use hotspare_kafka::{Admin, LogError, NewTopic};
 
-use super::{ClusterDescription, Role, Severity, TopicProblem, TopicSpec, TopicsError, problems, wanted_with};
+use super::{
+    ClusterDescription, Role, Severity, TopicProblem, TopicSpec, TopicsError, device_topic, problems, wanted_with,
+};
 
 /// How often to check whether a change has become visible on the brokers.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -60,6 +62,12 @@ pub fn create(
         }
     }
     first_error.map_or(Ok(created), Err)
+}
+
+/// Creates the topic of the device table, unless it exists.
+pub fn create_device_topic(config: &Config) -> Result<(), TopicsError> {
+    let found = admin(config)?.find(&[&config.topics.devices]).map_err(|error| TopicsError::new(config, error))?;
+    create(config, &[device_topic(&config.topics)], &found, false).map(drop)
 }
 
 /// Creates a topic, and leaves out the recommended settings that the broker's policy refuses. The inner error is the broker's first
@@ -194,14 +202,18 @@ impl TopicsReport {
         self.problems.iter().all(|problem| problem.severity != Severity::Fatal)
     }
 
-    /// One plan for each existing topic with such a role that has fewer partitions than `count`.
+    /// One plan for each existing topic of the actives that has fewer partitions than `count`.
     #[must_use]
-    pub fn growth(&self, count: u32, has_role: impl Fn(Role) -> bool) -> Vec<RepairPlan> {
+    pub fn growth(&self, count: u32) -> Vec<RepairPlan> {
         let plan = |wanted: &TopicSpec| {
             let before = Some(self.found.topics.get(&wanted.name)?.partitions).filter(|before| *before < count)?;
             Some(RepairPlan { topic: wanted.name.clone(), settings: Vec::new(), partitions: Some((before, count)) })
         };
-        self.wanted.iter().filter(|wanted| has_role(wanted.role)).filter_map(plan).collect()
+        self.wanted
+            .iter()
+            .filter(|wanted| !matches!(wanted.role, Role::Input | Role::Devices))
+            .filter_map(plan)
+            .collect()
     }
 }
 
@@ -222,9 +234,9 @@ pub fn ensure(config: &Config, create_missing: bool) -> Result<TopicsReport, Top
     let names: Vec<String> = specify(None).into_iter().filter(is_described).map(|wanted| wanted.name).collect();
     let mut names: Vec<&str> = names.iter().map(String::as_str).collect();
     let (mut found, mut forbidden) = (admin.find(&names), BTreeMap::new());
-    if let (Err(LogError::Configuration(_)), Some(listed)) = (&found, &listed) {
+    if let Err(LogError::Configuration(_)) = &found {
         // Being allowed to list a topic does not include reading its settings.
-        for name in listed.keys() {
+        for name in listed.iter().flat_map(BTreeMap::keys).chain(settings.devices().map(|_| &config.topics.devices)) {
             if let Err(LogError::Configuration(refusal)) = admin.find(&[name]) {
                 forbidden.insert(name.clone(), refusal);
             }

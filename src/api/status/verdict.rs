@@ -60,6 +60,7 @@ pub(super) fn summarize(document: &mut StatusDoc, snapshot: &Snapshot) {
     readings::failures(&snapshot.view, &mut findings);
     findings
         .extend(document.delivery.iter().flat_map(super::delivery::problems).map(|it| Finding::new(it.code, it.text)));
+    findings.extend(document.devices.as_ref().and_then(super::devices::warning));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.health));
     let mut seen = std::collections::BTreeSet::new();
     findings.retain(|finding| seen.insert(finding.text.clone()));
@@ -142,7 +143,13 @@ pub(super) fn standstill(view: &View, partition: &PartitionView) -> Option<Probl
             let text =
                 format!("is stalled: input has waited for {} s, and nothing was committed{cause}", for_ms / 1000);
             let code = partition_problem(view, partition).map(|problem| problem.code);
-            (code.filter(|code| *code == Problem::SchemaRegistryUnavailable).unwrap_or(Problem::PartitionStalled), text)
+            (
+                code.filter(|code| {
+                    matches!(code, Problem::SchemaRegistryUnavailable | Problem::DeviceTableUnavailable)
+                })
+                .unwrap_or(Problem::PartitionStalled),
+                text,
+            )
         }
         InputStall::Unreadable { for_ms, cause } => {
             let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use hotspare_api::devices::DevicesDoc;
 use hotspare_api::document::{HealthState, NodeDoc, PartitionDoc, PartitionState, ReadingsDoc, StandbyDoc, StatusDoc};
 use hotspare_cluster::{Liveness, OutageKind};
 use hotspare_types::printable;
@@ -9,7 +10,7 @@ use hotspare_types::units::age;
 use hotspare_types::{NodeId, Role, WallTime};
 
 use crate::history::{describe_ongoing, describe_outage};
-use crate::table::{Align, UNKNOWN, count, json_name, or_unknown, outdated, table};
+use crate::table::{Align, UNKNOWN, count, json_name, list, or_unknown, outdated, table};
 
 /// The headline shows this many characters of the cluster id.
 const ID_CHARS: usize = 4;
@@ -20,6 +21,7 @@ pub(crate) fn render(status: &StatusDoc) -> String {
     text.extend(status.readings.as_ref().map(readings));
     let doubt = outdated(&status.outdated_partitions).map(|doubt| format!(" ({doubt})")).unwrap_or_default();
     text.extend(status.open_alarms.map(|open| format!("Open alarms{doubt}: {open}\n")));
+    text.extend(status.devices.as_ref().map(devices));
     for delivery in &status.delivery {
         let state = match (&delivery.failure, delivery.lag_ms) {
             (None, 0) => "no event waits".to_owned(),
@@ -62,6 +64,24 @@ pub(crate) fn headline(status: &StatusDoc) -> String {
         HealthState::Outage => "OUTAGE",
     };
     format!("{} {id}  {health}: {}\n", status.cluster, printable(&status.summary))
+}
+
+fn devices(DevicesDoc { table, partitions_behind, .. }: &DevicesDoc) -> String {
+    let mut parts = vec![match table.version {
+        0 => "no table was applied, so all have the defaults".to_owned(),
+        version => format!("{} listed in version {version}", table.rows),
+    }];
+    match &table.counts {
+        Some(counts) => {
+            parts.push(format!("{} missing, {} unlisted", counts.missing, counts.unlisted));
+            parts.extend(counts.excluded.iter().map(|(rule, count)| format!("{rule} excludes {count}")));
+        }
+        None => parts.push("the missing ones are unknown".to_owned()),
+    }
+    if !partitions_behind.is_empty() {
+        parts.push(format!("partition {} still uses an older version", list(partitions_behind)));
+    }
+    format!("Devices: {}\n", parts.join("; "))
 }
 
 fn readings(readings: &ReadingsDoc) -> String {

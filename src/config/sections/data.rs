@@ -15,6 +15,8 @@ section! {
         pub dead_letters: String = String::new(),
         /// The topic for the events of alarms. Only a cluster with an `[[alarm]]` needs it. Default: `CLUSTER-alarms`.
         pub alarms: String = String::new(),
+        /// The compacted topic of the device table. Only a cluster with `[devices]` needs it. Default: `CLUSTER-devices`.
+        pub devices: String = String::new(),
         /// Whether nodes create these topics if they are missing.
         pub create: bool = true,
         /// The Kafka replication factor. Set it to `1` if Kafka has only one broker.

@@ -12,7 +12,7 @@ use hotspare_types::{Offset, PartitionId};
 use super::link::{Failure, Link};
 use super::reader::{self, ModelReader};
 use super::writer::ModelWriter;
-use super::{Access, Bounds, Code, Content, Entry, Kafka, ModelOptions, RequestKind, Route, World};
+use super::{Access, Bounds, Code, Content, Entry, Kafka, ModelOptions, NewRecord, RequestKind, Route, World};
 use crate::error::LogError;
 use crate::log::{
     BrokerResponse, Chunk, FenceResult, Log, LogEntry, LogIdentity, OffsetSpec, ProbeFault, ProbeRound, ProbeTarget,
@@ -155,6 +155,20 @@ impl Log for ModelLog {
                 from.iter().map(read).collect()
             })
             .await?)
+    }
+
+    async fn append(&self, topic: Topic, records: &[OwnedRecord]) -> Result<(), LogError> {
+        let name = self.options.topics.of(topic);
+        let timestamp_ms = hotspare_system::wall_clock_ms();
+        let new = |OwnedRecord { key, value, headers }| NewRecord {
+            timestamp_ms,
+            key: key.map(Into::into),
+            value: value.map(Into::into),
+            headers,
+        };
+        let records: Vec<_> = records.iter().cloned().map(new).collect();
+        self.link.to(name, 0, RequestKind::Produce).call(|kafka| kafka.append(name, 0, &records)).await?;
+        Ok(())
     }
 
     fn keep_warm(&self, _partitions: &[PartitionId], _has_alarms: bool) {}

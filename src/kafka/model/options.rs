@@ -21,7 +21,15 @@ impl ModelOptions {
     pub fn sample(transaction_timeout: Duration, operation_timeout: Duration) -> Self {
         let [cluster, input, changelog, output, dead_letters, alarms] =
             ["plant", "readings", "changelog", "windows", "dead-letters", "alarms"].map(str::to_owned);
-        let topics = TopicNames { input, inputs: Default::default(), changelog, output, dead_letters, alarms };
+        let topics = TopicNames {
+            input,
+            inputs: Default::default(),
+            changelog,
+            output,
+            dead_letters,
+            alarms,
+            devices: "devices".to_owned(),
+        };
         Self { cluster, topics, transaction_timeout, operation_timeout }
     }
 

@@ -152,7 +152,7 @@ impl BatchBuilder {
             batch.splice(HEADER_BYTES.., self.records.iter().copied());
             0
         });
-        let attributes = IS_TRANSACTIONAL | compression;
+        let attributes = if producer.id < 0 { compression } else { IS_TRANSACTIONAL | compression };
         self.clear();
         let length = i32::try_from(batch.len() - LENGTH_END).unwrap_or(i32::MAX);
         batch[LENGTH_AT..LENGTH_END].copy_from_slice(&length.to_be_bytes());

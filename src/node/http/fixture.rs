@@ -256,6 +256,14 @@ impl Source for Fake {
         Box::pin(async { answer })
     }
 
+    fn device_table(&self) -> Option<&crate::device_table::NodeTable> {
+        None
+    }
+
+    fn census(&self, _: super::Detail) -> BoxFuture<'_, Option<super::Census>> {
+        Box::pin(async { None })
+    }
+
     fn holdings(&self, _: PartitionId, _: u32) -> BoxFuture<'_, Option<hotspare_windows::store::HoldingsPage>> {
         Box::pin(async { None })
     }

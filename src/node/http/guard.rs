@@ -10,6 +10,7 @@ use axum::extract::{ConnectInfo, MatchedPath, Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use hotspare_api::devices;
 use hotspare_api::openapi::CLUSTER_HEADER;
 use hotspare_api::operations::TokenRole;
 use hotspare_types::metrics::catalogue::{HTTP_REQUEST_SECONDS, HTTP_REQUESTS};
@@ -44,8 +45,11 @@ pub(super) async fn guard(State(shared): State<Arc<Shared>>, request: Request, n
 
 async fn run(shared: &Shared, class: RequestClass, request: Request, next: Next) -> Result<Response, HttpError> {
     let options = &shared.options;
-    let deadline = tokio::time::Instant::now() + options.request_timeout;
-    let seconds = options.request_timeout.as_secs_f64();
+    let is_about_devices = request.uri().path().starts_with(devices::TABLE_PATH);
+    let time_limit =
+        if is_about_devices { options.request_timeout.max(devices::TIMEOUT) } else { options.request_timeout };
+    let deadline = tokio::time::Instant::now() + time_limit;
+    let seconds = time_limit.as_secs_f64();
     let caller = request.extensions().get::<ConnectInfo<Caller>>();
     let in_flight = caller.map(|ConnectInfo(caller)| InFlightRequest::new(Arc::clone(&caller.activity)));
     // Read the body before taking a concurrency permit, so that a slow sender blocks no other request.
@@ -63,7 +67,8 @@ async fn run(shared: &Shared, class: RequestClass, request: Request, next: Next)
 }
 
 async fn buffer_body(request: Request, bytes_max: u64) -> Result<Request, HttpError> {
-    if request.method().is_safe() {
+    // The handler reads a file of devices, once it has checked the token.
+    if request.method().is_safe() || request.uri().path() == devices::TABLE_PATH {
         return Ok(request);
     }
     let (parts, mut body) = request.into_parts();

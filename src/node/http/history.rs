@@ -79,6 +79,11 @@ pub(super) async fn history(
         standstills,
         outages,
         operations,
+        device_changes: if includes("operation") {
+            super::devices::changes(&shared, &view, limit).await
+        } else {
+            Vec::new()
+        },
     }))
 }
 

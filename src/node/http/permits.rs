@@ -37,6 +37,7 @@ impl RequestClass {
             "/v1/windows" | "/v1/alarms" => Self::Query,
             "/v1/events" | "/v1/outputs" | "/v1/alarm-events" => Self::Events,
             _ if !method.is_safe() => Self::Operation,
+            "/v1/devices" | "/v1/devices/missing" | "/v1/devices/unlisted" => Self::Query,
             _ => Self::Other,
         }
     }

@@ -7,6 +7,7 @@ use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router, middleware};
+use hotspare_api::devices::{MISSING_PATH, ROW_PATH, TABLE_PATH, UNLISTED_PATH};
 use hotspare_api::document::{PartitionDoc, StatusDoc};
 use hotspare_api::operations::{Inject, Join, ROUTES};
 use hotspare_api::responses::{NodeList, PartitionList};
@@ -16,7 +17,7 @@ use hotspare_types::PartitionId;
 use super::error::HttpError;
 use super::guard::guard;
 use super::snapshot::snapshot;
-use super::{Shared, events, history, metrics, operations, page, probes, records, runbooks, windows};
+use super::{Shared, devices, events, history, metrics, operations, page, probes, records, runbooks, windows};
 
 static OPENAPI: LazyLock<serde_json::Value> = LazyLock::new(hotspare_api::openapi::document);
 
@@ -49,6 +50,10 @@ pub(super) fn all(with_page: bool) -> Routes {
         ("/v1/alarms", get(windows::alarms)),
         ("/v1/outputs", get(records::outputs)),
         ("/v1/alarm-events", get(records::alarm_events)),
+        (TABLE_PATH, get(devices::export).post(devices::apply)),
+        (ROW_PATH, get(devices::row).post(devices::set)),
+        (MISSING_PATH, get(devices::missing)),
+        (UNLISTED_PATH, get(devices::unlisted)),
         ("/v1/operations", get(operations::list)),
         ("/v1/operations/{id}", get(operations::show)),
         ("/v1/can-stop/{slot}", get(operations::can_stop)),

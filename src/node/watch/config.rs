@@ -74,6 +74,6 @@ fn settings(config: &Config) -> BTreeSet<(&str, &str)> {
 
 /// Whether `hotspare config apply` does not change this key.
 fn needs_restart(key: &str) -> bool {
-    !matches!(key.split(['.', '[']).next(), Some("input" | "window" | "output" | "alarm"))
+    !matches!(key.split(['.', '[']).next(), Some("input" | "window" | "output" | "alarm" | "devices"))
         || matches!(key, "input.start" | "input.adopt_automatically")
 }

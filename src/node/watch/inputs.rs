@@ -159,7 +159,9 @@ fn run(watch: &Weak<InputWatch>, mut settings: Arc<Semantics>) {
 
 /// Gives the configuration the cluster's settings if these have further topics, because the file may not know of them.
 pub(crate) fn follow_cluster_inputs(log: &dyn Log, config: &mut Config) {
-    let has_further_topics = |settings: &Arc<Semantics>| settings.has_several_topics() || settings.has_alarm_rules();
+    let has_further_topics = |settings: &Arc<Semantics>| {
+        settings.has_several_topics() || settings.has_alarm_rules() || settings.devices().is_some()
+    };
     if let Some(settings) = recorded_settings(log, config, PartitionId(0)).ok().filter(has_further_topics) {
         *config = config.with_semantics(settings);
     }

@@ -80,7 +80,13 @@ pub(crate) async fn wait_for_topics(
 /// Like [`topics::ensure`], but no problem with one of several input topics stops the node.
 fn check(log: &dyn Log, config: &mut Config, create_missing: bool) -> Result<TopicsReport, topics::TopicsError> {
     follow_cluster_inputs(log, config);
-    let mut report = topics::ensure(config, create_missing)?;
+    let mut report = match topics::ensure(config, create_missing) {
+        // The node can work without the device topic.
+        Err(error @ topics::TopicsError::Refused(_)) => {
+            topics::ensure(config, false).ok().filter(TopicsReport::is_usable).ok_or(error)?
+        }
+        result => result?,
+    };
     let of_inputs =
         report.problems.iter_mut().filter(|it| it.role == Role::Input && config.semantics().has_several_topics());
     of_inputs.for_each(|problem| problem.severity = Severity::Warning);

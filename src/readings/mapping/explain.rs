@@ -58,6 +58,7 @@ pub(crate) fn describe_source(source: &Source, found: &SourceValue<'_>) -> Sourc
         Source::KeyField(pointer) => format!("{} of the key", describe_pointer(pointer.text())),
         Source::MemberName => "the member name".to_owned(),
         Source::Header(name) => format!("the header {}", quoted(name)),
+        Source::Column(name) => format!("the column {name}"),
         Source::Series => "the measurement and its tags".to_owned(),
         Source::Expression(expression) => describe_expression(expression.text()),
     };

@@ -34,6 +34,7 @@ pub(crate) fn find<'d>(source: &Source, of: &BodyContext<'_, 'd, impl Body<'d>>)
         Source::KeyField(pointer) => of_content(of.body.get_in_key(pointer)),
         Source::MemberName => of_content(of.body.member_name()),
         Source::Header(name) => of.record.header(name).map_or(SourceValue::Nothing, SourceValue::Bytes),
+        Source::Column(_) => SourceValue::Nothing,
         Source::Pack => SourceValue::Nothing, // the format reads these fields itself
         Source::Series => of_content(of.body.series().map(|series| Content::Text(series.into()))),
         Source::Expression(expression) => evaluate(expression, of),

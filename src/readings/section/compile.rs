@@ -117,6 +117,18 @@ fn compile_labels(input: &InputSection, errors: &mut Errors) -> Option<Vec<Sourc
     let mut labels = Vec::new();
     for (index, section) in input.label.iter().enumerate() {
         let prefix = &format!("input.label[{index}].");
+        if let Some(column) = &section.column {
+            let others = [
+                ("from", section.from != "body"),
+                ("pointer", section.pointer.is_some()),
+                ("expression", section.expression.is_some()),
+            ];
+            for (name, is_set) in others {
+                errors.out_of_place(&format!("{prefix}{name}"), is_set, "a label without a column");
+            }
+            labels.push(Some(Source::Column(column.clone())));
+            continue;
+        }
         let keys = SourceKeys { prefix, from: &section.from, pointer: section.pointer.as_deref(), default: "" };
         let computed = keys.expression(section.expression.as_deref(), input, errors);
         labels.push(computed.unwrap_or_else(|| keys.without_default(input, errors)));

@@ -86,6 +86,7 @@ impl Canonical {
             Source::Header(header) => self.text(&format!("{name}.header"), header),
             Source::Series => self.text(&format!("{name}.series"), ""),
             Source::Expression(expression) => self.text(&format!("{name}.expression"), expression.text()),
+            Source::Column(column) => self.text(&format!("{name}.column"), column),
             Source::Pack => {} // the default
         }
     }

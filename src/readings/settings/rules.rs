@@ -182,10 +182,16 @@ pub enum Source {
     Header(String),
     /// The measurement and all tags of a line.
     Series,
+    /// A column of the device table. The store fills it in.
+    Column(String),
     Expression(Expression<Variable>),
 }
 
 impl Source {
+    pub(crate) fn column(&self) -> Option<&str> {
+        if let Self::Column(name) = self { Some(name) } else { None }
+    }
+
     fn expression(&self) -> Option<&Expression<Variable>> {
         if let Self::Expression(expression) = self { Some(expression) } else { None }
     }

@@ -266,6 +266,9 @@ pub struct LabelSection {
     /// JSON Pointer. Required for `body` and `document`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pointer: Option<String>,
+    /// A column of `[devices]`, instead of a field of the record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub column: Option<String>,
     /// An expression that gives the label, instead of `from` and `pointer`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expression: Option<String>,
@@ -273,7 +276,7 @@ pub struct LabelSection {
 
 impl Default for LabelSection {
     fn default() -> Self {
-        Self { name: String::new(), from: "body".to_owned(), pointer: None, expression: None }
+        Self { name: String::new(), from: "body".to_owned(), pointer: None, column: None, expression: None }
     }
 }
 

@@ -8,7 +8,7 @@ use hotspare_kafka::Topic;
 use hotspare_replica::last_commit::{LastCommit, last_commit_with_settings};
 use hotspare_system::task::block_on;
 use hotspare_types::Offset;
-use hotspare_windows::changelog::{Counters, EntryKey};
+use hotspare_windows::changelog::{Counters, EntryKey, Fact, TableSwitch};
 use hotspare_windows::settings::{Semantics, Switch};
 use hotspare_windows::store::{Store, StoredSchemas};
 
@@ -87,6 +87,21 @@ impl Cluster {
         }
         let (records, is_restarted) = (progress.counters.records, origin.begun_anew_at > 1);
         Ok(Some(Self { records, next_input, is_same_topic, is_restarted, settings }))
+    }
+
+    /// The recorded switches of the device table.
+    pub(super) fn switches(
+        &self,
+        config: &Config,
+        input: &RangeReader<'_>,
+    ) -> Result<VecDeque<TableSwitch>, VerifyError> {
+        let mut store = Store::new(Arc::clone(config.semantics()), input.partition);
+        if self.is_same_topic {
+            restore(config, input, &mut store, |key| {
+                matches!(EntryKey::decode(key), Some(EntryKey::Fact(Fact::TableSwitch(_))))
+            })?;
+        }
+        Ok(store.table_switches().keys().copied().collect())
     }
 
     /// The facts that decided when the cluster closed windows and which readings were ahead, if producers set the timestamps. Facts before the first

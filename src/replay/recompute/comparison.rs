@@ -64,7 +64,8 @@ impl Cluster {
         replay.read(config, input, coverage.start.min(end)..end, &mut |event| note(true, event))?;
         replay.close(&mut |event| note(true, event))?;
         // A window that log time has closed can differ in its time-ordered aggregates, although it has all its readings.
-        let is_exact = !self.settings.iter().any(|settings| settings.has_expiry());
+        // So can one with labels from the device table.
+        let is_exact = !self.settings.iter().any(|settings| settings.has_expiry() || settings.has_column_labels());
         match unmatched(rows, is_exact)? {
             (0, _) => Ok(()),
             (windows, last_end) => Err(RecomputeError::Differs { partition: input.partition, windows, last_end }),

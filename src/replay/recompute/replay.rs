@@ -5,11 +5,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use hotspare_config::Config;
+use hotspare_device_table::TableReader;
 use hotspare_kafka::Record;
 use hotspare_registry::SchemaSource;
 use hotspare_types::batch::Output;
 use hotspare_types::{Epoch, Offset};
-use hotspare_windows::changelog::Timestamps;
+use hotspare_windows::changelog::{TableSwitch, Timestamps};
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 use hotspare_windows::window::final_bounds;
@@ -17,6 +18,7 @@ use hotspare_windows::window::final_bounds;
 use super::{Options, RecomputeError, cluster};
 use crate::replay::TimeFact;
 use crate::verify::reader::{RangeReader, input_record};
+use crate::verify::tables;
 
 const BATCH_RECORDS_MAX: u64 = 1000;
 const BATCH_BYTES_MAX: usize = 1 << 20;
@@ -37,6 +39,8 @@ pub(super) struct Replay<'a> {
     pub(super) changes: Vec<Arc<Semantics>>,
     /// The facts that are still to come.
     pub(super) facts: VecDeque<(Offset, TimeFact)>,
+    /// The switches of the device table that are still to come.
+    pub(super) switches: VecDeque<TableSwitch>,
     /// Whether the store takes the timestamps for the broker's.
     pub(super) has_append_time: bool,
     pub(super) options: &'a Options,
@@ -44,7 +48,14 @@ pub(super) struct Replay<'a> {
 
 impl<'a> Replay<'a> {
     pub(super) fn new(store: Store, options: &'a Options) -> Self {
-        Self { store, changes: Vec::new(), facts: VecDeque::new(), has_append_time: true, options }
+        Self {
+            store,
+            changes: Vec::new(),
+            facts: VecDeque::new(),
+            switches: VecDeque::new(),
+            has_append_time: true,
+            options,
+        }
     }
 
     pub(super) fn read(
@@ -56,9 +67,17 @@ impl<'a> Replay<'a> {
     ) -> Result<(), RecomputeError> {
         let stored = cluster::stored_schemas(config, self.store.semantics(), input)?;
         let (mut schemas, mut next) = (SchemaSource::new(&config.schema_registry, stored), offsets.start);
+        let mut table_reader = TableReader::new(input.log);
         input.try_read(offsets.start, offsets.end, |record| {
             self.change_until(record.offset, sink)?;
             self.advance_to(record, sink)?;
+            if let Some(switch) =
+                std::iter::from_fn(|| self.switches.pop_front_if(|switch| switch.point.before <= record.offset)).last()
+            {
+                self.store.supply_table(
+                    tables::load(&mut table_reader, input.partition, switch.table).map_err(RecomputeError::Table)?,
+                );
+            }
             let record = input_record(record);
             schemas.supply(&mut self.store, &record)?;
             self.store.apply_in_steps(&record, |store| commit_if_full(store, self.options, sink))?;

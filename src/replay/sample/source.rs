@@ -33,6 +33,10 @@ pub enum TryError {
     NoKafka,
     #[error("{0}")]
     Topic(String),
+    #[error("{0}")]
+    Devices(String),
+    #[error("cannot read the cluster's device table: {0}. Repair: name a file with --devices")]
+    DeviceTopic(LogError),
     #[error("cannot sample the topic \"{topic}\": {source}")]
     Kafka { topic: String, source: LogError },
     #[error(transparent)]

@@ -1,10 +1,7 @@
-//! Dates and numbers as spreadsheets write them.
+//! Dates as spreadsheets write them.
 
+use hotspare_types::spreadsheet::is_digits;
 use jiff::civil::{Date, Time};
-
-fn is_digits(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
-}
 
 /// Whether the cell may be a Unix time in seconds or in a smaller unit.
 pub(super) fn is_epoch(cell: &str) -> bool {
@@ -63,39 +60,4 @@ impl<'a> DateCell<'a> {
         let time = if time.is_empty() { Time::midnight() } else { clock(time).ok_or("has no valid time of day")? };
         Ok(format!("{date}T{time}{}", if offset == "UTC" { "Z" } else { offset }))
     }
-}
-
-/// The digits before the decimal mark, if they are plain or in groups of three.
-fn ungrouped(whole: &str) -> Option<String> {
-    let groups: Vec<_> = whole.split(['.', ',', ' ', '\'', '’', '\u{a0}', '\u{202f}']).collect();
-    let (first, rest) = groups.split_first()?;
-    let is_grouped = first.len() <= 3 && !first.starts_with('0') && rest.iter().all(|group| group.len() == 3);
-    (groups.iter().copied().all(is_digits) && (rest.is_empty() || is_grouped)).then(|| groups.concat())
-}
-
-/// Converts a number with this decimal mark to JSON's notation.
-pub(super) fn number(cell: &str, mark: char) -> Option<String> {
-    let bracketed = cell.strip_prefix('(').and_then(|cell| cell.strip_suffix(')'));
-    let negative = bracketed.or(cell.strip_prefix(['-', '−'])).or(cell.strip_suffix('-'));
-    let (sign, unsigned) = negative.map_or(("", cell.trim_start_matches('+')), |unsigned| ("-", unsigned));
-    let (digits, exponent) = unsigned.split_at(unsigned.find(['e', 'E']).unwrap_or(unsigned.len()));
-    let text = match digits.split_once(mark) {
-        Some(("", fraction)) => format!("{sign}0.{fraction}{exponent}"),
-        Some((whole, fraction)) => format!("{sign}{}.{fraction}{exponent}", ungrouped(whole)?),
-        None => format!("{sign}{}{exponent}", ungrouped(digits)?),
-    };
-    text.parse::<serde_json::Number>().is_ok().then_some(text)
-}
-
-pub(super) fn is_number(cell: &str) -> bool {
-    number(cell, '.').or_else(|| number(cell, ',')).is_some()
-}
-
-/// The decimal mark of the first cell that can have only one.
-pub(super) fn decimal_mark<'a>(mut cells: impl Iterator<Item = &'a str>) -> Option<char> {
-    cells.find_map(|cell| match (number(cell, '.'), number(cell, ',')) {
-        (Some(_), None) if cell.contains('.') => Some('.'),
-        (None, Some(_)) if cell.contains(',') => Some(','),
-        _ => None,
-    })
 }

@@ -26,6 +26,7 @@ struct Line {
     silent_topic: bool,
     hold: Option<(i64, Option<i64>)>,
     settings: Option<String>,
+    devices: Option<String>,
     offset: Option<i64>,
     #[serde(alias = "ts")]
     timestamp: Option<i64>,
@@ -56,6 +57,12 @@ pub enum Entry {
         toml: String,
         line: u64,
     },
+    /// Switches a partition to the device table in this CSV text.
+    Devices {
+        partition: PartitionId,
+        csv: String,
+        line: u64,
+    },
     Record(PartitionId, Offset, SampleRecord),
 }
 
@@ -84,6 +91,9 @@ impl Entry {
             line.hold.map(|(from_ms, held_ms)| TimeFact::Hold { from_ms, held_ms: held_ms.unwrap_or(Fact::NO_HOLD) });
         if let Some(fact) = line.log_time.map(TimeFact::LogTime).or(arrival).or(outage).or(hold) {
             return Ok(Some(Self::Fact(partition, fact)));
+        }
+        if let Some(csv) = line.devices {
+            return Ok(Some(Self::Devices { partition, csv, line: number }));
         }
         if let Some(toml) = line.settings {
             return Ok(Some(Self::Settings { partition, toml, line: number }));
@@ -145,7 +155,8 @@ pub(super) fn is_envelope(line: &[u8]) -> bool {
         serde_json::from_str(&String::from_utf8_lossy(line)).unwrap_or_default();
     let has = |name: &str| members.contains_key(name);
     line.trim_ascii().is_empty()
-        || has("partition") && ["offset", "log_time", "arrival", "outage", "hold", "settings"].into_iter().any(has)
+        || has("partition")
+            && ["offset", "log_time", "arrival", "outage", "hold", "settings", "devices"].into_iter().any(has)
 }
 
 fn bytes_of(name: &str, text: Option<String>, base64: Option<String>) -> Result<Option<Vec<u8>>, String> {

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use hotspare_types::spreadsheet::is_number;
 use hotspare_windows::settings::{Format, InputSection};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::Value;
 
-use super::cells::{DateCell, is_epoch, is_number};
+use super::cells::{DateCell, is_epoch};
 use super::table::{LineError, NO_TIMES, Table};
 use super::target::Target;
 use crate::shape::{Shape, put_value};

@@ -2,7 +2,9 @@
 
 use std::io::Read;
 
-use super::cells::{self, DateCell, is_epoch, is_number};
+use hotspare_types::spreadsheet::{self, is_number, trimmed};
+
+use super::cells::{DateCell, is_epoch};
 
 pub(super) const NO_TIMES: &str = "no column holds times. Write times as 2024-03-05 10:00:00, or as Unix times with all \
     their digits, and separate the columns with commas, semicolons or tabs";
@@ -40,11 +42,6 @@ pub(super) struct Table {
 
 fn reader<R: Read>(content: R, delimiter: u8) -> csv::Reader<R> {
     csv::ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(content)
-}
-
-/// Also removes quotes that follow a space, which the parser keeps.
-fn trimmed(cell: &str) -> &str {
-    cell.strip_prefix(" \"").and_then(|cell| cell.trim_end().strip_suffix('"')).unwrap_or(cell).trim()
 }
 
 /// The delimiter that yields the most rows with a time, if any does. The comma loses a tie, because it may be a decimal mark.
@@ -162,23 +159,25 @@ impl Table {
         columns: &[usize],
         default_mark: Option<char>,
     ) -> Result<Option<char>, LineError> {
-        let common = cells::decimal_mark(columns.iter().flat_map(|index| self.column(*index)));
+        let common = spreadsheet::decimal_mark(columns.iter().flat_map(|index| self.column(*index)));
         for index in columns {
-            let shown = cells::decimal_mark(self.column(*index)).or(common);
+            let shown = spreadsheet::decimal_mark(self.column(*index)).or(common);
             let repair =
                 "Save the file with commas between cells, with decimal points and without thousands separators";
-            self.convert(*index, repair, |cell| match (cells::number(cell, '.'), cells::number(cell, ',')) {
-                (Some(point), Some(comma)) if point != comma => {
-                    match shown.or(default_mark.filter(|mark| cell.contains(*mark))) {
-                        Some('.') => Ok(point),
-                        Some(_) => Ok(comma),
-                        None => Err("is ambiguous: it has either a decimal mark or a thousands separator"),
+            self.convert(*index, repair, |cell| {
+                match (spreadsheet::number(cell, '.'), spreadsheet::number(cell, ',')) {
+                    (Some(point), Some(comma)) if point != comma => {
+                        match shown.or(default_mark.filter(|mark| cell.contains(*mark))) {
+                            Some('.') => Ok(point),
+                            Some(_) => Ok(comma),
+                            None => Err("is ambiguous: it has either a decimal mark or a thousands separator"),
+                        }
                     }
+                    // Keep text such as 192.168.100.200, unless the file has decimal commas.
+                    (point, comma) => Ok(point
+                        .or(comma.filter(|_| shown == Some(',') || cell.contains(',')))
+                        .unwrap_or_else(|| cell.to_owned())),
                 }
-                // Keep text such as 192.168.100.200, unless the file has decimal commas.
-                (point, comma) => Ok(point
-                    .or(comma.filter(|_| shown == Some(',') || cell.contains(',')))
-                    .unwrap_or_else(|| cell.to_owned())),
             })?;
         }
         Ok(common)

@@ -4,13 +4,15 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use hotspare_device_table::TableReader;
 use hotspare_readings::InputRecord;
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset};
-use hotspare_windows::changelog::Release;
+use hotspare_windows::changelog::{Release, ReplayPoint, TableSwitch};
 use hotspare_windows::settings::{Change, Emit, Semantics};
 use hotspare_windows::store::{Batch, Store, StoredSchemas};
 
+use super::{VerifyError, tables};
 use crate::replay::{TimeFact, recorded_facts};
 
 /// Bounds the size of a batch when many timers are due at once.
@@ -27,6 +29,8 @@ pub(super) struct CleanRun {
     changes: VecDeque<(Change, Arc<Semantics>)>,
     /// Pending releases, each with its real time.
     releases: VecDeque<(Release, i64)>,
+    /// The same for switches of the device table.
+    switches: VecDeque<(TableSwitch, i64)>,
 }
 
 impl CleanRun {
@@ -37,7 +41,13 @@ impl CleanRun {
         let is_pending =
             |(release, _): &(Release, _)| release.point.before >= begin && !store.releases().contains_key(release);
         let releases = cluster.releases().clone().into_iter().filter(is_pending).collect();
-        Self { store, schemas: StoredSchemas::default(), facts, releases, changes: VecDeque::new() }
+        let switches = cluster
+            .table_switches()
+            .clone()
+            .into_iter()
+            .filter(|(switch, _)| switch.number > store.switch_count())
+            .collect();
+        Self { store, switches, schemas: StoredSchemas::default(), facts, releases, changes: VecDeque::new() }
     }
 
     /// Schedules every settings change between the store's settings and `settings`.
@@ -50,36 +60,67 @@ impl CleanRun {
         self
     }
 
-    /// Applies the releases up to `offset` that happened under the current settings.
+    fn is_due(&self, point: ReplayPoint, offset: Offset) -> bool {
+        point.before <= offset && point.changes <= self.store.changes()
+    }
+
+    fn advance_to(&mut self, point: ReplayPoint, sink: &mut dyn FnMut(&Batch)) {
+        // Facts that follow a set-back at this offset must wait for it.
+        let changes = self.changes.iter().map(|(change, _)| change).take_while(|change| change.offset == point.before);
+        let until_ms = changes.filter_map(|change| change.set_back_ms).fold(point.log_time_ms, i64::min);
+        self.facts_until(point.before, Some(until_ms), sink);
+        self.in_steps(point.before, sink, |store, limit| store.raise_log_time(point.log_time_ms, limit));
+    }
+
+    /// Applies the releases up to `offset` that happened under the current settings and table.
     fn apply_due_releases(&mut self, offset: Offset, sink: &mut dyn FnMut(&Batch)) {
         while let Some(&(Release { point, kind, .. }, _)) = self.releases.front()
-            && point.before <= offset
-            && point.changes <= self.store.semantics().changes()
+            && self.is_due(point, offset)
         {
             let next = || self.releases.pop_front_if(|(it, _)| it.point == point && it.kind == kind);
             let releases: Vec<_> = std::iter::from_fn(next).collect();
-            self.facts_until(point.before, Some(point.log_time_ms), sink);
-            self.in_steps(point.before, sink, |store, limit| store.raise_log_time(point.log_time_ms, limit));
+            self.advance_to(point, sink);
             self.store.replay_releases(&releases);
             sink(&self.commit(point.before));
         }
     }
 
-    /// Applies the due releases, and then the next settings change if it is due at `offset`. Returns whether it was.
-    pub(super) fn apply_due_change(&mut self, offset: Offset, sink: &mut dyn FnMut(&Batch)) -> bool {
+    /// Applies the due releases and switches, and then the next settings change if it is due at `offset`. Returns whether it was.
+    pub(super) fn apply_due_change(
+        &mut self,
+        offset: Offset,
+        tables: &mut TableReader<'_>,
+        sink: &mut dyn FnMut(&Batch),
+    ) -> Result<bool, VerifyError> {
+        tables::supply(tables, &mut self.store)?;
         self.apply_due_releases(offset, sink);
-        let Some((change, settings)) = self.changes.pop_front_if(|(change, _)| change.offset <= offset) else {
-            return false;
+        while let Some(&(TableSwitch { point, table, time_ms, .. }, now_ms)) = self.switches.front()
+            && self.is_due(point, offset)
+        {
+            self.switches.pop_front();
+            self.advance_to(point, sink);
+            self.store.switch_table(
+                tables::load(tables, self.store.partition(), table)?,
+                point.before,
+                time_ms,
+                now_ms,
+            );
+            sink(&self.commit(point.before));
+            self.apply_due_releases(offset, sink);
+        }
+        let Some((change, settings)) = self.changes.front().filter(|(change, _)| change.offset <= offset).cloned()
+        else {
+            return Ok(false);
         };
-        // Facts that follow a set-back at this offset must wait for it, also if it belongs to a later change.
-        let later = self.changes.iter().map(|(later, _)| later).take_while(|later| later.offset == change.offset);
-        let until_ms = later.chain([&change]).filter_map(|it| it.set_back_ms).fold(change.log_time_ms, i64::min);
-        self.facts_until(change.offset, Some(until_ms), sink);
-        self.in_steps(change.offset, sink, |store, limit| store.raise_log_time(change.log_time_ms, limit));
+        self.advance_to(
+            ReplayPoint { before: change.offset, changes: self.store.changes(), log_time_ms: change.log_time_ms },
+            sink,
+        );
+        self.changes.pop_front();
         sink(&self.commit(change.offset));
         self.store.apply_change(settings);
         sink(&self.commit(change.offset));
-        true
+        Ok(true)
     }
 
     /// Applies the facts up to `offset`, and then lets log time follow the timestamp of the record there.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_config::Config;
+use hotspare_device_table::TableReader;
 use hotspare_kafka::{Topic, Topics};
 use hotspare_types::state_machine::StateMachine as _;
 use hotspare_types::{Epoch, Offset, PartitionId};
@@ -24,7 +25,7 @@ use super::letters::DeadLetterCheck;
 use super::outputs::OutputCheck;
 use super::reader::{RangeReader, input_record};
 use super::start::{self, ReplayableRange, StartState};
-use super::{ComparedTopics, Findings, Options, VerifyError, state};
+use super::{ComparedTopics, Findings, Options, VerifyError, state, tables};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How many records at the end of the changelog are searched for the newest commit.
@@ -103,6 +104,7 @@ struct Check<'a> {
     letters: DeadLetterCheck,
     /// `None` if the alarm topic is not compared.
     alarms: Option<AlarmCheck>,
+    tables: TableReader<'a>,
     findings: Findings,
 }
 
@@ -148,6 +150,7 @@ impl<'a> Check<'a> {
             letters: DeadLetterCheck::new(partition, folder.clone()),
             alarms: (options.against.alarms && settings.lineage().any(|it| !it.alarms().is_empty()))
                 .then(|| AlarmCheck::new(partition, folder.clone())),
+            tables: TableReader::new(log),
             findings: Findings::default(),
         }
     }
@@ -160,6 +163,7 @@ impl<'a> Check<'a> {
             Topic::Output => topics.output(),
             Topic::DeadLetters => topics.dead_letters(),
             Topic::Alarms => &topics.alarms,
+            Topic::Devices => &topics.devices,
         };
         RangeReader { log: self.log, topic, name, partition: self.partition, stop: &self.options.stop }
     }
@@ -179,7 +183,7 @@ impl<'a> Check<'a> {
             self.outputs.allow_repeats();
         }
         let progress = replayed.store.progress().cloned();
-        let had_overdue_timers = self.fire_overdue(&mut replayed.store);
+        let had_overdue_timers = self.fire_overdue(&mut replayed.store)?;
         let changelog = &replayed.store;
         let (end, reaches_newest) = self.end_of_run(progress.as_ref());
         // The clean run has no state that matches a commit within a record.
@@ -269,8 +273,9 @@ impl<'a> Check<'a> {
 
     /// Fires the timers that the active has left overdue, as the clean run will. Their results need not be published yet. Returns
     /// whether there were any.
-    fn fire_overdue(&mut self, state: &mut Store) -> bool {
-        let Some(&Progress { epoch, commit, next_input_offset, .. }) = state.progress() else { return false };
+    fn fire_overdue(&mut self, state: &mut Store) -> Result<bool, VerifyError> {
+        tables::supply(&mut self.tables, state)?;
+        let Some(&Progress { epoch, commit, next_input_offset, .. }) = state.progress() else { return Ok(false) };
         loop {
             let is_done = state.fire_overdue(TIMERS_MAX);
             if state.has_changes() {
@@ -281,7 +286,7 @@ impl<'a> Check<'a> {
                 }
             }
             if is_done {
-                return state.progress().is_some_and(|progress| progress.commit != commit);
+                return Ok(state.progress().is_some_and(|progress| progress.commit != commit));
             }
         }
     }
@@ -399,15 +404,16 @@ impl<'a> Check<'a> {
             }
         };
         let mut change = |clean: &mut CleanRun, offset: Offset, expect: &mut dyn FnMut(&Batch)| {
-            while clean.apply_due_change(offset, expect) {
+            while clean.apply_due_change(offset, &mut self.tables, expect)? {
                 if shows_changes {
                     *unchanged = open_windows(&clean.store);
                 }
             }
+            Ok::<_, VerifyError>(())
         };
-        input.read(begin, end, |record| {
+        input.try_read::<VerifyError>(begin, end, |record| {
             let expect = &mut |batch: &Batch| expect(batch, record.offset >= from);
-            change(&mut clean, record.offset, expect);
+            change(&mut clean, record.offset, expect)?;
             clean.advance(record.offset, record.timestamp_ms, expect);
             let (log_time_ms, mut closed_early) = (clean.store.log_time_ms(), Vec::new());
             let is_checked = record.offset >= from && clean.store.semantics().has_expiry();
@@ -420,9 +426,10 @@ impl<'a> Check<'a> {
             if let Some(arrived_ms) = overdue_ms {
                 arrivals.report(record.offset, (arrived_ms, log_time_ms), closed_early, &mut self.findings);
             }
+            Ok(())
         })?;
         let expect = &mut |batch: &Batch| expect(batch, true);
-        change(&mut clean, end, expect);
+        change(&mut clean, end, expect)?;
         clean.advance(end, i64::MIN, expect);
         clean.store.copy_observations(changelog);
         expect(&clean.commit(end));

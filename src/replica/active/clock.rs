@@ -131,7 +131,12 @@ impl InputClock {
 
     /// Whether all records that the input had at this moment are before `next`.
     pub(super) fn has_consumed_as_of(&self, moment: Instant, next: Offset) -> bool {
-        self.reached.is_some_and(|reached| reached.sent_at >= moment && reached.end <= next)
+        self.consumed_as_of(next).is_some_and(|consumed| consumed >= moment)
+    }
+
+    /// The latest moment for which that is known.
+    pub(super) fn consumed_as_of(&self, next: Offset) -> Option<Instant> {
+        self.reached.filter(|reached| reached.end <= next).map(|reached| reached.sent_at)
     }
 
     /// Returns the log time to advance to before offset `next`, if any.

@@ -7,6 +7,13 @@ use hotspare_types::state_machine::StateMachine;
 use super::{ActiveLoop, GateState, TenureEnd};
 
 impl<M: StateMachine> ActiveLoop<M> {
+    /// Whether the state has all that it needs from the gate. Otherwise closes the gate.
+    pub(super) fn is_supplied(&mut self) -> bool {
+        let is_supplied = self.gate.as_mut().is_none_or(|gate| gate.supply(self.owned.replica.state_mut()));
+        self.is_held |= !is_supplied;
+        is_supplied
+    }
+
     /// Commits the records before the held record, and returns their number.
     pub(super) async fn hold(&mut self, must_commit: bool) -> Result<u64, TenureEnd> {
         let pending = self.replica().pending();

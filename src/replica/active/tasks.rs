@@ -48,16 +48,23 @@ impl<M: StateMachine> Tenure<M> {
 }
 
 impl<M: StateMachine> ActiveLoop<M> {
-    /// Runs the task of the directive, unless it is done, and reports the result.
+    /// Runs the due operation of the gate. Then runs the task of the directive, unless it is done, and reports the result.
     pub(super) async fn run_task(&mut self) -> Result<(), TenureEnd> {
         // A task needs all due timers fired, and records should not wait for that unless they are late anyway.
-        if self.owned.replica.state().is_mid_record()
+        if !self.is_supplied()
+            || self.owned.replica.state().is_mid_record()
             || (self.has_due_timers() && self.position != ReadPosition::Unread)
         {
             return Ok(());
         }
         let (allows_upgrade, task) =
             self.tenure.directives.read(|directive| (directive.allows_new_rules, directive.task.clone()));
+        let consumed_as_of = self.clock.consumed_as_of(self.next_input);
+        if let Some(operation) = self.gate.as_mut().and_then(|gate| gate.due_operation(self.next_input, consumed_as_of))
+        {
+            let result = self.operate(&operation, "the gate", allows_upgrade).await?;
+            tracing::info!(partition = %self.tenure.partition, ?result, "operation done");
+        }
         if allows_upgrade && !self.has_checked_rules {
             self.has_checked_rules = true;
             if self.owned.replica.state().plan_upgrade(self.next_input).is_some() {
@@ -71,7 +78,9 @@ impl<M: StateMachine> ActiveLoop<M> {
         let result = match (self.readiness(&task), &task.kind) {
             (Readiness::Waiting, _) => return Ok(()),
             (Readiness::TimedOut, _) => Ok("postponed until the partition has caught up".to_owned()),
-            (Readiness::Ready, TaskKind::Machine(operation)) => self.operate(operation, &task, allows_upgrade).await?,
+            (Readiness::Ready, TaskKind::Machine(operation)) => {
+                self.operate(operation, &format!("{} by {}", task.operation, task.by), allows_upgrade).await?
+            }
             (Readiness::Ready, TaskKind::RestartInput(_)) => self.restart_result(task.operation),
         };
         self.done = Some(task.operation);
@@ -116,7 +125,7 @@ impl<M: StateMachine> ActiveLoop<M> {
     async fn operate(
         &mut self,
         operation: &M::Operation,
-        task: &Task<M::Operation>,
+        cause: &str,
         allows_upgrade: bool,
     ) -> Result<TaskResult, TenureEnd> {
         self.commit_changes().await?;
@@ -136,9 +145,7 @@ impl<M: StateMachine> ActiveLoop<M> {
                     if next.hash() != self.replica().settings().hash() {
                         self.commit_settings(next).await?;
                     }
-                    self.tenure
-                        .status
-                        .report_incident(kind, format!("{} by {}: {description}", task.operation, task.by));
+                    self.tenure.status.report_incident(kind, format!("{cause}: {description}"));
                     self.commit_changes().await?;
                     return Ok(Ok(description));
                 }
@@ -164,7 +171,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         }
         self.commit_settings(Arc::clone(&next)).await?;
         // What the change leaves overdue is done between the next records.
-        if next.is_retired() || !self.has_due_timers() {
+        if self.is_supplied() && (next.is_retired() || !self.has_due_timers()) {
             self.commit_changes().await?;
         }
         if next.is_retired() {

@@ -211,6 +211,11 @@ catalogue! {
     DELIVERY_EVENTS = "delivery_events_total", Counter, Node, ["receiver": ANY, "outcome": ["delivered", "refused", "expired"]], "Alarm events by outcome. For `expired`, each gap that retention has left counts once.";
     DELIVERY_FAILURES = "delivery_failures_total", Counter, Node, ["receiver": ANY], "Requests that the receiver did not accept.";
     DELIVERY_FAILING = "delivery_failing", Gauge, Node, ["receiver": ANY], "1 if delivery has been failing for 10 seconds, or is more than a minute behind.";
+    DEVICE_TABLE_VERSION = "device_table_version", Gauge, Leader, [], "The newest version of the device table.";
+    DEVICES_LISTED = "devices_listed", Gauge, Leader, [], "Rows of the device table.";
+    DEVICES_MISSING = "devices_missing", Gauge, Leader, [], "Listed devices that have not reported. Absent while a partition cannot respond.";
+    DEVICES_UNLISTED = "devices_unlisted", Gauge, Leader, [], "Reporting devices without a row. Absent while a partition cannot respond.";
+    DEVICES_EXCLUDED = "devices_excluded", Gauge, Leader, ["alarm": ANY], "Reporting devices that a rule excludes because of the device table.";
     DELIVERY_LAG = "delivery_lag_seconds", Gauge, Node, ["receiver": ANY], "Age of the oldest alarm event that this node has yet to deliver.";
     ALARM_FAILURES = "alarm_failures_total", Counter, Node, ["partition": ANY, "alarm": ANY], "Readings and windows for which a condition of the rule was neither true nor false.";
     ALARM_FAILURES_ONGOING = "alarm_failures_ongoing", Gauge, Node, ["partition": ANY, "alarm": ANY, "error": ANY], "Series for which the rule keeps failing, up to 1,000. Only from the active. The error is empty at 0.";

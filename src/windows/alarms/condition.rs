@@ -6,8 +6,9 @@ use hotspare_readings::scan::is_equal;
 use jiff::tz::TimeZone;
 
 use crate::aggregates::Point;
+use crate::devices::{Cell, Column, Row};
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) enum Variable {
     Device,
     Metric,
@@ -21,6 +22,8 @@ pub(super) enum Variable {
     PreviousTime,
     /// A field of a final output.
     Window(String),
+    Cell(Box<Column>),
+    Listed,
 }
 
 impl Variable {
@@ -39,6 +42,7 @@ pub(super) struct Inputs<'a> {
     pub(super) device: &'a str,
     pub(super) metric: &'a str,
     pub(super) labels: &'a [u8],
+    pub(super) row: Row<'a>,
     pub(super) reading: Option<Point>,
     pub(super) previous: Option<Point>,
     /// The numbers of a final output, by name.
@@ -67,8 +71,14 @@ impl<'a> Inputs<'a> {
             Variable::Value => Some(self.reading?.value),
             Variable::PreviousValue => Some(self.previous?.value),
             Variable::Window(field) => self.window_value(field),
+            Variable::Cell(column) => self.number_in(column),
             _ => None,
         }
+    }
+
+    #[inline(never)]
+    fn number_in(&self, column: &Column) -> Option<f64> {
+        if let Cell::Number(number) = self.row.value(column) { Some(number) } else { None }
     }
 
     fn value(&self, variable: &Variable) -> Option<Value<'a>> {
@@ -77,6 +87,12 @@ impl<'a> Inputs<'a> {
             Variable::Metric => Value::text(self.metric),
             Variable::Topic(name) => Value::text(name.clone()),
             Variable::Label(index) => Value::text(label_values(self.labels).nth(*index)??),
+            Variable::Cell(column) => match self.row.value(column) {
+                Cell::Text(text) => Value::text(text.to_owned()),
+                Cell::Number(number) => Value::Double(number),
+                Cell::Flag(flag) => Value::Bool(flag),
+            },
+            Variable::Listed => Value::Bool(self.row.is_listed()),
             Variable::Time => Value::Int(self.reading?.time_ms),
             Variable::PreviousTime => Value::Int(self.previous?.time_ms),
             Variable::Value | Variable::PreviousValue | Variable::Window(_) => Value::Double(self.double(variable)?),
@@ -177,6 +193,10 @@ impl Conditions {
     /// Each condition with its key.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&'static str, &Expression<Variable>)> {
         [("raise", &self.raise)].into_iter().chain(self.clear.iter().map(|clear| ("clear", clear)))
+    }
+
+    pub(super) fn variables(&self) -> impl Iterator<Item = &Variable> {
+        self.iter().flat_map(|(_, condition)| condition.variables())
     }
 
     /// Evaluates `clear` only if the alarm may be open.

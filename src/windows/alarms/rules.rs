@@ -11,6 +11,7 @@ use hotspare_types::InputPartition;
 use serde::{Deserialize, Serialize};
 
 use super::condition::{Conditions, Dialect, Variable};
+use crate::devices::{ColumnLabels, Schema};
 
 /// The default of `input.alarm_retention`.
 const EXTRA_RETENTION_MS: i64 = 30 * 86_400_000;
@@ -51,6 +52,10 @@ pub(crate) struct Rule {
     pub(super) clear_wait_ms: i64,
     pub(crate) sign_of_life: SignOfLife,
     pub(super) only: Option<Expression<Variable>>,
+    /// Whether `only` reads the device table, directly or through a label. Subjects then store its result.
+    pub(super) is_selected_by_table: bool,
+    /// Whether `raise` or `clear` does.
+    pub(super) reads_table: bool,
     pub(super) labels: BTreeMap<String, String>,
     pub(super) summary: Option<String>,
 }
@@ -139,6 +144,8 @@ pub struct Alarms {
     /// A longer gap in log time is an outage for some rule. `None` if no rule waits for log time.
     pub(crate) outage_min_ms: Option<i64>,
     pub(crate) dialect: Dialect,
+    pub(crate) schema: Option<Arc<Schema>>,
+    pub(crate) column_labels: ColumnLabels,
 }
 
 impl Alarms {
@@ -169,6 +176,8 @@ impl Alarms {
             extra_retention_ms: EXTRA_RETENTION_MS,
             outage_min_ms,
             dialect,
+            schema: None,
+            column_labels: ColumnLabels::default(),
         }
     }
 
@@ -245,8 +254,9 @@ impl Alarms {
 
     pub(crate) fn fingerprint(&self, canonical: &mut Canonical) {
         canonical.number("input.alarm_retention", self.extra_retention_ms, EXTRA_RETENTION_MS);
-        for Rule { name, kind, metrics, conditions, wait_ms, clear_wait_ms, sign_of_life, only, labels, summary } in
-            self.rules()
+        for Rule {
+            name, kind, metrics, conditions, wait_ms, clear_wait_ms, sign_of_life, only, labels, summary, ..
+        } in self.rules()
         {
             canonical.text("alarm.name", name);
             canonical.number("alarm.kind", kind.code().into(), -1);

@@ -1,6 +1,7 @@
 //! The `[[alarm]]` tables and their validation.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use hotspare_readings::checks::Errors;
 use hotspare_readings::expression::{Budget, Expression, RecordBudget, Value};
@@ -9,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::condition::{Conditions, Dialect, Evaluation, Inputs, Variable};
 use super::rules::{Alarms, Kind, Rule, SignOfLife};
 use crate::aggregates::{Aggregates, Point};
+use crate::devices::{ColumnLabels, Schema, is_identifier};
 
 const RULES_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 64;
@@ -49,7 +51,7 @@ pub struct AlarmSection {
     /// How long the alarm stays open after its cause has gone. Stops flapping.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clear_for: Option<String>,
-    /// Limits the rule by `topic`, `device`, `metric` or `labels.NAME`, such as `labels.site == "north"`.
+    /// Limits the rule by `topic`, `device`, `metric`, `labels.NAME` or `row.COLUMN`, such as `labels.site == "north"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub only: Option<String>,
     /// Fixed labels for routing, such as `{ severity = "critical" }`.
@@ -69,6 +71,8 @@ pub(crate) struct Context<'a> {
     /// All metrics, if the mapping names them.
     pub(crate) metrics: Option<BTreeSet<String>>,
     pub(crate) retention_ms: Option<i64>,
+    pub(crate) schema: Option<Arc<Schema>>,
+    pub(crate) column_labels: ColumnLabels,
 }
 
 /// The result is valid only if no error was recorded.
@@ -91,7 +95,10 @@ pub(crate) fn compile(sections: &[AlarmSection], context: &Context<'_>, errors: 
         rules.extend(section.compile(&key, context, errors));
     }
     let labels = context.aggregates.labels.iter().map(|label| label.plain.clone()).collect();
-    Alarms::new(rules, labels, context.metrics.clone(), context.retention_ms)
+    let mut alarms = Alarms::new(rules, labels, context.metrics.clone(), context.retention_ms);
+    alarms.schema.clone_from(&context.schema);
+    alarms.column_labels.clone_from(&context.column_labels);
+    alarms
 }
 
 impl AlarmSection {
@@ -106,6 +113,12 @@ impl AlarmSection {
             wait_ms: 0,
             sign_of_life: self.sign_of_life.unwrap_or_default(),
             clear_wait_ms: self.clear_for.as_ref().and_then(|it| errors.length_ms(&key("clear_for"), it)).unwrap_or(0),
+            is_selected_by_table: only
+                .iter()
+                .flatten()
+                .flat_map(Expression::variables)
+                .any(|variable| context.is_in_table(variable)),
+            reads_table: false,
             only: only.and_then(|only| only.map_err(|message| errors.add(&key("only"), message)).ok()),
             labels: self.labels.clone(),
             summary: self.summary.clone(),
@@ -133,14 +146,13 @@ impl AlarmSection {
         });
         let conditions = Conditions { raise: raise?, clear };
         let kind = self.kind(&conditions, context).map_err(|(name, message)| errors.add(&key(name), message)).ok()?;
-        Some(Rule { kind, conditions: Some(conditions), wait_ms, ..rule })
+        let reads_table = conditions.variables().any(|variable| context.is_in_table(variable));
+        Some(Rule { kind, conditions: Some(conditions), reads_table, wait_ms, ..rule })
     }
 
     fn check_texts(&self, key: &dyn Fn(&str) -> String, context: &Context<'_>, errors: &mut Errors) {
         for name in self.labels.keys() {
-            let is_legal = name.starts_with(|it: char| it.is_ascii_alphabetic())
-                && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-            if !is_legal {
+            if !is_identifier(name) {
                 errors.add(&key("labels"), format!("{name:?} must be a letter followed by letters, digits or '_'"));
             } else if context.aggregates.labels.iter().any(|label| label.plain == *name) {
                 errors.add(&key("labels"), format!("{name:?} is also an [[input.label]]; rename one of them"));
@@ -156,12 +168,11 @@ impl AlarmSection {
 
     /// The error holds the key at fault.
     fn kind(&self, conditions: &Conditions, context: &Context<'_>) -> Result<Kind, (&'static str, String)> {
-        let variables = || conditions.iter().flat_map(|(_, condition)| condition.variables());
-        if !variables().any(|variable| variable.window_field().is_some()) {
+        if !conditions.variables().any(|variable| variable.window_field().is_some()) {
             let unused = "has no effect, because no condition reads a window; use a field such as window.mean";
             return if self.window.is_some() { Err(("window", unused.to_owned())) } else { Ok(Kind::Readings) };
         }
-        if variables().any(Variable::is_of_reading) {
+        if conditions.variables().any(Variable::is_of_reading) {
             return Err((
                 "raise",
                 "a rule on windows cannot use value, time_ms or previous; use window.last".to_owned(),
@@ -178,10 +189,20 @@ impl AlarmSection {
 }
 
 impl Context<'_> {
+    fn is_in_table(&self, variable: &Variable) -> bool {
+        match variable {
+            Variable::Cell(_) | Variable::Listed => true,
+            Variable::Label(index) => self.column_labels.has_column(*index),
+            _ => false,
+        }
+    }
+
     fn filter(&self, text: &str) -> Result<Expression<Variable>, String> {
         let filter = self.condition(text)?;
         if filter.variables().iter().any(|it| it.is_of_reading() || it.window_field().is_some()) {
-            return Err("can use only topic, device, metric and labels.NAME; put the rest into raise".to_owned());
+            return Err(
+                "can use only topic, device, metric, labels.NAME and row.COLUMN; put the rest into raise".to_owned()
+            );
         }
         Ok(filter)
     }
@@ -212,6 +233,11 @@ impl Context<'_> {
             ("time_ms", []) => Variable::Time,
             ("previous", ["value"]) => Variable::PreviousValue,
             ("previous", ["time_ms"]) => Variable::PreviousTime,
+            ("row", [_]) if self.schema.is_none() => {
+                return Err("needs a device table; add [devices] with key and columns".to_owned());
+            }
+            ("row", ["listed"]) => Variable::Listed,
+            ("row", [name]) => Variable::Cell(Schema::column(self.schema.as_deref(), name)?.clone().into()),
             ("labels", [label]) => {
                 let index = self.aggregates.labels.iter().position(|known| known.plain == *label);
                 Variable::Label(index.ok_or_else(|| format!("no [[input.label]] has the name {label:?}"))?)
@@ -229,7 +255,7 @@ impl Context<'_> {
             _ => {
                 return Err(
                     "unknown variable; use value, time_ms, previous.value, previous.time_ms, device, metric, topic, \
-                    labels.NAME or window.FIELD"
+                    labels.NAME, row.COLUMN or window.FIELD"
                         .to_owned(),
                 );
             }

@@ -29,6 +29,10 @@ pub(crate) struct Subject {
     pub(crate) settings_changes: u32,
     /// Kept only for rules with another `sign_of_life`. Until the next record, the active time stands in.
     pub(crate) signs: Option<Box<Signs>>,
+    /// The hash of the device's row, as the subject has last followed it.
+    pub(crate) row_hash: u64,
+    /// What the device table means for the rules, in order of name. Never empty.
+    pub(crate) exclusions: Option<Arc<[Exclusion]>>,
     pub(crate) followed: Option<Followed>,
     pub(crate) disorder: Option<Box<Disorder>>,
     pub(crate) labels: Box<[u8]>,
@@ -36,6 +40,14 @@ pub(crate) struct Subject {
     pub(crate) raises: u64,
     /// The open alarms and running durations, in order of name.
     pub(crate) alarms: Vec<Alarm>,
+}
+
+/// Says that the device table keeps a rule from watching a subject, or did so after the last sign of life.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Exclusion {
+    pub(crate) rule: Arc<str>,
+    /// Silence counts from this time.
+    pub(crate) ended_ms: Option<i64>,
 }
 
 /// The arrivals of a subject's last record, and of its last counted reading.
@@ -78,19 +90,14 @@ pub(crate) struct Raised {
 }
 
 impl<'a> SubjectKey<'a> {
+    pub(super) fn inputs(self, labels: &'a [u8]) -> Inputs<'a> {
+        Inputs { device: self.device, metric: self.metric.unwrap_or_default(), labels, ..Inputs::default() }
+    }
+
     /// The device and then the series of a candidate, as far as it names them.
     pub(crate) fn named_by(candidate: &'a Candidate<'_>) -> impl Iterator<Item = Self> {
         let metrics = [None].into_iter().chain(candidate.metric.map(Some));
         metrics.filter_map(|metric| Some(Self { device: candidate.device()?, metric }))
-    }
-
-    /// The result of the rule's `only`, or `None` if that reads an absent label.
-    #[inline]
-    pub(super) fn is_selected(self, alarms: &Alarms, rule: &Rule, labels: &[u8]) -> Option<bool> {
-        let Some(only) = &rule.only else { return Some(true) };
-        let inputs =
-            Inputs { device: self.device, metric: self.metric.unwrap_or_default(), labels, ..Inputs::default() };
-        alarms.dialect.selects(only, inputs)
     }
 }
 
@@ -104,6 +111,26 @@ pub(crate) enum Deadline {
 }
 
 impl Subject {
+    #[inline]
+    pub(crate) fn exclusions(&self) -> &[Exclusion] {
+        self.exclusions.as_deref().unwrap_or_default()
+    }
+
+    #[inline]
+    pub(super) fn exclusion(&self, rule: &Rule) -> Option<&Exclusion> {
+        self.exclusions().iter().find(|exclusion| exclusion.rule == rule.name)
+    }
+
+    /// The result of the rule's `only`, or `None` if that reads an absent label.
+    #[inline]
+    pub(super) fn is_selected(&self, key: SubjectKey<'_>, alarms: &Alarms, rule: &Rule, labels: &[u8]) -> Option<bool> {
+        let Some(only) = &rule.only else { return Some(true) };
+        if rule.is_selected_by_table {
+            return Some(self.exclusion(rule).is_none_or(|exclusion| exclusion.ended_ms.is_some()));
+        }
+        alarms.dialect.selects(only, key.inputs(labels))
+    }
+
     #[inline]
     fn alarm(&self, rule: &Rule) -> Option<&Alarm> {
         self.alarms.iter().find(|alarm| alarm.rule == rule.name)
@@ -161,6 +188,9 @@ impl Subject {
         }
         if let Some(disorder) = &mut self.disorder {
             disorder.behind.take_if(|behind| behind.anchor.arrival_ms > to_ms);
+        }
+        for exclusion in self.exclusions.iter_mut().flat_map(Arc::make_mut) {
+            exclusion.ended_ms = exclusion.ended_ms.map(|ended_ms| ended_ms.min(to_ms));
         }
         if let Some(signs) = &mut self.signs {
             signs.record_ms = signs.record_ms.min(to_ms);
@@ -221,8 +251,11 @@ impl Subject {
         let rules = alarms.rules().iter().enumerate().filter(|(_, rule)| rule.watches(key.metric));
         let raises = rules.filter_map(|(index, rule)| {
             let (start_ms, wait_ms) = match rule.kind {
-                Kind::Silence if !self.is_open(rule) && key.is_selected(alarms, rule, &self.labels) == Some(true) => {
-                    (self.last_sign_ms(rule.sign_of_life), rule.wait_ms)
+                Kind::Silence
+                    if !self.is_open(rule) && self.is_selected(key, alarms, rule, &self.labels) == Some(true) =>
+                {
+                    let selected_ms = self.exclusion(rule).and_then(|exclusion| exclusion.ended_ms);
+                    (selected_ms.unwrap_or(self.last_sign_ms(rule.sign_of_life)), rule.wait_ms)
                 }
                 Kind::Readings => {
                     let (end_ms, followed) = self.duration_end_ms(rule).zip(self.followed)?;
@@ -233,7 +266,8 @@ impl Subject {
             Some((wait_end(Some(rule), start_ms, wait_ms)?, Deadline::Rule(index)))
         });
         // Cleared alarms count too, so that no window can bring this deadline forward.
-        let kept_ms = alarms.kept_ms(self.raises > 0 || self.alarms.iter().any(Alarm::is_waiting));
+        let kept_ms =
+            alarms.kept_ms(self.raises > 0 || self.exclusions.is_some() || self.alarms.iter().any(Alarm::is_waiting));
         let forget = wait_end(None, self.last_heard_ms(), kept_ms).map(|due_ms| (due_ms, Deadline::Forget));
         let death = match alarms.dead_after_ms() {
             Some(wait_ms) if !self.is_dead && wait_ms < kept_ms => wait_end(None, self.last_heard_ms(), wait_ms),

@@ -5,6 +5,7 @@ use hotspare_readings::expression::{Budget, Kind, Names, Purpose, RecordBudget, 
 
 use super::condition::{Dialect, Evaluation, Inputs, Variable};
 use super::rules::Rule;
+use crate::devices::Cell;
 
 /// `metrics` is `None` if they are unknown.
 pub(crate) fn check(rule: &Rule, topics: &Names, metrics: Option<&Names>, sample: Option<&Review>) -> Vec<String> {
@@ -35,6 +36,12 @@ pub(crate) fn check(rule: &Rule, topics: &Names, metrics: Option<&Names>, sample
         Variable::Metric => metrics.clone().map_or(Kind::Text.into(), Type::from),
         Variable::Topic(_) => topics.clone().into(),
         Variable::Label(index) => sample.and_then(|it| it.label_type(*index)).unwrap_or(Kind::Text.into()),
+        Variable::Cell(column) => match column.default_cell() {
+            Cell::Text(_) => Kind::Text.into(),
+            Cell::Number(_) => Kind::Double.into(),
+            Cell::Flag(_) => Kind::Bool.into(),
+        },
+        Variable::Listed => Kind::Bool.into(),
         Variable::Time | Variable::PreviousTime => Kind::Int.into(),
         Variable::Value | Variable::PreviousValue | Variable::Window(_) => Kind::Double.into(),
     };

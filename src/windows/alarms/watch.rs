@@ -1,9 +1,11 @@
 //! How readings, windows, log time and new rules change the alarms of a subject.
 
+mod rows;
+mod windows;
+
 use std::ops::Range;
 use std::sync::Arc;
 
-use compact_str::CompactString;
 use hotspare_readings::expression::RecordBudget;
 use hotspare_readings::scan::is_equal;
 use hotspare_readings::text::as_string;
@@ -14,8 +16,9 @@ use super::event::{Event, write_labels};
 use super::order::{Heard, Order};
 use super::rules::{Alarms, Kind, Rule, SignOfLife};
 use super::subject::{Alarm, Raised, Signs, Subject, SubjectKey};
-use crate::aggregates::{Bounds, Point};
-use crate::window::WindowView;
+use crate::aggregates::Point;
+use crate::devices::{DeviceTable, Row};
+pub(crate) use windows::ClosedWindow;
 
 pub(crate) trait Observer {
     fn event(&mut self, event: &Event<'_>);
@@ -24,42 +27,6 @@ pub(crate) trait Observer {
 
     /// Explains why a reading has caused no event.
     fn note(&mut self, rule: &Rule, text: &'static str);
-}
-
-/// What the rules say about a final output.
-#[derive(Debug)]
-pub(crate) struct ClosedWindow {
-    device: CompactString,
-    metric: CompactString,
-    bounds: Bounds,
-    pub(crate) labels: Box<[u8]>,
-    /// The index of each rule, its verdict and the value for its event.
-    verdicts: Vec<(usize, Verdict, Option<f64>)>,
-}
-
-impl ClosedWindow {
-    /// Returns `None` if no rule watches the window.
-    pub(crate) fn judge(alarms: &Alarms, definition: u8, view: &WindowView<'_>) -> Option<Self> {
-        let is_watching =
-            |(_, rule): &(_, &Rule)| rule.kind == Kind::Windows(definition) && rule.watches(Some(view.metric));
-        let mut rules = alarms.rules().iter().enumerate().filter(is_watching).peekable();
-        rules.peek()?;
-        let (WindowView { device, metric, bounds, .. }, labels, window) = (*view, view.labels(), &view.numbers());
-        let inputs = Inputs { device, metric, labels, window, ..Inputs::default() };
-        // A timer can close the window as well as a record, and the verdict must be the same.
-        let evaluation = Evaluation { inputs, dialect: &alarms.dialect, budget: &RecordBudget::default() };
-        let verdicts = rules.filter_map(|(index, rule)| {
-            let conditions = rule.conditions.as_ref()?;
-            let field = conditions.raise.variables().iter().find_map(|variable| variable.window_field());
-            Some((index, conditions.judge(&evaluation, true), field.and_then(|field| inputs.window_value(field))))
-        });
-        let verdicts = verdicts.collect();
-        Some(Self { device: device.into(), metric: metric.into(), bounds, labels: labels.into(), verdicts })
-    }
-
-    pub(crate) fn key(&self) -> SubjectKey<'_> {
-        SubjectKey { device: &self.device, metric: Some(&self.metric) }
-    }
 }
 
 /// The time, value and labels of an event. Without labels, those of the subject apply.
@@ -81,6 +48,7 @@ pub(crate) struct Watch<'a, O> {
     pub(crate) key: SubjectKey<'a>,
     pub(crate) subject: &'a mut Subject,
     pub(crate) alarms: &'a Alarms,
+    pub(crate) table: &'a DeviceTable,
     pub(crate) budget: &'a RecordBudget,
     pub(crate) observer: &'a mut O,
 }
@@ -105,6 +73,10 @@ impl<O: Observer> Watch<'_, O> {
         let is_followed = order.is_followed();
         let has_labels = (is_followed || has_same_time) && !heard.is_missing && !heard.is_duplicate;
         let cause = Cause { time_ms, value: self.key.metric.and(Some(value)), labels: has_labels.then_some(labels) };
+        let has_new_labels = has_labels && !is_equal(&self.subject.labels, labels);
+        if has_new_labels && self.alarms.schema.is_some() {
+            self.follow_labels(labels, heard.arrival_ms);
+        }
         for rule in self.alarms.watching(self.key.metric) {
             match (rule.kind, &rule.conditions) {
                 (Kind::Silence, _) if order != Order::Repeated && rule.sign_of_life == SignOfLife::NewReading => {
@@ -118,7 +90,8 @@ impl<O: Observer> Watch<'_, O> {
                         continue;
                     }
                     let reading = Some(Point { time_ms, value });
-                    let inputs = Inputs { device, metric, labels, reading, previous, window: &[] };
+                    let inputs =
+                        Inputs { device, metric, labels, row: self.row_for(rule), reading, previous, window: &[] };
                     let evaluation = Evaluation { inputs, dialect: &self.alarms.dialect, budget: self.budget };
                     let verdict = conditions.judge(&evaluation, self.subject.is_open(rule));
                     self.apply(rule, &verdict, time_ms, cause);
@@ -135,9 +108,10 @@ impl<O: Observer> Watch<'_, O> {
         if is_followed {
             self.subject.followed = Some(next);
         }
-        if has_labels && !is_equal(&self.subject.labels, labels) {
+        if has_new_labels {
             self.subject.labels = labels.into();
         }
+        self.drop_ended_exclusions();
     }
 
     /// Applies any candidate that names the subject to the rules with another `sign_of_life`. Call it before [`Self::hear`].
@@ -152,6 +126,7 @@ impl<O: Observer> Watch<'_, O> {
         let counted_ms = if is_counted { arrival_ms } else { self.subject.last_sign_ms(SignOfLife::CountedReading) };
         self.subject.signs = Some(Box::new(Signs { record_ms: arrival_ms, counted_ms }));
         self.subject.is_dead = false;
+        self.drop_ended_exclusions();
     }
 
     #[inline]
@@ -165,20 +140,10 @@ impl<O: Observer> Watch<'_, O> {
         self.clear_after_delay(rule, "sign_of_life", arrival_ms..arrival_ms, cause);
     }
 
-    pub(crate) fn close_window(&mut self, window: &ClosedWindow) {
-        for (index, verdict, value) in &window.verdicts {
-            let cause = Cause { time_ms: window.bounds.end_ms, value: *value, labels: Some(&window.labels) };
-            let rule = &self.alarms.rules()[*index];
-            if !self.skips(rule, &window.labels) {
-                self.apply(rule, verdict, window.bounds.start_ms, cause);
-            }
-        }
-    }
-
     /// Whether `only` keeps a closed alarm from being judged. If it is false, it also ends the duration.
     #[inline]
     fn skips(&mut self, rule: &Rule, labels: &[u8]) -> bool {
-        let is_selected = self.key.is_selected(self.alarms, rule, labels);
+        let is_selected = self.subject.is_selected(self.key, self.alarms, rule, labels);
         if is_selected == Some(true) || self.subject.is_open(rule) {
             return false;
         }
@@ -194,19 +159,31 @@ impl<O: Observer> Watch<'_, O> {
         let Self { key, alarms, .. } = *self;
         let labels = &self.subject.labels.clone();
         for rule in alarms.watching(key.metric).filter(|rule| !rule.is_unchanged(before, key.metric)) {
-            if key.is_selected(alarms, rule, labels) != Some(true) {
+            if self.subject.is_selected(key, alarms, rule, labels) != Some(true) {
                 self.clear(&rule.name, "rule_removed", Cause::at(now_ms.max(self.subject.active_ms)));
-            } else if let (Kind::Readings, Some(conditions)) = (rule.kind, &rule.conditions)
-                && let Some((metric, held)) = key.metric.zip(self.subject.followed)
-            {
-                let reading = Some(Point { time_ms: held.time_ms, value: held.value });
-                let inputs = Inputs { device: key.device, metric, labels, reading, ..Inputs::default() };
-                let evaluation = Evaluation { inputs, dialect: &alarms.dialect, budget: &RecordBudget::default() };
-                let verdict = conditions.judge(&evaluation, self.subject.is_open(rule));
-                let time_ms = held.time_ms.saturating_add(held.elapsed_ms(now_ms));
-                self.apply(rule, &verdict, time_ms, Cause { value: Some(held.value), ..Cause::at(time_ms) });
+            } else if let Some((verdict, cause)) = self.judge_held(rule, now_ms) {
+                self.apply(rule, &verdict, cause.time_ms, cause);
             }
         }
+    }
+
+    /// The verdict of a rule on readings about the value that the subject holds at `now_ms`.
+    fn judge_held(&self, rule: &Rule, now_ms: i64) -> Option<(Verdict, Cause<'static>)> {
+        let (Kind::Readings, Some(conditions)) = (rule.kind, &rule.conditions) else { return None };
+        let held = self.subject.followed?;
+        let reading = Some(Point { time_ms: held.time_ms, value: held.value });
+        let inputs = Inputs { reading, row: self.row_for(rule), ..self.key.inputs(&self.subject.labels) };
+        let evaluation = Evaluation { inputs, dialect: &self.alarms.dialect, budget: &RecordBudget::default() };
+        let time_ms = held.time_ms.saturating_add(held.elapsed_ms(now_ms));
+        Some((
+            conditions.judge(&evaluation, self.subject.is_open(rule)),
+            Cause { value: Some(held.value), ..Cause::at(time_ms) },
+        ))
+    }
+
+    #[inline(always)]
+    fn row_for(&self, rule: &Rule) -> Row<'_> {
+        if rule.reads_table { self.table.row(self.key.device) } else { Row::default() }
     }
 
     /// Notes that the cause of an open alarm was gone in this span, and clears the alarm if that completes `clear_for`.

@@ -83,9 +83,10 @@ impl<'a> EntryKey<'a> {
                 read_window_key(&mut Reader::new(rest)).map(|key| EntryKey::Auxiliary(*lane, key))
             }
             (&kind::SERIES, rest) => series::read_series_key(rest).map(EntryKey::Series),
-            (&kind @ (kind::LOG_TIME | kind::ARRIVAL | kind::CLOCK | kind::OUTAGE..=kind::HOLD), rest) => {
-                Fact::read_key(kind, rest).map(EntryKey::Fact)
-            }
+            (
+                &kind @ (kind::LOG_TIME | kind::ARRIVAL | kind::CLOCK | kind::OUTAGE..=kind::HOLD | kind::TABLE_SWITCH),
+                rest,
+            ) => Fact::read_key(kind, rest).map(EntryKey::Fact),
             (&kind::IDENTITY, rest) => {
                 series::read_identity_key(rest).map(|(series, identity)| EntryKey::Identity(series, identity))
             }

@@ -4,6 +4,7 @@ use hotspare_types::Offset;
 use hotspare_types::release::{NameHash, ReleaseKind};
 
 use super::kind;
+use crate::devices::TableId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fact {
@@ -28,7 +29,8 @@ pub enum Fact {
     Hold(i64, Offset),
     /// A recent time at which the input was readable.
     ReadableAt,
-    /// Exists until all subjects of alarms have followed a change of the settings.
+    /// Exists until all subjects of alarms have followed a change: of the settings, or with the value
+    /// [`Fact::BY_TABLE`] of the device table.
     SubjectsChanging,
     /// A recent time at which the input topic got a record.
     LastRecordAt,
@@ -44,6 +46,48 @@ pub enum Fact {
     HistoryEnded,
     /// The real time of a release.
     Release(Release),
+    /// The real time of a switch of the device table. The last one names the version in force.
+    TableSwitch(TableSwitch),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TableSwitch {
+    /// Counts the switches of the partition from 1.
+    pub number: u64,
+    pub point: ReplayPoint,
+    pub table: TableId,
+    /// The time from which the waits count that the switch starts.
+    pub time_ms: i64,
+}
+
+impl TableSwitch {
+    /// Writes all but the offset.
+    fn write(self, out: &mut Vec<u8>) {
+        let Self { number, point, table, time_ms } = self;
+        let numbers = [
+            number,
+            point.changes,
+            point.log_time_ms.cast_unsigned(),
+            table.version,
+            table.digest,
+            time_ms.cast_unsigned(),
+        ];
+        out.extend(numbers.into_iter().flat_map(u64::to_be_bytes));
+    }
+
+    fn read(before: Offset, bytes: &[u8]) -> Option<Self> {
+        let (&[number, changes, log_time, version, digest, time], []) = bytes.as_chunks() else { return None };
+        Some(Self {
+            number: u64::from_be_bytes(number),
+            point: ReplayPoint {
+                before,
+                changes: u64::from_be_bytes(changes),
+                log_time_ms: i64::from_be_bytes(log_time),
+            },
+            table: TableId { version: u64::from_be_bytes(version), digest: u64::from_be_bytes(digest) },
+            time_ms: i64::from_be_bytes(time),
+        })
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,16 +101,16 @@ pub enum OutageKind {
 /// Records that an operation removed a series or a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Release {
-    pub point: ReleasePoint,
+    pub point: ReplayPoint,
     pub kind: ReleaseKind,
     pub name: NameHash,
 }
 
-/// Where a replay has to repeat a release.
+/// Where a replay has to repeat a release or a switch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ReleasePoint {
+pub struct ReplayPoint {
     pub before: Offset,
-    /// The number of changes that the settings had had.
+    /// The number of changes that the settings and the device table had had.
     pub changes: u64,
     pub log_time_ms: i64,
 }
@@ -81,7 +125,7 @@ impl Release {
     fn read(before: Offset, bytes: &[u8]) -> Option<Self> {
         let (&[changes, log_time, device, metric], &[code]) = bytes.as_chunks() else { return None };
         Some(Self {
-            point: ReleasePoint {
+            point: ReplayPoint {
                 before,
                 changes: u64::from_be_bytes(changes),
                 log_time_ms: i64::from_be_bytes(log_time),
@@ -94,6 +138,7 @@ impl Release {
 
 impl Fact {
     pub const NO_HOLD: i64 = i64::MAX;
+    pub const BY_TABLE: i64 = 1;
 
     /// These facts only help the active to notice outages, so a replay does not compute them.
     pub(crate) const OBSERVATIONS: [Self; 5] =
@@ -133,7 +178,12 @@ impl Fact {
             Self::UsualGap => 10,
             Self::HistoryUntil => 11,
             Self::HistoryEnded => 12,
-            Self::LogTime(_) | Self::Arrival(_) | Self::Outage(..) | Self::Hold(..) | Self::Release(_) => {
+            Self::LogTime(_)
+            | Self::Arrival(_)
+            | Self::Outage(..)
+            | Self::Hold(..)
+            | Self::Release(_)
+            | Self::TableSwitch(_) => {
                 unreachable!("a fact with an offset")
             }
         }
@@ -147,6 +197,7 @@ impl Fact {
             Self::Outage(_, offset, OutageKind::SilentTopic) => (kind::SILENT_TOPIC, offset.0),
             Self::Hold(_, offset) => (kind::HOLD, offset.0),
             Self::Release(release) => (kind::RELEASE, release.point.before.0),
+            Self::TableSwitch(switch) => (kind::TABLE_SWITCH, switch.point.before.0),
             single => (kind::CLOCK, single.index() as i64),
         };
         out.push(kind);
@@ -154,6 +205,7 @@ impl Fact {
         match self {
             Self::Outage(from_ms, ..) | Self::Hold(from_ms, _) => out.extend_from_slice(&from_ms.to_be_bytes()),
             Self::Release(release) => release.write(out),
+            Self::TableSwitch(switch) => switch.write(out),
             _ => {}
         }
     }
@@ -167,6 +219,7 @@ impl Fact {
             kind::SILENT_TOPIC => Some(Self::Outage(from_ms?, Offset(number), OutageKind::SilentTopic)),
             kind::HOLD => Some(Self::Hold(from_ms?, Offset(number))),
             kind::RELEASE => Release::read(Offset(number), rest).map(Self::Release),
+            kind::TABLE_SWITCH => TableSwitch::read(Offset(number), rest).map(Self::TableSwitch),
             _ if !rest.is_empty() => None,
             kind::LOG_TIME => Some(Self::LogTime(Offset(number))),
             kind::ARRIVAL => Some(Self::Arrival(Offset(number))),
@@ -269,7 +322,7 @@ mod tests {
             let key = [&[kind][..], &9i64.to_be_bytes(), &7i64.to_be_bytes()].concat();
             assert_eq!(EntryKey::decode(&key), Some(EntryKey::Fact(fact)));
         }
-        let point = ReleasePoint { before: Offset(9), changes: 1, log_time_ms: 7 };
+        let point = ReplayPoint { before: Offset(9), changes: 1, log_time_ms: 7 };
         let release = Release { point, kind: ReleaseKind::Forgotten, name: NameHash { device: 5, metric: 6 } };
         let key = [&[22][..], &[9i64, 1, 7, 5, 6].map(i64::to_be_bytes).concat(), &[2]].concat();
         assert_eq!(EntryKey::decode(&key), Some(EntryKey::Fact(Fact::Release(release))));

@@ -1,12 +1,14 @@
 //! The entries of the series and devices that alarms watch.
 
+use std::sync::Arc;
+
 use hotspare_readings::scan::short_text;
 use hotspare_types::bytes::{Reader, write_bytes, write_f64, write_signed, write_varint};
 use hotspare_types::changelog::COUNTER_MAX;
 
 use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
 use crate::aggregates::Point;
-use crate::alarms::{Alarm, Behind, Disorder, Followed, Kind, Raised, Signs, Subject, SubjectKey};
+use crate::alarms::{Alarm, Behind, Disorder, Exclusion, Followed, Kind, Raised, Signs, Subject, SubjectKey};
 
 /// Event times are far closer to 1970, so sums with durations cannot overflow.
 const TIME_MAX_MS: u64 = 1 << 60;
@@ -19,6 +21,7 @@ const CLEARING: u8 = 4;
 const DEAD: u8 = 5;
 const SIGNS: u8 = 6;
 const SETTINGS_CHANGES: u8 = 7;
+const ROW: u8 = 8;
 
 /// Writes the kind, the device and, for a series, the metric.
 pub(super) fn write_key(out: &mut Vec<u8>, SubjectKey { device, metric }: SubjectKey<'_>) {
@@ -107,6 +110,28 @@ fn read_disorder(reader: &mut Reader<'_>) -> Option<Box<Disorder>> {
     Some(Box::new(Disorder { is_untimed, behind, repeats: repeats.collect::<Option<_>>()? }))
 }
 
+fn write_row(out: &mut Vec<u8>, subject: &Subject) {
+    out.extend_from_slice(&subject.row_hash.to_be_bytes());
+    write_varint(out, subject.exclusions().len() as u64);
+    for Exclusion { rule, ended_ms } in subject.exclusions() {
+        write_bytes(out, rule.as_bytes());
+        write_option(out, *ended_ms, write_signed);
+    }
+}
+
+fn read_row(reader: &mut Reader<'_>) -> Option<(u64, Option<Arc<[Exclusion]>>)> {
+    let hash = reader.i64()?.cast_unsigned();
+    let count = reader.varint()?;
+    if count == 0 {
+        return (hash != 0).then_some((hash, None));
+    }
+    let exclusions = (0..count).map(|_| {
+        Some(Exclusion { rule: short_text(reader.bytes()?)?.into(), ended_ms: read_option(reader, Reader::signed)? })
+    });
+    let exclusions: Arc<[_]> = exclusions.collect::<Option<_>>()?;
+    exclusions.is_sorted_by(|one, other| one.rule < other.rule).then_some((hash, Some(exclusions)))
+}
+
 /// Version 2 begins with the subject's [`Disorder`].
 pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
     match &subject.disorder {
@@ -128,6 +153,10 @@ pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
     if subject.settings_changes > 0 {
         out.push(SETTINGS_CHANGES);
         write_varint(out, subject.settings_changes.into());
+    }
+    if subject.row_hash != 0 || subject.exclusions.is_some() {
+        out.push(ROW);
+        write_row(out, subject);
     }
     write_option(out, subject.followed, |out, followed| write_reading(out, followed, subject.active_ms));
     write_bytes(out, &subject.labels);
@@ -157,6 +186,7 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
     let settings_changes = read_tagged(reader, SETTINGS_CHANGES, |reader| {
         u32::try_from(reader.varint()?).ok().filter(|count| *count > 0)
     })?;
+    let (row_hash, exclusions) = read_tagged(reader, ROW, read_row)?.unwrap_or_default();
     let followed = read_option(reader, |reader| read_reading(reader, active_ms))?;
     let (labels, raises) = (reader.bytes()?.into(), reader.varint().filter(|raises| *raises <= COUNTER_MAX)?);
     let mut alarms = Vec::new();
@@ -182,6 +212,8 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
         is_dead,
         settings_changes: settings_changes.unwrap_or(0),
         signs,
+        row_hash,
+        exclusions,
         followed,
         disorder,
         labels,
@@ -213,6 +245,8 @@ mod tests {
             active_ms: 10,
             heard_ms: None,
             is_dead: false,
+            row_hash: 7,
+            exclusions: Some([Exclusion { rule: "off".into(), ended_ms: Some(5) }].into()),
             settings_changes: 0,
             signs: None,
             followed: Some(Followed { time_ms: 9, value: 2.0, arrival_ms: 10 }),

@@ -13,6 +13,7 @@ pub(super) fn with_basic_changes(old: &Tables, new: &Tables) -> Tables {
     let mut tables = old.clone();
     tables.output.dead_letter.clone_from(&new.output.dead_letter);
     tables.alarm.clone_from(&new.alarm);
+    tables.devices = old.devices.with_compatible_changes(&new.devices);
     tables.output.emit = new.output.emit;
     tables.input.apply_compatible_changes(&new.input, !has_sessions(new));
     let windows = &mut tables.window.0;

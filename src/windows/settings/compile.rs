@@ -11,6 +11,7 @@ use super::rules::Rules;
 use super::tables::{self, Tables};
 use super::{Emit, Semantics, SemanticsError, WindowKind, fingerprint, window};
 use crate::alarms;
+use crate::devices::ColumnLabels;
 use hotspare_readings::Input;
 use hotspare_readings::checks::Errors;
 
@@ -78,7 +79,7 @@ impl Tables {
 
 /// Compiles the settings of one topic. The caller serializes them.
 pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Semantics, Vec<SemanticsError>> {
-    let Tables { input, window, output, alarm, source } = tables;
+    let Tables { input, window, output, alarm, devices, source } = tables;
     let input_rules = Input::compile(input, &mut errors);
     let outage_max = input.max_outage.as_ref().filter(|text| *text != "off");
     let outage_max_ms = outage_max.and_then(|text| errors.length_ms("input.max_outage", text));
@@ -86,7 +87,10 @@ pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Seman
     let is_tiled = |kind| matches!(kind, WindowKind::Tumbling | WindowKind::Calendar);
     let windows: Vec<_> = window.0.iter().map(|section| (section.name.as_deref(), is_tiled(section.kind))).collect();
     let output_rules = OutputRules::compile(output, &input.label, &windows, &mut errors);
+    let schema = devices.compile(&mut errors);
     let context = alarms::Context {
+        column_labels: ColumnLabels::compile(&input.label, schema.as_deref(), &mut errors),
+        schema,
         topic: &input.topic,
         windows: windows.iter().map(|(name, _)| *name).collect(),
         aggregates: &output_rules.aggregates,

@@ -34,6 +34,9 @@ pub(super) fn hash(semantics: &Semantics) -> u64 {
     semantics.output.fingerprint(&mut canonical);
     add_dead_letter(&mut canonical, &semantics.dead_letter);
     semantics.alarms.fingerprint(&mut canonical);
+    if let Some(schema) = semantics.devices() {
+        schema.fingerprint(&mut canonical);
+    }
     xxh3_64(&canonical.0)
 }
 

@@ -165,6 +165,7 @@ impl Semantics {
         rules
             .map(|rule| format!("alarm.{}.sign_of_life", rule.name))
             .chain(self.input_key_in_use("alarm_retention"))
+            .chain(self.devices().map(|_| "devices".to_owned()))
             .collect()
     }
 

@@ -5,10 +5,12 @@ use hotspare_types::units::Timespan;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{AlarmSection, InputSection, InputStart, OutputSection, Semantics, SemanticsError, WindowsSection};
+use super::{
+    AlarmSection, DevicesSection, InputSection, InputStart, OutputSection, Semantics, SemanticsError, WindowsSection,
+};
 
 /// The names of the tables that determine results.
-pub(super) const TABLES: [&str; 4] = ["input", "window", "output", "alarm"];
+pub(super) const TABLES: [&str; 5] = ["input", "window", "output", "alarm", "devices"];
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -18,6 +20,8 @@ pub(super) struct Tables {
     pub(super) output: OutputSection,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) alarm: Vec<AlarmSection>,
+    #[serde(skip_serializing_if = "DevicesSection::is_empty")]
+    pub(super) devices: DevicesSection,
     /// With several topics: what the partition with these settings reads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) source: Option<InputPartition>,
@@ -106,6 +110,7 @@ impl Tables {
             tables["window"] = keyed_by_name(&self.window.0, |window| window.name.as_deref().unwrap_or_default());
         }
         tables["alarm"] = keyed_by_name(&self.alarm, |alarm| &alarm.name);
+        tables["devices"] = serde_json::json!(self.devices);
         let values = &self.input.value;
         if !values.is_empty() && values.iter().all(|value| !value.name.is_empty()) {
             tables["input"]["value"] = keyed_by_name(values, |value| &value.name);

@@ -19,7 +19,14 @@ impl Tables {
     pub(super) fn for_topic(&self, topic: &str) -> Result<Self, SemanticsError> {
         let alarm = if self.input.is_retired(topic) { Vec::new() } else { self.alarm.clone() };
         let (window, output) = (self.window.clone(), self.output.clone());
-        Ok(Self { input: self.input.for_topic(topic)?, window, output, alarm, source: None })
+        Ok(Self {
+            input: self.input.for_topic(topic)?,
+            window,
+            output,
+            alarm,
+            devices: self.devices.clone(),
+            source: None,
+        })
     }
 
     /// Compiles the settings of the source's topic. Without a source, checks those of all topics and returns the first.

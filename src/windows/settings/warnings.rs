@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use hotspare_readings::expression::Names;
 use hotspare_readings::{Advice, Review, check_expressions};
 
-use super::Semantics;
+use super::{Emit, OutputFormat, Semantics};
 use crate::alarms::{self, Kind};
 
 impl Semantics {
@@ -65,6 +65,9 @@ impl Semantics {
                     )
                 }));
             }
+        }
+        if own.has_column_labels() && own.output.format == OutputFormat::Influx && own.emit != Emit::Final {
+            warnings.push("input.label: a changed cell of the device table changes a tag, so InfluxDB keeps an open window twice. Repair: set output.emit = \"final\"".to_owned());
         }
         let topics = self.input_section().topic_names();
         for rule in own.alarms.rules() {

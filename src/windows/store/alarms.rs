@@ -18,12 +18,15 @@ use super::tables::subjects::{SubjectId, Subjects};
 use super::time::Time;
 use crate::alarms::{Deadline, Heard, Kind, Order, Subject, SubjectKey, Watch};
 use crate::changelog::{Counters, write_subject};
+use crate::devices::DeviceTable;
 use crate::settings::{Semantics, Switch};
 
 /// What a store keeps for its alarms.
 #[derive(Debug)]
 pub(crate) struct AlarmState {
     subjects: Subjects,
+    /// The state names its version, but does not hold it.
+    pub(crate) table: DeviceTable,
     sweep: Sweep,
     diagnostics: Diagnostics,
     budget: RecordBudget,
@@ -36,6 +39,7 @@ impl AlarmState {
     pub(crate) fn new() -> Self {
         Self {
             subjects: Subjects::new(),
+            table: DeviceTable::default(),
             sweep: Sweep::default(),
             diagnostics: Diagnostics::default(),
             budget: RecordBudget::default(),
@@ -138,13 +142,13 @@ impl AlarmRunner<'_> {
 
     #[inline]
     fn change_subject(&mut self, id: SubjectId, change: impl FnOnce(&mut Watch<'_, Emitter<'_>>)) {
-        let AlarmState { subjects, diagnostics, budget, .. } = self.state;
+        let AlarmState { subjects, table, diagnostics, budget, .. } = self.state;
         let alarms = self.semantics.alarms();
         let (key, subject) = subjects.change(id, self.open);
         let observer =
             &mut Emitter { alarms, partition: self.partition, time: self.time, open: self.open, diagnostics };
         let old_rank = subject.dead_rank();
-        change(&mut Watch { key, subject, alarms, budget, observer });
+        change(&mut Watch { key, subject, alarms, table, budget, observer });
         let rank = subject.dead_rank();
         subjects.rerank(id, old_rank, rank);
     }
@@ -213,6 +217,9 @@ impl AlarmRunner<'_> {
         } else if self.semantics.has(Switch::AlarmsSeeRefusedReadings)
             && let Some((reading, is_missing)) = candidate.with_time(self.time.arrival_ms())
         {
+            let labels =
+                &self.semantics.alarms().column_labels.filled(reading.labels, self.state.table.row(reading.device));
+            let reading = Reading { labels, ..reading };
             self.hear(&Heard { is_missing, is_untimed: true, ..self.heard(&reading, outcome) }, outcome);
         }
     }
@@ -262,6 +269,9 @@ impl AlarmRunner<'_> {
             return self.count_ignored(key.metric);
         }
         let id = found.unwrap_or_else(|| self.state.subjects.insert(key));
+        if before.is_none() && semantics.devices().is_some() {
+            self.create(id, heard.reading.labels, heard.arrival_ms);
+        }
         // Most readings only put the deadlines off, so the timer can stay.
         let mut keeps_timer = before.is_some_and(|(active_ms, was_quiet)| was_quiet && active_ms <= heard.arrival_ms);
         let entries = self.open.entries;
@@ -287,19 +297,28 @@ impl AlarmRunner<'_> {
         }
     }
 
-    /// Applies the verdicts on the windows that have just closed.
+    /// Fills the empty slot of a subject.
+    #[cold]
+    fn create(&mut self, id: SubjectId, labels: &[u8], now_ms: i64) {
+        self.watch(id, |watch| {
+            watch.subject.active_ms = now_ms;
+            watch.subject.labels = labels.into();
+            watch.follow_row(now_ms);
+        });
+    }
+
+    /// Judges the windows that have just closed.
     #[inline]
     pub(crate) fn show_closed_windows(&mut self, now_ms: i64) {
         while let Some(window) = self.open.closed_windows.pop_front() {
             let subjects = &mut self.state.subjects;
             let id = subjects.find(window.key()).unwrap_or_else(|| subjects.insert(window.key()));
             let is_new = subjects.get(id).is_none();
+            if is_new {
+                self.create(id, &window.labels, now_ms);
+            }
             self.watch(id, |watch| watch.close_window(&window));
             if is_new {
-                self.watch(id, |watch| {
-                    watch.subject.active_ms = now_ms;
-                    watch.subject.labels = window.labels;
-                });
                 self.schedule_subject(id);
             }
         }

@@ -3,6 +3,7 @@
 mod changes;
 mod commit;
 mod dead_letter;
+mod devices;
 mod expiry;
 pub(crate) mod explain;
 mod holds;
@@ -40,6 +41,7 @@ use super::time::Time;
 use super::time::input_watch::InputWatch;
 use crate::aggregates::StepEvent;
 use crate::changelog::Counters;
+use crate::devices::LabelCache;
 use crate::settings::{Semantics, Switch};
 
 /// The mutable part of a store.
@@ -72,6 +74,10 @@ pub(crate) struct Engine {
     outage_version: u64,
     overdue: Overdue,
     troubles: Troubles,
+    /// Boxed, because each reading takes it out.
+    label_cache: Option<Box<LabelCache>>,
+    /// The hash of the device whose row is prefetched next.
+    upcoming_row: u32,
 }
 
 /// What a commit records besides the entries.
@@ -119,6 +125,8 @@ impl Engine {
             outage_version: 0,
             overdue: Overdue::default(),
             troubles: Troubles::default(),
+            label_cache: None,
+            upcoming_row: 0,
         }
     }
 
@@ -265,6 +273,7 @@ impl Engine {
     pub(crate) fn prefetch_device(&mut self, device: &[u8]) {
         self.series.prefetch_device(device);
         self.alarms.subjects_mut().prefetch_device(device);
+        self.alarms.table.prefetch(device, &mut self.upcoming_row);
     }
 
     pub(crate) fn record_series_events(&mut self) {

@@ -5,6 +5,7 @@ use hotspare_types::release::{ReleaseRequest, UnknownDevice};
 use hotspare_types::state_machine::{InputWait, MachineOperation, OperationContext, OperationStep};
 
 use super::{SettingsRequest, Store};
+use crate::devices::DeviceTable;
 use crate::settings::{DeviceReset, Semantics};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,6 +14,11 @@ pub enum Operation {
     ResetDevice(DeviceReset),
     ResetLogTime,
     Release(ReleaseRequest),
+    SwitchTable {
+        table: DeviceTable,
+        /// When the version was written. `None` if the partition has yet to read the input of that time.
+        written_ms: Option<i64>,
+    },
 }
 
 impl MachineOperation<Store> for Operation {
@@ -38,6 +44,15 @@ impl MachineOperation<Store> for Operation {
                 OperationStep::Correct(store.plan_set_back(next_input, now_ms)?, IncidentKind::LogTimeReset)
             }
             Self::Release(request) => release(store, request, context)?,
+            Self::SwitchTable { table, written_ms } => {
+                let time_ms = written_ms.unwrap_or(i64::MIN).min(now_ms).max(store.clock().waited_until_ms);
+                store.switch_table(table.clone(), next_input, time_ms, now_ms);
+                let result = format!(
+                    "version {} of the device table applies from input offset {next_input} on",
+                    table.id.version
+                );
+                OperationStep::Change { count: 1, result: Some(result) }
+            }
         })
     }
 }

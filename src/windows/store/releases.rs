@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::series::definition::Definition;
 use super::tables::subjects::SubjectId;
 use super::{SeriesId, Store};
-use crate::changelog::{Release, ReleasePoint};
+use crate::changelog::Release;
 use crate::settings::{ReconfigureError, Switch};
 
 /// A page of holdings covers this many series and subjects, so that it occupies the replica only briefly.
@@ -126,7 +126,7 @@ impl Store {
                 found.into_iter().map(|(name, ids)| (name, moves[&name].kind, ids)).collect()
             }
         };
-        let point = ReleasePoint { before, changes: self.semantics.changes(), log_time_ms: self.log_time_ms() };
+        let point = self.point_at(before);
         let mut count = 0;
         for (name, kind, Ids { series, subject }) in targets {
             let release = Release { point, kind, name };

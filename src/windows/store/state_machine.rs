@@ -108,7 +108,12 @@ impl StateMachine for Store {
     }
 
     fn stats(&self) -> Stats {
-        Stats { alarms: self.alarm_counts(), device_troubles: self.engine.device_troubles() }
+        Stats {
+            alarms: self.alarm_counts(),
+            device_troubles: self.engine.device_troubles(),
+            table: self.table_in_force(),
+            schema: self.semantics.devices().cloned(),
+        }
     }
 
     fn seal(&mut self, epoch: Epoch, next_input: Offset) -> Batch {
@@ -175,6 +180,7 @@ impl StateMachine for Store {
             }
             EntryKey::Fact(Fact::Arrival(from)) => return Some(format!("arrival fact at input offset {from}")),
             EntryKey::Fact(Fact::Release(_)) => return Some("release of a device".to_owned()),
+            EntryKey::Fact(Fact::TableSwitch(_)) => return Some("switch of the device table".to_owned()),
             EntryKey::Fact(_) => return Some("clock of the partition".to_owned()),
             EntryKey::UnfinishedRecord => return Some("unfinished record".to_owned()),
             EntryKey::Note(_) => return Some("note of a published record".to_owned()),

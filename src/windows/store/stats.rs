@@ -4,11 +4,16 @@ use std::sync::Arc;
 
 use hotspare_types::{DeviceTroubles, FailingRule};
 
+use crate::devices::{Schema, TableId};
+
 #[derive(Clone, Debug, Default)]
 pub struct Stats {
     /// One count for each rule.
     pub alarms: Vec<AlarmCount>,
     pub device_troubles: DeviceTroubles,
+    /// The version of the device table in force, if the partition needs one.
+    pub table: Option<TableId>,
+    pub schema: Option<Arc<Schema>>,
 }
 
 impl Stats {

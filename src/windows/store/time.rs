@@ -10,7 +10,7 @@ use hotspare_types::state_machine::{Arrival, InputObservation};
 
 use super::open_batch::OpenBatch;
 use super::tables::facts::Facts;
-use crate::changelog::{Fact, OutageKind, Timestamps};
+use crate::changelog::{Fact, OutageKind, TableSwitch, Timestamps};
 use crate::settings::{Semantics, Switch};
 
 /// How long facts with an offset stay in the state. `verify` and `recompute` need them to replay the input.
@@ -196,6 +196,23 @@ impl Time {
         self.facts.get(Fact::SubjectsChanging).is_some()
     }
 
+    /// Whether that change is a switch of the device table.
+    #[inline]
+    pub(crate) fn is_table_changing(&self) -> bool {
+        self.facts.get(Fact::SubjectsChanging) == Some(Fact::BY_TABLE)
+    }
+
+    /// Records a switch of the device table at the real time `now_ms`, and drops those that have become too old.
+    pub(crate) fn record_switch(&mut self, switch: TableSwitch, now_ms: i64, open: &mut OpenBatch) {
+        open.has_clock_changes = true;
+        self.facts.change(Fact::TableSwitch(switch), Some(now_ms), open);
+        for _ in 0..DROPPED_MAX {
+            let Some((old, until)) = self.facts.expired_switch(now_ms.saturating_sub(FACTS_KEPT_MS)) else { return };
+            self.facts.change(Fact::TableSwitch(old), None, open);
+            self.facts.raise(Fact::ReplayFrom, until.0.min(switch.point.before.0).saturating_add(1), open);
+        }
+    }
+
     /// No series counts as silent before this time.
     #[inline]
     pub(crate) fn silent_since_ms(&self, semantics: &Semantics) -> i64 {
@@ -349,12 +366,16 @@ impl Time {
         let rebased = |(fact, value)| match fact {
             Fact::Outage(from_ms, _, kind) => Some((Fact::Outage(from_ms, Offset(0), kind), value)),
             Fact::Hold(from_ms, _) => Some((Fact::Hold(from_ms, Offset(0)), value)),
+            Fact::TableSwitch(mut switch) if self.facts.last_switch() == Some(&switch) => {
+                switch.point.before = Offset(0);
+                Some((Fact::TableSwitch(switch), value))
+            }
             _ => None,
         };
         let kept: Vec<_> = self.facts.iter().filter_map(rebased).collect();
         self.facts.delete(open, |fact, _| {
             matches!(fact, Fact::LogTime(_) | Fact::Arrival(_) | Fact::Outage(..) | Fact::Hold(..) | Fact::ReplayFrom)
-                || matches!(fact, Fact::HistoryUntil | Fact::HistoryEnded | Fact::Release(_))
+                || matches!(fact, Fact::HistoryUntil | Fact::HistoryEnded | Fact::Release(_) | Fact::TableSwitch(_))
         });
         self.facts.change(Fact::Arrival(Offset(0)), arrival.map(Timestamps::value), open);
         for (fact, value) in kept {

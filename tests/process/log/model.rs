@@ -171,6 +171,7 @@ impl Cluster for Model {
             topics: TopicNames {
                 inputs: Default::default(),
                 alarms: "alarms".to_owned(),
+                devices: "devices".to_owned(),
                 input: "readings".to_owned(),
                 changelog: "changelog".to_owned(),
                 output: "windows".to_owned(),

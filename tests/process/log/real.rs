@@ -35,6 +35,7 @@ pub fn options_for(broker: &Broker, cluster: &str) -> KafkaOptions {
         topics: TopicNames {
             inputs: Default::default(),
             alarms: String::new(),
+            devices: String::new(),
             input: topic("readings"),
             changelog: topic("changelog"),
             output: topic("windows"),

@@ -69,11 +69,24 @@ fn counted(page: &mut Page, metric: &Metric, counts: &BTreeMap<String, u64>) {
     });
 }
 
+fn device_table(page: &mut Page, table: &hotspare_types::device_table::TableReport) {
+    page.one(&all::DEVICE_TABLE_VERSION, Some(number(table.version)));
+    page.one(&all::DEVICES_LISTED, Some(number(table.rows)));
+    if let Some(counts) = &table.counts {
+        page.one(&all::DEVICES_MISSING, Some(number(counts.missing)));
+        page.one(&all::DEVICES_UNLISTED, Some(number(counts.unlisted)));
+        counted(page, &all::DEVICES_EXCLUDED, &counts.excluded);
+    }
+}
+
 /// Exports the node and partition metrics, but only on a Raft leader with a quorum.
 pub(super) fn planner(page: &mut Page, facts: &ScrapeInput<'_>) {
     let (view, status) = (facts.view, facts.status);
     if !view.is_leader || !has_quorum(view) {
         return;
+    }
+    if let Some(devices) = &status.devices {
+        device_table(page, &devices.table);
     }
     page.fill(&all::NODES, |series| {
         series.init_zeros();

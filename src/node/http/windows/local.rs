@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::request::{WindowsRequest, write_cursor};
+use crate::device_table::census::PageQuery;
 use crate::http::Shared;
 use crate::http::error::HttpError;
 use crate::http::permits::RequestClass;
@@ -108,8 +109,12 @@ async fn serve_peer(shared: &Shared, forwarded: PeerQuery) -> PeerQueryResult {
             .map_err(|error| error.to_string());
     }
     let (options, detail) = (&shared.options, |error: HttpError| error.0.detail);
-    if !options.read_open {
+    let page = PageQuery::parse(&forwarded);
+    if !options.read_open && page.as_ref().is_none_or(|page| page.has_names) {
         shared.auth.check_hash(forwarded.token, None, TokenRole::Read).map_err(detail)?;
+    }
+    if let Some((page, table)) = page.zip(shared.source.device_table()) {
+        return serde_json::to_string(&table.local_page(page).await).map_err(|error| error.to_string());
     }
     let _permit = shared.permits.try_acquire(RequestClass::Query, options).map_err(detail)?;
     let uri = forwarded.target.parse().map_err(|error| format!("invalid query: {error}"))?;

@@ -1,10 +1,11 @@
-//! Lets the subjects follow changed settings, reset devices and set-backs of log time. SEMANTICS 11.
+//! Lets the subjects follow changed settings and rows, reset devices and set-backs of log time. SEMANTICS 11.
 
 use std::cmp::Reverse;
 
 use super::{AlarmRunner, AlarmState};
 use crate::alarms::{Alarms, Subject, SubjectKey};
 use crate::changelog::Fact;
+use crate::devices::DeviceTable;
 use crate::settings::Switch;
 use crate::store::ids::SeriesId;
 use crate::store::series::definition::Definition;
@@ -23,18 +24,25 @@ pub(super) struct Sweep {
     is_covering: Option<bool>,
     /// The series below this slot have the subjects that a new `silent` rule needs.
     covered_slots: u32,
+    /// The table before a switch, if this process has it. It only makes unchanged devices cheaper to skip.
+    previous_table: Option<DeviceTable>,
 }
 
 impl Sweep {
-    fn next_subject(&mut self, subjects: &Subjects) -> Option<SubjectId> {
-        if self.queue.is_empty() {
-            for slot in (self.next_slot..subjects.slots()).take(SORTED_MAX) {
-                self.queue.push(SeriesId(slot));
-                self.next_slot = slot + 1;
-            }
-            self.queue.sort_unstable_by_key(|id| Reverse(subjects.key(*id)));
+    /// Queues those of the next subjects that may have to follow. Returns false if no subject is left.
+    fn refill(&mut self, subjects: &Subjects, table: &DeviceTable) -> bool {
+        if !self.queue.is_empty() || self.next_slot >= subjects.slots() {
+            return !self.queue.is_empty();
         }
-        self.queue.pop()
+        for id in (self.next_slot..subjects.slots()).take(SORTED_MAX).map(SeriesId) {
+            let compared = self.previous_table.as_ref().zip(subjects.key(id));
+            if compared.is_none_or(|(previous, key)| previous.may_differ(table, key.device)) {
+                self.queue.push(id);
+            }
+            self.next_slot = id.0 + 1;
+        }
+        self.queue.sort_unstable_by_key(|id| Reverse(subjects.key(*id)));
+        true
     }
 }
 
@@ -62,6 +70,14 @@ impl<'a> AlarmRunner<'a> {
         }
     }
 
+    /// Like [`Self::begin_change`], after a switch of the device table.
+    pub(crate) fn begin_table_change(&mut self, previous_table: Option<DeviceTable>) {
+        if self.state.subjects.len() > 0 {
+            self.time.facts_mut().change(Fact::SubjectsChanging, Some(Fact::BY_TABLE), self.open);
+            self.state.sweep = Sweep { previous_table, ..Sweep::default() };
+        }
+    }
+
     /// Takes up to `steps_max` steps of the last change. Returns false if more remain.
     #[cold]
     pub(crate) fn continue_change(&mut self, steps_max: usize) -> bool {
@@ -77,10 +93,12 @@ impl<'a> AlarmRunner<'a> {
     /// Lets one subject follow the last change, or covers one series. A successor starts again at the first.
     pub(crate) fn step_change(&mut self) {
         self.open.has_clock_changes = true;
-        let AlarmState { subjects, sweep, .. } = &mut *self.state;
+        let AlarmState { subjects, table, sweep, .. } = &mut *self.state;
         let series = SeriesId(sweep.covered_slots);
-        if let Some(id) = sweep.next_subject(subjects) {
-            self.follow_change(id);
+        if sweep.refill(subjects, table) {
+            if let Some(id) = sweep.queue.pop() {
+                self.follow_change(id);
+            }
             // Without subjects and rules, no further step would be taken.
             if self.state.subjects.len() > 0 || self.is_covering() {
                 return;
@@ -108,6 +126,22 @@ impl<'a> AlarmRunner<'a> {
 
     /// Changes nothing the second time.
     fn follow_change(&mut self, id: SubjectId) {
+        if self.time.is_table_changing() { self.follow_table(id) } else { self.follow_settings(id) }
+    }
+
+    fn follow_table(&mut self, id: SubjectId) {
+        let Some((key, subject)) = self.state.subjects.get(id) else { return };
+        let Some(&switch) = self.time.facts().last_switch() else { return };
+        if subject.row_hash != self.state.table.row(key.device).hash() {
+            self.watch(id, |watch| {
+                watch.follow_row(switch.time_ms);
+                watch.judge_by_row(switch.time_ms);
+            });
+            self.schedule_subject(id);
+        }
+    }
+
+    fn follow_settings(&mut self, id: SubjectId) {
         let Some((key, subject)) = self.state.subjects.get(id) else { return };
         if subject.settings_changes > 0 && subject.settings_changes == self.settings_changes() {
             return;
@@ -121,7 +155,14 @@ impl<'a> AlarmRunner<'a> {
         let is_gone = !alarms.watches(key.metric);
         let has_new_rule = replaced
             .is_some_and(|(before, _)| !alarms.watching(key.metric).all(|rule| rule.is_unchanged(before, key.metric)));
-        if !(is_ahead || has_unused_signs || is_gone || has_new_rule || subject.has_removed_rules(alarms, key.metric)) {
+        let has_row = alarms.schema.is_some() || subject.row_hash != 0 || subject.exclusions.is_some();
+        if !(is_ahead
+            || has_row
+            || has_unused_signs
+            || is_gone
+            || has_new_rule
+            || subject.has_removed_rules(alarms, key.metric))
+        {
             return;
         }
         let log_time_ms = self.log_time_of_change_ms();
@@ -134,7 +175,13 @@ impl<'a> AlarmRunner<'a> {
             if let Some((before, now_ms)) = replaced
                 && !is_gone
             {
+                if has_row {
+                    watch.follow_row(now_ms);
+                }
                 watch.judge_again(before, now_ms);
+                if has_row {
+                    watch.judge_by_row(now_ms);
+                }
             }
         });
         if is_gone {
@@ -154,7 +201,10 @@ impl<'a> AlarmRunner<'a> {
 
     /// The rules before the last change, and the time of that change. Rules version 3 applies new rules only to new readings.
     fn replaced_rules(&self) -> Option<(&'a Alarms, i64)> {
-        let before = self.semantics.predecessor().filter(|_| self.semantics.has(Switch::ChangedRulesActAtOnce))?;
+        if !self.semantics.has(Switch::ChangedRulesActAtOnce) || self.time.is_table_changing() {
+            return None;
+        }
+        let before = self.semantics.predecessor()?;
         Some((
             self.semantics.previous()?.alarms(),
             self.log_time_of_change_ms().max(before.change.idle_since_ms.unwrap_or(i64::MIN)),
@@ -195,11 +245,8 @@ impl<'a> AlarmRunner<'a> {
             series.window(definition, series.open_windows(definition, i64::MIN).last()?.start_ms)
         });
         let id = self.state.subjects.insert(key);
-        self.watch(id, |watch| {
-            watch.subject.active_ms = now_ms;
-            watch.subject.heard_ms = Some(series.metadata.watermark_ms);
-            watch.subject.labels = window.map(|window| window.labels().into()).unwrap_or_default();
-        });
+        self.create(id, window.as_ref().map_or(&[], |window| window.labels()), now_ms);
+        self.watch(id, |watch| watch.subject.heard_ms = Some(series.metadata.watermark_ms));
         self.schedule_subject(id);
     }
 }

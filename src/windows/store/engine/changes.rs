@@ -4,6 +4,7 @@ use hotspare_types::release::ReleaseKind;
 
 use super::Engine;
 use crate::changelog::{Fact, Release};
+use crate::devices::DeviceTable;
 use crate::settings::Semantics;
 use crate::store::ids::SeriesId;
 use crate::store::series::definition::Definition;
@@ -14,6 +15,10 @@ impl Engine {
     pub(crate) fn reconfigure(&mut self, semantics: &Semantics) {
         self.flush();
         self.series.reconfigure(semantics);
+        self.label_cache = None;
+        if semantics.devices().is_none() {
+            self.supply_table(DeviceTable::default());
+        }
         self.recheck_timers();
     }
 

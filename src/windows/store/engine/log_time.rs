@@ -62,6 +62,7 @@ impl Engine {
         self.continue_set_back(semantics, steps_max)
             && (!self.time.are_subjects_changing()
                 || semantics.may_overtake_change()
+                || self.time.is_table_changing()
                 || self.alarm_runner(semantics).continue_change(steps_max))
     }
 

@@ -49,7 +49,11 @@ impl Engine {
                     return;
                 }
                 None => {
-                    let outcome = self.apply_candidate(semantics, &candidate);
+                    let outcome = if semantics.has_column_labels() {
+                        self.apply_with_row(semantics, &candidate)
+                    } else {
+                        self.apply_candidate(semantics, &candidate)
+                    };
                     watch(AppliedCandidate {
                         semantics,
                         engine: self,
@@ -131,6 +135,19 @@ impl Engine {
         self.counters.dead_letters += 1;
         self.open.bytes += letter.bytes();
         self.open.dead_letters.push(Arc::new(letter));
+    }
+
+    /// Gives a candidate the labels from its device's row, and applies it.
+    #[inline(never)]
+    fn apply_with_row(&mut self, semantics: &Semantics, candidate: &Candidate<'_>) -> Outcome {
+        let mut cache = self.label_cache.take().unwrap_or_default();
+        let mut candidate = *candidate;
+        if let Ok(reading) = &mut candidate.reading {
+            reading.labels = cache.labels_of(reading, &semantics.alarms().column_labels, &self.alarms.table);
+        }
+        let outcome = self.apply_candidate(semantics, &candidate);
+        self.label_cache = Some(cache);
+        outcome
     }
 
     /// Aggregates a reading if it is valid, and counts its outcome.

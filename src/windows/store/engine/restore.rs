@@ -75,6 +75,7 @@ impl Engine {
         self.return_to_committed_totals();
         self.restore_buffer.apply(&mut self.series, &mut self.digest);
         self.alarms.restart_change();
+        self.release_old_table();
         self.prune_timers(semantics);
         self.flush();
     }

@@ -116,7 +116,7 @@ impl Series {
         open.emit(self.device(), |text| definition.semantics.output().format.write(text, &view));
         counters.windows_final += 1;
         if !definition.semantics.alarms().is_empty() {
-            open.closed_windows.extend(ClosedWindow::judge(definition.semantics.alarms(), definition.index, &view));
+            open.closed_windows.extend(ClosedWindow::of(definition.semantics.alarms(), definition.index, &view));
         }
         if self.has_entry {
             self.metadata.close(definition.index, window.end_ms, last);

@@ -8,7 +8,7 @@ use hotspare_types::Offset;
 
 use super::digest::EntryWriter;
 use super::{EntryVisitor, Table};
-use crate::changelog::{EntryKey, Fact, OutageKind, Release, Timestamps, log_time_value};
+use crate::changelog::{EntryKey, Fact, OutageKind, Release, TableSwitch, Timestamps, log_time_value};
 use crate::store::open_batch::OpenBatch;
 
 /// How long producers may take to reconnect after an outage.
@@ -25,6 +25,7 @@ pub(crate) struct Facts {
     outages: BTreeMap<(i64, Offset, OutageKind), i64>,
     holds: BTreeMap<(i64, Offset), i64>,
     releases: BTreeMap<Release, i64>,
+    switches: BTreeMap<TableSwitch, i64>,
     single: [Option<i64>; Fact::SINGLE.len()],
     /// The committed values of the facts that the open batch has changed.
     committed: BTreeMap<Fact, Option<i64>>,
@@ -47,6 +48,7 @@ impl Facts {
             Fact::Outage(from_ms, offset, kind) => self.outages.get(&(from_ms, offset, kind)),
             Fact::Hold(from_ms, offset) => self.holds.get(&(from_ms, offset)),
             Fact::Release(release) => self.releases.get(&release),
+            Fact::TableSwitch(switch) => self.switches.get(&switch),
             single => self.single[single.index()].as_ref(),
         }
         .copied()
@@ -97,6 +99,7 @@ impl Facts {
                 replace(&mut self.outages, (from_ms, offset, kind), value).inspect(|_| self.outage_version += 1)
             }
             Fact::Release(release) => replace(&mut self.releases, release, value),
+            Fact::TableSwitch(switch) => replace(&mut self.switches, switch, value),
             single => std::mem::replace(&mut self.single[single.index()], value),
         }
     }
@@ -111,11 +114,28 @@ impl Facts {
         let holds = self.holds.iter().map(|((from_ms, offset), held_ms)| (Fact::Hold(*from_ms, *offset), *held_ms));
         let single = Fact::SINGLE.into_iter().zip(self.single).filter_map(|(fact, value)| Some((fact, value?)));
         let releases = self.releases.iter().map(|(release, time_ms)| (Fact::Release(*release), *time_ms));
-        log_times.chain(arrivals).chain(outages).chain(holds).chain(single).chain(releases)
+        let switches = self.switches.iter().map(|(switch, time_ms)| (Fact::TableSwitch(*switch), *time_ms));
+        log_times.chain(arrivals).chain(outages).chain(holds).chain(single).chain(releases).chain(switches)
     }
 
     pub(crate) fn releases(&self) -> &BTreeMap<Release, i64> {
         &self.releases
+    }
+
+    pub(crate) fn switches(&self) -> &BTreeMap<TableSwitch, i64> {
+        &self.switches
+    }
+
+    pub(crate) fn last_switch(&self) -> Option<&TableSwitch> {
+        self.switches.keys().next_back()
+    }
+
+    /// The oldest switch, if it was replaced up to `until_ms` or is beyond the limit. Also returns the offset at which it was replaced.
+    pub(crate) fn expired_switch(&self, until_ms: i64) -> Option<(TableSwitch, Offset)> {
+        let mut switches = self.switches.iter();
+        let (oldest, _) = switches.next()?;
+        let (next, replaced_ms) = switches.next()?;
+        (*replaced_ms <= until_ms || self.switches.len() > FACTS_MAX).then_some((*oldest, next.point.before))
     }
 
     /// The start and the end of each outage, in order.
@@ -239,5 +259,6 @@ impl Table for Facts {
         (self.log_times.len() + self.arrivals.len()) * 2 * size_of::<(Offset, i64)>()
             + self.holds.len() * 2 * size_of::<(i64, Offset, i64)>()
             + self.releases.len() * 2 * size_of::<(Release, i64)>()
+            + self.switches.len() * 2 * size_of::<(TableSwitch, i64)>()
     }
 }

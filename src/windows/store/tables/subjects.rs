@@ -64,6 +64,7 @@ impl Slot {
             names
                 + disorder
                 + signs
+                + size_of_val(subject.exclusions())
                 + raised.sum::<usize>()
                 + subject.labels.len()
                 + size_of_val(subject.alarms.as_slice())

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::pair::Pair;
 use super::*;
+use crate::devices::{Cell, DeviceTable, LayerBuilder, Row};
 use crate::store::work::STEPS;
 
 const HIGH: &str = "[[alarm]]\nname = 'high'\nmetrics = ['a']\nraise = 'value > 5'\n";
@@ -18,13 +19,19 @@ const OFFLINE: &str = "[[alarm]]\nname = 'offline'\nsilent = '50s'\n";
 struct Partition {
     pair: Pair,
     timers_max: usize,
+    table: DeviceTable,
     /// Final outputs and alarm events, in the order of each series or device.
     published: BTreeMap<String, Vec<Value>>,
 }
 
 impl Partition {
     fn new(settings: &str, timers_max: usize) -> Self {
-        Self { pair: Pair::new(&semantics(settings)), timers_max, published: BTreeMap::new() }
+        Self {
+            pair: Pair::new(&semantics(settings)),
+            timers_max,
+            table: DeviceTable::default(),
+            published: BTreeMap::new(),
+        }
     }
 
     fn next(&self) -> Offset {
@@ -81,6 +88,21 @@ impl Partition {
         self.pair.active.apply_change(Arc::clone(&next));
         self.commit();
         self.pair.standby.reconfigure(next);
+    }
+
+    /// Gives one device a row.
+    fn list(&mut self, device: &str, limit: u8) {
+        let semantics = Arc::clone(self.pair.active.semantics());
+        let Some(schema) = semantics.devices() else { return };
+        let mut layer = LayerBuilder::default();
+        let mut cells = [(&schema.columns[0], Some(Cell::Number(limit.into())))];
+        layer.push(device, Row::default().with(&mut cells, &mut Vec::new()));
+        self.table.layers = self.table.layers_with(layer.finish());
+        self.table.id.version += 1;
+        self.catch_up();
+        self.pair.active.switch_table(self.table.clone(), self.next(), i64::MIN, 0);
+        self.commit();
+        self.pair.standby.supply_table(self.table.clone());
     }
 
     fn catch_up(&mut self) {
@@ -203,6 +225,12 @@ fn the_state_of_a_device_does_not_depend_on_which_device_was_looked_up_last() {
     assert_eq!(digests[0], digests[1]);
 }
 
+fn with_table(settings: &str) -> String {
+    let settings =
+        settings.replace("value > 3", "value - row.limit > 3").replace("silent =", "only = 'row.limit < 4'\nsilent =");
+    format!("[devices]\nkey = 'id'\ncolumns.limit = 0\n[[input.label]]\nname = 'limit'\ncolumn = 'limit'\n{settings}")
+}
+
 prop_compose! {
     fn settings()(
         input in subsequence(vec![
@@ -233,8 +261,11 @@ proptest! {
         settings in settings(),
         mut others in prop::collection::vec(settings(), 0..4),
         is_append_time: bool,
+        has_table: bool,
         steps in prop::collection::vec((0..8u8, select(vec![0, 0, 0, 1, 4, 15, 45]), select(vec![0, 0, 0, 7, 60, 150]), 0..10u8, 0..8u8), 1..60),
     ) {
+        let complete = |text: String| if has_table { with_table(&text) } else { text };
+        let settings = complete(settings);
         let (mut eager, mut lazy, mut now_ms) = (Partition::new(&settings, usize::MAX), Partition::new(&settings, 1), BASE_MS);
         for (device, later, delay, value, fate) in steps {
             now_ms += later * 1000;
@@ -255,11 +286,15 @@ proptest! {
                     while !lazy.tick(now_ms) && lazy.pair.active.log_time_ms() < now_ms {}
                     eager.pair.active.record_log_time(eager.next(), lazy.pair.active.log_time_ms(), usize::MAX);
                 }
-                5 if let Some(other) = others.pop() => {
+                5 if let Some(other) = others.pop().map(complete) => {
                     let rules_at = |text: &str| text.find("[[alarm]]").unwrap_or(text.len());
                     let rules = other[rules_at(&other)..].replace("> 3", &format!("> {value}"));
                     let changed = format!("{}{rules}", &settings[..rules_at(&settings)]);
                     [&mut lazy, &mut eager].into_iter().for_each(|partition| partition.change(&changed));
+                    eager.catch_up();
+                }
+                6 if has_table => {
+                    [&mut lazy, &mut eager].into_iter().for_each(|partition| partition.list(&format!("d{}", (device + value % 2) % 8), value));
                     eager.catch_up();
                 }
                 _ => {}

@@ -1,0 +1,96 @@
+//! How a subject follows its row of the device table. SEMANTICS 12.
+//!
+//! The subject stores which rules exclude it, so a switch needs no earlier version of the table.
+
+use std::sync::Arc;
+
+use super::{Cause, Observer, Watch};
+use crate::alarms::condition::{Conditions, Inputs, Variable};
+use crate::alarms::rules::Kind;
+use crate::alarms::subject::Exclusion;
+use crate::devices::Row;
+
+/// What it means if `only` reads an absent label.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AbsentLabel {
+    Excludes,
+    ChangesNothing,
+}
+
+impl<O: Observer> Watch<'_, O> {
+    /// Takes the labels from the device's row, and decides which rules exclude the subject.
+    #[cold]
+    pub(crate) fn follow_row(&mut self, now_ms: i64) {
+        let row = if self.alarms.schema.is_some() { self.table.row(self.key.device) } else { Row::default() };
+        let labels = self.alarms.column_labels.filled(&self.subject.labels, row);
+        self.subject.row_hash = row.hash();
+        self.subject.labels = labels.as_slice().into();
+        self.select(Inputs { row, ..self.key.inputs(&labels) }, AbsentLabel::Excludes, now_ms);
+    }
+
+    /// An `only` may combine the table with the labels of readings.
+    #[cold]
+    pub(super) fn follow_labels(&mut self, labels: &[u8], now_ms: i64) {
+        let inputs = Inputs { row: self.table.row(self.key.device), ..self.key.inputs(labels) };
+        self.select(inputs, AbsentLabel::ChangesNothing, now_ms);
+    }
+
+    fn select(&mut self, inputs: Inputs<'_>, absent: AbsentLabel, now_ms: i64) {
+        let mut exclusions = Vec::new();
+        for rule in self.alarms.watching(self.key.metric).filter(|rule| rule.is_selected_by_table) {
+            let old = self.subject.exclusion(rule).cloned();
+            match rule.only.as_ref().and_then(|only| self.alarms.dialect.selects(only, inputs)) {
+                Some(true) => {
+                    exclusions.extend(old.map(|old| Exclusion { ended_ms: old.ended_ms.or(Some(now_ms)), ..old }))
+                }
+                None if absent == AbsentLabel::ChangesNothing => exclusions.extend(old),
+                Some(false) | None => {
+                    self.clear(&rule.name, "excluded", Cause::at(now_ms.max(self.subject.active_ms)));
+                    exclusions.push(Exclusion { rule: Arc::clone(&rule.name), ended_ms: None });
+                }
+            }
+        }
+        exclusions.sort_by(|one, other| one.rule.cmp(&other.rule));
+        self.set_exclusions(exclusions);
+    }
+
+    /// Call it after a sign of life.
+    #[inline(always)]
+    pub(super) fn drop_ended_exclusions(&mut self) {
+        if let Some(exclusions) = &self.subject.exclusions
+            && exclusions.iter().any(|exclusion| exclusion.ended_ms.is_some())
+        {
+            self.set_exclusions(exclusions.to_vec());
+        }
+    }
+
+    /// Keeps an exclusion that has ended only while a silence counts from its end.
+    #[cold]
+    fn set_exclusions(&mut self, mut exclusions: Vec<Exclusion>) {
+        exclusions.retain(|exclusion| match (exclusion.ended_ms, self.alarms.rule(&exclusion.rule)) {
+            (Some(ended_ms), Some(rule)) => {
+                rule.kind == Kind::Silence && ended_ms > self.subject.last_sign_ms(rule.sign_of_life)
+            }
+            _ => true,
+        });
+        self.subject.exclusions = if exclusions.is_empty() { None } else { Some(exclusions.into()) };
+    }
+
+    /// Judges the held value by the rules that depend on the table. A verdict that confirms a running duration leaves it alone.
+    #[cold]
+    pub(crate) fn judge_by_row(&mut self, now_ms: i64) {
+        let labels = self.subject.labels.clone();
+        for rule in self.alarms.watching(self.key.metric).filter(|rule| rule.reads_table || rule.is_selected_by_table) {
+            let mut variables = rule.conditions.iter().flat_map(Conditions::variables);
+            if variables.any(|variable| matches!(variable, Variable::PreviousValue | Variable::PreviousTime)) {
+                continue;
+            }
+            let Some((verdict, cause)) = self.judge_held(rule, now_ms) else { continue };
+            let changes = if self.subject.is_open(rule) { verdict.clears } else { verdict.raises };
+            let is_confirmed = changes == Some(true) && self.subject.duration_end_ms(rule).is_some();
+            if !self.skips(rule, &labels) && !is_confirmed {
+                self.apply(rule, &verdict, cause.time_ms, cause);
+            }
+        }
+    }
+}
