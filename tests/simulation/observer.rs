@@ -51,6 +51,7 @@ pub struct Observer {
     now_ms: i64,
     kills: Kills,
     calm_from_ms: i64,
+    are_messages_delayed: bool,
     slow_links: BTreeSet<(HostId, HostId)>,
     cuts: BTreeSet<(HostId, HostId)>,
     /// The faults that keep a standby from reading the changelog, by their names.
@@ -97,6 +98,7 @@ impl Observer {
         }
         match fault {
             Fault::SlowLink(link, delay) => set(&mut self.slow_links, (link.from, link.to), !delay.is_zero()),
+            Fault::Delay(most) => self.are_messages_delayed = most.as_millis() > 1,
             Fault::Clock(..) => self.has_wrong_clock = true,
             Fault::Cut(cut, is_on) => set(&mut self.cuts, (cut.from, cut.to), is_on),
             Fault::Topic(topic @ (TopicFault::ChangelogDenied | TopicFault::ChangelogSilent), is_on) => {
@@ -120,7 +122,7 @@ impl Observer {
 
     /// A kill is timed only if no other fault blurs its start.
     pub fn note_kill(&mut self, incarnation: u64, now_ms: i64) {
-        if self.slow_links.is_empty() && now_ms >= self.calm_from_ms {
+        if self.slow_links.is_empty() && !self.are_messages_delayed && now_ms >= self.calm_from_ms {
             self.kills.killed_at.insert(incarnation, now_ms);
         }
     }
