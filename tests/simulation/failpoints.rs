@@ -85,7 +85,7 @@ pub fn kill_at(point: &'static str) {
 }
 
 pub fn disarm() {
-    all().for_each(fail::remove);
+    all().chain(["before_table_seal"]).for_each(fail::remove);
 }
 
 /// The accident without which no process comes to the point.

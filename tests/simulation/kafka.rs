@@ -10,8 +10,8 @@ use hotspare_kafka::model::{
     Access, Choice, Code, Kafka, ModelLog, ModelOptions, NewRecord, Producer, RequestKind, Route, TopicConfig, World,
 };
 use hotspare_kafka::{
-    Chunk, FenceResult, Log, LogError, LogIdentity, OffsetSpec, ProbeRound, ProbeTarget, Reader, Refusal, Topic,
-    TopicNames, Topics,
+    Chunk, FenceResult, Log, LogError, LogIdentity, OffsetSpec, OwnedRecord, ProbeRound, ProbeTarget, Reader, Refusal,
+    Topic, TopicNames, Topics,
 };
 use hotspare_system::simulation::HostId;
 use hotspare_system::simulation::faults::{BrokerFault, Dice, PathFault, TopicFault};
@@ -268,6 +268,10 @@ impl Log for NodeLog {
         self.log.read_back(partition, from).await
     }
 
+    async fn append(&self, topic: Topic, records: &[OwnedRecord]) -> Result<(), LogError> {
+        self.log.append(topic, records).await
+    }
+
     fn keep_warm(&self, partitions: &[PartitionId], has_alarms: bool) {
         self.log.keep_warm(partitions, has_alarms);
     }
@@ -308,6 +312,9 @@ pub fn broker(config: &Config, partitions: u32, has_append_time: bool) -> Kafka 
         kafka
             .create_topic(topic, partitions, topic_config(*topic == names.changelog, has_append_time))
             .expect("it is new");
+    }
+    if config.semantics().devices().is_some() {
+        kafka.create_topic(&names.devices, 1, topic_config(true, has_append_time)).expect("it is new");
     }
     kafka
 }

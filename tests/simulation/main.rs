@@ -5,6 +5,7 @@
 mod absences;
 mod accidents;
 mod checks;
+mod device_table;
 mod failpoints;
 mod gray_failures;
 mod input;

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use hotspare_kafka::{
     BrokerTime, Chunk, CommitError, CommitResult, Event, FenceResult, FetchStatus, Log, LogEntry, LogError,
-    LogIdentity, Message, OffsetSpec, ProbeRound, ProbeTarget, Reader, Refusal, Sink, Topic, Topics, Writer,
+    LogIdentity, Message, OffsetSpec, OwnedRecord, ProbeRound, ProbeTarget, Reader, Refusal, Sink, Topic, Topics,
+    Writer,
 };
 use hotspare_types::{Offset, PartitionId};
 
@@ -184,6 +185,10 @@ impl Log for Mistaken {
             }
         }
         Ok(chunks)
+    }
+
+    async fn append(&self, topic: Topic, records: &[OwnedRecord]) -> Result<(), LogError> {
+        self.log.append(topic, records).await
     }
 
     fn keep_warm(&self, partitions: &[PartitionId], has_alarms: bool) {

@@ -19,6 +19,8 @@ pub enum Deed {
     Ask(HostId, OperationKind),
     /// Submits one of many settings variants through this host.
     Configure(HostId, u64),
+    /// Applies one of many files of devices through this host.
+    ChangeTable(HostId, u64),
     /// Sends SIGTERM. The process restarts some time after it exits.
     Stop(HostId),
     /// Kills the next process that reaches this failpoint.
@@ -90,6 +92,11 @@ pub fn other_settings(mut settings: Value, number: u64) -> String {
         }
         2 => settings["alarm"] = json!([{ "name": "high", "metrics": ["value"], "silent": "10s" }]),
         _ => {}
+    }
+    if number.is_multiple_of(3)
+        && let Some(devices) = settings.get_mut("devices")
+    {
+        devices["columns"]["limit"] = number.into();
     }
     let time = |times: [&str; 3]| Value::from(times[usize::try_from(number / 5 % 3).expect("few")]);
     if settings["window"].is_null() {

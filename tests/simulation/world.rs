@@ -15,6 +15,7 @@ use hotspare_config::Config;
 use hotspare_delivery::Routes;
 use hotspare_kafka::Log;
 use hotspare_kafka::model::Kafka;
+use hotspare_node::device_table::NodeTable;
 use hotspare_node::health::Health;
 use hotspare_node::replication::Statuses;
 use hotspare_replica::pacer::QUIET_INTERVAL;
@@ -29,6 +30,7 @@ use tokio::sync::oneshot;
 use crate::absences::Absence;
 use crate::accidents::Scenario;
 use crate::checks::Checks;
+use crate::device_table::{self, Tables};
 use crate::failpoints;
 use crate::input::{self, Input};
 use crate::kafka::{self, Weather};
@@ -98,6 +100,7 @@ pub struct Seen {
     pub cluster: Cluster,
     pub statuses: Statuses,
     pub health: Arc<Health>,
+    pub table: Arc<NodeTable>,
 }
 
 /// The inspection handles of each host, or `None` if it runs no process.
@@ -129,6 +132,7 @@ pub struct World {
     ends: Arc<Mutex<Vec<String>>>,
     checks: Checks,
     receivers: Option<Receivers>,
+    tables: Option<Tables>,
 }
 
 impl World {
@@ -143,6 +147,8 @@ impl World {
             None if input::has_default_windows(shape, seed) => input::DEFAULT_WINDOWS.to_owned(),
             None => input.semantics(seed),
         };
+        let has_table = shape.trial == Trial::Storm && mistake.is_none() && Dice::new(seed, 97).chance(400);
+        let semantics = if has_table { device_table::extend_toml(&semantics) } else { semantics };
         // After a retirement, no device goes offline and no empty window is published, as the ledger would expect.
         let needs_silence = oracle.as_ref().is_some_and(Oracle::needs_silence);
         let retired_at = oracle.as_ref().map(|_| FEED_END + Duration::from_millis(200));
@@ -178,6 +184,7 @@ impl World {
         let has_receivers = shape.trial == Trial::Storm && mistake.is_none() && Dice::new(seed, 95).chance(700);
         tracing::info!(has_receivers);
         Self {
+            tables: has_table.then(Tables::default),
             receivers: has_receivers.then(|| Receivers::new(seed, &nodes)),
             seed,
             shape,
@@ -218,6 +225,7 @@ impl World {
         }
         self.await_silence();
         if self.shape.trial == Trial::Storm {
+            self.await_tables();
             self.await_rest();
             self.await_receivers();
             self.calm(self.simulation.now() + BACK_WITHIN);
@@ -231,6 +239,12 @@ impl World {
 
     fn storm(&mut self, failpoint: Option<&'static str>) {
         let mut events = storm::draw(self.seed, self.shape, self.scenario, self.producers.oracle.is_some());
+        if self.tables.is_some() {
+            events.extend(
+                device_table::draw(self.seed, self.shape).into_iter().map(|(at, deed)| (at, Event::Deed(deed))),
+            );
+            events.sort_by_key(|(at, _)| *at);
+        }
         if let Some(point) = failpoint {
             events.retain(|(_, event)| matches!(event, Event::Accident(_)));
             events.extend(failpoints::tour(self.seed, self.shape, point));
@@ -336,14 +350,11 @@ impl World {
         }
     }
 
-    /// P18: each receiver comes to have the open alarms, and has got nothing wrong on the way.
-    fn await_receivers(&mut self) {
-        let Some(receivers) = self.receivers.clone() else { return };
-        let topic = self.configs[0].topic_names().alarms;
-        let end = self.simulation.now() + BACK_WITHIN;
+    /// Runs until a check passes. Its last error counts if that takes too long.
+    fn await_check(&mut self, within: Duration, check: impl Fn(&mut Self) -> Result<(), String>) {
+        let end = self.simulation.now() + within;
         while self.checks.failures.is_empty() {
-            let result = receivers.check(&self.kafka.lock(), &topic, self.scenario.is_some());
-            match result {
+            match check(self) {
                 Ok(()) => return,
                 Err(error) if self.simulation.now() >= end => self.checks.failures.push(error),
                 Err(_) => (0..TIDY_EVERY).for_each(|_| self.go_on()),
@@ -351,21 +362,37 @@ impl World {
         }
     }
 
+    /// All partitions come to use the last file of devices, and their alarms agree with it.
+    fn await_tables(&mut self) {
+        let Some(tables) = self.tables.clone() else { return };
+        self.await_check(BACK_WITHIN, |world| {
+            let nodes: Vec<_> = world.shape.hosts().filter_map(|host| world.seen(host)).collect();
+            let Some(number) = tables.check_versions(&nodes)? else { return Ok(()) };
+            let kafka = world.kafka.lock();
+            (0..world.shape.partitions).try_for_each(|partition| {
+                device_table::check_switches(&kafka, &world.configs[0], partition)?;
+                device_table::check_alarms(&kafka, &world.configs[0], partition, number)
+            })
+        });
+    }
+
+    /// P18: each receiver comes to have the open alarms, and has got nothing wrong on the way.
+    fn await_receivers(&mut self) {
+        let Some(receivers) = self.receivers.clone() else { return };
+        let topic = self.configs[0].topic_names().alarms;
+        self.await_check(BACK_WITHIN, |world| receivers.check(&world.kafka.lock(), &topic, world.scenario.is_some()));
+    }
+
     /// P19: the history agrees with the observer, once the last reports have arrived.
     fn check_downtime(&mut self) {
         let config = &self.configs[0];
         let interval =
             if config.is_commit_interval_flexible() { QUIET_INTERVAL } else { config.active.commit_interval.get() };
-        let (interval_ms, end) =
-            (interval.as_millis().try_into().expect("short"), self.simulation.now() + REPORTED_WITHIN);
-        while self.checks.failures.is_empty() {
-            let Some(seen) = self.shape.hosts().find_map(|host| self.seen(host)) else { return };
-            match self.checks.observer.check(&seen.cluster, interval_ms) {
-                Ok(()) => return,
-                Err(error) if self.simulation.now() >= end => self.checks.failures.push(error),
-                Err(_) => (0..TIDY_EVERY).for_each(|_| self.go_on()),
-            }
-        }
+        let interval_ms = interval.as_millis().try_into().expect("short");
+        self.await_check(REPORTED_WITHIN, |world| {
+            let Some(seen) = world.shape.hosts().find_map(|host| world.seen(host)) else { return Ok(()) };
+            world.checks.observer.check(&seen.cluster, interval_ms)
+        });
     }
 
     /// Returns whether the ledger could judge all partitions.
@@ -476,8 +503,13 @@ impl World {
             }
         };
         self.simulation.start(host, async move {
-            let started = |cluster: &Cluster, statuses: &Statuses, health: &Arc<Health>| {
-                let node = Seen { cluster: cluster.clone(), statuses: statuses.clone(), health: Arc::clone(health) };
+            let started = |cluster: &Cluster, statuses: &Statuses, health: &Arc<Health>, table: &Arc<NodeTable>| {
+                let node = Seen {
+                    cluster: cluster.clone(),
+                    statuses: statuses.clone(),
+                    health: Arc::clone(health),
+                    table: Arc::clone(table),
+                };
                 *seen.lock() = Some(node);
             };
             let routes = Routes { all: routes, runtime: tokio::runtime::Handle::current() };

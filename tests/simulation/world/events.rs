@@ -11,7 +11,7 @@ use hotspare_system::simulation::{Crash, HostId};
 use super::{Seen, World};
 use crate::operators::{self, Deed};
 use crate::storm::Event;
-use crate::{failpoints, kafka};
+use crate::{device_table, failpoints, kafka};
 
 impl World {
     pub(super) fn happen(&mut self, event: Event) {
@@ -105,6 +105,9 @@ impl World {
             Deed::Ask(host, kind) => self.ask(host, kind),
             Deed::Configure(host, number) => {
                 let settings = match &self.producers.oracle {
+                    Some(oracle) if self.tables.is_some() => oracle
+                        .other_settings(number)
+                        .map(|text| device_table::extend(text.parse().expect("JSON")).to_string()),
                     Some(oracle) => oracle.other_settings(number),
                     None => Some(operators::other_settings(self.configs[host.0].semantics().settings_json(), number)),
                 };
@@ -115,6 +118,11 @@ impl World {
                         .settings(settings.parse().expect("JSON"), self.simulation.now())
                         .to_string();
                     self.ask(host, OperationKind::Configure { settings, before: None });
+                }
+            }
+            Deed::ChangeTable(host, number) => {
+                if let Some((tables, node)) = self.tables.clone().zip(self.seen(host)) {
+                    self.simulation.run_on(host, tables.change(node, number));
                 }
             }
             Deed::Stop(host) => {
