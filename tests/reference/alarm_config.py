@@ -42,8 +42,8 @@ class AlarmRule:
         return metric in self.metrics
 
 
-def read(root: Table, rules: Input, windows: list[WindowRule], output: Output) -> list[AlarmRule]:
-    known = {"device", "metric", *OF_READING}
+def read(root: Table, rules: Input, windows: list[WindowRule], output: Output, of_table: set[str]) -> list[AlarmRule]:
+    known = {"device", "metric", *OF_READING, *of_table}
     known |= {f"labels.{label.name}" for label in rules.labels} | {f"window.{name}" for name in _numbers(output)}
     alarms = [_rule(table, known, windows) for table in root.tables("alarm")]
     if len(alarms) > MAX_ALARMS or not is_unique([alarm.name for alarm in alarms]):

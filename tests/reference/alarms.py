@@ -1,4 +1,4 @@
-"""The alarms of one partition (docs/reference/semantics.md, section 11), without history, resets, releases and set-backs."""
+"""The alarms of one partition (docs/reference/semantics.md, sections 11 and 12), without history, resets, releases and set-backs."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -7,8 +7,9 @@ from typing import NamedTuple
 
 import json_text
 from alarm_config import AlarmRule
-from conditions import Value, Variables
+from conditions import Condition, Value, Variables
 from decimals import shortest
+from device_table import Rows
 from order import FOLLOWED, Labels, Seen, Unfollowed
 from outages import wait_end
 
@@ -36,6 +37,8 @@ class Subject:
     heard_ms: int | None = None
     is_dead: bool = False
     signs: dict[str, int] = field(default_factory=dict)  # the arrival of the last "any_record" and "counted_reading"
+    excluded: set[str] = field(default_factory=set)  # the rules that the device table keeps away
+    admitted: dict[str, int] = field(default_factory=dict)  # since when a rule on silence applies again, until the next sign of life
 
     def last_sign(self, kind: str = "any_record") -> int:
         return self.signs.get(kind, self.active_ms)
@@ -53,6 +56,7 @@ class Alarms:
         self.unreadable: list[tuple[int, int]] = []  # the outages that also stop durations
         self.held_ms = float("inf")
         self.events: list[str] = []
+        self.rows: Rows = {}
 
     def see_record(self, device: bytes, metric: str | None, arrival_ms: int, is_counted: bool) -> None:
         """Any candidate with a device."""
@@ -67,6 +71,7 @@ class Alarms:
                             self._clear(subject, rule.name, "sign_of_life", arrival_ms, None, subject.labels)
                 subject.signs = {"counted_reading": subject.last_sign("counted_reading")} | dict.fromkeys(kinds, arrival_ms)
                 subject.is_dead = False
+                self._drop_admissions(subject)
 
     def _needs_signs(self, metric: str | None) -> bool:
         return any(rule.sign_of_life != "new_reading" for rule in self._rules(metric))
@@ -76,9 +81,15 @@ class Alarms:
         for metric in [None] if reading.is_missing else [None, reading.metric]:
             is_new = self._rules(metric) and (device, metric) not in self.subjects and outcome != "duplicate" and not reading.is_missing
             if is_new and (outcome not in ("late", "rejected") or self._make_room(reading.arrival_ms)):
-                self.subjects[device, metric] = Subject(device, metric, reading.arrival_ms, reading.labels)
+                self._add(Subject(device, metric, reading.arrival_ms, reading.labels))
             if (subject := self.subjects.get((device, metric))) and outcome != "duplicate":
                 self._hear(subject, reading)
+
+    def _add(self, subject: Subject) -> Subject:
+        """Returns the existing subject, if there is one."""
+        if (subject.device, subject.metric) not in self.subjects:
+            self._follow_row(subject, subject.active_ms)
+        return self.subjects.setdefault((subject.device, subject.metric), subject)
 
     def _make_room(self, now_ms: int) -> bool:
         dead = [subject for subject in self.subjects.values() if subject.is_dead]
@@ -99,6 +110,8 @@ class Alarms:
         running = [rule.name for rule in rules if rule.kind() == "readings" and rule.name in subject.durations]
         has_labels = not reading.is_missing and (order in FOLLOWED or (previous and previous.time_ms == reading.time_ms))
         labels = reading.labels if has_labels else subject.labels
+        if labels != subject.labels:
+            self._select(subject, labels, reading.arrival_ms, absent_excludes=False)
         if order != "repeated":
             for rule in rules:
                 if 0 < rule.silent_ms <= reading.arrival_ms - subject.active_ms:
@@ -106,7 +119,7 @@ class Alarms:
             subject.active_ms, subject.heard_ms, subject.is_dead = reading.arrival_ms, None, False
         if previous and order == "step":
             step_ms = reading.time_ms - reading.elapsed(previous) - previous.time_ms
-            for name in running:
+            for name in subject.durations.keys() & running:
                 subject.durations[name] += step_ms
             previous = previous._replace(time_ms=previous.time_ms + step_ms) if reading.elapsed(previous) else None
         elif previous and order == "stuck" and running:
@@ -120,6 +133,7 @@ class Alarms:
         subject.labels = labels
         if order in FOLLOWED:
             subject.followed, subject.unfollowed = reading, Unfollowed()
+        self._drop_admissions(subject)
 
     def _judge_reading(self, subject: Subject, rule: AlarmRule, reading: Seen, previous: Seen | None) -> None:
         if rule.name in subject.durations and _duration_end(subject, rule) <= reading.time_ms:
@@ -133,9 +147,9 @@ class Alarms:
         self, subject: Subject, rule: AlarmRule, span: tuple[int, int], value: float | None, labels: Labels, numbers: Variables
     ) -> None:
         start, end = span
-        raises, clears = _verdict(rule, _variables(subject, labels) | dict(numbers))
+        raises, clears = _verdict(rule, self._variables(subject, labels) | dict(numbers))
         is_open = rule.name in subject.open
-        changes = clears if is_open else _selects(rule, subject, labels) and raises
+        changes = clears if is_open else self._selects(rule, subject, labels) and raises
         if changes:
             since_ms = subject.durations.setdefault(rule.name, start)
             if is_open and max(end - since_ms, 0) >= rule.clear_for_ms:
@@ -161,7 +175,7 @@ class Alarms:
             if rule.definition != definition:
                 continue
             assert rule.raises
-            subject = self.subjects.setdefault((device, metric), Subject(device, metric, closed_ms, labels))
+            subject = self._add(Subject(device, metric, closed_ms, labels))
             value = next((numbers.get(name) for name in rule.raises.names if name.startswith("window.")), None)
             self._judge(subject, rule, (start, end), value, labels, numbers)
 
@@ -189,13 +203,15 @@ class Alarms:
     def _deadlines(self, subject: Subject) -> Iterator[tuple[int, Subject, AlarmRule | None]]:
         """Those of the rules in their order, then that of forgetting."""
         for rule in self._rules(subject.metric):
-            if rule.kind() == "silence" and rule.name not in subject.open and _selects(rule, subject, subject.labels):
-                yield wait_end(self.outages, subject.last_sign(rule.sign_of_life), rule.silent_ms), subject, rule
+            if rule.kind() == "silence" and rule.name not in subject.open and self._selects(rule, subject, subject.labels):
+                since_ms = subject.admitted.get(rule.name, subject.last_sign(rule.sign_of_life))
+                yield wait_end(self.outages, since_ms, rule.silent_ms), subject, rule
             elif rule.kind() == "readings" and rule.name in subject.durations and (last := subject.followed):
                 yield wait_end(self.unreadable, last.arrival_ms, _duration_end(subject, rule) - last.time_ms), subject, rule
         longest_ms = max(max(rule.silent_ms, rule.for_ms, rule.clear_for_ms) for rule in self.config.alarms)
         kept_ms = self.config.windows[0].retention_ms or 0
-        if not kept_ms or subject.raised or any(it.kind() == "readings" and it.name in subject.durations for it in self.config.alarms):
+        is_waiting = any(it.kind() == "readings" and it.name in subject.durations for it in self.config.alarms)
+        if not kept_ms or subject.raised or subject.excluded or subject.admitted or is_waiting:
             kept_ms += self.config.input.alarm_retention_ms + longest_ms
         yield wait_end(self.outages, subject.last_sign(), kept_ms), subject, None
 
@@ -213,27 +229,86 @@ class Alarms:
             for name in sorted(subject.open.keys() - kept):
                 self._clear(subject, name, "rule_removed", max(log_time_ms, subject.active_ms), None, subject.labels)
             subject.durations = {name: since_ms for name, since_ms in subject.durations.items() if name in kept}
+            if not self._needs_signs(subject.metric):
+                subject.signs = {}
+            self._follow_row(subject, log_time_ms)
             for rule in rules:
                 if not any(
                     it.watches(subject.metric) and (it.name, it.kind(), it.texts) == (rule.name, rule.kind(), rule.texts) for it in before
                 ):
                     self._judge_held(subject, rule, log_time_ms)
-            if not self._needs_signs(subject.metric):
-                subject.signs = {}
+            self._judge_by_row(subject, log_time_ms)
             if not rules:
                 del self.subjects[subject.device, subject.metric]
         for heard_ms, device, name, labels in sorted(known, reverse=True):
             for metric in (None, name):
                 is_gone = names_all and metric not in (None, *(value.name for value in values))
                 if not is_gone and any(it.silent_ms for it in self._rules(metric)) and not any(it.watches(metric) for it in before):
-                    self.subjects.setdefault((device, metric), Subject(device, metric, log_time_ms, labels, heard_ms=heard_ms))
+                    self._add(Subject(device, metric, log_time_ms, labels, heard_ms=heard_ms))
 
     def _judge_held(self, subject: Subject, rule: AlarmRule, now_ms: int) -> None:
-        if not _selects(rule, subject, subject.labels):
+        if not self._selects(rule, subject, subject.labels):
             self._clear(subject, rule.name, "rule_removed", max(now_ms, subject.active_ms), None, subject.labels)
         elif rule.kind() == "readings" and (held := subject.followed):
             time_ms = held.time_ms + max(now_ms - held.arrival_ms, 0)
             self._judge(subject, rule, (time_ms, time_ms), held.value, subject.labels, {"value": held.value, "time_ms": held.time_ms})
+
+    def switch_table(self, rows: Rows, now_ms: int) -> None:
+        before, self.rows = self.rows, rows
+        for subject in sorted(self.subjects.values(), key=Subject.order):
+            if before.get(subject.device) != rows.get(subject.device):
+                self._follow_row(subject, now_ms)
+                self._judge_by_row(subject, now_ms)
+
+    def _reads_table(self, *conditions: Condition | None) -> bool:
+        return not self.config.devices.names().isdisjoint(_names(*conditions))
+
+    def _follow_row(self, subject: Subject, now_ms: int) -> None:
+        subject.labels = subject.labels | self.config.devices.labels(self.rows, subject.device)
+        self._select(subject, subject.labels, now_ms, absent_excludes=True)
+
+    def _select(self, subject: Subject, labels: Labels, now_ms: int, absent_excludes: bool) -> None:
+        filters = {rule.name: rule.only for rule in self._rules(subject.metric) if rule.only and self._reads_table(rule.only)}
+        subject.excluded &= filters.keys()
+        for name, only in filters.items():
+            selects = only.truth(self._variables(subject, labels))
+            if selects and name in subject.excluded:
+                subject.excluded.remove(name)
+                subject.admitted[name] = now_ms
+            elif selects is False or (selects is None and absent_excludes):
+                subject.excluded.add(name)
+                self._clear(subject, name, "excluded", max(now_ms, subject.active_ms), None, subject.labels)
+        self._drop_admissions(subject)
+
+    def _drop_admissions(self, subject: Subject) -> None:
+        rules = [rule for rule in self._rules(subject.metric) if rule.name in subject.admitted and self._reads_table(rule.only)]
+        signs = {rule.name: subject.last_sign(rule.sign_of_life) for rule in rules if rule.silent_ms}
+        subject.admitted = {name: subject.admitted[name] for name, sign_ms in signs.items() if subject.admitted[name] > sign_ms}
+
+    def _judge_by_row(self, subject: Subject, now_ms: int) -> None:
+        for rule in self._rules(subject.metric):
+            if rule.kind() != "readings" or not subject.followed or not self._reads_table(rule.raises, rule.clears, rule.only):
+                continue
+            if any(name.startswith("previous.") for name in _names(rule.raises, rule.clears)):
+                continue
+            held = subject.followed
+            numbers = {"value": held.value, "time_ms": held.time_ms}
+            raises, clears = _verdict(rule, self._variables(subject, subject.labels) | numbers)
+            changes = clears if rule.name in subject.open else raises and self._selects(rule, subject, subject.labels)
+            if not (changes and rule.name in subject.durations):
+                time_ms = held.time_ms + max(now_ms - held.arrival_ms, 0)
+                self._judge(subject, rule, (time_ms, time_ms), held.value, subject.labels, numbers)
+
+    def _variables(self, subject: Subject, labels: Labels) -> dict[str, Value]:
+        names: dict[str, Value] = {"device": subject.device.decode(), "metric": subject.metric or ""}
+        names |= self.config.devices.variables(self.rows, subject.device)
+        return names | {f"labels.{name}": label for name, label in labels.items() if label is not None}
+
+    def _selects(self, rule: AlarmRule, subject: Subject, labels: Labels) -> bool | None:
+        """The result of `only`. The reference takes every failure for an absent label."""
+        if self._reads_table(rule.only):
+            return rule.name not in subject.excluded
+        return rule.only.truth(self._variables(subject, labels)) if rule.only else True
 
     def _all_labels(self, name: str, labels: Labels) -> Labels:
         own = {label.name: labels.get(label.name) for label in self.config.input.labels}
@@ -285,14 +360,8 @@ def _duration_end(subject: Subject, rule: AlarmRule) -> int:
     return subject.durations[rule.name] + (rule.clear_for_ms if rule.name in subject.open else rule.for_ms)
 
 
-def _variables(subject: Subject, labels: Labels) -> dict[str, Value]:
-    names: dict[str, Value] = {"device": subject.device.decode(), "metric": subject.metric or ""}
-    return names | {f"labels.{name}": label for name, label in labels.items() if label is not None}
-
-
-def _selects(rule: AlarmRule, subject: Subject, labels: Labels) -> bool | None:
-    """The result of `only`. The reference takes every failure for an absent label."""
-    return rule.only.truth(_variables(subject, labels)) if rule.only else True
+def _names(*conditions: Condition | None) -> set[str]:
+    return {name for condition in conditions if condition for name in condition.names}
 
 
 def _verdict(rule: AlarmRule, variables: Variables) -> tuple[bool | None, bool | None]:

@@ -24,7 +24,7 @@ def _are_equal(content, entry):
 
 
 def labels_of(rules, record, body, document):
-    return [_label(content_at(label.source, record, body, document), rules.max_name_bytes) for label in rules.labels]
+    return [label.source and _label(content_at(label.source, record, body, document), rules.max_name_bytes) for label in rules.labels]
 
 
 def _label(content, max_bytes):

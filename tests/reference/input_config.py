@@ -61,7 +61,8 @@ class Choice:
 @dataclass
 class Label:
     name: str
-    source: Source
+    source: Source | None
+    column: str | None
 
 
 @dataclass
@@ -226,7 +227,8 @@ def _choice(table, format_name):
 def _labels(table, format_name):
     labels = []
     for label in table.tables("label"):
-        labels.append(Label(label.take("name") or label.refuse("name is required"), _source(label, format_name)))
+        column = label.take("column")
+        labels.append(Label(label.take("name") or label.refuse("name is required"), None if column else _source(label, format_name), column))
         label.finish()
     if not is_unique([label.name for label in labels]):
         table.refuse("[[input.label]] names must be unique")

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::reference::{DEFAULT_SEED, compare_records, first_seed};
 
-const CONFIGS: usize = 24;
+const CONFIGS: usize = 32;
 const RECORDS_PER_CONFIG: usize = 300;
 const START_MS: i64 = 1_704_067_200_000;
 const DEVICES: [&str; 4] = ["a", "ab", "b", "ü\""];
@@ -56,6 +56,19 @@ const ON_WINDOWS: [&str; 7] = [
     "raise = 'window.last - window.first > 0 || window.count == 0'\n",
     "raise = 'double(labels.limit) < window.sum / window.count'\n",
     "raise = '!has(window.mean) || window.window_end_ms - window.last_ms > 60000'\n",
+];
+
+const TABLE: &str = "[[input.label]]\nname = 'site'\ncolumn = 'site'\n\
+    [devices]\nkey = 'serial'\ncolumns = { site = '', limit = 5.0, off = false }\n";
+/// With a table, the second text may replace the first in a rule.
+const ROW_VARIANTS: [(&str, &str); 7] = [
+    ("> 5", "> row.limit"),
+    ("< 4", "< row.limit - 1.0"),
+    ("double(labels.limit)", "row.limit"),
+    ("device != \"ab\"", "!row.off"),
+    ("device != \"ab\"", "labels.site != \"west\""),
+    ("labels.limit != \"3\"", "row.listed"),
+    ("labels.limit != \"3\"", "labels.limit != \"3\" || row.off"),
 ];
 
 const STEPS_MS: [i64; 8] = [0, 0, 1, 5_000, 10_000, 20_000, 30_000, 60_000];
@@ -108,6 +121,25 @@ fn change(random: &mut ChaCha8Rng, rules: &mut [String], windows: usize) {
     }
 }
 
+fn read_rows(random: &mut ChaCha8Rng, rules: &mut [String]) {
+    for rule in rules {
+        for (plain, with_row) in ROW_VARIANTS {
+            if random.random_bool(0.6) {
+                *rule = rule.replace(plain, with_row);
+            }
+        }
+    }
+}
+
+fn table(random: &mut ChaCha8Rng) -> String {
+    let mut csv = "serial,site,limit,off\n".to_owned();
+    for device in &DEVICES[..random.random_range(1..=3)] {
+        let cells = [["", "east", "west"], ["", "2.5", "7"], ["", "false", "true"]].map(|cells| pick(random, &cells));
+        csv += &format!("{device},{}\n", cells.join(","));
+    }
+    csv
+}
+
 /// A payload whose values wander between 0 and 10. `levels` holds twice the last value of each metric.
 fn payload(random: &mut ChaCha8Rng, device: &str, levels: &mut [i32; 2], now_ms: i64) -> String {
     let time_ms = now_ms - pick(random, &DELAYS_MS);
@@ -130,12 +162,15 @@ fn payload(random: &mut ChaCha8Rng, device: &str, levels: &mut [i32; 2], now_ms:
 }
 
 /// A configuration, and records with facts and changes of the rules.
-fn scenario(seed: u64) -> (String, String) {
+fn scenario(seed: u64, has_table: bool) -> (String, String) {
     let random = &mut ChaCha8Rng::seed_from_u64(seed);
     let windows: usize = random.random_range(1..=2);
-    let base = base_config(random, windows);
+    let base = base_config(random, windows) + if has_table { TABLE } else { "" };
     let mut rules = vec![String::new(); NAMES.len()];
     change(random, &mut rules, windows);
+    if has_table {
+        read_rows(random, &mut rules);
+    }
     let config = format!("{base}{}", rules.concat());
 
     let producers_from: usize = pick(random, &[0, 100, RECORDS_PER_CONFIG, RECORDS_PER_CONFIG]);
@@ -165,8 +200,14 @@ fn scenario(seed: u64) -> (String, String) {
         }
         if offset > 0 && random.random_bool(0.012) {
             change(random, &mut rules, windows);
+            if has_table {
+                read_rows(random, &mut rules);
+            }
             let settings = format!("{base}{}", rules.concat());
             entries.push(json!({ "partition": 0, "settings": settings }));
+        }
+        if has_table && random.random_bool(0.08) {
+            entries.push(json!({ "partition": 0, "devices": table(random) }));
         }
         let lead_ms = if offset > producers_from && random.random_bool(0.08) { pick(random, &LEADS_MS) } else { 0 };
         // Otherwise the last payload is sent again.
@@ -184,11 +225,30 @@ fn scenario(seed: u64) -> (String, String) {
 
 #[test]
 fn random_alarms_give_the_bytes_of_the_reference() {
-    let mut unmet = vec!["condition", "silence", "sign_of_life", "forgotten", "rule_removed"];
+    let mut unmet = vec!["condition", "silence", "sign_of_life", "forgotten", "rule_removed", "excluded"];
     for seed in (first_seed()..).take(CONFIGS) {
-        let (config, records) = scenario(seed);
+        let (config, records) = scenario(seed, seed % 2 == 1);
         let result = compare_records(&format!("seed {seed}"), &config, &records);
         unmet.retain(|reason| !result.contains(&format!("\"reason\":\"{reason}\"")));
     }
     assert!(unmet.is_empty() || first_seed() != DEFAULT_SEED, "no event with {unmet:?}");
+}
+
+#[test]
+fn a_device_table_changes_no_outcome_and_no_number_of_a_window() {
+    let numbers = |config: &str, records: &str| {
+        let result = compare_records("with and without rows", config, records);
+        let mut lines: Vec<Value> = result.lines().map(|line| line.parse().expect("JSON")).collect();
+        lines.retain(|line| line["alarm"].is_null());
+        for content in lines.iter_mut().flat_map(|line| line.as_object_mut().expect("an object").values_mut()) {
+            content["site"] = Value::Null;
+        }
+        lines
+    };
+    for seed in (first_seed()..).take(4) {
+        let (config, records) = scenario(seed, true);
+        let without: String = records.split_inclusive('\n').filter(|line| !line.contains("\"devices\":")).collect();
+        assert!(without.len() < records.len());
+        assert_eq!(numbers(&config, &records), numbers(&config, &without), "seed {seed}");
+    }
 }
