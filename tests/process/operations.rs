@@ -3,6 +3,7 @@
 mod alarms;
 mod dead_letters;
 mod delivery;
+mod devices;
 mod input;
 mod moves;
 mod notifications;
