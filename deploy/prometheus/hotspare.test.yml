@@ -381,6 +381,18 @@ tests:
       - {series: 'hotspare_silent_inputs{cluster="a",slot="s1"}', values: '1x5 0x20'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareInputSilent",alertstate="firing"}', eval_time: 150s}
+  - name: 'HotspareDevicesMissing fires, although the count is unknown during a failover'
+    interval: 1m
+    input_series:
+      - {series: 'hotspare_devices_missing{cluster="a",slot="s1"}', values: '3x30 stale _ 3x40'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareDevicesMissing",alertstate="firing"}', eval_time: 65m, exp_samples: [{labels: 'ALERTS{alertname="HotspareDevicesMissing",alertstate="firing",cluster="a",severity="warning"}', value: 1}]}
+  - name: 'HotspareDevicesMissing does not fire for devices that report soon'
+    interval: 1m
+    input_series:
+      - {series: 'hotspare_devices_missing{cluster="a",slot="s1"}', values: '3x30 0x40'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="HotspareDevicesMissing",alertstate="firing"}', eval_time: 65m}
   - name: 'HotspareDeliveryFailing fires across the gap of a failover'
     interval: 10s
     input_series:

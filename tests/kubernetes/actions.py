@@ -199,6 +199,11 @@ def config_apply(_: object) -> None:
     counts = [open_alarms(server) for server in ["http://hotspare:7401"] * 6 + [address(pod) for pod in before]]
     check(set(counts) == {status()["open_alarms"]}, f"not all alarms through each address: {counts}")
     wait_whole()
+    kubectl("create", "configmap", "devices", "--from-literal=devices.csv=serial;limit\n007;-18,5\n")
+    applied |= {"config.devices": {"key": "serial", "columns": {"limit": -15}}, "devicesApply": {"enabled": True, "configMap": "devices"}}
+    install(applied)
+    table = inside(PROGRAM, "devices", "export", "--server", "http://hotspare:7401").stdout
+    check(table == "serial,limit\n007,-18.5\n", f"the table is not that of the ConfigMap: {table}")
     try:
         install(applied | {"config.window.size": "7s"})
     except RuntimeError as error:

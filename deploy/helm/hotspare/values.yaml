@@ -77,9 +77,19 @@ configCheck:
   enabled: true
 
 # A Job runs `hotspare config apply` after each upgrade and rollback, which fail if the cluster refuses the settings. Changes of
-# config.input, window, output and alarm then restart no pod. Needs secrets.tokens.
+# config.input, window, output, alarm and devices then restart no pod. Needs secrets.tokens.
 configApply:
   enabled: false
+
+# A Job runs `hotspare devices apply` after each install and upgrade, with the token in secrets.operator or else secrets.admin.
+# Needs config.devices.
+devicesApply:
+  enabled: false
+  # Your ConfigMap, and its key with the CSV file. A ConfigMap holds at most 1 MiB.
+  configMap: ""
+  key: devices.csv
+  # The number of rows that the file lacks, to remove them. Set it back to 0 afterwards.
+  remove: 0
 
 # Avro and Protobuf schemas that config.input names, as {FILE: TEXT}. The files lie beside hotspare.toml.
 schemaFiles: {}
@@ -91,7 +101,7 @@ secrets:
   reader:
     name: ""
     key: token
-  # Secret with one token of the role operate, for drillJob.
+  # Secret with one token of the role operate, for drillJob and devicesApply.
   operator:
     name: ""
     key: token

@@ -15,6 +15,7 @@ fullnameOverride: hotspare
 commonLabels: {app.kubernetes.io/part-of: plant}
 commonAnnotations: {owner: plant}
 config:
+  devices: {key: serial, columns: {site: "", limit: -15.0, maintenance: false}}
   cluster:
     name: plant-a
     voters: 5
@@ -87,6 +88,7 @@ drillJob:
 backupJob: {enabled: true, claim: backups, keep: 2, timeZone: Europe/Berlin}
 restoreJob: {enabled: true, folder: old, extraArgs: [--group=mirror]}
 configApply: {enabled: true}
+devicesApply: {enabled: true, configMap: devices, remove: 2}
 ingress: {enabled: true, host: hotspare.plant.example, className: nginx, tlsSecret: hotspare-page}
 startupProbe: {failureThreshold: 90}
 jobPodLabels: {cost: jobs}

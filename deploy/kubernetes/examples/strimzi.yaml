@@ -20,6 +20,7 @@ spec:
       - resource: {type: topic, name: plant-dead-letters}
         operations: [Read, Write, DescribeConfigs]
       # With [[alarm]] rules, add the same for plant-alarms, and a topic like plant-windows.
+      # With [devices], add the same for plant-devices, and a compacted topic with one partition.
       - resource: {type: transactionalId, name: plant-, patternType: prefix}
         operations: [Write]
       - resource: {type: group, name: plant}

@@ -256,6 +256,14 @@ groups:
         annotations:
           summary: An input topic of {{ $labels.cluster }} has max_outage, and gets no record.
           runbook_url: http://localhost:7401/runbooks#hotspareinputsilent
+      - alert: HotspareDevicesMissing
+        expr: |
+          max by (cluster) (max_over_time(hotspare_devices_missing[10m])) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} listed devices of {{ $labels.cluster }} have never reported.'
+          runbook_url: http://localhost:7401/runbooks#hotsparedevicesmissing
       - alert: HotspareAlarmRuleFailing
         expr: |
           max by (cluster, alarm, error) (max_over_time(hotspare_alarm_failures_ongoing[2m])) > 0

@@ -278,6 +278,11 @@ Takes root, and token: a Secret's name and key. */}}
 {{- dict "env" $env "sources" $sources | toYaml }}
 {{- end }}
 
+{{- /* The Secret and the key of the token with the role admin. */}}
+{{- define "hotspare.adminToken" -}}
+{{ dict "name" ((.Values.secrets.admin).name | default .Values.secrets.tokens) "key" ((.Values.secrets.admin).key | default "admin.token") | toYaml }}
+{{- end }}
+
 {{- /* "http", or "https" if port 7401 has a certificate. */}}
 {{- define "hotspare.scheme" -}}
 {{ .Values.secrets.http | empty | ternary "http" "https" }}
@@ -372,7 +377,7 @@ and no Secret, and would make other certificates each time: it makes none. */}}
 {{- define "hotspare.checksums" -}}
 {{- $values := deepCopy .Values }}
 {{- if (.Values.configApply).enabled }}
-{{- $_ := set $values "config" (omit $values.config "window" "output" "alarm") }}
+{{- $_ := set $values "config" (omit $values.config "window" "output" "alarm" "devices") }}
 {{- $_ := set $values.config "input" (pick $values.config.input "start" "adopt_automatically") }}
 {{- $_ := unset $values "schemaFiles" }}
 {{- end -}}
@@ -452,6 +457,9 @@ hotspare.toml: |
 {{- end }}{{ end }}
 {{- if and (.Values.configApply).enabled (not .Values.secrets.tokens) }}
 {{- fail "configApply.enabled is true, but secrets.tokens is empty, so the nodes would refuse every change. Repair: kubectl create secret generic hotspare-tokens --from-file=tokens --from-file=admin.token, and secrets.tokens: hotspare-tokens" }}
+{{- end }}
+{{- if and (.Values.devicesApply).enabled (not (and .Values.devicesApply.configMap .Values.secrets.tokens (dig "devices" "key" "" $config))) }}
+{{- fail "devicesApply.enabled is true, but devicesApply.configMap, secrets.tokens or config.devices.key is empty. Repair: set all three, after kubectl create configmap devices --from-file=devices.csv" }}
 {{- end }}
 {{- if and .Values.secrets.http (dig "tls" "http_cert" "" $config) }}
 {{- fail (printf "secrets.http is %s, and config.tls.http_cert is %s: port 7401 has one certificate. Repair: leave one of them out" .Values.secrets.http $config.tls.http_cert) }}

@@ -1,5 +1,5 @@
 {{- if (.Values.configApply).enabled }}
-{{- $token := dict "name" ((.Values.secrets.admin).name | default .Values.secrets.tokens) "key" ((.Values.secrets.admin).key | default "admin.token") }}
+{{- $token := include "hotspare.adminToken" . | fromYaml }}
 {{- $client := include "hotspare.client" (dict "root" . "token" $token) | fromYaml }}
 {{- $mount := dict "name" "client" "mountPath" "/etc/hotspare/client" "readOnly" true }}
 {{- /* Not before the upgrade: a cluster that is down must not block the upgrade that repairs it. */}}
@@ -7,7 +7,7 @@
 # A new pod could still get the old contents of the nodes' ConfigMap from its kubelet's cache.
 {{ include "hotspare.hookConfig" (dict "root" . "part" "apply" "hook" $hook) }}
 ---
-# Applies input, window, output and alarm to the running cluster. If the cluster refuses them, the upgrade fails.
+# Applies input, window, output, alarm and devices to the running cluster. If the cluster refuses them, the upgrade fails.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -1,7 +1,7 @@
 {{- if .Values.networkPolicy.enabled }}
-{{- $jobs := dict "drill" .Values.drillJob "apply" .Values.configApply "backup" .Values.backupJob "restore" .Values.restoreJob }}
+{{- $jobs := dict "drill" .Values.drillJob "apply" .Values.configApply "devices" .Values.devicesApply "backup" .Values.backupJob "restore" .Values.restoreJob }}
 {{- /* The Jobs that send requests to the nodes. */}}
-{{- $clients := list "drill" "apply" }}
+{{- $clients := list "drill" "apply" "devices" }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
