@@ -30,13 +30,8 @@ pub fn plan_import(log: &dyn Log, config: &Config, folder: &Path, resume: &Resum
     let all = files.iter().map(|checkpoint| rebased_settings(config, checkpoint)).collect::<Result<Vec<_>, _>>()?;
     check_inputs(&topics, &all, resume)?;
     let writer = format!("hotspare state import of backup {}", manifest.checksum());
-    let mut plan = Plan { devices: manifest.open_devices(folder)?, ..Plan::default() };
-    if let Some(change) = plan.devices.newest().map(|version| &version.seal.change) {
-        plan.lines.push(format!(
-            "device table: version {} with {} rows, unless its topic has a newer one",
-            change.version, change.rows
-        ));
-    }
+    let mut plan = Plan::default();
+    plan.add_devices(&manifest, folder)?;
     for ((checkpoint, entry), settings) in files.into_iter().zip(&manifest.partitions).zip(all) {
         let (partition, progress) = (checkpoint.header.partition, checkpoint.progress::<Counters>()?);
         let input_topic_id = topics.topics.get(settings.topic()).map_or("", |topic| &topic.id);

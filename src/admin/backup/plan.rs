@@ -1,5 +1,6 @@
 //! Plans and executes the changelog writes of `hotspare state import`, `state reseed` and `state discard`.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use hotspare_config::Config;
@@ -17,6 +18,7 @@ use hotspare_windows::store::Store;
 
 use super::BackupError;
 use super::changelog::newest_commit;
+use super::manifest::Manifest;
 use crate::topics;
 use crate::topics::Severity;
 
@@ -52,6 +54,17 @@ impl Plan {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.steps.is_empty()
+    }
+
+    pub(super) fn add_devices(&mut self, manifest: &Manifest, backup: &Path) -> Result<(), BackupError> {
+        self.devices = manifest.open_devices(backup)?;
+        if let Some(change) = self.devices.newest().map(|version| &version.seal.change) {
+            self.lines.push(format!(
+                "device table: version {} with {} rows, unless its topic has a newer one",
+                change.version, change.rows
+            ));
+        }
+        Ok(())
     }
 
     /// Creates the missing topics, writes the partitions one after the other, and reports each new commit to `done`.

@@ -16,6 +16,7 @@ use hotspare_windows::changelog::{Counters, Origin, Progress, Receipts};
 use hotspare_windows::store::Store;
 
 use super::changelog::{newest_commit, read_state};
+use super::manifest::Manifest;
 use super::plan::{Plan, Step};
 use super::{BackupError, settings_of};
 
@@ -41,6 +42,12 @@ pub fn plan_reseed(
         selected(log, config, only)?
     };
     let mut plan = Plan::default();
+    if source.join(hotspare_device_table::folder::NAME).is_dir() {
+        // The topic or the nodes may still have the table.
+        if let Err(error) = Manifest::read(&source).and_then(|manifest| plan.add_devices(&manifest, &source)) {
+            plan.lines.push(format!("warning: the device table is not restored: {error}"));
+        }
+    }
     for partition in partitions {
         let best = best_checkpoint(log, config, &source, partition, &mut plan.lines)?;
         let complete_at = read_state(log, config, partition)?.map(|state| state.progress.commit);

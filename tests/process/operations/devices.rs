@@ -145,7 +145,7 @@ fn each_reading_meets_the_table_of_its_time_under_kills_and_a_lagging_input() {
         plant.cluster.wait_ready();
     }
 
-    plant.tokens.ok(&plant.cluster, 0, &["pause", "--reason", "a lagging input"]);
+    plant.tokens.ok(&plant.cluster, 0, &["pause", "--for", "10m", "--reason", "a lagging input"]);
     let active = plant.cluster.wait_active(0, WITHIN);
     plant.cluster.nodes[active].kill9();
     (0..3).for_each(|_| plant.round(&[0]));
