@@ -140,6 +140,8 @@ switches! {
     DelayFacts: 5..,
     /// Records may overtake a change of the rules. Subjects note the settings under which they were last written.
     OverdueChanges: 5..,
+    /// `output.format` can change on a running partition.
+    FormatChanges: 5..,
     /// The settings that came with format level 8 are available.
     Level8Settings: 5..,
 }

@@ -12,7 +12,7 @@ def text_of_output(config, partition, series, definition, window, is_final, poin
     """The text of a window's output, in the format of the configuration. `points` are judged up to its end."""
     fields, labels, has_overflow = content_of_output(config, partition, series, definition, window, points)
     has_fill = any(rule.fill_ms for rule in config.windows)
-    return formats.write(config.output_at(window.start).format, fields, labels, {"overflow": has_overflow, "final": is_final}, has_fill)
+    return formats.write(config.output.format, fields, labels, {"overflow": has_overflow, "final": is_final}, has_fill)
 
 
 def content_of_output(config, partition, series, definition, window, points):

@@ -81,6 +81,7 @@ pub fn other_settings(mut settings: Value, number: u64) -> String {
         1 => settings["output"]["increase"] = json!({ "restarts": true }),
         2 => settings["output"]["percentiles"] = json!({ "of": [90] }),
         3 => settings["input"]["label"] = json!([{ "name": "sender", "from": "key" }]),
+        4 => settings["output"]["format"] = if number.is_multiple_of(2) { "connect" } else { "influx" }.into(),
         _ => {}
     }
     // Rules come, change and go, together with the other changes.

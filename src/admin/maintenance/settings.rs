@@ -173,14 +173,19 @@ fn rules(settings: &Arc<Semantics>) -> Option<String> {
 /// One row for each setting that differs: its key, the cluster's value, the new value and the effect of the change.
 pub fn differences(cluster: &Semantics, own: &Semantics) -> Vec<Vec<String>> {
     let refused = cluster.incompatible_changes(own);
+    let irreversible = cluster.irreversible_changes(own);
     let value = |value: &Option<String>| value.clone().unwrap_or_else(|| "-".to_owned());
     let row = |difference: &Difference| {
         let is_refused = refused.iter().any(|refused| refused.key == difference.key);
+        // In a topic's override, the key has a longer prefix.
+        let is_final = matches!(&*difference.key, "input.retired" | "input.topics")
+            || irreversible.iter().any(|other| difference.key.ends_with(other.key.trim_start_matches("input")));
+        let warning = if is_final && !is_refused { "; cannot be undone" } else { "" };
         vec![
             difference.key.clone(),
             value(&difference.one),
             value(&difference.other),
-            effect(difference, is_refused).to_owned(),
+            format!("{}{warning}", effect(difference, is_refused)),
         ]
     };
     cluster.differences(own).iter().map(row).collect()
@@ -211,6 +216,7 @@ fn effect(difference: &Difference, is_refused: bool) -> &'static str {
     match difference.key.rsplit('.').next() {
         _ if is_refused && below("devices.").is_some() => "a column keeps its type; add one with another name",
         _ if is_refused => "needs a second cluster",
+        _ if difference.key == "output.format" => "for new outputs; their consumers must read this format",
         _ if difference.key == "input.retired" => "publishes the open windows of these topics as final",
         _ if matches!(table, "topic" | "topics" | "topic_pattern") => "new topics are read from their start",
         _ if below("alarm.").is_some() && difference.other.is_none() && difference.key.matches('.').count() == 1 => {

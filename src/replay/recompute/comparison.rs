@@ -6,7 +6,6 @@ use hotspare_config::Config;
 use hotspare_kafka::Topic;
 use hotspare_types::batch::Output;
 use hotspare_types::{Offset, WallTime};
-use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;
 use hotspare_windows::window::OutputKey;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
@@ -36,7 +35,7 @@ impl Cluster {
             match event {
                 Event::Read(offsets) => progress(offsets),
                 Event::Window(output, bounds) => {
-                    row(newest, output.value, bounds.end, is_own).into_iter().for_each(|it| rows.push(it));
+                    row(output.value, bounds.end, is_own).into_iter().for_each(|it| rows.push(it));
                 }
             }
             Ok(())
@@ -53,7 +52,7 @@ impl Cluster {
         if let Some((reader, (begin, end))) = outputs {
             reader.try_read(begin, end, |record| {
                 let output = Output { key: record.key.unwrap_or_default(), value: record.value.unwrap_or_default() };
-                select(options, newest, output).map_or(Ok(()), |event| note(false, event))
+                select(options, output).map_or(Ok(()), |event| note(false, event))
             })?;
         }
         let (_, end) = input.bounds()?;
@@ -76,8 +75,8 @@ impl Cluster {
 /// The window as two numbers, whether it was recomputed, its count, the hash of the output, and its end.
 type Row = [u64; 6];
 
-fn row(settings: &Semantics, output: &[u8], end_ms: i64, is_own: bool) -> Option<Row> {
-    let key = OutputKey::of(settings.output().format, output)?;
+fn row(output: &[u8], end_ms: i64, is_own: bool) -> Option<Row> {
+    let key = OutputKey::of(output)?;
     let window = xxh3_128(key.window.concat().as_bytes());
     Some([(window >> 64) as u64, window as u64, is_own.into(), key.count, xxh3_64(output), end_ms.cast_unsigned()])
 }

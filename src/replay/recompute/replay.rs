@@ -139,12 +139,12 @@ fn commit_if_full(store: &mut Store, options: &Options, sink: &mut Sink<'_>) -> 
 fn commit(store: &mut Store, options: &Options, sink: &mut Sink<'_>) -> Result<(), RecomputeError> {
     let batch = store.batch(Epoch(0), Offset(0));
     store.committed();
-    batch.outputs().filter_map(|output| select(options, store.semantics(), output)).try_for_each(sink)
+    batch.outputs().filter_map(|output| select(options, output)).try_for_each(sink)
 }
 
 /// Returns the event for an output if it is a final window of the selection.
-pub(super) fn select<'a>(options: &Options, settings: &Semantics, output: Output<'a>) -> Option<Event<'a>> {
-    let bounds = options.has_device(output.key).then(|| final_bounds(settings.output().format, output.value));
+pub(super) fn select<'a>(options: &Options, output: Output<'a>) -> Option<Event<'a>> {
+    let bounds = options.has_device(output.key).then(|| final_bounds(output.value));
     let (start_ms, end_ms) = bounds.flatten()?;
     (options.from.0 < end_ms && start_ms < options.to.0).then_some(Event::Window(output, start_ms..end_ms))
 }

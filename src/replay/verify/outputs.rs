@@ -7,7 +7,6 @@ use std::io;
 use std::path::PathBuf;
 
 use hotspare_types::PartitionId;
-use hotspare_windows::settings::OutputFormat;
 use hotspare_windows::window::{OutputKey, without_provisional};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -47,16 +46,16 @@ impl Row {
     /// The columns with window and rank.
     const KEY_COLUMNS: usize = 3;
 
-    /// Returns `None` if `value` is not an output in this format.
-    fn of(format: OutputFormat, source: u64, position: u64, key: Option<&[u8]>, value: &[u8]) -> Option<Self> {
-        let OutputKey { window: [names, time], count, is_final } = OutputKey::of(format, value)?;
+    /// Returns `None` if `value` is not an output.
+    fn of(source: u64, position: u64, key: Option<&[u8]>, value: &[u8]) -> Option<Self> {
+        let OutputKey { window: [names, time], count, is_final } = OutputKey::of(value)?;
         let mut hash = Xxh3::new();
         hash.update(names.as_bytes());
         hash.update(time.as_bytes());
         let window = hash.digest128();
         hash.update(&key.map_or(u64::MAX, |key| key.len() as u64).to_le_bytes());
         hash.update(key.unwrap_or_default());
-        hash.update(without_provisional(format, value).as_deref().unwrap_or(value));
+        hash.update(without_provisional(value).as_deref().unwrap_or(value));
         #[allow(clippy::cast_possible_truncation, reason = "the two halves")]
         let window = [(window >> 64) as u64, window as u64];
         Some(Self { window, rank: if is_final { FINAL } else { count }, source, position, hash: hash.digest() })
@@ -97,7 +96,6 @@ impl Filter {
 /// Collects first all published outputs, and then the recomputed ones.
 #[derive(Debug)]
 pub(super) struct OutputCheck {
-    format: OutputFormat,
     rows: Sorter<6>,
     published: Filter,
     recomputed: u64,
@@ -107,13 +105,7 @@ pub(super) struct OutputCheck {
 impl OutputCheck {
     /// With `may_repeat`, a window can have the same rank several times, so only the recomputation can tell a duplicate.
     /// Outputs before the offset `own_from` belong to an earlier check, which has reported their repetitions and their order.
-    pub(super) fn new(
-        partition: PartitionId,
-        format: OutputFormat,
-        may_repeat: bool,
-        own_from: u64,
-        folder: PathBuf,
-    ) -> Self {
+    pub(super) fn new(partition: PartitionId, may_repeat: bool, own_from: u64, folder: PathBuf) -> Self {
         let rows = Sorter::new(folder);
         let comparison = Comparison {
             partition,
@@ -124,7 +116,7 @@ impl OutputCheck {
             unmatched: rows.sibling(),
             first_later: u64::MAX,
         };
-        Self { format, rows, published: Filter(vec![0; (FILTER_BITS / 8) as usize]), recomputed: 0, comparison }
+        Self { rows, published: Filter(vec![0; (FILTER_BITS / 8) as usize]), recomputed: 0, comparison }
     }
 
     pub(super) fn allow_repeats(&mut self) {
@@ -134,7 +126,7 @@ impl OutputCheck {
     /// Records an output from the topic.
     pub(super) fn read(&mut self, offset: i64, key: Option<&[u8]>, value: Option<&[u8]>, findings: &mut Findings) {
         let offset = offset.cast_unsigned();
-        match Row::of(self.format, PUBLISHED, offset, key, value.unwrap_or_default()) {
+        match Row::of(PUBLISHED, offset, key, value.unwrap_or_default()) {
             Some(row) => self.add_published(row),
             None if offset < self.comparison.own_from => {}
             None => findings
@@ -145,7 +137,7 @@ impl OutputCheck {
     /// Records an output that is not checked and need not be published: one from before the state was imported or discarded, or
     /// one of an overdue timer.
     pub(super) fn read_earlier(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) {
-        if let Some(row) = Row::of(self.format, EARLIER, 0, key, value.unwrap_or_default()) {
+        if let Some(row) = Row::of(EARLIER, 0, key, value.unwrap_or_default()) {
             self.add_published(row);
         }
     }
@@ -175,7 +167,7 @@ impl OutputCheck {
 
     fn add_recomputed(&mut self, source: u64, key: Option<&[u8]>, value: &[u8]) {
         self.recomputed += 1;
-        let Some(row) = Row::of(self.format, source, self.recomputed, key, value) else { return };
+        let Some(row) = Row::of(source, self.recomputed, key, value) else { return };
         let is_absent = !self.published.may_contain(row.state_hash());
         if is_absent && row.rank != FINAL && source != CURRENT {
             return;

@@ -142,7 +142,6 @@ impl<'a> Check<'a> {
             partition,
             outputs: OutputCheck::new(
                 partition,
-                settings.output().format,
                 settings.may_repeat_outputs(),
                 options.outputs_from.get(&partition).map_or(0, |offset| offset.0.cast_unsigned()),
                 folder.clone(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use hotspare_readings::InputRecord;
 use hotspare_types::{Offset, PartitionId};
 use hotspare_windows::changelog::Progress;
-use hotspare_windows::settings::{OutputFormat, Semantics};
+use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{Batch, DeadLetter, Store};
 
 use super::clean_run::CleanRun;
@@ -76,8 +76,7 @@ fn clean(mut each: impl FnMut(&Batch)) -> Clean {
 
 /// Compares the content of an output topic with the recomputed outputs.
 fn compare(topic: &[Output]) -> Findings {
-    let (mut outputs, mut findings) =
-        (OutputCheck::new(PARTITION, OutputFormat::Json, false, 0, PathBuf::new()), Findings::default());
+    let (mut outputs, mut findings) = (OutputCheck::new(PARTITION, false, 0, PathBuf::new()), Findings::default());
     for (offset, output) in (0..).zip(topic) {
         outputs.read(offset, Some(&output.key), Some(&output.value), &mut findings);
     }
@@ -193,8 +192,7 @@ fn a_doubled_a_wrong_and_an_old_change_are_found() {
 
 #[test]
 fn outputs_that_may_belong_to_a_later_commit_are_ignored() {
-    let (mut outputs, mut findings) =
-        (OutputCheck::new(PARTITION, OutputFormat::Json, false, 0, PathBuf::new()), Findings::default());
+    let (mut outputs, mut findings) = (OutputCheck::new(PARTITION, false, 0, PathBuf::new()), Findings::default());
     outputs.read(0, None, Some(br#"{"device":"a","count":1,"final":true}"#), &mut findings);
     outputs.read(7, None, Some(br#"{"device":"b","count":1,"final":true}"#), &mut findings);
     outputs.finish(Some(0), 7, &mut findings).unwrap();
@@ -205,8 +203,7 @@ fn outputs_that_may_belong_to_a_later_commit_are_ignored() {
 #[test]
 fn a_repeated_state_does_not_prove_that_later_outputs_follow_the_start() {
     let wrong = |judged_from: Option<i64>| {
-        let (mut outputs, mut findings) =
-            (OutputCheck::new(PARTITION, OutputFormat::Json, true, 0, PathBuf::new()), Findings::default());
+        let (mut outputs, mut findings) = (OutputCheck::new(PARTITION, true, 0, PathBuf::new()), Findings::default());
         let output = |device| format!("{{\"device\":\"{device}\",\"count\":1,\"final\":false}}");
         for (offset, device) in (0..).zip(["a", "b"]) {
             outputs.read(offset, Some(b"k"), Some(output(device).as_bytes()), &mut findings);
@@ -221,8 +218,7 @@ fn a_repeated_state_does_not_prove_that_later_outputs_follow_the_start() {
 
 #[test]
 fn a_resumed_run_ignores_only_outputs_before_its_first_output() {
-    let (mut outputs, mut findings) =
-        (OutputCheck::new(PARTITION, OutputFormat::Json, false, 0, PathBuf::new()), Findings::default());
+    let (mut outputs, mut findings) = (OutputCheck::new(PARTITION, false, 0, PathBuf::new()), Findings::default());
     let output = |device| format!("{{\"device\":\"{device}\",\"count\":1,\"final\":true}}");
     for (offset, device) in (0..).zip(["a", "b", "c"]) {
         outputs.read(offset, Some(b"k"), Some(output(device).as_bytes()), &mut findings);
@@ -338,8 +334,7 @@ fn after_a_reset_a_window_is_published_as_often_as_the_clean_run_publishes_it() 
     for (topic, wanted) in
         [(&[1, 2][..], (0, 0, 0)), (&[1], (1, 0, 0)), (&[1, 2, 2], (0, 1, 0)), (&[1, 2, 3], (0, 0, 1))]
     {
-        let (mut outputs, mut findings) =
-            (OutputCheck::new(PARTITION, OutputFormat::Json, true, 0, PathBuf::new()), Findings::default());
+        let (mut outputs, mut findings) = (OutputCheck::new(PARTITION, true, 0, PathBuf::new()), Findings::default());
         for (offset, sum) in (0..).zip(topic) {
             outputs.read(offset, Some(b"a"), Some(output(*sum).as_bytes()), &mut findings);
         }
@@ -356,8 +351,7 @@ fn a_final_output_that_a_reset_repeats_does_not_put_older_outputs_into_the_recom
     let output = |device: &str| format!("{{\"device\":\"{device}\",\"count\":0,\"final\":true}}");
     // The recomputation starts after the first two outputs.
     for (topic, wanted) in [(&["a", "b", "a", "c"][..], (0, 0, 0)), (&["a", "b", "a", "c", "c"], (0, 1, 0))] {
-        let (mut outputs, mut findings) =
-            (OutputCheck::new(PARTITION, OutputFormat::Json, true, 0, PathBuf::new()), Findings::default());
+        let (mut outputs, mut findings) = (OutputCheck::new(PARTITION, true, 0, PathBuf::new()), Findings::default());
         for (offset, device) in (0..).zip(topic) {
             outputs.read(offset, Some(b"a"), Some(output(device).as_bytes()), &mut findings);
         }
@@ -376,8 +370,7 @@ fn a_revision_of_an_output_from_before_the_start_is_no_duplicate() {
     for (topic, start, wanted) in
         [(&[50, 70][..], 1, (0, 0, 0)), (&[50, 70, 70], 1, (0, 1, 0)), (&[70, 70], 0, (0, 1, 0))]
     {
-        let (mut outputs, mut findings) =
-            (OutputCheck::new(PARTITION, OutputFormat::Json, true, 0, PathBuf::new()), Findings::default());
+        let (mut outputs, mut findings) = (OutputCheck::new(PARTITION, true, 0, PathBuf::new()), Findings::default());
         for (offset, increase) in (0..).zip(topic) {
             outputs.read(offset, Some(b"a"), Some(output(*increase).as_bytes()), &mut findings);
         }

@@ -96,6 +96,14 @@ impl Semantics {
         with_compatible_changes(&old, &new, self.tables().input.fixed_metrics().as_ref()).differences(&new)
     }
 
+    /// Returns the differences that a state with the settings `wanted` could not take back.
+    #[must_use]
+    pub fn irreversible_changes(&self, wanted: &Self) -> Vec<Difference> {
+        let old = self.own_tables();
+        let new = wanted.tables_of(&self.topic);
+        with_compatible_changes(&new, &old, wanted.tables().input.fixed_metrics().as_ref()).differences(&old)
+    }
+
     /// Fails if an existing state cannot adopt `wanted`, or not before an upgrade of its rules.
     pub fn check_change(&self, wanted: &Self) -> Result<(), ReconfigureError> {
         let refused = self.incompatible_changes(wanted);
@@ -110,6 +118,9 @@ impl Semantics {
             && wanted.tables_of(&self.topic).input.label.len() > self.aggregates().labels.len()
         {
             return Err(ReconfigureError::RulesVersion(vec!["an added input.label".to_owned()]));
+        }
+        if !self.has(Switch::FormatChanges) && wanted.output().format != self.output().format {
+            return Err(ReconfigureError::RulesVersion(vec!["a change of output.format".to_owned()]));
         }
         let newer = with_basic_changes(&self.tables(), &wanted.tables()).differences(&wanted.tables());
         if !self.has(Switch::MappingChanges) && !newer.is_empty() {

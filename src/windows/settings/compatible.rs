@@ -44,6 +44,7 @@ pub(super) fn with_compatible_changes(old: &Tables, new: &Tables, metrics: Optio
     tables.input.schema.clone_from(&new.input.schema);
     tables.input.key.clone_from(&new.input.key);
     tables.input.csv.clone_from(&new.input.csv);
+    tables.output.format = new.output.format;
     tables.input.compression = new.input.compression;
     if !has_sessions(new) {
         tables.output = with_further_aggregates(&tables.output, &new.output, metrics).unwrap_or(tables.output);

@@ -117,7 +117,12 @@ impl Semantics {
             push_era(&mut eras.mappings, self.next_start_ms(newest_ms), with_mapping(&bare, &old.input));
             eras.mappings.drain(..eras.mappings.len().saturating_sub(MAPPINGS_MAX));
         }
-        let output = OutputSection { emit: new.output.emit, dead_letter: new.output.dead_letter.clone(), ..old.output };
+        let output = OutputSection {
+            emit: new.output.emit,
+            format: new.output.format,
+            dead_letter: new.output.dead_letter.clone(),
+            ..old.output
+        };
         let adds_labels = old.input.label.len() < new.input.label.len();
         if adds_labels {
             push_era(&mut eras.labels, newest_ms, old.input.label.len());

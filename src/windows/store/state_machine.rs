@@ -234,7 +234,7 @@ impl Timers for Store {
 
 impl Deduplication for Store {
     fn note_published(&mut self, record: PublishedRecord<'_>, is_replicated: bool) {
-        self.engine.note_published(&self.semantics, record, is_replicated);
+        self.engine.note_published(record, is_replicated);
     }
 
     fn has_notes(&self, destination: Destination) -> bool {
@@ -325,7 +325,7 @@ impl MachineSettings for Semantics {
     fn identify(&self, record: PublishedRecord<'_>) -> Option<(u128, u64)> {
         match record.destination {
             Destination::Outputs => {
-                let key = OutputKey::of(self.output().format, record.value?)?;
+                let key = OutputKey::of(record.value?)?;
                 Some((xxh3_128(key.window.concat().as_bytes()), if key.is_final { u64::MAX } else { key.count }))
             }
             Destination::Alarms => Some((AlarmEvent::parse(record.value?)?.identity(), u64::MAX)),

@@ -23,6 +23,15 @@ pub enum OutputFormat {
 }
 
 impl OutputFormat {
+    /// A topic can hold several formats, because the setting can change.
+    fn of(output: &[u8]) -> Self {
+        match output {
+            [b'{', rest @ ..] if rest.starts_with(b"\"schema\":") => Self::Connect,
+            [b'{', ..] => Self::Json,
+            _ => Self::Influx,
+        }
+    }
+
     pub(crate) fn write(self, text: &mut Vec<u8>, window: &WindowView<'_>) {
         match self {
             Self::Json => json::write(text, window),
@@ -40,9 +49,9 @@ impl OutputFormat {
     }
 }
 
-/// Reads the `final` field of an output. Returns `None` if the bytes are not an output in this format.
-pub fn is_final(format: OutputFormat, output: &[u8]) -> Option<bool> {
-    match format {
+/// Reads the `final` field of an output. Returns `None` if the bytes are not an output.
+pub fn is_final(output: &[u8]) -> Option<bool> {
+    match OutputFormat::of(output) {
         OutputFormat::Json => json::is_final(output),
         OutputFormat::Connect => connect::is_final(output),
         OutputFormat::Influx => influx::is_final(output),
@@ -51,10 +60,14 @@ pub fn is_final(format: OutputFormat, output: &[u8]) -> Option<bool> {
 
 /// Removes the time-ordered aggregates from a non-final output, or returns `None` if it has none. Their values depend on when
 /// the output was committed.
-pub fn without_provisional(format: OutputFormat, output: &[u8]) -> Option<Vec<u8>> {
-    let mut text = str::from_utf8(output).ok().filter(|_| is_final(format, output) == Some(false))?.to_owned();
+pub fn without_provisional(output: &[u8]) -> Option<Vec<u8>> {
+    let mut text = str::from_utf8(output).ok().filter(|_| is_final(output) == Some(false))?.to_owned();
     let mut remove = |name: &str| {
-        let prefix = if format == OutputFormat::Influx { format!(",{name}=") } else { format!(",\"{name}\":") };
+        let prefix = if OutputFormat::of(output) == OutputFormat::Influx {
+            format!(",{name}=")
+        } else {
+            format!(",\"{name}\":")
+        };
         let start = text.rfind(&prefix)?;
         let length = text[start + 1..].find(',')?;
         text.replace_range(start..=start + length, "");
@@ -68,8 +81,8 @@ pub fn without_provisional(format: OutputFormat, output: &[u8]) -> Option<Vec<u8
 }
 
 /// Reads the start and the end of the window of a final output. Returns `None` for any other bytes.
-pub fn final_bounds(format: OutputFormat, output: &[u8]) -> Option<(i64, i64)> {
-    OutputKey::of(format, output).filter(|key| key.is_final)?.bounds(format, output)
+pub fn final_bounds(output: &[u8]) -> Option<(i64, i64)> {
+    OutputKey::of(output).filter(|key| key.is_final)?.bounds(output)
 }
 
 /// Identifies one output among all outputs of a partition.
@@ -84,25 +97,38 @@ pub struct OutputKey<'a> {
 
 impl<'a> OutputKey<'a> {
     /// The start and the end of the window, given the output with this key.
-    pub(crate) fn bounds(&self, format: OutputFormat, output: &[u8]) -> Option<(i64, i64)> {
+    pub(crate) fn bounds(&self, output: &[u8]) -> Option<(i64, i64)> {
         let [_, start_ns] = self.window;
         let field = |name| str::from_utf8(output).ok()?.split_once(name)?.1.split([',', 'i']).next()?.parse().ok();
-        if format == OutputFormat::Influx {
+        if OutputFormat::of(output) == OutputFormat::Influx {
             return i64::try_from(start_ns.parse::<i128>().ok()? / 1_000_000).ok().zip(field(" window_end_ms="));
         }
         field(",\"window_start_ms\":").zip(field(",\"window_end_ms\":"))
     }
 
-    /// The part of [`Self::window`] that all windows of one series and definition share.
-    pub(crate) fn series(&self) -> &'a str {
-        self.window[0].rsplit_once(",\"window_start_ms\":").map_or(self.window[0], |(series, _)| series)
+    /// The names of the metric and of the window definition, in the same notation for all formats.
+    pub(crate) fn names(&self) -> Option<Vec<u8>> {
+        let [head, _] = self.window;
+        let mut names = Vec::new();
+        for (member, tag) in [(",\"metric\":", ",metric="), (",\"window\":", ",window=")] {
+            if OutputFormat::of(head.as_bytes()) == OutputFormat::Influx {
+                names.extend_from_slice(influx::tag_after(head, tag).unwrap_or_default().as_bytes());
+            } else if let Some((_, rest)) = head.split_once(member) {
+                influx::write_tag(
+                    &mut names,
+                    &String::deserialize(&mut serde_json::Deserializer::from_str(rest)).ok()?,
+                );
+            }
+            names.push(b'\n');
+        }
+        Some(names)
     }
 
-    /// Returns `None` if the bytes are not an output in this format.
-    pub fn of(format: OutputFormat, output: &'a [u8]) -> Option<Self> {
-        let is_final = is_final(format, output)?;
+    /// Returns `None` if the bytes are not an output.
+    pub fn of(output: &'a [u8]) -> Option<Self> {
+        let is_final = is_final(output)?;
         let output = std::str::from_utf8(output).ok()?;
-        let (window, rest) = match format {
+        let (window, rest) = match OutputFormat::of(output.as_bytes()) {
             OutputFormat::Json | OutputFormat::Connect => json::split_key(output)?,
             OutputFormat::Influx => influx::split_key(output)?,
         };
@@ -145,6 +171,14 @@ mod tests {
     }
 
     #[test]
+    fn a_window_has_the_same_names_in_all_formats() {
+        let [json, connect, influx] = [OutputFormat::Json, OutputFormat::Connect, OutputFormat::Influx]
+            .map(|format| OutputKey::of(render(format, 0, &[1.0], true).as_bytes()).unwrap().names().unwrap());
+        assert!(json.len() > 2);
+        assert_eq!([&connect, &influx], [&json; 2]);
+    }
+
+    #[test]
     fn line_protocol_has_tags_fields_and_the_start_in_nanoseconds() {
         let wanted = "window,device=a\\,\\ b_,metric=m\\=_,type=x\\ y__\",partition=3 window_end_ms=2000i,count=2i,\
             mean=1e+308,min=1e+308,max=1e+308,first=1e+308,first_ms=1500i,last=1e+308,last_ms=1500i,overflow=true,\
@@ -167,11 +201,11 @@ mod tests {
         for format in [OutputFormat::Json, OutputFormat::Connect, OutputFormat::Influx] {
             let texts = [(1000, 3, true), (1000, 2, false), (1001, 3, true)]
                 .map(|(start_ms, count, is_final)| render(format, start_ms, &vec![1.0; count], is_final));
-            let [closed, open, other] = texts.each_ref().map(|text| OutputKey::of(format, text.as_bytes()).unwrap());
+            let [closed, open, other] = texts.each_ref().map(|text| OutputKey::of(text.as_bytes()).unwrap());
             assert_eq!((closed.count, closed.is_final, open.count, open.is_final), (3, true, 2, false));
             assert!(closed.window == open.window && closed.window != other.window);
-            assert_eq!(OutputKey::of(format, b"{}"), None);
-            let bounds = texts.each_ref().map(|text| super::final_bounds(format, text.as_bytes()));
+            assert_eq!(OutputKey::of(b"{}"), None);
+            let bounds = texts.each_ref().map(|text| super::final_bounds(text.as_bytes()));
             assert_eq!(bounds, [Some((1000, 2000)), None, Some((1001, 2000))]);
         }
     }

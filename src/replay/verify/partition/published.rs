@@ -90,7 +90,7 @@ impl Check<'_> {
         let (mut count, mut last_ms) = (0, i64::MIN);
         let reader = self.reader(Topic::Output);
         let (from, end, _) = reader.since(begin.published_ms)?;
-        let (first, format) = (begin.offset(begin.output, from), self.config.semantics().output().format);
+        let first = begin.offset(begin.output, from);
         let ahead = ahead_of_start(&reader, begin.receipts.output.as_ref(), first)?;
         reader.read(ahead.start, ahead.end, |record| self.outputs.read_earlier(record.key, record.value))?;
         reader.read(first, end, |record| {
@@ -103,7 +103,7 @@ impl Check<'_> {
             }
             // Timers decide which states of an open window are published. A final output must be right in any case.
             let is_abandoned_state = is_abandoned(newest.output.as_ref(), record.offset)
-                && OutputKey::of(format, record.value.unwrap_or_default()).is_some_and(|key| !key.is_final);
+                && OutputKey::of(record.value.unwrap_or_default()).is_some_and(|key| !key.is_final);
             if is_abandoned_state || begin.replaced_ms.is_some_and(|replaced_ms| record.timestamp_ms <= replaced_ms) {
                 self.outputs.read_earlier(record.key, record.value);
             } else {

@@ -17,7 +17,7 @@ use super::Engine;
 use crate::changelog::RunKey;
 use crate::settings::Semantics;
 use crate::store::tables::notes::Notes;
-use crate::window::{OutputFormat, OutputKey};
+use crate::window::OutputKey;
 
 /// How many notes of a kind one commit drops or judges beyond those that its records concern.
 const SLICE_MAX: usize = 1_000;
@@ -45,11 +45,11 @@ struct OutputPositions {
 }
 
 impl OutputPositions {
-    fn of(format: OutputFormat, output: &[u8]) -> Option<Self> {
-        let key = OutputKey::of(format, output)?;
-        let (start_ms, end_ms) = key.bounds(format, output)?;
+    fn of(device: &[u8], output: &[u8]) -> Option<Self> {
+        let key = OutputKey::of(output)?;
+        let (start_ms, end_ms) = key.bounds(output)?;
         let length_ms = end_ms.checked_sub(start_ms)?.max(1);
-        let series = xxh3_128(key.series().as_bytes());
+        let series = xxh3_128(&[&key.names()?, device].concat());
         let sequence = |time_ms: i64, seed| {
             let times = [length_ms, time_ms].map(i64::to_be_bytes);
             single(Destination::Outputs, series ^ xxh3_128_with_seed(times.as_flattened(), seed))
@@ -78,14 +78,14 @@ impl Engine {
         &self.notes
     }
 
-    pub(crate) fn note_published(&mut self, semantics: &Semantics, record: PublishedRecord<'_>, is_replicated: bool) {
+    pub(crate) fn note_published(&mut self, record: PublishedRecord<'_>, is_replicated: bool) {
         if !is_replicated && !Destination::ALL.into_iter().any(|destination| self.notes.has_any(destination)) {
             self.notes.is_local = true;
         }
         self.open.has_clock_changes = true;
         let value = record.value.unwrap_or_default();
         match record.destination {
-            Destination::Outputs => self.note_output(semantics, value),
+            Destination::Outputs => self.note_output(record.key.unwrap_or_default(), value),
             Destination::Alarms => self.note_event(value),
             Destination::DeadLetters => {
                 self.notes.insert(single(record.destination, record.hash().into()), &mut self.open)
@@ -93,8 +93,8 @@ impl Engine {
         }
     }
 
-    fn note_output(&mut self, semantics: &Semantics, output: &[u8]) {
-        let Some(found) = OutputPositions::of(semantics.output().format, output) else { return };
+    fn note_output(&mut self, device: &[u8], output: &[u8]) {
+        let Some(found) = OutputPositions::of(device, output) else { return };
         let noted = self.notes.runs.get(&found.of_counts).copied();
         if let Some(count) = found.count {
             return self.notes.runs.put(found.of_counts, Some(count.max(noted.unwrap_or(0))), &mut self.open);
@@ -106,8 +106,8 @@ impl Engine {
     }
 
     /// Whether this output, or a newer one of its window, is published.
-    fn take_output(&mut self, semantics: &Semantics, output: &[u8]) -> bool {
-        let Some(found) = OutputPositions::of(semantics.output().format, output) else { return false };
+    fn take_output(&mut self, device: &[u8], output: &[u8]) -> bool {
+        let Some(found) = OutputPositions::of(device, output) else { return false };
         if let Some(&noted) = self.notes.runs.get(&found.of_counts) {
             if found.count.is_some_and(|count| count <= noted) {
                 return true;
@@ -154,7 +154,7 @@ impl Engine {
             match destination {
                 Destination::Alarms => self.deduplicate_events(semantics, stage),
                 _ if stage == ReplayStage::Void => {}
-                Destination::Outputs => outputs.retain(|output| !self.take_output(semantics, output.value)),
+                Destination::Outputs => outputs.retain(|output| !self.take_output(output.key, output.value)),
                 Destination::DeadLetters => {
                     let mut letters = std::mem::take(&mut self.open.dead_letters);
                     letters.retain(|letter: &Arc<DeadLetter>| !self.take_letter(letter));

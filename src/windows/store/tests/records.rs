@@ -7,11 +7,11 @@ use proptest::prelude::*;
 
 use super::pair::Pair;
 use super::{BASE_MS, MINUTE_MS, Output, Record, is_final, outputs, semantics};
-use crate::window::{OutputFormat, OutputKey, without_provisional};
+use crate::window::{OutputKey, without_provisional};
 
 /// The last output of each window.
 fn latest(outputs: &[Output]) -> BTreeMap<String, &[u8]> {
-    let window = |text| OutputKey::of(OutputFormat::Json, text).unwrap().window.concat();
+    let window = |text| OutputKey::of(text).unwrap().window.concat();
     outputs.iter().map(|(_, text)| (window(text), &text[..])).collect()
 }
 
@@ -121,7 +121,7 @@ proptest! {
             prop_assert_eq!(latest(found), latest(wanted));
         }
         // `verify` relies on both of these.
-        let exact = |(_, text): &Output| without_provisional(OutputFormat::Json, text).unwrap_or(text.clone());
+        let exact = |(_, text): &Output| without_provisional(text).unwrap_or(text.clone());
         let known: BTreeSet<_> = each_part.iter().map(exact).collect();
         prop_assert!(seldom.iter().all(|output| known.contains(&exact(output))));
         prop_assert!(emit == "on_time" || seldom.iter().collect::<BTreeSet<_>>().len() == seldom.len());

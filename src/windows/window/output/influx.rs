@@ -46,7 +46,7 @@ pub(super) fn write(text: &mut Vec<u8>, window: &WindowView<'_>) {
 }
 
 /// Escapes a tag key or value. Characters that some line protocol parsers cannot read become `_`.
-fn write_tag(text: &mut Vec<u8>, content: &str) {
+pub(super) fn write_tag(text: &mut Vec<u8>, content: &str) {
     for (at, byte) in content.bytes().enumerate() {
         match byte {
             b',' | b'=' | b' ' => text.extend_from_slice(&[b'\\', byte]),
@@ -55,6 +55,12 @@ fn write_tag(text: &mut Vec<u8>, content: &str) {
             _ => text.push(byte),
         }
     }
+}
+
+/// The escaped value of the tag that begins with `prefix`.
+pub(super) fn tag_after<'a>(tags: &'a str, prefix: &str) -> Option<&'a str> {
+    let (_, rest) = tags.split_once(prefix)?;
+    rest.match_indices(',').map(|(end, _)| &rest[..end]).find(|value| !value.ends_with('\\'))
 }
 
 pub(super) fn is_final(output: &[u8]) -> Option<bool> {
