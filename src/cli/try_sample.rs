@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use hotspare_replay::sample::{self, Options, Source};
-use hotspare_types::printable;
+use hotspare_types::{WallTime, printable};
 
 use crate::failure::{CommandResult, Failure, fail_if_strict};
 use crate::printable::results;
@@ -27,7 +27,7 @@ pub(crate) struct TryArgs {
     /// Notes on alarms follow, including the events that log time has caused since the last reading.
     #[arg(long, verbatim_doc_comment)]
     explain: bool,
-    /// Exit with 1 if there is a warning. Notes are guesses from the sample, and do not count.
+    /// Exit with 1 if there is a warning about the settings. Notes are guesses from the sample, and do not count.
     #[arg(long)]
     strict: bool,
     /// Skip the table and the warnings about the sample. This is faster for large files.
@@ -35,6 +35,15 @@ pub(crate) struct TryArgs {
     no_review: bool,
     /// A sample file: one payload per line, one JSON array, CSV, or the output of `kcat -J`. Default: the input topic.
     records: Option<PathBuf>,
+    /// Read the topic from this time on: a duration before now such as 7d, a date (UTC), or a time.
+    #[arg(long, value_name = "TIME", value_parser = hotspare_api::time::parse, conflicts_with_all = ["records", "max_records"])]
+    since: Option<WallTime>,
+    /// Sort the file's records by their own time, and let each arrive then. Rules on silence need that.
+    #[arg(long, requires = "records")]
+    own_time: bool,
+    /// Print only the alarm events.
+    #[arg(long, conflicts_with = "explain")]
+    alarms: bool,
     /// A CSV file of devices. Default: the newest table of the cluster.
     #[arg(long, value_name = "FILE")]
     devices: Option<PathBuf>,
@@ -55,9 +64,18 @@ pub(crate) struct TryArgs {
 
 pub(crate) fn run(args: &TryArgs, err: &mut dyn Write) -> CommandResult {
     let mut out = io::BufWriter::new(results());
-    let source = args.records.as_deref().map_or(Source::Topic { records_max: args.max_records }, Source::File);
-    let options =
-        Options { topic: args.topic.as_deref(), skips_review: args.no_review, devices: args.devices.as_deref() };
+    let source = match (&args.records, args.since) {
+        (Some(path), _) if args.own_time => Source::FileAtOwnTime(path),
+        (Some(path), _) => Source::File(path),
+        (None, Some(since)) => Source::TopicSince(since),
+        (None, None) => Source::Topic { records_max: args.max_records },
+    };
+    let options = Options {
+        topic: args.topic.as_deref(),
+        skips_review: args.no_review,
+        devices: args.devices.as_deref(),
+        only_alarms: args.alarms,
+    };
     let run = if args.explain { sample::explain } else { sample::run };
     let report = run(&args.config, options, source, &mut out).map_err(Failure::other)?;
     out.flush()?;

@@ -24,6 +24,9 @@ use crate::settings::variable::Root;
 use crate::timestamp::TIME_MAX_MS;
 use crate::{Candidate, Decoder, Input, InputRecord, Reader, Reason, influx_to_json};
 
+/// The fields of larger records are not listed, because a document can take a hundred times its size in memory.
+const DOCUMENT_BYTES_MAX: usize = 2 << 20;
+
 const METRICS_MAX: usize = 10_000;
 
 /// One line of the account.
@@ -207,6 +210,9 @@ impl Review {
     fn documents(&self, reader: &mut Reader, record: &InputRecord<'_>) -> Option<Vec<serde_json::Value>> {
         let mut buffer = Vec::new();
         let value = self.input.decompressed(record.value?, &mut buffer).ok()?;
+        if value.len() > DOCUMENT_BYTES_MAX {
+            return None;
+        }
         match &self.input.decoder {
             Decoder::Mapping(mapping) => {
                 let record = InputRecord { value: Some(value), ..record.clone() };

@@ -43,6 +43,8 @@ pub struct Options<'a> {
     pub skips_review: bool,
     /// A CSV file of devices. Default: the cluster's newest table.
     pub devices: Option<&'a Path>,
+    /// Writes no other result than the alarm events.
+    pub only_alarms: bool,
 }
 
 /// What a person should know about a run.
@@ -105,6 +107,7 @@ struct Run {
 #[derive(Default)]
 struct Collected {
     alarm_events: usize,
+    only_alarms: bool,
     idle_losses: IdleLosses,
     /// Outputs, dead letters and alarm events to print at the end. `None` with `--explain`.
     results: Option<Spool<(Kind, PartitionId)>>,
@@ -148,7 +151,7 @@ impl Run {
             config_text: text,
             semantics,
             partitions: BTreeMap::new(),
-            collected: Collected::default(),
+            collected: Collected { only_alarms: options.only_alarms, ..Collected::default() },
             skips_review: options.skips_review,
         })
     }
@@ -160,8 +163,11 @@ impl Run {
         source: Source<'_>,
         mut apply: impl FnMut(&mut Store, &InputRecord<'_>, &mut Between<'_>) -> io::Result<()>,
     ) -> Result<Report, TryError> {
-        let tables: &[_] =
-            if matches!(source, Source::File(_)) { &["schema_registry"] } else { &["schema_registry", "kafka"] };
+        let tables: &[_] = if matches!(source, Source::File(_) | Source::FileAtOwnTime(_)) {
+            &["schema_registry"]
+        } else {
+            &["schema_registry", "kafka"]
+        };
         let mut settings =
             hotspare_config::parse_tables(Some(config), &self.config_text, std::env::vars(), &[], tables)?;
         if let Some(source) = self.semantics.source() {
@@ -310,6 +316,9 @@ impl Run {
 
     fn finish(self, out: &mut impl Write) -> io::Result<()> {
         self.collected.results.unwrap_or_default().write_to(out)?;
+        if self.collected.only_alarms {
+            return Ok(());
+        }
         let counters: Vec<_> = self.partitions.values().map(|partition| partition.store.counters()).collect();
         writeln!(out, "{{\"counters\":{}}}", summary::counters_json(&counters))?;
         let mut written = Ok(());
@@ -337,9 +346,14 @@ impl Collected {
         self.alarm_events += batch.alarms().count();
         let is_on_time = store.semantics().emit() == Emit::OnTime;
         let Some(results) = &mut self.results else { return Ok(()) };
-        let format = store.semantics().output().format;
+        let alarms = batch.alarms().flat_map(|event| [b"{\"alarm\":", event.value, b"}\n"]);
+        results.append((Kind::Alarm, id), &alarms.collect::<Vec<&[u8]>>().concat())?;
+        if self.only_alarms {
+            return Ok(());
+        }
+
         let (mut outputs, mut dead_letters) = (Vec::new(), Vec::new());
-        for output in batch.outputs().filter(|output| is_on_time || is_final(format, output.value) == Some(true)) {
+        for output in batch.outputs().filter(|output| is_on_time || is_final(output.value) == Some(true)) {
             write_window(&mut outputs, "output", store.semantics(), output.value)?;
         }
         for letter in &batch.dead_letters {
@@ -349,8 +363,7 @@ impl Collected {
                 "{{\"dead_letter\":{{\"partition\":{id},\"offset\":{offset},\"reasons\":\"{reasons}\",\"readings\":{readings}}}}}"
             )?;
         }
-        let alarms = batch.alarms().flat_map(|event| [b"{\"alarm\":", event.value, b"}\n"]);
-        results.append((Kind::Alarm, id), &alarms.collect::<Vec<&[u8]>>().concat())?;
+
         results.append((Kind::Output, id), &outputs)?;
         results.append((Kind::DeadLetter, id), &dead_letters)
     }

@@ -4,6 +4,7 @@ mod alarms;
 mod cases;
 mod data;
 mod explain;
+mod exports;
 mod formats;
 mod golden;
 mod large;

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use hotspare_config::{ConfigErrors, Sections};
 use hotspare_kafka::LogError;
 use hotspare_readings::infer::Sample;
-use hotspare_readings::possible_schema_ids;
+use hotspare_readings::{Probe, possible_schema_ids};
 use hotspare_registry::{RegistryError, SchemaSource};
-use hotspare_types::WallTime;
+use hotspare_types::{Offset, WallTime};
 use hotspare_windows::settings::SemanticsError;
 use hotspare_windows::store::StoredSchemas;
 
@@ -31,6 +31,8 @@ pub enum TryError {
         "there is no sample. Name a sample file, or set \"bootstrap.servers\" in [kafka.properties] to read the topic"
     )]
     NoKafka,
+    #[error("the file has facts or changes, whose order must stay. Repair: leave out --own-time")]
+    NotOnlyRecords,
     #[error("{0}")]
     Topic(String),
     #[error("{0}")]
@@ -52,6 +54,10 @@ pub(super) fn list(errors: &[SemanticsError]) -> String {
 #[derive(Clone, Copy, Debug)]
 pub enum Source<'a> {
     File(&'a Path),
+    /// A file whose records arrive at the time of their first reading, and in that order.
+    FileAtOwnTime(&'a Path),
+    /// The input topic from this time on.
+    TopicSince(WallTime),
     /// The newest records of the input topic.
     Topic {
         records_max: u32,
@@ -75,10 +81,22 @@ impl Source<'_> {
                     layout
                         .notes
                         .insert(0, format!("{path} was read as {name}. Each record has the time of the file, {time}"));
+                    if target.is_some_and(|target| target.semantics.alarms().has_silence_rule()) {
+                        layout.notes.push("warning: all records arrive at once, so rules on silence find no gap. Repair: add --own-time".to_owned());
+                    }
                 }
                 Ok(layout)
             }
-            Self::Topic { .. } if settings.kafka.servers().is_empty() => Err(TryError::NoKafka),
+            Self::FileAtOwnTime(path) => read_at_own_time(path, target, each),
+            Self::Topic { .. } | Self::TopicSince(_) if settings.kafka.servers().is_empty() => Err(TryError::NoKafka),
+            Self::TopicSince(since) => {
+                let topic = &settings.input.topic;
+                let count = topic::since(settings, since, each)
+                    .map_err(|source| TryError::Kafka { topic: topic.clone(), source })??;
+                let notes =
+                    vec![format!("The sample is the {count} records that the topic \"{topic}\" has since {since}")];
+                Ok(Layout { name: "the newest of the topic", has_metadata: true, notes })
+            }
             Self::Topic { records_max } => {
                 let topic = &settings.input.topic;
                 let records = topic::newest(settings, records_max)
@@ -117,4 +135,36 @@ impl Source<'_> {
         }
         Ok((sample, layout.notes))
     }
+}
+
+/// Holds the whole file in memory, because exports are often sorted by device, or have the newest row first.
+fn read_at_own_time(
+    path: &Path,
+    target: Option<Target<'_>>,
+    mut each: impl FnMut(Entry) -> Result<(), TryError>,
+) -> Result<Layout, TryError> {
+    let mut probe = Probe::default();
+    let mut records = Vec::new();
+    let mut arrival_ms = 0;
+    let mut layout = sample_file::open(path)?.read(target, |entry| {
+        let Entry::Record(partition, _, mut record) = entry else { return Err(TryError::NotOnlyRecords) };
+        let own_ms = target.and_then(|target| probe.read(target.semantics.input(), &record.at(0)).1);
+        // A record whose time is absent or in the future arrives with its predecessor.
+        if let Some(own_ms) = own_ms
+            && (0..=record.timestamp_ms).contains(&own_ms)
+        {
+            arrival_ms = own_ms;
+        }
+        record.timestamp_ms = arrival_ms;
+        records.push((partition, record));
+        Ok(())
+    })?;
+    records.sort_by_key(|(_, record)| record.timestamp_ms);
+    for (offset, (partition, record)) in (0..).zip(records) {
+        each(Entry::Record(partition, Offset(offset), record))?;
+    }
+    layout
+        .notes
+        .insert(0, format!("{} was read as {}. Each record arrives at its own time", path.display(), layout.name));
+    Ok(layout)
 }

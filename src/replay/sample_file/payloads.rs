@@ -4,8 +4,8 @@ use std::io::{self, BufRead, Read, Seek, SeekFrom};
 
 use serde::Deserializer as _;
 use serde::de::{Error as _, IgnoredAny, SeqAccess, Visitor};
+use serde_json::Deserializer;
 use serde_json::value::RawValue;
-use serde_json::{Deserializer, Value};
 
 /// The read limit for the first line. A longer line is too large to be a Kafka record.
 const LINE_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -23,7 +23,7 @@ pub(super) fn read<E>(
     // This scan of the whole file ends early if the file is not one JSON document.
     let is_array = first.trim_ascii_start().starts_with(b"[");
     let elements = if is_array { elements(file, |_| Ok(())).ok() } else { None };
-    let is_document = elements.is_some() || !is_array && serde_json::from_reader::<_, Value>(&mut *file).is_ok();
+    let is_document = elements.is_some() || !is_array && serde_json::from_reader::<_, IgnoredAny>(&mut *file).is_ok();
     file.seek(SeekFrom::Start(begin))?;
     if elements.is_some_and(|count| !is_one_record(count)) {
         let mut failed = None;

@@ -64,9 +64,13 @@ pub(super) fn convert(mut table: Table, target: Option<Target<'_>>, file_name: &
     if let Some(target) = json {
         return write_json(&table, &columns, target, file_name, out);
     }
+    // A separator at the end of a line gives a column without a name.
+    let position = |name: &String| {
+        if name.is_empty() { Ok(None) } else { column_for(&table, name, "input.csv.columns").map(Some) }
+    };
     let order: Vec<_> = match names.is_empty() {
-        true => (0..table.width).collect(),
-        false => names.iter().map(|name| column_for(&table, name, "input.csv.columns")).collect::<Result<_, _>>()?,
+        true => (0..table.width).map(Some).collect(),
+        false => names.iter().map(position).collect::<Result<_, _>>()?,
     };
     // Without settings, the lines keep their decimal commas, so that the proposal also fits a topic with such lines.
     let has_commas = csv.as_ref().map_or(mark == Some(','), |csv| csv.decimal_comma);
@@ -78,7 +82,9 @@ pub(super) fn convert(mut table: Table, target: Option<Target<'_>>, file_name: &
     for cells in table.header.iter().filter(|_| input.is_none()).chain(table.rows.iter().map(|row| &row.cells)) {
         let mut writer = csv::WriterBuilder::new().delimiter(delimiter).buffer_capacity(256).from_writer(Vec::new());
         for cells in repeated_header.into_iter().chain([cells]) {
-            writer.write_record(order.iter().map(|index| &cells[*index])).map_err(|error| (1, error.to_string()))?;
+            writer
+                .write_record(order.iter().map(|index| index.map_or("", |index| &cells[index])))
+                .map_err(|error| (1, error.to_string()))?;
         }
         let mut line = writer.into_inner().unwrap_or_default();
         line.pop();

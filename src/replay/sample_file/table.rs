@@ -9,6 +9,9 @@ use super::cells::{DateCell, is_epoch};
 pub(super) const NO_TIMES: &str = "no column holds times. Write times as 2024-03-05 10:00:00, or as Unix times with all \
     their digits, and separate the columns with commas, semicolons or tabs";
 
+/// As in spreadsheets.
+const COLUMNS_MAX: usize = 16_384;
+
 /// A line number and what is wrong there.
 pub(super) type LineError = (u64, String);
 
@@ -73,6 +76,11 @@ impl Table {
             let record = record.map_err(|error| {
                 (line_of(error.position()), "the text is not UTF-8. Save the file as UTF-8".to_owned())
             })?;
+            if record.len() > COLUMNS_MAX {
+                let message =
+                    format!("the row has {} cells; the limit is {COLUMNS_MAX}. Check its line ends", record.len());
+                return Err((line_of(record.position()), message));
+            }
             let cells = record.iter().map(|cell| trimmed(cell).to_owned()).collect();
             rows.push(Row { line: line_of(record.position()), cells });
         }

@@ -149,6 +149,11 @@ pub struct Alarms {
 }
 
 impl Alarms {
+    #[must_use]
+    pub fn has_silence_rule(&self) -> bool {
+        self.rules().iter().any(|rule| rule.kind == Kind::Silence)
+    }
+
     pub(super) fn new(
         rules: Vec<Rule>,
         labels: Vec<String>,

@@ -1,0 +1,47 @@
+//! `hotspare try` on files that people export, within 1 GiB of memory.
+
+use std::process::Command;
+
+/// Returns the exit code, the results and the messages.
+fn tried(settings: &str, file: &str, flags: &str) -> (Option<i32>, String, String) {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("c.toml"), format!("input.topic = 't'\n{settings}")).unwrap();
+    std::fs::write(folder.path().join("sample"), file).unwrap();
+    let script = format!("ulimit -v 1048576; exec \"$0\" try --config c.toml sample {flags}");
+    let output =
+        Command::new("sh").args(["-c", &script, env!("CARGO_BIN_EXE_hotspare")]).current_dir(&folder).output().unwrap();
+    (output.status.code(), String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
+}
+
+#[test]
+fn rows_that_arrive_at_their_own_time_show_their_gaps_in_any_order() {
+    let mut file = "device_id,ts,value\n".to_owned();
+    for device in 0..4 {
+        for step in (0..96).rev().filter(|step| device > 0 || !(30..42).contains(step)) {
+            file += &format!("d{device},{},40\n", 1_704_067_200 + step * 900);
+        }
+    }
+    let rule = "alarm = [{ name = 'offline', silent = '45m' }]";
+    assert!(tried(rule, &file, "").2.contains("add --own-time"));
+    let (_, out, _) = tried(rule, &file, "--own-time --alarms");
+    let step_of = |line: &str| {
+        (line.parse::<serde_json::Value>().unwrap()["alarm"]["time_ms"].as_i64().unwrap() / 1000 - 1_704_067_200) / 900
+    };
+    assert_eq!(Vec::from_iter(out.lines().map(step_of)), [32, 42]);
+}
+
+#[test]
+fn a_trailing_separator_fits_the_columns_that_config_init_proposes() {
+    let settings = "input.format = 'csv'\ninput.csv.columns = ['device_id', 'ts', 'value', '']";
+    assert!(tried(settings, "device_id,ts,value,\na,1704067200,1,\n", "").2.contains("counted: 1 of 1"));
+}
+
+#[test]
+fn a_record_of_10_mb_is_read_or_refused_by_a_limit() {
+    let objects =
+        format!(r#"{{"device_id":"a","ts":1704067200,"value":1,"x":[{}0]}}"#, r#"{"a":0},"#.repeat(1_250_000));
+    let (code, _, err) = tried("", &objects, "--strict");
+    assert!(code == Some(0) && err.contains("counted: 1 of 1"), "{err}");
+    let wide = "\na,1704067200,1".repeat(20) + &",".repeat(10_000_000);
+    assert!(tried("", &wide, "").2.contains("the limit is 16384"));
+}
