@@ -128,11 +128,21 @@ pub fn takeover_obstacle(view: &View, partition: &PartitionView, node: &NodeView
     }
 }
 
+/// The end of a message about a connection, which a drill may have cut on purpose.
+#[must_use]
+pub fn network_advice(view: &View, what_to_check: &str) -> String {
+    match view.operations.iter().find(|operation| operation.is_running_drill()) {
+        Some(drill) => format!(". The running drill {} may be the cause", drill.id),
+        None => format!(". Repair: check {what_to_check}"),
+    }
+}
+
 /// Why this node, unlike others, cannot be relied on to commit.
 #[must_use]
 pub fn kafka_obstacle(view: &View, node: &NodeView) -> Option<String> {
     let BrokenPath { error, for_ms, .. } = own_broken_path(node.report.as_ref()?, &view.live_reports())?;
-    let repair = if error.contains("Repair:") { "" } else { ". Repair: check its routes, firewall and MTU" };
+    let repair =
+        if error.contains("Repair:") { String::new() } else { network_advice(view, "its routes, firewall and MTU") };
     Some(format!(
         "{} has had a bad path to Kafka for {} s, unlike other nodes: {error}{repair}",
         node.slot,

@@ -46,8 +46,8 @@ pub use capacity::{Capacity, Limit, Shortfall};
 pub use downtime::ongoing::unavailable_for_ms;
 pub use drill::{DRILL_MS_MAX, DrillTotals, Fault, Verdict};
 pub use health::{
-    InputStall, PartitionState, active_wait, input_stall, kafka_obstacle, partition_problem, partition_state,
-    reseeding_node, takeover_obstacle,
+    InputStall, PartitionState, active_wait, input_stall, kafka_obstacle, network_advice, partition_problem,
+    partition_state, reseeding_node, takeover_obstacle,
 };
 pub use history::{
     CandidateReason, EventKind, EventResult, Evidence, HistoryEvent, INCIDENT_SHOWN_HOURS, Incident, LastChange,

@@ -229,6 +229,7 @@ fn replica(partition: PartitionId, role: Role, epoch: Epoch) -> ReplicaReport {
         readings_per_s: 0,
         keys_added: None,
         devices_version: None,
+        input_time_ms: None,
         open_alarms: None,
         problem: None,
         problem_code: None,

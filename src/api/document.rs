@@ -1,5 +1,6 @@
 //! The documents of `/v1/status`, shared by the server and the CLI. Fields may be added but never renamed or removed.
 
+use crate::input_lag::InputLag;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
@@ -84,6 +85,9 @@ pub struct StatusDoc {
     /// What happened to recent readings; null if no node reports it.
     #[serde(default)]
     pub readings: Option<ReadingsDoc>,
+    /// Null if no active knows its lag.
+    #[serde(default)]
+    pub input_lag: Option<InputLag>,
     /// The number of open alarms; null without an `[[alarm]]`.
     #[serde(default)]
     pub open_alarms: Option<u64>,

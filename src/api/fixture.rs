@@ -55,6 +55,7 @@ fn report(partition: u32, role: Role, applied: i64, lso: i64) -> ReplicaReport {
         readings_per_s: 0,
         keys_added: None,
         devices_version: None,
+        input_time_ms: None,
         open_alarms: None,
         problem: None,
         problem_code: None,

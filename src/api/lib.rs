@@ -7,6 +7,7 @@ mod exit;
 #[cfg(any(test, feature = "testing"))]
 pub mod fixture;
 pub mod health;
+pub mod input_lag;
 pub mod openapi;
 pub mod operations;
 mod request;

@@ -8,7 +8,9 @@ use serde_json::{Map, Value, json};
 
 use crate::devices::{self, DeviceList, RowDoc, SetCells};
 use crate::document::{PartitionDoc, StatusDoc};
-use crate::operations::{AcceptedResponse, Inject, InjectResponse, Join, JoinResponse, ROUTES, Route, TokenRole};
+use crate::operations::{
+    AcceptedResponse, Inject, InjectResponse, Join, JoinResponse, ROUTES, Route, SendTest, TokenRole,
+};
 use crate::request::inline_schema;
 use crate::responses::{
     AlarmsDoc, CanStopDoc, ErrorDoc, HistoryDoc, HistoryEntry, NodeList, OperationList, PartitionList, RecordsDoc,
@@ -45,6 +47,8 @@ pub const WINDOWS: &[Parameter] = &[
 ];
 pub const ALARMS: &[Parameter] = &[
     ("alarm", "string", "Only the rule of this name."),
+    ("label", "string", "Only alarms with this label, as `NAME=VALUE`. Can be repeated."),
+    ("newest", "integer", "Count the alarms, and return the newest of each rule on one page: from 0 to 500 each."),
     ("device", "string", "Only this device."),
     ("metric", "string", "Only this metric."),
     PARTITION,
@@ -53,6 +57,7 @@ pub const ALARMS: &[Parameter] = &[
     ("cursor", "string", "The `next` value of the previous page."),
 ];
 
+pub const EVENTS: &[Parameter] = &[("gzip", "boolean", "Compress the stream.")];
 pub const RECORDS: &[Parameter] = &[
     ("device", "string", "Only this device."),
     ("since_ms", "integer", "Start with the records published at this Unix time in milliseconds. Default: now."),
@@ -98,7 +103,7 @@ fn get_routes(schemas: &mut SchemaGenerator) -> Vec<(&'static str, &'static [Par
         ("/v1/partitions", &[], content::<PartitionList>(schemas), "All partitions."),
         ("/v1/partitions/{partition}", &[], content::<PartitionDoc>(schemas), "One partition."),
         ("/v1/history", HISTORY, content::<HistoryDoc<HistoryEntry>>(schemas), "Outages, promotions and incidents."),
-        ("/v1/events", &[], media("text/event-stream"), "Changes as server-sent events. Honors Last-Event-ID."),
+        ("/v1/events", EVENTS, media("text/event-stream"), "Changes as server-sent events. Honors Last-Event-ID."),
         ("/v1/windows", WINDOWS, content::<WindowsDoc>(schemas), "The open windows of the cluster."),
         ("/v1/alarms", ALARMS, content::<AlarmsDoc>(schemas), "The open alarms of the cluster."),
         ("/v1/outputs", RECORDS, content::<RecordsDoc>(schemas), "A long poll of the published windows."),
@@ -181,6 +186,8 @@ pub fn document() -> Value {
         paths[route.path]["post"] = post_operation(route, schemas);
     }
     paths[Inject::PATH]["post"] = post(Inject::ROLE, &inline_schema::<Inject>(), &content::<InjectResponse>(schemas));
+    paths[SendTest::PATH]["post"] =
+        post(SendTest::ROLE, &inline_schema::<SendTest>(), &content::<Vec<String>>(schemas));
     paths[Join::PATH]["post"] = post(Join::ROLE, &inline_schema::<Join>(), &content::<JoinResponse>(schemas));
     paths[devices::TABLE_PATH]["post"] =
         post_devices(APPLY_FILE, &json!({"text/csv": {}}), "Applies a file of devices.", schemas);

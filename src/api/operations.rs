@@ -493,6 +493,19 @@ impl Inject {
     pub const ROLE: TokenRole = TokenRole::Operate;
 }
 
+/// Has a node send a test event to each of its receivers, and returns their names. Needs `drill.enabled`.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SendTest {
+    /// Any other node responds with 503.
+    pub slot: Slot,
+}
+
+impl SendTest {
+    pub const PATH: &str = "/v1/drill/send-test";
+    pub const ROLE: TokenRole = TokenRole::Operate;
+}
+
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct InjectResponse {
     /// The fault starts this many milliseconds after the response.

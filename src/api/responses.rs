@@ -152,6 +152,9 @@ pub struct PartitionWindows {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<WindowDoc>")]
     pub closed: Vec<Box<RawValue>>,
+    /// Whether older closed windows may be missing, because the search has failed or reached its limit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub closed_is_cut: bool,
     pub as_of: AsOf,
 }
 
@@ -203,6 +206,9 @@ pub struct AlarmsDoc {
     /// The page includes everything that was committed at least this many milliseconds ago.
     #[serde(default)]
     pub age_ms: Option<u64>,
+    /// With `newest`: the number of matching alarms by rule.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub counts: BTreeMap<String, u64>,
     /// The `raised` event of each open alarm.
     #[schemars(with = "Vec<AlarmDoc>")]
     pub alarms: Vec<Box<RawValue>>,

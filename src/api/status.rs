@@ -24,6 +24,7 @@ use crate::document::{
     LocalReplica, Member, NodeDoc, OngoingOutage, PartitionDoc, PartitionState, ReplicaDoc, SettingsDoc, StandbyDoc,
     StatusDoc,
 };
+use crate::input_lag::InputLag;
 
 /// The input from which a status is computed.
 #[derive(Clone, Debug, Default)]
@@ -73,6 +74,7 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
         last_outages,
         ongoing_outage: ongoing_outage(view, snapshot.at),
         readings: readings::readings(view),
+        input_lag: input_lag(view, &partitions, snapshot.at),
         open_alarms: readings::open_alarms(view),
         alarm_rules: readings::alarm_rules(view),
         delivery: delivery::receivers(view),
@@ -106,6 +108,14 @@ pub fn status(snapshot: &Snapshot) -> StatusDoc {
     };
     verdict::summarize(&mut document, snapshot);
     document
+}
+
+fn input_lag(view: &View, partitions: &[PartitionDoc], now: WallTime) -> Option<InputLag> {
+    let active_of =
+        |doc: &PartitionDoc| view.node(doc.active.as_ref()?.node_id)?.report.as_ref()?.replica(doc.partition);
+    let actives: Vec<_> =
+        partitions.iter().filter(|doc| doc.input_lag_records.is_some()).filter_map(active_of).collect();
+    InputLag::of(&actives, partitions.iter().all(|doc| doc.retired || doc.input_lag_records.is_some()), now)
 }
 
 /// The partitions that are not known to process their input.

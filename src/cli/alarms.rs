@@ -7,6 +7,7 @@ use std::time::Duration;
 use hotspare_api::Exit;
 use hotspare_api::client::{Client, ClientArgs, ClientError, Format, error_doc};
 use hotspare_api::document::StatusDoc;
+use hotspare_api::input_lag::InputLag;
 use hotspare_api::responses::{AlarmDoc, AlarmsDoc};
 use hotspare_config::Config;
 use hotspare_kafka::Topic;
@@ -21,7 +22,7 @@ use crate::tail::{KafkaTail, NodeTail, RETRY_DELAY, Start, Tail};
 const AGE_MAX: Duration = Duration::from_secs(1);
 /// The `max_age` that accepts the last known state.
 const ANY_AGE: Duration = Duration::from_hours(365 * 24);
-const COLUMNS: [&str; 7] = ["TIME", "STATE", "ALARM", "DEVICE", "METRIC", "VALUE", "REASON"];
+const COLUMNS: [&str; 8] = ["TIME", "STATE", "ALARM", "DEVICE", "METRIC", "VALUE", "REASON", "LABELS"];
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct AlarmsArgs {
@@ -44,11 +45,11 @@ pub(crate) struct AlarmsArgs {
     /// the name and the labels of that rule, so that it takes the rule's route.
     #[arg(long, conflicts_with_all = ["follow", "since"])]
     pub send_test: bool,
-    /// A further label of the test event, such as site=north. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE", requires = "send_test", value_parser = parse_label)]
+    /// Show only alarms with this label, such as site=north. With --send-test, add it to the event. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_label)]
     pub label: Vec<(String, String)>,
     /// Resolve the alerts of a retired or renamed cluster, in each Alertmanager of the configuration.
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["follow", "alarm", "device", "since", "send_test"])]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["follow", "alarm", "device", "label", "since", "send_test"])]
     pub resolve_cluster: Option<String>,
     /// Resolve the alerts even if that cluster has sent them recently.
     #[arg(long, requires = "resolve_cluster")]
@@ -64,7 +65,16 @@ fn parse_label(text: &str) -> Result<(String, String), &'static str> {
 
 impl AlarmsArgs {
     fn selects(&self, event: &AlarmDoc) -> bool {
-        self.alarm.iter().all(|name| *name == event.alarm) && self.device.iter().all(|name| *name == event.device)
+        // A `cleared` event goes with its `raised` event, even if the device has changed its labels.
+        let earlier = if event.state == "cleared" { event.raised_labels.as_ref() } else { None };
+        let has_label = |(name, wanted): &(String, String)| {
+            let mut values =
+                earlier.into_iter().chain([&event.labels]).map(|labels| labels.get(name).and_then(Option::as_deref));
+            values.any(|value| value.unwrap_or_default() == wanted)
+        };
+        self.alarm.iter().all(|name| *name == event.alarm)
+            && self.device.iter().all(|name| *name == event.device)
+            && self.label.iter().all(has_label)
     }
 
     /// Fails if `--alarm` names no rule. Older nodes do not report their rules.
@@ -101,6 +111,9 @@ pub(crate) fn run(
 ) -> CommandResult {
     let status: StatusDoc = Client::new(&args.client).get("/v1/status")?.document()?;
     let config = config.filter(|config| config.cluster.name == status.cluster);
+    if let Some(warning) = status.input_lag.and_then(InputLag::warning) {
+        writeln!(err, "warning: {warning}, and so are the alarms")?;
+    }
     if let Some(since) = args.since {
         return look_back(args, open_topic(args, config, Start::Since(since))?, &status, out, err);
     }
@@ -129,6 +142,12 @@ pub(crate) fn run(
     let doubts = doubts(&found, is_current, &status);
     doubts.iter().try_for_each(|doubt| writeln!(err, "warning: {doubt}; `hotspare status` says why"))?;
     let mut open = found.open;
+    for (name, _) in &args.label {
+        if !open.is_empty() && open.iter().all(|(alarm, _)| !alarm.labels.contains_key(name)) {
+            writeln!(err, "warning: none of {} open alarms has a label {name:?}", open.len())?;
+        }
+    }
+    open.retain(|(alarm, _)| args.selects(alarm));
     open.sort_by(|(a, _), (b, _)| (a.time_ms, &a.alarm, &a.device).cmp(&(b.time_ms, &b.alarm, &b.device)));
     print(args, &open, out)?;
     if open.is_empty() && args.client.format != Format::Json {
@@ -236,7 +255,18 @@ fn row(alarm: &AlarmDoc) -> Vec<String> {
     let (time, value) = (WallTime(alarm.time_ms).to_string(), value.map(|value| value.to_string()));
     let heard = if reason == "silence" { format!(", last heard {}", WallTime(alarm.since_ms)) } else { String::new() };
     let reason = &format!("{reason}{heard}{}", if alarm.history { " (history)" } else { "" });
-    let cells = [Some(&time), Some(state), Some(rule), Some(device), metric.as_ref(), value.as_ref(), Some(reason)];
+    let labels = alarm.labels.iter().filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?)));
+    let labels = labels.reduce(|all, next| format!("{all} {next}"));
+    let cells = [
+        Some(&time),
+        Some(state),
+        Some(rule),
+        Some(device),
+        metric.as_ref(),
+        value.as_ref(),
+        Some(reason),
+        labels.as_ref(),
+    ];
     cells.map(|cell| printable(cell.map_or("-", String::as_str)).into_owned()).into()
 }
 

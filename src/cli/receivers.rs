@@ -24,7 +24,7 @@ fn test_event(args: &AlarmsArgs, config: &Config) -> Result<TestEvent, Failure> 
         labels = own;
     }
     labels.extend(args.label.iter().cloned());
-    let rule = args.alarm.as_deref().unwrap_or("hotspare-test").to_owned();
+    let rule = args.alarm.as_deref().unwrap_or(TestEvent::RULE).to_owned();
     Ok(TestEvent { rule, device: args.device.as_deref().unwrap_or("test").to_owned(), labels })
 }
 

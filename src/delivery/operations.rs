@@ -30,6 +30,11 @@ pub struct TestEvent {
     pub labels: Labels,
 }
 
+impl TestEvent {
+    /// The name of the rule, unless the user names one.
+    pub const RULE: &str = "hotspare-test";
+}
+
 #[derive(Default)]
 pub struct Resolution {
     pub resolved: usize,

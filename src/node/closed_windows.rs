@@ -1,17 +1,20 @@
 //! Reads a device's most recent closed windows from the output topic. Nodes do not keep closed windows.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use hotspare_kafka::{Event, LogError, Topic, Topics};
+use hotspare_kafka::{Event, LogError, Record, Topic, Topics};
 use hotspare_types::{Offset, PartitionId};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-/// How many of a partition's newest outputs are searched.
-const LOOK_BACK: i64 = 20_000;
-/// The time limit of a search.
-const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
+/// The search goes back from the end, first by this many outputs and then by twice as many each time, up to `STEP_MAX`.
+const STEP_MIN: i64 = 20_000;
+const STEP_MAX: i64 = 160_000;
+/// The limits of one request.
+const OUTPUTS_MAX: i64 = 2_000_000;
+pub(crate) const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(100);
 
 /// A metric name and an optional window name.
@@ -28,47 +31,83 @@ struct Output<'a> {
     is_final: bool,
 }
 
-/// Returns a device's newest final outputs, oldest first, at most `count` per metric and window name. Finds nothing
-/// unless the output format is JSON.
-pub(crate) fn closed_windows(
-    log: &dyn Topics,
-    partition: PartitionId,
-    device: &str,
-    metric: Option<&str>,
-    count: usize,
-) -> Result<Vec<Box<RawValue>>, LogError> {
-    let (start, end) = log.bounds(Topic::Output, partition)?;
-    let from = Offset(start.0.max(end.0.saturating_sub(LOOK_BACK)));
-    let mut found = BTreeMap::<Series, VecDeque<Box<RawValue>>>::new();
-    if from >= end || count == 0 {
-        return Ok(Vec::new());
-    }
-    let mut reader = log.reader(Topic::Output, "closed")?;
-    reader.assign(partition, from)?;
-    let (begin, mut is_over, mut failed) = (Instant::now(), false, None);
-    while !is_over && begin.elapsed() < SEARCH_TIMEOUT {
-        reader.poll(POLL, &mut |event| match event {
-            Event::Record(_, record) if record.key == Some(device.as_bytes()) => {
-                let Some((series, output)) =
-                    record.value.and_then(read).filter(|((of, _), _)| metric.is_none_or(|it| it == of))
-                else {
-                    return;
-                };
-                let last = found.entry(series).or_default();
-                last.push_back(output);
-                if last.len() > count {
-                    last.pop_front();
-                }
+pub struct ClosedQuery {
+    pub partition: PartitionId,
+    pub device: String,
+    pub metric: Option<String>,
+    /// For each metric and window name.
+    pub count: usize,
+    pub deadline: Instant,
+}
+
+#[derive(Default)]
+pub struct ClosedWindows {
+    /// Oldest first within each series.
+    pub windows: Vec<Box<RawValue>>,
+    /// Whether each series has as many as were requested, or as the topic holds.
+    pub is_whole: bool,
+}
+
+#[derive(Default)]
+struct Found {
+    series: BTreeMap<Series, BTreeMap<Offset, Box<RawValue>>>,
+    /// Whether an output of the device is in line protocol, which the search cannot return.
+    has_skipped: bool,
+}
+
+impl ClosedQuery {
+    pub(crate) fn run(&self, log: &dyn Topics) -> Result<ClosedWindows, LogError> {
+        let (start, end) = log.bounds(Topic::Output, self.partition)?;
+        let mut found = Found::default();
+        let mut searched_from = end;
+        let mut step = STEP_MIN;
+        let mut is_whole = start >= end;
+        while !is_whole && !found.has_skipped && end.0 - searched_from.0 < OUTPUTS_MAX {
+            let from = start.max(Offset(searched_from.0 - step));
+            if !self.search(log, from..searched_from, &mut found)? {
+                break;
             }
-            Event::Record(..) | Event::Undecided(..) => {}
-            Event::End(..) => is_over = true,
-            Event::Error(_, error) => {
-                failed.get_or_insert(error);
-                is_over = true;
-            }
-        });
+            searched_from = from;
+            step = STEP_MAX.min(2 * step);
+            is_whole = from == start || found.series.values().map(BTreeMap::len).min() == Some(self.count);
+        }
+        // The outputs of an unfinished step would leave a gap.
+        let windows =
+            found.series.into_values().flat_map(|mut outputs| outputs.split_off(&searched_from).into_values());
+        Ok(ClosedWindows { windows: windows.collect(), is_whole: is_whole && !found.has_skipped })
     }
-    failed.map_or_else(|| Ok(found.into_values().flatten().collect()), Err)
+
+    /// Returns false if the deadline has passed first.
+    fn search(&self, log: &dyn Topics, range: Range<Offset>, found: &mut Found) -> Result<bool, LogError> {
+        let mut reader = log.reader(Topic::Output, "closed")?;
+        reader.assign(self.partition, range.start)?;
+        let mut is_done = Ok(false);
+        while matches!(is_done, Ok(false)) && Instant::now() < self.deadline {
+            reader.poll(POLL, &mut |event| match event {
+                Event::Record(_, record) if record.offset < range.end => self.note(&record, found),
+                Event::Record(..) | Event::End(..) | Event::Undecided(..) => is_done = Ok(true),
+                Event::Error(_, error) => is_done = Err(error),
+            });
+        }
+        is_done
+    }
+
+    fn note(&self, record: &Record<'_>, found: &mut Found) {
+        if record.key != Some(self.device.as_bytes()) {
+            return;
+        }
+        let value = record.value.unwrap_or_default();
+        found.has_skipped |= !value.starts_with(b"{");
+        if let Some((series, output)) = read(value)
+            && self.metric.as_ref().is_none_or(|metric| *metric == series.0)
+        {
+            let outputs = found.series.entry(series).or_default();
+            outputs.insert(record.offset, output);
+            if outputs.len() > self.count {
+                outputs.pop_first();
+            }
+        }
+    }
 }
 
 /// Parses an output record. Returns `None` unless the output is final.

@@ -20,6 +20,7 @@ mod records;
 mod routes;
 mod runbooks;
 mod snapshot;
+mod test_event;
 mod tls;
 mod windows;
 
@@ -51,12 +52,11 @@ use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::{HoldingsPage, Query, Store};
 pub use options::ServerOptions;
 pub(crate) use options::advertised_url;
-use serde_json::value::RawValue;
 pub use tls::HttpTls;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
-use crate::closed_windows::closed_windows;
+use crate::closed_windows::{ClosedQuery, ClosedWindows};
 use crate::device_table::NodeTable;
 use crate::device_table::census::{Census, Detail};
 use crate::devices::{Devices, SplitDevice};
@@ -78,7 +78,7 @@ const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
 pub type SubmitFuture<'a> = BoxFuture<'a, Result<OperationResponse, OperationError>>;
 pub type InjectFuture<'a> = BoxFuture<'a, Result<u64, String>>;
 pub type QueryFuture<'a> = BoxFuture<'a, Result<QueryResponse, QueryError>>;
-pub type ClosedFuture<'a> = BoxFuture<'a, Vec<Box<RawValue>>>;
+pub type ClosedFuture<'a> = BoxFuture<'a, ClosedWindows>;
 pub type RejoinFuture<'a> = BoxFuture<'a, Result<PathBuf, JoinError>>;
 
 /// The server's access to the node. Tests replace it with a fake.
@@ -117,7 +117,11 @@ pub trait Source: Send + Sync + 'static {
     /// The cluster's settings, if the changelog can be read.
     fn settings(&self) -> BoxFuture<'_, Option<Arc<Semantics>>>;
     /// The last `count` closed windows of each series of a device. Empty if the output topic cannot be read.
-    fn closed(&self, partition: PartitionId, device: String, metric: Option<String>, count: usize) -> ClosedFuture<'_>;
+    fn closed(&self, query: ClosedQuery) -> ClosedFuture<'_>;
+    /// The configuration with which the node has started.
+    fn config(&self) -> Option<Arc<Config>> {
+        None
+    }
     /// Rejoins the cluster after this node was removed. Returns the folder that its old state was moved to.
     fn rejoin(&self) -> RejoinFuture<'_>;
 }
@@ -214,19 +218,23 @@ impl Source for App {
         Box::pin(async { tokio::time::timeout(SETTINGS_TIMEOUT, read).await.ok()?.ok()? })
     }
 
-    fn closed(&self, partition: PartitionId, device: String, metric: Option<String>, count: usize) -> ClosedFuture<'_> {
-        let Some(log) = self.log() else { return Box::pin(async { Vec::new() }) };
-        let read = move || closed_windows(&*log, partition, &device, metric.as_deref(), count);
+    fn closed(&self, query: ClosedQuery) -> ClosedFuture<'_> {
+        let Some(log) = self.log() else { return Box::pin(async { ClosedWindows::default() }) };
+        let read = move || query.run(&*log);
         Box::pin(async {
             match tokio::task::spawn_blocking(read).await {
                 Ok(Ok(found)) => found,
                 Ok(Err(error)) => {
                     tracing::warn!(%error, "cannot read closed windows from the output topic");
-                    Vec::new()
+                    ClosedWindows::default()
                 }
-                Err(_) => Vec::new(),
+                Err(_) => ClosedWindows::default(),
             }
         })
+    }
+
+    fn config(&self) -> Option<Arc<Config>> {
+        Some(Arc::clone(&self.config))
     }
 
     fn rejoin(&self) -> RejoinFuture<'_> {

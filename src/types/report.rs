@@ -28,6 +28,9 @@ pub struct ReplicaReport {
     pub commit_age_ms: Option<u64>,
     /// Active only: the number of unread input records.
     pub input_lag_records: Option<i64>,
+    /// While input is unread: the timestamp of the last record that the active has read. Absent before format level 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input_time_ms: Option<i64>,
     /// Whether the replica's digest matches the active's, once known.
     pub digest_equal: Option<bool>,
     /// Time since the last iteration of the replica's loop, excluding Kafka calls.

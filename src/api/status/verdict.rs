@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hotspare_cluster::{
     ConfigState, Incident, InputStall, Liveness, PartitionView, Pause, View, active_wait, are_cut_off, has_quorum,
-    input_stall, is_majority_stopped, partition_problem, partition_state, reseeding_node,
+    input_stall, is_majority_stopped, network_advice, partition_problem, partition_state, reseeding_node,
 };
 use hotspare_types::{IncidentKind, PartitionId, Problem, ProblemReport, Wait};
 
@@ -333,10 +333,9 @@ fn peer_links(view: &View, findings: &mut Vec<Finding>) {
     let live: Vec<_> = view.live_nodes().collect();
     for (index, one) in live.iter().enumerate() {
         for other in live[..index].iter().filter(|other| are_cut_off(one, other)) {
-            let text = format!(
-                "{} and {} do not reach each other. Repair: check DNS, routes and firewalls for {} and {}",
-                other.slot, one.slot, other.address, one.address
-            );
+            let advice =
+                network_advice(view, &format!("DNS, routes and firewalls for {} and {}", other.address, one.address));
+            let text = format!("{} and {} do not reach each other{advice}", other.slot, one.slot);
             findings.push(Finding::new(Problem::PeerUnreachable, text));
         }
     }

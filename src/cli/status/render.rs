@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use hotspare_api::devices::DevicesDoc;
 use hotspare_api::document::{HealthState, NodeDoc, PartitionDoc, PartitionState, ReadingsDoc, StandbyDoc, StatusDoc};
+use hotspare_api::input_lag::InputLag;
 use hotspare_cluster::{Liveness, OutageKind};
 use hotspare_types::printable;
 use hotspare_types::units::age;
@@ -63,7 +64,13 @@ pub(crate) fn headline(status: &StatusDoc) -> String {
         HealthState::Degraded => "DEGRADED",
         HealthState::Outage => "OUTAGE",
     };
-    format!("{} {id}  {health}: {}\n", status.cluster, printable(&status.summary))
+    let summary = printable(&status.summary);
+    let text = match status.input_lag {
+        Some(lag) if let Some(warning) = lag.warning() => format!("{warning}; {summary}"),
+        Some(InputLag { records, complete: true, .. }) => format!("{summary}; input lag {records} records"),
+        _ => format!("{summary}; input lag unknown"),
+    };
+    format!("{} {id}  {health}: {text}\n", status.cluster)
 }
 
 fn devices(DevicesDoc { table, partitions_behind, .. }: &DevicesDoc) -> String {
@@ -235,7 +242,9 @@ fn footer(status: &StatusDoc) -> String {
     let term = status.term;
     match &status.leader {
         Some(leader) if status.nodes.iter().any(|node| node.node_id == leader.node_id) => {
-            format!("* Raft leader, term {term}.  SEEN is the time since the node's last report.\n")
+            format!(
+                "* Raft leader, term {term}.  LAG is the standbys'. SEEN is the time since the node's last report.\n"
+            )
         }
         Some(leader) => format!("Raft leader: {} (id {}), term {term}.\n", leader.slot, leader.node_id),
         None => format!("Raft leader: {UNKNOWN}, term {term}.\n"),

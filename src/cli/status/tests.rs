@@ -20,7 +20,7 @@ fn document(change: impl FnOnce(&mut Snapshot)) -> StatusDoc {
 #[test]
 fn the_status_is_shown_as_tables() {
     let expected = "\
-plant-a 7f3c  DEGRADED: no promotable standby for 1; survives 0 failures
+plant-a 7f3c  DEGRADED: no promotable standby for 1; survives 0 failures; input lag 6 records
 NODE          ID  STATE  ACTIVE  STANDBY  LAG REC  LAG S  SEEN
 hotspare-0     3  live        1        0        0   0.00  21ms
 hotspare-1 *   4  live        0        1     912k  41.20  34ms
@@ -28,7 +28,7 @@ hotspare-2    57  live        1        1        2   0.12     -
 P  EPOCH  ACTIVE      SINCE  STANDBYS (lag)                PROMOTABLE  COMMIT AGE
 0     42  hotspare-0  3d04h  hotspare-2 (2)                    1 of 1        33ms
 1      9  hotspare-2  11m    hotspare-1 (912k, restoring)      0 of 1        12ms
-* Raft leader, term 12.  SEEN is the time since the node's last report.
+* Raft leader, term 12.  LAG is the standbys'. SEEN is the time since the node's last report.
 ";
     assert_eq!(render(&document(|_| {})), expected);
 }
@@ -44,7 +44,7 @@ fn unknown_values_are_question_marks() {
         (node.state, node.last_heard_ms, node.report) = (Liveness::Unknown, None, None);
     }));
     for line in [
-        "plant-a ?  OUTAGE: no active for 1; survives 0 failures",
+        "plant-a ?  OUTAGE: no active for 1; survives 0 failures; input lag unknown",
         "hotspare-0   3  ?           1        0        ?      ?     ?",
         "0     42  hotspare-0 (?)  3d04h  hotspare-2 (2)                    1 of 1           ?",
         "1      9  none            ?      hotspare-1 (912k, restoring)      0 of 1           ?",

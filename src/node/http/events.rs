@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::io::{self, Write as _};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,8 +11,11 @@ use axum::extract::State;
 use axum::http::{HeaderMap, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use futures_util::{StreamExt as _, stream};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use futures_util::{Stream, StreamExt as _, stream};
 use hotspare_api::document::StatusDoc;
+use hotspare_api::openapi;
 use hotspare_api::responses::HistoryEntry;
 use hotspare_cluster::{EventResult, HistoryEvent, Operation, Phases, phases_by_name};
 use hotspare_system::sync::Mutex;
@@ -68,7 +72,7 @@ pub(super) async fn events(
     headers: HeaderMap,
     uri: Uri,
 ) -> Result<Response, HttpError> {
-    Parameters::of(&uri)?.only(&[])?;
+    let is_compressed = Parameters::of(&uri)?.only(openapi::EVENTS)?.flag("gzip");
     let last = headers.get("last-event-id").map(|id| {
         let id = id.to_str().ok().and_then(|id| id.trim().parse::<u64>().ok());
         id.ok_or_else(|| HttpError::bad_request("Last-Event-ID must be the number of a history event, such as 118"))
@@ -94,8 +98,25 @@ pub(super) async fn events(
         };
         next.map(|event| (event, (rest, ended)))
     });
-    let body = Body::from_stream(stream::iter(first).chain(rest).map(Ok::<_, std::convert::Infallible>));
+    let events = stream::iter(first).chain(rest);
+    if is_compressed {
+        let headers = [(header::CONTENT_TYPE, "text/event-stream"), (header::CONTENT_ENCODING, "gzip")];
+        return Ok((headers, Body::from_stream(compressed(events))).into_response());
+    }
+    let body = Body::from_stream(events.map(Ok::<_, std::convert::Infallible>));
     Ok(([(header::CONTENT_TYPE, "text/event-stream")], body).into_response())
+}
+
+/// Flushes each event. A status is much like the one before, so it shrinks to a fraction.
+fn compressed(events: impl Stream<Item = Bytes>) -> impl Stream<Item = io::Result<Vec<u8>>> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    events.map(Some).chain(stream::iter([None])).map(move |event| {
+        match event {
+            Some(event) => encoder.write_all(&event).and_then(|()| encoder.flush())?,
+            None => encoder.try_finish()?,
+        }
+        Ok(std::mem::take(encoder.get_mut()))
+    })
 }
 
 struct ReplicatedLog {

@@ -27,6 +27,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::options::ReportedSettings;
 use super::{ClosedFuture, Health, InjectFuture, QueryFuture, RejoinFuture, ServerOptions, Source, SubmitFuture};
+use crate::closed_windows::{ClosedQuery, ClosedWindows};
 use crate::devices::SplitDevice;
 use crate::health::ReadyLimits;
 use crate::replication::{QueryResponse, ReplicaStatus};
@@ -291,10 +292,10 @@ impl Source for Fake {
         Box::pin(async { Some(semantics()) })
     }
 
-    fn closed(&self, _: PartitionId, device: String, metric: Option<String>, count: usize) -> ClosedFuture<'_> {
+    fn closed(&self, ClosedQuery { device, metric, count, .. }: ClosedQuery) -> ClosedFuture<'_> {
         let metric = metric.unwrap_or_else(|| "temp".to_owned());
         let text = format!("{{\"device\":\"{device}\",\"metric\":\"{metric}\",\"count\":{count},\"final\":true}}");
-        Box::pin(async { RawValue::from_string(text).into_iter().collect() })
+        Box::pin(async { ClosedWindows { windows: RawValue::from_string(text).into_iter().collect(), is_whole: true } })
     }
 
     fn rejoin(&self) -> RejoinFuture<'_> {

@@ -9,7 +9,7 @@ use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router, middleware};
 use hotspare_api::devices::{MISSING_PATH, ROW_PATH, TABLE_PATH, UNLISTED_PATH};
 use hotspare_api::document::{PartitionDoc, StatusDoc};
-use hotspare_api::operations::{Inject, Join, ROUTES};
+use hotspare_api::operations::{Inject, Join, ROUTES, SendTest};
 use hotspare_api::responses::{NodeList, PartitionList};
 use hotspare_api::status::status;
 use hotspare_types::PartitionId;
@@ -17,7 +17,9 @@ use hotspare_types::PartitionId;
 use super::error::HttpError;
 use super::guard::guard;
 use super::snapshot::snapshot;
-use super::{Shared, devices, events, history, metrics, operations, page, probes, records, runbooks, windows};
+use super::{
+    Shared, devices, events, history, metrics, operations, page, probes, records, runbooks, test_event, windows,
+};
 
 static OPENAPI: LazyLock<serde_json::Value> = LazyLock::new(hotspare_api::openapi::document);
 
@@ -60,6 +62,7 @@ pub(super) fn all(with_page: bool) -> Routes {
         ("/v1/preflight/{action}", get(operations::preflight)),
         (Join::PATH, post(operations::join)),
         (Inject::PATH, post(operations::inject)),
+        (SendTest::PATH, post(test_event::send)),
     ]);
     for route in ROUTES {
         let handler = move |shared, caller, headers, body| operations::start(route, shared, caller, headers, body);

@@ -2,11 +2,12 @@
 
 mod cluster;
 mod local;
+mod newest;
 mod request;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::extract::State;
@@ -18,18 +19,21 @@ use hotspare_replica::queries::QueryError;
 use hotspare_types::PartitionId;
 pub(super) use local::serve_peers;
 use local::{PartitionPage, page_end};
+use newest::{Counts, add_counts, keep_newest};
 use request::{WindowsRequest, write_cursor};
 
 use super::Shared;
 use super::auth::token_hash;
 use super::error::HttpError;
+use crate::closed_windows::{ClosedQuery, SEARCH_TIMEOUT};
 
 pub(super) async fn windows(
     State(shared): State<Arc<Shared>>,
     headers: HeaderMap,
     uri: Uri,
 ) -> Result<Json<WindowsDoc>, HttpError> {
-    find(&shared, &headers, &uri).await.map(Json)
+    let request = WindowsRequest::parse(&uri, shared.options.query_windows_max)?;
+    Ok(Json(find(&shared, &request, &headers, &uri).await?.0))
 }
 
 pub(super) async fn alarms(
@@ -37,10 +41,15 @@ pub(super) async fn alarms(
     headers: HeaderMap,
     uri: Uri,
 ) -> Result<Json<AlarmsDoc>, HttpError> {
-    let WindowsDoc { complete, missing, elsewhere, next, partitions } = find(&shared, &headers, &uri).await?;
+    let request = WindowsRequest::parse(&uri, shared.options.query_windows_max)?;
+    let (WindowsDoc { complete, missing, elsewhere, next, partitions }, counts) =
+        find(&shared, &request, &headers, &uri).await?;
     let age_ms = partitions.iter().map(|partition| partition.as_of.age_ms).max();
-    let alarms = partitions.into_iter().flat_map(|partition| partition.windows).collect();
-    Ok(Json(AlarmsDoc { complete, missing, elsewhere, next, age_ms, alarms }))
+    let mut alarms = partitions.into_iter().flat_map(|partition| partition.windows).collect();
+    if let Some(newest) = request.query.newest {
+        keep_newest(&mut alarms, newest);
+    }
+    Ok(Json(AlarmsDoc { complete, missing, elsewhere, next, age_ms, counts, alarms }))
 }
 
 fn requested_partitions(request: &WindowsRequest, view: &View) -> Result<Vec<PartitionId>, HttpError> {
@@ -59,8 +68,13 @@ fn requested_partitions(request: &WindowsRequest, view: &View) -> Result<Vec<Par
 }
 
 /// Returns one page. Alarms take the place of windows in it.
-async fn find(shared: &Shared, headers: &HeaderMap, uri: &Uri) -> Result<WindowsDoc, HttpError> {
-    let (request, view) = (&WindowsRequest::parse(uri, shared.options.query_windows_max)?, shared.source.view());
+async fn find(
+    shared: &Shared,
+    request: &WindowsRequest,
+    headers: &HeaderMap,
+    uri: &Uri,
+) -> Result<(WindowsDoc, Counts), HttpError> {
+    let view = shared.source.view();
     let results = requested_partitions(request, &view)?.into_iter().map(|it| (it, Err(QueryError::NotHere))).collect();
     let forwarded = PeerQuery { target: uri.to_string(), partitions: Vec::new(), token: token_hash(headers) };
     let mut search = Search { shared, request, forwarded, results, peer_error: None };
@@ -71,12 +85,29 @@ async fn find(shared: &Shared, headers: &HeaderMap, uri: &Uri) -> Result<Windows
         let following = search.results.split_off(&PartitionId(end.0 + 1)).into_keys().next();
         document.next = following.map(|following| write_cursor(following, None));
     }
+    let mut total = Counts::new();
+    let deadline = Instant::now() + SEARCH_TIMEOUT;
     for (partition, result) in search.results {
         match result {
-            Ok(PartitionPage { mut found, next }) => {
-                if let (Some(device), 1.., false) = (&request.query.device, request.closed, found.windows.is_empty()) {
+            Ok(PartitionPage { mut found, next, counts, has_device }) => {
+                add_counts(&mut total, counts);
+                if let Some(device) = &request.query.device
+                    && request.closed > 0
+                    && (has_device || !found.windows.is_empty())
+                {
                     let metric = request.query.metric.clone();
-                    found.closed = shared.source.closed(partition, device.clone(), metric, request.closed).await;
+                    let closed = shared
+                        .source
+                        .closed(ClosedQuery {
+                            partition,
+                            device: device.clone(),
+                            metric,
+                            count: request.closed,
+                            deadline,
+                        })
+                        .await;
+                    found.closed = closed.windows;
+                    found.closed_is_cut = !closed.is_whole;
                 }
                 document.partitions.push(found);
                 document.next = next.or(document.next);
@@ -90,7 +121,9 @@ async fn find(shared: &Shared, headers: &HeaderMap, uri: &Uri) -> Result<Windows
     }
     document.complete = document.missing.is_empty();
     document.elsewhere = elsewhere(&view, &document.missing, request.only_active);
-    let Some((partition, error)) = first_error.filter(|_| document.partitions.is_empty()) else { return Ok(document) };
+    let Some((partition, error)) = first_error.filter(|_| document.partitions.is_empty()) else {
+        return Ok((document, total));
+    };
     let advice = match search.peer_error {
         _ if shared.source.health().is_kafka_silent() && error != QueryError::NotHere => {
             "this node cannot reach Kafka; raise max_age to read its last known state".to_owned()

@@ -255,6 +255,7 @@ impl<C: ProgressCounters, S> ReplicaStatus<C, S> {
             commit: self.progress.as_ref().map_or(0, |progress| progress.commit),
             commit_age_ms: self.commit_at.map(age_ms),
             input_lag_records: self.input_lag_records,
+            input_time_ms: if self.input_lag_records > Some(0) { self.input.timestamp_ms } else { None },
             digest_equal: self.digest_equal,
             loop_age_ms: ms(self.loop_age()),
             waiting_ms: wait.map_or(0, |wait| wait.own_ms),

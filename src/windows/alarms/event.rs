@@ -30,11 +30,20 @@ pub(crate) struct Event<'a> {
     pub(super) raised_labels: Option<&'a str>,
 }
 
-/// Writes the labels of the input and then those of the rule, as a JSON object.
-pub(super) fn write_labels(text: &mut Vec<u8>, alarms: &Alarms, rule: Option<&Rule>, values: &[u8]) {
+/// The labels of the input, and then those of the rule.
+fn labels<'a>(
+    alarms: &'a Alarms,
+    rule: Option<&'a Rule>,
+    values: &'a [u8],
+) -> impl Iterator<Item = (&'a String, Option<&'a str>)> {
     let fixed = rule.into_iter().flat_map(|rule| &rule.labels).map(|(name, value)| (name, Some(value.as_str())));
+    alarms.labels.iter().zip(label_values(values)).chain(fixed)
+}
+
+/// Writes the labels as a JSON object.
+pub(super) fn write_labels(text: &mut Vec<u8>, alarms: &Alarms, rule: Option<&Rule>, values: &[u8]) {
     text.push(b'{');
-    for (index, (name, value)) in alarms.labels.iter().zip(label_values(values)).chain(fixed).enumerate() {
+    for (index, (name, value)) in labels(alarms, rule, values).enumerate() {
         text.extend((index > 0).then_some(b','));
         write_string(text, name);
         text.push(b':');
@@ -53,6 +62,12 @@ fn write_optional(text: &mut Vec<u8>, content: Option<&str>) {
 impl Event<'_> {
     pub(crate) fn state(&self) -> &'static str {
         if self.is_raised { "raised" } else { "cleared" }
+    }
+
+    pub(crate) fn has_labels(&self, alarms: &Alarms, wanted: &[(String, String)]) -> bool {
+        let value_of =
+            |wanted| labels(alarms, alarms.rule(self.rule), self.labels).find(|(name, _)| *name == wanted)?.1;
+        wanted.iter().all(|(name, value)| value_of(name).unwrap_or_default() == value)
     }
 
     pub(crate) fn id(&self, partition: PartitionId) -> u128 {

@@ -1,6 +1,8 @@
 //! Queries for the open windows and alarms at the last commit. The partition thread only copies bytes, and the caller decodes and
 //! renders them.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hotspare_types::PartitionId;
@@ -10,9 +12,13 @@ use super::series::definition::Definition;
 use super::series::fold::Fold;
 use super::tables::series::SeriesTable;
 use super::{AlarmCount, SeriesId, Store};
+use crate::alarms::SubjectKey;
 use crate::settings::Semantics;
 use crate::window::{Content, OutputFormat, WindowView};
 use hotspare_readings::text::as_string;
+
+/// A page of the newest alarms covers this many subjects, so that it occupies the replica only briefly.
+const SCANNED_MAX: usize = 10_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum QueryKind {
@@ -30,10 +36,21 @@ pub struct Query {
     pub device: Option<String>,
     /// `None` matches all metrics.
     pub metric: Option<String>,
+    /// Only alarms with these labels. An empty value matches a null or absent label.
+    pub labels: Vec<(String, String)>,
+    /// Counts the alarms, and returns at most this many of each rule on a page.
+    pub newest: Option<usize>,
     /// The cursor returned with the previous page.
     pub from: Option<Cursor>,
     /// The approximate page size. A series is never split across pages.
     pub windows_max: usize,
+}
+
+impl Query {
+    fn is_plain_count(&self) -> bool {
+        *self
+            == Self { kind: QueryKind::Alarms(None), newest: Some(0), windows_max: self.windows_max, ..Self::default() }
+    }
 }
 
 /// The position of the next page. It is valid only for the store that returned it.
@@ -53,6 +70,10 @@ pub struct QueryPage {
     series: Vec<Series>,
     /// The `raised` events of open alarms.
     pub alarms: Vec<String>,
+    /// With [`Query::newest`]: the matching alarms of each rule that this page has scanned.
+    pub counts: BTreeMap<String, u64>,
+    /// Whether the partition knows the device of the query, even without an open window.
+    pub has_device: bool,
     /// The cursor of the next page, if there may be one.
     pub next: Option<Cursor>,
 }
@@ -154,7 +175,22 @@ impl Store {
         };
         let next = found.next.map(|series| Cursor { state, series });
         let semantics = Arc::clone(&self.semantics);
-        Ok(QueryPage { semantics, partition: self.partition(), series: found.series, alarms: found.alarms, next })
+        Ok(QueryPage {
+            semantics,
+            partition: self.partition(),
+            series: found.series,
+            alarms: found.alarms,
+            counts: found.counts,
+            has_device: query.device.as_ref().is_some_and(|device| self.has_device(device)),
+            next,
+        })
+    }
+
+    fn has_device(&self, device: &str) -> bool {
+        let series = self.engine.series();
+        let mut subjects = series.metrics().map(Some).chain([None]).map(|metric| SubjectKey { device, metric });
+        !series.of_device(device, None).is_empty()
+            || subjects.any(|key| self.engine.alarms().subjects().look_up(key).is_some())
     }
 
     /// The open alarms of each rule at the last commit, and the failures of its conditions.
@@ -172,19 +208,37 @@ impl Store {
 
     fn find_alarms(&self, query: &Query, rule: Option<&str>, begin: u32) -> ScanResult {
         let mut found = ScanResult::default();
+        if query.is_plain_count() {
+            found.counts = self.alarm_counts().iter().map(|count| (count.rule.to_string(), count.open)).collect();
+            return found;
+        }
+        let alarms = self.semantics.alarms();
         let is_wanted = |wanted: Option<&str>, name: Option<&str>| wanted.is_none() || wanted == name;
-        for (id, key, subject) in self.engine.alarms().subjects().with_open_alarms(SeriesId(begin)) {
-            if found.alarms.len() >= query.windows_max {
+        let mut events = Vec::new();
+        for (scanned, (id, key, subject)) in
+            self.engine.alarms().subjects().with_open_alarms(SeriesId(begin)).enumerate()
+        {
+            let is_full =
+                if query.newest.is_some() { scanned >= SCANNED_MAX } else { events.len() >= query.windows_max };
+            if is_full {
                 found.next = Some(id.0);
                 break;
             }
             if is_wanted(query.device.as_deref(), Some(key.device)) && is_wanted(query.metric.as_deref(), key.metric) {
-                let events = subject.alarms.iter().filter_map(|alarm| subject.event(key, alarm));
-                let events = events.filter(|event| is_wanted(rule, Some(event.rule)));
-                let (partition, alarms) = (self.partition(), self.semantics.alarms());
-                found.alarms.extend(events.map(|event| as_string(|text| event.write(text, partition, alarms, false))));
+                let open = subject.alarms.iter().filter_map(|alarm| subject.event(key, alarm));
+                events.extend(
+                    open.filter(|event| is_wanted(rule, Some(event.rule)) && event.has_labels(alarms, &query.labels)),
+                );
             }
         }
+        if let Some(newest) = query.newest {
+            events.sort_unstable_by_key(|event| (event.rule, Reverse(event.raised_ms), event.device, event.metric));
+            let by_rule = events.chunk_by(|one, other| one.rule == other.rule);
+            found.counts = by_rule.clone().map(|all| (all[0].rule.to_owned(), all.len() as u64)).collect();
+            events = by_rule.flat_map(|all| all.iter().take(newest).copied()).collect();
+        }
+        found.alarms =
+            events.iter().map(|event| as_string(|text| event.write(text, self.partition(), alarms, false))).collect();
         found
     }
 }
@@ -198,6 +252,7 @@ pub struct StaleCursor;
 struct ScanResult {
     series: Vec<Series>,
     alarms: Vec<String>,
+    counts: BTreeMap<String, u64>,
     next: Option<u32>,
 }
 

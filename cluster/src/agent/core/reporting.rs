@@ -149,6 +149,7 @@ fn without_progress(mut heartbeat: Heartbeat) -> Heartbeat {
         replica.lag_records = 0;
         replica.commit = 0;
         replica.input_lag_records = None;
+        replica.input_time_ms = None;
         replica.next_input = None;
         replica.readings_per_s = 0;
         replica.bytes = 0;

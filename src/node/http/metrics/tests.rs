@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 use hotspare_api::status::status;
 use hotspare_cluster::{Incident, NodeView, PartitionView, Pause, Statistics, Totals, View};
 use hotspare_replica::pacer::{Interval, Rule};
+use hotspare_types::device_table::{DeviceCounts, TableReport};
 use hotspare_types::invariants::Invariant;
 use hotspare_types::metrics::catalogue::{
     ALL, CERTIFICATE_EXPIRY, CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS,
@@ -149,6 +150,11 @@ fn every_metric_of_the_catalogue_is_exported_and_no_other_with_its_labels_and_va
         for outage in scene.view.statistics.last.values_mut() {
             outage.caught_up_ms = Some(900.0);
             outage.protected_ms = Some(1_200.0);
+        }
+        for report in scene.view.nodes.iter_mut().filter_map(|node| node.report.as_mut()) {
+            let counts = DeviceCounts { excluded: [("high".to_owned(), 1)].into(), ..DeviceCounts::default() };
+            report.devices = Some(TableReport { version: 1, rows: 2, counts: Some(counts) });
+            report.replicas.iter_mut().for_each(|replica| replica.devices_version = Some(1));
         }
         let failing =
             Some(hotspare_types::FailingRule { series: 1, summary: "division by zero".into(), ..Default::default() });

@@ -13,6 +13,7 @@ use hotspare_windows::store::QueryKind;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::newest::{Counts, add_counts, keep_newest};
 use super::request::{WindowsRequest, write_cursor};
 use crate::device_table::census::PageQuery;
 use crate::http::Shared;
@@ -28,6 +29,10 @@ pub(super) struct PartitionPage {
     pub(super) found: PartitionWindows,
     /// The cursor, if the partition may have more.
     pub(super) next: Option<String>,
+    #[serde(default)]
+    pub(super) counts: Counts,
+    #[serde(default)]
+    pub(super) has_device: bool,
 }
 
 /// As JSON, this is the response to a forwarded query.
@@ -35,6 +40,9 @@ pub(super) type Results = BTreeMap<PartitionId, Result<PartitionPage, QueryError
 
 /// The partition with which a page is full, if there is one.
 pub(super) fn page_end(results: &Results, request: &WindowsRequest) -> Option<PartitionId> {
+    if request.query.newest.is_some() {
+        return None;
+    }
     let mut count = 0;
     let last = results.values().flatten().find(|page| {
         count += page.found.windows.len();
@@ -47,10 +55,7 @@ pub(super) fn page_end(results: &Results, request: &WindowsRequest) -> Option<Pa
 pub(super) async fn query(shared: &Shared, request: &WindowsRequest, partitions: Vec<PartitionId>) -> Results {
     // A device or an alarm can be on any partition, so search them concurrently. A full listing soon fills its page.
     let is_listing = request.query.device.is_none() && request.query.kind == QueryKind::Windows;
-    let ask = |partition| async move {
-        let response = shared.source.windows(partition, request.query(partition), request.max_age).await;
-        (partition, response.and_then(|response| page(shared, request, partition, response)))
-    };
+    let ask = |partition| async move { (partition, query_partition(shared, request, partition).await) };
     let mut pages = stream::iter(partitions).map(ask).buffered(if is_listing { 1 } else { CONCURRENT_PARTITIONS });
     let mut results = Results::new();
     while page_end(&results, request).is_none()
@@ -59,6 +64,31 @@ pub(super) async fn query(shared: &Shared, request: &WindowsRequest, partitions:
         results.insert(partition, result);
     }
     results
+}
+
+/// Reads one page, or for the newest alarms all of them.
+async fn query_partition(
+    shared: &Shared,
+    request: &WindowsRequest,
+    partition: PartitionId,
+) -> Result<PartitionPage, QueryError> {
+    let mut query = request.query(partition);
+    let mut earlier: Option<PartitionPage> = None;
+    loop {
+        let response = shared.source.windows(partition, query.clone(), request.max_age).await?;
+        query.from = response.found.next;
+        let mut page = page(shared, request, partition, response)?;
+        let Some(newest) = query.newest else { return Ok(page) };
+        if let Some(earlier) = earlier {
+            add_counts(&mut page.counts, earlier.counts);
+            page.found.windows.extend(earlier.found.windows);
+            keep_newest(&mut page.found.windows, newest);
+        }
+        if query.from.is_none() {
+            return Ok(page);
+        }
+        earlier = Some(page);
+    }
 }
 
 fn page(
@@ -85,8 +115,10 @@ fn page(
         age_ms: age.as_millis().try_into().unwrap_or(u64::MAX),
     };
     Ok(PartitionPage {
-        found: PartitionWindows { partition, windows, closed: Vec::new(), as_of },
+        found: PartitionWindows { partition, windows, closed: Vec::new(), closed_is_cut: false, as_of },
         next: found.next.map(|next| write_cursor(partition, Some(next))),
+        counts: found.counts,
+        has_device: found.has_device,
     })
 }
 

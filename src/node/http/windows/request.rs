@@ -15,6 +15,7 @@ use crate::http::query::Parameters;
 const MAX_AGE_DEFAULT: Duration = Duration::from_secs(1);
 /// The maximum number of closed windows returned per series.
 const CLOSED_MAX: usize = 100;
+const NEWEST_MAX: usize = 500;
 
 pub(super) struct WindowsRequest {
     pub(super) query: Query,
@@ -31,7 +32,10 @@ pub(super) struct WindowsRequest {
 impl WindowsRequest {
     pub(super) fn parse(uri: &Uri, windows_max: usize) -> Result<Self, HttpError> {
         let is_for_alarms = uri.path() == "/v1/alarms";
-        let parameters = Parameters::of(uri)?.only(if is_for_alarms { openapi::ALARMS } else { openapi::WINDOWS })?;
+        let mut parameters = Parameters::of(uri)?;
+        let labels = parameters.0.extract_if(.., |(name, _)| is_for_alarms && name == "label");
+        let labels = labels.map(|(_, text)| read_label(&text)).collect::<Result<_, _>>()?;
+        let parameters = parameters.only(if is_for_alarms { openapi::ALARMS } else { openapi::WINDOWS })?;
         let text = |name| parameters.text(name).map(str::to_owned);
         let kind = if is_for_alarms { QueryKind::Alarms(text("alarm")) } else { QueryKind::Windows };
         let partition = parameters.parse("partition", "its number, from 0")?.map(PartitionId);
@@ -54,9 +58,15 @@ impl WindowsRequest {
         }
         let limit: Option<NonZeroUsize> = parameters.parse("limit", "a number from 1")?;
         let windows_max = limit.map_or(windows_max, |limit| limit.get().min(windows_max));
+        let newest = parameters.parse("newest", "a number up to 500")?;
+        if newest.is_some_and(|newest| newest > NEWEST_MAX || cursor.is_some() || limit.is_some()) {
+            return Err(HttpError::bad_request(format!(
+                "parameter \"newest\" is at most {NEWEST_MAX}, and excludes \"cursor\" and \"limit\""
+            )));
+        }
         let from = cursor.and_then(|(_, from)| from);
         Ok(Self {
-            query: Query { kind, device: text("device"), metric: text("metric"), from, windows_max },
+            query: Query { kind, device: text("device"), metric: text("metric"), labels, newest, from, windows_max },
             first: cursor.map_or(PartitionId(0), |(partition, _)| partition),
             partition,
             range_ms,
@@ -81,6 +91,13 @@ impl WindowsRequest {
 /// Encodes a pagination cursor as `{partition}-{state:x}-{series}`, or as `{partition}` for the start of a partition.
 pub(super) fn write_cursor(partition: PartitionId, from: Option<Cursor>) -> String {
     from.map_or_else(|| partition.to_string(), |Cursor { state, series }| format!("{partition}-{state:x}-{series}"))
+}
+
+fn read_label(text: &str) -> Result<(String, String), HttpError> {
+    match text.split_once('=') {
+        Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
+        None => Err(HttpError::bad_request(format!("parameter \"label\" is \"{text}\"; write NAME=VALUE"))),
+    }
 }
 
 fn read_cursor(text: &str) -> Result<(PartitionId, Option<Cursor>), HttpError> {
