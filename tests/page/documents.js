@@ -46,5 +46,5 @@ export async function serve(page, status) {
   const body = JSON.stringify(status);
   await page.route("**/v1/status", (route) => route.fulfill({ contentType: "application/json", body }));
   const events = `event: status\ndata: ${body}\n\n`;
-  await page.route("**/v1/events", (route) => route.fulfill({ contentType: "text/event-stream", body: events }));
+  await page.route("**/v1/events*", (route) => route.fulfill({ contentType: "text/event-stream", body: events }));
 }

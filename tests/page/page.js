@@ -56,6 +56,12 @@ const headline = (page) => page.getByRole("heading", { level: 1 });
  */
 const address = (node, place = "") => `${pages[node]}/${place}`;
 
+/**
+ * @param {Page} page
+ * @param {string} name
+ */
+const showView = (page, name) => page.getByRole("navigation").getByRole("link", { name }).click();
+
 /** @type {[string, () => Promise<void>][]} */
 const scenarios = [
   [
@@ -74,6 +80,11 @@ const scenarios = [
         await page.setViewportSize({ width, height: 740 });
         assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), width, "nothing is cut off");
       }
+      await page.getByRole("link", { name: "60 low" }).waitFor();
+      for (const part of ["#counts", "#nodes"]) {
+        const box = await page.locator(part).boundingBox();
+        assert.ok(box && box.y + box.height < 740, `${part} is on the first screen`);
+      }
       await accessible(page, "on a phone");
       await close(page);
     },
@@ -91,7 +102,7 @@ const scenarios = [
     "a device is looked up, and the look-up is part of the address",
     async () => {
       const page = await open();
-      await page.goto(address(0));
+      await page.goto(address(0, "#view=devices"));
       await page.getByRole("combobox", { name: "Device" }).fill(DEVICE);
       await page.getByRole("combobox", { name: "Device" }).press("Enter");
       const chart = page.getByRole("img", { name: /windows? of/ }).first();
@@ -104,7 +115,25 @@ const scenarios = [
       await page.getByText("no open window").waitFor();
       await page.getByRole("button", { name: DEVICE }).click();
       await chart.waitFor();
-      assert.equal(await page.locator("#device-names option").getAttribute("value"), DEVICE);
+      assert.equal(await page.locator("#device-names option").first().getAttribute("value"), DEVICE);
+      await close(page);
+    },
+  ],
+  [
+    "a storm of one rule hides no other, and labels filter the alarms",
+    async () => {
+      const page = await open({ viewport: { width: 390, height: 740 } });
+      await page.goto(address(0, "#view=alarms"));
+      const storm = page.getByRole("table", { name: "Open alarms of low" });
+      await page.getByText("low: 60 open").waitFor();
+      const newest = Array.from({ length: 25 }, (_, index) => `pump ${59 - index}`);
+      assert.deepEqual(await storm.getByRole("rowheader").allInnerTexts(), newest);
+      assert.match(await storm.innerText(), /value 18\.5\s/);
+      await accessible(page, "alarms on a phone");
+      await page.getByRole("link", { name: "severity=critical" }).click();
+      await page.reload();
+      await page.getByText("warm: 1 open").waitFor();
+      assert.equal(await storm.count(), 0);
       await close(page);
     },
   ],
@@ -113,10 +142,13 @@ const scenarios = [
     async () => {
       const page = await open();
       await page.goto(address(0));
+      await page.getByRole("link", { name: "1 warm" }).click();
       await page.getByText("Delivery to webhook: No event waits.").waitFor();
       await page.getByText("Check the door.").waitFor();
-      await page.getByRole("button", { name: DEVICE }).click();
+      await page.getByRole("link", { name: DEVICE }).click();
       await page.getByText("provisional").first().waitFor();
+      await page.getByText("consumption in").waitFor();
+      await page.locator("#device-row").getByText("<b>north").waitFor();
       const events = page.locator("#device-events");
       await events.getByText("raised").waitFor();
       await accessible(page, "alarm events");
@@ -127,7 +159,8 @@ const scenarios = [
       await dialog.getByRole("button", { name: "Forget" }).click();
       await dialog.getByRole("button", { name: "Close" }).click();
       await events.getByText("forgotten").waitFor();
-      await page.getByText("No alarm is open.").waitFor();
+      await page.goBack();
+      await page.getByText("No open alarm matches.").waitFor();
       await close(page);
     },
   ],
@@ -172,9 +205,9 @@ const scenarios = [
       };
       await serveFindings(2);
       await page.goto(address(0));
-      await page.getByRole("table", { name: "History" }).waitFor();
+      await page.getByRole("link", { name: "60 low" }).waitFor();
       // At the top of the page, the browser's own scroll anchoring is off.
-      await page.setViewportSize({ width: 1280, height: 1800 });
+      await page.setViewportSize({ width: 1280, height: 1100 });
       const button = page.getByRole("button", { name: "Drain… hotspare-1" });
       await button.hover();
       const top = async () => (await button.boundingBox())?.y ?? NaN;
@@ -185,7 +218,7 @@ const scenarios = [
       // No scrolling can make up for the next update, so it must wait for the click.
       await page.mouse.down();
       await serve(page, { ...status, nodes: status.nodes.slice(0, 1) });
-      for (let updates = 0; updates < 4; updates++) await page.waitForResponse("**/v1/events");
+      for (let updates = 0; updates < 4; updates++) await page.waitForResponse("**/v1/events*");
       await page.mouse.up();
       await page.getByRole("dialog").getByRole("heading", { name: "hotspare-1" }).waitFor();
       await button.waitFor({ state: "detached" });
@@ -307,9 +340,10 @@ const scenarios = [
           "98 of the last 99 readings were not counted; the most common reason is no_zone. Repair: set the zone.",
         )
         .waitFor();
-      assert.match(await page.getByRole("table", { name: "Outages" }).innerText(), /2021.*a planned stop.*90 s/s);
       const tiles = await page.locator("#tiles").innerText();
       assert.ok(tiles.includes("from built-in times") && !tiles.includes("2 of 1"), tiles);
+      await showView(page, "History");
+      assert.match(await page.getByRole("table", { name: "Outages" }).innerText(), /2021.*a planned stop.*90 s/s);
       await close(page);
     },
   ],
@@ -337,7 +371,7 @@ const scenarios = [
       await page.route(/v1\/operations$/, (route) => route.fulfill({ json: { operations } }));
       /** @type {Promise<import("playwright-core").Route>} */
       const held = new Promise((hold) => page.route(/history\?limit/, hold, { times: 1 }));
-      await page.goto(address(0));
+      await page.goto(address(0, "#view=history"));
       await page.locator("#change").getByText("Loading the history").waitFor();
       await (await held).continue();
       await page.getByRole("table", { name: "History" }).waitFor();
@@ -353,7 +387,7 @@ const scenarios = [
       const detail = `window 14:00 of ${NASTY} is gone; `.repeat(10);
       const incidents = [{ at: new Date(), node: "hotspare-1", partition: 2, kind: "outputs_lost", detail }];
       await page.route(/kind=incident/, (route) => route.fulfill({ json: { events: [], incidents } }));
-      await page.goto(address(0));
+      await page.goto(address(0, "#view=history"));
       const table = page.getByRole("table", { name: "Incidents" });
       await table.getByText("window 14:00 of <img").waitFor();
       await accessible(page, "with an incident");
@@ -376,15 +410,16 @@ const scenarios = [
       await page.locator("#change").getByText("reconnect refused").first().waitFor();
       await headline(page).getByText("Degraded").waitFor();
       await accessible(page, "degraded");
-      assert.doesNotMatch(await page.locator("#nodes tr", { hasText: "it does not run" }).innerText(), /caught up/);
+      assert.doesNotMatch(
+        await page.locator("#nodes tr", { has: page.locator(".sign.outage") }).innerText(),
+        /caught up/,
+      );
       await page.getByText(/from \d+ measured failover/).waitFor();
       const [outage] = (await (await page.request.get(address(other, "v1/history?kind=failover"))).json()).outages;
-      for (const part of [
-        page.locator("#tiles"),
-        page.locator("#change .lead"),
-        page.getByRole("table", { name: "Outages" }),
-      ])
+      for (const part of [page.locator("#tiles"), page.locator("#change .lead")])
         await part.getByText(took(outage.duration_ms)).first().waitFor();
+      await showView(page, "History");
+      await page.getByRole("table", { name: "Outages" }).getByText(took(outage.duration_ms)).first().waitFor();
       await harness("start");
       await headline(page).getByText("Healthy").waitFor();
       await close(page);

@@ -70,7 +70,9 @@ fn the_page_shows_and_does_what_operators_need() {
         // The browser moves actives, and expects them to stay where it has put them.
         .config(&format!("[auth]\ntokens_file = {tokens:?}\n[replication]\nstandbys = 2\n[planner]\nrebalance = false"))
         .config("[cluster]\nname = \"plant\"\n[window]\nsize = \"1h\"")
-        .config("[output.increase]\n[[alarm]]\nname = 'warm'\nraise = 'value > 25'\nsummary = 'Check the door.'")
+        .config("[output.increase]\n[[alarm]]\nname = 'warm'\nraise = 'value > 25'\nsummary = 'Check the door.'\nlabels.severity = 'critical'\n\
+            [[alarm]]\nname = 'low'\nraise = 'value < 19'")
+        .config("devices = { key = 'serial', columns = { site = '<b>north' } }")
         .config(&format!("delivery.webhook.url = {:?}", webhook.url()))
         .start();
     let now_s = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs();
@@ -80,6 +82,12 @@ fn the_page_shows_and_does_what_operators_need() {
     };
     cluster.broker.produce(&cluster.topic, &(0..60).map(reading).collect::<Vec<_>>());
 
+    let pump = |number: u8| {
+        let body =
+            format!(r#"{{"device":"pump {number}","ts":{},"value":18.499999999999993}}"#, now_s + u64::from(number));
+        Rec::new((number % 3).into(), format!("pump {number}"), body)
+    };
+    cluster.broker.produce(&cluster.topic, &(0..60).map(pump).collect::<Vec<_>>());
     let pages: Vec<_> = cluster.nodes.iter().map(|node| format!("http://{}", node.http)).collect();
     node.arg("page.js")
         .env("PAGES", pages.join(","))

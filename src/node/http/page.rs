@@ -12,7 +12,7 @@ use super::error::HttpError;
 const HTML: &str = include_str!("page/assets/index.html");
 
 /// The files served under `/assets/`.
-const ASSETS: [(&str, &str); 20] = [
+const ASSETS: [(&str, &str); 22] = [
     ("actions.js", include_str!("page/assets/actions.js")),
     ("alarms.js", include_str!("page/assets/alarms.js")),
     ("alarm-events.js", include_str!("page/assets/alarm-events.js")),
@@ -20,6 +20,8 @@ const ASSETS: [(&str, &str); 20] = [
     ("banner.js", include_str!("page/assets/banner.js")),
     ("change.js", include_str!("page/assets/change.js")),
     ("device.js", include_str!("page/assets/device.js")),
+    ("device-chart.js", include_str!("page/assets/device-chart.js")),
+    ("device-row.js", include_str!("page/assets/device-row.js")),
     ("dom.js", include_str!("page/assets/dom.js")),
     ("feed.js", include_str!("page/assets/feed.js")),
     ("history.js", include_str!("page/assets/history.js")),

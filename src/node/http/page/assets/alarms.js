@@ -1,81 +1,155 @@
 // The open alarms of the cluster.
 
 import { FRESH_MS, Problem, query } from "./api.js";
-import { sign } from "./banner.js";
+import { inputDelay, sign } from "./banner.js";
 import { h, row, table } from "./dom.js";
-import { pageAt } from "./feed.js";
-import { clock, listed, shown, span, whole } from "./text.js";
+import { place, placeWith, view } from "./place.js";
+import { clock, listed, shown, span, value, whole } from "./text.js";
 
-const HEADS = ["Alarm", "Device", "Metric", "Raised", "Value"];
-const SHOWN_MAX = 50;
-/** The route does not sort by time, so the newest are chosen among these. */
-const FETCHED_MAX = 1000;
+/**
+ * @typedef {import("hotspare-api").StatusDoc} Status
+ * @typedef {import("hotspare-api").AlarmsDoc} Alarms
+ * @typedef {import("./dom.js").Drawn} Drawn
+ */
 
-/** @type {{ answer: import("hotspare-api").AlarmsDoc | null, problem: string }} */
-const seen = { answer: null, problem: "" };
+const HEADS = ["Device", "Value", "Raised", "Labels"];
+/** How many alarms are listed of each rule, and of a chosen one. */
+const NEWEST = 25;
+const NEWEST_OF_ONE = 200;
+
+/** @type {{ path: string, answer: Alarms | null, problem: string }} */
+const seen = { path: "", answer: null, problem: "" };
+
+/** The filters, as `NAME=VALUE`. */
+const labels = () => place("labels").split("\n").filter(Boolean);
+
+/** @param {string} label */
+export const placeWithLabel = (label) => placeWith({ labels: [...new Set([...labels(), label])].join("\n") });
+
+/** The overview needs only the counts. */
+function path() {
+  if (view() !== "alarms") return "/v1/alarms?newest=0";
+  const rule = place("alarm");
+  const parameters = new URLSearchParams(labels().map((label) => ["label", label]));
+  if (rule) parameters.set("alarm", rule);
+  parameters.set("newest", String(rule ? NEWEST_OF_ONE : NEWEST));
+  return `/v1/alarms?${parameters}`;
+}
 
 export async function fetchAlarms() {
+  const asked = path();
   try {
-    Object.assign(seen, { answer: await query(`/v1/alarms?limit=${FETCHED_MAX}`), problem: "" });
+    const answer = await query(asked);
+    if (asked === path()) Object.assign(seen, { path: asked, answer, problem: "" });
   } catch (error) {
     // The banner reports a node that does not respond.
     if (error instanceof Problem) Object.assign(seen, { answer: null, problem: error.message });
   }
 }
 
-/**
- * Whether the cluster has alarm rules, or no working partition can tell.
- * @param {import("hotspare-api").StatusDoc} status
- */
-export function mayHaveAlarms({ open_alarms: open, outdated_partitions: outdated, partitions }) {
-  return open !== null || outdated.length === partitions.length;
-}
-
-/** @param {...(string | import("./dom.js").Drawn)} text */
-const warning = (...text) => h("p", { class: "problem" }, sign("degraded"), h("span", null, ...text));
+/** @param {string} text */
+const warning = (text) => h("p", { class: "problem" }, sign("degraded"), h("span", null, text));
+/** @param {string} text */
+const quiet = (text) => h("p", { class: "quiet" }, text);
 
 /**
- * @param {import("hotspare-api").StatusDoc} status
- * @returns {import("./dom.js").Drawn[]}
+ * Says first why the alarms may not show the present.
+ * @param {Status} status
+ * @param {(counts: [string, number][], answer: Alarms) => Drawn[]} content gets the rules with the fewest alarms first
  */
-export function alarms(status) {
-  const { answer, problem } = seen;
+function withDoubts(status, content) {
+  const answer = seen.path === path() ? seen.answer : null;
   const outdated = status.outdated_partitions;
-  const warnings =
-    outdated.length > 0
-      ? [warning(`This may be out of date: partition ${listed(outdated)} is not known to process its input.`)]
-      : [];
+  if (status.open_alarms === null && outdated.length < status.partitions.length)
+    return [quiet("The cluster has no alarm rule.")];
+  const doubts = [];
+  if (outdated.length > 0)
+    doubts.push(`This may be out of date: partition ${listed(outdated)} is not known to process its input.`);
+  if (inputDelay(status)) doubts.push(`The alarms are ${inputDelay(status)} behind the input.`);
   for (const { code, text } of status.findings) {
-    if (code === "input_silent") warnings.push(warning(`Silent input: ${shown(text)}.`));
+    if (code === "input_silent") doubts.push(`Silent input: ${shown(text)}.`);
   }
   if (!status.open_alarms) {
     const isKnown = status.open_alarms === 0 && outdated.length === 0;
-    const text = isKnown ? "No alarm is open." : "It is not known whether an alarm is open.";
-    return [...warnings, h("p", { class: "quiet" }, text)];
+    return [...doubts.map(warning), quiet(isKnown ? "No alarm is open." : "It is not known whether an alarm is open.")];
   }
-  const total = h("p", null, `${whole(status.open_alarms)} open. `, h("code", null, "hotspare alarms"), " lists all.");
-  if (!answer) return [...warnings, total, h("p", { class: "quiet" }, shown(problem) || "Loading…")];
-  const newest = answer.alarms.toSorted((a, b) => b.raised_ms - a.raised_ms).slice(0, SHOWN_MAX);
-  const rows = newest.map((alarm) =>
-    row(alarm.id, HEADS, [
-      [shown(alarm.alarm), h("small", null, shown(alarm.summary ?? ""))],
-      shown(alarm.device),
-      shown(alarm.metric ?? "all"),
-      clock(new Date(alarm.raised_ms).toISOString()),
-      alarm.reason === "silence" ? `last heard ${clock(alarm.since_ms)}` : String(alarm.value ?? ""),
-    ]),
-  );
-  const links = answer.elsewhere.flatMap((address) => {
-    const [href, node] = [pageAt(address), status.nodes.find((node) => node.http_address === address)];
-    return href ? [" ", h("a", { href }, shown(node?.slot ?? address))] : [];
-  });
-  if (!answer.complete) {
-    const where = links.length > 0 ? " See also" : "";
-    warnings.push(warning(`This list is incomplete: it lacks partition ${listed(answer.missing)}.${where}`, ...links));
-  }
+  const total = `${whole(status.open_alarms)} open`;
+  if (!answer) return [...doubts.map(warning), quiet(`${total}. ${shown(seen.problem) || "Loading…"}`)];
+  if (!answer.complete)
+    doubts.push(
+      `This is incomplete: it lacks partition ${listed(answer.missing)}. The cluster has ${total}; try hotspare alarms.`,
+    );
   const ageMs = answer.age_ms ?? 0;
-  if (ageMs > FRESH_MS) warnings.push(warning(`This is the last known state, up to ${span(ageMs)} old.`));
-  return [...warnings, total, ...(rows.length > 0 ? [table("Open alarms", HEADS, rows)] : [])];
+  if (ageMs > FRESH_MS) doubts.push(`This is the last known state, up to ${span(ageMs)} old.`);
+  const counts = Object.entries(answer.counts ?? {}).filter(([, count]) => count > 0);
+  counts.sort(([, one], [, other]) => one - other);
+  return [...doubts.map(warning), ...content(counts, answer)];
+}
+
+/** @param {Status} status */
+export function alarmCounts(status) {
+  const link = (/** @type {[string, number]} */ [alarm, count]) =>
+    h(
+      "a",
+      { key: alarm, href: placeWith({ view: "alarms", alarm, labels: "" }) },
+      h("b", null, whole(count)),
+      " ",
+      shown(alarm),
+    );
+  return withDoubts(status, (counts) => [h("p", { class: "chips" }, counts.map(link))]);
+}
+
+/** @param {Status} status */
+export function alarms(status) {
+  const remove = (/** @type {string} */ text, /** @type {string} */ href) =>
+    h("a", { href }, h("span", { class: "unseen" }, "Remove the filter "), `${shown(text)} ×`);
+  const filters = labels().map((label, index, all) =>
+    remove(label, placeWith({ labels: all.toSpliced(index, 1).join("\n") })),
+  );
+  if (place("alarm")) filters.unshift(remove(place("alarm"), placeWith({ alarm: "" })));
+  const rules = withDoubts(status, (counts, answer) =>
+    counts.length > 0
+      ? counts.map(([rule, count]) => alarmsOfRule(rule, count, answer))
+      : [quiet("No open alarm matches.")],
+  );
+  return [h("p", { class: "chips" }, filters), ...rules];
+}
+
+/**
+ * @param {string} rule
+ * @param {number} count
+ * @param {Alarms} answer
+ */
+function alarmsOfRule(rule, count, answer) {
+  const newest = answer.alarms.filter((alarm) => alarm.alarm === rule);
+  const more = place("alarm")
+    ? [h("code", null, "hotspare alarms"), " lists all."]
+    : [h("a", { href: placeWith({ alarm: rule }) }, "Show more")];
+  return h(
+    "section",
+    { key: rule },
+    h("h3", null, `${shown(rule)}: ${whole(count)} open`),
+    h(
+      "p",
+      { class: "quiet" },
+      shown(newest[0]?.summary),
+      count > newest.length && [` These are the newest ${newest.length}. `, ...more],
+    ),
+    table(`Open alarms of ${shown(rule)}`, HEADS, newest.map(alarmRow)),
+  );
+}
+
+/** @param {import("hotspare-api").AlarmDoc} alarm */
+function alarmRow(alarm) {
+  const own = Object.entries(alarm.labels).flatMap(([name, text]) => (text === null ? [] : [`${name}=${text}`]));
+  const links = own.map((label) => h("a", { href: placeWithLabel(label) }, shown(label)));
+  const state = alarm.reason === "silence" ? `last heard ${clock(alarm.since_ms)}` : value(alarm.value);
+  return row(alarm.id, HEADS, [
+    h("a", { href: placeWith({ view: "devices", device: alarm.device, metric: "" }) }, shown(alarm.device)),
+    `${shown(alarm.metric)} ${state}`,
+    clock(alarm.raised_ms),
+    h("span", { class: "chips" }, links),
+  ]);
 }
 
 /** @param {import("hotspare-api").DeliveryReport} report */

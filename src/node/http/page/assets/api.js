@@ -103,7 +103,7 @@ export async function events(after, silenceMs, take) {
       Accept: "text/event-stream",
       "Last-Event-ID": String(after),
     };
-    const answer = await ask("/v1/events", { headers, signal: silence.signal });
+    const answer = await ask("/v1/events?gzip", { headers, signal: silence.signal });
     const reader = answer.body?.pipeThrough(new TextDecoderStream()).getReader();
     let rest = "";
     for (let part = await reader?.read(); part && !part.done; part = await reader?.read()) {

@@ -81,12 +81,22 @@ export function verdict(state) {
   const killed = status.predicted_ms?.killed;
   const source = status.predicted_ms?.measured_failovers ? "" : " (built-in times)";
   const predicted = typeof killed === "number" ? `Predicted failover ${(killed / 1000).toFixed(2)} s${source}.` : "";
+  const delay = inputDelay(status) && `, but ${inputDelay(status)} behind the input`;
   return {
     look: status.health,
     word: WORDS[status.health],
-    text: worst === undefined ? `${counted(status.partitions.length, "partition")}, all active` : sentence(worst),
+    text:
+      worst === undefined ? `${counted(status.partitions.length, "partition")}, all active${delay}` : sentence(worst),
     more: status.has_quorum ? survives + predicted : withoutQuorum(status),
   };
+}
+
+/**
+ * How late the results are; empty without a backlog.
+ * @param {Status} status
+ */
+export function inputDelay({ input_lag: lag }) {
+  return lag?.behind_ms ? span(lag.behind_ms) : "";
 }
 
 /** @param {Status} status */
@@ -225,7 +235,7 @@ export function tiles(state) {
       "Input waiting",
       whole(isLagKnown ? waiting?.input_lag_records : null),
       waiting?.input_lag_records ? `records of partition ${waiting.partition}, the most` : "records",
-      status.outdated_partitions.length > 0,
+      status.outdated_partitions.length > 0 || inputDelay(status) !== "",
     ),
   ];
 }

@@ -1,12 +1,13 @@
-// "The hour so far" of a device: its open windows.
+// The open and the last closed windows of a device.
 
 import { Problem, Refused, get, query } from "./api.js";
 import { sign } from "./banner.js";
+import { chart, consumptionChart } from "./device-chart.js";
 import { byId, draw, h, row, table } from "./dom.js";
 import { pageAt } from "./feed.js";
 import { placeWith } from "./place.js";
 import { keepStill } from "./pointer.js";
-import { clock, counted, listed, shown, span, whole } from "./text.js";
+import { clock, counted, listed, shown, span, value, whole } from "./text.js";
 
 /**
  * @typedef {import("hotspare-api").WindowDoc} Window
@@ -14,7 +15,6 @@ import { clock, counted, listed, shown, span, whole } from "./text.js";
  * @typedef {import("./dom.js").Drawn} Drawn
  */
 
-const [WIDTH, HEIGHT, EDGE] = [1000, 100, 8];
 const HEADS = ["Window", "Readings", "Mean", "Least", "Most", "Last"];
 /** So many last readings of a series are drawn, as they were seen here. */
 const POINTS = 600;
@@ -23,7 +23,7 @@ const CLOSED = 24;
 
 /**
  * `edge` tells which windows were open when the closed ones were asked for.
- * @type {{ device: string, metric: string, answer: Windows | null, answeredAt: number, closed: Window[], edge: string, problem: string,
+ * @type {{ device: string, metric: string, answer: Windows | null, answeredAt: number, closed: Window[], isCut: boolean, edge: string | null, problem: string,
  *   points: Map<string, Map<number, number>> }}
  */
 const seen = {
@@ -32,7 +32,8 @@ const seen = {
   answer: null,
   answeredAt: 0,
   closed: [],
-  edge: "",
+  isCut: false,
+  edge: null,
   problem: "",
   points: new Map(),
 };
@@ -49,7 +50,7 @@ export async function lookUp(device, metric) {
       metric,
       answer: null,
       closed: [],
-      edge: "",
+      edge: null,
       problem: "",
       points: new Map(),
     });
@@ -65,7 +66,11 @@ export async function lookUp(device, metric) {
     /** @type {Windows} */
     const more = await query(`/v1/windows?${asked}&closed=${CLOSED}`);
     if (device !== seen.device || metric !== seen.metric) return;
-    Object.assign(seen, { edge: String(edge), closed: more.partitions.flatMap((partition) => partition.closed ?? []) });
+    Object.assign(seen, {
+      edge: String(edge),
+      isCut: !more.complete || more.partitions.some((partition) => partition.closed_is_cut),
+      closed: more.partitions.flatMap((partition) => partition.closed ?? []),
+    });
   } catch (error) {
     if (error instanceof Refused) throw error;
     // That the node does not answer at all, the banner tells.
@@ -117,8 +122,8 @@ export function device(status) {
   if (problem) return [h("p", { role: "alert" }, shown(problem))];
   if (!answer) return [h("p", { class: "quiet" }, "Asking…")];
   const found = windows(answer);
-  if (found.length === 0) return [h("p", null, notFound(answer, status))];
-  const metrics = [...new Set(found.map((window) => window.metric))];
+  if (found.length + seen.closed.length === 0) return [h("p", null, notFound(answer, status))];
+  const metrics = [...new Set([...found, ...seen.closed].map((window) => window.metric))];
   const figures = metrics.map((metric) => {
     const list = found.filter((window) => window.metric === metric);
     return series(metric, list, answer, status ? Date.parse(status.at) : Date.now());
@@ -142,7 +147,9 @@ function notFound({ complete, missing, elsewhere }, status) {
   });
   const name = shown(seen.device) + (seen.metric && ` and ${shown(seen.metric)}`);
   if (complete)
-    return [`There is no open window of ${name}. Is the name right? Closed windows are in the output topic.`];
+    return [
+      `There is no open window of ${name}. ${seen.isCut ? "The search for closed ones was cut." : "Is the name right?"} hotspare outputs reads the whole topic.`,
+    ];
   return [
     `This is incomplete: partition ${listed(missing)} did not respond. The others have no open window of ${name}.`,
     links.length > 0 && " See also",
@@ -158,7 +165,10 @@ function notFound({ complete, missing, elsewhere }, status) {
  */
 function series(metric, list, answer, nowMs) {
   const of = answer.partitions.find((partition) => partition.windows.includes(/** @type {Window} */ (list[0])))?.as_of;
-  const isMeter = list.some((window) => window.increase !== undefined);
+  const drawn = ofShortest([...seen.closed.filter((window) => window.metric === metric), ...list]);
+  const closed = drawn.filter((window) => window.final).length;
+  const cut = `This chart is cut: the search has found ${closed} of the last ${CLOSED} closed windows. hotspare outputs reads all.`;
+  const isMeter = drawn.some((window) => window.increase !== undefined);
   const heads = isMeter ? HEADS.with(2, "Increase") : HEADS;
   const rows = list.map((window) => {
     const left = window.window_end_ms - Math.max(nowMs, window.last_ms);
@@ -180,6 +190,7 @@ function series(metric, list, answer, nowMs) {
       "figcaption",
       null,
       h("b", null, shown(metric)),
+      `: ${isMeter ? "consumption in " : ""}${counted(drawn.length, "window")}`,
       of &&
         h(
           "small",
@@ -187,69 +198,18 @@ function series(metric, list, answer, nowMs) {
           ` partition ${list[0]?.topic ? `${shown(list[0].topic)}-` : ""}${list[0]?.partition}, from the ${shown(of.role)} on ${shown(of.slot)}, ${span(of.age_ms + performance.now() - seen.answeredAt)} old`,
         ),
     ),
-    chart(metric, [...closedBefore(list), ...list]),
-    table(`Open windows of ${shown(metric)}`, heads, rows),
+    seen.isCut && closed < CLOSED && h("p", { class: "problem" }, sign("degraded"), cut),
+    isMeter ? consumptionChart(metric, drawn) : chart(metric, drawn, [...(seen.points.get(metric) ?? [])]),
+    rows.length > 0 ? table(`Open windows of ${shown(metric)}`, heads, rows) : h("p", null, "There is no open window."),
   );
 }
 
 /**
- * The closed windows of the same series, of the shortest definition: longer ones would hide them.
- * @param {Window[]} open
+ * The windows of the shortest definition, because longer ones would hide them.
+ * @param {Window[]} all
  */
-function closedBefore(open) {
+function ofShortest(all) {
   const length = (/** @type {Window} */ window) => window.window_end_ms - window.window_start_ms;
-  const shortest = open.reduce((one, other) => (length(other) < length(one) ? other : one));
-  return seen.closed.filter((window) => window.metric === shortest.metric && window.window === shortest.window);
-}
-
-/** @param {number | null} number */
-const value = (number) => (number === null ? "–" : String(Number(number.toPrecision(6))));
-
-/**
- * Each window as a box from its least to its most, as far as it has come, its mean as a line, and the last readings as they
- * came in.
- * @param {string} metric
- * @param {Window[]} list
- */
-function chart(metric, list) {
-  const points = [...(seen.points.get(metric) ?? [])];
-  const numbers = [...list.flatMap((window) => [window.min, window.max]), ...points.map(([, last]) => last)].filter(
-    (number) => number !== null,
-  );
-  if (numbers.length === 0) return h("p", { class: "quiet" }, "There is nothing to draw.");
-  const from = Math.min(...list.map((window) => window.window_start_ms));
-  const to = Math.max(...list.map((window) => window.window_end_ms));
-  const [low, high] = [Math.min(...numbers), Math.max(...numbers)];
-  const x = (/** @type {number} */ ms) => (((ms - from) / (to - from)) * WIDTH).toFixed(1);
-  const y = (/** @type {number} */ number) =>
-    (high === low ? HEIGHT / 2 : HEIGHT - EDGE - ((number - low) / (high - low)) * (HEIGHT - 2 * EDGE)).toFixed(1);
-  const boxes = list.flatMap((window) => {
-    const [left, right] = [x(window.window_start_ms), x(window.window_end_ms)];
-    const now = window.final ? right : x(window.last_ms);
-    const [top, bottom] = [Number(y(window.max ?? high)) - 1, Number(y(window.min ?? low)) + 1];
-    const mean = window.mean === null || window.increase !== undefined ? null : y(window.mean);
-    return [
-      h("path", { class: "rest", d: `M${left} ${top}H${right}V${bottom}H${left}z` }),
-      h("path", { class: "range", d: `M${left} ${top}H${now}V${bottom}H${left}z` }),
-      mean !== null && h("path", { class: "mean", d: `M${left} ${mean}H${now}` }),
-    ];
-  });
-  const inside = points.filter(([ms]) => ms >= from && ms <= to).sort(([a], [b]) => a - b);
-  const way = inside.map(([ms, last]) => `${x(ms)} ${y(last)}`).join("L");
-  const latest = inside.at(-1);
-  const label = `${counted(list.length, "window")} of ${shown(metric)}, from ${value(low)} to ${value(high)}`;
-  return h(
-    "div",
-    { class: "chart" },
-    h("div", { class: "scale" }, h("span", null, value(high)), high > low && h("span", null, value(low))),
-    h(
-      "svg",
-      { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": label },
-      boxes,
-      way && h("path", { class: "way", d: `M${way}` }),
-      latest && h("path", { class: "last", d: `M${x(latest[0])} ${y(latest[1])}h0` }),
-    ),
-    h("span", { class: "from" }, clock(from)),
-    h("span", { class: "to" }, clock(to)),
-  );
+  const shortest = all.reduce((one, other) => (length(other) < length(one) ? other : one));
+  return all.filter((window) => window.window === shortest.window);
 }

@@ -62,7 +62,7 @@ function life(node) {
 
 /** @param {Node} node */
 function mayStop(node) {
-  if (node.state !== "live") return h("span", { class: "quiet" }, "it does not run");
+  if (node.state !== "live") return h("span", { class: "quiet" }, "–");
   if (node.stop_objections === null) return "?";
   if (node.stop_objections.length === 0) return h("b", { class: "yes" }, "Yes");
   const [first, ...others] = node.stop_objections;
@@ -74,9 +74,12 @@ const VIEWS = ["Node", "Raft leader it knows", "Partitions it is active of", "Ag
 
 /**
  * What each node believes, beside what was decided.
+ * It is folded away while they agree.
  * @param {Status} status
+ * @param {import("./dom.js").Drawn} more
  */
-export function views({ self, leader, nodes, partitions }) {
+export function views({ self, leader, nodes, partitions }, more) {
+  let open = false;
   const name = (/** @type {number | null | undefined} */ id) =>
     shown(nodes.find((node) => node.node_id === id)?.slot ?? "none");
   const asked = nodes.find((node) => node.node_id === self.node_id);
@@ -92,11 +95,13 @@ export function views({ self, leader, nodes, partitions }) {
       foreign.length > 0 && `${listed(foreign)} was given to another node`,
       !settings && `it has other settings than ${shown(self.slot)}`,
     ].filter((text) => text !== false);
+    open ||= differs.length > 0;
     const verdict =
       differs.length === 0 ? [sign("ok"), "yes"] : [sign("degraded"), "no", h("small", null, differs.join("; "))];
     return row(node.node_id, VIEWS, [name(node.node_id), name(node.leader), listed(claims) || "none", verdict]);
   });
-  return [table("What each node believes", VIEWS, rows)];
+  const summary = h("summary", null, open ? "The nodes disagree" : "All live nodes agree");
+  return [h("details", { open }, summary, table("What each node believes", VIEWS, rows), more)];
 }
 
 /**

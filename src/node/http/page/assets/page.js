@@ -2,24 +2,25 @@
 
 import { act, isActing } from "./actions.js";
 import { deviceEvents, fetchEvents } from "./alarm-events.js";
-import { alarms, delivery, fetchAlarms, mayHaveAlarms } from "./alarms.js";
+import { alarmCounts, alarms, delivery, fetchAlarms, placeWithLabel } from "./alarms.js";
 import { Refused, hasToken, setToken } from "./api.js";
 import { banner, origin, others, spoken, tiles, verdict } from "./banner.js";
 import { lastChange } from "./change.js";
 import { device, lookUp, suggestDevices } from "./device.js";
+import { deviceRow, fetchRow } from "./device-row.js";
 import { byId, draw, h } from "./dom.js";
 import { askAgain, follow, moveOn, nothingKnown, silentFor } from "./feed.js";
 import { history, save } from "./history.js";
 import { nodes, views } from "./nodes.js";
 import { drills } from "./outages.js";
 import { partitions } from "./partitions.js";
-import { place, setPlace } from "./place.js";
+import { VIEWS, place, placeWith, setPlace, view } from "./place.js";
 import { keepStill } from "./pointer.js";
 import { readings } from "./readings.js";
 import { clock, shown, took } from "./text.js";
 
-/** How often a device is looked at. */
-const DEVICE_MS = 2000;
+/** How often a view asks for its data. */
+const REFRESH_MS = 2000;
 
 const state = nothingKnown();
 /** The change whose phases are shown, until the next one; null: the newest. */
@@ -27,7 +28,7 @@ let [chosen, newest] = /** @type {[number | null, number]} */ ([null, 0]);
 let [isDue, drawingMs, saidDigest] = [false, 0, ""];
 /** Of a reader who was led here from another node's page. */
 const before = { node: place("from"), scrolled: Number(place("at")) };
-setPlace({ from: "", at: "" });
+setPlace({ from: "", at: "", view: view() === "overview" ? place("view") : view() });
 
 /** @param {string} id */
 const input = (id) => /** @type {HTMLInputElement} */ (byId(id));
@@ -60,15 +61,24 @@ function show() {
   byId("all").hidden = status === null || state.refused !== null;
   if (!status || state.refused !== null) return;
   byId("cluster").textContent = shown(status.cluster);
+  const link = (/** @type {[string, string]} */ [name, title]) =>
+    h(
+      "a",
+      { href: placeWith({ view: name, alarm: "", labels: "" }), "aria-current": name === view() && "page" },
+      title,
+    );
+  draw(byId("nav"), Object.entries(VIEWS).map(link));
+  for (const part of document.querySelectorAll("[data-views]"))
+    part.toggleAttribute("hidden", !part.matches(`[data-views~="${view()}"]`));
   draw(byId("origin"), origin(state, before.node));
   draw(byId("pause"), pause(status));
   draw(byId("tiles"), tiles(state));
   draw(byId("readings"), readings(status));
-  byId("alarms-box").hidden = !mayHaveAlarms(status);
-  draw(byId("alarms"), alarms(status));
+  draw(byId("counts"), view() === "overview" ? alarmCounts(status) : []);
+  draw(byId("alarms"), view() === "alarms" ? alarms(status) : []);
   draw(byId("delivery"), status.delivery.map(delivery));
   draw(byId("others"), others(status, state.drills?.[0]));
-  byId("others-box").hidden = !byId("others").hasChildNodes();
+  byId("others-box").hidden ||= !byId("others").hasChildNodes();
   const latest = Math.max(0, ...state.changes.keys());
   if (latest > newest) [newest, chosen] = [latest, null];
   draw(byId("change"), lastChange(state, chosen));
@@ -82,11 +92,11 @@ function show() {
   };
   draw(byId("history"), history(state, place("history"), choose, changed));
   draw(byId("drills"), drills(state.drills));
-  draw(byId("views"), views(status));
+  draw(byId("views"), views(status, h("dl", { id: "about" }, about(status))));
+  draw(byId("device-row"), deviceRow(status));
   draw(byId("device"), device(status));
   draw(byId("device-events"), deviceEvents());
   byId("forget").hidden = !place("device") || !status.has_quorum;
-  draw(byId("about"), about(status));
   if (before.scrolled) scrollTo(0, before.scrolled);
   before.scrolled = 0;
 }
@@ -138,42 +148,58 @@ byId("token").onsubmit = (event) => {
   askAgain();
 };
 
-function look() {
-  fetchEvents(state.status?.alarm_rules.length ? place("device") : "").then(changed);
-  return lookUp(place("device"), place("metric")).then(changed);
-}
-byId("forget").onclick = () => state.status && act(state.status, "forget-device", place("device"));
-input("device-name").value = place("device");
-input("metric-name").value = place("metric");
-byId("device-form").onsubmit = (event) => {
-  event.preventDefault();
-  setPlace({
-    device: input("device-name").value,
-    metric: input("metric-name").value,
-  });
-  look();
-  changed();
-};
-
 let hasSuggestions = false;
 async function suggest() {
-  if (!state.status || state.refused !== null || silentFor(state)) return;
-  hasSuggestions = await suggestDevices((name) => {
-    input("device-name").value = name;
-    /** @type {HTMLFormElement} */ (byId("device-form")).requestSubmit();
-  });
+  hasSuggestions = await suggestDevices((device) => location.assign(placeWith({ device })));
 }
-input("device-name").onfocus = suggest;
-setInterval(() => hasSuggestions || suggest(), DEVICE_MS);
 
+/** Fetches what the view shows beyond the status. */
+async function refresh() {
+  const { status } = state;
+  if (!status || state.refused !== null || silentFor(state)) return;
+  if (view() === "devices") {
+    const name = place("device");
+    if (!hasSuggestions) suggest();
+    fetchEvents(status.alarm_rules.length > 0 ? name : "").then(changed);
+    fetchRow(status.devices ? name : "").then(changed);
+    await lookUp(name, place("metric")).catch((error) => error instanceof Refused || console.error(error));
+  } else if (view() !== "history" && status.open_alarms) await fetchAlarms();
+  changed();
+}
+
+function followAddress() {
+  input("device-name").value = place("device");
+  input("metric-name").value = place("metric");
+  refresh();
+  changed();
+}
+
+byId("forget").onclick = () => state.status && act(state.status, "forget-device", place("device"));
+byId("device-form").onsubmit = (event) => {
+  event.preventDefault();
+  location.assign(placeWith({ device: input("device-name").value, metric: input("metric-name").value }));
+};
+byId("labels-form").onsubmit = (event) => {
+  event.preventDefault();
+  location.assign(placeWithLabel(input("label-filter").value.trim()));
+  input("label-filter").value = "";
+};
+input("device-name").onfocus = suggest;
+addEventListener("hashchange", () => {
+  scrollTo(0, 0);
+  followAddress();
+});
+
+followAddress();
 follow(state, changed);
 moveOn(state, () => !isActing());
 setInterval(changed, 1000);
 // A change that goes on grows before the reader's eyes.
 setInterval(() => state.begun.size > 0 && changed(), 100);
-setInterval(
-  () => !silentFor(state) && look().catch((error) => error instanceof Refused || console.error(error)),
-  DEVICE_MS,
-);
-setInterval(() => state.status?.open_alarms && !silentFor(state) && fetchAlarms().then(changed), DEVICE_MS);
-if (place("device")) look();
+
+/** A slow query delays the next one. */
+async function keepRefreshing() {
+  await refresh();
+  setTimeout(keepRefreshing, state.status ? REFRESH_MS : 100);
+}
+keepRefreshing();

@@ -1,7 +1,17 @@
-// Where the reader is: filters, the device, and how far down, kept in the part of the address after #, so that a reload or another node's
+// Where the reader is: the view, filters, the device, and how far down, kept in the part of the address after #, so that a reload or another node's
 // page shows the same.
 
-const names = /** @type {const} */ (["partitions", "history", "device", "metric", "from", "at"]);
+const names = /** @type {const} */ ([
+  "view",
+  "alarm",
+  "labels",
+  "partitions",
+  "history",
+  "device",
+  "metric",
+  "from",
+  "at",
+]);
 
 /** @typedef {(typeof names)[number]} Name */
 
@@ -28,4 +38,13 @@ export function placeWith(changes) {
 /** @param {Partial<Record<Name, string>>} changes */
 export function setPlace(changes) {
   history.replaceState(null, "", location.pathname + placeWith(changes));
+}
+
+export const VIEWS = { overview: "Overview", alarms: "Alarms", devices: "Devices", history: "History" };
+
+/** The links in alerts name only a device. */
+export function view() {
+  if (Object.hasOwn(VIEWS, place("view"))) return place("view");
+  if (place("device")) return "devices";
+  return place("history") ? "history" : "overview";
 }

@@ -107,3 +107,12 @@ export function quantile(samples, share) {
   const sorted = [...samples].sort((a, b) => a - b);
   return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))];
 }
+
+/**
+ * A measured value with seven significant digits, or with all digits before the point.
+ * @param {number | null | undefined} number
+ */
+export function value(number) {
+  if (number === null || number === undefined) return "–";
+  return String(Number(Math.abs(number) >= 1e5 ? number.toFixed(2) : number.toPrecision(7)));
+}
