@@ -39,7 +39,7 @@ pub(crate) struct DemoArgs {
     /// Number of kills.
     #[arg(long, value_name = "N", default_value_t = 6)]
     pub kills: u32,
-    /// Shell command that restarts the broker and exits when the broker is back. `deploy/demo` supplies one for its own broker.
+    /// Shell command that restarts the broker and exits when the broker is back.
     #[arg(long, value_name = "COMMAND")]
     pub broker_restart_command: Option<String>,
     /// Number of broker restarts after the kills. Default: 1 with --broker-restart-command, otherwise 0.
@@ -92,7 +92,7 @@ impl DemoArgs {
             return refused("--rate must be 1 or more");
         }
         if self.broker_restart_command.is_none() && self.broker_restarts.is_some_and(|count| count > 0) {
-            return refused("--broker-restarts needs --broker-restart-command: add it, or run deploy/demo");
+            return refused("--broker-restarts needs --broker-restart-command: add it");
         }
         Ok(Options {
             kafka: self.kafka_section()?,

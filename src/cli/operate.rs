@@ -167,7 +167,7 @@ fn watch(
             Ok((operation, reply)) if !operation.is_running() => {
                 print_reply(&reply, args.client.format, out, render)?;
                 if let OperationKind::ForgetDevice { device } = &operation.kind
-                    && operation.steps.iter().all(|step| step.detail == Some(UnknownDevice(device).to_string()))
+                    && operation.steps.iter().all(|step| lacks_device(&operation, step))
                 {
                     writeln!(
                         err,
@@ -177,6 +177,8 @@ fn watch(
                 }
                 return Ok(if operation.state == OperationState::Done { Exit::Done } else { Exit::Error });
             }
+            // All partitions take part, although only one has the device.
+            Ok((Operation { kind: OperationKind::ForgetDevice { .. }, .. }, _)) if begin.elapsed() < LONG_POLL => {}
             Ok((operation, _)) => {
                 let now = progress(&operation);
                 if printed.as_ref() != Some(&now) {
@@ -201,10 +203,20 @@ fn progress(operation: &Operation) -> String {
     format!("{id}  {}{steps}{detail}", kind.name())
 }
 
+/// Whether a step of `forget-device` had nothing to do.
+fn lacks_device(operation: &Operation, step: &Step) -> bool {
+    let OperationKind::ForgetDevice { device } = &operation.kind else { return false };
+    step.detail == Some(UnknownDevice(device).to_string())
+}
+
 fn render(operation: &Operation) -> String {
+    let steps: Vec<_> = operation.steps.iter().filter(|step| !lacks_device(operation, step)).collect();
+    if steps.is_empty() && !operation.steps.is_empty() {
+        return format!("{}  nothing was forgotten\n", operation.id);
+    }
     let mut text = String::new();
     let name = |node: &Option<hotspare_cluster::NodeRef>| node.as_ref().map_or("?", |node| &node.slot.0).to_owned();
-    for Step { partition, from, to, epoch_before, epoch, state, phases_ms, pause_ms, detail } in &operation.steps {
+    for Step { partition, from, to, epoch_before, epoch, state, phases_ms, pause_ms, detail } in steps {
         if operation.kind.runs_on_actives() {
             let (what, detail) = (if *state == StepState::Done { "" } else { "not done: " }, detail.as_deref());
             writeln!(text, "{}  partition {partition}  {what}{}", operation.id, detail.unwrap_or("?")).ok();

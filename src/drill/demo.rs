@@ -38,10 +38,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
 pub enum DemoError {
     #[error("interrupted; there is no verdict")]
     Interrupted,
-    #[error(
-        "no Kafka broker responds at {servers} ({reason}).\nStart one with: deploy/kafka/kafka start\nor run everything with: \
-         deploy/demo"
-    )]
+    #[error("no Kafka broker responds at {servers} ({reason}). Repair: start one, or name yours with --kafka")]
     Unreachable { servers: String, reason: String },
     #[error("cannot create the input topic: {0}")]
     Kafka(LogError),

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use hotspare_config::KafkaSection;
 
+/// Names the script that has started the demo and its broker.
+const SCRIPT_VARIABLE: &str = "DEMO_SCRIPT";
+
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     pub kafka: KafkaSection,
@@ -57,18 +60,20 @@ impl Options {
     /// The command that repeats this demo.
     pub(super) fn command(&self) -> String {
         let Self { nodes, partitions, standbys, kills, rate, seed, broker_restarts, .. } = self;
+        let plan = format!(
+            "--nodes {nodes} --partitions {partitions} --standbys {standbys} --kills {kills} --kill-every {}s --rate {rate} --seed {seed}",
+            self.kill_every.as_secs()
+        );
+        let Ok(script) = std::env::var(SCRIPT_VARIABLE) else {
+            return format!("hotspare demo --kafka {} {plan}", self.kafka.servers());
+        };
         let optional = [
             (*broker_restarts != 1).then(|| format!(" --broker-restarts {broker_restarts}")),
             self.kafka_property("security.protocol").map(|protocol| format!(" --security {protocol}")),
             self.kafka_property("sasl.mechanism").map(|mechanism| format!(" --mechanism {mechanism}")),
             self.kafka_property("ssl.certificate.location").map(|_| " --client-certificates".to_owned()),
         ];
-        format!(
-            "deploy/demo --nodes {nodes} --partitions {partitions} --standbys {standbys} --kills {kills} --kill-every {}s \
-             --rate {rate} --seed {seed}{}",
-            self.kill_every.as_secs(),
-            optional.map(Option::unwrap_or_default).concat()
-        )
+        format!("{script} {plan}{}", optional.map(Option::unwrap_or_default).concat())
     }
 }
 
