@@ -53,6 +53,12 @@ pub(crate) struct RunArgs {
     /// Folder for the report: report.html, report.json and junit.xml.
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
+    /// Keep earlier reports: write into a subfolder of --out that is named after the time.
+    #[arg(long, requires = "out")]
+    pub archive: bool,
+    /// Have each successor send one test event to the receivers of alarms.
+    #[arg(long)]
+    pub send_test: bool,
     /// An earlier report.json to show for comparison.
     #[arg(long, value_name = "FILE")]
     pub baseline: Option<PathBuf>,
@@ -194,6 +200,7 @@ async fn drill(args: &RunArgs, config: Config, out: &mut dyn Write, err: &mut dy
         abort_after: args.abort_after.get().max(Duration::from_secs(1)),
         back_within: args.back_within.get(),
         protected_within: args.protected_within.get(),
+        sends_tests: args.send_test,
         states: folder.path().to_owned(),
         stop: Arc::default(),
     };
@@ -237,7 +244,9 @@ fn write_report(
         Format::Table => report.show(out)?,
     }
     if let Some(folder) = &args.out {
-        fs::create_dir_all(folder)?;
+        let folder =
+            if args.archive { folder.join(report.before.at.to_string().replace(':', "")) } else { folder.clone() };
+        fs::create_dir_all(&folder)?;
         for (name, text) in
             [("report.json", json), ("report.html", report.page(baseline)), ("junit.xml", report.junit())]
         {

@@ -8,12 +8,13 @@ use std::time::Duration;
 use clap::ValueEnum as _;
 use hotspare_api::client::{Client, ClientArgs, Reply};
 use hotspare_api::document::{OngoingOutage, StatusDoc};
-use hotspare_api::responses::HistoryDoc;
+use hotspare_api::responses::{HistoryDoc, OperationList};
 use hotspare_api::{Exit, time};
 use hotspare_cluster::{
     CandidateReason, HistoryEvent, Incident, Operation, OperationKind, Outage, OutageKind, Phases, Standstill,
 };
 use hotspare_drill::html;
+use hotspare_drill::period::{Class, History, Period, Totals, duration};
 use hotspare_types::device_table::TableChange;
 use hotspare_types::printable;
 use hotspare_types::units::age;
@@ -58,15 +59,26 @@ pub(crate) struct HistoryArgs {
     /// Show only what began since then: a duration before now such as 7d, a date (UTC), or a time such as 2026-03-01T14:00:00Z.
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
     pub since: Option<WallTime>,
+    /// Show only what began before then. A date means its start.
+    #[arg(long, value_name = "TIME", value_parser = time::parse)]
+    pub until: Option<WallTime>,
+    /// With --out: the availability to meet, in percent.
+    #[arg(long, value_name = "PERCENT", default_value = "99.9", value_parser = parse_objective, requires = "report")]
+    pub objective: f64,
     /// Number of events to show, newest first [default: 20, or 1000 with --since].
     #[arg(short = 'n', long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub limit: Option<u32>,
-    /// Write the recovery times of the whole history to this HTML file.
+    /// Write a report of the period to this HTML file: availability, outages and drills.
     #[arg(long = "out", alias = "report", value_name = "FILE", conflicts_with_all = ["limit", "verbose"])]
     pub report: Option<PathBuf>,
     /// Also show the evidence, the phases, the candidates that were not chosen, and each changed setting.
     #[arg(short, long)]
     pub verbose: bool,
+}
+
+fn parse_objective(text: &str) -> Result<f64, &'static str> {
+    let percent = text.trim_end_matches('%').parse().ok();
+    percent.filter(|percent| (50.0..=100.0).contains(percent)).ok_or("write a percentage from 50 to 100, such as 99.95")
 }
 
 fn standstill_line(standstill: &Standstill) -> String {
@@ -161,25 +173,56 @@ fn render_page(page: &HistoryDoc, verbose: bool) -> String {
 }
 
 pub(crate) fn run(args: &HistoryArgs, out: &mut dyn Write) -> CommandResult {
+    if let Some((since, until)) = args.since.zip(args.until)
+        && since >= until
+    {
+        return Err(Failure::new(Exit::Usage, format!("--since {since} must be before --until {until}")));
+    }
     if let Some(file) = &args.report {
         return report(args, file, out);
     }
     let limit = args.limit.unwrap_or(if args.since.is_some() { EVENTS_PER_PAGE } else { EVENTS_DEFAULT });
-    let reply = get(args, &path(args, limit))?;
+    let reply = get(args, limit)?;
     print_reply(&reply, args.client.format, out, |page: &HistoryDoc| {
         quorum_warning(page.has_quorum) + &render_page(page, args.verbose)
     })
 }
 
-/// Requests a page, and applies `--since` to each of its lists.
-fn get(args: &HistoryArgs, path: &str) -> Result<Reply, Failure> {
-    let reply = Client::new(&args.client).get(path)?;
-    let Some(since) = args.since else { return Ok(reply) };
+/// Returns the newest entries of each list within the period.
+fn get(args: &HistoryArgs, limit: u32) -> Result<Reply, Failure> {
+    let reply =
+        if args.until.is_some() { get_all(args)? } else { Client::new(&args.client).get(&path(args, limit))? };
+    if args.since.or(args.until).is_none() {
+        return Ok(reply);
+    }
+    let period = args.since.unwrap_or_default()..args.until.unwrap_or(WallTime(i64::MAX));
+    let start_of = |entry: &Value| entry["at"].as_str()?.parse::<WallTime>().ok();
     let mut page: serde_json::Map<String, Value> = reply.document()?;
-    let is_recent =
-        |entry: &Value| entry["at"].as_str().and_then(|at| at.parse().ok()).is_none_or(|at: WallTime| at >= since);
-    page.values_mut().filter_map(Value::as_array_mut).for_each(|list| list.retain(is_recent));
+    for part in page.values_mut() {
+        if let Some(list) = part.as_array_mut() {
+            list.retain(|entry| start_of(entry).is_none_or(|at| period.contains(&at)));
+            list.truncate(limit as usize);
+        } else if start_of(part) >= Some(period.end) {
+            *part = Value::Null;
+        }
+    }
     Ok(Reply { body: Value::Object(page).to_string(), ..reply })
+}
+
+/// Returns the first page, with the events of all pages.
+fn get_all(args: &HistoryArgs) -> Result<Reply, Failure> {
+    let client = Client::new(&args.client);
+    let path = path(args, EVENTS_PER_PAGE);
+    let reply = client.get(&path)?;
+    let mut all: HistoryDoc<Value> = reply.document()?;
+    while let Some(last) = all.events.last() {
+        let older: HistoryDoc<Value> = client.get(&format!("{path}&before={}", last["seq"]))?.document()?;
+        if older.events.is_empty() {
+            break;
+        }
+        all.events.extend(older.events);
+    }
+    Ok(Reply { body: serde_json::json!(all).to_string(), ..reply })
 }
 
 fn path(args: &HistoryArgs, limit: u32) -> String {
@@ -193,25 +236,39 @@ fn path(args: &HistoryArgs, limit: u32) -> String {
     path
 }
 
-/// Reads the whole history, page by page, and writes the report.
 fn report(args: &HistoryArgs, file: &Path, out: &mut dyn Write) -> CommandResult {
     let client = Client::new(&args.client);
-    let (mut events, mut standstills) = (Vec::<HistoryEvent>::new(), Vec::new());
-    loop {
-        let before = events.last().map_or_else(String::new, |last| format!("&before={}", last.seq));
-        let page: HistoryDoc = get(args, &(path(args, EVENTS_PER_PAGE) + &before))?.document()?;
-        standstills.extend(page.standstills);
-        if page.events.is_empty() {
-            break;
-        }
-        events.extend(page.events);
-    }
+    let HistoryDoc { events, standstills, ongoing_outage: ongoing, has_quorum, .. } = get_all(args)?.document()?;
+    let OperationList { operations: mut drills, .. } = client.get("/v1/operations")?.document()?;
+    drills.retain(|operation| matches!(operation.kind, OperationKind::Drill { .. }));
     let status: StatusDoc = client.get("/v1/status")?.document()?;
-    let html = html::history::page(&status.cluster, &status.at.to_string(), &events, &standstills);
-    if let Err(error) = std::fs::write(file, html) {
-        return Err(Failure::new(Exit::Error, format!("cannot write {}: {error}", file.display())));
+    let history = History {
+        events,
+        standstills,
+        ongoing,
+        drills,
+        partitions: status.partitions.len(),
+        lacks_quorum: has_quorum == Some(false),
+    };
+    let period = Period::new(history, args.since, args.until.unwrap_or(status.at).min(status.at));
+    // A selection of the history would give too high an availability.
+    let objective = if args.kind.is_none() && args.partition.is_none() { Some(args.objective) } else { None };
+    std::fs::write(file, html::history::page(&status.cluster, &period, objective))
+        .map_err(|error| Failure::other(format!("cannot write {}: {error}", file.display())))?;
+    writeln!(out, "{} events: {}", period.events.len(), file.display())?;
+    if let Some(objective) = objective {
+        writeln!(out, "{}\n{}", period.coverage(), period.describe_availability(objective))?;
+        for class in Class::ALL {
+            let Totals { count, downtime_ms, unprotected_ms } = period.totals(class);
+            writeln!(
+                out,
+                "{}: {count}; downtime {}; without a standby {}",
+                class.name(),
+                duration(downtime_ms),
+                duration(unprotected_ms)
+            )?;
+        }
     }
-    writeln!(out, "{} events: {}", events.len(), file.display())?;
     Ok(Exit::Done)
 }
 

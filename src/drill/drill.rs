@@ -12,6 +12,7 @@ mod progress;
 mod protection;
 mod remote;
 pub(crate) mod report;
+mod results;
 mod run;
 mod scenario;
 mod settings;
@@ -45,6 +46,8 @@ pub struct Options {
     pub back_within: Duration,
     /// The objective of [`Scenario::StayAway`].
     pub protected_within: Duration,
+    /// Whether each successor sends one test event.
+    pub sends_tests: bool,
     /// A scratch folder for each partition's state before the drill. Verification starts from these states.
     pub states: PathBuf,
     /// Set this flag to cancel.

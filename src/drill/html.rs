@@ -14,7 +14,7 @@ pub(crate) const BLUE: &str = "#8ab4f8";
 pub(crate) const GREEN: &str = "#81c995";
 pub(crate) const RED: &str = "#f28b82";
 const STYLE: &str = "body{font:14px/1.5 system-ui,sans-serif;max-width:1000px;margin:2em auto;padding:0 1em;color:#202124}\
-    table{border-collapse:collapse}td,th{padding:.2em .8em;border-bottom:1px solid #dadce0;text-align:right}\
+    table{border-collapse:collapse;margin:1em 0}td,th{padding:.2em .8em;border-bottom:1px solid #dadce0;text-align:right}\
     td:first-child,th:first-child{text-align:left}svg text{font:11px system-ui,sans-serif;fill:#3c4043}\
     .pass{color:#188038}.fail{color:#c5221f}.unknown{color:#b06000}";
 

@@ -6,3 +6,4 @@ pub mod generate;
 pub mod html;
 pub mod local;
 pub mod outage;
+pub mod period;

@@ -7,6 +7,7 @@ mod devices;
 mod input;
 mod moves;
 mod notifications;
+mod on_call;
 mod one_address;
 mod past;
 mod rules;

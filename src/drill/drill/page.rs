@@ -3,7 +3,8 @@
 use hotspare_cluster::Verdict;
 use maud::{Markup, PreEscaped, html};
 
-use super::report::{Baseline, Report, Sample, ScenarioReport, compared};
+use super::report::{Baseline, Report, Sample, ScenarioReport};
+use super::results::compared;
 use super::scenario::{Measure, Scenario};
 use crate::html::{BLUE, GREEN, RED, bar_row, chart, document, header_cells, history};
 
@@ -13,12 +14,17 @@ impl Report {
     pub fn page(&self, baseline: Option<&Baseline>) -> String {
         let ended_at = self.after.as_ref().map_or_else(|| "?".to_owned(), |after| after.at.to_string());
         let body = html! {
-            p { strong class=(self.verdict.name()) { (self.verdict.name()) } ": " (self.detail) }
-            p { (self.drill) ", " (self.before.at) " to " (ended_at) ". " (self.reason) }
+            p { "Verdict: " strong class=(self.verdict.name()) { (self.verdict.name()) } }
+            ul {
+                @for (name, outcome) in self.outcomes() {
+                    li { (name) ": " strong class=(outcome.verdict.name()) { (outcome.verdict.name()) } ": " (outcome.detail) }
+                }
+            }
+            p { (self.drill) ", run by " (self.by.as_deref().unwrap_or("?")) ", " (self.before.at) " to " (ended_at) ". " (self.reason) }
             (self.scenario_table(baseline))
             (self.sample_chart())
             (self.conditions())
-            (history::charts(self.samples().flat_map(|(_, sample)| &sample.events).collect(), &[]))
+            (history::phases(self.samples().flat_map(|(_, sample)| &sample.events)))
             p { "To repeat this drill: " code { (self.command) } }
         };
         document(&format!("Failover drill of {}", self.cluster), body)
@@ -72,6 +78,11 @@ impl Report {
                     }
                 }
             }
+            ul {
+                @for result in &self.scenarios {
+                    li { code { (result.scenario.name()) } ": " (result.scenario.description().unwrap_or_default()) "." }
+                }
+            }
             p {
                 "An outage lasts from the fault to the first commit of the slowest partition, as in the history. A planned change "
                 "costs its pause. The drill checks each time with a read_committed reader of its own. The time of "
@@ -123,7 +134,7 @@ impl Report {
             }
             p {
                 @if let Some(verify) = &self.verify {
-                    "Compared: " (compared(verify)) ": " (verify.counts()) ". "
+                    "Compared: " (compared(verify)) ". "
                 }
                 (self.partitions) " partitions on " (nodes.join(", ")) ". Settings: " (settings.join(", ")) "."
             }
@@ -163,6 +174,7 @@ mod tests {
             assert_eq!(html.matches(open).count(), html.matches(close).count(), "{open}");
         }
         assert!(html.contains("<td>N 1, median 40.0 ms, max 40.0 ms, pass</td>"), "{html}");
+        assert!(html.contains("run by alice") && html.contains("like SIGKILL") && !html.contains("45.9 ms"));
         assert!(!html.contains("NaN"));
     }
 }

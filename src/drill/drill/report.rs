@@ -9,6 +9,7 @@ use hotspare_cluster::{HistoryEvent, Verdict};
 use hotspare_types::{OperationId, PartitionId, WallTime};
 use serde::{Deserialize, Serialize};
 
+use super::results::{Outcome, compared, rank};
 use super::{Measure, Scenario, ms};
 use crate::outage::Summary;
 use hotspare_replay::verify;
@@ -50,10 +51,10 @@ impl Sample {
 
     /// The judged time, for people.
     pub(super) fn describe(&self, measure: Measure) -> String {
-        match (self.time_ms, self.outage_ms, self.observed_ms) {
+        match (self.time_ms, self.outage_ms) {
             (Some(time), ..) if measure == Measure::Protection => format!("protected again after {time:.0} ms"),
-            (Some(time), Some(outage), Some(observed)) if time > outage => {
-                format!("{time:.0} ms; the history says {outage:.0} ms, but a reader waited {observed:.0} ms")
+            (Some(time), Some(outage)) if time > outage => {
+                format!("{time:.0} ms at the drill's reader, which is more than the history has")
             }
             (Some(time), ..) => match self.caught_up_ms.filter(|caught_up| *caught_up >= time * 1.5) {
                 Some(caught_up) => format!("{time:.0} ms; the input was caught up after {caught_up:.0} ms"),
@@ -104,8 +105,16 @@ pub struct Report {
     pub verdict: Verdict,
     /// Explains the verdict.
     pub detail: String,
+    /// Whether the compared results were right.
+    pub exact: Option<Outcome>,
+    /// Whether the outages met their objectives.
+    pub in_time: Option<Outcome>,
+    /// One for each successor that was asked for a test event.
+    pub test_events: Vec<Outcome>,
     pub cluster: String,
     pub drill: OperationId,
+    /// The name of the token that ran the drill, or `None` if no node responded.
+    pub by: Option<String>,
     pub reason: String,
     /// Version of hotspare that ran the drill.
     pub version: &'static str,
@@ -165,34 +174,37 @@ impl ScenarioReport {
 impl Report {
     /// Sets the overall verdict. An abort or a verification failure downgrades every scenario.
     pub(super) fn judge(&mut self, has_failed: bool) {
-        let data = match &self.verify {
-            Some(report) if !report.is_clean() => {
-                Some((Verdict::Fail, format!("outputs and open state: {}", report.counts())))
-            }
-            Some(verify::Report { unread: 0, .. }) => None,
-            Some(report) => Some((Verdict::Unknown, format!("{} input records were not read yet", report.unread))),
-            None => Some((Verdict::Unknown, "the outputs were not compared".to_owned())),
+        let of_scenario = |result: &ScenarioReport| {
+            Outcome::new(result.verdict, format!("{}: {}", result.scenario.name(), result.detail))
         };
-        let early =
-            self.ended_early.clone().map(|why| (if has_failed { Verdict::Fail } else { Verdict::Unknown }, why));
-        let overall = [early, data].into_iter().flatten().min_by_key(|(verdict, _)| rank(*verdict));
-        let verdicts = overall.iter().map(|(verdict, _)| *verdict).chain(self.scenarios.iter().map(|it| it.verdict));
-        let Some(worst) = verdicts.min_by_key(|verdict| rank(*verdict)) else {
-            (self.verdict, self.detail) = (Verdict::Unknown, "nothing was done".to_owned());
-            return;
-        };
-        let of_all = match &overall {
-            Some((verdict, detail)) => (*verdict == worst).then(|| detail.clone()),
-            None => (worst == Verdict::Pass).then(|| "nothing lost, duplicated or wrong".to_owned()),
-        };
-        let culprits = self.scenarios.iter().filter(|result| result.verdict == worst);
-        let details = culprits.map(|result| format!("{}: {}", result.scenario.name(), result.detail));
-        (self.verdict, self.detail) = (worst, of_all.into_iter().chain(details).collect::<Vec<_>>().join(". "));
-        if let Some((verdict, _)) = overall {
-            for scenario in self.scenarios.iter_mut().filter(|scenario| rank(verdict) < rank(scenario.verdict)) {
-                scenario.verdict = verdict;
-            }
+        let scenarios: Vec<_> = self.scenarios.iter().map(of_scenario).collect();
+        let early = Vec::from_iter(
+            self.ended_early
+                .iter()
+                .map(|why| Outcome::new(if has_failed { Verdict::Fail } else { Verdict::Unknown }, why)),
+        );
+        let exact = Outcome::of_data(self.verify.as_ref());
+        self.in_time = Outcome::worst(&[&early[..], &scenarios].concat());
+        self.exact = Some(exact.clone());
+        let common = early.into_iter().chain([exact]).chain(Outcome::worst(&self.test_events));
+        let Some(common) = common.min_by_key(|outcome| rank(outcome.verdict)) else { return };
+        for scenario in self.scenarios.iter_mut().filter(|scenario| rank(common.verdict) < rank(scenario.verdict)) {
+            scenario.verdict = common.verdict;
         }
+        if let Some(Outcome { verdict, detail }) = Outcome::worst(&[vec![common], scenarios].concat()) {
+            self.verdict = verdict;
+            self.detail = detail;
+        }
+    }
+
+    /// The results that make up the verdict, with their names.
+    pub(super) fn outcomes(&self) -> impl Iterator<Item = (&'static str, Outcome)> {
+        let all = [
+            ("exact", self.exact.clone()),
+            ("in time", self.in_time.clone()),
+            ("delivered", Outcome::worst(&self.test_events)),
+        ];
+        all.into_iter().filter_map(|(name, outcome)| Some((name, outcome?)))
     }
 
     /// Prints the report as a table.
@@ -220,28 +232,14 @@ impl Report {
         }
         if let Some(verify) = &self.verify {
             writeln!(out, "compared: {}", compared(verify))?;
-            writeln!(out, "outputs: {}", verify.counts())?;
             if !verify.is_clean() {
                 verify::show(verify, out)?;
             }
         }
-        writeln!(out, "verdict: {}: {}", self.verdict.name(), self.detail)
-    }
-}
-
-/// Describes how much a verification covered.
-pub(super) fn compared(verify: &verify::Report) -> String {
-    let sum = |count: fn(&verify::PartitionReport) -> u64| verify.partitions.iter().map(count).sum::<u64>();
-    let (open, closed) = (sum(|part| part.windows_open), sum(|part| part.windows_final));
-    format!("{open} open and {closed} final windows, after {} new input records", sum(|part| part.records))
-}
-
-/// Orders verdicts from worst to best.
-fn rank(verdict: Verdict) -> u8 {
-    match verdict {
-        Verdict::Fail => 0,
-        Verdict::Unknown => 1,
-        Verdict::Pass => 2,
+        for (name, Outcome { verdict, detail }) in self.outcomes() {
+            writeln!(out, "{name}: {}: {detail}", verdict.name())?;
+        }
+        writeln!(out, "verdict: {}", self.verdict.name())
     }
 }
 
@@ -323,7 +321,7 @@ pub(super) mod tests {
             sample.describe(Measure::Outage)
         };
         assert_eq!(judged(Some(244.0), Some(255.0)), "244 ms");
-        assert_eq!(judged(Some(55.0), Some(900.0)), "850 ms; the history says 55 ms, but a reader waited 900 ms");
+        assert_eq!(judged(Some(55.0), Some(900.0)), "850 ms at the drill's reader, which is more than the history has");
         assert_eq!([judged(None, Some(70.0)), judged(Some(55.0), None)], ["70 ms", "not seen"]);
     }
 
@@ -347,6 +345,10 @@ pub(super) mod tests {
             detail: String::new(),
             cluster: "plant & <b>".into(),
             drill: OperationId(7),
+            by: Some("alice".into()),
+            exact: None,
+            in_time: None,
+            test_events: Vec::new(),
             reason: "monthly".into(),
             version: "0.1.0",
             nodes: BTreeMap::from([("a".into(), "0.1.0".into())]),
@@ -367,6 +369,11 @@ pub(super) mod tests {
     fn wrong_data_fail_every_scenario_and_an_early_end_leaves_them_open() {
         let pass = report(0);
         assert_eq!(pass.verdict, Verdict::Pass, "{}", pass.detail);
+        assert!(
+            pass.detail.starts_with("there was no open window and no output and no alarm event to compare"),
+            "{}",
+            pass.detail
+        );
         assert!(!pass.junit().contains("message"));
         let fail = report(1);
         assert_eq!(
@@ -374,6 +381,10 @@ pub(super) mod tests {
             (Verdict::Fail, "outputs and open state: 1 lost, 0 duplicated, 0 wrong")
         );
         assert!(fail.scenarios.iter().all(|result| result.verdict == Verdict::Fail));
+        assert_eq!(
+            Vec::from_iter(fail.outcomes().map(|(name, it)| (name, it.verdict))),
+            [("exact", Verdict::Fail), ("in time", Verdict::Pass)]
+        );
         assert_eq!(fail.junit().matches("<failure").count(), 2);
         let mut slow = report(0);
         slow.scenarios[0] = ScenarioReport::of(

@@ -1,26 +1,28 @@
 //! Runs `hotspare drill run` from the preflight checks to the verdict.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_api::client::ClientArgs;
+use hotspare_api::client::{ClientArgs, ClientError};
 use hotspare_api::document::StatusDoc;
-use hotspare_api::operations::{FinishDrill, TargetDrill};
-use hotspare_cluster::{Fault, Verdict};
+use hotspare_api::operations::{FinishDrill, SendTest, TargetDrill};
+use hotspare_cluster::{Fault, Operation, Verdict};
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, Topic, Topics as _};
 use hotspare_replica::last_commit::last_commit;
 use hotspare_system::task::block_on;
-use hotspare_types::PartitionId;
+use hotspare_types::{PartitionId, Slot};
 use hotspare_windows::changelog::Counters;
 
-use super::client::{ClusterClient, with_all_nodes};
+use super::client::{ClusterClient, new_request_id, with_all_nodes};
 use super::engine::{Drill, poll};
 use super::lease::Lease;
 use super::preflight::{Redundancy, objections, passing_problem};
 use super::progress::Progress;
 use super::remote::RemoteCluster;
 use super::report::{Condition, Report, ScenarioReport};
+use super::results::Outcome;
 use super::settings::ClusterSettings;
 use super::{DrillError, Options, Scenario};
 use crate::outage::OutageReader;
@@ -59,6 +61,9 @@ fn preflight(
             absence.as_secs(),
             Fault::DURATION_MAX.as_secs()
         ));
+    }
+    if options.sends_tests && status.delivery.is_empty() {
+        reasons.push("--send-test needs a receiver. Repair: add [delivery] to the nodes".to_owned());
     }
     if reasons.is_empty() {
         reasons.extend(topic_objection(config, &status)?);
@@ -122,6 +127,10 @@ pub fn run(
         detail: String::new(),
         cluster: status.cluster.clone(),
         drill: lease.drill,
+        by: None,
+        exact: None,
+        in_time: None,
+        test_events: Vec::new(),
         reason: options.reason.clone(),
         version: env!("CARGO_PKG_VERSION"),
         nodes: nodes.collect(),
@@ -144,6 +153,7 @@ pub fn run(
         drill.target.heal(&drill.status);
     }
     report.after = drill.client.status().ok().as_ref().map(Condition::of);
+    report.by = drill.client.get(&format!("/v1/operations/{}", report.drill)).ok().map(|drill: Operation| drill.by);
     report.judge(matches!(result, Err(DrillError::Failed(_))));
     for &skipped in options.scenarios.iter().skip(report.scenarios.len()) {
         report.scenarios.push(ScenarioReport::of(skipped, skipped.objective(&settings), options.repeat, Vec::new()));
@@ -173,6 +183,7 @@ fn run_scenarios(
         verification.outputs_from.insert(partition, log.bounds(Topic::Output, partition)?.1);
     }
     drill.target.progress.print(format!("{} begins: {}", report.drill, drill.status.summary));
+    let mut tested = BTreeSet::new();
     for &scenario in &options.scenarios {
         let mut samples = Vec::new();
         let result = (0..options.repeat).try_for_each(|turn| {
@@ -186,6 +197,11 @@ fn run_scenarios(
                 sample.describe(scenario.measure())
             );
             drill.target.progress.print(line);
+            for successor in sample.events.iter().map(|event| &event.to.slot) {
+                if options.sends_tests && tested.insert(successor.clone()) {
+                    report.test_events.push(send_test(&mut drill.target.operations, successor));
+                }
+            }
             samples.push(sample);
             recovery
         });
@@ -195,6 +211,16 @@ fn run_scenarios(
     drill.target.progress.print("verifying the open windows, and all outputs since the start of the drill".to_owned());
     report.verify = Some(verify::run(config, &verification)?);
     Ok(())
+}
+
+fn send_test(client: &mut ClusterClient, slot: &Slot) -> Outcome {
+    match client.post::<Vec<String>>(SendTest::PATH, &SendTest { slot: slot.clone() }, &new_request_id()) {
+        Ok(receivers) => Outcome::new(Verdict::Pass, format!("{slot} has reached {}", receivers.join(", "))),
+        Err(ClientError::Refused { status: 409, detail, .. }) => {
+            Outcome::new(Verdict::Fail, format!("the test event of {slot} has failed: {detail}"))
+        }
+        Err(error) => Outcome::new(Verdict::Unknown, format!("{slot} has not confirmed its test event: {error}")),
+    }
 }
 
 fn finish_request(options: &Options, report: &Report) -> FinishDrill {
@@ -212,6 +238,9 @@ fn command(options: &Options) -> String {
     let mut command = format!("hotspare drill run {} --repeat {}{partition}", names.join(" "), options.repeat);
     if options.scenarios.contains(&Scenario::StayAway) {
         command += &format!(" --protected-within {}ms", options.protected_within.as_millis());
+    }
+    if options.sends_tests {
+        command += " --send-test";
     }
     command
 }

@@ -65,6 +65,11 @@ impl Scenario {
         }
     }
 
+    /// What the scenario does, as `--help` says it.
+    pub(super) fn description(self) -> Option<String> {
+        Some(clap::ValueEnum::to_possible_value(&self)?.get_help()?.to_string())
+    }
+
     #[must_use]
     pub fn measure(self) -> Measure {
         match self {

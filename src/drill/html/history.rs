@@ -1,37 +1,92 @@
-//! The report of `hotspare history --out`. Drill reports include the same charts.
+//! The report of `hotspare history --out`. Drill reports include its chart of phases.
 
 use std::collections::BTreeMap;
 use std::iter::once;
 
-use hotspare_cluster::{HistoryEvent, Outage, OutageKind, Phases, Standstill, phases_by_name};
-use hotspare_types::metrics::TOTAL_BOUNDS_S;
+use hotspare_cluster::{HistoryEvent, Outage, Phases, phases_by_name};
 use maud::{Markup, html};
 
 use super::{BLUE, CHART_WIDTH, GREEN, LABEL_WIDTH, RED, bar, bar_row, chart, document, header_cells, label};
 use crate::outage::{P95_SAMPLES_MIN, P99_SAMPLES_MIN, Summary};
+use crate::period::{Class, Period, Totals, duration};
 
 /// The phase chart shows only this many of the newest events.
 const PHASE_ROWS_MAX: usize = 60;
 const PHASE_COLOURS: [&str; 9] = ["#8c564b", "#e377c2", "#9aa0a6", "#c58af9", "#fcad70", "#78d9ec", BLUE, GREEN, RED];
 
-/// Renders the recovery times of a history, which may be in any order.
+/// Renders the report. Without an objective in percent, it has no totals, as for a selection of the history.
 #[must_use]
-pub fn page(cluster: &str, created_at: &str, events: &[HistoryEvent], standstills: &[Standstill]) -> String {
+pub fn page(cluster: &str, period: &Period, objective: Option<f64>) -> String {
+    let of = |class| Vec::from_iter(period.outages.iter().filter(|outage| Class::of(outage) == class));
+    let real = of(Class::Real);
     let body = html! {
-        p { (events.len()) " history events as of " (created_at) "." }
-        (charts(events.iter().collect(), standstills))
+        p { (period.coverage()) }
+        @if let Some(objective) = objective {
+            @let verdict = period.verdict(objective).name();
+            p { strong class=(verdict) { (period.describe_availability(objective)) } }
+            (totals(period))
+        }
+        h2 { "Real outages" }
+        (percentiles(&real))
+        (list(&real))
+        h2 { "Planned work" }
+        (percentiles(&of(Class::Planned)))
+        h2 { "Drills" }
+        (percentiles(&of(Class::Drill)))
+        ul {
+            @for drill in &period.drills {
+                li { (drill.at) ", " (drill.id) ", by " (drill.by) ": " (drill.detail.as_deref().unwrap_or("running")) }
+            }
+        }
+        (phases(period.events.iter()))
+        (timeline(&period.events))
     };
     document(&format!("Recovery times of {cluster}"), body)
 }
 
-pub(crate) fn charts(mut events: Vec<&HistoryEvent>, standstills: &[Standstill]) -> Markup {
-    events.sort_by_key(|event| event.seq);
-    let outages = Outage::all(events.iter().copied(), standstills);
-    let timed: Vec<_> = events.iter().copied().filter(|event| event.downtime_ms().is_some()).collect();
-    html! { (percentiles(&outages)) (histogram(&outages)) (phases(&timed)) (timeline(&events)) }
+fn totals(period: &Period) -> Markup {
+    let unrecorded =
+        period.outages.iter().filter(|outage| !outage.events.is_empty() && outage.protected_ms.is_none()).count();
+    html! {
+        table {
+            tr { (header_cells(&["", "N", "downtime", "without a standby"])) }
+            @for class in Class::ALL {
+                @let Totals { count, downtime_ms, unprotected_ms } = period.totals(class);
+                tr { td { (class.name()) } td { (count) } td { (duration(downtime_ms)) } td { (duration(unprotected_ms)) } }
+            }
+        }
+        p {
+            "Downtime is averaged over the partitions, and all three kinds count against the objective. The time without a standby "
+            "runs from the loss of an active until all partitions have warm standbys again. The loss of a node without actives is not recorded."
+            @if unrecorded > 0 { " That time is missing for " (unrecorded) " of the outages: it goes on, or an older version did not record it." }
+        }
+    }
 }
 
-fn percentiles(outages: &[Outage]) -> Markup {
+fn list(outages: &[&Outage]) -> Markup {
+    html! {
+        @if !outages.is_empty() {
+            table {
+                tr { (header_cells(&["began", "node", "cause", "partitions", "outage", "without a standby"])) }
+                @for outage in outages {
+                    tr {
+                        td { (outage.at) }
+                        td { (outage.node.as_ref().map_or("–", |slot| &slot.0)) }
+                        td { (outage.cause) }
+                        td { (outage.partitions.len()) }
+                        td { (duration(outage.duration_ms)) }
+                        td { (outage.protected_ms.map_or("–".to_owned(), duration)) }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn percentiles(outages: &[&Outage]) -> Markup {
+    if outages.is_empty() {
+        return html! { p { "No outage." } };
+    }
     let mut by_cause: BTreeMap<_, Vec<f64>> = BTreeMap::new();
     for outage in outages {
         by_cause.entry((outage.kind.name(), &outage.cause)).or_default().push(outage.duration_ms);
@@ -39,38 +94,23 @@ fn percentiles(outages: &[Outage]) -> Markup {
     let cells = |Summary { min, median, p95, p99, max, .. }| {
         let columns =
             [(Some(min), 1), (Some(median), 1), (p95, P95_SAMPLES_MIN), (p99, P99_SAMPLES_MIN), (Some(max), 1)];
-        columns.map(|(ms, samples_min)| ms.map_or_else(|| format!("N < {samples_min}"), |ms| format!("{ms:.1} ms")))
+        columns.map(|(ms, samples_min)| ms.map_or_else(|| format!("N < {samples_min}"), duration))
     };
     html! {
-        h2 { "Outages, each as long as its slowest partition" }
         table {
             tr { (header_cells(&["kind and cause", "N", "min", "median", "p95", "p99", "max"])) }
             @for ((kind, cause), times) in &by_cause {
                 tr { td { (kind) ", " (cause) } td { (times.len()) } @for cell in Summary::of(times).into_iter().flat_map(cells) { td { (cell) } } }
             }
         }
-        @if outages.is_empty() { p { "No outage yet." } }
     }
 }
 
-fn histogram(outages: &[Outage]) -> Markup {
-    let bounds = TOTAL_BOUNDS_S.iter().map(|bound| bound * 1000.0).chain([f64::INFINITY]);
-    let mut buckets: Vec<(f64, f64)> = bounds.map(|bound| (bound, 0.0)).collect();
-    for ms in outages.iter().filter(|outage| outage.kind == OutageKind::Failover).map(|outage| outage.duration_ms) {
-        if let Some((_, count)) = buckets.iter_mut().find(|(bound, _)| ms <= *bound) {
-            *count += 1.0;
-        }
-    }
-    let max = buckets.iter().map(|(_, count)| *count).fold(1.0, f64::max);
-    let rows = buckets.iter().map(|(bound, count)| {
-        let name = if bound.is_finite() { format!("up to {bound} ms") } else { "longer".to_owned() };
-        bar_row(&name, [(count / max, BLUE, format!("{name}: {count}"))], &count.to_string())
-    });
-    chart("Failovers by duration", rows)
-}
-
-fn phases(timed: &[&HistoryEvent]) -> Markup {
-    let newest = timed.iter().rev().take(PHASE_ROWS_MAX);
+/// The phases of the slowest partition of each outage.
+pub(crate) fn phases<'a>(events: impl Iterator<Item = &'a HistoryEvent>) -> Markup {
+    let events: BTreeMap<_, _> = events.map(|event| (event.seq, event)).collect();
+    let outages = Outage::all(events.values().copied(), &[]);
+    let newest = outages.iter().rev().filter_map(|outage| events.get(outage.events.first()?)).take(PHASE_ROWS_MAX);
     let length = |event: &&HistoryEvent| phases_by_name(&event.phases_ms).iter().map(|(_, ms)| ms).sum();
     let longest = newest.clone().map(length).fold(1.0, f64::max);
     let coloured = |phases: &Phases| phases_by_name(phases).into_iter().zip(PHASE_COLOURS);
@@ -84,12 +124,12 @@ fn phases(timed: &[&HistoryEvent]) -> Markup {
         let phases = coloured(&event.phases_ms).filter(|((_, ms), _)| *ms > 0.0);
         let segments = phases.map(|((name, ms), colour)| (ms / longest, colour, format!("{name} {ms:.1} ms")));
         let name = format!("{}: {}, partition {}", event.seq, event.reason.name(), event.partition);
-        bar_row(&name, segments, &format!("{:.1} ms", event.downtime_ms().unwrap_or_default()))
+        bar_row(&name, segments, if event.drill { "drill" } else { "" })
     });
     chart("Where the time went, newest first", once(legend).chain(rows))
 }
 
-fn timeline(events: &[&HistoryEvent]) -> Markup {
+fn timeline(events: &[HistoryEvent]) -> Markup {
     let (Some(first), Some(last)) = (events.first(), events.last()) else { return Markup::default() };
     // Extend the axis past the last event, so that the current tenures are visible.
     let span = ((last.at.0 - first.at.0) as f64).max(1000.0) * 1.05;
@@ -112,6 +152,12 @@ mod tests {
     use hotspare_api::fixture::events;
 
     use super::*;
+    use crate::period::History;
+
+    fn page(cluster: &str, events: Vec<HistoryEvent>) -> String {
+        let history = History { events, partitions: 2, ..History::default() };
+        super::page(cluster, &Period::new(history, None, hotspare_api::fixture::NOW.after(60_000)), Some(99.9))
+    }
 
     fn failovers(count: u64) -> Vec<HistoryEvent> {
         let (mut all, one) = (events(), events().remove(1));
@@ -125,12 +171,12 @@ mod tests {
 
     #[test]
     fn percentiles_need_enough_samples() {
-        let few = page("a", "now", &failovers(3), &[]);
+        let few = page("a", failovers(3));
         assert!(
             few.contains("<td>failover, process_dead</td><td>4</td><td>20.0 ms</td><td>22.0 ms</td><td>N &lt; 20</td>"),
             "{few}"
         );
-        let many = page("a", "now", &failovers(99), &[]);
+        let many = page("a", failovers(99));
         // The 100 samples are 20 to 118 ms and the fixture's 45.9 ms.
         assert!(
             many.contains(
@@ -142,7 +188,7 @@ mod tests {
 
     #[test]
     fn the_page_is_escaped_and_self_contained() {
-        let html = page("<b>&", "now", &failovers(70), &[]);
+        let html = page("<b>&", failovers(70));
         for foreign in ["http://", "https://", "src=", "href=", "@import", "url("] {
             assert!(!html.contains(foreign), "{foreign}");
         }
@@ -154,6 +200,6 @@ mod tests {
         }
         assert!(html.contains("hotspare-2, partition 1") && html.contains("catch_up 2.0 ms"));
         let numbers = |text: &str| text.contains("NaN") || text.contains("inf\"");
-        assert!(!numbers(&html) && !numbers(&page("a", "now", &[], &[])));
+        assert!(!numbers(&html) && !numbers(&page("a", Vec::new())));
     }
 }

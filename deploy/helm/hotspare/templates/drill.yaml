@@ -21,8 +21,9 @@ spec:
   # No drill begins at a time that nobody expects, and none begins again.
   startingDeadlineSeconds: 600
   concurrencyPolicy: Forbid
-  successfulJobsHistoryLimit: 3
-  failedJobsHistoryLimit: 3
+  # Without reportClaim, the Jobs' logs are the reports.
+  successfulJobsHistoryLimit: 24
+  failedJobsHistoryLimit: 24
   jobTemplate:
     metadata:
       labels:
