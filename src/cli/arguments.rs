@@ -129,6 +129,11 @@ pub(crate) enum Command {
         #[command(flatten)]
         command: crate::recompute::RecomputeArgs,
     },
+    /// Write the Grafana dashboards and the Prometheus rules of this version.
+    Monitoring {
+        /// The folder. Files of the same names are replaced.
+        folder: PathBuf,
+    },
     /// Print completions for a shell.
     Completions {
         /// The shell.

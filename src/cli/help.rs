@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use clap::Command;
 
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Set up", &["config", "try", "devices", "topics", "local", "node", "completions"]),
+    ("Set up", &["config", "try", "devices", "topics", "local", "node", "monitoring", "completions"]),
     ("Observe", &["status", "outputs", "windows", "alarms", "dead-letters", "history", "members"]),
     ("Test", &["demo", "generate", "drill", "verify"]),
     ("Move partitions", &["switchover", "failover", "drain", "undrain", "pause", "resume"]),
@@ -23,6 +23,7 @@ hotspare config check --config hotspare.toml
 hotspare config diff --config hotspare.toml
 hotspare config apply --config hotspare.toml --token-file admin.token
 hotspare try --explain sample.jsonl
+hotspare try --since 7d --alarms
 hotspare devices apply devices.csv --dry-run --token-file oncall.token
 hotspare devices apply devices.csv --remove 12 --token-file oncall.token
 hotspare devices set freezer-7 maintenance=true --token-file oncall.token
@@ -35,6 +36,7 @@ hotspare topics create --config hotspare.toml --dry-run
 hotspare topics repair plant-changelog --config hotspare.toml
 hotspare local --config hotspare.toml
 hotspare node --config hotspare.toml --set node.slot=node-1
+hotspare monitoring /etc/hotspare/monitoring
 hotspare completions bash
 hotspare status -w
 hotspare status --check --server http://node-1:7401,http://node-2:7401
@@ -43,12 +45,14 @@ hotspare outputs --device meter-17 --since 2h -n 10
 hotspare outputs --server http://node-1:7401 --follow
 hotspare windows meter-17 --metric energy
 hotspare alarms --device freezer-7
+hotspare alarms --label site=north
 hotspare alarms --since 12h --alarm too-warm
 hotspare alarms --send-test --config hotspare.toml
 hotspare alarms --follow --config hotspare.toml -o json
 hotspare dead-letters --config hotspare.toml --since 1h
 hotspare dead-letters --device meter-17 --reason late -n 100 -o json
 hotspare history -v
+hotspare history --since 2026-03-01 --until 2026-04-01 --objective 99.95 --out march.html
 hotspare history --kind outage --since 7d
 hotspare members -o json
 hotspare demo --kafka localhost:9092 --kills 20

@@ -18,6 +18,7 @@ mod history;
 mod kafka;
 mod local;
 mod members;
+mod monitoring;
 mod operate;
 mod outputs;
 mod parser;
@@ -118,6 +119,7 @@ fn run(arguments: Arguments, mut parser: clap::Command, out: &mut dyn Write, err
             clap_complete::generate(shell, &mut parser, "hotspare", &mut io::stdout());
             Ok(Exit::Done)
         }
+        Command::Monitoring { folder } => monitoring::run(&folder, out),
         Command::Man { folder } => Ok(clap_mangen::generate_to(parser, folder).map(|()| Exit::Done)?),
     }
 }

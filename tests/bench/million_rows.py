@@ -30,7 +30,7 @@ def largest_mib(cluster: Cluster) -> int:
 
 
 def cpu_ns(cluster: Cluster) -> int:
-    threads = [file for node in cluster.nodes for file in Path(f"/proc/{node.process.pid}/task").glob("*/schedstat")]
+    threads = [file for node in cluster.nodes if node.process for file in Path(f"/proc/{node.process.pid}/task").glob("*/schedstat")]
     return sum(int(file.read_text().split()[0]) for file in threads)
 
 

@@ -15,7 +15,7 @@ import yaml  # type: ignore[import-untyped]
 
 CHART = Path("deploy/helm/hotspare")
 # The other sections of TOML examples hold addresses and paths, which the chart sets.
-SECTIONS = ("input", "window", "output", "alarm", "kafka", "topics", "schema_registry", "delivery")
+SECTIONS = ("input", "window", "output", "alarm", "devices", "kafka", "topics", "schema_registry", "delivery")
 # Values that pass the schema and must fail the hook, by the setting that the error names.
 MISTAKES = {
     "window.zone": {"config": {"window": {"kind": "calendar", "unit": "day", "zone": "Europe/Berln"}}},

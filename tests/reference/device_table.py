@@ -49,4 +49,4 @@ def _text(cell: Value) -> str:
             return str(cell).lower()
         case str():
             return cell
-    return shortest(float(cell))
+    return str(shortest(float(cell)))

@@ -159,9 +159,12 @@ fn promtool_accepts_the_rules_and_their_tests_pass() {
     if Command::new("promtool").arg("--version").output().is_err() {
         return hotspare_harness::skip("rules of Prometheus", "promtool is missing");
     }
-    for arguments in
-        [["check", "rules", "hotspare.yml"], ["test", "rules", "hotspare.test.yml"], ["test", "rules", "days.test.yml"]]
-    {
+    for arguments in [
+        ["check", "rules", "hotspare.yml"],
+        ["test", "rules", "hotspare.test.yml"],
+        ["test", "rules", "days.test.yml"],
+        ["test", "rules", "slo.test.yml"],
+    ] {
         let run = Command::new("promtool")
             .args(arguments)
             .current_dir(folder().join("prometheus"))
