@@ -245,8 +245,8 @@ mod tests {
             active_ms: 10,
             heard_ms: None,
             is_dead: false,
-            row_hash: 7,
-            exclusions: Some([Exclusion { rule: "off".into(), ended_ms: Some(5) }].into()),
+            row_hash: 0,
+            exclusions: None,
             settings_changes: 0,
             signs: None,
             followed: Some(Followed { time_ms: 9, value: 2.0, arrival_ms: 10 }),
@@ -307,11 +307,27 @@ mod tests {
         assert_eq!(decode_subject(&[kind::SUBJECT], &bytes), Ok(subject));
     }
 
+    fn listed() -> Subject {
+        Subject {
+            row_hash: 7,
+            exclusions: Some([Exclusion { rule: "off".into(), ended_ms: Some(5) }].into()),
+            ..sample()
+        }
+    }
+
+    #[test]
+    fn the_bytes_of_a_row_and_its_exclusions_stay() {
+        let bytes =
+            [&[1, 20, 8, 0, 0, 0, 0, 0, 0, 0, 7, 1, 3, b'o', b'f', b'f', 1, 10], &encoded(&sample())[2..]].concat();
+        assert_eq!(encoded(&listed()), bytes);
+        assert_eq!(decode_subject(&[kind::SUBJECT], &bytes), Ok(listed()));
+    }
+
     proptest! {
         #![proptest_config(hotspare_types::testing::cases(256))]
         #[test]
         fn a_changed_byte_round_trips_or_is_refused(at in any::<prop::sample::Index>(), byte in any::<u8>()) {
-            for mut bytes in [encoded(&sample()), encoded(&disordered()), encoded(&tagged())] {
+            for mut bytes in [encoded(&sample()), encoded(&disordered()), encoded(&tagged()), encoded(&listed())] {
                 *at.get_mut(&mut bytes) = byte;
                 if let Ok(subject) = decode_subject(&[kind::SUBJECT], &bytes) {
                     prop_assert_eq!(encoded(&subject), bytes);

@@ -221,7 +221,8 @@ fn the_rules_of_the_guide_get_no_warning_and_do_not_fail() {
     let records = records([(0, payload), (0, &*payload.replace("20", "20.01")), (4000, payload)], 1);
     for rule in rules {
         let settings = format!(
-            "time.from = 'record'\nlabel = [{{ name = 'limit', pointer = '/limit' }}]\n[[alarm]]\nname = 'r'\nraise = '{rule}'"
+            "time.from = 'record'\nlabel = [{{ name = 'limit', pointer = '/limit' }}]\n\
+             [devices]\nkey = 'serial'\ncolumns.limit = 25\n[[alarm]]\nname = 'r'\nraise = '{rule}'"
         );
         assert_eq!(advice(&settings, &records), "");
     }

@@ -8,7 +8,7 @@ use hotspare_types::metrics::{Kind, Metric, catalogue};
 
 const WANTED: &str = "NoActive ClusterGone NodeDown NoPromotableStandby RedundancyReduced UnplannedFailover FalseFailover FailoverSlow \
     FailoverFailed FailoverFlapping PredictedFailoverSlow StateDivergence InvariantViolated ReadingsUnaccounted \
-    TwoActiveClaims StandbyLag InputLag ReadingsRefused InputSilent KafkaUnreachable TopicSettingWrong NoQuorum RaftLeaderChanges \
+    TwoActiveClaims StandbyLag InputLag ReadingsRefused InputSilent DevicesMissing KafkaUnreachable TopicSettingWrong NoQuorum RaftLeaderChanges \
     RaftFsyncSlow CheckpointOld StateMemory IdentityRejected ConfigMismatch PausedTooLong DrillOverdue DrillFailed \
     OutputsLost KafkaIncident RaftStopped PartitionStalled StateLimit MemoryLow CertificateExpiring LeaderNotScraped \
     AlarmRuleFailing DeliveryFailing DeliveryDropped";

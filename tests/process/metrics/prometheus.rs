@@ -134,6 +134,7 @@ fn kills_fire_the_alerts_that_they_should_and_every_expression_gives_data() {
         .config(&format!("delivery.webhook.url = {:?}", webhook.url()))
         .config(MESSY)
         .config("[replication]\nstandbys = 2\n[checkpoint]\ninterval = \"1s\"\n[node]\nstate_bytes_max = \"1GiB\"")
+        .config("devices.key = 'serial'")
         .config("[input.limits]\nmax_series = 1000\n[[alarm]]\nname = 'high'\nraise = 'value > 1e9'")
         .start();
     let mut workload = Workload::new(12, 2);

@@ -272,8 +272,11 @@ proptest! {
             match fate {
                 0 => _ = lazy.tick(i64::MIN),
                 1 => {
-                    lazy.commit();
-                    std::mem::swap(&mut lazy.pair.active, &mut lazy.pair.standby);
+                    // Both fail over, because a successor measures the delay anew, and may record other arrival facts.
+                    for partition in [&mut lazy, &mut eager] {
+                        partition.commit();
+                        std::mem::swap(&mut partition.pair.active, &mut partition.pair.standby);
+                    }
                 }
                 2 => {
                     lazy.commit();

@@ -47,10 +47,18 @@ fn wait_until(pair: &mut Pair, minute: i64) -> Published {
     commit(pair, ReplayStage::Timers)
 }
 
+/// A record's key is its device, which has one letter here.
+fn key_of(value: &[u8]) -> Option<&[u8]> {
+    let text = str::from_utf8(value).ok()?;
+    let (_, rest) = text.split_once("\"device\":\"").or_else(|| text.split_once(",device="))?;
+    rest.as_bytes().get(..1)
+}
+
 fn restored(settings: &Arc<Semantics>, published: &Published) -> Pair {
     let mut pair = Pair::new(settings);
     for (destination, value) in published {
-        let record = PublishedRecord { destination: *destination, key: None, value: Some(value), headers: &[] };
+        let record =
+            PublishedRecord { destination: *destination, key: key_of(value), value: Some(value), headers: &[] };
         pair.active.note_published(record, true);
     }
     assert_eq!(commit(&mut pair, ReplayStage::Noting), []);
