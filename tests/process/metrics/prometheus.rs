@@ -199,7 +199,12 @@ fn history_gives_a_report(cluster: &TestCluster<'_>) {
     assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stderr));
     let html = std::fs::read_to_string(&file).expect("a report");
     assert!(html.contains(&format!("Recovery times of {}", cluster.name)));
-    for event in cluster.history().iter().filter(|event| event["total_ms"].is_number() && event["kind"] == "failover") {
+    // The chart has the slowest partition of each outage.
+    let history = cluster.nodes[0].http_get("/v1/history?kind=failover").expect("a response").json();
+    let slowest: Vec<_> =
+        history["outages"].as_array().expect("a list").iter().map(|outage| &outage["events"][0]).collect();
+    assert!(!slowest.is_empty(), "{history}");
+    for event in cluster.history().iter().filter(|event| slowest.contains(&&event["seq"])) {
         let shown = format!(
             ">{}: {}, partition {}<",
             event["seq"],
