@@ -404,8 +404,8 @@ fn check_options(options: &Options) -> Result<(), StartError> {
     if options.cluster_name.is_empty() || options.slot.0.is_empty() {
         return bad("cluster.name and node.slot must not be empty".into());
     }
-    if options.expected_slots.is_empty() || options.expected_slots.len() > 7 {
-        return bad(format!("cluster.expected_slots has {} slots; use 1, 3 or 5", options.expected_slots.len()));
+    if options.expected_slots.is_empty() {
+        return bad("cluster.expected_slots must not be empty".into());
     }
     if s.suspect_after < s.heartbeat_interval * 4 {
         return bad(format!(

@@ -84,6 +84,9 @@ impl Violations {
     }
 }
 
+/// All expected slots vote when the cluster forms.
+const EXPECTED_SLOTS_MAX: usize = 7;
+
 fn cluster(sections: &Sections, violations: &mut Violations) {
     let cluster = &sections.cluster;
     let is_name_byte = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
@@ -111,6 +114,8 @@ fn cluster(sections: &Sections, violations: &mut Violations) {
         );
     } else if different.len() != slots.len() || slots.iter().any(String::is_empty) {
         violations.add("cluster.expected_slots", "a slot is empty or named twice; name each voter once");
+    } else if slots.len() > EXPECTED_SLOTS_MAX {
+        violations.add("cluster.expected_slots", format!("{} slots are more than {EXPECTED_SLOTS_MAX}; name only the first {} voters, and the other nodes will join them", slots.len(), cluster.voters));
     } else if slots.len() < cluster.voters as usize {
         violations.add_between(
             "cluster.expected_slots",

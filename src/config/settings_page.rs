@@ -15,7 +15,8 @@ The configuration is one TOML file. Every command takes its path from `--config`
 
 The key `window.size` is `size` in the
 table `[window]`. An environment variable overrides the file: `HOTSPARE_WINDOW__SIZE=1m`. `--set window.size=1m` overrides both.
-A changed setting takes effect when the node restarts.
+Changes of `[input]`, `[window]`, `[output]`, `[devices]` and `[[alarm]]` need [`hotspare config apply`](../guide/changing-settings.md), and no restart.
+Other settings take effect when the node restarts.
 
 Durations are whole numbers with `ms`, `s`, `m`, `h` or `d`, and can be combined: `1h30m`. Sizes use `B`, `KiB`, `MiB`, `GiB` or `TiB`.
 

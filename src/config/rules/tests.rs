@@ -69,6 +69,12 @@ fn the_members_of_the_cluster_are_checked() {
         3,
         "cluster.expected_slots: a slot is empty or named twice; name each voter once",
     );
+    check(
+        "\"c\"",
+        "'c', 'd', 'e', 'f', 'g', 'h', 'i'",
+        3,
+        "cluster.expected_slots: 9 slots are more than 7; name only the first 3 voters, and the other nodes will join them",
+    );
     check("[kafka", "voters = 2\n[kafka", 5, "cluster.voters: 2 is invalid; use 1 (trial without failover), 3 or 5");
     check(
         "[kafka",

@@ -16,7 +16,7 @@ section! {
         ///
         /// Never change it: a new name starts a new cluster with an empty state.
         pub name: String = String::new(),
-        /// The slots of the initial voters. Required: at least `voters` names. A new cluster forms only when all these
+        /// The slots of the initial voters. Required: at least `voters` names, and at most 7. A new cluster forms only when all these
         /// nodes are reachable and have empty disks. Nodes that join later need not be listed.
         pub expected_slots: Vec<String> = Vec::new(),
         /// The number of voting nodes: 1, 3 or 5. 1 has no failover and is for trials. 3 tolerate one failed node, and
