@@ -312,7 +312,10 @@ fn apply<M: StateMachine>(
         status.node.broker_clock().followed(record.timestamp_ms, hotspare_system::wall_clock_ms(), Instant::now());
     }
     if next_input(replica) != next_input_before {
-        replica.followed_input_ms = record.is_append_time.then_some(record.timestamp_ms);
+        // A reseed is no sign that the partition worked.
+        let is_reseed =
+            replica.origin().map(|origin| origin.reseeded_at) == replica.progress().map(|progress| progress.commit);
+        replica.followed_input_ms = (record.is_append_time && !is_reseed).then_some(record.timestamp_ms);
     }
     if retained.is_none() && replica.is_settled() {
         checkpoints.take_if_due(replica, gives_way);

@@ -6,6 +6,7 @@ use hotspare_harness::node::Node;
 use hotspare_harness::records::Rec;
 use hotspare_replica::checkpoint::{CheckpointFile, Directory};
 use hotspare_system::wall_clock_ms;
+use hotspare_types::WallTime;
 use hotspare_windows::changelog::Counters;
 
 use super::WITHIN;
@@ -91,6 +92,27 @@ fn a_lost_changelog_is_reseeded_from_a_backup() {
     );
     cluster.nodes[0].start();
     readings.assert_exact(&mut cluster, &[]);
+}
+
+#[test]
+fn an_outage_includes_the_time_before_the_reseed() {
+    let (operator, mut readings, mut cluster) = started(1, "");
+    operator.run("hotspare state export backup --config hotspare.toml", 0, &[]);
+    cluster.nodes[0].kill9();
+    cluster.broker.delete_topic(&cluster.changelog_topic());
+    std::fs::remove_dir_all(cluster.dir().join("hotspare-0/data/checkpoints")).expect("a folder");
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    let before_reseed = WallTime(wall_clock_ms());
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    operator.run("hotspare state reseed backup --config hotspare.toml", 0, &[]);
+    cluster.nodes[0].start();
+    readings.assert_exact(&mut cluster, &[]);
+    cluster.wait_until("the recorded outage begins before the reseed", WITHIN, |cluster| {
+        let history = cluster.nodes[0].http_get("/v1/history").ok()?.json();
+        let mut stops = history["outages"].as_array()?.iter().filter(|outage| outage["cause"] == "nodes_down");
+        let began_at: WallTime = serde_json::from_value(stops.next()?["at"].clone()).ok()?;
+        (began_at < before_reseed).then_some(())
+    });
 }
 
 #[test]
