@@ -21,7 +21,7 @@ pub(crate) use event::{Symptom, is_automatic};
 pub(crate) use incident::Incidents;
 pub use incident::{INCIDENT_SHOWN_HOURS, Incident};
 pub use outage::{Outage, OutageKind};
-pub use standstill::{Standstill, StandstillCause, Stop};
+pub use standstill::{STANDSTILLS_MAX, Standstill, StandstillCause, Stop};
 pub(crate) use standstill::{StandstillReport, Standstills};
 pub(crate) use statistics::typical_pause_ms;
 pub use statistics::{Statistics, TypicalFailover};

@@ -51,8 +51,8 @@ pub use health::{
 };
 pub use history::{
     CandidateReason, EventKind, EventResult, Evidence, HistoryEvent, INCIDENT_SHOWN_HOURS, Incident, LastChange,
-    NodeRef, Outage, OutageKind, Phases, Reason, RejectedCandidate, Standstill, StandstillCause, Statistics, Stop,
-    Totals, TypicalFailover, phases_by_name,
+    NodeRef, Outage, OutageKind, Phases, Reason, RejectedCandidate, STANDSTILLS_MAX, Standstill, StandstillCause,
+    Statistics, Stop, Totals, TypicalFailover, phases_by_name,
 };
 pub use identity::{Identity, IdentityError};
 pub use kafka_outage::KafkaOutage;

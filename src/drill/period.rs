@@ -3,11 +3,8 @@
 use std::collections::BTreeSet;
 
 use hotspare_api::document::OngoingOutage;
-use hotspare_cluster::{EventKind, HistoryEvent, Operation, Outage, OutageKind, Standstill, Verdict};
+use hotspare_cluster::{EventKind, HistoryEvent, Operation, Outage, OutageKind, STANDSTILLS_MAX, Standstill, Verdict};
 use hotspare_types::WallTime;
-
-/// A cluster keeps this many standstills, so a list of this length may lack older ones.
-const STANDSTILLS_MAX: usize = 1_000;
 
 /// All that a cluster remembers, in any order.
 #[derive(Default)]

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::counted::{CountedPeriods, Period, Uncounted};
 
-const STANDSTILLS_MAX: usize = 1_000;
+/// A cluster keeps this many standstills, so a list of this length may lack older ones.
+pub const STANDSTILLS_MAX: usize = 1_000;
 /// Reports with the same cause belong to one standstill unless this much time lies between them.
 const MERGE_WITHIN_MS: u64 = 500;
 /// A lasting standstill is reported every 2 s, so its partitions may resume this long after its recorded end.

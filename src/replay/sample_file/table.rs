@@ -3,6 +3,7 @@
 use std::io::Read;
 
 use hotspare_types::spreadsheet::{self, is_number, trimmed};
+use hotspare_windows::devices::simplified_name;
 
 use super::cells::{DateCell, is_epoch};
 
@@ -121,9 +122,11 @@ impl Table {
 
     /// Finds a column by its name. If none matches exactly, ignores case and punctuation.
     pub(super) fn named(&self, name: &str) -> Option<usize> {
-        let plain = |name: &str| name.to_lowercase().replace(|char: char| !char.is_alphanumeric(), "");
         let names = self.header.as_ref().filter(|_| !name.is_empty())?;
-        names.iter().position(|it| it == name).or_else(|| names.iter().position(|it| plain(it) == plain(name)))
+        names
+            .iter()
+            .position(|it| it == name)
+            .or_else(|| names.iter().position(|it| simplified_name(it) == simplified_name(name)))
     }
 
     /// Converts a column to ISO 8601 or Unix times. A date takes its time of day from the only column that has one.
