@@ -36,7 +36,7 @@ pub struct Replica<M: StateMachine> {
     origin: Option<Arc<Origin>>,
     /// The last settings record that the replica has followed, since its own last commit.
     followed_settings: Option<SettingsRecord>,
-    /// The broker's timestamp of the last commit of input that the replica has followed.
+    /// The timestamp of the last commit of input that the replica has followed.
     pub(super) followed_input_ms: Option<i64>,
     /// The origin to record in this tenure's commits.
     pub(crate) tenure_origin: Origin,

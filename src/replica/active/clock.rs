@@ -108,10 +108,11 @@ impl InputClock {
         self.broker.map(read).filter(|broker_ms| *broker_ms <= own_ms.saturating_add(AHEAD_MAX_MS)).unwrap_or(own_ms)
     }
 
-    /// An upper bound of the time since a broker set this timestamp. It does not depend on the wall clock of any node.
+    /// An upper bound of the time since a changelog record got this timestamp. Only without `LogAppendTime` does it depend on the
+    /// nodes' wall clocks.
     pub(super) fn at_most_since(&self, timestamp_ms: i64, now: Instant) -> Option<Duration> {
-        let broker = self.broker?;
-        let since_ms = broker.at(now).saturating_sub(timestamp_ms);
+        let now_ms = self.broker.map_or_else(hotspare_system::wall_clock_ms, |broker| broker.at(now));
+        let since_ms = now_ms.saturating_sub(timestamp_ms);
         Some(Duration::from_millis(u64::try_from(since_ms).ok()? + BROKER_SKEW_MS))
     }
 
