@@ -143,6 +143,26 @@ impl NetworkHost {
         run(&mut tc).expect("packets can be delayed");
     }
 
+    /// Starts to count the bytes that this host exchanges with the others.
+    pub fn count_traffic(&self, name: &str, others: &[NetworkHost]) {
+        let addresses = Vec::from_iter(others.iter().map(|other| other.host.as_str())).join(", ");
+        self.nft(&format!("add table inet traffic; add counter inet traffic {name}")).expect("a counter");
+        for (hook, field) in [("input", "saddr"), ("output", "daddr")] {
+            self.nft(&format!("add chain inet traffic {hook} {{ type filter hook {hook} priority 1; }}"))
+                .expect("a chain");
+            self.nft(&format!("add rule inet traffic {hook} ip {field} {{ {addresses} }} counter name {name}"))
+                .expect("a rule");
+        }
+    }
+
+    /// Reads a counter of [`NetworkHost::count_traffic`].
+    pub fn traffic_bytes(&self, name: &str) -> u64 {
+        let output = self.nft_command(&format!("list counter inet traffic {name}")).output().expect("nft runs");
+        let text = String::from_utf8_lossy(&output.stdout);
+        let bytes = text.split_whitespace().skip_while(|word| *word != "bytes").nth(1);
+        bytes.expect("a counter").parse().expect("a number")
+    }
+
     /// Removes all packet loss and delay.
     pub fn heal(&self) {
         self.nft("flush table inet nemesis").expect("rules can be removed");
@@ -151,8 +171,14 @@ impl NetworkHost {
     }
 
     fn nft(&self, command: &str) -> Result<(), String> {
+        run(&mut self.nft_command(command))
+    }
+
+    fn nft_command(&self, text: &str) -> Command {
         let prefix = self.prefix();
-        run(Command::new(&prefix[0]).args(&prefix[1..]).arg("nft").arg(command))
+        let mut command = Command::new(&prefix[0]);
+        command.args(&prefix[1..]).arg("nft").arg(text);
+        command
     }
 }
 

@@ -4,7 +4,7 @@ mod counters;
 mod dashboards;
 mod expressions;
 mod latency;
-mod prometheus;
+pub mod prometheus;
 mod scrape;
 mod tiles;
 mod values;

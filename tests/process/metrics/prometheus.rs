@@ -33,9 +33,13 @@ pub struct Prometheus {
 
 impl Prometheus {
     pub fn start(cluster: &TestCluster<'_>) -> Prometheus {
+        Self::with_rules(cluster, &quick_rules())
+    }
+
+    pub fn with_rules(cluster: &TestCluster<'_>, rules: &str) -> Prometheus {
         let (dir, port) = (cluster.dir().join("prometheus"), Port::reserve());
         let targets: Vec<String> = cluster.nodes.iter().map(|node| node.http.clone()).collect();
-        let process = Node(start_prometheus(&dir, &port, &targets, &quick_rules(), 1).expect("Prometheus starts"));
+        let process = Node(start_prometheus(&dir, &port, &targets, rules, 1).expect("Prometheus starts"));
         wait_until("Prometheus is ready", WITHIN, || {
             process.http_get("/-/ready").ok().filter(|answer| answer.status == 200)
         });

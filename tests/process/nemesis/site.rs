@@ -44,6 +44,12 @@ impl Places {
         Ok(Places { brokers, nodes, client })
     }
 
+    /// Creates the namespaces of a second cluster, which has the same brokers and client.
+    pub fn with_other_nodes(&self, network: &mut Network) -> Result<Places, String> {
+        let nodes = (0..NODES).map(|number| network.add_host(&format!("other{number}"))).collect::<Result<_, _>>()?;
+        Ok(Places { brokers: self.brokers.clone(), nodes, client: self.client.clone() })
+    }
+
     /// Ends all cuts and delays.
     pub fn heal(&self) {
         self.brokers.iter().chain(&self.nodes).for_each(NetworkHost::heal);

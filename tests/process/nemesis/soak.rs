@@ -1,34 +1,39 @@
-//! A compressed day of a cold chain and its meters. It begins on the last release, and the troubles come in a seeded order.
-//! Ledgers that share no code with hotspare judge the windows, the deliveries and the recorded downtime.
+//! A compressed day of a cold chain and its meters, with troubles in a seeded order. Ledgers that share no code with hotspare judge the
+//! windows, the deliveries and the recorded downtime.
+//!
+//! The day begins on the last release, and upgrades it. With `HOTSPARE_NEMESIS_COMPARE=1`, that release instead runs all day beside this
+//! program.
 
+mod comparison;
 mod deliveries;
+mod deployment;
 mod downtime;
 mod fleet;
+mod health;
 mod troubles;
 mod windows;
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use downtime::Downtime;
-use fleet::{FREEZERS, Fleet, METERS};
-use hotspare_harness::alertmanager::Alertmanager;
+use deployment::Deployment;
+use fleet::{FREEZERS, Fleet, METERS, Series};
 use hotspare_harness::broker::Broker;
-use hotspare_harness::cluster::TestCluster;
-use hotspare_harness::webhook::Webhook;
+use hotspare_harness::node::node_program;
 use hotspare_harness::{release, verdict};
 use hotspare_system::sync::Mutex;
 use hotspare_system::wall_clock_ms;
 use troubles::Trouble;
 
-use super::faults::Scene;
-use super::site::{Disks, NODES, PARTITIONS, Places, start_brokers};
+use super::site::{NODES, PARTITIONS, start_brokers};
 use super::{WITHIN, meters, network, number};
-use crate::recovery::operator::Operator;
+
+const LAST_RELEASE: &str = "0a5705a";
 
 /// A minute and an hour of the compressed day.
 const MINUTE_MS: i64 = 200;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
+const HOUR: Duration = Duration::from_millis(HOUR_MS.unsigned_abs());
 
 /// A duration of the compressed day, as a TOML value.
 fn minutes(count: i64) -> String {
@@ -38,123 +43,102 @@ fn minutes(count: i64) -> String {
 struct Day<'a> {
     seed: u64,
     begin_ms: i64,
-    scene: Scene<'a>,
     fleet: &'a Mutex<Fleet>,
-    operator: Operator,
-    webhook: Webhook,
-    alertmanager: Alertmanager,
-    downtime: Downtime,
+    current: Deployment<'a>,
+    /// The last release, if it runs beside the program under test.
+    baseline: Option<Deployment<'a>>,
 }
 
-impl Day<'_> {
-    fn run(&mut self) {
-        self.wait_for_hour(2);
-        self.say("upgrade");
-        self.upgrade();
-        let upgraded_ms = wall_clock_ms();
-        self.downtime.ignore(0..upgraded_ms);
-        self.fleet.lock().add_late_data(upgraded_ms);
-        for (hour, trouble) in (4..).step_by(2).zip(Trouble::of_day(self.seed)) {
-            self.wait_for_hour(hour);
+impl<'a> Day<'a> {
+    /// Returns the time from which the program under test answers for the results.
+    fn pass(&mut self) -> i64 {
+        std::thread::sleep(HOUR);
+        let mut judged_from_ms = wall_clock_ms();
+        self.fleet.lock().add_late_data(judged_from_ms);
+        std::thread::sleep(HOUR);
+        if self.baseline.is_none() {
+            self.say("upgrade");
+            self.current.upgrade();
+            judged_from_ms = wall_clock_ms();
+            self.add_device_table();
+        }
+        self.on_each(|it| it.downtime.ignore(0..judged_from_ms));
+        for trouble in Trouble::of_day(self.seed, self.baseline.is_none()) {
+            std::thread::sleep(HOUR / 2);
             self.say(&format!("{trouble:?}"));
             self.with_unplugged_freezer(|day| day.suffer(&trouble));
-            self.eventually(Self::check_health);
+            self.eventually(health::check_ok);
         }
-        self.wait_for_hour(24);
-        self.say("the fleet stops");
-        self.fleet.lock().stop();
-        self.judge(upgraded_ms);
+        judged_from_ms
     }
 
     /// A freezer fails as the trouble begins. It is repaired only when its alarm has been delivered.
     fn with_unplugged_freezer(&mut self, trouble: impl FnOnce(&mut Self)) {
         let device = self.fleet.lock().unplug();
         trouble(self);
-        self.eventually(|day| deliveries::check_offline(&device, "raised", &day.webhook.events()));
+        self.eventually(|it| deliveries::check_offline(&device, "raised", &it.webhook.events()));
         self.fleet.lock().plug_in();
-        self.eventually(|day| deliveries::check_offline(&device, "cleared", &day.webhook.events()));
+        self.eventually(|it| deliveries::check_offline(&device, "cleared", &it.webhook.events()));
     }
 
-    fn check_health(&self) -> Result<(), String> {
-        self.scene.cluster.nodes.iter().try_for_each(|node| {
-            let status = node.status().unwrap_or_default();
-            if status["health"] == "ok" { Ok(()) } else { Err(format!("{} reports {}", node.slot, status["findings"])) }
-        })
-    }
-
-    fn judge(&mut self, upgraded_ms: i64) {
-        let cluster = &self.scene.cluster;
-        let windows = self.eventually(|day| {
-            let (series, outputs) = (day.fleet.lock().series(), cluster.broker.read_committed(&cluster.output_topic()));
-            windows::check(day.seed, &series, &outputs)
-        });
+    fn judge(&mut self, from_ms: i64) {
+        self.say("the fleet stops");
+        self.fleet.lock().stop();
+        let windows = self.eventually(|it| windows::check(self.seed, &self.series(), &it.outputs()));
         self.say(&format!("{windows} outputs agree with the devices"));
-        self.fleet.lock().stop_probes();
-        let alarms = self.eventually(|day| {
-            let (series, events) = (day.fleet.lock().series(), day.webhook.events());
-            deliveries::check_firing(&events, &day.alertmanager, upgraded_ms)?;
-            deliveries::check(&series, &events, upgraded_ms)
-        });
+        self.fleet.lock().calm_probes();
+        let alarms = self.eventually(|it| deliveries::check(&self.series(), &it.webhook.events(), from_ms));
         self.say(&format!("the webhook has all alarms and no false one: {alarms:?}"));
-        self.downtime.read_history(cluster);
-        let downtime = self.downtime.check(&cluster.broker.read_committed(&cluster.alarm_topic()));
+        self.eventually(|it| deliveries::check_firing(&it.webhook.events(), &it.alertmanager, from_ms));
+        self.on_each(|it| it.downtime.read_history(&it.scene.cluster));
+        let downtime = self.current.downtime.check(&self.current.alarm_events());
         self.say(&downtime.unwrap_or_else(|error| panic!("{error}")));
-        let report = self.scene.cluster.wait_consumed();
+        self.fleet.lock().stop_probes();
+        let report = self.current.scene.cluster.wait_consumed();
         assert!(report.is_clean(), "verify disagrees with the ledgers: {}", verdict::text(&report));
     }
 
-    fn eventually<T>(&self, check: impl Fn(&Self) -> Result<T, String>) -> T {
-        let begin = Instant::now();
-        loop {
-            match check(self) {
-                Ok(value) => return value,
-                Err(error) => assert!(begin.elapsed() < WITHIN, "seed {}: {error}", self.seed),
-            }
-            std::thread::sleep(Duration::from_secs(1));
-        }
+    fn series(&self) -> Vec<Series> {
+        self.fleet.lock().series()
     }
 
-    fn wait_for_hour(&self, hour: i64) {
-        let left_ms = self.begin_ms + hour * HOUR_MS - wall_clock_ms();
-        std::thread::sleep(Duration::from_millis(left_ms.try_into().unwrap_or(0)));
+    /// Does the same to both deployments, at the same time.
+    fn on_each(&mut self, act: impl Fn(&mut Deployment<'a>) + Sync) {
+        std::thread::scope(|scope| {
+            if let Some(baseline) = &mut self.baseline {
+                scope.spawn(|| act(baseline));
+            }
+            act(&mut self.current);
+        });
+    }
+
+    /// The program under test must pass the check. The last release gets another hour, and may fail.
+    fn eventually<T>(&self, check: impl Fn(&Deployment<'a>) -> Result<T, String>) -> T {
+        let result = retry(WITHIN, || check(&self.current));
+        if let Some(baseline) = &self.baseline
+            && let Err(error) = retry(HOUR, || check(baseline))
+        {
+            self.say(&format!("{LAST_RELEASE} fails: {error}"));
+        }
+        result.unwrap_or_else(|error| panic!("seed {}: {error}", self.seed))
     }
 
     fn say(&self, text: &str) {
-        let (now_ms, seed) = (wall_clock_ms(), self.seed);
+        let now_ms = wall_clock_ms();
         let minute = (now_ms - self.begin_ms) / MINUTE_MS;
-        eprintln!("soak {seed} at {:02}:{:02} ({now_ms})  {text}", minute / 60, minute % 60);
+        eprintln!("soak {} at {:02}:{:02} ({now_ms})  {text}", self.seed, minute / 60, minute % 60);
     }
 }
 
-/// A cluster with the default timeouts and one standby, and with those settings of the guides that the last release knows.
-fn prepare<'b>(broker: &'b Broker, places: &Places, operator: &Operator, seed: u64) -> TestCluster<'b> {
-    broker.create_topic(METERS, PARTITIONS, &[]);
-    let settings = format!(
-        "auth.tokens_file = {tokens:?}
-        peers.plaintext = true
-        cluster.slot_takeover_after = '3s'
-        planner.rebalance_after = {half_hour}
-        output.increase.metrics = ['energy']
-        output.time_weighted_mean.metrics = ['temperature']
-        [input]
-        topic = '{FREEZERS}'
-        topics = ['{FREEZERS}', '{METERS}']
-        limits.max_future = {grace}
-        value = [{{ name = 'temperature', pointer = '/value' }}]
-        override.{METERS}.value = [{{ name = 'energy', pointer = '/value' }}]",
-        tokens = operator.path("tokens"),
-        half_hour = minutes(30),
-        grace = minutes(5),
-    );
-    TestCluster::of(broker, NODES, PARTITIONS)
-        .config(&windows::settings(seed).toml())
-        .config(&settings)
-        .config(&deliveries::released_rules())
-        .without("input", "topic")
-        .env("NO_PROXY", &places.client.host)
-        .hosts(&places.nodes)
-        .production_timeouts()
-        .prepare()
+fn retry<T>(within: Duration, check: impl Fn() -> Result<T, String>) -> Result<T, String> {
+    let begin = Instant::now();
+    loop {
+        let result = check();
+        if result.is_ok() || begin.elapsed() >= within {
+            return result;
+        }
+        std::thread::sleep(Duration::from_secs(1));
+    }
 }
 
 /// Sends what is due, until the other end of the channel is dropped.
@@ -169,24 +153,32 @@ fn feed(broker: &Broker, fleet: &Mutex<Fleet>, end: &mpsc::Receiver<()>) {
 
 #[test]
 fn a_day_of_mixed_trouble_agrees_with_the_ledgers() {
-    let Some(old) = release("38ce555") else { return };
-    let Some((_network, places)) = network(1) else { return };
-    let Some(alertmanager) = Alertmanager::start_at(&places.client.host) else { return };
-    let (seed, operator, webhook) = (number("SEED", 1), Operator::new(), Webhook::start_at(&places.client.host));
+    let seed = number("SEED", 1);
+    let compares = number("COMPARE", 0) != 0;
+    let Some(released) = release(LAST_RELEASE) else { return };
+    let Some((mut network, places)) = network(if compares { 3 } else { 1 }) else { return };
     let brokers = start_brokers(&places);
     let broker = &brokers.all[0];
-    let cluster = prepare(broker, &places, &operator, seed);
-    let mut scene = Scene { brokers: &brokers, cluster, places, disks: Disks::none() };
-    (0..NODES).for_each(|node| scene.start_program(node, &old));
-    scene.cluster.wait_ready();
+    broker.create_topic(METERS, PARTITIONS, &[]);
+    let mut baseline = None;
+    if compares {
+        let places = places.with_other_nodes(&mut network).expect("more namespaces");
+        baseline = Deployment::start(&brokers, places, seed, &released);
+    }
+    let program = if compares { node_program() } else { released };
+    let Some(current) = Deployment::start(&brokers, places, seed, &program) else { return };
     let begin_ms = wall_clock_ms();
     let fleet = &Mutex::new(Fleet::new(seed, begin_ms));
-    let downtime = Downtime::default();
-    let mut day = Day { seed, begin_ms, scene, fleet, operator, webhook, alertmanager, downtime };
+    let mut day = Day { seed, begin_ms, fleet, current, baseline };
     day.say(&windows::settings(seed).toml().replace('\n', "; "));
     std::thread::scope(|scope| {
         let (_running, end) = mpsc::channel();
         scope.spawn(move || feed(broker, fleet, &end));
-        day.run();
+        if compares {
+            comparison::run(&mut day);
+        } else {
+            let from_ms = day.pass();
+            day.judge(from_ms);
+        }
     });
 }

@@ -1,7 +1,7 @@
 //! An operator who follows the documentation, and readings whose sums are computed outside the product.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use hotspare_harness::broker::Broker;
@@ -27,11 +27,18 @@ const START_S: i64 = 1_704_067_200;
 pub struct Operator {
     folder: tempfile::TempDir,
     server: String,
+    pub program: PathBuf,
 }
 
 impl Operator {
     pub fn new() -> Self {
-        let operator = Self { folder: tempfile::tempdir().expect("a folder"), server: String::new() };
+        Self::with_program(env!("CARGO_BIN_EXE_hotspare"))
+    }
+
+    /// The program's file must have the name `hotspare`.
+    pub fn with_program(program: &str) -> Self {
+        let operator =
+            Self { folder: tempfile::tempdir().expect("a folder"), server: String::new(), program: program.into() };
         std::fs::write(operator.path("tokens"), format!("root admin {TOKEN}\n")).expect("a file");
         std::fs::write(operator.path("token"), TOKEN).expect("a file");
         operator
@@ -59,7 +66,7 @@ impl Operator {
     /// Runs a script, and checks its exit code and parts of its output.
     #[track_caller]
     pub fn run(&self, script: &str, code: i32, parts: &[&str]) {
-        let programs = Path::new(env!("CARGO_BIN_EXE_hotspare")).parent().expect("a folder");
+        let programs = self.program.parent().expect("a folder");
         let output = Command::new("sh")
             .args(["-c", &format!("yes | (set -e\n{script}\n) 2>&1")])
             .current_dir(self.folder.path())

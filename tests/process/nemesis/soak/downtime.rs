@@ -7,6 +7,7 @@ use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::records::Rec;
 use hotspare_types::{Wait, WallTime};
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::deliveries::PROBE;
 
@@ -36,6 +37,10 @@ impl Outage {
 pub struct Downtime {
     outages: Vec<Outage>,
     ignored: Vec<Period>,
+    /// The times in which the probes sent nothing.
+    quiet: Vec<Period>,
+    /// The failovers and switchovers in the history.
+    pub promotions: Vec<Value>,
 }
 
 impl Downtime {
@@ -44,16 +49,34 @@ impl Downtime {
         self.ignored.push(period);
     }
 
+    /// Leaves out the gaps in a time without input. An outage in that time is still an error.
+    pub fn ignore_gaps(&mut self, period: Period) {
+        self.quiet.push(period);
+    }
+
     /// Call it once at the end of each cluster's life.
     pub fn read_history(&mut self, cluster: &TestCluster<'_>) {
         let history = cluster.nodes[0].http_get("/v1/history?limit=1000").expect("a response").json();
         self.outages.extend(Vec::<Outage>::deserialize(&history["outages"]).expect("outages"));
+        self.promotions
+            .extend(cluster.history().into_iter().filter(|it| it["kind"] == "failover" || it["kind"] == "switchover"));
+    }
+
+    /// The downtime of all partitions by the probes.
+    pub fn seen_ms(&self, events: &[Rec]) -> i64 {
+        self.counted_gaps(events).iter().map(|(_, gap)| gap.end - gap.start).sum()
+    }
+
+    fn counted_gaps(&self, events: &[Rec]) -> Vec<(i32, Period)> {
+        let mut gaps = gaps(events);
+        gaps.retain(|(_, gap)| self.ignored.iter().chain(&self.quiet).all(|period| shared_ms(period, gap) == 0));
+        gaps
     }
 
     /// Checks that the history has every long gap, and nothing else. Returns both totals in words.
     pub fn check(&self, events: &[Rec]) -> Result<String, String> {
         let counts = |period: &Period| self.ignored.iter().all(|ignored| shared_ms(ignored, period) == 0);
-        let gaps = Vec::from_iter(gaps(events).into_iter().filter(|(_, gap)| counts(gap)));
+        let gaps = self.counted_gaps(events);
         let outages = Vec::from_iter(self.outages.iter().filter(|outage| counts(&outage.period())));
         let overlap_ms = |(partition, gap): &(i32, Period), outage: &Outage| {
             if outage.partitions.contains(partition) { shared_ms(gap, &outage.period()) } else { 0 }
@@ -74,7 +97,7 @@ impl Downtime {
                 return Err(format!("the probes saw only {seen_ms} ms of {outage:?}: {gaps:?}"));
             }
         }
-        let seen_ms: i64 = gaps.iter().map(|(_, gap)| gap.end - gap.start).sum();
+        let seen_ms = self.seen_ms(events);
         let recorded_ms: f64 = outages.iter().map(|outage| outage.unavailable_ms).sum();
         let causes = Vec::from_iter(outages.iter().map(|it| (&it.cause, it.until.ms_since(it.at))));
         Ok(format!("the probes saw {seen_ms} ms of downtime, and the history has {recorded_ms:.0} ms: {causes:?}"))

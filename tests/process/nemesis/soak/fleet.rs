@@ -21,6 +21,8 @@ pub enum Kind {
     Freezer,
     /// A freezer that is too warm only by the changed rule.
     Mild,
+    /// A freezer that is too warm only by its changed row in the device table.
+    Delicate,
     Meter,
     /// Raises or clears an alarm with each reading, which shows when its partition works.
     Probe,
@@ -29,48 +31,65 @@ pub enum Kind {
 /// What one device has sent to one partition.
 #[derive(Clone)]
 pub struct Series {
+    pub topic: &'static str,
     pub kind: Kind,
     pub readings: Vec<Reading>,
     pub clock_ahead_ms: i64,
     /// How often the device has stopped sending.
     pub failures: usize,
     pub has_moved: bool,
+    /// Since when the device has a row in the table.
+    pub listed_ms: Option<i64>,
+}
+
+impl Series {
+    pub fn device(&self) -> &str {
+        &self.readings[0].device
+    }
+}
+
+pub fn site(device: &str) -> String {
+    format!("site of {device}")
 }
 
 struct Device {
-    topic: &'static str,
     series: Series,
     /// The next reading, without its value.
     next: Reading,
     /// The number of readings in an upload.
     batch: usize,
     uploaded: usize,
-    /// Shifts the times at which the door is open.
+    /// Advances with each reading, and decides when the door is open.
     phase: i64,
     is_on: bool,
+    is_probing: bool,
     moves_to: Option<u32>,
 }
 
 impl Device {
     fn period_ms(&self) -> i64 {
         match self.series.kind {
-            Kind::Freezer | Kind::Mild => 5 * MINUTE_MS,
+            Kind::Freezer | Kind::Mild | Kind::Delicate => 5 * MINUTE_MS,
             Kind::Meter => 15 * MINUTE_MS,
             Kind::Probe => 2 * MINUTE_MS,
         }
     }
 
     fn measure(&mut self, random: &mut ChaCha8Rng) {
-        let number = self.next.time_ms / self.period_ms() + self.phase;
+        let number = self.phase;
         let value = match self.series.kind {
             Kind::Freezer if number % 37 < 4 => WARM,
             Kind::Freezer => random.random_range(-22..=-18),
             Kind::Mild => -16,
+            Kind::Delicate => -17,
             Kind::Meter => self.series.readings.last().map_or(1_000, |last| last.value + random.random_range(0..50)),
-            Kind::Probe if number % 2 == 0 => PROBING,
+            Kind::Probe if self.is_probing && number % 2 == 0 => PROBING,
             Kind::Probe => -20,
         };
-        self.series.readings.extend(self.is_on.then(|| Reading { value, ..self.next.clone() }));
+        if self.is_on {
+            self.series.readings.push(Reading { value, ..self.next.clone() });
+            self.phase += 1;
+        }
         self.next.time_ms += self.period_ms();
     }
 
@@ -98,7 +117,12 @@ impl Device {
         let can_move = self.uploaded == self.series.readings.len() && !has_just_opened;
         self.next.partition = self.moves_to.take_if(|_| can_move)?;
         self.uploaded = 0;
-        Some(Series { readings: std::mem::take(&mut self.series.readings), has_moved: true, ..self.series })
+        Some(Series {
+            readings: std::mem::take(&mut self.series.readings),
+            failures: std::mem::take(&mut self.series.failures),
+            has_moved: true,
+            ..self.series
+        })
     }
 }
 
@@ -130,13 +154,21 @@ impl Fleet {
         // An odd time is never the bound of a window, where the ledger cannot predict `increase`.
         let time_ms = (clock_ms + self.random.random_range(0..5 * MINUTE_MS)) | 1;
         self.devices.push(Device {
-            topic,
-            series: Series { kind, readings: Vec::new(), clock_ahead_ms: 0, failures: 0, has_moved: false },
+            series: Series {
+                topic,
+                listed_ms: None,
+                kind,
+                readings: Vec::new(),
+                clock_ahead_ms: 0,
+                failures: 0,
+                has_moved: false,
+            },
             next: Reading { device, partition, time_ms, value: 0 },
             batch: 1,
             uploaded: 0,
-            phase: self.random.random_range(0..100),
+            phase: self.random.random_range(4..37),
             is_on: true,
+            is_probing: true,
             moves_to: None,
         });
     }
@@ -152,7 +184,7 @@ impl Fleet {
         self.devices[first..].iter_mut()
     }
 
-    /// The mirror begins to fall behind, and freezers with wrong clocks are installed. The last release gets both wrong.
+    /// The mirror begins to fall behind, and freezers with wrong clocks are installed.
     pub fn add_late_data(&mut self, now_ms: i64) {
         self.lags_since_ms = Some(now_ms);
         for ahead_ms in [-24 * HOUR_MS, -HOUR_MS, 55 * MINUTE_MS] {
@@ -161,12 +193,41 @@ impl Fleet {
         }
     }
 
+    pub fn add_delicate_freezers(&mut self, now_ms: i64) {
+        (0..PARTITIONS.unsigned_abs()).for_each(|partition| self.add(FREEZERS, partition, Kind::Delicate, now_ms));
+    }
+
+    /// The device table, as a spreadsheet saves it.
+    pub fn table(&self, delicate_margin: &str) -> String {
+        let mut rows = vec!["Serial;Site;Margin".to_owned()];
+        for Device { series, next, .. } in &self.devices {
+            let margin = if series.kind == Kind::Delicate { delicate_margin } else { "" };
+            rows.push(format!("{};{};{margin}", next.device, site(&next.device)));
+        }
+        rows.join("\r\n")
+    }
+
+    pub fn note_listed(&mut self, now_ms: i64) {
+        self.devices.iter_mut().for_each(|device| device.series.listed_ms = Some(now_ms));
+    }
+
+    pub fn fall_asleep(&mut self) {
+        self.devices.iter_mut().filter(|device| device.is_on).for_each(Device::fail);
+    }
+
+    /// The unplugged freezer stays off.
+    pub fn wake_up(&mut self) {
+        for (index, device) in self.devices.iter_mut().enumerate() {
+            device.is_on = index != self.failing;
+        }
+    }
+
     /// The readings that reach the topic now.
     pub fn due(&mut self, topic: &str, now_ms: i64) -> Vec<Reading> {
         let lags_since_ms = self.lags_since_ms.filter(|_| topic == METERS);
         let lag_ms = lags_since_ms.map_or(0, |since_ms| LAG_MAX_MS.min((now_ms - since_ms) / 3));
         let mut due = Vec::new();
-        for device in self.devices.iter_mut().filter(|device| device.topic == topic) {
+        for device in self.devices.iter_mut().filter(|device| device.series.topic == topic) {
             self.left_behind.extend(device.try_move());
             while device.next.time_ms <= now_ms + device.series.clock_ahead_ms - lag_ms {
                 device.measure(&mut self.random);
@@ -199,6 +260,11 @@ impl Fleet {
     /// The probes go on, because the silence of a whole topic would hold the timeouts.
     pub fn stop(&mut self) {
         self.devices.iter_mut().filter(|device| device.series.kind != Kind::Probe).for_each(Device::fail);
+    }
+
+    /// The probes raise no further alarm.
+    pub fn calm_probes(&mut self) {
+        self.devices.iter_mut().for_each(|device| device.is_probing = false);
     }
 
     pub fn stop_probes(&mut self) {
