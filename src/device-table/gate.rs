@@ -26,6 +26,7 @@ pub struct TableGate {
     in_force: TableId,
     /// Whether the partition has no usable version, so that the first newer one applies at once.
     needs_any: bool,
+    is_replaying: bool,
     /// The lowest offset at which a newer version is due.
     due_from: Option<Offset>,
     /// Transaction markers can lie between the next input offset and the record that was held.
@@ -42,6 +43,7 @@ impl TableGate {
             catalog: Arc::default(),
             in_force: TableId::default(),
             needs_any: false,
+            is_replaying: false,
             due_from: None,
             held: Offset(0),
             waiting_since: None,
@@ -56,8 +58,13 @@ impl TableGate {
             .filter(|version| version.table.id.version >= self.in_force.version && version.table.id != self.in_force)
     }
 
+    /// The readings of a replay have been judged by the table of their time. A newer one would raise alarms for the past.
+    fn is_immediate(&self, version: &Version) -> bool {
+        version.seal.is_immediate && !self.is_replaying
+    }
+
     fn due_offset(&self, version: &Version) -> Offset {
-        if version.seal.is_immediate || self.needs_any { Offset(0) } else { version.seal.input_end(self.partition) }
+        if self.is_immediate(version) || self.needs_any { Offset(0) } else { version.seal.input_end(self.partition) }
     }
 
     fn supply_version(&mut self, store: &mut Store) -> bool {
@@ -89,6 +96,7 @@ impl InputGate<Store> for TableGate {
         };
         self.service.start();
         self.in_force = in_force;
+        self.is_replaying = store.is_replaying_input();
         let is_supplied = self.supply_version(store);
         self.due_from = self.newer_versions().map(|version| self.due_offset(version)).min();
         if is_supplied {
@@ -109,7 +117,7 @@ impl InputGate<Store> for TableGate {
             version.seal.input_end(self.partition) <= position
                 || consumed_as_of.is_some_and(|moment| moment >= version.loaded_at)
         };
-        let version = match self.newer_versions().rfind(|version| version.seal.is_immediate || is_reached(version)) {
+        let version = match self.newer_versions().rfind(|version| self.is_immediate(version) || is_reached(version)) {
             None if self.needs_any => self.newer_versions().next()?,
             due => due?,
         };

@@ -34,6 +34,12 @@ impl Store {
         (self.semantics.devices().is_some() && !self.semantics.is_retired()).then(|| self.engine.table_in_force())
     }
 
+    /// Whether a restored state is reading the input of its lost commits again.
+    #[must_use]
+    pub fn is_replaying_input(&self) -> bool {
+        self.engine.is_replaying_input()
+    }
+
     /// The version in force, unless it has been supplied. Apply neither records nor time until then.
     #[must_use]
     pub fn missing_table(&self) -> Option<TableId> {

@@ -60,6 +60,10 @@ impl Plant {
 
     /// Changes the rows of these partitions, and then sends their readings. Waits for the switch if they are all.
     fn round(&mut self, partitions: &[i32]) {
+        self.round_with(partitions, &[]);
+    }
+
+    fn round_with(&mut self, partitions: &[i32], flags: &[&str]) {
         self.version += 1;
         let mut chosen: Vec<_> =
             self.freezers.iter_mut().filter(|(_, it)| partitions.contains(&it.partition)).collect();
@@ -73,7 +77,11 @@ impl Plant {
         }
         let file = write(&self.cluster, "devices.csv", &csv);
         let wait = if partitions == ALL { "90s" } else { "1ms" };
-        let out = self.tokens.ok(&self.cluster, 0, &["devices", "apply", &file, "--wait", wait, "--timeout", "60s"]);
+        let out = self.tokens.ok(
+            &self.cluster,
+            0,
+            &[&["devices", "apply", &file, "--wait", wait, "--timeout", "60s"], flags].concat(),
+        );
         assert!(out.starts_with(&format!("version {}: 8 rows", self.version)), "{out}");
         for (name, freezer) in chosen {
             send(&self.cluster, freezer.partition, name, *freezer.value.insert(self.random.random_range(-20..-10)));
@@ -178,11 +186,13 @@ fn the_table_returns_from_a_node_from_a_backup_and_from_its_file() {
     plant.round(ALL);
     plant.check();
 
-    // The replay after a restore passes the versions that are younger than the backup.
+    // The replay after a restore passes the versions that are younger than the backup, each at its offset.
     for (backup, later_rounds, topics) in [("first", 2, &["changelog"][..]), ("second", 0, &["changelog", "devices"])] {
         plant.offline(&["state", "export", backup]);
-        (0..later_rounds).for_each(|_| plant.round(ALL));
-        plant.check();
+        for flags in [&[][..], &["--now"]].into_iter().take(later_rounds) {
+            plant.round_with(ALL, flags);
+            plant.check();
+        }
         plant.lose(topics, &["checkpoints", "devices"]);
         plant.offline(&["state", "reseed", backup, "--yes"]);
         plant.cluster.nodes.iter_mut().for_each(Node::start);

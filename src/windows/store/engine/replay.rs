@@ -78,6 +78,14 @@ impl Engine {
         &self.notes
     }
 
+    /// Whether input is being read again, and has not yet produced all that the lost commits published.
+    pub(crate) fn is_replaying_input(&self) -> bool {
+        let mut stages = Destination::ALL.into_iter().zip(self.replay.stages);
+        stages.any(|(destination, stage)| {
+            matches!(stage, None | Some(ReplayStage::Noting | ReplayStage::Input)) && self.notes.has_any(destination)
+        })
+    }
+
     pub(crate) fn note_published(&mut self, record: PublishedRecord<'_>, is_replicated: bool) {
         if !is_replicated && !Destination::ALL.into_iter().any(|destination| self.notes.has_any(destination)) {
             self.notes.is_local = true;
