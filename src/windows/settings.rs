@@ -198,6 +198,12 @@ impl Semantics {
         !self.alarms.column_labels.is_empty()
     }
 
+    /// The names of the labels that come from the device table.
+    pub fn column_label_names(&self) -> impl Iterator<Item = &str> {
+        let labels = self.output.aggregates.labels.iter().enumerate();
+        labels.filter(|(index, _)| self.alarms.column_labels.has(*index)).map(|(_, name)| name.plain.as_str())
+    }
+
     pub fn output(&self) -> &OutputRules {
         &self.output
     }

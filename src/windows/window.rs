@@ -10,5 +10,5 @@ pub(crate) use accumulator::Accumulator;
 pub use calendar::{Calendar, CalendarUnit};
 pub(crate) use hops::Hops;
 pub(crate) use output::{Content, WindowView};
-pub use output::{OutputFormat, OutputKey, final_bounds, is_final, without_provisional};
+pub use output::{OutputFormat, OutputKey, final_bounds, is_final, without_label, without_provisional};
 pub use shape::Shape;

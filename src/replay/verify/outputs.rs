@@ -2,12 +2,13 @@
 //!
 //! Each published and each recomputed output becomes a row of hashes. The rows are sorted by window on disk, and then compared.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 
 use hotspare_types::PartitionId;
-use hotspare_windows::window::{OutputKey, without_provisional};
+use hotspare_windows::window::{OutputKey, without_label, without_provisional};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::findings::{Example, Findings, lossy_text};
@@ -100,6 +101,7 @@ pub(super) struct OutputCheck {
     published: Filter,
     recomputed: u64,
     comparison: Comparison,
+    ignored_labels: Vec<String>,
 }
 
 impl OutputCheck {
@@ -116,17 +118,38 @@ impl OutputCheck {
             unmatched: rows.sibling(),
             first_later: u64::MAX,
         };
-        Self { rows, published: Filter(vec![0; (FILTER_BITS / 8) as usize]), recomputed: 0, comparison }
+        Self {
+            rows,
+            published: Filter(vec![0; (FILTER_BITS / 8) as usize]),
+            recomputed: 0,
+            comparison,
+            ignored_labels: Vec::new(),
+        }
     }
 
     pub(super) fn allow_repeats(&mut self) {
         self.comparison.may_repeat = true;
     }
 
+    /// Leaves these labels out of the comparison. Call it before any output is recorded.
+    pub(super) fn ignore_labels<'a>(&mut self, names: impl Iterator<Item = &'a str>) {
+        self.ignored_labels.extend(names.map(str::to_owned));
+    }
+
+    fn row(&self, source: u64, position: u64, key: Option<&[u8]>, value: &[u8]) -> Option<Row> {
+        let mut value = Cow::Borrowed(value);
+        for name in &self.ignored_labels {
+            if let Some(shorter) = without_label(&value, name) {
+                value = Cow::Owned(shorter);
+            }
+        }
+        Row::of(source, position, key, &value)
+    }
+
     /// Records an output from the topic.
     pub(super) fn read(&mut self, offset: i64, key: Option<&[u8]>, value: Option<&[u8]>, findings: &mut Findings) {
         let offset = offset.cast_unsigned();
-        match Row::of(PUBLISHED, offset, key, value.unwrap_or_default()) {
+        match self.row(PUBLISHED, offset, key, value.unwrap_or_default()) {
             Some(row) => self.add_published(row),
             None if offset < self.comparison.own_from => {}
             None => findings
@@ -137,7 +160,7 @@ impl OutputCheck {
     /// Records an output that is not checked and need not be published: one from before the state was imported or discarded, or
     /// one of an overdue timer.
     pub(super) fn read_earlier(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) {
-        if let Some(row) = Row::of(EARLIER, 0, key, value.unwrap_or_default()) {
+        if let Some(row) = self.row(EARLIER, 0, key, value.unwrap_or_default()) {
             self.add_published(row);
         }
     }
@@ -167,7 +190,7 @@ impl OutputCheck {
 
     fn add_recomputed(&mut self, source: u64, key: Option<&[u8]>, value: &[u8]) {
         self.recomputed += 1;
-        let Some(row) = Row::of(source, self.recomputed, key, value) else { return };
+        let Some(row) = self.row(source, self.recomputed, key, value) else { return };
         let is_absent = !self.published.may_contain(row.state_hash());
         if is_absent && row.rank != FINAL && source != CURRENT {
             return;

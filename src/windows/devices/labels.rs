@@ -15,6 +15,11 @@ const SEPARATOR: u8 = 0xFF;
 pub(crate) struct ColumnLabels(Vec<Option<Column>>);
 
 impl ColumnLabels {
+    /// Whether the label with this index comes from the table.
+    pub(crate) fn has(&self, index: usize) -> bool {
+        self.0.get(index).is_some_and(Option::is_some)
+    }
+
     pub(crate) fn compile(labels: &[LabelSection], schema: Option<&Schema>, errors: &mut Errors) -> Self {
         let mut columns = Vec::new();
         for (index, label) in labels.iter().enumerate() {

@@ -5,6 +5,7 @@ mod influx;
 mod json;
 mod view;
 
+use hotspare_readings::text::{as_string, write_string};
 use serde::{Deserialize, Serialize};
 pub(crate) use view::{Content, WindowView};
 
@@ -80,6 +81,20 @@ pub fn without_provisional(output: &[u8]) -> Option<Vec<u8>> {
     Some(text.into_bytes())
 }
 
+/// Removes a label from an output, or returns `None` if it has no such label.
+pub fn without_label(output: &[u8], name: &str) -> Option<Vec<u8>> {
+    let text = str::from_utf8(output).ok()?;
+    if OutputFormat::of(output) == OutputFormat::Influx {
+        let prefix = format!(",{}=", as_string(|text| influx::write_tag(text, name)));
+        let tag = format!("{prefix}{}", influx::tag_after(text, &prefix)?);
+        return Some(text.replacen(&tag, "", 1).into_bytes());
+    }
+    let (before, rest) = text.rsplit_once(&format!(",{}:", as_string(|text| write_string(text, name))))?;
+    let mut values = serde_json::Deserializer::from_str(rest).into_iter::<Option<String>>();
+    values.next()?.ok()?;
+    Some([before, &rest[values.byte_offset()..]].concat().into_bytes())
+}
+
 /// Reads the start and the end of the window of a final output. Returns `None` for any other bytes.
 pub fn final_bounds(output: &[u8]) -> Option<(i64, i64)> {
     OutputKey::of(output).filter(|key| key.is_final)?.bounds(output)
@@ -141,7 +156,7 @@ impl<'a> OutputKey<'a> {
 mod tests {
     use hotspare_types::PartitionId;
 
-    use super::{Content, OutputFormat, OutputKey, WindowView};
+    use super::{Content, OutputFormat, OutputKey, WindowView, without_label};
     use crate::aggregates::fields::OwnedName;
     use crate::aggregates::{Aggregates, Bounds, Point};
     use crate::window::accumulator::Accumulator;
@@ -168,6 +183,19 @@ mod tests {
             is_final,
         };
         as_string(|text| format.write(text, &window))
+    }
+
+    #[test]
+    fn only_the_label_is_removed() {
+        for (format, name, removed) in [
+            (OutputFormat::Json, "site", r#","site":null"#),
+            (OutputFormat::Connect, "type", r#","type":"x y\t\\\"""#),
+            (OutputFormat::Influx, "type", r#",type=x\ y__""#),
+        ] {
+            let output = render(format, 0, &[1.0], true);
+            assert_eq!(without_label(output.as_bytes(), name), Some(output.replace(removed, "").into_bytes()));
+            assert_eq!(without_label(output.as_bytes(), "other"), None);
+        }
     }
 
     #[test]

@@ -92,6 +92,10 @@ impl Check<'_> {
         let (from, end, _) = reader.since(begin.published_ms)?;
         let first = begin.offset(begin.output, from);
         let ahead = ahead_of_start(&reader, begin.receipts.output.as_ref(), first)?;
+        // The lost commits took with them the exact offsets at which they had switched the device table.
+        if newest.output.iter().flat_map(|receipt| &receipt.abandoned).any(|offsets| offsets.end > ahead.start) {
+            self.outputs.ignore_labels(self.config.semantics().column_label_names());
+        }
         reader.read(ahead.start, ahead.end, |record| self.outputs.read_earlier(record.key, record.value))?;
         reader.read(first, end, |record| {
             count += 1;
