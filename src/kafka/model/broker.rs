@@ -228,6 +228,15 @@ impl Kafka {
         self.coordinator.markers().len()
     }
 
+    /// Whether the last commit to this partition is confirmed, but not visible yet.
+    #[must_use]
+    pub fn awaits_commit_marker(&self, topic: &str, partition: u32) -> bool {
+        self.coordinator
+            .markers()
+            .iter()
+            .any(|marker| marker.commit && marker.partition.0 == topic && marker.partition.1 == partition)
+    }
+
     /// Writes the pending marker with this index.
     pub fn write_marker(&mut self, index: usize) {
         if let Some(marker) = self.coordinator.markers().get(index) {

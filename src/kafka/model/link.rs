@@ -62,7 +62,20 @@ impl Link {
         request: impl FnOnce(&mut Kafka) -> Result<T, Code>,
         copy: Option<&LateRequest>,
     ) -> Result<T, Failure> {
-        sleep(self.world.travel() + self.world.admit(self.route).ok_or(Failure::NoResponse)?).await;
+        sleep(self.enqueue().ok_or(Failure::NoResponse)?).await;
+        self.complete(request, copy).await
+    }
+
+    /// Sends a request, and returns the time until the broker takes it from its queue.
+    pub(super) fn enqueue(&self) -> Option<Duration> {
+        Some(self.world.travel() + self.world.admit(self.route)?)
+    }
+
+    pub(super) async fn complete<T>(
+        &self,
+        request: impl FnOnce(&mut Kafka) -> Result<T, Code>,
+        copy: Option<&LateRequest>,
+    ) -> Result<T, Failure> {
         let response = self.handle(|kafka| self.world.refuse(self.route).and_then(|()| request(kafka)), copy);
         sleep(self.world.travel()).await;
         response

@@ -18,6 +18,8 @@ use crate::record::{Headers, Producer, Record};
 
 /// The model has no long poll. It fetches again after this time at the latest.
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(20);
+/// The real consumer fetches in the background, so a fetch that waits longer in a broker's queue continues with the next poll.
+const BLOCKING_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 struct Position {
@@ -29,6 +31,8 @@ struct Position {
     /// assigned.
     first_epoch: Option<i32>,
     has_fetched: bool,
+    /// When the fetch that waits in a broker's queue was sent, and when it will be served.
+    queued: Option<(Instant, Instant)>,
     /// The offset of the last [`Event::End`], which is reported only once.
     reported_end: Option<i64>,
     /// The offset of the last [`Event::Undecided`].
@@ -51,6 +55,22 @@ enum Response {
 }
 
 impl Position {
+    /// Sends a fetch unless one is queued. Returns when it was sent, if the broker serves it now.
+    async fn await_turn(&mut self, link: &Link) -> Option<Instant> {
+        let now = Instant::now();
+        let (sent_at, served_at) = match self.queued.take() {
+            Some(times) => times,
+            None => (now, now + link.enqueue()?),
+        };
+        let wait = served_at.saturating_duration_since(now);
+        sleep(wait.min(BLOCKING_MAX)).await;
+        if wait > BLOCKING_MAX {
+            self.queued = Some((sent_at, served_at));
+            return None;
+        }
+        Some(sent_at)
+    }
+
     /// Records the leader epochs of a fetch response. If the log has diverged from what was read, returns the first offset that
     /// differs.
     fn check_epochs(&mut self, response: &Response) -> Option<i64> {
@@ -160,18 +180,21 @@ impl ModelReader {
         if matches!(position.reported_error, Some(Code::OffsetOutOfRange | Code::UnknownTopicId)) {
             return 0;
         }
-        let (sent_at, mut is_append_time) = (Instant::now(), false);
-        let response = self
-            .link
-            .to(&self.topic, partition.0, RequestKind::Fetch)
-            .call(|kafka| {
-                is_append_time = kafka.has_append_time(&self.topic);
-                let (id, _) = kafka.describe(&self.topic).ok_or(Code::UnknownTopicOrPartition)?;
-                if *position.topic_id.get_or_insert(*self.topic_id.get_or_insert(id)) != id {
-                    return Err(Code::UnknownTopicId);
-                }
-                fetch(kafka, &self.topic, partition, position, max)
-            })
+        let link = self.link.to(&self.topic, partition.0, RequestKind::Fetch);
+        let Some(sent_at) = position.await_turn(&link).await else { return 0 };
+        let mut is_append_time = false;
+        let response = link
+            .complete(
+                |kafka| {
+                    is_append_time = kafka.has_append_time(&self.topic);
+                    let (id, _) = kafka.describe(&self.topic).ok_or(Code::UnknownTopicOrPartition)?;
+                    if *position.topic_id.get_or_insert(*self.topic_id.get_or_insert(id)) != id {
+                        return Err(Code::UnknownTopicId);
+                    }
+                    fetch(kafka, &self.topic, partition, position, max)
+                },
+                None,
+            )
             .await;
         let (found, next, Bounds { stable, end, .. }) = match response {
             Ok(response) => {
