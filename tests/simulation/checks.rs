@@ -108,7 +108,12 @@ impl Checks {
                         || self.has_input(kafka, partition, next_input));
                 self.observer.record(
                     PartitionId(partition),
-                    Sample { epoch, next_input, has_input },
+                    Sample {
+                        epoch,
+                        next_input,
+                        has_input,
+                        awaits_marker: kafka.awaits_commit_marker(config.topics.changelog(), partition),
+                    },
                     now.as_millis().try_into().expect("a short simulation"),
                 );
             }

@@ -30,10 +30,13 @@ pub struct Sample {
     pub epoch: Epoch,
     pub next_input: i64,
     pub has_input: bool,
+    /// Whether Kafka has confirmed a commit that it does not show yet.
+    pub awaits_marker: bool,
 }
 
 struct Timeline {
     last: Sample,
+    /// The last sample that showed all confirmed commits.
     sampled_at: i64,
     advanced_at: i64,
     waiting_since: Option<i64>,
@@ -76,7 +79,9 @@ impl Observer {
             waits: Vec::new(),
         });
         self.kills.first_commits.entry((partition, sample.epoch)).or_insert(timeline.sampled_at..now_ms);
-        timeline.sampled_at = now_ms;
+        if !sample.awaits_marker {
+            timeline.sampled_at = now_ms;
+        }
         timeline.has_moved |= sample.epoch != timeline.last.epoch;
         if sample.next_input != timeline.last.next_input {
             if std::mem::take(&mut timeline.has_moved) || now_ms - timeline.advanced_at >= TOLERANCE_MS {
@@ -145,7 +150,8 @@ impl Observer {
         let mut outages = Outage::all(&cluster.history(), &cluster.standstills());
         tracing::info!(?outages, "recorded");
         // Only wall clocks can time an outage of all nodes.
-        outages.retain(|outage| !self.has_wrong_clock || outage.cause != "nodes_down");
+        outages
+            .retain(|outage| !self.has_wrong_clock || !["nodes_down", "planned_stop"].contains(&outage.cause.as_str()));
         let tolerance_ms = |outage: &Outage| {
             let unseen_ms: i64 = self.blind.iter().map(|period| shared_ms(period, outage)).sum();
             (TOLERANCE_MS + unseen_ms) * i64::try_from(outage.partitions.len()).expect("few")
@@ -164,8 +170,9 @@ impl Observer {
         if self.has_wrong_clock {
             return Ok(());
         }
-        for event in &cluster.history() {
-            self.kills.check(event)?;
+        let history = cluster.history();
+        for event in &history {
+            self.kills.check(event, &history)?;
         }
         for outage in &outages {
             let seen_ms: i64 = outage.partitions.iter().flat_map(gaps).map(|gap| shared_ms(&gap, outage)).sum();

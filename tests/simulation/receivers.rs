@@ -144,7 +144,12 @@ impl Receivers {
         let mut state = self.0.lock();
         let published = witness::read_topic(kafka, topic);
         let open = witness::open_ids(published.iter().map(|it| &it.event));
-        witness::compare("the webhook", &witness::open_ids(state.events().iter()), &open)?;
+        let mut received = state.events().clone();
+        if state.count(Trouble::NewAddress) > 0 {
+            // A repeated `raised` is new to this address, which may have its `cleared` already.
+            received.sort_by_key(|event| event["state"] == "cleared");
+        }
+        witness::compare("the webhook", &witness::open_ids(received.iter()), &open)?;
         let firing = state.firing().values().map(|alert| text(&alert["labels"]["id"]).to_owned());
         witness::compare("Alertmanager", &firing.collect(), &open)?;
         if has_lost_records {

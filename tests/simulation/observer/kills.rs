@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_cluster::HistoryEvent;
+use hotspare_cluster::{EventResult, HistoryEvent};
 use hotspare_types::{Epoch, PartitionId};
 
 use super::{Period, TOLERANCE_MS};
@@ -19,7 +19,13 @@ pub(super) struct Kills {
 }
 
 impl Kills {
-    pub(super) fn check(&self, event: &HistoryEvent) -> Result<(), String> {
+    pub(super) fn check(&self, event: &HistoryEvent, history: &[HistoryEvent]) -> Result<(), String> {
+        // A node that dies before it has reported its own promotion leaves that downtime to its successor.
+        let mut predecessors =
+            history.iter().filter(|it| it.partition == event.partition && it.epoch.0 + 1 == event.epoch.0);
+        if predecessors.any(|it| it.result == EventResult::Failed) {
+            return Ok(());
+        }
         let Some(seen) = self.downtime_ms(event) else { return Ok(()) };
         let Some(recorded_ms) = event.downtime_ms() else { return Ok(()) };
         if (seen.start - DELAY_MS..=seen.end + DELAY_MS).contains(&(recorded_ms as i64)) {
