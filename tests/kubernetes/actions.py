@@ -101,6 +101,43 @@ def drain(_):
     check("disruption budget" in second.stdout + second.stderr, f"a second eviction was not held: {second.stdout}{second.stderr}")
 
 
+@contextmanager
+def drained_machine() -> Iterator[str]:
+    """Drains the machine of an active, and yields the name of its pod. Afterwards, each pod has a machine of its own again."""
+    pod = active()
+    node = node_of(pod)
+    kubectl("drain", node, f"--pod-selector={SELECTOR}", "--ignore-daemonsets", "--timeout=120s")
+    try:
+        yield pod
+    finally:
+        kubectl("uncordon", node)
+        kubectl("delete", "pod", pod)
+    wait_whole()
+    wait_for("a cluster that survives the loss of a machine", 120, lambda: status()["tolerance"] == 1)
+
+
+def drain_stays_away(_: object) -> None:
+    """The pod finds no machine. The others rebuild its standbys after `planner.replace_after`, and keep them."""
+
+    def is_protected() -> bool:
+        return all(partition["promotable"] > 0 for partition in status()["partitions"])
+
+    with drained_machine() as pod:
+        wait_for("a standby for each partition", 120, is_protected)
+        for _ in range(20):
+            time.sleep(2)
+            check(is_protected(), "a rebuilt standby was dropped again")
+        check(pods()[pod]["status"]["phase"] == "Pending", f"{pod} has found a machine")
+
+
+def drain_shares_machine(_: object) -> None:
+    """By default the pod moves beside another voter, and the status says what that costs."""
+    with drained_machine():
+        wait_whole()
+        wait_for("the note on the shared machine", 60, lambda: "machine_shared" in [note["code"] for note in status()["notes"]])
+        check(status()["tolerance"] == 0, "two voters share a machine, but the cluster claims to survive a failure")
+
+
 # --- rollouts -----------------------------------------------------------------------------------------------------------
 
 
@@ -450,6 +487,7 @@ class Action:
 
 
 QUICK = {"config.planner.rebalance_after": "5s"}
+APART = {"spread.minDomains": 3, "config.replication.standbys": 1, "config.planner.replace_after": "20s"}
 # Kubernetes waits longer after each death of a container, so there are few.
 DRILL = {
     "config.drill.enabled": True,
@@ -494,6 +532,8 @@ ACTIONS = {
     "delete-force": Action("`kubectl delete pod --force --grace-period=0`", delete_force),
     "container-crash": Action("SIGKILL to the container's process", container_crash),
     "drain": Action("`kubectl drain` of an active's node; a second eviction is held by the budget", drain),
+    "drain-stays-away": Action("a drained machine stays away, and its pod waits: standbys are rebuilt", drain_stays_away, APART),
+    "drain-shares-machine": Action("the same without `spread.minDomains`: two voters share a machine", drain_shares_machine),
     "rollout-restart": Action("`kubectl rollout restart`", rollout_restart),
     "unreachable-peers": Action("a rollout whose new pod cannot reach its peers: it stops at that pod", unreachable_peers),
     "bad-image": Action("an image that is not there: the rollout stops at one pod; `helm rollback`", bad_image),
