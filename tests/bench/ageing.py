@@ -25,6 +25,7 @@ from scale import ALARMS, Brokers, Case, Row, Turn, main
 PARTITIONS = 4
 CHANGES = 500
 RESTORED_DEVICES = 50_000
+COLD_DEVICES = 100_000
 REJUDGED_DEVICES = 1_000_000
 HOUR_MS = 3_600_000
 RULE_TEMPLATE = """
@@ -108,6 +109,26 @@ def after_restore(turn: Turn) -> None:
     measure_costs(turn, "restored")
 
 
+def cold_restore(turn: Turn) -> None:
+    """The broker has not compacted anything yet, so a closed window has one record and its tombstone."""
+    cluster = turn.cluster
+    for label, ages in {"open windows only": [24], "after a day": list(reversed(range(24)))}.items():
+        for hours in ages:
+            send(f"127.0.0.1:{turn.brokers.direct}", cluster.input, COLD_DEVICES, now_ms() - hours * HOUR_MS, value=1)
+            time.sleep(turn.options.rest)
+            wait_for("the commit of the hour", 120, lambda: not cluster.unread())
+        seconds = []
+        for _ in range(3):
+            cluster.stop()
+            began = time.monotonic()
+            for node in cluster.nodes:
+                shutil.rmtree(node.folder / "data/checkpoints")
+                node.start()
+            wait_for("the end of the restore", 300, cluster.is_whole, 0.05)
+            seconds.append(time.monotonic() - began)
+        turn.row[label] = f"{statistics.median(seconds):.1f} s for {changelog_totals(turn)[0] >> 20} MiB"
+
+
 def peer_bytes(cluster: Cluster) -> int:
     """What the open connections between the nodes have carried."""
     ports = [tomllib.loads(node.config.read_text())["peers"]["listen"].rpartition(":")[2] for node in cluster.nodes]
@@ -173,6 +194,7 @@ def run_case(
 CASES: dict[str, Case] = {
     "changes": partial(run_case, after_changes, twenty_rules(0), {3: PARTITIONS}),
     "restore": partial(run_case, after_restore, "window.idle_close = '2h'\n" + ALARMS, {3: PARTITIONS}),
+    "cold": partial(run_case, cold_restore, "window.grace = '0s'", {3: PARTITIONS}),
     "peers": partial(run_case, between_peers, "planner.rebalance = false", {3: 12, 15: 120}),
     "rejudge": partial(run_case, while_rules_change, RULE + twenty_rules(0), {3: PARTITIONS}),
 }
