@@ -147,7 +147,8 @@ impl Observer {
 
     /// An active may let input wait for `commit_interval_ms`.
     pub fn check(&self, cluster: &Cluster, commit_interval_ms: i64) -> Result<(), String> {
-        let mut outages = Outage::all(&cluster.history(), &cluster.standstills());
+        let history = cluster.history();
+        let mut outages = Outage::all(&history, &cluster.standstills());
         tracing::info!(?outages, "recorded");
         // Only wall clocks can time an outage of all nodes.
         outages
@@ -170,7 +171,6 @@ impl Observer {
         if self.has_wrong_clock {
             return Ok(());
         }
-        let history = cluster.history();
         for event in &history {
             self.kills.check(event, &history)?;
         }

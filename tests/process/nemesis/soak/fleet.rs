@@ -76,14 +76,13 @@ impl Device {
     }
 
     fn measure(&mut self, random: &mut ChaCha8Rng) {
-        let number = self.phase;
         let value = match self.series.kind {
-            Kind::Freezer if number % 37 < 4 => WARM,
+            Kind::Freezer if self.phase % 37 < 4 => WARM,
             Kind::Freezer => random.random_range(-22..=-18),
             Kind::Mild => -16,
             Kind::Delicate => -17,
             Kind::Meter => self.series.readings.last().map_or(1_000, |last| last.value + random.random_range(0..50)),
-            Kind::Probe if self.is_probing && number % 2 == 0 => PROBING,
+            Kind::Probe if self.is_probing && self.phase % 2 == 0 => PROBING,
             Kind::Probe => -20,
         };
         if self.is_on {
