@@ -181,15 +181,16 @@ impl<'a> Check<'a> {
             // A released device that sends again reopens its window.
             self.outputs.allow_repeats();
         }
+        let topics_begin = self.find_begin(start.as_ref(), &replayed)?;
+        let since_ms = topics_begin.state_ms;
+        // This decides which labels are compared, so it precedes the outputs of overdue timers.
+        let (outputs, last_output_ms) = self.read_outputs(&topics_begin, &replayed.origin.receipts)?;
         let progress = replayed.store.progress().cloned();
         let had_overdue_timers = self.fire_overdue(&mut replayed.store)?;
         let changelog = &replayed.store;
         let (end, reaches_newest) = self.end_of_run(progress.as_ref());
         // The clean run has no state that matches a commit within a record.
         let reaches_newest = reaches_newest && !changelog.is_mid_record();
-        let topics_begin = self.find_begin(start.as_ref(), &replayed)?;
-        let since_ms = topics_begin.state_ms;
-        let (outputs, last_output_ms) = self.read_outputs(&topics_begin, &replayed.origin.receipts)?;
         self.read_letters(&topics_begin)?;
         let (alarm_events, judged_from) = self.read_alarms(&topics_begin, &replayed.origin.receipts)?;
         let is_replaying =
