@@ -115,7 +115,15 @@ fn cluster(sections: &Sections, violations: &mut Violations) {
     } else if different.len() != slots.len() || slots.iter().any(String::is_empty) {
         violations.add("cluster.expected_slots", "a slot is empty or named twice; name each voter once");
     } else if slots.len() > EXPECTED_SLOTS_MAX {
-        violations.add("cluster.expected_slots", format!("{} slots are more than {EXPECTED_SLOTS_MAX}; name only the first {} voters, and the other nodes will join them", slots.len(), cluster.voters));
+        violations.add(
+            "cluster.expected_slots",
+            format!(
+                "{} slots are more than {EXPECTED_SLOTS_MAX}; name only the first {} voters, \
+                 and the other nodes will join them",
+                slots.len(),
+                cluster.voters
+            ),
+        );
     } else if slots.len() < cluster.voters as usize {
         violations.add_between(
             "cluster.expected_slots",
