@@ -58,8 +58,8 @@ impl Downtime {
     pub fn read_history(&mut self, cluster: &TestCluster<'_>) {
         let history = cluster.nodes[0].http_get("/v1/history?limit=1000").expect("a response").json();
         self.outages.extend(Vec::<Outage>::deserialize(&history["outages"]).expect("outages"));
-        self.promotions
-            .extend(cluster.history().into_iter().filter(|it| it["kind"] == "failover" || it["kind"] == "switchover"));
+        let events = history["events"].as_array().expect("events").iter().rev();
+        self.promotions.extend(events.filter(|it| it["kind"] == "failover" || it["kind"] == "switchover").cloned());
     }
 
     /// The downtime of all partitions by the probes.

@@ -29,7 +29,9 @@ pub fn is_ok(status: &Value) -> bool {
 }
 
 pub fn has_standbys(status: &Value) -> bool {
-    status["partitions"].as_array().is_some_and(|all| all.iter().all(|partition| partition["promotable"] != 0))
+    status["partitions"]
+        .as_array()
+        .is_some_and(|all| !all.is_empty() && all.iter().all(|partition| partition["promotable"].as_u64() > Some(0)))
 }
 
 /// The status of the Raft leader, by the number of the tick.
