@@ -1,5 +1,7 @@
 //! Reads topics with librdkafka, so that `verify` does not depend on the Kafka client whose results it checks.
 
+mod end;
+
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
@@ -13,6 +15,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{BorrowedMessage, Headers as _};
 use rdkafka::{ClientConfig, Message, TopicPartitionList};
 
+use self::end::EndWatch;
 use crate::librdkafka::{Context, client_config};
 
 type Client = BaseConsumer<Context>;
@@ -122,8 +125,7 @@ struct TopicReader {
     client: Client,
     topic: String,
     timeout: Duration,
-    /// The last stable offset of each partition at the time of assignment.
-    ends: BTreeMap<PartitionId, Offset>,
+    ends: BTreeMap<PartitionId, EndWatch>,
 }
 
 impl TopicReader {
@@ -133,15 +135,29 @@ impl TopicReader {
         Ok(list)
     }
 
-    fn event(&self, found: Result<BorrowedMessage<'_>, KafkaError>, sink: &mut dyn FnMut(Event<'_>)) {
+    /// The offset after the last record or transaction marker that was polled.
+    fn position(&self, partition: i32) -> Option<Offset> {
+        let positions = self.client.position().ok()?;
+        match positions.find_partition(&self.topic, partition)?.offset() {
+            rdkafka::Offset::Offset(offset) => Some(Offset(offset)),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the client had an event.
+    fn poll_once(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>)) -> bool {
+        let Some(found) = self.client.poll(timeout) else { return false };
         match found {
-            Ok(message) => deliver(&message, sink),
-            // The rdkafka crate omits the offset of the EOF. Report the last stable offset at the time of assignment, which is a
-            // lower bound.
+            Ok(message) => {
+                if let Some(end) = self.ends.get_mut(&PartitionId(message.partition().unsigned_abs())) {
+                    end.on_record();
+                }
+                deliver(&message, sink);
+            }
             Err(KafkaError::PartitionEOF(partition)) => {
-                let partition = PartitionId(partition.unsigned_abs());
-                if let Some(end) = self.ends.get(&partition) {
-                    sink(Event::End(partition, *end));
+                let position = self.position(partition);
+                if let Some(end) = self.ends.get_mut(&PartitionId(partition.unsigned_abs())) {
+                    end.on_eof(position, Instant::now());
                 }
             }
             // The rdkafka crate omits the partition of an error, so report it for all partitions.
@@ -152,6 +168,7 @@ impl TopicReader {
                 self.ends.keys().for_each(|partition| sink(Event::Error(*partition, error.clone())));
             }
         }
+        true
     }
 }
 
@@ -163,7 +180,7 @@ impl Reader for TopicReader {
         let (_, end) = self.bounds(partition)?;
         let position = self.partition_list(partition, rdkafka::Offset::Offset(offset.0))?;
         self.client.incremental_assign(&position).map_err(log_error)?;
-        self.ends.insert(partition, end);
+        self.ends.insert(partition, EndWatch::new(offset, end));
         Ok(())
     }
 
@@ -180,8 +197,14 @@ impl Reader for TopicReader {
     fn poll(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>)) {
         let mut wait = timeout;
         for _ in 0..EVENTS_MAX {
-            let Some(found) = self.client.poll(std::mem::take(&mut wait)) else { return };
-            self.event(found, sink);
+            if !self.poll_once(std::mem::take(&mut wait), sink) {
+                break;
+            }
+        }
+        for (partition, watch) in &mut self.ends {
+            if let Some(end) = watch.take_reached(Instant::now()) {
+                sink(Event::End(*partition, end));
+            }
         }
     }
 
