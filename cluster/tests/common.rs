@@ -228,6 +228,7 @@ fn replica(partition: PartitionId, role: Role, epoch: Epoch) -> ReplicaReport {
         next_input: None,
         readings_per_s: 0,
         keys_added: None,
+        has_moved_keys: false,
         devices_version: None,
         input_time_ms: None,
         open_alarms: None,

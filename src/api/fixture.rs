@@ -54,6 +54,7 @@ fn report(partition: u32, role: Role, applied: i64, lso: i64) -> ReplicaReport {
         next_input: None,
         readings_per_s: 0,
         keys_added: None,
+        has_moved_keys: false,
         devices_version: None,
         input_time_ms: None,
         open_alarms: None,

@@ -95,6 +95,7 @@ impl StateMachine for Counter {
             has_changes: !self.pending().is_empty(),
             consumed: *records,
             keys_added: 0,
+            has_moved_keys: false,
             keys: sums.len(),
             bytes: 0,
             stored_bytes: 0,

@@ -62,6 +62,9 @@ pub struct ReplicaReport {
     /// Active only: grows whenever the replica gains a series or a device. Absent before format level 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys_added: Option<u64>,
+    /// Whether the replica has recently released devices that moved to another partition.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_moved_keys: bool,
     /// The number of open alarms, if the settings have rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_alarms: Option<u64>,

@@ -209,6 +209,8 @@ pub struct Summary {
     pub keys: usize,
     /// Grows whenever this copy of the state gains a key.
     pub keys_added: u64,
+    /// Whether the state has recently released keys that moved to another partition.
+    pub has_moved_keys: bool,
     /// The approximate memory use.
     pub bytes: u64,
     /// The part of `bytes` that every replica needs, without the working copies and buffers of an active.

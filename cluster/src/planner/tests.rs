@@ -287,6 +287,7 @@ fn replica(partition: PartitionId) -> ReplicaReport {
         next_input: None,
         readings_per_s: 0,
         keys_added: None,
+        has_moved_keys: false,
         devices_version: None,
         input_time_ms: None,
         open_alarms: None,

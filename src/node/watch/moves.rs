@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_cluster::{Cluster, OperationKind, OperationRequest, PeerQuery, View};
 use hotspare_system::wall_clock_ms;
-use hotspare_types::PartitionId;
+use hotspare_types::{PartitionId, ReplicaReport};
 use hotspare_windows::settings::{Switch, rules_version_at};
 use hotspare_windows::store::{HoldingsPage, Store};
 use plan::{Held, KeyVersions, Planner};
@@ -68,22 +68,31 @@ pub(crate) async fn run(cluster: Cluster, statuses: Statuses) -> Infallible {
     }
 }
 
-/// All partitions of the topics that have grown while the cluster was reading them.
+/// All partitions of the topics that have grown while they were being read.
 fn grown_topics(cluster: &Cluster) -> BTreeMap<String, Vec<PartitionId>> {
+    let view = cluster.view();
     let assignments = cluster.assignments();
     let assignments = &assignments.borrow().by_partition;
     let mut topics = BTreeMap::<_, Vec<_>>::new();
     for (partition, assignment) in assignments {
         topics.entry(assignment.input.as_ref().map_or("", |input| &input.topic)).or_default().push(*partition);
     }
-    topics.retain(|_, partitions| partitions.iter().any(|partition| assignments[partition].extends_topic()));
+    // After an import or the loss of all disks, the Raft log no longer shows the growth, but the releases in the state do.
+    let shows_growth = |partition: &PartitionId| {
+        assignments[partition].extends_topic() || active_report(&view, *partition).is_some_and(|it| it.has_moved_keys)
+    };
+    topics.retain(|_, partitions| partitions.iter().any(shows_growth));
     topics.into_iter().map(|(topic, partitions)| (topic.to_owned(), partitions)).collect()
+}
+
+fn active_report(view: &View, partition: PartitionId) -> Option<&ReplicaReport> {
+    let active = view.partitions.iter().find(|entry| entry.partition == partition)?.active?;
+    view.node(active)?.report.as_ref()?.replica(partition)
 }
 
 fn key_versions(view: &View, partitions: &[PartitionId]) -> Option<KeyVersions> {
     let version = |partition: &PartitionId| {
-        let active = view.partitions.iter().find(|entry| entry.partition == *partition)?.active?;
-        let replica = view.node(active)?.report.as_ref()?.replica(*partition)?;
+        let replica = active_report(view, *partition)?;
         Some((replica.epoch, replica.keys_added?))
     };
     partitions.iter().map(version).collect()

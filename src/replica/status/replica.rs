@@ -55,6 +55,7 @@ pub struct ReplicaStatus<C, S> {
     /// The number of keys in the state.
     pub keys: usize,
     pub keys_added: u64,
+    pub has_moved_keys: bool,
     /// About how many bytes of memory the state takes.
     pub state_bytes: u64,
     /// The same without the working copies and buffers, and its recent peak.
@@ -186,6 +187,7 @@ impl<C: ProgressCounters, S> ReplicaStatus<C, S> {
         self.lso = self.lso.max(self.applied);
         self.keys = summary.keys;
         self.keys_added = summary.keys_added;
+        self.has_moved_keys = summary.has_moved_keys;
         self.state_bytes = summary.bytes;
         self.record_size(summary.stored_bytes, Instant::now());
         self.limit = summary.limit;
@@ -267,6 +269,7 @@ impl<C: ProgressCounters, S> ReplicaStatus<C, S> {
             readings_per_s: self.rate.per_s,
             bytes: self.stored_bytes_peak.map_or(0, |peak| peak.get(now)).max(self.stored_bytes),
             keys_added: (self.role == Role::Active).then_some(self.keys_added),
+            has_moved_keys: self.has_moved_keys,
             problem_code: problem.as_ref().map(|problem| problem.code),
             problem: problem.map(|problem| problem.text.chars().take(PROBLEM_CHARS_MAX).collect()),
             barred: self.barred.is_some(),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use hotspare_types::alarm_event::AlarmEvent;
 use hotspare_types::batch::Urgency;
+use hotspare_types::release::ReleaseKind;
 use hotspare_types::replay::{Deduplication, Destination, PublishedRecord, ReplayStage};
 use hotspare_types::state_machine::{
     Arrival, Clock, InputObservation, MachineSettings, SettingsChange, SettingsPlan, StateMachine, Summary, Timers,
@@ -49,6 +50,7 @@ impl StateMachine for Store {
             consumed: self.consumed(),
             keys: self.series(),
             keys_added: self.engine.series().inserted() + self.engine.alarms().subjects().inserted(),
+            has_moved_keys: self.releases().keys().any(|release| release.kind != ReleaseKind::Forgotten),
             bytes: self.bytes(),
             stored_bytes: self.engine.bytes(),
             limit: self.nearest_limit(),

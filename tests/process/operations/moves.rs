@@ -2,10 +2,12 @@
 
 use std::io::{BufRead as _, BufReader};
 
+use hotspare_harness::node::Node;
 use hotspare_system::wall_clock_ms;
 
 use super::alarms::{HIGH, events};
 use super::*;
+use crate::recovery::operator::Operator;
 
 fn send_at(cluster: &TestCluster<'_>, partition: i32, device: &str, time_ms: i64, value: i64) {
     let body = serde_json::json!({"device": device, "ts": time_ms, "value": value});
@@ -78,6 +80,42 @@ fn the_old_partition_releases_a_moved_device_and_an_operator_a_scrapped_one() {
         outputs(&cluster) == 3 && events.len() == 5 && events.iter().all(|it| it["history"].is_null()),
         "{events:?}"
     );
+}
+
+#[test]
+fn a_cluster_that_imports_a_grown_topic_goes_on_releasing_devices() {
+    let mut operator = Operator::new();
+    let settings = format!(
+        "auth.tokens_file = {:?}\nwindow = {{ size = '1h', idle_close = '1h' }}\n{HIGH}",
+        operator.path("tokens")
+    );
+    let mut cluster = TestCluster::start(3, 1, &settings);
+    let first_ms = wall_clock_ms();
+    for device in ["early", "late"] {
+        send_at(&cluster, 0, device, first_ms, 9);
+    }
+    cluster.wait_consumed();
+    cluster.broker.add_partitions(&cluster.topic, 2);
+    operator.connect(&cluster, "hotspare.toml");
+    operator.run("hotspare adopt-partitions --config hotspare.toml --wait 90s", 0, &[]);
+    cluster.partitions = 2;
+    send_at(&cluster, 1, "early", first_ms + 1, 1);
+    wait_for_reason(&mut cluster, "moved");
+    cluster.wait_consumed();
+    operator.run("hotspare state export backup --config hotspare.toml", 0, &[]);
+
+    for node in &mut cluster.nodes {
+        node.kill9();
+        std::fs::remove_dir_all(node.config.with_file_name("data")).unwrap();
+    }
+    cluster.broker.delete_topic(&cluster.changelog_topic());
+    operator.run("hotspare state import backup --config hotspare.toml", 0, &[]);
+    cluster.nodes.iter_mut().for_each(Node::start);
+    send_at(&cluster, 1, "late", first_ms + 1, 1);
+    cluster.wait_until("the second release", WITHIN, |cluster| {
+        events(cluster).into_iter().find(|event| event["reason"] == "moved" && event["device"] == "late")
+    });
+    cluster.wait_clean();
 }
 
 /// Ends with the test.
