@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use hotspare_config::Config;
 use hotspare_device_table::Catalog;
@@ -20,6 +21,8 @@ use super::BackupError;
 use super::changelog::newest_commit;
 use super::manifest::Manifest;
 use crate::topics;
+
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 use crate::topics::Severity;
 
 /// An import, reseed or discard that has been validated but not executed.
@@ -86,6 +89,8 @@ impl Plan {
         for growth in report.growth(count) {
             topics::repair(config, &growth)?;
         }
+        let deadline = Instant::now() + config.kafka.operation_timeout.get();
+        self.steps.iter().for_each(|step| step.await_leaders(log, deadline));
         self.steps.iter().try_for_each(|step| step.check_unchanged(log))?;
         self.steps.iter().filter(|step| step.found.is_none()).try_for_each(|step| step.mark_unfinished(log))?;
         super::devices::import(log, &self.devices)?;
@@ -122,6 +127,15 @@ impl Step {
         };
         store.apply_changelog(Progress::key(), Some(&progress.encode())).map_err(invalid)?;
         Ok(store)
+    }
+
+    /// The leader of a new partition can learn of it later than the broker that describes it. The next request reports an error that lasts.
+    fn await_leaders(&self, log: &dyn Log, deadline: Instant) {
+        for topic in Topic::written(false) {
+            while Instant::now() < deadline && log.bounds(*topic, self.partition).is_err() {
+                std::thread::sleep(LEADER_POLL_INTERVAL);
+            }
+        }
     }
 
     fn check_unchanged(&self, log: &dyn Log) -> Result<(), BackupError> {

@@ -1,5 +1,7 @@
 //! One cluster of the soak with its receivers, and what its operator does by the manual.
 
+use std::path::Path;
+
 use hotspare_drill::local::merge;
 use hotspare_harness::alertmanager::Alertmanager;
 use hotspare_harness::brokers::Brokers;
@@ -116,7 +118,13 @@ impl<'a> Deployment<'a> {
         self.back_up();
         self.downtime.read_history(&self.scene.cluster);
         let killed_ms = self.lose_changelog("data");
-        self.operate("state import backup --config hotspare.toml");
+        let import = "state import backup --config hotspare.toml";
+        if self.operator.program == Path::new(&node_program()) {
+            self.operate(import);
+        } else {
+            // The last release fails if a leader does not know the new changelog yet.
+            self.operate(&format!("{import} || hotspare {import}"));
+        }
         self.scene.cluster.nodes.iter_mut().for_each(Node::start);
         self.downtime.ignore(killed_ms..wall_clock_ms());
     }
