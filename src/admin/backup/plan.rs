@@ -21,9 +21,9 @@ use super::BackupError;
 use super::changelog::newest_commit;
 use super::manifest::Manifest;
 use crate::topics;
+use crate::topics::Severity;
 
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
-use crate::topics::Severity;
 
 /// An import, reseed or discard that has been validated but not executed.
 #[derive(Debug, Default)]
@@ -129,7 +129,7 @@ impl Step {
         Ok(store)
     }
 
-    /// The leader of a new partition can learn of it later than the broker that describes it. The next request reports an error that lasts.
+    /// Metadata can list a new partition before its leader serves it. If the error outlasts the deadline, the next request reports it.
     fn await_leaders(&self, log: &dyn Log, deadline: Instant) {
         for topic in Topic::written(false) {
             while Instant::now() < deadline && log.bounds(*topic, self.partition).is_err() {

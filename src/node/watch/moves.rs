@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Cluster, OperationKind, OperationRequest, PeerQuery, View};
+use hotspare_cluster::{Cluster, NodeView, OperationKind, OperationRequest, PeerQuery, View};
 use hotspare_system::wall_clock_ms;
 use hotspare_types::{PartitionId, ReplicaReport};
 use hotspare_windows::settings::{Switch, rules_version_at};
@@ -85,9 +85,12 @@ fn grown_topics(cluster: &Cluster) -> BTreeMap<String, Vec<PartitionId>> {
     topics.into_iter().map(|(topic, partitions)| (topic.to_owned(), partitions)).collect()
 }
 
+fn active_node(view: &View, partition: PartitionId) -> Option<&NodeView> {
+    view.node(view.partitions.iter().find(|entry| entry.partition == partition)?.active?)
+}
+
 fn active_report(view: &View, partition: PartitionId) -> Option<&ReplicaReport> {
-    let active = view.partitions.iter().find(|entry| entry.partition == partition)?.active?;
-    view.node(active)?.report.as_ref()?.replica(partition)
+    active_node(view, partition)?.report.as_ref()?.replica(partition)
 }
 
 fn key_versions(view: &View, partitions: &[PartitionId]) -> Option<KeyVersions> {
@@ -109,7 +112,7 @@ async fn read_holdings(
     partition: PartitionId,
     held: &mut Vec<Held>,
 ) -> Option<()> {
-    let active = view.node(view.partitions.iter().find(|it| it.partition == partition)?.active?)?;
+    let active = active_node(view, partition)?;
     let mut next = Some(0);
     while let Some(from) = next {
         let page: HoldingsPage = if active.node_id == view.node_id {
