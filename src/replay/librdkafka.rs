@@ -5,22 +5,29 @@ use std::path::Path;
 
 use hotspare_config::{Config, ConfigErrors, Property};
 use hotspare_kafka::Properties;
-use rdkafka::ClientContext;
+use hotspare_system::sync::Mutex;
 use rdkafka::client::OAuthToken;
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::KafkaError;
+use rdkafka::{ClientContext, Statistics};
 
 /// Forwards librdkafka's log to `tracing` at debug level, supplies OAuth tokens, and carries client-specific state.
 #[derive(Debug, Default)]
 pub(crate) struct Context<T = ()> {
     pub(crate) state: T,
     properties: Properties,
+    statistics: Mutex<Option<Statistics>>,
 }
 
 impl<T> Context<T> {
     pub(crate) fn new(own: T, properties: &Properties) -> Self {
-        Self { state: own, properties: properties.clone() }
+        Self { state: own, properties: properties.clone(), statistics: Mutex::default() }
+    }
+
+    /// The newest statistics that were polled since the last call.
+    pub(crate) fn take_statistics(&self) -> Option<Statistics> {
+        self.statistics.lock().take()
     }
 }
 
@@ -69,6 +76,10 @@ impl<T: Send + Sync + 'static> ClientContext for Context<T> {
 
     fn error(&self, error: KafkaError, reason: &str) {
         tracing::debug!(%error, reason, "librdkafka error");
+    }
+
+    fn stats(&self, statistics: Statistics) {
+        *self.statistics.lock() = Some(statistics);
     }
 
     fn generate_oauth_token(&self, _config: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {

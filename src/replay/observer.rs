@@ -1,6 +1,8 @@
 //! Reads topics with librdkafka, so that `verify` does not depend on the Kafka client whose results it checks.
 
 mod end;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -62,6 +64,14 @@ impl Observer {
         let queries = connect(&client, &properties, &cluster, "queries")?;
         Ok(Self { client, properties, cluster, topics, timeout: kafka.operation_timeout.get(), queries })
     }
+
+    fn topic_reader(&self, topic: &str, name: &str) -> Result<TopicReader, LogError> {
+        let mut config = self.client.clone();
+        // `EndWatch` needs them.
+        config.set("statistics.interval.ms", "1000");
+        let client = connect(&config, &self.properties, &self.cluster, name)?;
+        Ok(TopicReader { client, topic: topic.to_owned(), timeout: self.timeout, ends: BTreeMap::new() })
+    }
 }
 
 fn connect(client: &ClientConfig, properties: &Properties, cluster: &str, name: &str) -> Result<Client, LogError> {
@@ -84,8 +94,7 @@ impl Topics for Observer {
     }
 
     fn input_topic_reader(&self, topic: &str, name: &str) -> Result<Box<dyn Reader>, LogError> {
-        let client = connect(&self.client, &self.properties, &self.cluster, name)?;
-        Ok(Box::new(TopicReader { client, topic: topic.to_owned(), timeout: self.timeout, ends: BTreeMap::new() }))
+        Ok(Box::new(self.topic_reader(topic, name)?))
     }
 
     async fn range(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
@@ -148,16 +157,13 @@ impl TopicReader {
     fn poll_once(&mut self, timeout: Duration, sink: &mut dyn FnMut(Event<'_>)) -> bool {
         let Some(found) = self.client.poll(timeout) else { return false };
         match found {
-            Ok(message) => {
-                if let Some(end) = self.ends.get_mut(&PartitionId(message.partition().unsigned_abs())) {
-                    end.on_record();
-                }
-                deliver(&message, sink);
-            }
+            Ok(message) => deliver(&message, sink),
             Err(KafkaError::PartitionEOF(partition)) => {
+                // Statistics from before the EOF cannot confirm it.
+                self.client.context().take_statistics();
                 let position = self.position(partition);
                 if let Some(end) = self.ends.get_mut(&PartitionId(partition.unsigned_abs())) {
-                    end.on_eof(position, Instant::now());
+                    end.on_eof(position);
                 }
             }
             // The rdkafka crate omits the partition of an error, so report it for all partitions.
@@ -201,8 +207,12 @@ impl Reader for TopicReader {
                 break;
             }
         }
+        let topic = self.client.context().take_statistics().and_then(|mut all| all.topics.remove(&self.topic));
         for (partition, watch) in &mut self.ends {
-            if let Some(end) = watch.take_reached(Instant::now()) {
+            if let Some(statistics) = topic.as_ref().and_then(|topic| topic.partitions.get(&number(*partition))) {
+                watch.on_statistics(statistics);
+            }
+            if let Some(end) = watch.take_reached() {
                 sink(Event::End(*partition, end));
             }
         }

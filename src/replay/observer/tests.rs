@@ -1,0 +1,48 @@
+use std::path::Path;
+
+use rdkafka::mocking::MockCluster;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
+
+use super::*;
+use crate::librdkafka::load_config;
+
+const P0: PartitionId = PartitionId(0);
+const WITHIN: Duration = Duration::from_mins(1);
+
+/// Returns the number of records and the end.
+fn read_to_end(reader: &mut TopicReader) -> (usize, Offset) {
+    let (mut records, mut end) = (0, None);
+    let deadline = Instant::now() + WITHIN;
+    while end.is_none() && Instant::now() < deadline {
+        reader.poll(Duration::from_millis(100), &mut |event| match event {
+            Event::Record(..) => records += 1,
+            Event::End(_, offset) => end = Some(offset),
+            Event::Undecided(..) | Event::Error(..) => {}
+        });
+    }
+    (records, end.expect("the reader reports the end"))
+}
+
+#[test]
+fn the_statistics_of_librdkafka_confirm_an_eof() {
+    let brokers = MockCluster::new(1).unwrap();
+    brokers.create_topic("readings", 1, 1).unwrap();
+    let servers = brokers.bootstrap_servers();
+    let producer: BaseProducer = ClientConfig::new().set("bootstrap.servers", &servers).create().unwrap();
+    producer.send(BaseRecord::to("readings").key("freezer").payload("-18")).unwrap();
+    producer.flush(WITHIN).unwrap();
+    let sets = [
+        "cluster.name=plant",
+        r#"cluster.expected_slots=["a","b","c"]"#,
+        "input.topic=readings",
+        &format!("kafka.properties.bootstrap.servers={servers}"),
+    ];
+    let config = load_config(Path::new("/dev/null"), &sets.map(str::to_owned)).unwrap();
+    let mut reader = Observer::new(&config).unwrap().topic_reader("readings", "test").unwrap();
+    reader.assign(P0, Offset(0)).unwrap();
+    assert_eq!(read_to_end(&mut reader), (1, Offset(1)));
+
+    // The mock does not compact. Had it emptied the batch, the EOF would have come without a position.
+    reader.ends.get_mut(&P0).unwrap().on_eof(None);
+    assert_eq!(read_to_end(&mut reader), (0, Offset(1)));
+}
