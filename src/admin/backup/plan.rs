@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_config::Config;
 use hotspare_device_table::Catalog;
-use hotspare_kafka::{Log, Message, Topic};
+use hotspare_kafka::{Log, LogError, Message, Topic};
 use hotspare_replica::checkpoint::CheckpointFile;
 use hotspare_replica::reseed::{Limits, reseed_offline};
 use hotspare_replica::restore::load_checkpoint;
@@ -132,7 +132,9 @@ impl Step {
     /// Metadata can list a new partition before its leader serves it. If the error outlasts the deadline, the next request reports it.
     fn await_leaders(&self, log: &dyn Log, deadline: Instant) {
         for topic in Topic::written(false) {
-            while Instant::now() < deadline && log.bounds(*topic, self.partition).is_err() {
+            while Instant::now() < deadline
+                && matches!(log.bounds(*topic, self.partition), Err(LogError::Unavailable(_)))
+            {
                 std::thread::sleep(LEADER_POLL_INTERVAL);
             }
         }
