@@ -13,6 +13,7 @@ const SEED_CPU_TIME_MAX: Duration = Duration::from_secs(120);
 /// The wall-clock limit that detects a deadlock. It is generous, so that a busy or suspended machine does not trigger
 /// it.
 const SEED_TIME_MAX: Duration = Duration::from_mins(60);
+const LIMIT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The prefix of the line in which a child process reports its result.
 const MARK: &str = "seed-ended ";
 
@@ -102,25 +103,26 @@ pub fn run_in_child(seed: u64, arguments: &Arguments, bug: Option<&str>) -> Seed
     };
     let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
     let errors = std::thread::spawn(move || read(stderr));
-    let output = std::thread::spawn(move || read(stdout));
+    // The child's output ends when it exits.
+    let (sender, ended) = std::sync::mpsc::channel();
+    std::thread::spawn(move || sender.send(read(stdout)));
     let begin = Instant::now();
-    loop {
-        match child.try_wait() {
-            Ok(None) if begin.elapsed() < SEED_TIME_MAX && cpu_time(child.id()) < SEED_CPU_TIME_MAX => {
-                std::thread::sleep(Duration::from_millis(2));
-            }
-            Ok(None) => {
-                let computed = cpu_time(child.id()).as_secs();
-                let _killed = child.kill().and_then(|()| child.wait());
-                return failed(format!(
-                    "does not end: {} s, {computed} s of them computing",
-                    begin.elapsed().as_secs()
-                ));
-            }
-            Ok(Some(_)) | Err(_) => break,
+    let output = loop {
+        if let Ok(output) = ended.recv_timeout(LIMIT_CHECK_INTERVAL) {
+            break output;
         }
-    }
-    let (output, errors) = (output.join().unwrap_or_default(), errors.join().unwrap_or_default());
+        let (elapsed, computed) = (begin.elapsed(), cpu_time(child.id()));
+        if elapsed >= SEED_TIME_MAX || computed >= SEED_CPU_TIME_MAX {
+            let _killed = child.kill().and_then(|()| child.wait());
+            return failed(format!(
+                "does not end: {} s, {} s of them computing",
+                elapsed.as_secs(),
+                computed.as_secs()
+            ));
+        }
+    };
+    let _reaped = child.wait();
+    let errors = errors.join().unwrap_or_default();
     let Some(line) = output.lines().rev().find_map(|line| line.strip_prefix(MARK)) else {
         let tail: Vec<_> = errors.lines().rev().take(5).collect();
         return failed(format!("ended without a word: {}", tail.into_iter().rev().collect::<Vec<_>>().join(" | ")));
