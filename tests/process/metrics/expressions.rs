@@ -1,7 +1,7 @@
 //! Rules and dashboards use only metrics and labels that exist.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use hotspare_types::metrics::{Kind, Metric, catalogue};
@@ -12,6 +12,8 @@ const WANTED: &str = "NoActive ClusterGone NodeDown NoPromotableStandby Redundan
     RaftFsyncSlow CheckpointOld StateMemory IdentityRejected ConfigMismatch PausedTooLong DrillOverdue DrillFailed \
     OutputsLost KafkaIncident RaftStopped PartitionStalled StateLimit MemoryLow CertificateExpiring LeaderNotScraped \
     AlarmRuleFailing DeliveryFailing DeliveryDropped";
+const CASE_START: &str = "\n  - ";
+const RULE_START: &str = "\n      - ";
 
 pub fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("deploy")
@@ -159,18 +161,30 @@ fn promtool_accepts_the_rules_and_their_tests_pass() {
     if Command::new("promtool").arg("--version").output().is_err() {
         return hotspare_harness::skip("rules of Prometheus", "promtool is missing");
     }
-    for arguments in [
-        ["check", "rules", "hotspare.yml"],
-        ["test", "rules", "hotspare.test.yml"],
-        ["test", "rules", "days.test.yml"],
-        ["test", "rules", "slo.test.yml"],
-    ] {
-        let run = Command::new("promtool")
-            .args(arguments)
-            .current_dir(folder().join("prometheus"))
-            .output()
-            .expect("promtool");
-        let text = String::from_utf8_lossy(&run.stdout).into_owned() + &String::from_utf8_lossy(&run.stderr);
-        assert!(run.status.success(), "promtool {}:\n{text}", arguments.join(" "));
+    let shipped = folder().join("prometheus");
+    promtool(&shipped, &["check", "rules", "hotspare.yml"]);
+    promtool(&shipped, &["test", "rules", "days.test.yml", "slo.test.yml"]);
+
+    // promtool evaluates all rules at each step of each case. So each case gets its own files, without the alerts it never reads.
+    let (rules, tests) = (read("prometheus/hotspare.yml"), read("prometheus/hotspare.test.yml"));
+    let (head, cases) = tests.split_once(CASE_START).expect("a case");
+    let work = tempfile::tempdir().expect("a folder");
+    for case in cases.split(CASE_START) {
+        std::fs::write(work.path().join("hotspare.yml"), rules_for(case, &rules)).expect("a file");
+        std::fs::write(work.path().join("case.yml"), [head, CASE_START, case].concat()).expect("a file");
+        promtool(work.path(), &["test", "rules", "case.yml"]);
     }
+}
+
+/// All recording rules, and the alerts that this case can see.
+fn rules_for(case: &str, rules: &str) -> String {
+    let sees_all = case.split("ALERTS").skip(1).any(|selector| !selector.starts_with("{alertname=\""));
+    let is_needed = |rule: &&str| sees_all || alerts(&format!("- {rule}")).iter().all(|name| case.contains(name));
+    rules.split(RULE_START).filter(is_needed).collect::<Vec<_>>().join(RULE_START)
+}
+
+fn promtool(folder: &Path, arguments: &[&str]) {
+    let run = Command::new("promtool").args(arguments).current_dir(folder).output().expect("promtool");
+    let text = String::from_utf8_lossy(&run.stdout).into_owned() + &String::from_utf8_lossy(&run.stderr);
+    assert!(run.status.success(), "promtool {}:\n{text}", arguments.join(" "));
 }
