@@ -13,7 +13,6 @@ mod mistakes;
 mod payloads;
 mod propose;
 mod reference;
-mod stack;
 
 use hotspare_replay::sample::{Options, Report, Source, TryError};
 use std::path::{Path, PathBuf};
