@@ -1,5 +1,6 @@
 """An output as text: a JSON object, one with a schema for Kafka Connect, or a line for InfluxDB."""
 
+import json
 import re
 
 import json_text
@@ -33,7 +34,8 @@ def _connect(fields, labels, flags, has_fill):
     described += [{"field": name, "type": "string", "optional": True} for name in labels]
     described += [{"field": name, "type": "boolean", "optional": False} for name in flags]
     schema = {"type": "struct", "name": "hotspare.Window", "optional": False, "fields": described}
-    return f'{{"schema":{json_text.write(schema)},"payload":{_object({**fields, **labels, **flags})}}}'
+    text = json.dumps(schema, ensure_ascii=False, separators=(",", ":"))
+    return f'{{"schema":{text},"payload":{_object({**fields, **labels, **flags})}}}'
 
 
 def _described(name, has_fill):

@@ -58,6 +58,8 @@ fn referred(config: &str, records: &str) -> String {
     std::fs::write(&config_path, config).expect("written");
     std::fs::write(&records_path, records).expect("written");
     let output = Command::new("python3")
+        // The reference needs no site packages, and their hooks can take most of Python's start.
+        .arg("-S")
         .arg(beside("reference/windows.py"))
         .args([&config_path, &records_path])
         .env("PYTHONPYCACHEPREFIX", concat!(env!("CARGO_TARGET_TMPDIR"), "/pycache"))
