@@ -31,7 +31,7 @@ def answer(path: str) -> Json:
         resources = [{"name": plural, "namespaced": True, "kind": kind, "verbs": ["get", "list"]} for plural, kind in KINDS[version].items()]
         return {"kind": "APIResourceList", "groupVersion": version, "resources": resources}
     kind = KINDS[version][plural]
-    items = [one for one in yaml.safe_load_all((FOLDER / "objects.yaml").read_text()) if one and one["kind"] == kind]
+    items = [one for one in yaml.load_all((FOLDER / "objects.yaml").read_text(), yaml.CSafeLoader) if one and one["kind"] == kind]
     if not name:
         return {"kind": f"{kind}List", "apiVersion": version, "metadata": {}, "items": items}
     return next((one for one in items if one["metadata"]["name"] == name), NOT_FOUND)

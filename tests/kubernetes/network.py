@@ -170,14 +170,14 @@ def build():
         run("ip", "-n", space, "addr", "add", f"{address(pod)}/24", "dev", "eth0")
         run("ip", "-n", space, "link", "set", "eth0", "up")
         run("ip", "-n", space, "link", "set", "lo", "up")
-        command = inside(pod, sys.executable, "-c", SERVE, *[f"{protocol}:{port}" for protocol, port in ports])
+        command = inside(pod, sys.executable, "-S", "-c", SERVE, *[f"{protocol}:{port}" for protocol, port in ports])
         servers.append(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
         servers[-1].stdout.readline()
     return servers
 
 
 def passes(source, target, protocol, port):
-    command = inside(source, sys.executable, "-c", ASK, protocol, address(target), str(port))
+    command = inside(source, sys.executable, "-S", "-c", ASK, protocol, address(target), str(port))
     return subprocess.run(command, check=False).returncode == 0
 
 
@@ -186,7 +186,7 @@ def main():
     expected = 1
     if "drill" in sys.argv:
         needed, refused, expected = needed + DRILL + BACKUP, refused + NOT_DRILL + NOT_BACKUP, 3
-    policies = [one for one in yaml.safe_load_all(sys.stdin) if one and one["kind"] == "NetworkPolicy"]
+    policies = [one for one in yaml.load_all(sys.stdin, yaml.CSafeLoader) if one and one["kind"] == "NetworkPolicy"]
     servers, wrong = [], []
     try:
         servers = build()
