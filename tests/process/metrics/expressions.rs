@@ -183,7 +183,7 @@ fn rules_for(case: &str, rules: &str) -> String {
     rules.split(RULE_START).filter(is_needed).collect::<Vec<_>>().join(RULE_START)
 }
 
-fn promtool(folder: &Path, arguments: &[&str]) {
+pub(super) fn promtool(folder: &Path, arguments: &[&str]) {
     let run = Command::new("promtool").args(arguments).current_dir(folder).output().expect("promtool");
     let text = String::from_utf8_lossy(&run.stdout).into_owned() + &String::from_utf8_lossy(&run.stderr);
     assert!(run.status.success(), "promtool {}:\n{text}", arguments.join(" "));

@@ -9,7 +9,7 @@ use hotspare_harness::records::Rec;
 use hotspare_harness::{WITHIN, budget, skip};
 use serde_json::json;
 
-use super::expressions::{folder, read};
+use super::expressions::{folder, promtool, read};
 use super::scrape::{name, samples};
 use crate::drill::{Drill, TOKEN, wait_fit};
 
@@ -178,8 +178,6 @@ fn a_routine_week_pages_nobody_and_leaves_no_warning() {
     work(&mut cluster);
     week.night(&mut cluster);
 
-    let file = cluster.dir().join("week.yml");
-    std::fs::write(&file, week.rule_test().to_string()).expect("a file");
-    let run = Command::new("promtool").args(["test", "rules"]).arg(&file).output().expect("promtool");
-    assert!(run.status.success(), "{}", String::from_utf8_lossy(&[run.stdout, run.stderr].concat()));
+    std::fs::write(cluster.dir().join("week.yml"), week.rule_test().to_string()).expect("a file");
+    promtool(cluster.dir(), &["test", "rules", "week.yml"]);
 }
