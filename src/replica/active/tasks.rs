@@ -133,6 +133,7 @@ impl<M: StateMachine> ActiveLoop<M> {
             next_input: self.next_input,
             now_ms: self.clock.real_time_ms(Now::read()),
             allows_upgrade,
+            format_level: self.tenure.status.node.format_level(),
             entries_max: self.tenure.context.options.commit_entries_max,
             changed: 0,
         };

@@ -20,6 +20,8 @@ use super::{Change, Compiler, DeviceReset, GivenUp, Predecessor, Semantics, Swit
 
 /// The number of recent settings changes that stay listed when the older ones are compacted into a `Summary`.
 const CHANGES_KEPT: usize = 50;
+/// The first format level whose versions read a `Summary`.
+const SUMMARY_FORMAT_LEVEL: u32 = 5;
 
 type JsonObject = Map<String, Value>;
 
@@ -278,10 +280,21 @@ impl Semantics {
         folded.unwrap_or(0).saturating_add(listed) < self.folded_changes()
     }
 
-    /// Whether a program that can read `before` might be too old to read these settings.
-    #[must_use]
-    pub fn needs_newer_program(&self, before: &Self) -> bool {
-        self.rules != before.rules || (self.folded_changes() > 0 && before.folded_changes() == 0)
+    /// Refuses settings that a node of the cluster might not be able to read, although it can read `before`. With `allows_upgrade`,
+    /// all nodes are known to have this version.
+    pub(crate) fn check_readable(&self, before: &Self, format_level: u32, allows_upgrade: bool) -> Result<(), String> {
+        if format_level < SUMMARY_FORMAT_LEVEL && self.folded_changes() > 0 && before.folded_changes() == 0 {
+            return Err(format!(
+                "versions of format level {format_level} cannot read this change, because it exceeds their limit of {CHANGES_MAX} \
+                 changes. Repair: upgrade all nodes, and run hotspare upgrade finalize"
+            ));
+        }
+        if self.rules != before.rules && !allows_upgrade {
+            return Err("this change uses a new time zone, so all nodes must be running with the same version. Repair: start or \
+                        remove the nodes that are away, and finish any upgrade with hotspare upgrade finalize"
+                .to_owned());
+        }
+        Ok(())
     }
 
     /// Returns the settings for a state that moves to another input topic with unrelated offsets. The effects of

@@ -32,10 +32,14 @@ impl MachineOperation<Store> for Operation {
     }
 
     fn step(&self, store: &mut Store, context: OperationContext) -> Result<OperationStep<Semantics>, String> {
-        let OperationContext { next_input, now_ms, allows_upgrade, .. } = context;
+        let OperationContext { next_input, now_ms, allows_upgrade, format_level, .. } = context;
         Ok(match self {
             Self::Configure(request) => {
-                OperationStep::Configure(store.plan_change(request, next_input, allows_upgrade, now_ms)?)
+                let change = store.plan_change(request, next_input, now_ms)?;
+                if let Some(next) = &change.settings {
+                    next.check_readable(store.semantics(), format_level, allows_upgrade)?;
+                }
+                OperationStep::Configure(change)
             }
             Self::ResetDevice(reset) => {
                 OperationStep::Correct(store.plan_reset(reset, next_input)?, IncidentKind::DeviceReset)

@@ -12,13 +12,7 @@ use crate::settings::{Change, DeviceReset, ReconfigureError, Semantics, Switch};
 
 impl Store {
     /// Plans the change that an operator requested, starting at an input offset. `now_ms` is the real time.
-    pub fn plan_change(
-        &self,
-        request: &SettingsRequest,
-        offset: Offset,
-        allows_upgrade: bool,
-        now_ms: i64,
-    ) -> SettingsPlan<Semantics> {
+    pub fn plan_change(&self, request: &SettingsRequest, offset: Offset, now_ms: i64) -> SettingsPlan<Semantics> {
         let wanted = self.semantics.compile_requested(&request.settings);
         let wanted = wanted
             .ok_or("the active cannot read these settings: its version differs from the client's")
@@ -48,11 +42,6 @@ impl Store {
         };
         let next = current.changed(&wanted, self.change_for(&wanted, offset, now_ms)?);
         let next = Arc::new(next.map_err(|error| error.to_string())?);
-        if next.needs_newer_program(current) && !allows_upgrade {
-            return Err("older versions cannot read this change, because it exceeds their limit of 100 changes or uses a new time zone. \
-                Repair: start all nodes with the same version, and run hotspare upgrade finalize"
-                .to_owned());
-        }
         Ok(SettingsChange { description: describe(&next), settings: Some(next) })
     }
 

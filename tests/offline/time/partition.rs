@@ -194,7 +194,7 @@ impl Partition {
     pub fn configure(&mut self, settings: &str) -> Result<(), String> {
         let settings = Semantics::from_toml(&config(settings)).unwrap().settings_json().to_string();
         let request = SettingsRequest { settings, expected_hash: None };
-        self.switch(self.active.plan_change(&request, self.next, true, self.now_ms)?.settings.unwrap());
+        self.switch(self.active.plan_change(&request, self.next, self.now_ms)?.settings.unwrap());
         Ok(())
     }
 

@@ -112,7 +112,8 @@ fn folding_and_rebasing_keep_all_that_is_in_force() {
         let (wanted, change) = (days(&more, early_winter()), change(october(12, step)));
         let next = Arc::new(folded.changed(&wanted, change).unwrap());
         assert!(next.descends_from(folded.hash()) && !folded.supersedes(&next.serialized()));
-        assert_eq!(next.needs_newer_program(&folded), step == 99);
+        assert_eq!(next.check_readable(&folded, 4, false).is_err(), step == 99);
+        assert_eq!(next.check_readable(&folded, 5, false), Ok(()), "a node may be away");
         (folded, whole) = (next, Arc::new(whole.followed_by(wanted, change).unwrap()));
     }
     assert_eq!((folded.hash(), folded.folded_changes(), folded.lineage().count()), (whole.hash(), 102, 60));

@@ -32,7 +32,7 @@ fn published(store: &mut Store, fields: &[&str]) -> Value {
 
 fn change(store: &mut Store, text: &str) -> Result<(), String> {
     let request = SettingsRequest { settings: settings(text).settings_json().to_string(), expected_hash: None };
-    let next = store.plan_change(&request, Offset(9), true, 1_800_000_000_000)?.settings.unwrap();
+    let next = store.plan_change(&request, Offset(9), 1_800_000_000_000)?.settings.unwrap();
     assert_eq!(Semantics::from_serialized(&next.serialized()).map(|read| read.hash()), Some(next.hash()));
     store.apply_change(next);
     while !store.tick(Offset(9), store.log_time_ms() + 1, 1) {}

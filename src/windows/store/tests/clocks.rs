@@ -82,7 +82,7 @@ impl Partition {
     fn configure(&mut self, settings: &str, now: i64) -> Result<(), String> {
         let request =
             SettingsRequest { settings: semantics(settings).settings_json().to_string(), expected_hash: None };
-        let plan = self.pair.active.plan_change(&request, self.next(), true, ms(now))?;
+        let plan = self.pair.active.plan_change(&request, self.next(), ms(now))?;
         self.switch(plan.settings.unwrap());
         Ok(())
     }
