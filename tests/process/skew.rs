@@ -12,7 +12,7 @@ use hotspare_harness::node::{Node, revive};
 use hotspare_harness::records::Rec;
 use hotspare_harness::release;
 use hotspare_harness::workload::{MESSY, Workload};
-use hotspare_readings::RULES_VERSION;
+use hotspare_readings::{RULES_FORMAT_LEVEL, RULES_VERSION};
 use hotspare_types::FORMAT_LEVEL;
 
 /// Each round causes a failover, which must not trigger the anti-flap backoff.
@@ -213,6 +213,13 @@ fn a_rolling_upgrade_from_format_level_7_changes_no_output() {
 }
 
 #[test]
+fn a_rolling_upgrade_from_format_level_8_changes_no_output() {
+    if let Some(old) = release("e8711e2") {
+        rolling_upgrade(&old, 8, &format!("{ALL_KINDS}\n{ALARMS}"));
+    }
+}
+
+#[test]
 fn a_log_time_that_an_older_release_let_run_ahead_is_reported_and_set_back() {
     let Some(old) = release("2286ae0") else { return };
     let dir = tempfile::tempdir().expect("a folder");
@@ -285,7 +292,7 @@ fn tumbling_windows_and_sessions_of_format_level_3_stay_open_through_the_upgrade
 
 #[test]
 fn an_empty_partition_below_the_newest_format_level_starts_with_the_rules_of_the_release() {
-    for (commit, level) in [("7219f4c", 4), ("2286ae0", 5), ("38ce555", 6), ("0a5705a", 7)] {
+    for (commit, level) in [("7219f4c", 4), ("2286ae0", 5), ("38ce555", 6), ("0a5705a", 7), ("e8711e2", 8)] {
         let Some(old) = release(commit) else { return };
         let plan = TestCluster::of(Broker::shared(), 1, 2).config(ALL_KINDS).config("[drill]\nenabled = true");
         let mut cluster = plan.env("HOTSPARE_PRETEND", &format!("format_level={level}")).start();
@@ -363,7 +370,11 @@ fn rolling_upgrade(old: &str, level: u32, settings: &str) {
     assert!(has_level(&cluster, level));
     // The running processes keep their failpoint.
     cluster.nodes.iter_mut().for_each(|node| drop(node.env.remove("HOTSPARE_FAILPOINTS")));
-    finalize(&mut cluster, &token);
+    if level < RULES_FORMAT_LEVEL {
+        finalize(&mut cluster, &token);
+    } else {
+        upgrade(&cluster, &token, &["finalize", "--reason", "calm for a day"]);
+    }
     cluster.wait_until("the killed actives are back", WITHIN, |cluster| {
         revive(&mut cluster.nodes);
         (cluster.nodes.iter().all(Node::is_ready) && has_level(cluster, FORMAT_LEVEL)).then_some(())

@@ -196,11 +196,15 @@ fn assert_replays(program: &str, seed: u64, scenario: &Scenario, rules_version: 
 
 #[test]
 fn the_old_rules_give_the_results_of_the_released_programs() {
-    let [Some(older), Some(newer)] = ["38ce555", "0a5705a"].map(hotspare_harness::release) else { return };
+    let [Some(older), Some(newer), Some(last)] = ["38ce555", "0a5705a", "e8711e2"].map(hotspare_harness::release)
+    else {
+        return;
+    };
     for seed in seeds(12) {
         let scenario = Scenario { upgrade: None, ..Scenario::draw(seed) };
         assert_replays(&older, seed, &for_0_3_0(&scenario), 3);
         assert_replays(&newer, seed, &scenario, 4);
+        assert_replays(&last, seed, &scenario, 5);
     }
 }
 

@@ -28,7 +28,7 @@ use troubles::Trouble;
 use super::site::{NODES, PARTITIONS, start_brokers};
 use super::{WITHIN, meters, network, number};
 
-const LAST_RELEASE: &str = "0a5705a";
+const LAST_RELEASE: &str = "e8711e2";
 
 /// A minute and an hour of the compressed day.
 const MINUTE_MS: i64 = 200;
