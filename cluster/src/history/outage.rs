@@ -81,19 +81,22 @@ impl Outage {
             promotions.chain(standstills.into_iter().map(|it| (Self::of_standstill(it), true))).collect();
         parts.sort_by_key(|(outage, _)| outage.at);
         // A standstill and the promotions that end it are one outage.
-        let mut outages = Vec::<Self>::new();
-        let mut last_standstill = None;
-        for (part, is_standstill) in parts {
-            let previous = if is_standstill { outages.len().checked_sub(1) } else { None };
-            let index = [last_standstill, previous].into_iter().flatten().find(|index| outages[*index].overlaps(&part));
-            match index {
-                Some(index) => outages[index].absorb(part),
-                None => outages.push(part),
+        let mut ended = Vec::new();
+        let mut open = Vec::<(Self, bool)>::new();
+        for (mut part, mut has_standstill) in parts {
+            ended.extend(open.extract_if(.., |(outage, _)| outage.until < part.at));
+            while let Some(index) =
+                open.iter().position(|(it, has_one)| (has_standstill || *has_one) && it.overlaps(&part))
+            {
+                let (mut outage, _) = open.remove(index);
+                outage.absorb(part);
+                part = outage;
+                has_standstill = true;
             }
-            if is_standstill {
-                last_standstill = index.or(Some(outages.len() - 1));
-            }
+            open.push((part, has_standstill));
         }
+        let mut outages: Vec<_> = ended.into_iter().chain(open).map(|(outage, _)| outage).collect();
+        outages.sort_by_key(|outage| outage.at);
         outages
     }
 
@@ -142,8 +145,18 @@ impl Outage {
         }
     }
 
-    fn overlaps(&self, later: &Self) -> bool {
-        later.at <= self.until && !self.partitions.is_disjoint(&later.partitions)
+    fn overlaps(&self, other: &Self) -> bool {
+        other.at <= self.until && self.at <= other.until && !self.partitions.is_disjoint(&other.partitions)
+    }
+
+    /// Takes the time until `at` off the outage of one promotion.
+    fn start_at(&mut self, at: WallTime) {
+        let earlier_ms = float_ms(at.ms_since(self.at));
+        self.at = at;
+        let times_ms = [&mut self.duration_ms, &mut self.unavailable_ms].into_iter();
+        for time_ms in times_ms.chain(&mut self.caught_up_ms).chain(&mut self.protected_ms) {
+            *time_ms = (*time_ms - earlier_ms).max(0.0);
+        }
     }
 
     /// How well the cause explains a time that several outages share.
@@ -202,7 +215,14 @@ fn by_fault<'a>(events: impl IntoIterator<Item = &'a HistoryEvent>) -> Vec<Outag
     events.sort_by_key(|event| event.seq);
     let mut outages = Vec::<Outage>::new();
     let mut newest = BTreeMap::new();
-    for (event, part) in events.into_iter().filter_map(|event| Some((event, Outage::of_event(event)?))) {
+    let mut resumed_at = BTreeMap::new();
+    for (event, mut part) in events.into_iter().filter_map(|event| Some((event, Outage::of_event(event)?))) {
+        // A promotion covers the time of a predecessor that seemed to have failed, but may report its success later.
+        if let Some(before) = resumed_at.insert(event.partition, part.until)
+            && (part.at..part.until).contains(&before)
+        {
+            part.start_at(before);
+        }
         let fault = (event.kind, event.reason, event.from_incarnation, event.operation);
         let is_same = |outage: &&mut Outage| {
             part.at <= outage.until.after(SAME_FAULT_WITHIN_MS) && !outage.partitions.contains(&event.partition)
@@ -310,6 +330,26 @@ mod tests {
         let restart = [event(1, 0, "process_dead", 360_000, 55.0), event(2, 1, "process_dead", 360_000, 50.0)];
         let stop = standstill(0, 360_055, Some(Stop::Planned));
         assert_eq!(summary(&restart, &[stop]), ["standstill planned_stop 360055 ms [1, 2]"]);
+    }
+
+    #[test]
+    fn the_outages_of_other_partitions_do_not_split_one() {
+        let only = |partition, at_ms, until_ms| Standstill {
+            partitions: BTreeSet::from([PartitionId(partition)]),
+            ..standstill(at_ms, until_ms, None)
+        };
+        let stuck = [event(1, 0, "stuck", 10_000, 48_000.0)];
+        let outages = summary(&stuck, &[only(0, 0, 58_000), only(1, 5_000, 8_000)]);
+        assert_eq!(outages, ["failover stuck 58000 ms [1]", "standstill no_progress 3000 ms []"]);
+        let both = [event(1, 0, "stuck", 0, 48_000.0), event(2, 1, "process_dead", 1_000, 40.0)];
+        let outages = summary(&both, &[only(0, 2_000, 58_000)]);
+        assert_eq!(outages, ["failover stuck 58000 ms [1]", "failover process_dead 40 ms [2]"]);
+    }
+
+    #[test]
+    fn a_promotion_that_reports_its_success_late_shares_no_time_with_the_next() {
+        let events = [event(1, 0, "stuck", 0, 48_000.0), event(2, 0, "promotion_failed", 0, 58_000.0)];
+        assert_eq!(summary(&events, &[]), ["failover stuck 48000 ms [1]", "failover promotion_failed 10000 ms [2]"]);
     }
 
     #[test]

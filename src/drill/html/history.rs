@@ -164,7 +164,7 @@ mod tests {
         all.extend((0..count).map(|seq| {
             #[expect(clippy::cast_precision_loss, reason = "small")]
             let total_ms = Some(20.0 + seq as f64);
-            HistoryEvent { seq: 10 + seq, total_ms, ..one.clone() }
+            HistoryEvent { seq: 10 + seq, at: one.at.after(200 * (seq + 1)), total_ms, ..one.clone() }
         }));
         all
     }
