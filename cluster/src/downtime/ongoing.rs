@@ -92,8 +92,13 @@ fn reported_evidence(view: &View, partition: &PartitionView, replica: Option<&Re
     }
     // A Kafka outage counts from the live nodes' last contact, and only a running active knows whether a commit came later.
     if partition_state(view, partition) == PartitionState::Active {
-        evidence.extend(alarming_evidence(view, partition));
-        evidence.push(Source::Commit.aged(replica.commit_age_ms.unwrap_or(0)));
+        let commit_age_ms = replica.commit_age_ms.unwrap_or(0);
+        // The polls of all nodes can fail while commits succeed.
+        let is_disproved = |sign: &Evidence| {
+            matches!(sign.source, Source::KafkaOutage) && whole_ms(sign.age_ms) > commit_age_ms + Wait::OUTAGE_MS
+        };
+        evidence.extend(alarming_evidence(view, partition).filter(|sign| !is_disproved(sign)));
+        evidence.push(Source::Commit.aged(commit_age_ms));
     } else {
         evidence.push(Source::NotRunning.aged(0));
     }
@@ -142,6 +147,6 @@ mod tests {
         });
         view.nodes[1].report.as_mut().unwrap().replicas.push(serde_json::from_value(promoted).unwrap());
         partition.active = Some(NodeId(2));
-        assert_eq!(downtime_ms(&view, &partition), Some(7), "the standby commits before its next poll of Kafka");
+        assert_eq!(downtime_ms(&view, &partition), None, "the standby commits before its next poll of Kafka");
     }
 }
