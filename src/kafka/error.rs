@@ -143,6 +143,32 @@ impl RequestError {
         }
     }
 
+    /// Whether every client would get this response. Each listed error comes only from the current leader or coordinator, and
+    /// describes the state of its replicas or of the transaction. Any other error may depend on the client's address, credentials or
+    /// metadata.
+    pub(super) fn is_shared(&self) -> bool {
+        let (Self::Refused { what, error, .. } | Self::RetriesExhausted { what, error, .. }) = self else {
+            return false;
+        };
+        match *what {
+            // `RequestTimedOut` means that the leader has waited for a follower.
+            "Produce" => matches!(
+                error,
+                ResponseError::NotEnoughReplicas
+                    | ResponseError::NotEnoughReplicasAfterAppend
+                    | ResponseError::RequestTimedOut
+            ),
+            // `CoordinatorNotAvailable` means that the transaction log has too few replicas.
+            "InitProducerId" | "AddPartitionsToTxn" | "EndTxn" => matches!(
+                error,
+                ResponseError::ConcurrentTransactions
+                    | ResponseError::CoordinatorLoadInProgress
+                    | ResponseError::CoordinatorNotAvailable
+            ),
+            _ => false,
+        }
+    }
+
     /// Whether the client's credentials are refused, or lack a permission.
     pub(super) fn is_denial(&self) -> bool {
         matches!(self, Self::Access(_)) || self.response_code().is_some_and(is_forbidden)

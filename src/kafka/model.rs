@@ -24,7 +24,7 @@
 //! - the errors and delays of leader changes, lost followers and too few in-sync replicas, as the [`World`] chooses them;
 //! - leader epochs, and log truncation, which also rolls back the producer state (KIP-101, KIP-320);
 //! - on request, the offsets of Redpanda that no fetch returns;
-//! - lost requests, lost responses and outages;
+//! - lost requests, lost responses and outages, and any error code for any kind of [`Request`];
 //! - requests of a producer that arrive late, after the producer has repeated them (KAFKA-17754).
 //!
 //! # What is not modelled
@@ -46,49 +46,11 @@ mod tests;
 mod world;
 mod writer;
 
+pub use kafka_protocol::error::ResponseError as Code;
+
 pub use self::broker::{Access, Bounds, Kafka};
+pub use self::link::Failure;
 pub use self::log::ModelLog;
 pub use self::options::ModelOptions;
 pub use self::partition::{Content, Entry, Isolation, NewRecord, Producer, TopicConfig};
-pub use self::world::{Choice, RequestKind, Route, SeededWorld, World};
-
-/// The Kafka error codes that the model returns.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{self:?}")]
-pub enum Code {
-    OffsetOutOfRange = 1,
-    UnknownTopicOrPartition = 3,
-    NotLeaderOrFollower = 6,
-    RequestTimedOut = 7,
-    MessageTooLarge = 10,
-    CoordinatorLoadInProgress = 14,
-    NotEnoughReplicas = 19,
-    TopicAuthorizationFailed = 29,
-    InvalidTimestamp = 32,
-    TopicAlreadyExists = 36,
-    OutOfOrderSequence = 45,
-    InvalidProducerEpoch = 47,
-    InvalidTxnState = 48,
-    InvalidProducerIdMapping = 49,
-    ConcurrentTransactions = 51,
-    InvalidRecord = 87,
-    UnknownTopicId = 100,
-}
-
-impl Code {
-    fn is_retriable(self) -> bool {
-        matches!(
-            self,
-            Self::ConcurrentTransactions
-                | Self::CoordinatorLoadInProgress
-                | Self::NotEnoughReplicas
-                | Self::NotLeaderOrFollower
-                | Self::RequestTimedOut
-        )
-    }
-
-    /// Whether a newer producer owns the transactional id.
-    fn is_fenced(self) -> bool {
-        matches!(self, Self::InvalidProducerEpoch | Self::InvalidProducerIdMapping)
-    }
-}
+pub use self::world::{Choice, Request, RequestKind, Route, SeededWorld, World};

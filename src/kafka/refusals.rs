@@ -13,18 +13,20 @@ use crate::error::{RequestError, is_fencing};
 /// A coordinator is busy for a moment after every transaction. From this time on, that is a refusal.
 pub(crate) const BUSY_MAX: Duration = Duration::from_millis(500);
 
-/// An error response that any node would get.
+/// An error response to a request of a partition.
 #[derive(Clone, Debug)]
 pub struct Refusal {
     pub at: Instant,
     /// Kafka's error and the repair.
     pub text: String,
     pub is_size_limit: bool,
+    /// The code of a recent error that another client might not get.
+    pub unshared_code: Option<i16>,
 }
 
-/// The last refusal of each partition. Clones share them.
+/// The recent refusals of each partition. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct Refusals(Arc<Mutex<BTreeMap<PartitionId, (Instant, RequestError)>>>);
+pub(crate) struct Refusals(Arc<Mutex<BTreeMap<PartitionId, Errors>>>);
 
 impl Refusals {
     /// Ignores errors that no broker has sent, and those that concern only one writer.
@@ -34,24 +36,63 @@ impl Refusals {
         {
             return;
         }
-        let mut all = self.0.lock();
-        match all.get_mut(&partition) {
-            // The abort marker meets the same fault as the records, whose error says more.
-            Some((at, _)) if code == ResponseError::ConcurrentTransactions && is_recent(*at) => *at = Instant::now(),
-            _ => _ = all.insert(partition, (Instant::now(), error.clone())),
-        }
+        self.0.lock().entry(partition).or_default().record(error, code, Instant::now());
     }
 
     pub(crate) fn recent(&self, partition: PartitionId) -> Option<Refusal> {
-        let all = self.0.lock();
-        let (at, error) = all.get(&partition).filter(|(at, _)| is_recent(*at))?;
-
-        Some(Refusal { at: *at, text: error.to_string(), is_size_limit: error.is_size_limit() })
+        self.0.lock().get(&partition)?.recent(Instant::now())
     }
 }
 
-fn is_recent(at: Instant) -> bool {
-    at.elapsed() < Wait::KAFKA_HEALS_WITHIN
+#[derive(Default)]
+struct Errors {
+    last: Option<(Instant, RequestError)>,
+    /// When Kafka last responded with an error that every client would get.
+    shared_at: Option<Instant>,
+    unshared: Option<Unshared>,
+}
+
+/// A series of errors that may depend on the client.
+#[derive(Clone, Copy)]
+struct Unshared {
+    since: Instant,
+    last_at: Instant,
+    code: i16,
+}
+
+impl Errors {
+    fn record(&mut self, error: &RequestError, code: ResponseError, now: Instant) {
+        if error.is_shared() {
+            self.shared_at = Some(now);
+        } else {
+            let series = self.unshared.filter(|series| is_recent(series.last_at, now));
+            let since = series.map_or(now, |series| series.since);
+            self.unshared = Some(Unshared { since, last_at: now, code: code.code() });
+        }
+        match &mut self.last {
+            // The abort marker meets the same fault as the records, whose error says more.
+            Some((at, _)) if code == ResponseError::ConcurrentTransactions && is_recent(*at, now) => *at = now,
+            last => *last = Some((now, error.clone())),
+        }
+    }
+
+    fn recent(&self, now: Instant) -> Option<Refusal> {
+        let (at, error) = self.last.as_ref().filter(|(at, _)| is_recent(*at, now))?;
+        let unshared_code = self.unshared_code(now);
+        Some(Refusal { at: *at, text: error.to_string(), is_size_limit: error.is_size_limit(), unshared_code })
+    }
+
+    /// Leaders move at the start and the end of a shared fault, so beside shared errors another one counts only if it persists.
+    fn unshared_code(&self, now: Instant) -> Option<i16> {
+        let Unshared { since, last_at, code } = self.unshared.filter(|series| is_recent(series.last_at, now))?;
+        let has_shared_fault = self.shared_at.is_some_and(|at| is_recent(at, now));
+        let persists = last_at - since >= Wait::KAFKA_HEALS_WITHIN;
+        if persists || !has_shared_fault { Some(code) } else { None }
+    }
+}
+
+fn is_recent(at: Instant, now: Instant) -> bool {
+    now - at < Wait::KAFKA_HEALS_WITHIN
 }
 
 #[cfg(test)]
@@ -71,5 +112,30 @@ mod tests {
         let text = text_after(refused(ResponseError::NotEnoughReplicas)).unwrap();
         assert!(text.contains("NotEnoughReplicas") && text.contains("min.insync.replicas"), "{text}");
         assert_eq!(text_after(refused(ResponseError::ConcurrentTransactions)), Some(text));
+    }
+
+    /// The unshared code after one error a second.
+    fn unshared_after(responses: &[(&'static str, ResponseError)]) -> Option<i16> {
+        let mut errors = Errors::default();
+        let mut now = Instant::now();
+        for &(what, error) in responses {
+            now += Duration::from_secs(1);
+            errors.record(&RequestError::Refused { what, of: "changelog".to_owned(), error }, error, now);
+        }
+        errors.recent(now).unwrap().unshared_code
+    }
+
+    #[test]
+    fn only_a_listed_error_of_the_right_request_is_shared() {
+        assert_eq!(unshared_after(&[("Produce", ResponseError::RequestTimedOut)]), None);
+        assert_eq!(unshared_after(&[("ListOffsets", ResponseError::RequestTimedOut)]), Some(7));
+        assert_eq!(unshared_after(&[("Produce", ResponseError::Unknown(999))]), Some(999));
+    }
+
+    #[test]
+    fn beside_a_shared_error_another_one_counts_only_if_it_persists() {
+        let both = [("Produce", ResponseError::NotLeaderOrFollower), ("EndTxn", ResponseError::ConcurrentTransactions)];
+        assert_eq!(unshared_after(&both.repeat(3)), None);
+        assert_eq!(unshared_after(&both.repeat(7)), Some(6));
     }
 }

@@ -44,6 +44,13 @@ pub struct ReplicaReport {
     /// How long the partition had been waiting before `waiting_ms` began.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub inherited_ms: u64,
+    /// With a `refused` wait: Kafka's error code, unless that error cannot depend on the client. Version 0.5 does not send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unshared_error: Option<i16>,
+    /// How long the replica has failed to advance, whatever the cause. An active counts from when waiting input was due for a commit.
+    /// Any other replica counts from when it should have heard from the changelog. Version 0.5 does not send it.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub standstill_ms: u64,
     /// Active only: the longest wait for a commit in the last 10 to 20 seconds.
     #[serde(default)]
     pub waited_ms: u64,
@@ -212,9 +219,9 @@ impl WaitingOn {
         matches!(self, Self::Refused | Self::SizeLimit)
     }
 
-    /// Whether another node might not have to wait. All nodes share quotas, refusals and the registry, and a reseed would start over.
+    /// Whether the active waits for a response of Kafka, and knows no reason for the delay.
     #[must_use]
-    pub fn depends_on_node(self) -> bool {
+    pub fn is_unexplained(self) -> bool {
         matches!(self, Self::Input | Self::Commit)
     }
 }

@@ -42,7 +42,7 @@ pub(super) fn find_trigger(
 pub(super) fn is_shared(facts: &Facts<'_>, partition: PartitionId, entry: &Partition) -> bool {
     let Some(replica) = entry.active.and_then(|active| facts.replica(partition, active)) else { return false };
     let Some(wait) = replica.wait() else { return false };
-    if !wait.on.depends_on_node() {
+    if !wait.on.is_unexplained() {
         return true;
     }
     let Some(order) = entry.order.as_ref().filter(|order| order.reason == Reason::Stalled) else { return false };
@@ -111,7 +111,7 @@ impl Active<'_> {
         hotspare_system::deliberate_bug!("stall_ignored", return None);
         let wait = self.report.replica(self.partition)?.wait()?;
         let waited = self.without_pause(wait.own_ms);
-        let is_for_kafka = wait.on.depends_on_node() || wait.on == WaitingOn::Refused;
+        let is_for_kafka = wait.on.is_unexplained() || wait.on == WaitingOn::Refused;
         let is_long = waited >= self.facts.stalled_after * SLOWER_FACTOR;
         if is_for_kafka && is_long { Some((wait, waited)) } else { None }
     }

@@ -51,7 +51,7 @@ pub(super) async fn probe(clients: &Arc<ClientFactory>, targets: &[ProbeTarget],
                 Err(error) if error.is_denial() => {
                     round.add_failure(target.partition, ProbeFault::Denied, error.to_string())
                 }
-                Err(error) => round.add_failure(target.partition, ProbeFault::Refused, error.to_string()),
+                Err(error) => round.add_failure(target.partition, ProbeFault::Refused(None), error.to_string()),
             }
         }
     }
@@ -94,12 +94,11 @@ impl Path {
         Some(Self { id: brokers.id_of(address)?, broker: address.to_owned(), is_input })
     }
 
-    /// A response proves the path, whatever its error.
     fn fault(&self, error: &RequestError) -> ProbeFault {
         match error.response_code() {
             None => ProbeFault::Silent(self.id),
             Some(_) if error.is_denial() => ProbeFault::Denied,
-            Some(_) => ProbeFault::Refused,
+            Some(_) => ProbeFault::Refused(Some(self.id)),
         }
     }
 

@@ -15,8 +15,8 @@ pub struct ProbeTarget {
 /// Why a probe has failed, ordered by how much that says about this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProbeFault {
-    /// Kafka has responded with an error, or knows no broker for the partition. Any node would get that response.
-    Refused,
+    /// The broker with this id has responded with an error, or Kafka names no broker for the partition.
+    Refused(Option<i32>),
     /// This client's credentials lack a permission.
     Denied,
     /// The broker with this id has not responded, or has not accepted the connection.

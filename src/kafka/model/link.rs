@@ -9,8 +9,8 @@ use hotspare_system::task::sleep;
 use hotspare_types::PartitionId;
 
 use super::broker::late::LateRequest;
-use super::{Choice, Code, Kafka, RequestKind, Route, World};
-use crate::error::{LogError, check};
+use super::{Choice, Code, Kafka, Request, RequestKind, Route, World};
+use crate::error::{LogError, RequestError, is_fencing};
 use crate::refusals::{BUSY_MAX, Refusals};
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(5);
@@ -19,7 +19,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(5);
 const BATCH_EVENTS: usize = 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Failure {
+pub enum Failure {
     /// The request may or may not have taken effect.
     #[error("no response")]
     NoResponse,
@@ -31,7 +31,7 @@ impl From<Failure> for LogError {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::Refused(Code::OffsetOutOfRange) => Self::OffsetOutOfRange { offset: -1 },
-            Failure::Refused(code) if code.is_fenced() => Self::Fenced,
+            Failure::Refused(code) if is_fencing(code) => Self::Fenced,
             failure => Self::Unavailable(failure.to_string()),
         }
     }
@@ -42,6 +42,7 @@ pub(super) struct Link {
     pub(super) kafka: Arc<Mutex<Kafka>>,
     pub(super) world: Arc<dyn World>,
     pub(super) route: Route,
+    pub(super) request: Request,
     /// Where the link of a writer records its refusals.
     pub(super) refusals: Option<(Refusals, PartitionId)>,
 }
@@ -50,6 +51,10 @@ impl Link {
     /// See [`Route::to`].
     pub(super) fn to(&self, name: &str, partition: u32, kind: RequestKind) -> Self {
         Self { route: Route::to(name, partition, kind), ..self.clone() }
+    }
+
+    pub(super) fn sending(self, request: Request) -> Self {
+        Self { request, ..self }
     }
 
     pub(super) async fn call<T>(&self, request: impl FnOnce(&mut Kafka) -> Result<T, Code>) -> Result<T, Failure> {
@@ -76,7 +81,8 @@ impl Link {
         request: impl FnOnce(&mut Kafka) -> Result<T, Code>,
         copy: Option<&LateRequest>,
     ) -> Result<T, Failure> {
-        let response = self.handle(|kafka| self.world.refuse(self.route).and_then(|()| request(kafka)), copy);
+        let served = |kafka: &mut Kafka| self.world.refuse(self.route).and_then(|()| request(kafka));
+        let response = self.world.inject(self.request).and_then(|()| self.handle(served, copy));
         sleep(self.world.travel()).await;
         response
     }
@@ -129,6 +135,11 @@ impl Link {
         self.retry(within, attempt).await
     }
 
+    /// Sends a request whose response is cached, so that it takes no time unless it fails.
+    pub(super) async fn look_up(&self, within: Duration) -> Result<(), Failure> {
+        self.retry(within, || async { self.world.inject(self.request) }).await
+    }
+
     async fn retry<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         within: Duration,
@@ -142,10 +153,13 @@ impl Link {
             };
             let waited = Duration::from_millis(self.world.now_ms().abs_diff(begin_ms));
             if let Failure::Refused(code) = failure {
-                if code != Code::ConcurrentTransactions || waited > BUSY_MAX {
-                    self.record_refusal(code);
+                let error = self.refusal(code);
+                if let Some((refusals, partition)) = &self.refusals
+                    && (code != Code::ConcurrentTransactions || waited > BUSY_MAX)
+                {
+                    refusals.record(*partition, &error);
                 }
-                if !code.is_retriable() {
+                if !error.is_retriable() && !is_coordinator_busy(code) {
                     return Err(failure);
                 }
             }
@@ -156,12 +170,9 @@ impl Link {
         }
     }
 
-    fn record_refusal(&self, code: Code) {
-        if let (Some((refusals, partition)), Err(error)) =
-            (&self.refusals, check("a request", "the model", code as i16))
-        {
-            refusals.record(*partition, &error);
-        }
+    /// The error that the real client makes of this response.
+    pub(super) fn refusal(&self, error: Code) -> RequestError {
+        RequestError::Refused { what: self.request.name(), of: "the model".to_owned(), error }
     }
 
     /// How many records the next response may hold.
@@ -187,4 +198,14 @@ impl Link {
             let _exists = kafka.compact(topic, *partition);
         }
     }
+}
+
+fn is_coordinator_busy(code: Code) -> bool {
+    matches!(
+        code,
+        Code::ConcurrentTransactions
+            | Code::CoordinatorLoadInProgress
+            | Code::CoordinatorNotAvailable
+            | Code::NotCoordinator
+    )
 }

@@ -12,7 +12,7 @@ use hotspare_types::{Offset, PartitionId};
 use super::link::{Failure, Link};
 use super::reader::{self, ModelReader};
 use super::writer::ModelWriter;
-use super::{Access, Bounds, Code, Content, Entry, Kafka, ModelOptions, NewRecord, RequestKind, Route, World};
+use super::{Access, Bounds, Code, Content, Entry, Kafka, ModelOptions, NewRecord, Request, RequestKind, Route, World};
 use crate::error::LogError;
 use crate::log::{
     BrokerResponse, Chunk, FenceResult, Log, LogEntry, LogIdentity, OffsetSpec, ProbeFault, ProbeRound, ProbeTarget,
@@ -32,7 +32,7 @@ pub struct ModelLog {
 impl ModelLog {
     #[must_use]
     pub fn new(kafka: Arc<Mutex<Kafka>>, world: Arc<dyn World>, options: ModelOptions) -> Self {
-        let link = Link { kafka, world, route: Route::default(), refusals: None };
+        let link = Link { kafka, world, route: Route::default(), request: Request::Metadata, refusals: None };
         Self { link, options: Arc::new(options), refusals: Refusals::default(), keeps_epoch: false }
     }
 
@@ -42,9 +42,19 @@ impl ModelLog {
         Self { keeps_epoch: true, ..self }
     }
 
+    fn link(&self, request: Request) -> Link {
+        self.link.clone().sending(request)
+    }
+
+    /// A link that records the errors of a partition.
+    fn link_of(&self, partition: PartitionId) -> Link {
+        Link { refusals: Some((self.refusals.clone(), partition)), ..self.link.clone() }
+    }
+
     /// Returns how long the slowest request takes.
     fn probe_one(&self, target: ProbeTarget, within: Duration, round: &mut ProbeRound) -> Duration {
         let ProbeTarget { partition, has_input, has_alarms } = target;
+        let world = &self.link.world;
         let (input, number) = self.options.topics.locate(Topic::Input, partition);
         let fetch = |kafka: &mut Kafka| kafka.bounds(&input, number.0).and(kafka.check_access(&input, Access::Fetch));
         let fetched = self.link.handle(|kafka| if has_input { fetch(kafka) } else { Ok(()) }, None);
@@ -55,18 +65,35 @@ impl ModelLog {
         let mut slowest = Duration::ZERO;
         for route in routes {
             let broker = route.broker.unwrap_or(0).cast_signed();
-            let took = self.link.world.admit(route).unwrap_or(within);
-            if took >= within || fetched == Err(Failure::NoResponse) {
-                round.add_failure(partition, ProbeFault::Silent(broker), Failure::NoResponse.to_string());
+            let took = world.admit(route).unwrap_or(within);
+            let response = match route.kind {
+                _ if took >= within || fetched == Err(Failure::NoResponse) => Err(Failure::NoResponse),
+                RequestKind::Fetch => {
+                    world.inject(Request::ListOffsets).and(world.inject(Request::ProbeFetch)).and(fetched)
+                }
+                _ => world.inject(Request::ApiVersions),
+            };
+            let response = response.and(world.refuse(route).map_err(Failure::from));
+            if response == Err(Failure::NoResponse) {
                 slowest = within;
-                continue;
+            } else {
+                slowest = slowest.max(took);
+                round.add_response(broker, BrokerResponse::after(took, within));
             }
-            slowest = slowest.max(took);
-            round.add_response(broker, BrokerResponse::after(took, within));
-            if let Err(failure) = self.link.world.refuse(route).map_err(Failure::from).and(fetched) {
-                let is_denied = failure == Failure::Refused(Code::TopicAuthorizationFailed);
-                let fault = if is_denied { ProbeFault::Denied } else { ProbeFault::Refused };
+            if let Err(failure) = response {
+                let fault = match failure {
+                    Failure::NoResponse => ProbeFault::Silent(broker),
+                    Failure::Refused(code) if self.link.refusal(code).is_denial() => ProbeFault::Denied,
+                    Failure::Refused(_) => ProbeFault::Refused(Some(broker)),
+                };
                 round.add_failure(partition, fault, failure.to_string());
+            }
+        }
+        for lookup in [Request::Metadata, Request::FindCoordinator] {
+            if let Err(failure @ Failure::Refused(code)) = world.inject(lookup)
+                && self.link.refusal(code).is_denial()
+            {
+                round.add_failure(partition, ProbeFault::Denied, failure.to_string());
             }
         }
         slowest
@@ -84,18 +111,18 @@ impl Topics for ModelLog {
     }
 
     fn input_topic_reader(&self, topic: &str, _name: &str) -> Result<Box<dyn Reader>, LogError> {
-        Ok(Box::new(ModelReader::new(self.link.clone(), topic.to_owned(), self.options.operation_timeout)))
+        Ok(Box::new(ModelReader::new(self.link(Request::TopicFetch), topic.to_owned(), self.options.operation_timeout)))
     }
 
     async fn range(&self, topic: Topic, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
         let (name, number) = self.options.topics.locate(topic, partition);
-        reader::bounds(&self.link, &name, number, self.options.operation_timeout).await
+        reader::bounds(&self.link_of(partition), &name, number, self.options.operation_timeout).await
     }
 
     fn offset_for_time(&self, topic: Topic, partition: PartitionId, time_ms: i64) -> Result<Offset, LogError> {
         let (name, number) = self.options.topics.locate(topic, partition);
         let find = |kafka: &mut Kafka| offset(kafka, &name, number, OffsetSpec::Since(time_ms));
-        Ok(block_on(self.link.retry_until_deadline(self.options.operation_timeout, find))?)
+        Ok(block_on(self.link(Request::ListOffsets).retry_until_deadline(self.options.operation_timeout, find))?)
     }
 
     fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError> {
@@ -111,7 +138,7 @@ impl Log for ModelLog {
         let (options, (name, number)) = (&self.options, self.options.topics.locate(Topic::Input, partition));
         let found =
             self.link.retry_until_deadline(options.operation_timeout, |kafka| Ok(kafka.describe(&name))).await?;
-        let mut reader = ModelReader::new(self.link.clone(), name.into_owned(), options.operation_timeout);
+        let mut reader = ModelReader::new(self.link(Request::InputFetch), name.into_owned(), options.operation_timeout);
         reader.topic_id = found.map(|(id, _)| id);
         Ok(Renumbered::wrap(Box::new(reader), partition, number))
     }
@@ -129,7 +156,8 @@ impl Log for ModelLog {
             offset(kafka, &name, number, spec).map_err(|code| Failure::Refused(code).into())
         };
         let find_all = |kafka: &mut Kafka| Ok(partitions.iter().map(|partition| find(kafka, *partition)).collect());
-        let found = self.link.retry_until_deadline(self.options.operation_timeout, find_all).await;
+        let found =
+            self.link(Request::ListOffsets).retry_until_deadline(self.options.operation_timeout, find_all).await;
         found.unwrap_or_else(|failure| vec![Err(failure.into()); partitions.len()])
     }
 
@@ -138,7 +166,7 @@ impl Log for ModelLog {
     }
 
     async fn fence_topics(&self, partition: PartitionId, has_alarms: bool) -> Result<FenceResult, LogError> {
-        let link = Link { refusals: Some((self.refusals.clone(), partition)), ..self.link.clone() };
+        let link = self.link_of(partition);
         let writer =
             ModelWriter::fence(link, Arc::clone(&self.options), partition, has_alarms, self.keeps_epoch).await?;
         Ok(FenceResult { changelog_end: writer.end(Topic::Changelog), writer: Box::new(writer) })
@@ -147,7 +175,7 @@ impl Log for ModelLog {
     async fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
         let entries_max = self.link.response_size();
         Ok(self
-            .link
+            .link(Request::ReadBack)
             .retry_until_deadline(self.options.operation_timeout, |kafka| {
                 let read = |(topic, from): &(Topic, Offset)| {
                     chunk(kafka, self.options.topics.of(*topic), partition, from.0, entries_max)
@@ -167,7 +195,10 @@ impl Log for ModelLog {
             headers,
         };
         let records: Vec<_> = records.iter().cloned().map(new).collect();
-        self.link.to(name, 0, RequestKind::Produce).call(|kafka| kafka.append(name, 0, &records)).await?;
+        self.link(Request::Produce)
+            .to(name, 0, RequestKind::Produce)
+            .call(|kafka| kafka.append(name, 0, &records))
+            .await?;
         Ok(())
     }
 

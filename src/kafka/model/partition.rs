@@ -259,7 +259,7 @@ impl Partition {
             }
             _ => 0,
         };
-        if sequence == expected { Ok(None) } else { Err(Code::OutOfOrderSequence) }
+        if sequence == expected { Ok(None) } else { Err(Code::OutOfOrderSequenceNumber) }
     }
 
     /// Appends a transaction marker, even if the producer wrote no records to this partition.

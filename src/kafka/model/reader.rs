@@ -10,7 +10,7 @@ use hotspare_types::{Offset, PartitionId};
 use uuid::Uuid;
 
 use super::link::{Failure, Link};
-use super::{Access, Bounds, Choice, Code, Entry, Isolation, Kafka, RequestKind};
+use super::{Access, Bounds, Choice, Code, Entry, Isolation, Kafka, Request, RequestKind};
 use crate::consumer::leader_epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::log::{Event, FetchStatus, ObservedEnd, Reader, Sink};
@@ -328,7 +328,7 @@ pub(super) async fn bounds(
     partition: PartitionId,
     within: Duration,
 ) -> Result<(Offset, Offset), LogError> {
-    let link = link.to(topic, partition.0, RequestKind::Control);
+    let link = link.to(topic, partition.0, RequestKind::Control).sending(Request::ListOffsets);
     let bounds = link.retry_until_deadline(within, |kafka| kafka.bounds(topic, partition.0)).await?;
     Ok((Offset(bounds.start), Offset(bounds.stable)))
 }

@@ -47,6 +47,43 @@ pub enum RequestKind {
     Produce,
 }
 
+/// The requests that replicas and probes send. Fetches are listed by their purpose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Request {
+    Metadata,
+    ListOffsets,
+    InputFetch,
+    /// A probe's fetch at the end of the input.
+    ProbeFetch,
+    /// A fetch of the changelog, or of another of the cluster's own topics.
+    TopicFetch,
+    ReadBack,
+    FindCoordinator,
+    InitProducerId,
+    AddPartitionsToTxn,
+    Produce,
+    EndTxn,
+    /// A probe's padded request.
+    ApiVersions,
+}
+
+impl Request {
+    /// The name in the Kafka protocol.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Metadata => "Metadata",
+            Self::ListOffsets => "ListOffsets",
+            Self::InputFetch | Self::ProbeFetch | Self::TopicFetch | Self::ReadBack => "Fetch",
+            Self::FindCoordinator => "FindCoordinator",
+            Self::InitProducerId => "InitProducerId",
+            Self::AddPartitionsToTxn => "AddPartitionsToTxn",
+            Self::Produce => "Produce",
+            Self::EndTxn => "EndTxn",
+            Self::ApiVersions => "ApiVersions",
+        }
+    }
+}
+
 impl Route {
     /// The route to the leader of a partition, or with a transactional id as `name` to its coordinator.
     pub(super) fn to(name: &str, partition: u32, kind: RequestKind) -> Self {
@@ -75,6 +112,11 @@ pub trait World: Send + Sync {
 
     /// The error with which the broker responds to this client instead of handling the request.
     fn refuse(&self, _route: Route) -> Result<(), super::Code> {
+        Ok(())
+    }
+
+    /// How every request of this kind fails for this client, at whichever broker.
+    fn inject(&self, _request: Request) -> Result<(), super::Failure> {
         Ok(())
     }
 

@@ -10,8 +10,8 @@ use fail::fail_point;
 use hotspare_types::{Offset, PartitionId};
 
 use super::link::{Failure, Link};
-use super::{Bounds, Choice, Code, Kafka, ModelOptions, NewRecord, Producer, RequestKind};
-use crate::error::{CommitError, LogError};
+use super::{Bounds, Choice, Code, Kafka, ModelOptions, NewRecord, Producer, Request, RequestKind};
+use crate::error::{CommitError, LogError, is_fencing};
 use crate::log::{BrokerTime, CommitResult, Writer};
 use crate::producer::coordinator::LAST_EPOCH;
 use crate::producer::transaction::{WRITTEN_TOPICS, is_fence_complete};
@@ -97,22 +97,28 @@ impl ModelWriter {
 
     async fn init_producer(&self) -> Result<Producer, Failure> {
         let timeout_ms = self.timeout_ms();
-        self.call_coordinator(self.options.operation_timeout, move |kafka, id| kafka.init_producer_id(id, timeout_ms))
-            .await
-            .inspect(|_| self.unanswered.store(false, Ordering::Relaxed))
+        self.link.clone().sending(Request::FindCoordinator).look_up(self.options.operation_timeout).await?;
+        self.call_coordinator(Request::InitProducerId, self.options.operation_timeout, move |kafka, id| {
+            kafka.init_producer_id(id, timeout_ms)
+        })
+        .await
+        .inspect(|_| self.unanswered.store(false, Ordering::Relaxed))
     }
 
     async fn call_coordinator<T>(
         &self,
+        kind: Request,
         within: Duration,
         request: impl Fn(&mut Kafka, &str) -> Result<T, Code> + Send + Sync + 'static,
     ) -> Result<T, Failure> {
-        let link = self.link.to(&self.transactional_id, 0, RequestKind::Transaction);
+        let link = self.link.to(&self.transactional_id, 0, RequestKind::Transaction).sending(kind);
         link.retry_transactional(&self.transactional_id, within, &self.unanswered, request).await
     }
 
     async fn bounds(&self) -> Result<Vec<Bounds>, Failure> {
         self.link
+            .clone()
+            .sending(Request::ListOffsets)
             .retry_until_deadline(self.options.operation_timeout, |kafka| {
                 Topic::written(self.has_alarms)
                     .iter()
@@ -131,7 +137,7 @@ impl ModelWriter {
     async fn add_partitions(&self, topics: &[Topic]) -> Result<(), Failure> {
         let names: Vec<_> = topics.iter().map(|topic| self.options.topics.of(*topic).to_owned()).collect();
         let (producer, partition) = (self.producer, self.partition.0);
-        self.call_coordinator(self.options.transaction_timeout, move |kafka, id| {
+        self.call_coordinator(Request::AddPartitionsToTxn, self.options.transaction_timeout, move |kafka, id| {
             names.iter().try_for_each(|name| kafka.add_partition(id, producer, name, partition))
         })
         .await
@@ -179,6 +185,7 @@ impl ModelWriter {
         let response = self
             .link
             .to(name, partition, RequestKind::Produce)
+            .sending(Request::Produce)
             .retry_transactional(&self.transactional_id, within, &unanswered, move |kafka, id| {
                 kafka.produce(id, producer, &to, partition, (sequence, &records))
             })
@@ -194,7 +201,7 @@ impl ModelWriter {
                 self.sequences[index_of(topic)] = sequence.saturating_add(count);
                 Ok(first + i64::from(count))
             }
-            Err(Failure::Refused(Code::MessageTooLarge)) => match batch {
+            Err(Failure::Refused(Code::MessageTooLarge | Code::RecordListTooLarge)) => match batch {
                 [] => Err(CommitError::Fatal("an empty batch is too large".to_owned())),
                 [(index, message)] => Err(CommitError::TooLarge { index: *index, bytes: message.bytes() }),
                 _ => {
@@ -232,7 +239,8 @@ impl ModelWriter {
 
     async fn end_transaction(&self, commit: bool) -> Result<(), Failure> {
         let (within, producer) = (2 * self.options.transaction_timeout, self.producer);
-        self.call_coordinator(within, move |kafka, id| kafka.end_transaction(id, producer, commit)).await
+        self.call_coordinator(Request::EndTxn, within, move |kafka, id| kafka.end_transaction(id, producer, commit))
+            .await
     }
 
     /// Aborts the transaction and bumps the epoch, which also waits until the coordinator has sent the markers.
@@ -247,7 +255,8 @@ impl ModelWriter {
 
     async fn bump_epoch(&mut self) -> Result<(), Failure> {
         let (within, timeout_ms, before) = (2 * self.options.transaction_timeout, self.timeout_ms(), self.producer);
-        let after = self.call_coordinator(within, move |kafka, id| kafka.bump_epoch(id, timeout_ms, before)).await?;
+        let bump = move |kafka: &mut Kafka, id: &str| kafka.bump_epoch(id, timeout_ms, before);
+        let after = self.call_coordinator(Request::InitProducerId, within, bump).await?;
         if after.id != before.id && before.epoch < LAST_EPOCH {
             return Err(Code::InvalidProducerIdMapping.into());
         }
@@ -282,7 +291,7 @@ impl ModelWriter {
 
 fn classify(failure: Failure) -> CommitError {
     match failure {
-        Failure::Refused(code) if code.is_fenced() => CommitError::Fenced(failure.to_string()),
+        Failure::Refused(code) if is_fencing(code) => CommitError::Fenced(failure.to_string()),
         failure => CommitError::Aborted(failure.to_string()),
     }
 }
@@ -311,7 +320,8 @@ impl Writer for ModelWriter {
     async fn add_urgent_topic(&mut self) -> Result<(), LogError> {
         if !self.has_alarms {
             let bounds = |kafka: &mut Kafka| kafka.bounds(&self.options.topics.alarms, self.partition.0);
-            let bounds = self.link.retry_until_deadline(self.options.operation_timeout, bounds).await?;
+            let link = self.link.clone().sending(Request::ListOffsets);
+            let bounds = link.retry_until_deadline(self.options.operation_timeout, bounds).await?;
             (self.has_alarms, self.ends[index_of(Topic::Alarms)]) = (true, bounds.end);
         }
         Ok(())

@@ -9,7 +9,9 @@ use hotspare_system::task;
 use hotspare_types::PartitionId;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use kafka_protocol::messages::{AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, TransactionalId};
+use kafka_protocol::messages::{
+    AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, TransactionalId,
+};
 use kafka_protocol::protocol::StrBytes;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -166,7 +168,7 @@ impl Coordinator {
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, RequestError> {
         let (begin, id, pool) = (Instant::now(), &self.transactional_id, &self.brokers.pool);
-        let record_refusal = |error| self.record(RequestError::Refused { what: R::NAME, of: id.clone(), error });
+        let record_refusal = |what, error| self.record(RequestError::Refused { what, of: id.clone(), error });
         let mut known = self.brokers.cached_coordinator(CoordinatorType::Transactions, id, Duration::MAX);
         loop {
             let ready = known.take().filter(|address| {
@@ -177,6 +179,7 @@ impl Coordinator {
                 Some(address) => Ok(address),
                 None => self.find().await?,
             };
+            let what = if found.is_ok() { R::NAME } else { FindCoordinatorRequest::NAME };
             let error = match found {
                 Err(error) => error,
                 Ok(address) => {
@@ -212,17 +215,17 @@ impl Coordinator {
                             known = Some(address).filter(|address| !self.may_have_moved(address, begin));
                             error
                         }
-                        Some(error) => return Err(record_refusal(error)),
+                        Some(error) => return Err(record_refusal(what, error)),
                     }
                 }
             };
             let waited = begin.elapsed();
             if waited > BUSY_MAX {
-                record_refusal(error);
+                record_refusal(what, error);
             }
             if waited > within {
                 let (of, waited_ms) = (id.clone(), waited.as_millis());
-                return Err(RequestError::RetriesExhausted { what: R::NAME, of, waited_ms, error });
+                return Err(RequestError::RetriesExhausted { what, of, waited_ms, error });
             }
             task::sleep(retry_backoff(begin)).await;
         }

@@ -83,7 +83,7 @@ impl KafkaWatch {
         let known = self.known.lock();
         known.count_other_response(self.log.responded_at(), &self.health);
         let mut stalled = Vec::new();
-        for replica in replicas.iter_mut().filter(|it| it.waiting_on.is_some_and(WaitingOn::depends_on_node)) {
+        for replica in replicas.iter_mut().filter(|it| it.waiting_on.is_some_and(WaitingOn::is_unexplained)) {
             if known.has(Problem::KafkaThrottled) {
                 replica.waiting_on = Some(WaitingOn::Quota);
             } else if replica.waiting_ms >= Wait::OUTAGE_MS {
@@ -117,6 +117,7 @@ impl KafkaWatch {
             return;
         }
         replica.waiting_on = Some(WaitingOn::Refused);
+        replica.unshared_error = refusal.unshared_code;
         let code = *replica.problem_code.get_or_insert(Problem::CommitFailed);
         if matches!(code, Problem::CommitFailed | Problem::KafkaError | Problem::TenureFailed) {
             replica.problem = Some(refusal.text);

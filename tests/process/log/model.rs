@@ -29,7 +29,7 @@ impl Model {
     fn ask<T>(&self, request: impl FnOnce(&mut Kafka) -> Result<T, Code>) -> Result<T, i16> {
         let mut kafka = self.kafka.lock();
         kafka.advance_to(self.world.now_ms());
-        request(&mut kafka).map_err(|code| code as i16)
+        request(&mut kafka).map_err(|code| code.code())
     }
 }
 

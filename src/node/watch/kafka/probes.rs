@@ -77,13 +77,13 @@ impl Probes {
                 continue;
             }
             let (list, broker) = match fault {
-                ProbeFault::Refused => (&mut paths.refused, None),
+                ProbeFault::Refused(broker) => (&mut paths.refused, *broker),
                 ProbeFault::Denied => (&mut paths.broken, None),
                 ProbeFault::Silent(broker) => (&mut paths.broken, Some(*broker)),
             };
             // The errors of refusals name their partitions, and one example keeps the heartbeat small.
             let is_same = |path: &&mut BrokenPath| {
-                *fault == ProbeFault::Refused || (path.broker == broker && path.error == *error)
+                path.broker == broker && (matches!(fault, ProbeFault::Refused(_)) || path.error == *error)
             };
             match list.iter_mut().find(is_same) {
                 Some(path) => path.partitions.push(*partition),
@@ -148,7 +148,8 @@ mod tests {
 
     #[test]
     fn a_broker_that_responds_with_an_error_is_reached() {
-        let paths = after(&[Some(ProbeFault::Refused); 3], &[PROBED]);
+        let paths = after(&[Some(ProbeFault::Refused(Some(7))); 3], &[PROBED]);
+        assert_eq!(paths.refused[0].broker, Some(7));
         assert_eq!((paths.broken.len(), paths.refused.len(), paths.reached), (0, 1, Some(vec![7])));
     }
 }
