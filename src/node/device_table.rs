@@ -124,7 +124,10 @@ impl NodeTable {
         if lacking.peek().is_none() && catalog.is_some() {
             *complete_at = Some(Instant::now());
         } else if complete_at.is_none_or(|at| at.elapsed() > LOADED_WITHIN) {
-            lacking.for_each(|standby| standby.lag_ms = i64::MAX);
+            for standby in lacking {
+                standby.lag_ms = i64::MAX;
+                standby.standstill_ms = u64::MAX;
+            }
         }
         let (version, rows) =
             catalog?.newest().map(|newest| (newest.seal.version(), newest.seal.change.rows)).unwrap_or_default();

@@ -294,10 +294,16 @@ impl<M: StateMachine> ActiveLoop<M> {
                 tracing::error!(partition = %self.tenure.partition, %offset,
                     "internal error on an input record; it goes to the dead letters");
                 self.seek(self.batch_begin)?;
+                if at_once {
+                    self.commit(true).await?;
+                }
                 return Ok(0);
             }
             ReadOutcome::Truncated(offset) => return self.resume_truncated_input(offset).await.map(|()| 0),
-            ReadOutcome::Lost(error) => return Err(TenureEnd::Failed(error)),
+            ReadOutcome::Lost(error) => {
+                self.tenure.status.update(|status| status.waiting.lost_input(Instant::now()));
+                return Err(TenureEnd::Failed(error));
+            }
         }
         fail_point!("after_decode");
         self.advance_log_time();

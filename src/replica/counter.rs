@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use hotspare_types::batch::{Batch, BatchBuffers, BatchSize, Records};
 use hotspare_types::changelog::{ChangelogError, PROGRESS_KEY, Progress, RestoreOutcome};
@@ -33,11 +33,18 @@ pub(crate) struct Counter {
     /// What remains if Kafka does not commit the last batch.
     before_seal: State,
     outputs: Records,
-    created: Arc<AtomicU32>,
+    hooks: Arc<Hooks>,
 }
 
-/// A bit that a test sets in the count of state machines.
-pub(crate) const PANICS_IN_SEAL: u32 = 1 << 31;
+/// What tests see of a node's state machines, and tell them.
+#[derive(Default)]
+pub(crate) struct Hooks {
+    /// More than one shows a rebuild.
+    pub(crate) created: AtomicU32,
+    /// The calls of `apply` and `reject`.
+    pub(crate) record_calls: AtomicU32,
+    pub(crate) panics_in_seal: AtomicBool,
+}
 
 #[derive(Clone, Default)]
 struct State {
@@ -66,14 +73,13 @@ impl Timers for Counter {}
 impl StateMachine for Counter {
     type Settings = NoSettings;
     type Counters = RecordCount;
-    /// Counts the state machines that a node has created, so that tests can detect a rebuild.
-    type Storage = Arc<AtomicU32>;
+    type Storage = Arc<Hooks>;
     type Stats = ();
     type Operation = Infallible;
 
-    fn empty(_: Arc<NoSettings>, _: PartitionId, created: &Arc<AtomicU32>) -> Self {
-        created.fetch_add(1, Ordering::Relaxed);
-        Self { created: Arc::clone(created), ..Self::default() }
+    fn empty(_: Arc<NoSettings>, _: PartitionId, hooks: &Arc<Hooks>) -> Self {
+        hooks.created.fetch_add(1, Ordering::Relaxed);
+        Self { hooks: Arc::clone(hooks), ..Self::default() }
     }
 
     fn settings(&self) -> &Arc<NoSettings> {
@@ -111,6 +117,7 @@ impl StateMachine for Counter {
     /// Panics halfway through a record without a value.
     fn apply(&mut self, record: &InputRecord<'_>) {
         let key = record.key.unwrap();
+        self.hooks.record_calls.fetch_add(1, Ordering::Relaxed);
         self.open.records += 1;
         let sum = self.open.sums.entry(key.to_vec()).or_default();
         *sum += record.value.expect("a poison record")[0];
@@ -121,6 +128,7 @@ impl StateMachine for Counter {
     }
 
     fn reject(&mut self, _: &InputRecord<'_>) {
+        self.hooks.record_calls.fetch_add(1, Ordering::Relaxed);
         self.open.records += 1;
     }
 
@@ -131,7 +139,7 @@ impl StateMachine for Counter {
     }
 
     fn seal(&mut self, epoch: Epoch, next_input_offset: Offset) -> Batch<RecordCount> {
-        assert!(self.created.load(Ordering::Relaxed) & PANICS_IN_SEAL == 0, "in seal");
+        assert!(!self.hooks.panics_in_seal.load(Ordering::Relaxed), "in seal");
         self.before_seal = std::mem::replace(&mut self.sealed, self.open.clone());
         let Summary { digest, entries, consumed, .. } = self.summary();
         let next = empty_progress(self.before_seal.progress.as_ref().map_or(1, |last| last.commit + 1));

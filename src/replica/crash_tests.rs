@@ -4,13 +4,15 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use hotspare_kafka::model::{Kafka, NewRecord};
 use hotspare_system::sync::Mutex;
 
 use crate::control::TenureEnd;
-use crate::counter::{Counter, NoSettings, PANICS_IN_SEAL};
-use crate::testing::{BEGIN_MS, Node, P0, Running, broker, committed, finish, wait_known};
+use crate::counter::{Counter, NoSettings};
+use crate::options::ActiveOptions;
+use crate::testing::{BEGIN_MS, Node, OPTIONS, P0, Running, broker, committed, finish, wait_known};
 
 /// More records than one poll returns, so that an active reads while a commit is in flight.
 const ROUND: i64 = 1_100;
@@ -101,7 +103,7 @@ fn failover_and_failback_around_a_commit_change_no_result() {
         reconnect_and_stop(&second, successor);
         assert_eq!(committed(&kafka, "windows"), CLEAN_RUN.0, "seed {seed}");
         // A rebuild would hide a faulty rollback. Only compaction, which is one of the faults, justifies a rebuild.
-        assert!(faults > 0 || first.context.storage.load(Ordering::Relaxed) == 1, "seed {seed}: rebuilt");
+        assert!(faults > 0 || first.context.storage.created.load(Ordering::Relaxed) == 1, "seed {seed}: rebuilt");
     }
 }
 
@@ -129,10 +131,31 @@ fn a_restore_from_an_old_checkpoint_changes_no_result() {
 fn a_panic_outside_of_a_record_fails_the_tenure_and_the_replica_is_rebuilt() {
     let kafka = broker();
     let ([first, second], failing) = run_first_round(&kafka, 0, 0);
-    first.context.storage.fetch_or(PANICS_IN_SEAL, Ordering::Relaxed);
+    first.context.storage.panics_in_seal.store(true, Ordering::Relaxed);
     feed(&kafka, 1);
     let end = failing.join();
     assert!(matches!(&end, TenureEnd::Failed(why) if why.contains("internal error: in seal")), "{end:?}");
     assert_eq!(run_last_round(&kafka, &second, 2), *CLEAN_RUN);
     wait_known(&first, "the rebuild", |status| status.progress.as_ref().is_some_and(|it| it.digest == CLEAN_RUN.1));
+}
+
+#[test]
+fn records_that_panic_are_applied_at_most_twice_and_commits_continue() {
+    const RECORDS: i64 = 600;
+    let kafka = broker();
+    let record = |number: i64| NewRecord {
+        timestamp_ms: BEGIN_MS,
+        key: Some("key".into()),
+        value: (number % 3 == 2).then(|| vec![1].into()),
+        ..NewRecord::default()
+    };
+    kafka.lock().append("readings", 0, &Vec::from_iter((0..RECORDS).map(record))).unwrap();
+    let options = ActiveOptions { commit_interval: Duration::from_secs(1), ..OPTIONS };
+    let node = Node::<Counter>::start_with(&kafka, NoSettings, (0, 0), options);
+    let running = node.promote(1);
+    node.wait_consumed(1, RECORDS, &running);
+    let (outputs, _, records) = finish_last_round(&kafka, &node, running);
+    assert_eq!((outputs, records), (vec!["100 at 299".to_owned(), "100 at 599".to_owned()], RECORDS as u64));
+    let calls = node.context.storage.record_calls.load(Ordering::Relaxed);
+    assert!(i64::from(calls) <= 2 * RECORDS, "{calls} calls of apply and reject");
 }

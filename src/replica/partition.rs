@@ -17,7 +17,7 @@ use crate::active::Tenure;
 use crate::context::Context;
 use crate::control::{Directive, Directives, Duty, PartitionEvent, TenureEnd};
 use crate::standby::{Dropped, Standby};
-use crate::status::{Published, Waiting};
+use crate::status::{Backlog, Published, Waiting};
 
 /// How often an idle standby looks whether a checkpoint is due.
 const IDLE_MAX: Duration = Duration::from_millis(500);
@@ -71,6 +71,7 @@ impl<M: StateMachine> Partition<M> {
                     status.waiting.commit_due(Instant::now());
                 } else {
                     status.waiting = Waiting::default();
+                    status.backlog = Backlog::default();
                 }
                 status.barred.is_some()
             });

@@ -57,7 +57,9 @@ impl<M: StateMachine> Context<M> {
         let begin = Instant::now();
         while wanted() {
             let attempt = async {
+                status.update(|status| status.follow_due_at = Some(begin));
                 let changelog = self.read_changelog(partition).await?;
+                status.update(|status| status.follow_due_at = None);
                 self.scheduler.block(|| self.load(status, changelog, is_distrusted, &wanted)).await
             };
             let error = match attempt.await {
@@ -78,7 +80,10 @@ impl<M: StateMachine> Context<M> {
                 has_logged = true;
                 tracing::warn!(%partition, %error, "cannot restore yet, trying again");
             }
-            status.update(|status| status.problem = Some(Problem::RestoreFailed.report(error.to_string())));
+            status.update(|status| {
+                status.problem = Some(Problem::RestoreFailed.report(error.to_string()));
+                status.follow_due_at = Some(begin);
+            });
             task::sleep(RETRY_AFTER).await;
         }
         None

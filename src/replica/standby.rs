@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use fail::fail_point;
-use hotspare_kafka::{Event, LogError, Reader, Record, Topic};
+use hotspare_kafka::{Event, FetchStatus, LogError, Reader, Record, Topic};
 use hotspare_types::changelog::{Origin, RESEED_KEY};
 use hotspare_types::metrics::catalogue::{KAFKA_ERRORS, RESTORE_SECONDS};
 use hotspare_types::state_machine::StateMachine;
@@ -181,16 +181,25 @@ impl<M: StateMachine> Standby<M> {
         {
             return self.handle_error(error).await;
         }
-        if self.owned.replica.next() != before {
-            self.status.update(|status| status.observe(self.newest()));
-        }
+        let has_advanced = self.owned.replica.next() != before;
+        let fetch = self.reader.fetch_status(self.status.partition);
+        self.status.update(|status| {
+            let due_at = status.follow_due_at.get_or_insert_with(Instant::now);
+            if let Some(fetch) = fetch {
+                *due_at = fetch.next_due_at.max(*due_at);
+            }
+            if has_advanced {
+                *due_at = Instant::now().max(*due_at);
+                status.observe(self.newest());
+            }
+        });
         self.owned.checkpoints.poll();
         // A checkpoint can also become due while the changelog is idle.
         if !self.is_promoting && self.retained.is_none() && self.owned.replica.is_settled() {
             self.owned.checkpoints.take_if_due(&self.owned.replica, || directives.read(Directive::is_to_lead));
         }
         self.status.queries.serve(self.newest());
-        self.watch_lag();
+        self.watch_lag(fetch);
         Ok(())
     }
 
@@ -216,8 +225,7 @@ impl<M: StateMachine> Standby<M> {
     }
 
     /// A standby that lags or whose fetches fail needs a lookup to know the last stable offset.
-    fn watch_lag(&self) {
-        let fetch = self.reader.fetch_status(self.status.partition);
+    fn watch_lag(&self, fetch: Option<FetchStatus>) {
         let is_level =
             self.owned.replica.is_following() && fetch.is_some_and(|it| it.next_due_at.elapsed() < CHECK_INTERVAL);
         let mut watched = self.status.watched.lock();

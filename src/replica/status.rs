@@ -1,5 +1,6 @@
 //! The status of a node's replicas. The task of each replica publishes its own; heartbeats, health checks and metrics read it.
 
+mod backlog;
 pub(crate) mod broker_clock;
 mod cluster_clock;
 mod input;
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+pub use backlog::Backlog;
 use broker_clock::BrokerClock;
 use cluster_clock::ClusterClock;
 use hotspare_kafka::{BrokerTime, Log};
@@ -119,7 +121,14 @@ impl<M: StateMachine> Published<M> {
     /// Clears the status of a replica that has lost its state.
     pub(crate) fn fail(&self, role: Role, problem: ProblemReport) {
         let waiting = self.update(|status| status.waiting);
-        self.replace(ReplicaStatus { role, problem: Some(problem), waiting, ..ReplicaStatus::default() });
+        let follow_due_at = Some(Instant::now());
+        self.replace(ReplicaStatus {
+            role,
+            problem: Some(problem),
+            waiting,
+            follow_due_at,
+            ..ReplicaStatus::default()
+        });
     }
 
     /// Takes the status out of the node's list. What a job still writes is seen by nobody.

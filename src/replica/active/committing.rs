@@ -185,6 +185,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.tenure.status.update(|status| {
             status.observe(replica);
             status.lso = status.applied;
+            status.backlog.settle(transaction.commit.next_input, Instant::now());
             status.caught_up_at = Some(Instant::now());
             status.activity.waited.record(Instant::now(), status.waiting.committed(Instant::now()));
             status.problem = None;

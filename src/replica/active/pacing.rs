@@ -40,7 +40,8 @@ impl<M: StateMachine> ActiveLoop<M> {
         if pending.is_empty() {
             return None;
         }
-        if self.pace.limits.is_full(pending) {
+        // A batch ends with a record that has caused a panic. Otherwise each further panic would repeat all earlier ones.
+        if self.pace.limits.is_full(pending) || self.owned.replica.has_poisoned(self.batch_begin..self.next_input) {
             return Some(Duration::ZERO);
         }
         let due_in = self.pace.interval.length.saturating_sub(self.committed_at.elapsed());

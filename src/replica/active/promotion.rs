@@ -258,6 +258,7 @@ impl<M: StateMachine> Tenure<M> {
             if !self.is_renewed {
                 status.waiting.restart(now);
             }
+            status.follow_due_at = None;
             status.activity = Activity::default();
             status.activity.queue_delay = Some(Arc::clone(&self.context.scheduler.queue_delay));
             status.observe(replica);

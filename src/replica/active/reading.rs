@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use hotspare_kafka::{Event, LogError, Record};
 use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
 use hotspare_types::record::InputRecord;
-use hotspare_types::state_machine::{Arrival, StateMachine};
+use hotspare_types::state_machine::{Arrival, MachineSettings as _, StateMachine};
 use hotspare_types::{Offset, WallTime};
 
 use super::clock::Now;
@@ -69,7 +69,7 @@ impl<M: StateMachine> Applier<'_, M> {
         *self.oldest_ms = Some(self.oldest_ms.map_or(timestamp_ms, |oldest_ms| oldest_ms.min(timestamp_ms)));
         loop {
             let applied = self.replica.apply(&record);
-            let is_full = self.limits.is_full(self.replica.pending());
+            let is_full = self.limits.is_full(self.replica.pending()) || self.replica.has_poisoned(offset..=offset);
             self.is_full.store(is_full, Ordering::Relaxed);
             if applied.is_err() {
                 return Err(ReadOutcome::Again(offset));
@@ -181,8 +181,17 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.contact.polled(fetch, now.instant, now_ms);
         let seen = self.contact.observation(*self.tenure.status.topic_record_ms.lock());
         let silence = seen.and_then(|seen| self.owned.replica.state_mut().observe_input(self.next_input, seen));
+        let is_retired = self.owned.replica.settings().is_retired();
+        let has_nothing_to_commit = self.in_flight.is_none() && self.owned.replica.pending().is_empty();
         self.tenure.status.update(|status| {
             status.activity.looped_at = now.instant;
+            if is_retired {
+                status.backlog.settle(Offset(i64::MAX), now.instant);
+            } else if has_nothing_to_commit {
+                // Markers and aborted records need no commit.
+                status.backlog.settle(self.next_input, now.instant);
+            }
+            status.backlog.allow(self.pace.interval.length);
             status.open_transaction = match self.position {
                 ReadPosition::Undecided(offset, since) => Some((offset, since)),
                 ReadPosition::Unread | ReadPosition::AtEnd => None,

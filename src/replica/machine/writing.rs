@@ -1,6 +1,7 @@
 //! The transitions of an active: applies input records, seals transactions and rolls them back.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeBounds;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -53,6 +54,12 @@ impl<M: StateMachine> Replica<M> {
             self.poisoned.insert(record.offset);
         }
         applied
+    }
+
+    /// Whether the state machine has panicked on one of these records, and no commit has its rejection yet.
+    #[inline]
+    pub(crate) fn has_poisoned(&self, offsets: impl RangeBounds<Offset>) -> bool {
+        self.poisoned.iter().any(|offset| offsets.contains(offset))
     }
 
     #[inline]

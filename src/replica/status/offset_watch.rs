@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Log, OffsetSpec, Topic};
 use hotspare_system::task;
@@ -85,6 +85,10 @@ async fn check<M: StateMachine>(log: &dyn Log, round: &[Arc<Published<M>>], with
         look_up(log, actives.iter().map(|partition| (Topic::Changelog, *partition)).collect(), OffsetSpec::Start).await;
     for (replica, wanted) in round.iter().zip(wanted) {
         let of = |offsets: &Offsets, topic| offsets.get(&(topic, replica.partition)).copied();
+        if let Some(end) = of(&stable, Topic::Input) {
+            // Not left to the replica's task, which may be what fails to advance.
+            replica.update(|status| status.backlog.observe_end(end, Instant::now()));
+        }
         let Watched { found, input_end, .. } = &mut *replica.watched.lock();
         if with_input_ends {
             *input_end = of(&input_ends, Topic::Input);

@@ -12,7 +12,7 @@ use hotspare_types::{
     Epoch, Offset, OpenTransaction, PartitionId, Problem, ProblemReport, RecentMax, ReplicaReport, Role, WaitingOn,
 };
 
-use super::{InputStatus, RECENT_PERIOD, Waiting};
+use super::{Backlog, InputStatus, RECENT_PERIOD, Waiting};
 use crate::machine::{DigestChecks, Replica};
 use crate::rate::Rate;
 
@@ -77,6 +77,9 @@ pub struct ReplicaStatus<C, S> {
     pub activity: Activity,
     /// Empty unless the replica is meant to be the active.
     pub waiting: Waiting,
+    pub backlog: Backlog,
+    /// When the replica should next hear from the changelog. `None` while it is the active, or loads a checkpoint.
+    pub follow_due_at: Option<Instant>,
     /// When the last checkpoint was written.
     pub checkpoint_at: Option<Instant>,
     /// The size of the last checkpoint.
@@ -246,6 +249,7 @@ impl<C: ProgressCounters, S> ReplicaStatus<C, S> {
         let problem = self.main_problem();
         // The time at the gate counts only once the gate reports a problem.
         let wait = self.waiting.get(now).filter(|wait| wait.on != WaitingOn::Schema || self.problem.is_some());
+        let due_at = if self.role == Role::Active { self.backlog.due_at() } else { self.follow_due_at };
         ReplicaReport {
             partition,
             role: self.role,
@@ -263,6 +267,7 @@ impl<C: ProgressCounters, S> ReplicaStatus<C, S> {
             waiting_ms: wait.map_or(0, |wait| wait.own_ms),
             waiting_on: wait.map(|wait| wait.on),
             inherited_ms: wait.map_or(0, |wait| wait.for_ms - wait.own_ms),
+            standstill_ms: due_at.map_or(0, age_ms),
             waited_ms: ms(self.activity.waited.get(now)),
             unreadable_ms: ms(self.input.unreadable_for()),
             next_input: self.progress.as_ref().map(|progress| progress.next_input_offset),

@@ -12,6 +12,8 @@ pub struct Waiting {
     fetch: Option<Instant>,
     /// Since when the input has been known to have records that no fetch delivers.
     unread: Option<Instant>,
+    /// Since when each tenure has ended because a fetch did not find its offset.
+    lost: Option<Instant>,
     /// Since when the gate has held the next record.
     schema: Option<Instant>,
     /// The start of a wait from an earlier tenure, on any node. It ends when this tenure has both fetched and committed.
@@ -24,7 +26,7 @@ impl Waiting {
     pub(crate) fn promoting(&mut self, stalled_for: Duration, now: Instant) {
         let elsewhere = now.checked_sub(stalled_for).filter(|since| *since < now);
         let inherited = [self.inherited, self.fetch, elsewhere].into_iter().flatten().min();
-        *self = Self { commit: self.commit.or(Some(now)), inherited, ..Self::default() };
+        *self = Self { commit: self.commit.or(Some(now)), inherited, lost: self.lost, ..Self::default() };
     }
 
     /// Work of the replica's own has ended, such as a catch-up or a reseed. Its duration says nothing about Kafka.
@@ -48,7 +50,12 @@ impl Waiting {
     pub(crate) fn polled(&mut self, overdue_since: Option<Instant>, has_fetched: bool) {
         self.fetch = overdue_since;
         self.has_fetched |= has_fetched;
+        self.lost.take_if(|_| has_fetched);
         self.inherited.take_if(|_| self.has_fetched && self.commit.is_none());
+    }
+
+    pub(crate) fn lost_input(&mut self, now: Instant) {
+        self.lost.get_or_insert(now);
     }
 
     pub(crate) fn set_unread(&mut self, has_unread: bool, now: Instant) {
@@ -63,6 +70,7 @@ impl Waiting {
         if is_held || self.schema.is_some() {
             self.fetch = None;
             self.unread = None;
+            self.lost = None;
         }
         if is_held {
             self.schema.get_or_insert(now);
@@ -80,6 +88,7 @@ impl Waiting {
             (WaitingOn::Commit, self.commit),
             (WaitingOn::Input, self.fetch),
             (WaitingOn::Input, self.unread),
+            (WaitingOn::Input, self.lost),
             (WaitingOn::Input, self.inherited.and(Some(now))),
         ];
         let (on, since) =
