@@ -238,7 +238,7 @@ fn short_timers(shape: Shape, seed: u64) -> Vec<String> {
     // One timer fires at a time, so readings overtake the others.
     sets.extend((seed % 7 < 2 && shape.trial == Trial::Storm).then(|| "active.commit_entries_max=7".to_owned()));
     sets.extend((seed % 5 == 4).then(|| "failover.suspect_after=\"800ms\"".to_owned()));
-    if matches!(shape.trial, Trial::GrayFailure | Trial::Routine) {
+    if matches!(shape.trial, Trial::GrayFailure | Trial::Routine | Trial::Sweep) {
         sets.retain(|set| !set.starts_with("failover."));
         sets.push("planner.rebalance_after=\"8s\"".to_owned());
     }

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use hotspare_config::Config;
 use hotspare_kafka::model::{
-    Access, Choice, Code, Kafka, ModelLog, ModelOptions, NewRecord, Producer, RequestKind, Route, TopicConfig, World,
+    Access, Choice, Code, Failure, Kafka, ModelLog, ModelOptions, NewRecord, Producer, Request, RequestKind, Route,
+    TopicConfig, World,
 };
 use hotspare_kafka::{
     Chunk, FenceResult, Log, LogError, LogIdentity, OffsetSpec, OwnedRecord, ProbeRound, ProbeTarget, Reader, Refusal,
@@ -18,6 +19,7 @@ use hotspare_system::simulation::faults::{BrokerFault, Dice, PathFault, TopicFau
 use hotspare_system::sync::Mutex;
 use hotspare_types::{Offset, PartitionId};
 
+use crate::request_faults::RequestFault;
 use crate::world::{Shape, Trial};
 
 /// 2026-01-01, where the simulated clocks begin.
@@ -38,6 +40,7 @@ pub struct Weather {
     pub trouble_permille: u32,
     pub paths: BTreeMap<HostId, Option<PathFault>>,
     pub brokers: BTreeMap<u32, Option<BrokerFault>>,
+    pub request_fault: Option<RequestFault>,
     pub service_time: Duration,
     pub quota_pause: Duration,
     /// Set while the simulation saves time with longer steps and fewer polls.
@@ -59,6 +62,7 @@ impl Weather {
             trouble_permille: 0,
             paths: BTreeMap::new(),
             brokers: BTreeMap::new(),
+            request_fault: None,
             service_time: Duration::ZERO,
             quota_pause: Duration::ZERO,
             idle_step: None,
@@ -133,6 +137,13 @@ impl World for Way {
         }
     }
 
+    fn inject(&self, request: Request) -> Result<(), Failure> {
+        match self.weather.lock().request_fault {
+            Some(fault) if fault.hits(self.host, request) => Err(fault.failure),
+            _ => Ok(()),
+        }
+    }
+
     fn throttle(&self) -> Duration {
         self.weather.lock().quota_pause
     }
@@ -201,7 +212,7 @@ impl NodeLog {
         shape: Shape,
     ) -> Self {
         let mut options = options(owner, config);
-        if matches!(shape.trial, Trial::GrayFailure | Trial::Absence | Trial::Routine) {
+        if matches!(shape.trial, Trial::GrayFailure | Trial::Absence | Trial::Routine | Trial::Sweep) {
             options.transaction_timeout = config.kafka_options().transaction_timeout;
             options.operation_timeout = config.kafka_options().operation_timeout;
         }

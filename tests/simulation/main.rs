@@ -18,6 +18,7 @@ mod overrides;
 mod pacing;
 mod producers;
 mod receivers;
+mod request_faults;
 mod storm;
 mod topics;
 mod world;
@@ -29,16 +30,19 @@ use accidents::Scenario;
 use clap::{Parser as _, ValueEnum as _};
 use hotspare_system::simulation::seeds::{self, Arguments};
 use mistakes::Mistake;
+use request_faults::RequestFault;
 use world::{Shape, World};
 
 /// Each injected bug must be detected within this many seeds.
 const FOUND_WITHIN: u64 = 200;
 /// One in this many seeds must reach each failpoint.
 const REACHED_WITHIN: usize = 10;
+/// This many seeds of storms or gray failures must time a kill.
+const KILL_TIMED_WITHIN: u64 = 16;
 
 fn main() -> ExitCode {
     overrides::keep();
-    let arguments = Arguments::parse();
+    let mut arguments = Arguments::parse();
     if arguments.scenario.as_deref() == Some("pacing") {
         return pacing::main(&arguments);
     }
@@ -48,6 +52,7 @@ fn main() -> ExitCode {
         None => (Shape::USUAL, None),
         Some("availability") => (Shape::EVEN, None),
         Some("routine") => (Shape { trial: world::Trial::Routine, ..Shape::EVEN }, None),
+        Some("requests") => (Shape { trial: world::Trial::Sweep, ..Shape::EVEN }, None),
         Some("absence") => (Absence::of_seed(arguments.seed.unwrap_or(0)).shape, None),
         Some("medium") => (Shape::MEDIUM, None),
         Some("large") => (Shape::LARGE, None),
@@ -58,7 +63,7 @@ fn main() -> ExitCode {
                 let known = Scenario::value_variants().iter().filter_map(Scenario::to_possible_value);
                 let known: Vec<_> = known.map(|value| value.get_name().to_owned()).collect();
                 seeds::say(&format!(
-                    "there is no scenario {name}; there are: absence, availability, medium, large, failpoints, pacing, routine, {}",
+                    "there is no scenario {name}; there are: absence, availability, medium, large, failpoints, pacing, requests, routine, {}",
                     known.join(", ")
                 ));
                 return ExitCode::FAILURE;
@@ -66,6 +71,9 @@ fn main() -> ExitCode {
             (Shape::USUAL, Some(scenario))
         }
     };
+    if shape.trial == world::Trial::Sweep {
+        arguments.seeds = arguments.seeds.min(RequestFault::all().len() as u64);
+    }
     match arguments.seed {
         _ if arguments.bugs => find_mistakes(&arguments),
         Some(seed) => {
@@ -77,7 +85,10 @@ fn main() -> ExitCode {
                 Scenario::of_seed(seed).filter(|_| mistake.is_none() && failpoint.is_none() && shape == Shape::USUAL);
             seeds::run_here(seed, |seed| World::new(seed, shape, scenario.or(drawn), mistake).run(failpoint))
         }
-        None => seeds::run_all(&arguments, "tests/simulate"),
+        None => {
+            let has_kills = matches!(arguments.scenario.as_deref(), None | Some("availability"));
+            seeds::run_all(&arguments, "tests/simulate", has_kills && arguments.seeds >= KILL_TIMED_WITHIN)
+        }
     }
 }
 

@@ -53,6 +53,8 @@ pub struct Observer {
     partitions: BTreeMap<PartitionId, Timeline>,
     now_ms: i64,
     kills: Kills,
+    /// The failovers after kills that the last check has judged to within a few milliseconds.
+    pub timed_kills: u64,
     calm_from_ms: i64,
     are_messages_delayed: bool,
     slow_links: BTreeSet<(HostId, HostId)>,
@@ -117,6 +119,15 @@ impl Observer {
             Fault::Broker(number, fault) => set(&mut self.read_faults, format!("broker {number}"), fault.is_some()),
             _ => {}
         }
+        self.update_blind();
+    }
+
+    pub fn note_request_fault(&mut self, is_on: bool) {
+        set(&mut self.read_faults, "requests".to_owned(), is_on);
+        self.update_blind();
+    }
+
+    fn update_blind(&mut self) {
         let is_blind = !self.cuts.is_empty() && !self.read_faults.is_empty();
         match self.blind.last_mut().filter(|period| period.end == i64::MAX) {
             Some(period) if !is_blind => period.end = self.now_ms,
@@ -146,7 +157,7 @@ impl Observer {
     }
 
     /// An active may let input wait for `commit_interval_ms`.
-    pub fn check(&self, cluster: &Cluster, commit_interval_ms: i64) -> Result<(), String> {
+    pub fn check(&mut self, cluster: &Cluster, commit_interval_ms: i64) -> Result<(), String> {
         let history = cluster.history();
         let mut outages = Outage::all(&history, &cluster.standstills());
         tracing::info!(?outages, "recorded");
@@ -171,9 +182,8 @@ impl Observer {
         if self.has_wrong_clock {
             return Ok(());
         }
-        for event in &history {
-            self.kills.check(event, &history)?;
-        }
+        self.timed_kills = self.kills.check(&history)?;
+        check_overlaps(&outages)?;
         for outage in &outages {
             let seen_ms: i64 = outage.partitions.iter().flat_map(gaps).map(|gap| shared_ms(&gap, outage)).sum();
             if lost_ms(outage) > seen_ms + tolerance_ms(outage) {
@@ -193,6 +203,20 @@ impl Observer {
         }
         Ok(())
     }
+}
+
+/// No partition is in two outages at once. Promotions of several partitions may each cover only a part of their outage.
+fn check_overlaps(outages: &[Outage]) -> Result<(), String> {
+    let is_whole = |outage: &Outage| outage.events.len() <= 1;
+    for (index, later) in outages.iter().enumerate() {
+        for earlier in outages[..index].iter().filter(|earlier| is_whole(earlier) && is_whole(later)) {
+            let shared_ms = earlier.until.min(later.until).ms_since(earlier.at.max(later.at));
+            if shared_ms > 0 && !earlier.partitions.is_disjoint(&later.partitions) {
+                return Err(format!("two outages share {shared_ms} ms: {earlier:?} and {later:?}"));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn set<T: Ord>(faults: &mut BTreeSet<T>, fault: T, is_on: bool) {

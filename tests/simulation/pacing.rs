@@ -102,5 +102,5 @@ fn run(index: u64, is_off: bool) -> SeedResult {
     let Trial { workload, cost, bound } = trial(rule);
     let costs = workload.run(is_off.then_some(rule));
     seeds::say(&format!("{costs:?}"));
-    SeedResult { trace: cost(&costs), failure: (cost(&costs) > bound).then(|| format!("{costs:?}")) }
+    SeedResult { trace: cost(&costs), timed_kills: 0, failure: (cost(&costs) > bound).then(|| format!("{costs:?}")) }
 }

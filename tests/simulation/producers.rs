@@ -33,7 +33,11 @@ pub struct Producers {
 
 impl Producers {
     pub fn new(input: Input, oracle: Option<Oracle>, inputs: Inputs, shape: Shape) -> Self {
-        let interval = if shape.trial == Trial::Absence { LONG_FEED_EVERY } else { FEED_EVERY };
+        let interval = match shape.trial {
+            Trial::Absence => LONG_FEED_EVERY,
+            Trial::Sweep => 5 * FEED_EVERY,
+            _ => FEED_EVERY,
+        };
         Self {
             input,
             oracle,

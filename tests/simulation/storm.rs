@@ -7,11 +7,14 @@ use hotspare_system::simulation::faults::{BrokerFault, Dice, Fault, FaultSchedul
 
 use crate::accidents::{Accident, Scenario};
 use crate::operators::{self, Deed};
+use crate::request_faults::RequestFault;
 use crate::world::{STORM_BEGIN, STORM_END, Shape};
 
 #[derive(Debug, Clone)]
 pub enum Event {
     Fault(Fault),
+    /// Starts or ends the fault.
+    RequestFault(Option<RequestFault>),
     Deed(Deed),
     Accident(Accident),
 }
@@ -38,6 +41,9 @@ pub fn draw(seed: u64, shape: Shape, scenario: Option<Scenario>, has_ledger: boo
     let mut events: Vec<_> = faults.map(|(at, fault)| (at, Event::Fault(fault))).collect();
     events.extend(deeds.map(|(at, deed)| (at, Event::Deed(deed))));
     events.extend(accidents.map(|(at, accident)| (at, Event::Accident(accident))));
+    if scenario.is_none() && !has_outage {
+        events.extend(request_fault(seed));
+    }
     events.sort_by_key(|(at, _)| *at);
     events
 }
@@ -52,6 +58,17 @@ fn broker_fault(seed: u64) -> Vec<(Duration, Fault)> {
     let begin = dice.time(STORM_BEGIN, STORM_END - Duration::from_secs(3));
     let end = begin + dice.time(Duration::ZERO, Duration::from_secs(3));
     vec![(begin, Fault::Broker(broker, Some(dice.pick(&BrokerFault::ALL)))), (end, Fault::Broker(broker, None))]
+}
+
+/// For every fourth seed, one kind of request fails for a while.
+fn request_fault(seed: u64) -> Vec<(Duration, Event)> {
+    let mut dice = Dice::new(seed, 98);
+    if !dice.chance(250) {
+        return Vec::new();
+    }
+    let begin = dice.time(STORM_BEGIN, STORM_END);
+    let end = dice.time(begin, STORM_END);
+    vec![(begin, Event::RequestFault(Some(RequestFault::of_seed(seed)))), (end, Event::RequestFault(None))]
 }
 
 /// One fault that begins before the storm and lasts for at least 11 s. A device with a wrong clock may add to the backlog.

@@ -4,6 +4,7 @@ mod availability;
 mod events;
 mod placement;
 mod routine;
+mod sweep;
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -65,6 +66,8 @@ pub enum Trial {
     GrayFailure,
     /// An ordinary event in Kafka, with the default timeouts.
     Routine,
+    /// One kind of request fails, with the default timeouts.
+    Sweep,
     LostNode,
     /// A node stays away for a long time, with the default timeouts.
     Absence,
@@ -160,7 +163,11 @@ impl World {
         let semantics = inputs.toml(&semantics);
         // If replicas hold the only copies of the state, two faults must not destroy all of them.
         let needs_two = shape.nodes > shape.voters || scenario.is_some_and(Scenario::destroys_records);
-        let choices = if matches!(shape.trial, Trial::GrayFailure | Trial::Routine) { [1, 1, 2] } else { [1, 2, 2] };
+        let choices = if matches!(shape.trial, Trial::GrayFailure | Trial::Routine | Trial::Sweep) {
+            [1, 1, 2]
+        } else {
+            [1, 2, 2]
+        };
         let standbys = match shape.trial {
             Trial::Absence => Absence::of_seed(seed).standbys,
             _ if needs_two => 2,
@@ -215,6 +222,7 @@ impl World {
             Trial::Storm => self.storm(failpoint),
             Trial::GrayFailure => self.check_availability(),
             Trial::Routine => self.check_routine(),
+            Trial::Sweep => self.check_request_fault(),
             Trial::LostNode => self.lose_a_node(),
             Trial::Absence => self.check_absence(),
         }
@@ -415,7 +423,7 @@ impl World {
             tell_operations(self.seen(HostId(0)));
         }
         let failure = (!self.checks.failures.is_empty()).then(|| self.checks.failures.join("; "));
-        SeedResult { trace: self.simulation.trace(), failure }
+        SeedResult { trace: self.simulation.trace(), timed_kills: self.checks.observer.timed_kills, failure }
     }
 
     /// Stops early if a check fails.
@@ -434,7 +442,8 @@ impl World {
             None => self.simulation.step(),
         }
         let now = self.simulation.now();
-        if is_time(now, if self.shape.trial == Trial::Absence { LONG_LOOK_EVERY } else { LOOK_EVERY }) {
+        let is_long = matches!(self.shape.trial, Trial::Absence | Trial::Sweep);
+        if is_time(now, if is_long { LONG_LOOK_EVERY } else { LOOK_EVERY }) {
             let kafka = self.kafka.lock();
             self.checks.look(&self.nodes, &kafka, &self.configs[0], now);
         }

@@ -17,11 +17,19 @@ const LIMIT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The prefix of the line in which a child process reports its result.
 const MARK: &str = "seed-ended ";
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SeedResult {
     /// A hash of all simulation events, for checking that a seed is deterministic.
     pub trace: u64,
+    /// The failovers after kills whose recorded duration was compared with the true one.
+    pub timed_kills: u64,
     pub failure: Option<String>,
+}
+
+impl SeedResult {
+    fn failed(why: String) -> Self {
+        Self { failure: Some(why), ..Self::default() }
+    }
 }
 
 #[derive(Debug, Clone, Parser)]
@@ -74,8 +82,8 @@ pub fn run_here(seed: u64, scenario: impl FnOnce(u64) -> SeedResult + Send) -> E
     let mut result = match result {
         Ok(Ok(result)) => result,
         // The scenario panicked. The panic hook has already recorded the failure.
-        Ok(Err(_)) => SeedResult { trace: 0, failure: None },
-        Err(error) => SeedResult { trace: 0, failure: Some(format!("no thread: {error}")) },
+        Ok(Err(_)) => SeedResult::default(),
+        Err(error) => SeedResult::failed(format!("no thread: {error}")),
     };
     // A copy, because printing panics if the parent has gone, and the hook then takes the lock.
     let panics = PANICS.lock().clone();
@@ -83,14 +91,14 @@ pub fn run_here(seed: u64, scenario: impl FnOnce(u64) -> SeedResult + Send) -> E
         result.failure = Some(result.failure.into_iter().chain(panics).collect::<Vec<_>>().join("; "));
     }
     let failure = result.failure.as_deref().unwrap_or_default();
-    say(&format!("{MARK}{:016x} {}", result.trace, failure.replace('\n', " | ")));
+    say(&format!("{MARK}{:016x} {} {}", result.trace, result.timed_kills, failure.replace('\n', " | ")));
     if result.failure.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
 /// Runs one seed in a child process. `bug` overrides the planted bug of the arguments.
 #[must_use]
 pub fn run_in_child(seed: u64, arguments: &Arguments, bug: Option<&str>) -> SeedResult {
-    let failed = |why: String| SeedResult { trace: 0, failure: Some(why) };
+    let failed = SeedResult::failed;
     let Ok(program) = std::env::current_exe() else { return failed("this program does not know its own path".into()) };
     let mut command = Command::new(program);
     let bug = bug.or(arguments.bug.as_deref());
@@ -127,9 +135,11 @@ pub fn run_in_child(seed: u64, arguments: &Arguments, bug: Option<&str>) -> Seed
         let tail: Vec<_> = errors.lines().rev().take(5).collect();
         return failed(format!("ended without a word: {}", tail.into_iter().rev().collect::<Vec<_>>().join(" | ")));
     };
-    let (trace, failure) = line.split_once(' ').unwrap_or((line, ""));
-    let trace = u64::from_str_radix(trace, 16).unwrap_or(0);
-    SeedResult { trace, failure: Some(failure.to_owned()).filter(|failure| !failure.is_empty()) }
+    let mut fields = line.splitn(3, ' ');
+    let trace = fields.next().and_then(|hex| u64::from_str_radix(hex, 16).ok()).unwrap_or(0);
+    let timed_kills = fields.next().and_then(|count| count.parse().ok()).unwrap_or(0);
+    let failure = fields.next().filter(|failure| !failure.is_empty()).map(str::to_owned);
+    SeedResult { trace, timed_kills, failure }
 }
 
 /// The CPU time of a process, or 0 if it is unavailable.
@@ -154,14 +164,15 @@ fn read(from: Option<impl std::io::Read>) -> String {
 /// Every nth seed runs twice, to check determinism.
 const TWICE_EVERY: u64 = 20;
 
-/// Runs the requested seeds and prints a summary. `replay` is the command prefix that reruns a failed seed.
+/// Runs the requested seeds and prints a summary. `replay` is the command prefix that reruns a failed seed. With
+/// `must_time_kills`, the run fails unless a seed has timed a kill.
 #[must_use]
-pub fn run_all(arguments: &Arguments, replay: &str) -> ExitCode {
+pub fn run_all(arguments: &Arguments, replay: &str, must_time_kills: bool) -> ExitCode {
     let begin = Instant::now();
     let until = arguments.minutes.map(|minutes| begin + Duration::from_secs_f64(minutes * 60.0));
     let last = arguments.first_seed.saturating_add(arguments.seeds);
     let left: Mutex<VecDeque<u64>> = Mutex::new((arguments.first_seed..last).collect());
-    let ended: Mutex<Vec<(u64, Option<String>)>> = Mutex::default();
+    let ended: Mutex<Vec<(u64, SeedResult)>> = Mutex::default();
     let processors = std::thread::available_parallelism().map_or(1, Into::into);
     std::thread::scope(|scope| {
         for _ in 0..arguments.jobs.unwrap_or(processors) {
@@ -169,36 +180,40 @@ pub fn run_all(arguments: &Arguments, replay: &str) -> ExitCode {
                 while until.is_none_or(|until| Instant::now() < until) {
                     let next = left.lock().pop_front();
                     let Some(seed) = next else { return };
-                    let failure =
-                        check_seed(seed, arguments, (seed - arguments.first_seed).is_multiple_of(TWICE_EVERY));
-                    if let Some(failure) = &failure {
+                    let result = check_seed(seed, arguments, (seed - arguments.first_seed).is_multiple_of(TWICE_EVERY));
+                    if let Some(failure) = &result.failure {
                         let scenario = arguments.scenario.as_ref().map(|name| format!(" --scenario {name}"));
                         let replay = format!("{replay}{} --seed {seed}", scenario.unwrap_or_default());
                         say(&format!("seed {seed} failed: {failure}\n  replay: {replay}"));
                     }
-                    ended.lock().push((seed, failure));
+                    ended.lock().push((seed, result));
                 }
             });
         }
     });
     let ended = ended.into_inner();
     let failed: Vec<_> =
-        ended.iter().filter(|(_, failure)| failure.is_some()).map(|(seed, _)| seed.to_string()).collect();
+        ended.iter().filter(|(_, result)| result.failure.is_some()).map(|(seed, _)| seed.to_string()).collect();
     let listed = if failed.is_empty() { String::new() } else { format!(" ({})", failed.join(", ")) };
     let seconds = begin.elapsed().as_secs();
-    say(&format!("{} seeds, {} failed{listed}, {seconds} s", ended.len(), failed.len()));
-    if failed.is_empty() && !ended.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let timed_kills: u64 = ended.iter().map(|(_, result)| result.timed_kills).sum();
+    let lacks_kills = must_time_kills && timed_kills == 0;
+    if lacks_kills {
+        say("no seed has timed a kill, so the durations in the history are unchecked");
+    }
+    say(&format!("{} seeds, {} failed{listed}, {timed_kills} kills timed, {seconds} s", ended.len(), failed.len()));
+    if failed.is_empty() && !ended.is_empty() && !lacks_kills { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn check_seed(seed: u64, arguments: &Arguments, twice: bool) -> Option<String> {
+fn check_seed(seed: u64, arguments: &Arguments, twice: bool) -> SeedResult {
     let result = run_in_child(seed, arguments, None);
     if twice {
         let again = run_in_child(seed, arguments, None);
         if again != result {
-            return Some(format!("runs differently the second time: {result:?}, then {again:?}"));
+            return SeedResult::failed(format!("runs differently the second time: {result:?}, then {again:?}"));
         }
     }
-    result.failure
+    result
 }
 
 #[expect(clippy::print_stdout, reason = "this is a program's output")]

@@ -19,19 +19,20 @@ pub(super) struct Kills {
 }
 
 impl Kills {
-    pub(super) fn check(&self, event: &HistoryEvent, history: &[HistoryEvent]) -> Result<(), String> {
-        // A node that dies before it has reported its own promotion leaves that downtime to its successor.
-        let mut predecessors =
-            history.iter().filter(|it| it.partition == event.partition && it.epoch.0 + 1 == event.epoch.0);
-        if predecessors.any(|it| it.result == EventResult::Failed) {
-            return Ok(());
+    /// Returns the number of failovers that it could judge.
+    pub(super) fn check(&self, history: &[HistoryEvent]) -> Result<u64, String> {
+        let mut judged = 0;
+        for event in history.iter().filter(|event| !follows_failure(event, history)) {
+            let Some((seen, recorded_ms)) = self.downtime_ms(event).zip(event.downtime_ms()) else { continue };
+            if !(seen.start - DELAY_MS..=seen.end + DELAY_MS).contains(&(recorded_ms as i64)) {
+                return Err(format!(
+                    "a failover took {seen:?} ms from the kill, but the history has {recorded_ms} ms: {event:?}"
+                ));
+            }
+            // Coarse samples bound the failover, but not to within the delay.
+            judged += u64::from(seen.end - seen.start <= DELAY_MS);
         }
-        let Some(seen) = self.downtime_ms(event) else { return Ok(()) };
-        let Some(recorded_ms) = event.downtime_ms() else { return Ok(()) };
-        if (seen.start - DELAY_MS..=seen.end + DELAY_MS).contains(&(recorded_ms as i64)) {
-            return Ok(());
-        }
-        Err(format!("a failover took {seen:?} ms from the kill, but the history has {recorded_ms} ms: {event:?}"))
+        Ok(judged)
     }
 
     /// Bounds a failover that only a kill has caused, and that no other fault has held up.
@@ -46,4 +47,11 @@ impl Kills {
         }
         Some(commit.start - killed_at..commit.end - killed_at)
     }
+}
+
+/// A node that dies before it has reported its own promotion leaves that downtime to its successor.
+fn follows_failure(event: &HistoryEvent, history: &[HistoryEvent]) -> bool {
+    let mut predecessors =
+        history.iter().filter(|it| it.partition == event.partition && it.epoch.0 + 1 == event.epoch.0);
+    predecessors.any(|it| it.result == EventResult::Failed)
 }

@@ -26,10 +26,16 @@ const NOTICED_WITHIN: Duration = Duration::from_secs(10);
 const ELECTIONS_MAX: u64 = 3;
 
 /// Times the commits of input, as Kafka has them.
-struct StallWatch {
+pub(super) struct StallWatch {
     stall_max: Duration,
     /// The committed input offset of each partition, and when it was reached.
     advanced: BTreeMap<u32, (i64, Duration)>,
+}
+
+impl StallWatch {
+    pub(super) fn new(stall_max: Duration) -> Self {
+        Self { stall_max, advanced: BTreeMap::new() }
+    }
 }
 
 impl World {
@@ -47,7 +53,7 @@ impl World {
         // The bounds count from when a commit is due.
         let not_due = if has_default_windows(self.shape, self.seed) { QUIET_INTERVAL } else { Duration::ZERO };
         let stall_max = failure.stall_max.saturating_add(not_due).min(failure.stall_max.max(STALL_MAX));
-        let watch = &mut StallWatch { stall_max, advanced: BTreeMap::new() };
+        let watch = &mut StallWatch::new(stall_max);
         let begin = self.dice.time(STORM_BEGIN, STORM_BEGIN + Duration::from_secs(2));
         self.pass(begin, watch)?;
         let term = self.term();
@@ -106,7 +112,7 @@ impl World {
         Ok(())
     }
 
-    fn pass(&mut self, time: Duration, watch: &mut StallWatch) -> Result<(), String> {
+    pub(super) fn pass(&mut self, time: Duration, watch: &mut StallWatch) -> Result<(), String> {
         let end = self.simulation.now() + time;
         while self.simulation.now() < end {
             self.go_on();

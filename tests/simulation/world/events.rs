@@ -10,6 +10,7 @@ use hotspare_system::simulation::{Crash, HostId};
 
 use super::{Seen, World};
 use crate::operators::{self, Deed};
+use crate::request_faults::RequestFault;
 use crate::storm::Event;
 use crate::{device_table, failpoints, kafka};
 
@@ -18,6 +19,7 @@ impl World {
         match event {
             Event::Fault(fault) => self.befall(fault),
             Event::Deed(deed) => self.perform(deed),
+            Event::RequestFault(fault) => self.set_request_fault(fault),
             Event::Accident(accident) => {
                 self.simulation.note(&format!("{accident:?}"));
                 tracing::info!(?accident);
@@ -25,6 +27,14 @@ impl World {
                 self.checks.reread_changelog();
             }
         }
+    }
+
+    pub(super) fn set_request_fault(&mut self, fault: Option<RequestFault>) {
+        self.simulation.note(&format!("{fault:?}"));
+        tracing::info!(?fault);
+        self.checks.outage = None;
+        self.checks.observer.note_request_fault(fault.is_some());
+        self.weather.lock().request_fault = fault;
     }
 
     pub(super) fn befall(&mut self, fault: Fault) {
