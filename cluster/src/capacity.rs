@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 
 /// The alert on `node.state_bytes_max` uses the same threshold.
 const STATE_PERCENT: u64 = 90;
+/// Beyond this share of its memory, a node loses standbys.
+const FULL_PERCENT: u64 = 95;
 
 /// The limits of a node. Without any, every replica fits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,11 +19,17 @@ pub struct Capacity {
     pub state: Option<Limit>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {
     pub max_bytes: u64,
     /// What counts towards the limit besides the stored states and their copies for checkpoints.
     pub overhead_bytes: u64,
+    /// The overhead and the stored states at their present size. Only for the memory, and absent in version 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub used_bytes: Option<u64>,
+    /// The recent peak of the overhead, once the node has lost a standby for lack of memory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peak_overhead_bytes: Option<u64>,
 }
 
 /// Why a node should hold a replica, which decides how full the node may get.
@@ -36,6 +44,18 @@ pub(crate) enum Need {
 }
 
 impl Limit {
+    /// How much the node has to free to be safe while it copies a state of `largest_bytes` for a checkpoint.
+    #[must_use]
+    pub fn excess_bytes(self, largest_bytes: u64) -> u64 {
+        let Some(used_bytes) = self.used_bytes else { return 0 };
+        used_bytes.saturating_add(largest_bytes).saturating_sub(self.max_bytes / 100 * FULL_PERCENT)
+    }
+
+    /// Standbys that neither cover the excess nor would make a difference are worth more than their memory.
+    pub(crate) fn is_worth_freeing(self, standby_bytes: u64, excess_bytes: u64) -> bool {
+        standby_bytes >= excess_bytes.min(self.max_bytes / 100 * (100 - FULL_PERCENT))
+    }
+
     fn allows(self, bytes: u64, percent: u64) -> bool {
         self.overhead_bytes.saturating_add(bytes).saturating_mul(100) <= self.max_bytes.saturating_mul(percent)
     }
@@ -47,9 +67,15 @@ impl Capacity {
         let percent = match need {
             Need::Balance => 80,
             Need::Standby => 85,
-            Need::Essential => 95,
+            Need::Essential => FULL_PERCENT,
         };
-        let fits_memory = self.memory.is_none_or(|limit| limit.allows(bytes.saturating_add(largest_bytes), percent));
+        let mut memory = self.memory;
+        if let Some(limit) = &mut memory
+            && need != Need::Essential
+        {
+            limit.overhead_bytes = limit.peak_overhead_bytes.unwrap_or(limit.overhead_bytes);
+        }
+        let fits_memory = memory.is_none_or(|limit| limit.allows(bytes.saturating_add(largest_bytes), percent));
         let stays_ready = self.state.is_none_or(|limit| limit.allows(bytes, STATE_PERCENT));
         fits_memory && (stays_ready || need == Need::Essential)
     }

@@ -15,8 +15,10 @@ use crate::view::{Liveness, NodeView, PartitionView, View};
 
 /// The maximum lag of a standby that can take over in a planned change.
 pub(crate) const WARM_LAG_MS_MAX: i64 = 1_000;
+/// A standby that has not heard from the changelog for this long cannot take over, even if it knows of no lag.
+const UNFOLLOWED_MS: u64 = 5_000;
 /// Input that waits this long without a commit is an outage in the status. A Kafka leader election takes less time.
-const STANDSTILL_MS: u64 = 10_000;
+pub(crate) const STANDSTILL_MS: u64 = 10_000;
 /// An active whose loop has not turned for this long is an outage. Kafka calls do not count, so the limit is lower.
 const STUCK_MS: u64 = 3_000;
 /// Replaces these limits after a failover or a Kafka outage, when the partition has yet to show that it works.
@@ -80,6 +82,27 @@ impl<'a> Host<'a> {
         }
         Ok(report)
     }
+
+    /// The one test of whether a standby can take over now. The status, `can-stop`, drills, the history and placement all use it.
+    ///
+    /// The Raft leader must reach the standby, unless the failure of the active also brings a new leader.
+    pub(crate) fn check_takeover(
+        &self,
+        partition: PartitionId,
+        active_version: &str,
+        is_cut_off_from_leader: bool,
+    ) -> Result<(), CandidateReason> {
+        let report = self.check_eligible(active_version, false)?;
+        match check_ready(report, partition) {
+            Ok(()) | Err(CandidateReason::Cold) if is_cut_off_from_leader => Err(CandidateReason::Suspect),
+            result => result,
+        }
+    }
+}
+
+/// Whether a replica that is not the active has stopped following the changelog.
+pub(crate) fn has_stopped_following(replica: &ReplicaReport) -> bool {
+    replica.role != Role::Active && replica.standstill_ms >= UNFOLLOWED_MS
 }
 
 /// Checks that a replica can be promoted. Lag does not matter, because a promotion catches up first.
@@ -106,7 +129,7 @@ pub(crate) fn check_ready(report: &NodeReport, partition: PartitionId) -> Result
     if report.fails_probes(partition) {
         return Err(CandidateReason::KafkaUnreachable);
     }
-    if replica.lag_ms > WARM_LAG_MS_MAX {
+    if replica.lag_ms > WARM_LAG_MS_MAX || has_stopped_following(replica) {
         return Err(CandidateReason::Cold);
     }
     Ok(())
@@ -117,15 +140,9 @@ pub(crate) fn check_ready(report: &NodeReport, partition: PartitionId) -> Result
 pub fn takeover_obstacle(view: &View, partition: &PartitionView, node: &NodeView) -> Option<CandidateReason> {
     let active = partition.active.and_then(|id| view.node(id));
     let version = active.and_then(|node| node.version.as_deref()).unwrap_or_default();
-    let eligible = Host::of(node).check_eligible(version, false);
-    let obstacle = eligible.and_then(|report| check_ready(report, partition.partition)).err();
-    // The leader must reach the standby, unless the failure of the active also brings a new leader.
     let leader = view.leader.filter(|id| Some(*id) != partition.active).and_then(|id| view.node(id));
     let is_cut_off = leader.is_some_and(|leader| leader.state == Liveness::Live && are_cut_off(leader, node));
-    match obstacle {
-        None | Some(CandidateReason::Cold) if is_cut_off => Some(CandidateReason::Suspect),
-        obstacle => obstacle,
-    }
+    Host::of(node).check_takeover(partition.partition, version, is_cut_off).err()
 }
 
 /// The end of a message about a connection, which a drill may have cut on purpose.
@@ -140,7 +157,7 @@ pub fn network_advice(view: &View, what_to_check: &str) -> String {
 /// Why this node, unlike others, cannot be relied on to commit.
 #[must_use]
 pub fn kafka_obstacle(view: &View, node: &NodeView) -> Option<String> {
-    let BrokenPath { error, for_ms, .. } = own_broken_path(node.report.as_ref()?, &view.live_reports())?;
+    let BrokenPath { error, for_ms, .. } = own_broken_path(node.report.as_ref()?, &view.aged_reports())?;
     let repair =
         if error.contains("Repair:") { String::new() } else { network_advice(view, "its routes, firewall and MTU") };
     Some(format!(
@@ -220,7 +237,7 @@ pub fn partition_problem(view: &View, partition: &PartitionView) -> Option<Probl
 /// Why an active is not making progress on its input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InputStall {
-    /// Input is waiting, but nothing has been committed for `for_ms`.
+    /// Input is waiting, but none has been committed for `for_ms`.
     Standstill {
         for_ms: u64,
         /// The problem that the active or its node reports.
@@ -260,6 +277,9 @@ pub fn input_stall(view: &View, partition: &PartitionView) -> Option<InputStall>
         let stuck = || format!("the active on {} is stuck at or after input offset {offset}", active.slot);
         let cause = Some(replica.problem.clone().unwrap_or_else(stuck));
         return Some(InputStall::Standstill { for_ms: now(replica.loop_age_ms), cause });
+    }
+    if replica.standstill_ms >= STANDSTILL_MS {
+        return Some(InputStall::Standstill { for_ms: now(replica.standstill_ms), cause: cause() });
     }
     let open = replica.open_transaction.as_ref().filter(|open| now(open.for_ms) >= STANDSTILL_MS)?;
     Some(InputStall::OpenTransaction { offset: open.offset, for_ms: now(open.for_ms) })

@@ -14,7 +14,7 @@ pub struct Paths {
     /// Probes that get no response, or that the node's credentials do not allow.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub broken: Vec<BrokenPath>,
-    /// Probes to which Kafka responds with another error. They never count against the node.
+    /// Probes to which Kafka responds with another error. They count against the node only if they name a broker, and last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<BrokenPath>,
     /// The ids of the brokers that respond promptly, and have not been silent for a few seconds. Absent before format level 8.
@@ -28,7 +28,7 @@ pub struct Paths {
 /// Partitions whose probes keep failing with the same error.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BrokenPath {
-    /// The id of the broker, if it is silent.
+    /// The id of the broker that is silent or refuses. Version 0.5 names only a silent one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub broker: Option<i32>,
     pub error: String,
@@ -36,10 +36,18 @@ pub struct BrokenPath {
     pub partitions: Vec<PartitionId>,
 }
 
-/// A report may be this old when it is compared with another.
+/// A report may take this long to arrive.
 const REPORT_DELAY_MS: u64 = 300;
+/// A broker also refuses a node whose metadata is stale, but not for this long.
+const REFUSED_MIN_MS: u64 = 2_000;
 
 impl Paths {
+    /// The failed probes that count against the node if another node succeeds in the same place.
+    pub(crate) fn failures(&self) -> impl Iterator<Item = &BrokenPath> {
+        let refused = self.refused.iter().filter(|path| path.broker.is_some() && path.for_ms >= REFUSED_MIN_MS);
+        self.broken.iter().chain(refused)
+    }
+
     /// Whether probes that began within the last `ms` have reached all that an active of the partition needs.
     pub(crate) fn prove(&self, partition: PartitionId, ms: u64) -> bool {
         self.age_ms.saturating_add(REPORT_DELAY_MS) <= ms && self.unproven.binary_search(&partition).is_err()

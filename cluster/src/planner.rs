@@ -54,9 +54,20 @@ pub(crate) struct Plan {
     /// Partitions whose promotion timeout is suspended because Kafka is down, any other node would wait too, or no replica
     /// exists yet.
     pub(crate) timeouts_suspended: Vec<PartitionId>,
+    /// The standbys that cannot take over because of a fault of their own. They get substitutes if it lasts.
+    pub(crate) faulty_standbys: Vec<(PartitionId, NodeId)>,
 }
 
 impl Plan {
+    /// The next value of [`Facts::faulty_since`].
+    pub(crate) fn faulty_since(
+        &self,
+        before: &BTreeMap<(PartitionId, NodeId), Moment>,
+        now: Moment,
+    ) -> BTreeMap<(PartitionId, NodeId), Moment> {
+        self.faulty_standbys.iter().map(|standby| (*standby, before.get(standby).copied().unwrap_or(now))).collect()
+    }
+
     /// Marks every planned promotion as withheld, because nothing can be committed without a Raft quorum.
     pub(crate) fn without_quorum(mut self) -> Self {
         for command in std::mem::take(&mut self.commands) {
@@ -147,7 +158,7 @@ impl Trigger {
 
 /// Computes the next commands. The result is deterministic.
 pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Plan {
-    let mut plan = Plan::default();
+    let mut plan = Plan { faulty_standbys: placement::faulty_standbys(facts, state), ..Plan::default() };
     register_nodes(facts, state, &mut plan);
     place_new_partitions(facts, state, settings, &mut plan);
     let mut moves = switchovers_in_progress(state);
@@ -309,7 +320,8 @@ fn find_trigger(
         return Some(Trigger::new(EventKind::Failover, Reason::EpochJump));
     }
     let failed = match entry.stage {
-        Stage::Failed { .. } => true,
+        // The node keeps trying in the same epoch.
+        Stage::Failed { .. } => !stall::has_had_attempt(facts, partition, entry),
         Stage::Ordered => {
             let since = facts.ordered_at.get(&partition).filter(|(epoch, _)| *epoch == entry.epoch);
             let over = since.is_some_and(|(_, at)| facts.now.saturating_sub(*at) >= settings.promote_timeout);

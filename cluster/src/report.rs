@@ -157,11 +157,14 @@ pub enum ConfigState {
 }
 
 impl NodeReport {
-    /// The same report after a time without a commit.
+    /// The same report after a time without a commit or a probe.
     pub(crate) fn aged(&self, by_ms: u64) -> Self {
         let mut report = self.clone();
         for age_ms in report.replicas.iter_mut().filter_map(|replica| replica.commit_age_ms.as_mut()) {
             *age_ms = age_ms.saturating_add(by_ms);
+        }
+        if let Some(paths) = &mut report.paths {
+            paths.age_ms = paths.age_ms.saturating_add(by_ms);
         }
         report
     }
@@ -180,8 +183,9 @@ impl NodeReport {
         Some(self.disk_problem_code.filter(|code| *code != Problem::Unknown).unwrap_or(legacy))
     }
 
-    pub fn broken_paths(&self) -> impl Iterator<Item = &BrokenPath> {
-        self.paths.iter().flat_map(|paths| &paths.broken)
+    /// The failed probes that may be this node's fault.
+    pub(crate) fn broken_paths(&self) -> impl Iterator<Item = &BrokenPath> {
+        self.paths.iter().flat_map(Paths::failures)
     }
 
     /// Why the node could not work as the active of a partition, if its probes have found a reason.
@@ -190,13 +194,13 @@ impl NodeReport {
         self.broken_paths().find(|path| path.covers(partition))
     }
 
-    pub fn refused_probes(&self) -> impl Iterator<Item = &BrokenPath> {
-        self.paths.iter().flat_map(|paths| &paths.refused)
+    /// All failed probes, whoever is at fault.
+    pub fn failed_probes(&self) -> impl Iterator<Item = &BrokenPath> {
+        self.paths.iter().flat_map(|paths| paths.broken.iter().chain(&paths.refused))
     }
 
-    /// Whether the probes of a partition fail, whoever is at fault.
     pub(crate) fn fails_probes(&self, partition: PartitionId) -> bool {
-        self.broken_paths().chain(self.refused_probes()).any(|path| path.covers(partition))
+        self.failed_probes().any(|path| path.covers(partition))
     }
 
     /// The report of this node's replica of `partition`, if it holds one.
@@ -204,6 +208,20 @@ impl NodeReport {
     pub fn replica(&self, partition: PartitionId) -> Option<&ReplicaReport> {
         // Every release lists its replicas in the order of their partitions.
         self.replicas.get(self.replicas.binary_search_by_key(&partition, |replica| replica.partition).ok()?)
+    }
+}
+
+/// The last report of a live node. A frozen node counts as live for a while, and its report still looks fresh.
+#[derive(Clone, Copy)]
+pub(crate) struct AgedReport<'a> {
+    pub(crate) report: &'a NodeReport,
+    pub(crate) age_ms: u64,
+}
+
+impl AgedReport<'_> {
+    /// Whether probes that began within the last `ms` have reached all that an active of the partition needs.
+    pub(crate) fn proves(self, partition: PartitionId, ms: u64) -> bool {
+        self.report.paths.as_ref().is_some_and(|paths| paths.prove(partition, ms.saturating_sub(self.age_ms)))
     }
 }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::capacity::Shortfall;
 use crate::history::{Incident, RejectedCandidate, Statistics, Totals};
 use crate::operation::{Drain, Operation, Pause};
-use crate::report::NodeReport;
+use crate::report::{AgedReport, NodeReport};
 
 /// The cluster as this node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -99,6 +99,12 @@ impl View {
 
     pub(crate) fn live_reports(&self) -> impl Iterator<Item = &NodeReport> + Clone {
         self.live_nodes().filter_map(|node| node.report.as_ref())
+    }
+
+    pub(crate) fn aged_reports(&self) -> impl Iterator<Item = AgedReport<'_>> + Clone {
+        self.live_nodes().filter_map(|node| {
+            Some(AgedReport { report: node.report.as_ref()?, age_ms: node.last_heard_ms.unwrap_or(0) })
+        })
     }
 
     /// With several input topics: the longest numbering that a live node proposes, if it adds to the cluster's.

@@ -1,16 +1,17 @@
 //! Watches the memory: reports its limits to the planner, warns before one is reached, and returns freed memory.
 
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use hotspare_cluster::{Capacity, Limit};
 use hotspare_config::Config;
 use hotspare_replica::scheduler::CHECKPOINTS_MAX;
+use hotspare_replica::status::SIZE_PERIOD;
 use hotspare_system::services;
 use hotspare_system::sync::Mutex;
 use hotspare_types::state_machine::LimitUsage;
-use hotspare_types::{PartitionId, Problem, ProblemReport, Role};
+use hotspare_types::{PartitionId, Problem, ProblemReport, RecentMax, Role};
 use rustix::process::{Resource, getrlimit};
 
 use crate::memory;
@@ -20,6 +21,8 @@ use crate::replication::ReplicaStatus;
 const WARNING_PERCENT: u64 = 80;
 const MACHINE: &str = "the machine";
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// A replica that leaves this soon after the memory was nearly full was dropped for that reason.
+const DROPPED_WITHIN: Duration = Duration::from_secs(5);
 /// The heap is trimmed when the memory outside the states has grown by this much.
 const TRIM_STEP_BYTES: i64 = 16 << 20;
 
@@ -48,7 +51,7 @@ impl Sample {
             Some(before) if sizes.copied_bytes > 0 => measured.max(before.overhead_bytes),
             _ => measured,
         };
-        self.limit = Some(Limit { max_bytes: memory.max, overhead_bytes });
+        self.limit = Some(Limit { max_bytes: memory.max, overhead_bytes, ..Limit::default() });
     }
 }
 
@@ -56,12 +59,16 @@ impl Sample {
 pub(crate) fn watch_memory() -> io::Result<()> {
     let watch = || {
         let mut trimmed_excess = 0;
+        let mut replicas = 0;
         loop {
             let root = Path::new("/");
             let resident = || proc_bytes(root, "self/status", "RssAnon:").unwrap_or(0).cast_signed();
-            let state_bytes = SAMPLE.lock().sizes.unwrap_or_default().state_bytes.cast_signed();
+            let sizes = SAMPLE.lock().sizes.unwrap_or_default();
+            let state_bytes = sizes.state_bytes.cast_signed();
             let excess = resident() - state_bytes;
-            if excess > trimmed_excess + TRIM_STEP_BYTES {
+            // The memory of a dropped replica must not look like overhead, or the planner would drop the next one.
+            let has_dropped = sizes.replicas < std::mem::replace(&mut replicas, sizes.replicas);
+            if has_dropped || excess > trimmed_excess + TRIM_STEP_BYTES {
                 memory::trim_heap();
                 trimmed_excess = resident() - state_bytes;
             }
@@ -77,7 +84,7 @@ pub(crate) fn watch_memory() -> io::Result<()> {
 /// Gives all simulated nodes this much memory for their states. They share a process, so none can measure its own.
 #[cfg(feature = "simulation")]
 pub fn simulate_memory_limit(max_bytes: u64) {
-    SAMPLE.lock().limit = Some(Limit { max_bytes, overhead_bytes: 0 });
+    SAMPLE.lock().limit = Some(Limit { max_bytes, ..Limit::default() });
 }
 
 /// Reads a field in kB from a file under `/proc`.
@@ -119,19 +126,24 @@ fn tightest_limit(root: &Path, data_limit: Option<u64>) -> Option<LimitUsage> {
 /// The sizes of a node's replicas.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Sizes {
+    replicas: usize,
     is_restoring: bool,
     state_bytes: u64,
     stored_bytes: u64,
     copied_bytes: u64,
     largest_bytes: u64,
+    /// The size that the planner assumes for the copy of a checkpoint.
+    largest_peak_bytes: u64,
 }
 
 impl Sizes {
-    pub(crate) fn add(&mut self, status: &ReplicaStatus) {
+    pub(crate) fn add(&mut self, status: &ReplicaStatus, now: Instant) {
+        self.replicas += 1;
         self.is_restoring |= status.role == Role::Restoring && status.problem.is_none();
         self.state_bytes += status.state_bytes;
         self.stored_bytes += status.stored_bytes;
         self.copied_bytes += status.snapshot_bytes;
+        self.largest_peak_bytes = self.largest_peak_bytes.max(status.peak_bytes(now));
         self.largest_bytes = self.largest_bytes.max(status.state_bytes).max(status.checkpoint_bytes.unwrap_or(0));
     }
 
@@ -149,14 +161,43 @@ impl Sizes {
         LimitUsage { used: memory.used + further_bytes, ..memory }.percent() >= WARNING_PERCENT
     }
 
-    pub(crate) fn capacity(&self, config: &Config) -> Capacity {
+    pub(crate) fn capacity(&self, config: &Config, pressure: &mut Pressure, now: Instant) -> Capacity {
         let max_bytes = config.node.state_bytes_max.get();
         let overhead_bytes = self.state_bytes.saturating_sub(self.stored_bytes);
+        // A state on disk may be larger than the memory.
+        let memory = if config.state.on_disk { None } else { SAMPLE.lock().limit };
         Capacity {
-            // A state on disk may be larger than the memory.
-            memory: if config.state.on_disk { None } else { SAMPLE.lock().limit },
-            state: (max_bytes > 0).then_some(Limit { max_bytes, overhead_bytes }),
+            memory: memory.map(|limit| pressure.complete(limit, self, now)),
+            state: (max_bytes > 0).then_some(Limit { max_bytes, overhead_bytes, ..Limit::default() }),
         }
+    }
+}
+
+/// Remembers that the node has lost a standby for lack of memory. From then on the planner gets the peak of the overhead too, so that
+/// an overhead that swings does not bring the standby back.
+#[derive(Default)]
+pub(crate) struct Pressure {
+    overhead_peak: Option<RecentMax<Instant, u64>>,
+    /// The number of replicas when the memory was last nearly full, and when that was.
+    full_with: Option<(usize, Instant)>,
+    has_lost_standby: bool,
+}
+
+impl Pressure {
+    fn complete(&mut self, mut limit: Limit, sizes: &Sizes, now: Instant) -> Limit {
+        limit.used_bytes = Some(limit.overhead_bytes + sizes.stored_bytes);
+        let peak = self.overhead_peak.get_or_insert_with(|| RecentMax::new(SIZE_PERIOD, now));
+        peak.record(now, limit.overhead_bytes);
+        if let Some((replicas, at)) = self.full_with {
+            self.has_lost_standby |= sizes.replicas < replicas && now - at < DROPPED_WITHIN;
+        }
+        if limit.excess_bytes(sizes.largest_peak_bytes) > 0 {
+            self.full_with = Some((sizes.replicas, now));
+        }
+        if self.has_lost_standby {
+            limit.peak_overhead_bytes = Some(peak.get(now));
+        }
+        limit
     }
 }
 
@@ -224,6 +265,20 @@ mod tests {
         assert_eq!(overhead("the cgroup", 410, Sizes { copied_bytes: 100, ..idle }), Some(80));
         assert_eq!(overhead("the cgroup", 360, idle), Some(60));
         assert_eq!(overhead(MACHINE, 360, idle), None);
+    }
+
+    #[test]
+    fn the_peak_of_the_overhead_counts_once_it_has_cost_a_standby() {
+        let begin = Instant::now();
+        let mut pressure = Pressure::default();
+        let mut peak = |second, overhead_bytes, replicas: usize| {
+            let sizes = Sizes { replicas, stored_bytes: 100 * replicas as u64, ..Sizes::default() };
+            let limit = Limit { max_bytes: 1_000, overhead_bytes, ..Limit::default() };
+            pressure.complete(limit, &sizes, begin + Duration::from_secs(second)).peak_overhead_bytes
+        };
+        assert_eq!([peak(0, 400, 6), peak(1, 100, 6), peak(60, 100, 5)], [None; 3]);
+        assert_eq!([peak(100, 460, 5), peak(101, 460, 4), peak(3_000, 100, 4)], [None, Some(460), Some(460)]);
+        assert_eq!(peak(8_000, 100, 4), Some(100));
     }
 
     #[test]

@@ -88,6 +88,7 @@ struct Reporter {
     readings: Arc<Mutex<RecentReadings>>,
     health: Arc<Health>,
     config_hash: u64,
+    pressure: Mutex<capacity::Pressure>,
     checkpoint_server: CheckpointServer,
     http_address: Option<String>,
     auth: Auth,
@@ -111,7 +112,7 @@ impl Replicas for Reporter {
             limits.extend(status.limit.filter(|_| status.role == Role::Active).map(|limit| (partition, limit)));
             in_force.extend(status.settings_hash);
             disk_failed = disk_failed.take().or_else(|| status.checkpoint_problem.clone());
-            sizes.add(status);
+            sizes.add(status, now);
             if alarm_rules.is_empty() {
                 alarm_rules.extend(status.stats.alarms.iter().map(|count| count.rule.to_string()));
             }
@@ -150,7 +151,7 @@ impl Replicas for Reporter {
             alarm_rules,
             delivery: self.delivery.reports(),
             devices: self.table.report(&mut replicas),
-            capacity: Some(sizes.capacity(&self.config)),
+            capacity: Some(sizes.capacity(&self.config, &mut self.pressure.lock(), now)),
             machine: (!machine.is_empty()).then(|| machine.clone()),
             // The control plane adds what it knows about its peers.
             ..self.watch.report(replicas, now)
@@ -281,6 +282,7 @@ async fn start_control_plane(
         inputs: Arc::clone(&findings),
         health: Arc::clone(health),
         config_hash: config.cluster_wide_hash(),
+        pressure: Mutex::default(),
         checkpoint_server: options::checkpoint_server(config),
         http_address: http::advertised_url(config),
         auth: Auth::new(&config.auth.tokens_file, config.auth.failures_per_s_max),

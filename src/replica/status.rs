@@ -24,7 +24,7 @@ use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId, ProblemReport, Role};
 pub use input::InputStatus;
 use offset_watch::Watched;
-pub use replica::{Activity, OwnCommit, PromotionBar, ReplicaStatus, StatusOf};
+pub use replica::{Activity, OwnCommit, PromotionBar, ReplicaStatus, SIZE_PERIOD, StatusOf};
 use tokio::sync::watch;
 use tokio::time::timeout;
 pub use waiting::Waiting;

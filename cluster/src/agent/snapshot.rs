@@ -102,6 +102,7 @@ impl Peer {
 pub(crate) struct Findings {
     pub(crate) withheld: Vec<Withheld>,
     pub(crate) withheld_since: BTreeMap<PartitionId, Moment>,
+    pub(crate) faulty_since: BTreeMap<(PartitionId, NodeId), Moment>,
     pub(crate) problems: Vec<ProblemReport>,
     /// See [`Heartbeat::counted`].
     pub(crate) counted: BTreeSet<u64>,

@@ -8,7 +8,6 @@ use hotspare_types::{Epoch, NodeId, PartitionId, Role};
 use super::{Facts, Loads, Trigger};
 use crate::compat::major_and_minor;
 use crate::health;
-use crate::health::Host;
 use crate::history::{CandidateReason, EventKind, Reason, RejectedCandidate};
 use crate::state::{Partition, Stage, State};
 
@@ -31,7 +30,7 @@ pub(crate) struct Choice {
 /// The candidate with the highest rank is promoted. Earlier fields decide first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
-    /// A node with a broken path is the last resort.
+    /// A node that fails at Kafka or has fallen silent is the last resort.
     reaches_kafka: bool,
     /// A switchover waits for its successor, so warm nodes go first.
     is_ready: bool,
@@ -78,7 +77,7 @@ pub(crate) fn choose(
         let is_trusted = !facts.is_on_probation(node);
         let rounded_offset = if is_close { highest } else { applied };
         Rank {
-            reaches_kafka: facts.broken_path(node, partition).is_none(),
+            reaches_kafka: !facts.is_impaired(partition, node),
             is_ready: (is_warm && is_trusted) || !planned,
             stays_up: (trigger.reason == Reason::Shutdown).then(|| judge.rollout_rank(node)),
             is_preferred: is_warm && is_trusted && facts.is_preferred(node),
@@ -159,29 +158,18 @@ impl Evaluator<'_> {
     /// The changelog offset of an eligible replica, or why it is not eligible.
     fn evaluate(&self, node: NodeId) -> Result<i64, CandidateReason> {
         let initial = self.trigger.kind == EventKind::Initial;
-        let known = self.state.nodes.get(&node).ok_or(CandidateReason::Dead)?;
-        let seen = self.facts.nodes.get(&node).ok_or(CandidateReason::Dead)?;
-        let host = Host {
-            liveness: seen.liveness,
-            stopping: known.stopping,
-            draining: known.drain.is_some(),
-            nofailover: seen.nofailover,
-            replicas_here: seen.replicas_here,
-            version: &seen.version,
-            report: seen.report(),
-        };
+        let host = self.facts.host(self.state, node).ok_or(CandidateReason::Dead)?;
         host.check_live()?;
         let again = self.entry.active == Some(node) && self.is_ordered_process(node);
         if again && self.trigger.reason == Reason::EpochJump {
             return Ok(0);
         }
-        let active = self.entry.active.and_then(|id| self.facts.nodes.get(&id));
-        let version = active.map(|node| node.version.as_str()).unwrap_or_default();
+        let version = self.facts.active_version(self.entry);
         let report = host.check_eligible(version, self.trigger.intent.allow_nofailover)?;
         let is_cut_off = match self.trigger.reason {
             Reason::Stalled => !self.trigger.successors.contains(&node),
             // A promotion would fail again while Kafka is unreachable.
-            Reason::PromotionFailed => Duration::from_millis(report.kafka_age_ms) > KAFKA_AGE_MAX,
+            Reason::PromotionFailed => self.facts.nodes[&node].kafka_age().is_none_or(|age| age > KAFKA_AGE_MAX),
             _ => false,
         };
         if is_cut_off {

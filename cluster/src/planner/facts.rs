@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hotspare_types::{Epoch, NodeId, Offset, PartitionId, ReplicaReport, Wait, WallTime};
+use hotspare_types::{Epoch, NodeId, Offset, PartitionId, ReplicaReport, Role, Wait, WallTime};
 
 use crate::blame::KafkaTrouble;
 use crate::detector::{Moment, Verdict};
-use crate::health;
+use crate::health::{self, Host};
+use crate::history::CandidateReason;
 use crate::kafka_outage::KafkaOutage;
 use crate::paths::BrokenPath;
-use crate::report::NodeReport;
-use crate::state::Partition;
+use crate::report::{AgedReport, NodeReport};
+use crate::state::{Partition, Stage, State};
 use crate::view::Liveness;
 
 /// The leader's current observations of the cluster.
@@ -42,12 +43,19 @@ pub(crate) struct Facts<'a> {
     pub(crate) ordered_at: &'a BTreeMap<PartitionId, (Epoch, Moment)>,
     /// Since when each partition's needed change of active has been blocked.
     pub(crate) withheld_since: &'a BTreeMap<PartitionId, Moment>,
+    /// Since when each standby has been in [`Plan::faulty_standbys`](super::Plan::faulty_standbys).
+    pub(crate) faulty_since: &'a BTreeMap<(PartitionId, NodeId), Moment>,
 }
 
 impl Facts<'_> {
+    /// The report of a live node.
+    pub(super) fn report(&self, node: NodeId) -> Option<&NodeReport> {
+        self.nodes.get(&node)?.report()
+    }
+
     /// The report of a replica on a live node.
     pub(super) fn replica(&self, partition: PartitionId, node: NodeId) -> Option<&ReplicaReport> {
-        self.nodes.get(&node)?.report()?.replica(partition)
+        self.report(node)?.replica(partition)
     }
 
     /// What each node, live or not, has last reported of a partition.
@@ -69,13 +77,69 @@ impl Facts<'_> {
         self.nodes.values().filter_map(NodeFacts::report)
     }
 
+    pub(super) fn aged_reports(&self) -> impl Iterator<Item = AgedReport<'_>> + Clone {
+        self.nodes.values().filter_map(NodeFacts::aged_report)
+    }
+
+    /// Returns `None` for a node that was removed.
+    pub(super) fn host(&self, state: &State, node: NodeId) -> Option<Host<'_>> {
+        let known = state.nodes.get(&node)?;
+        let seen = self.nodes.get(&node)?;
+        Some(Host {
+            liveness: seen.liveness,
+            stopping: known.stopping,
+            draining: known.drain.is_some(),
+            nofailover: seen.nofailover,
+            replicas_here: seen.replicas_here,
+            version: &seen.version,
+            report: seen.report(),
+        })
+    }
+
+    pub(super) fn active_version(&self, entry: &Partition) -> &str {
+        entry.active.and_then(|id| self.nodes.get(&id)).map_or("", |node| &node.version)
+    }
+
+    /// See [`Host::check_takeover`].
+    pub(super) fn check_takeover(
+        &self,
+        state: &State,
+        partition: PartitionId,
+        node: NodeId,
+    ) -> Result<(), CandidateReason> {
+        let entry = &state.partitions[&partition];
+        let misses = |by: NodeId, of: NodeId| self.report(by).is_some_and(|report| report.unheard.contains(&of));
+        let is_cut_off = entry.active != Some(self.me) && (misses(self.me, node) || misses(node, self.me));
+        let host = self.host(state, node).ok_or(CandidateReason::Dead)?;
+        host.check_takeover(partition, self.active_version(entry), is_cut_off)
+    }
+
+    /// Whether the partition's active has committed in its epoch, and nothing holds it up.
+    pub(super) fn has_working_active(&self, partition: PartitionId, entry: &Partition) -> bool {
+        let Some(node) = entry.active.and_then(|id| self.nodes.get(&id)) else { return false };
+        let Some(report) = node.report() else { return false };
+        let Some(replica) = report.replica(partition) else { return false };
+        let waiting_ms = replica.wait().map_or(0, |wait| wait.for_ms).max(replica.loop_age_ms).max(node.overdue_ms);
+        entry.stage == Stage::Confirmed
+            && replica.role == Role::Active
+            && waiting_ms < Wait::OUTAGE_MS
+            && !report.fails_probes(partition)
+    }
+
+    /// Whether a report shows why the node could not work as the partition's active, or the node is not live.
+    pub(super) fn is_impaired(&self, partition: PartitionId, node: NodeId) -> bool {
+        let Some(report) = self.report(node) else { return true };
+        report.fails_probes(partition)
+            || self.nodes[&node].kafka_age().is_some_and(|age| age >= self.stalled_after)
+            || report.replica(partition).is_some_and(health::has_stopped_following)
+    }
+
     pub(super) fn broken_path(&self, node: NodeId, partition: PartitionId) -> Option<&BrokenPath> {
-        self.nodes.get(&node)?.report()?.broken_path(partition)
+        self.report(node)?.broken_path(partition)
     }
 
     pub(super) fn is_warm(&self, partition: PartitionId, node: NodeId) -> bool {
-        let report = self.nodes.get(&node).and_then(NodeFacts::report);
-        report.is_some_and(|report| health::check_ready(report, partition).is_ok())
+        self.report(node).is_some_and(|report| health::check_ready(report, partition).is_ok())
     }
 
     pub(super) fn is_on_probation(&self, node: NodeId) -> bool {
@@ -90,7 +154,7 @@ impl Facts<'_> {
     }
 
     pub(super) fn kafka_trouble(&self) -> KafkaTrouble {
-        KafkaTrouble::of(&self.live_reports())
+        KafkaTrouble::of(&self.aged_reports())
     }
 
     pub(super) fn is_kafka_down(&self) -> bool {
@@ -117,6 +181,8 @@ pub(crate) struct NodeFacts<'a> {
     /// Time since the node's last message, if there was one.
     pub(crate) last_heard_ms: Option<u64>,
     pub(crate) report_age_ms: u64,
+    /// How late the node's next heartbeat is. Until then, a heartbeat without a report confirms the last report.
+    pub(crate) overdue_ms: u64,
     /// The length of a pause from which the node has just resumed. The waits in its report may still include it.
     pub(crate) recent_pause: Duration,
     pub(crate) address: String,
@@ -152,14 +218,18 @@ impl<'a> NodeFacts<'a> {
         if self.liveness == Liveness::Live { self.last_report.0 } else { None }
     }
 
+    pub(super) fn aged_report(&self) -> Option<AgedReport<'a>> {
+        Some(AgedReport { report: self.report()?, age_ms: self.report_age_ms })
+    }
+
     /// Whether the node has reported that it holds no replicas. A node can be live before its first heartbeat arrives.
     pub(super) fn is_witness(&self) -> bool {
         self.report().is_some() && !self.replicas_here
     }
 
-    /// Time since Kafka last responded to the node, if known.
+    /// Time since Kafka is last known to have responded to the node.
     pub(super) fn kafka_age(&self) -> Option<Duration> {
-        self.report().map(|report| Duration::from_millis(report.kafka_age_ms))
+        self.report().map(|report| Duration::from_millis(report.kafka_age_ms.saturating_add(self.overdue_ms)))
     }
 
     /// Whether Kafka has been responding to the node for at least `stalled_after`. The delay matters because nodes

@@ -5,6 +5,7 @@
 
 use hotspare_types::{NodeId, PartitionId};
 
+pub(super) use self::faults::faulty_standbys;
 use self::inventory::Inventory;
 use self::layout::Layout;
 use super::{Choice, Facts, Loads, Plan, Trigger, order};
@@ -14,6 +15,7 @@ use crate::options::Settings;
 use crate::state::{Partition, Stage, State};
 
 mod balance;
+mod faults;
 mod inventory;
 mod layout;
 mod step;
@@ -49,23 +51,26 @@ pub(super) fn initial(facts: &Facts<'_>, state: &State, new: &[PartitionId], set
     // No replica exists yet, so these moves cost no restore.
     while balance::move_standby(&mut layout, new) {}
     for &partition in new {
+        layout.add_manual_copies(partition);
         let holders = layout.holders(partition);
-        let entry = Partition { standbys: holders.standbys.clone(), ..Partition::default() };
+        let entry = Partition { standbys: holders.followers().collect(), ..Partition::default() };
         let choice =
             Choice { target: holders.active, highest_epoch: facts.highest_epoch(partition), ..Choice::default() };
         order(facts, partition, &entry, Trigger::new(EventKind::Initial, Reason::Initial), choice, settings, plan);
     }
 }
 
-/// Whether each partition has a working active, and as many warm standbys as it should have and the running nodes allow.
+/// Whether each partition has an active, and as many standbys that can take over as it should have and the running nodes allow.
 pub(super) fn is_protected(facts: &Facts<'_>, state: &State, settings: &Settings) -> bool {
     let inventory = Inventory::new(facts, state, settings);
+    let needed = inventory.possible_standbys(inventory.promotable_nodes().count());
     state.partitions.iter().all(|(&partition, entry)| {
-        let is_drained = |node: &NodeId| state.nodes.get(node).is_some_and(|known| known.drain.is_some());
-        let warm = entry.standbys.iter().filter(|node| inventory.is_warm(partition, **node) && !is_drained(node));
+        let can_take_over = |node: &&NodeId| {
+            facts.check_takeover(state, partition, **node).is_ok() && inventory.is_warm(partition, **node)
+        };
         entry.stage == Stage::Confirmed
             && !inventory.lacks_active(partition, entry)
-            && warm.count() >= inventory.possible_standbys()
+            && entry.standbys.iter().filter(can_take_over).count() >= needed
     })
 }
 

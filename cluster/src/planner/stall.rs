@@ -3,14 +3,15 @@
 
 use std::time::Duration;
 
-use hotspare_types::{NodeId, PartitionId, ReplicaReport, Role, Wait, WaitingOn};
+use hotspare_types::{NodeId, PartitionId, Problem, ReplicaReport, Role, Wait, WaitingOn};
 
 use super::{Facts, NodeFacts, Trigger};
-use crate::blame::succeeds_where;
+use crate::blame::{has_shared_refusal, own_broken_path, succeeds_where};
 use crate::detector::{Moment, ms, ms_between};
+use crate::health::check_ready;
 use crate::history::{EventKind, Evidence, Reason, Symptom};
 use crate::options::Settings;
-use crate::report::NodeReport;
+use crate::report::{AgedReport, NodeReport};
 use crate::state::{Partition, Stage, State};
 
 /// A wait is a stall at this many times what is usual, and this many times `stalled_after`. A Kafka leader change blocks a partition
@@ -41,12 +42,39 @@ pub(super) fn find_trigger(
 /// Whether another node would have the same wait as the active: by the kind of the wait, or because a failover has not ended it.
 pub(super) fn is_shared(facts: &Facts<'_>, partition: PartitionId, entry: &Partition) -> bool {
     let Some(replica) = entry.active.and_then(|active| facts.replica(partition, active)) else { return false };
+    is_exempt(replica) || has_had_attempt(facts, partition, entry)
+}
+
+/// Whether the replica waits for something that cannot depend on its node. A reseed would start over.
+fn is_exempt(replica: &ReplicaReport) -> bool {
     let Some(wait) = replica.wait() else { return false };
-    if !wait.on.is_unexplained() {
-        return true;
+    match wait.on {
+        WaitingOn::Input | WaitingOn::Commit => false,
+        WaitingOn::Refused => has_shared_refusal(replica),
+        WaitingOn::Schema => !waits_for_table(replica),
+        WaitingOn::Quota | WaitingOn::SizeLimit | WaitingOn::Reseed | WaitingOn::Other => true,
     }
-    let Some(order) = entry.order.as_ref().filter(|order| order.reason == Reason::Stalled) else { return false };
-    replica.role == Role::Active && wait.is_inherited() && order.from.is_some_and(|from| facts.is_on_probation(from))
+}
+
+fn waits_for_table(replica: &ReplicaReport) -> bool {
+    replica.wait().is_some_and(|wait| wait.on == WaitingOn::Schema)
+        && replica.problem_code == Some(Problem::DeviceTableUnavailable)
+}
+
+/// Whether the successor of a node that did not commit has the same wait. The next attempt comes when that node's probation ends.
+/// Only if the two failures do not show a shared fault, a standby that is ready gets it at once.
+pub(super) fn has_had_attempt(facts: &Facts<'_>, partition: PartitionId, entry: &Partition) -> bool {
+    let order = entry.order.as_ref().filter(|order| matches!(order.reason, Reason::Stalled | Reason::PromotionFailed));
+    let Some(predecessor) = order.and_then(|order| order.from) else { return false };
+    let Some(replica) = entry.active.and_then(|active| facts.replica(partition, active)) else { return false };
+    let is_retry = entry.active == Some(predecessor);
+    let has_same_wait = replica.wait().is_some_and(|wait| wait.is_inherited() || is_retry);
+    if !has_same_wait || replica.role == Role::Divergent || !facts.is_on_probation(predecessor) {
+        return false;
+    }
+    let shows_shared_fault = !is_retry && !facts.is_impaired(partition, predecessor);
+    let is_untried = |node: &NodeId| facts.is_warm(partition, *node) && !facts.is_on_probation(*node);
+    shows_shared_fault || !entry.standbys.iter().any(is_untried)
 }
 
 struct Active<'a> {
@@ -69,7 +97,7 @@ impl Active<'_> {
             return None;
         }
         let what = format!("{} {} ms", Symptom::KafkaSilent.as_ref(), self.report.kafka_age_ms);
-        self.stall(silence, what, |standby| standby.broken_path(self.partition).is_none())
+        self.stall(silence, what, |standby| standby.report.broken_path(self.partition).is_none())
     }
 
     /// The active's loop does not turn, although it waits for nothing.
@@ -82,10 +110,12 @@ impl Active<'_> {
         Some(self.trigger(Reason::Stuck, age, format!("loop_stopped {} ms", replica.loop_age_ms)))
     }
 
-    /// The active waits, and its probes fail where those of a standby succeed.
+    /// The active waits, and its node's probes fail where those of a standby succeed. A probe of the writes gets no error from a
+    /// wrong broker, so the probes of the node's other partitions count too.
     fn bad_path(&self) -> Option<Trigger> {
-        let path = self.report.broken_path(self.partition)?;
         let (wait, waited) = self.long_wait()?;
+        let of_node = || own_broken_path(self.report, &self.facts.aged_reports());
+        let path = self.report.broken_path(self.partition).or_else(of_node)?;
         let what =
             format!("{} {} ms on {}: {}", Symptom::KafkaSilent.as_ref(), wait.for_ms, wait.on.name(), path.error);
         self.stall(waited, what, |standby| succeeds_where(standby, path, self.partition))
@@ -99,19 +129,25 @@ impl Active<'_> {
         if !has_begun || waited < Wait::KAFKA_HEALS_WITHIN || waited < self.usual_wait() * SLOWER_FACTOR {
             return None;
         }
-        let what = format!("input_waits {} ms on {}", wait.for_ms, wait.on.name());
-        // A version without probes is worth the attempt too.
+        let replica = self.report.replica(self.partition)?;
+        let mut what = format!("input_waits {} ms on {}", wait.for_ms, wait.on.name());
+        if let Some(problem) = &replica.problem {
+            what = format!("{what}: {problem}");
+        }
         self.stall(waited, what, |standby| {
-            standby.paths.as_ref().is_none_or(|paths| paths.prove(self.partition, ms(waited)))
+            // A version without probes is worth the attempt too.
+            let has_paths = standby.report.paths.is_none() || standby.proves(self.partition, ms(waited));
+            has_paths && !would_wait_too(standby.report, replica)
         })
     }
 
-    /// The active's wait for Kafka and its own part of that wait, if it is longer than a leader change.
+    /// The active's wait for Kafka or the device table, and its own part of that wait, if it is longer than a leader change.
     fn long_wait(&self) -> Option<(Wait, Duration)> {
         hotspare_system::deliberate_bug!("stall_ignored", return None);
-        let wait = self.report.replica(self.partition)?.wait()?;
+        let replica = self.report.replica(self.partition)?;
+        let wait = replica.wait()?;
         let waited = self.without_pause(wait.own_ms);
-        let is_for_kafka = wait.on.is_unexplained() || wait.on == WaitingOn::Refused;
+        let is_for_kafka = wait.on.is_unexplained() || wait.on == WaitingOn::Refused || waits_for_table(replica);
         let is_long = waited >= self.facts.stalled_after * SLOWER_FACTOR;
         if is_for_kafka && is_long { Some((wait, waited)) } else { None }
     }
@@ -126,18 +162,18 @@ impl Active<'_> {
     }
 
     /// The other nodes to which Kafka responds.
-    fn others(&self) -> impl Iterator<Item = (NodeId, &NodeReport)> {
+    fn others(&self) -> impl Iterator<Item = (NodeId, AgedReport<'_>)> {
         let connected = self
             .facts
             .nodes
             .iter()
             .filter(|(id, node)| **id != self.id && node.reaches_kafka(self.facts.stalled_after));
-        connected.filter_map(|(id, node)| Some((*id, node.report()?)))
+        connected.filter_map(|(id, node)| Some((*id, node.aged_report()?)))
     }
 
     /// The longest recent time between two responses of Kafka, on the other node that fares best.
     fn usual_gap(&self) -> Duration {
-        Duration::from_millis(self.others().map(|(_, report)| report.kafka_gap_ms).min().unwrap_or(0))
+        Duration::from_millis(self.others().map(|(_, node)| node.report.kafka_gap_ms).min().unwrap_or(0))
     }
 
     /// How long commits take at present: on half of the other busy nodes, or for this node's other partitions. Here only finished
@@ -149,7 +185,7 @@ impl Active<'_> {
         };
         let is_other = |replica: &&ReplicaReport| replica.partition != self.partition;
         let by_node =
-            self.others().filter_map(|(_, report)| report.replicas.iter().filter(is_other).map(longest_ms).max());
+            self.others().filter_map(|(_, node)| node.report.replicas.iter().filter(is_other).map(longest_ms).max());
         let mut elsewhere: Vec<_> = by_node.filter(|ms| *ms > 0).collect();
         elsewhere.sort_unstable();
         let median = elsewhere.get(elsewhere.len().saturating_sub(1) / 2).copied();
@@ -159,8 +195,8 @@ impl Active<'_> {
     }
 
     /// Returns a trigger if a standby reaches Kafka and `is_better`.
-    fn stall(&self, lasted: Duration, what: String, is_better: impl Fn(&NodeReport) -> bool) -> Option<Trigger> {
-        let better = self.others().filter(|(id, report)| self.entry.standbys.contains(id) && is_better(report));
+    fn stall(&self, lasted: Duration, what: String, is_better: impl Fn(AgedReport<'_>) -> bool) -> Option<Trigger> {
+        let better = self.others().filter(|(id, node)| self.entry.standbys.contains(id) && is_better(*node));
         let mut trigger = self.trigger(Reason::Stalled, lasted, what);
         trigger.successors = better.map(|(id, _)| id).collect();
         trigger.evidence.push(self.evidence(*trigger.successors.first()?, "kafka_answers".to_owned()));
@@ -175,6 +211,18 @@ impl Active<'_> {
     fn evidence(&self, node: NodeId, what: String) -> Evidence {
         Evidence { seen_by: self.state.slot_of(node), what, at_ms: 0.0 }
     }
+}
+
+/// Whether a standby's node gets the active's error for its own partitions, or lacks the device table that the active waits for.
+fn would_wait_too(standby: &NodeReport, active: &ReplicaReport) -> bool {
+    if waits_for_table(active) {
+        let has_newest =
+            standby.devices.as_ref().is_some_and(|table| table.version >= active.devices_version.unwrap_or(0));
+        // A standby that lacks the version in force reports itself as cold.
+        return !has_newest || check_ready(standby, active.partition).is_err();
+    }
+    active.unshared_error.is_some()
+        && standby.replicas.iter().any(|other| other.unshared_error == active.unshared_error)
 }
 
 /// Collects evidence from standbys that a silent active still commits, which means that it is only cut off from its

@@ -1,6 +1,7 @@
 use super::*;
 
 mod absence;
+mod extras;
 mod failover;
 mod membership;
 mod memory;
@@ -33,6 +34,7 @@ struct World {
     calm: Moment,
     ordered_at: BTreeMap<PartitionId, (Epoch, Moment)>,
     withheld_since: BTreeMap<PartitionId, Moment>,
+    faulty_since: BTreeMap<(PartitionId, NodeId), Moment>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -46,6 +48,7 @@ struct Sim {
     witness: bool,
     lacks_heartbeat: bool,
     recent_pause: Duration,
+    frozen_ms: u64,
     zone: String,
     verdict: Option<Verdict>,
     format_level: Option<u32>,
@@ -65,6 +68,7 @@ impl World {
             calm: Duration::from_secs(100),
             ordered_at: BTreeMap::new(),
             withheld_since: BTreeMap::new(),
+            faulty_since: BTreeMap::new(),
         };
         let new = |id| NewNode {
             node_id: NodeId(id),
@@ -103,7 +107,8 @@ impl World {
                 return (*id, NodeFacts { liveness: sim.liveness, ..NodeFacts::default() });
             }
             let facts = NodeFacts {
-                report_age_ms: 5,
+                report_age_ms: 5 + sim.frozen_ms,
+                overdue_ms: sim.frozen_ms,
                 liveness: sim.liveness,
                 shut_down: Default::default(),
                 incarnation: Some(sim.incarnation),
@@ -138,6 +143,7 @@ impl World {
             probations: probation::processes(&self.state.history, self.wall, &self.settings),
             ordered_at: &self.ordered_at,
             withheld_since: &self.withheld_since,
+            faulty_since: &self.faulty_since,
         };
         then(&facts)
     }
@@ -159,6 +165,7 @@ impl World {
     }
 
     fn commit(&mut self, plan: Plan) {
+        self.faulty_since = plan.faulty_since(&self.faulty_since, self.now);
         self.index += 1;
         for command in plan.commands {
             for event in self.state.apply(self.index, command, 10_000) {
@@ -219,6 +226,7 @@ impl World {
         for _ in 0..50 {
             let plan = self.plan();
             if plan.commands.is_empty() {
+                self.faulty_since = plan.faulty_since(&self.faulty_since, self.now);
                 return;
             }
             self.commit(plan);

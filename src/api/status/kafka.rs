@@ -65,7 +65,7 @@ fn path_finding(view: &View, node: &NodeView) -> Option<Finding> {
     }
     // The nodes that share this error get one finding.
     let report = node.report.as_ref()?;
-    let path = report.broken_paths().chain(report.refused_probes()).next()?;
+    let path = report.failed_probes().next()?;
     Some(Finding::new(Problem::KafkaError, format!("probes of Kafka fail: {}", path.error)))
 }
 

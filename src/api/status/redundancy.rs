@@ -68,7 +68,10 @@ fn quorum_tolerance(view: &View, unit: fn(&NodeView) -> Unit<'_>) -> usize {
 /// Names the replicas that are left out now.
 pub(super) fn problem(view: &View) -> Option<Finding> {
     let shortfall = view.shortfall.as_ref().filter(|shortfall| shortfall.without.is_empty())?;
-    Some(Finding::new(Problem::ReplicaDoesNotFit, format!("no node has {}", describe(shortfall))))
+    Some(Finding::new(
+        Problem::ReplicaDoesNotFit,
+        format!("standbys are left out or were dropped, because no node has {}", describe(shortfall)),
+    ))
 }
 
 /// Says what a failure would cost beyond the failed node.

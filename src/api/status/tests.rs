@@ -101,6 +101,13 @@ fn a_failover_that_does_not_help_does_not_hide_the_stall() {
 }
 
 #[test]
+fn input_that_waits_and_does_not_advance_is_an_outage_without_any_known_cause() {
+    let status = |standstill_ms| status_after(|s| reported(s, 0, 0).standstill_ms = standstill_ms);
+    assert_eq!([status(9_999).health, status(10_000).health], [HealthState::Ok, HealthState::Outage]);
+    assert_eq!(status(10_000).outdated_partitions, [PartitionId(0)]);
+}
+
+#[test]
 fn every_node_reports_a_stalled_partition_as_an_outage_with_its_cause() {
     let refused = |s: &mut Snapshot| {
         let replica = reported(s, 0, 0);
@@ -479,5 +486,7 @@ fn a_lack_of_memory_is_a_note_before_the_failure_and_a_problem_after_it() {
     assert!(before.notes[0].text.starts_with("if hotspare-0 failed, no node would have the memory"));
     let after = lacking(Vec::new());
     assert_eq!((after.health, after.notes.len()), (HealthState::Degraded, 0));
-    assert!(after.summary.starts_with("no node has the memory for a standby of partition 1 (40 MiB in all)"));
+    assert!(
+        after.summary.contains("dropped, because no node has the memory for a standby of partition 1 (40 MiB in all)")
+    );
 }

@@ -29,7 +29,8 @@ pub(super) struct ProtectionWatch {
 
 impl ProtectionWatch {
     pub(super) fn new(before: &StatusDoc, victim: Slot) -> Self {
-        let is_other_holder = |node: &&NodeDoc| node.slot != victim && node.actives + node.standbys > 0;
+        let is_other_holder =
+            |node: &&NodeDoc| node.slot != victim && !node.nofailover && node.actives + node.standbys > 0;
         let possible = before.nodes.iter().filter(is_other_holder).count().saturating_sub(1);
         Self {
             victim,

@@ -21,7 +21,7 @@ const PROBLEM_CHARS_MAX: usize = 1_000;
 /// An active queues for a thread when its input arrives, when its commit ends, and when it yields.
 const WAITS_PER_LOOP: u32 = 3;
 /// A state grows and shrinks periodically, so the planner gets its peak of at least this long.
-const SIZE_PERIOD: Duration = Duration::from_hours(1);
+pub const SIZE_PERIOD: Duration = Duration::from_hours(1);
 
 pub type StatusOf<M> = ReplicaStatus<<M as StateMachine>::Counters, <M as StateMachine>::Stats>;
 
@@ -205,6 +205,12 @@ impl<C: ProgressCounters, S> ReplicaStatus<C, S> {
         self.stored_bytes_peak.get_or_insert_with(|| RecentMax::new(SIZE_PERIOD, now)).record(now, stored_bytes);
     }
 
+    /// The recent peak of the stored state.
+    #[must_use]
+    pub fn peak_bytes(&self, now: Instant) -> u64 {
+        self.stored_bytes_peak.map_or(0, |peak| peak.get(now)).max(self.stored_bytes)
+    }
+
     /// The replica's most important problem.
     #[must_use]
     pub fn main_problem(&self) -> Option<ProblemReport> {
@@ -272,7 +278,7 @@ impl<C: ProgressCounters, S> ReplicaStatus<C, S> {
             unreadable_ms: ms(self.input.unreadable_for()),
             next_input: self.progress.as_ref().map(|progress| progress.next_input_offset),
             readings_per_s: self.rate.per_s,
-            bytes: self.stored_bytes_peak.map_or(0, |peak| peak.get(now)).max(self.stored_bytes),
+            bytes: self.peak_bytes(now),
             keys_added: (self.role == Role::Active).then_some(self.keys_added),
             has_moved_keys: self.has_moved_keys,
             problem_code: problem.as_ref().map(|problem| problem.code),

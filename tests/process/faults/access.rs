@@ -59,10 +59,14 @@ fn who_is_not_let_in_learns_why_and_what_repairs_it() {
 
 /// Grants an ACL, given as arguments of `kafka-acls.sh`.
 fn allow(broker: &Broker, user: &str, words: &str) {
+    add_acl(broker, "--allow-principal", user, words);
+}
+
+fn add_acl(broker: &Broker, principal_flag: &str, user: &str, words: &str) {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/kafka/kafka");
     let mut command = Command::new(script);
     command.args(["tool", "org.apache.kafka.tools.AclCommand", "--bootstrap-server", broker.bootstrap()]);
-    command.args(["--add", "--allow-principal", &format!("User:{user}")]).args(words.split(' '));
+    command.args(["--add", principal_flag, &format!("User:{user}")]).args(words.split(' '));
     let output = command.output().expect("the tool runs");
     assert!(output.status.success(), "{words}: {output:?}");
 }
@@ -143,6 +147,28 @@ fn a_forbidden_topic_stops_only_its_own_partitions() {
     allow(&broker, "hotspare", "--operation Read --topic closed");
     cluster
         .wait_until("both work", WITHIN, |cluster| (cluster.progress(0).pop()?.counters.records == 200).then_some(()));
+}
+
+/// No probe finds this fault, because `FindCoordinator` needs only `Describe`.
+#[test]
+fn a_node_that_may_not_write_its_transactional_id_loses_its_partition() {
+    const USERS: [&str; 2] = ["hotspare", "checker"];
+    let (broker, secured) = broker_with_acls();
+    let everything = "--operation All --topic * --group * --transactional-id *";
+    allow(&broker, USERS[0], &format!("--allow-principal User:{} {everything}", USERS[1]));
+    let plan = TestCluster::of(&broker, 3, 1).config(MESSY).config(&secured).config("failover.stalled_after = '3s'");
+    let plan = plan.node_config(0, &format!("[kafka.properties]\n'sasl.username' = '{}'", USERS[1]));
+    let mut cluster = plan.node_config(0, "[node]\npreferred = true").start();
+    cluster
+        .wait_until("the preferred node is active", WITHIN, |cluster| cluster.active_of(0).filter(|node| *node == 0));
+    add_acl(&broker, "--deny-principal", USERS[1], "--operation Write --transactional-id *");
+    let mut workload = Workload::new(2, 1);
+    cluster.wait_until("the history names the error", WITHIN, |cluster| {
+        cluster.broker.produce(&cluster.topic, &workload.chunk(1));
+        let history = cluster.nodes[1].http_get("/v1/history").ok()?.body;
+        history.contains("TransactionalIdAuthorizationFailed").then_some(())
+    });
+    cluster.wait_clean();
 }
 
 #[test]

@@ -160,6 +160,7 @@ impl Leader {
         known.findings = Arc::new(Findings {
             withheld_since: plan.withheld.iter().map(|it| (it.partition, since(it.partition))).collect(),
             withheld: plan.withheld.clone(),
+            faulty_since: plan.faulty_since(&known.findings.faulty_since, cx.now),
             problems: plan.problems.clone(),
             counted,
             shortfall,

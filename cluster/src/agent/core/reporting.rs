@@ -8,7 +8,7 @@ use hotspare_types::{Offset, ReplicaReport, Role};
 
 use crate::agent::messages::Audience;
 use crate::detector::{Moment, ms};
-use crate::health::WARM_LAG_MS_MAX;
+use crate::health::{STANDSTILL_MS, WARM_LAG_MS_MAX, has_stopped_following};
 use crate::options::Settings;
 use crate::report::NodeReport;
 use crate::transport::Heartbeat;
@@ -128,10 +128,12 @@ fn without_times(mut heartbeat: Heartbeat) -> Heartbeat {
     }
     for replica in &mut report.replicas {
         replica.lag_ms = i64::from(replica.lag_ms > WARM_LAG_MS_MAX);
+        replica.standstill_ms = u64::from(has_stopped_following(replica) || replica.standstill_ms >= STANDSTILL_MS);
         replica.commit_age_ms = None;
         replica.loop_age_ms = 0;
         replica.waiting_ms = 0;
         replica.waiting_on = None;
+        replica.unshared_error = None;
         replica.inherited_ms = 0;
         replica.waited_ms = 0;
         replica.unreadable_ms = 0;

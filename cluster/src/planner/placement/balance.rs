@@ -48,6 +48,7 @@ pub(super) fn switchover(layout: &Layout<'_>) -> Option<Switchover> {
     for (partition, entry) in inventory.unpaused() {
         if let Some(to) = entry.returns_to
             && targets.contains_key(&to)
+            && !layout.holders(partition).extras.contains(&to)
             && may_move(inventory, partition, entry)
         {
             return Some(Switchover { partition, to });
@@ -107,8 +108,11 @@ enum Effort {
     Restore { added_excess_bytes: i128 },
 }
 
-/// Returns `None` if the partition does not fit on `to`.
+/// Returns `None` if the partition does not fit on `to`, or its standby there does not work.
 fn effort(layout: &Layout<'_>, partition: PartitionId, from: NodeId, to: NodeId) -> Option<Effort> {
+    if layout.holders(partition).extras.contains(&to) {
+        return None;
+    }
     if layout.holders(partition).contains(to) {
         return Some(if layout.inventory.is_warm(partition, to) { Effort::Switchover } else { Effort::CatchUp });
     }

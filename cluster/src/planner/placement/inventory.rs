@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hotspare_types::{NodeId, PartitionId, Role};
 
+use super::faults::{SUBSTITUTE_AFTER, is_given_up};
 use crate::blame::own_broken_path;
 use crate::capacity::{Capacity, Need};
 use crate::detector::ms;
@@ -14,8 +15,7 @@ use crate::report::NodeReport;
 use crate::state::{Node, Partition, Stage, State};
 use crate::view::Liveness;
 
-/// A running node gets substitutes once it has been cut off from the leader, or alone from Kafka, for this long.
-const SUBSTITUTE_AFTER_MS: u64 = 10_000;
+const SUBSTITUTE_AFTER_MS: u64 = SUBSTITUTE_AFTER.as_millis() as u64;
 /// A node may hold this much more than its fair share at no cost. Small states are thus placed by their number.
 const TOLERANCE_PERCENT: u64 = 15;
 const TOLERANCE_BYTES_MIN: u64 = 8 << 20;
@@ -43,7 +43,7 @@ pub(super) enum Status {
 pub(super) struct Host<'a> {
     pub(super) status: Status,
     is_down: bool,
-    is_promotable: bool,
+    is_nofailover: bool,
     pub(super) zone: &'a str,
     pub(super) machine: Option<&'a str>,
     pub(super) capacity: Option<Capacity>,
@@ -89,9 +89,12 @@ impl<'a> Inventory<'a> {
         for (id, node) in &state.nodes {
             let Some(seen) = facts.nodes.get(id) else { continue };
             let host = Host {
-                status: status(facts, node, seen, settings),
+                status: match status(facts, node, seen, settings) {
+                    Status::Available if has_only_faulty_standbys(facts, state, *id) => Status::Holding,
+                    status => status,
+                },
                 is_down: matches!(seen.liveness, Liveness::Dead | Liveness::Stopped),
-                is_promotable: !seen.nofailover && node.drain.is_none(),
+                is_nofailover: seen.nofailover,
                 zone: if seen.report().is_some() { &seen.zone } else { &node.zone },
                 machine: seen.report().and_then(|report| report.machine.as_deref()),
                 capacity: seen.report().and_then(|report| report.capacity),
@@ -118,9 +121,10 @@ impl<'a> Inventory<'a> {
 
     /// The shares are in proportion to the limits if all nodes have one, and otherwise equal.
     fn set_shares(&mut self) {
-        let copies = self.wanted_copies().min(self.available_nodes().count());
+        let copies = self.wanted_copies().min(self.promotable_nodes().count());
         let total_bytes = u128::from(self.sizes.values().sum::<u64>()) * copies as u128;
-        let hosts: Vec<_> = self.hosts.values_mut().filter(|host| host.status == Status::Available).collect();
+        let hosts: Vec<_> =
+            self.hosts.values_mut().filter(|host| host.status == Status::Available && !host.is_nofailover).collect();
         if hosts.iter().any(|host| host.capacity.is_none()) {
             return;
         }
@@ -137,10 +141,9 @@ impl<'a> Inventory<'a> {
         1 + self.facts.standbys as usize
     }
 
-    /// The wanted number of standbys, or as many as the available nodes allow. A lack of nodes never excuses the first one.
-    pub(super) fn possible_standbys(&self) -> usize {
-        let other_nodes = self.available_nodes().count().saturating_sub(1);
-        other_nodes.max(1).min(self.facts.standbys as usize)
+    /// The wanted number of standbys, or as many as this many nodes allow. A lack of nodes never excuses the first one.
+    pub(super) fn possible_standbys(&self, nodes: usize) -> usize {
+        nodes.saturating_sub(1).max(1).min(self.facts.standbys as usize)
     }
 
     /// The size of one replica, or 0 if it is unknown.
@@ -172,9 +175,9 @@ impl<'a> Inventory<'a> {
         self.hosts.iter().filter(|(_, host)| host.status == Status::Available).map(|(id, _)| *id)
     }
 
-    /// The nodes that take further actives.
+    /// The nodes that take further actives, and standbys that count.
     pub(super) fn promotable_nodes(&self) -> impl Iterator<Item = NodeId> {
-        self.available_nodes().filter(|node| self.hosts[node].is_promotable)
+        self.available_nodes().filter(|node| !self.hosts[node].is_nofailover)
     }
 
     /// The available nodes, grouped by machine.
@@ -188,8 +191,18 @@ impl<'a> Inventory<'a> {
         one == other || (machine.is_some() && machine == self.hosts[&other].machine)
     }
 
-    /// Whether a replica on this node needs no substitute.
+    /// Whether a standby on this node needs no substitute: it can take over now, or is expected to.
     pub(super) fn counts(&self, partition: PartitionId, node: NodeId) -> bool {
+        self.keeps(partition, node) && !self.hosts[&node].is_nofailover && !is_given_up(self.facts, partition, node)
+    }
+
+    /// Whether a standby on this node is a copy that only an operator promotes.
+    pub(super) fn is_manual(&self, partition: PartitionId, node: NodeId) -> bool {
+        self.keeps(partition, node) && self.hosts[&node].is_nofailover
+    }
+
+    /// Whether the node works for the partition, or is expected to.
+    pub(super) fn keeps(&self, partition: PartitionId, node: NodeId) -> bool {
         match self.status(node) {
             Status::Available | Status::Restarting => true,
             Status::Holding => {
@@ -202,12 +215,12 @@ impl<'a> Inventory<'a> {
     /// Whether the node of the partition's active is down, or has long been cut off from Kafka.
     pub(super) fn lacks_active(&self, partition: PartitionId, entry: &Partition) -> bool {
         let Some((node, host)) = entry.active.and_then(|node| self.hosts.get_key_value(&node)) else { return true };
-        host.is_down || (!self.counts(partition, *node) && self.facts.broken_path(*node, partition).is_some())
+        host.is_down || (!self.keeps(partition, *node) && self.facts.broken_path(*node, partition).is_some())
     }
 
-    /// Whether a standby on this node is promoted, at the latest when it is restored.
+    /// Whether a standby that counts is promoted, at the latest when it is restored.
     pub(super) fn can_succeed(&self, node: NodeId) -> bool {
-        self.hosts[&node].is_promotable && self.status(node) != Status::Restarting
+        self.state.nodes[&node].drain.is_none() && self.status(node) != Status::Restarting
     }
 
     /// Whether an assigned replica is about to take memory and bandwidth, or is taking them.
@@ -222,7 +235,7 @@ impl<'a> Inventory<'a> {
         self.is_restoring(partition, node) && loaded_bytes < self.bytes(partition) / 2
     }
 
-    /// Whether a standby could take over now. A standby without Kafka sees no lag, and so only seems warm.
+    /// Whether a standby has caught up. A standby without Kafka sees no lag, and so only seems warm.
     pub(super) fn is_warm(&self, partition: PartitionId, node: NodeId) -> bool {
         let kafka_age = self.facts.nodes.get(&node).and_then(NodeFacts::kafka_age);
         self.facts.is_warm(partition, node)
@@ -268,6 +281,13 @@ fn status(facts: &Facts<'_>, node: &Node, seen: &NodeFacts<'_>, settings: &Setti
     }
 }
 
+/// A further standby would probably not work on such a node either.
+fn has_only_faulty_standbys(facts: &Facts<'_>, state: &State, node: NodeId) -> bool {
+    let mut standbys = state.partitions.iter().filter(|(_, entry)| entry.standbys.contains(&node));
+    facts.faulty_since.keys().any(|(_, faulty)| *faulty == node)
+        && standbys.all(|(partition, _)| is_given_up(facts, *partition, node))
+}
+
 fn down_for(facts: &Facts<'_>, seen: &NodeFacts<'_>) -> Option<Duration> {
     if !matches!(seen.liveness, Liveness::Dead | Liveness::Stopped) {
         return None;
@@ -284,7 +304,7 @@ fn live_status(facts: &Facts<'_>, node: &Node, report: &NodeReport) -> Status {
     if report.kafka_age_ms >= SUBSTITUTE_AFTER_MS && facts.live_reports().any(is_connected) {
         return Status::Failed;
     }
-    let has_fault = report.raft_stopped() || own_broken_path(report, &facts.live_reports()).is_some();
+    let has_fault = report.raft_stopped() || own_broken_path(report, &facts.aged_reports()).is_some();
     if has_fault || node.drain.is_some() || node.leaving.is_some() { Status::Holding } else { Status::Available }
 }
 

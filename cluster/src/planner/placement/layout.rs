@@ -12,15 +12,23 @@ use crate::capacity::Need;
 pub(super) struct Holders {
     pub(super) active: Option<NodeId>,
     pub(super) standbys: Vec<NodeId>,
+    /// The standbys that do not count, because they cannot take over. They still take memory.
+    pub(super) extras: Vec<NodeId>,
 }
 
 impl Holders {
+    /// The replicas that count.
     pub(super) fn all(&self) -> impl Iterator<Item = NodeId> + Clone {
         self.active.iter().chain(&self.standbys).copied()
     }
 
+    /// All standbys, whether they count or not.
+    pub(super) fn followers(&self) -> impl Iterator<Item = NodeId> {
+        self.standbys.iter().chain(&self.extras).copied()
+    }
+
     pub(super) fn contains(&self, node: NodeId) -> bool {
-        self.all().any(|holder| holder == node)
+        self.active == Some(node) || self.followers().any(|follower| follower == node)
     }
 }
 
@@ -62,14 +70,18 @@ pub(super) struct Layout<'a> {
 }
 
 impl<'a> Layout<'a> {
-    /// The assigned replicas, without those that need a substitute.
+    /// The assigned replicas.
     pub(super) fn current(inventory: &'a Inventory<'a>) -> Self {
         let nodes = inventory.hosts.keys().map(|node| (*node, Usage::default())).collect();
         let mut layout = Self { inventory, partitions: BTreeMap::new(), nodes };
         for (&partition, entry) in &inventory.state.partitions {
-            layout.insert(partition, entry.active.filter(|node| inventory.counts(partition, *node)));
-            for &standby in entry.standbys.iter().filter(|node| inventory.counts(partition, **node)) {
-                layout.add_standby(partition, standby);
+            layout.insert(partition, entry.active.filter(|node| inventory.keeps(partition, *node)));
+            for &standby in &entry.standbys {
+                if inventory.counts(partition, standby) {
+                    layout.add_standby(partition, standby);
+                } else {
+                    layout.add_extra(partition, standby);
+                }
             }
         }
         layout
@@ -91,7 +103,7 @@ impl<'a> Layout<'a> {
 
     /// Adds a partition that has no replicas in this layout.
     pub(super) fn insert(&mut self, partition: PartitionId, active: Option<NodeId>) {
-        self.partitions.insert(partition, Holders { active, standbys: Vec::new() });
+        self.partitions.insert(partition, Holders { active, ..Holders::default() });
         if let Some(node) = active {
             self.occupy(partition, node);
         }
@@ -112,14 +124,45 @@ impl<'a> Layout<'a> {
         *self.occupy(partition, node).backed.entry(active).or_default() += 1;
     }
 
+    fn add_extra(&mut self, partition: PartitionId, node: NodeId) {
+        self.partitions.entry(partition).or_default().extras.push(node);
+        self.occupy(partition, node);
+    }
+
+    /// Adds an extra copy on a `nofailover` node if the partition lacks a copy, or has none in the zone of that node.
+    pub(super) fn add_manual_copies(&mut self, partition: PartitionId) {
+        let inventory = self.inventory;
+        if inventory.facts.standbys == 0 {
+            return;
+        }
+        for node in inventory.available_nodes().filter(|node| inventory.is_manual(partition, *node)) {
+            let holders = self.holders(partition);
+            let manual = holders.extras.iter().copied().filter(|extra| inventory.is_manual(partition, *extra));
+            let zones: Vec<_> = holders.all().chain(manual).map(|holder| inventory.hosts[&holder].zone).collect();
+            let is_useful = zones.len() < inventory.wanted_copies() || !zones.contains(&inventory.hosts[&node].zone);
+            if is_useful && !holders.contains(node) && self.fits(partition, node, Need::Standby) {
+                self.add_extra(partition, node);
+            }
+        }
+    }
+
+    /// Removes a standby, whether it counts or not.
     pub(super) fn remove_standby(&mut self, partition: PartitionId, node: NodeId) {
         let holders = self.partitions.entry(partition).or_default();
+        let has_counted = holders.standbys.contains(&node);
+        holders.extras.retain(|extra| *extra != node);
         holders.standbys.retain(|standby| *standby != node);
         let bytes = self.inventory.bytes(partition);
         let usage = self.nodes.entry(node).or_default();
         usage.replicas.remove(&(bytes, partition));
         usage.bytes -= bytes;
-        usage.backed.entry(holders.active).and_modify(|count| *count -= 1);
+        if has_counted {
+            usage.backed.entry(holders.active).and_modify(|count| *count -= 1);
+        }
+    }
+
+    pub(super) fn largest_bytes(&self, node: NodeId) -> u64 {
+        self.nodes[&node].largest_bytes()
     }
 
     /// Whether a further replica fits on a node. A replica of unknown size always does.
@@ -134,10 +177,10 @@ impl<'a> Layout<'a> {
         capacity.holds(usage.bytes + further_bytes, usage.largest_bytes().max(further_bytes), need)
     }
 
-    /// The available nodes without a replica of the partition.
+    /// The nodes without a replica of the partition, on which a standby would count.
     pub(super) fn free_nodes(&self, partition: PartitionId) -> impl Iterator<Item = NodeId> {
         let holders = self.holders(partition);
-        self.inventory.available_nodes().filter(|node| !holders.contains(*node))
+        self.inventory.promotable_nodes().filter(|node| !holders.contains(*node))
     }
 
     /// The cheapest node on which a further standby fits.

@@ -38,7 +38,7 @@ pub(super) fn towards(wanted: &Wanted<'_>, mut current: Layout<'_>, may_balance:
     for (partition, entry) in inventory.unpaused() {
         let mut standbys = entry.standbys.clone();
         standbys.retain(|node| !may_drop(wanted, partition, *node, drops_surplus));
-        standbys.extend(current.holders(partition).standbys.iter().filter(|node| !entry.standbys.contains(node)));
+        standbys.extend(current.holders(partition).followers().filter(|node| !entry.standbys.contains(node)));
         if standbys != entry.standbys {
             plan.commands.push(Command::SetStandbys { partition, revision: entry.revision, standbys });
         }
@@ -50,7 +50,8 @@ fn start_restores(wanted: &Wanted<'_>, current: &mut Layout<'_>) -> bool {
     let inventory = current.inventory;
     let mut missing = Vec::new();
     for (partition, _) in inventory.unpaused() {
-        let new = wanted.layout.holders(partition).all().filter(|node| !current.holders(partition).contains(*node));
+        let new =
+            wanted.layout.holders(partition).followers().filter(|node| !current.holders(partition).contains(*node));
         missing.extend((current.copies(partition)..).zip(new).map(|(copies, node)| (copies, partition, node)));
     }
     // The partitions with the fewest copies go first.
@@ -86,11 +87,18 @@ fn may_drop(wanted: &Wanted<'_>, partition: PartitionId, node: NodeId, drops_sur
     if wanted.evicted.contains(&(partition, node)) {
         return true;
     }
+    let has_copies = |needed: usize| {
+        let extras = wanted.layout.holders(partition).extras.iter().filter(|extra| assigned.contains(extra));
+        let warm_extras = extras.filter(|extra| inventory.is_warm(partition, **extra)).count();
+        // Copies on `nofailover` nodes stand in for the standbys that no other node can hold.
+        let warm = warm.clone().count();
+        warm >= needed || (warm == staying.len() && warm + warm_extras >= needed)
+    };
     match inventory.status(node) {
         Status::Excluded => true,
-        Status::Expired => warm.count() >= standbys,
-        Status::Evacuating => warm.count() >= inventory.possible_standbys(),
-        // A node that is cut off keeps its replica, because its probes then show when it has recovered.
+        Status::Expired => has_copies(standbys),
+        Status::Evacuating => has_copies(inventory.possible_standbys(inventory.available_nodes().count())),
+        // A standby that does not count stays, because only its reports show when it has recovered.
         _ if !inventory.counts(partition, node) => false,
         _ => drops_surplus && warm.filter(|other| !inventory.facts.is_on_probation(**other)).count() >= standbys,
     }

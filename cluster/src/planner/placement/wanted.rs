@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use hotspare_types::{NodeId, PartitionId};
 
 use super::balance::{self, Switchover};
-use super::inventory::Estimate;
+use super::inventory::{Estimate, Inventory};
 use super::layout::Layout;
 use crate::capacity::Need;
 
@@ -45,6 +45,9 @@ pub(super) fn layout<'a>(current: &Layout<'a>, may_balance: bool) -> Wanted<'a> 
     for node in inventory.available_nodes() {
         wanted.cancel_oversized_restores(node, &working);
     }
+    for node in inventory.hosts.keys() {
+        wanted.free_memory(*node, &working);
+    }
     for &partition in &stopped {
         wanted.ensure_successor(partition, &working);
     }
@@ -52,6 +55,9 @@ pub(super) fn layout<'a>(current: &Layout<'a>, may_balance: bool) -> Wanted<'a> 
         wanted.drop_surplus(partition);
     }
     wanted.add_missing();
+    for &partition in &working {
+        wanted.layout.add_manual_copies(partition);
+    }
 
     let lacks_replica = |partition: &PartitionId| {
         wanted.layout.holders(*partition).all().any(|node| !current.holders(*partition).contains(node))
@@ -70,6 +76,45 @@ impl Wanted<'_> {
             let restoring =
                 evictable(&self.layout, node, working).filter(|partition| inventory.is_unloaded(*partition, node));
             let Some(partition) = restoring.max_by_key(|partition| self.layout.copies(*partition)) else { return };
+            self.layout.remove_standby(partition, node);
+            self.evicted.insert((partition, node));
+        }
+    }
+
+    /// Drops standbys from a node that is about to run out of memory, which would take its actives with it.
+    ///
+    /// This goes by the memory in use. A standby returns only when its recent peak fits with room to spare, so a state that swings does
+    /// not bring it back.
+    fn free_memory(&mut self, node: NodeId, working: &[PartitionId]) {
+        let Inventory { facts, state, hosts, .. } = self.layout.inventory;
+        let Some((report, limit)) = facts.report(node).zip(hosts[&node].capacity.and_then(|it| it.memory)) else {
+            return;
+        };
+        if limit.excess_bytes(self.layout.largest_bytes(node)) == 0 {
+            return;
+        }
+        let mut freed_bytes = 0;
+        let mut standbys = Vec::new();
+        for replica in report.replicas.iter().filter(|replica| replica.bytes > 0) {
+            let partition = replica.partition;
+            let Some(entry) = state.partitions.get(&partition).filter(|it| it.active != Some(node)) else { continue };
+            if !self.layout.holders(partition).contains(node) {
+                // The node is about to drop it.
+                freed_bytes += replica.bytes;
+            } else if working.binary_search(&partition).is_ok() && facts.has_working_active(partition, entry) {
+                let is_useless = facts.check_takeover(state, partition, node).is_err();
+                standbys.push((is_useless, self.layout.copies(partition), replica.bytes, partition));
+            }
+        }
+        standbys.sort_unstable();
+        loop {
+            let excess_bytes = limit.excess_bytes(self.layout.largest_bytes(node)).saturating_sub(freed_bytes);
+            let standby_bytes = standbys.iter().map(|(_, _, bytes, _)| bytes).sum();
+            if excess_bytes == 0 || !limit.is_worth_freeing(standby_bytes, excess_bytes) {
+                return;
+            }
+            let Some((_, _, bytes, partition)) = standbys.pop() else { return };
+            freed_bytes += bytes;
             self.layout.remove_standby(partition, node);
             self.evicted.insert((partition, node));
         }

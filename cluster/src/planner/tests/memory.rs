@@ -25,7 +25,7 @@ fn standbys_that_do_not_fit_are_foreseen_left_out_and_named() {
 #[test]
 fn substitutes_keep_a_node_below_state_bytes_max() {
     let mut site = Site::of(3, 1, &[100; 12]);
-    let state = Some(Limit { max_bytes: 1_100 * MIB, overhead_bytes: 0 });
+    let state = Some(Limit { max_bytes: 1_100 * MIB, ..Limit::default() });
     site.node(1).report.capacity = Some(Capacity { memory: None, state });
     site.kill(2);
     site.settle();
@@ -105,4 +105,61 @@ fn sizes_that_swing_move_nothing() {
         site.wait(Duration::from_hours(1));
     }
     assert_eq!(site.restores, 0);
+}
+
+/// Twelve partitions of 100 MiB on three nodes, which use 980 of 1,200 MiB with the copy for a checkpoint.
+fn nearly_full() -> Site {
+    let mut site = Site::of(3, 1, &[100; 12]);
+    (1..=3).for_each(|id| site.set_limit(id, 1_200));
+    site.used_percent = Some(100);
+    site
+}
+
+#[test]
+fn a_growing_state_loses_its_standbys_one_by_one_and_they_are_named() {
+    let mut site = nearly_full();
+    for (size_mib, dropped) in [(117, 0), (118, 3), (132, 3), (133, 6), (200, 12), (400, 12)] {
+        site.grow_to(size_mib);
+        site.wait(Duration::from_hours(1));
+        assert_eq!((unprotected(&site).len(), site.restores), (dropped, 0), "{size_mib} MiB");
+        site.assert_protected();
+    }
+}
+
+#[test]
+fn a_state_that_swings_loses_a_standby_once() {
+    let mut site = nearly_full();
+    site.grow_to(125);
+    site.used_percent = Some(50);
+    site.wait(Duration::from_mins(30));
+    assert_eq!(unprotected(&site), [], "an earlier peak takes no memory");
+    for percent in [100, 50].repeat(24) {
+        site.used_percent = Some(percent);
+        site.wait(Duration::from_mins(30));
+    }
+    assert_eq!((unprotected(&site).len(), site.restores), (3, 0));
+    site.grow_to(60);
+    site.rest();
+    assert_eq!(unprotected(&site), []);
+}
+
+#[test]
+fn the_standby_of_a_partition_that_does_not_work_stays() {
+    let mut site = nearly_full();
+    let active = site.world.active(0);
+    site.world.replica(active, 0).waiting_ms = 2_000;
+    site.grow_to(400);
+    site.settle();
+    assert_eq!(site.warm_copies(PartitionId(0)), 2);
+    assert_eq!(unprotected(&site).len(), 11);
+}
+
+#[test]
+fn small_standbys_stay_on_a_node_that_something_else_fills() {
+    let mut site = Site::of(3, 1, &[1; 12]);
+    site.set_limit(1, 85);
+    site.used_percent = Some(100);
+    site.world.settings.rebalance = false;
+    site.settle();
+    assert_eq!(site.held(NodeId(1)).len(), 8);
 }

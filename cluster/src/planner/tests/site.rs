@@ -12,16 +12,25 @@ pub(super) struct Site {
     pub(super) restores: usize,
     /// The most restores that one node has had at a time.
     pub(super) concurrent_restores: usize,
+    /// If set, the nodes report their memory in use, and the states have this share of their peak sizes.
+    pub(super) used_percent: Option<u64>,
 }
 
 impl Site {
     pub(super) fn new(mut world: World, sizes_mib: &[u64]) -> Self {
         world.nodes.values_mut().for_each(|node| node.report.capacity = Some(Capacity::default()));
         world.settle();
-        let mut site = Self { world, sizes_mib: sizes_mib.to_vec(), restores: 0, concurrent_restores: 0 };
-        site.finish_restores();
+        let mut site = Self::unchecked(world, sizes_mib);
         site.rest();
         site.restores = 0;
+        site
+    }
+
+    /// Takes a settled world as it is.
+    pub(super) fn unchecked(world: World, sizes_mib: &[u64]) -> Self {
+        let mut site =
+            Self { world, sizes_mib: sizes_mib.to_vec(), restores: 0, concurrent_restores: 0, used_percent: None };
+        site.finish_restores();
         site
     }
 
@@ -34,7 +43,7 @@ impl Site {
     }
 
     pub(super) fn set_limit(&mut self, id: u64, mib: u64) {
-        let memory = Some(Limit { max_bytes: mib * MIB, overhead_bytes: OVERHEAD_MIB * MIB });
+        let memory = Some(Limit { max_bytes: mib * MIB, overhead_bytes: OVERHEAD_MIB * MIB, ..Limit::default() });
         self.node(id).report.capacity = Some(Capacity { memory, state: None });
     }
 
@@ -105,12 +114,30 @@ impl Site {
         self.world.with_facts(|facts| shortfall(facts, &self.world.state, &self.world.settings))
     }
 
+    fn report_usage(&mut self) {
+        let Some(percent) = self.used_percent else { return };
+        for id in self.live() {
+            let used_mib = OVERHEAD_MIB + self.state_mib(id) * percent / 100;
+            if let Some(Capacity { memory: Some(limit), .. }) = &mut self.node(id.0).report.capacity {
+                limit.used_bytes = Some(used_mib * MIB);
+            }
+        }
+    }
+
+    /// Lets each state grow to this size.
+    pub(super) fn grow_to(&mut self, size_mib: u64) {
+        self.sizes_mib.fill(size_mib);
+        self.finish_restores();
+    }
+
     /// Runs the planner once. Returns false if it has no command.
     pub(super) fn round(&mut self) -> bool {
+        self.report_usage();
         let plan = self.world.plan();
         let has_commands = !plan.commands.is_empty();
         let copies: Vec<_> = self.partitions().into_iter().map(|partition| self.warm_copies(partition)).collect();
         let is_rescue = !plan.withheld.is_empty();
+        let is_full = self.used_percent.is_some() && !self.live().into_iter().all(|id| self.is_within(95, id, None));
         let before: Vec<_> =
             self.live().into_iter().map(|id| (id, self.held(id), self.world.nodes[&id].report.clone())).collect();
         self.world.commit(plan);
@@ -127,7 +154,7 @@ impl Site {
             self.concurrent_restores = self.concurrent_restores.max(restoring);
         }
         for (partition, before) in self.partitions().into_iter().zip(copies) {
-            let needed = if is_rescue { 1 } else { 1 + self.world.standbys as usize };
+            let needed = if is_rescue || is_full { 1 } else { 1 + self.world.standbys as usize };
             assert!(self.warm_copies(partition) >= before.min(needed), "partition {partition} has lost a copy");
         }
         has_commands

@@ -1,4 +1,5 @@
 use hotspare_types::WaitingOn;
+use hotspare_types::device_table::TableReport;
 
 use super::*;
 use crate::paths::{BrokenPath, Paths};
@@ -152,7 +153,7 @@ fn a_standby_whose_path_stays_broken_gets_a_substitute() {
 }
 
 #[test]
-fn an_active_that_kafka_refuses_is_replaced_only_if_its_own_probes_fail() {
+fn an_active_with_a_shared_error_is_replaced_only_if_its_own_probes_fail() {
     let (mut world, active) = healthy(2);
     world.replica(active, 0).waiting_ms = 60_000;
     assert!(failover_of(&world, 0).is_some());
@@ -162,6 +163,123 @@ fn an_active_that_kafka_refuses_is_replaced_only_if_its_own_probes_fail() {
     }
     break_path(&mut world, active, 1_000);
     assert!(failover_of(&world, 0).is_some());
+}
+
+fn refuse(world: &mut World, partition: u32, for_ms: u64, unshared_error: Option<i16>) {
+    let replica = world.replica(world.active(partition), partition);
+    replica.waiting_on = Some(WaitingOn::Refused);
+    replica.waiting_ms = for_ms;
+    replica.unshared_error = unshared_error;
+}
+
+#[test]
+fn any_other_error_gets_the_attempt_unless_the_successor_has_it_too() {
+    let (mut world, _) = healthy(3);
+    let standby = world.entry(0).standbys[0].0;
+    let of_standby = (1..3).find(|partition| world.active(*partition) == standby).unwrap();
+    refuse(&mut world, 0, 10_999, Some(53));
+    assert_eq!(failover_of(&world, 0), None);
+    refuse(&mut world, 0, 11_000, Some(53));
+    assert_eq!(failover_of(&world, 0).unwrap().reason, Reason::Stalled);
+    for (error, is_replaced) in [(None, true), (Some(56), true), (Some(53), false)] {
+        refuse(&mut world, of_standby, 11_000, error);
+        assert_eq!(failover_of(&world, 0).is_some(), is_replaced, "{error:?}");
+    }
+}
+
+#[test]
+fn trouble_elsewhere_excuses_a_wait_for_a_minute_and_an_error_not_at_all() {
+    let (mut world, active) = healthy(6);
+    let neighbour = (1..6).find(|partition| world.active(*partition) == active).unwrap();
+    refuse(&mut world, neighbour, 3_600_000, None);
+    for has_lost_broker in [false, true] {
+        (1..=3).for_each(|node| paths(&mut world, node).silent = Vec::from_iter(has_lost_broker.then_some(9)));
+        for (waiting_ms, is_replaced) in [(59_999, false), (60_000, true)] {
+            world.replica(active, 0).waiting_ms = waiting_ms;
+            assert_eq!(failover_of(&world, 0).is_some(), is_replaced);
+            assert_eq!(failover_of(&world, neighbour), None);
+        }
+    }
+    (1..=3).for_each(|node| paths(&mut world, node).silent.clear());
+    refuse(&mut world, 0, 11_000, Some(53));
+    assert!(failover_of(&world, 0).is_some());
+}
+
+#[test]
+fn a_successor_whose_promotion_fails_in_the_same_way_keeps_trying_for_a_minute() {
+    let (mut world, active) = healthy(1);
+    refuse(&mut world, 0, 11_000, Some(53));
+    world.commit(world.plan());
+    *world.replica(active, 0) = replica(PartitionId(0));
+    let successor = world.replica(world.active(0), 0);
+    successor.role = Role::Promoting;
+    successor.inherited_ms = 11_000;
+    refuse(&mut world, 0, 10_000, Some(53));
+    world.outcome(PartitionId(0), world.entry(0).epoch, PromotionResult::Failed { error: "denied".into() });
+    world.pass(Duration::from_secs(59));
+    assert_eq!(failover_of(&world, 0), None);
+    world.pass(Duration::from_secs(1));
+    assert_eq!(failover_of(&world, 0).unwrap().target, NodeId(active));
+}
+
+#[test]
+fn a_refused_probe_counts_only_if_it_lasts_and_the_successor_has_succeeded_at_that_broker() {
+    let (mut world, active) = healthy(1);
+    world.replica(active, 0).waiting_ms = 3_000;
+    for (broker, for_ms, counts) in
+        [(Some(1), 2_000, true), (Some(1), 1_999, false), (Some(7), 2_000, false), (None, 2_000, false)]
+    {
+        let refused =
+            vec![BrokenPath { broker, error: "not the leader".into(), for_ms, partitions: vec![PartitionId(0)] }];
+        *paths(&mut world, active) = Paths { unproven: vec![PartitionId(0)], refused, ..working() };
+        assert_eq!(failover_of(&world, 0).is_some(), counts, "{broker:?} {for_ms}");
+        world.replica(active, 0).waiting_ms = 11_000;
+        assert!(failover_of(&world, 0).is_some(), "a probe never takes the attempt away");
+        world.replica(active, 0).waiting_ms = 3_000;
+    }
+}
+
+#[test]
+fn the_last_report_of_a_frozen_standby_proves_nothing() {
+    let (mut world, active) = healthy(1);
+    let standby = world.entry(0).standbys[0];
+    world.replica(active, 0).waiting_ms = 3_000;
+    break_path(&mut world, active, 2_500);
+    assert!(failover_of(&world, 0).is_some());
+    world.nodes.get_mut(&standby).unwrap().frozen_ms = 2_800;
+    assert_eq!(failover_of(&world, 0), None);
+    world.nodes.get_mut(&NodeId(active)).unwrap().report.kafka_age_ms = 2_800;
+    assert_eq!(failover_of(&world, 0), None);
+}
+
+#[test]
+fn a_frozen_standby_is_the_last_resort_after_a_kill() {
+    for index in 0..2 {
+        let mut world = World::settled(3, 1, 2);
+        let standbys = world.entry(0).standbys.clone();
+        world.nodes.get_mut(&standbys[index]).unwrap().frozen_ms = 1_000;
+        world.die(world.active(0), Cause::ProcessDead);
+        assert_eq!(failover_of(&world, 0).unwrap().target, standbys[1 - index]);
+    }
+}
+
+#[test]
+fn an_active_that_waits_for_the_device_table_is_replaced_only_by_a_standby_that_has_it() {
+    let (mut world, active) = healthy(1);
+    let standby = world.entry(0).standbys[0];
+    let waiting = world.replica(active, 0);
+    waiting.waiting_on = Some(WaitingOn::Schema);
+    waiting.waiting_ms = 11_000;
+    waiting.problem_code = Some(hotspare_types::Problem::DeviceTableUnavailable);
+    waiting.devices_version = Some(5);
+    for (version, lag_ms, is_replaced) in
+        [(None, 0, false), (Some(4), 0, false), (Some(6), i64::MAX, false), (Some(5), 0, true)]
+    {
+        let table = version.map(|version| TableReport { version, ..TableReport::default() });
+        world.nodes.get_mut(&standby).unwrap().report.devices = table;
+        world.replica(standby.0, 0).lag_ms = lag_ms;
+        assert_eq!(failover_of(&world, 0).is_some(), is_replaced, "{version:?}");
+    }
 }
 
 #[test]

@@ -108,7 +108,7 @@ fn state(page: &mut Page, facts: &ScrapeInput<'_>) {
     let ratio = |limit: Option<LimitUsage>| Some(limit.map_or(0.0, |limit| number(limit.used) / number(limit.max)));
     each(page, facts, &all::STATE_LIMIT_RATIO, |status| ratio(status.limit));
     let mut sizes = crate::capacity::Sizes::default();
-    facts.replicas.values().for_each(|status| sizes.add(status));
+    facts.replicas.values().for_each(|status| sizes.add(status, std::time::Instant::now()));
     page.one(&all::MEMORY_LIMIT_RATIO, ratio(sizes.memory_usage()));
     each(page, facts, &all::CHECKPOINT_LAST, |status| at(status.checkpoint_at));
     each(page, facts, &all::CHECKPOINT_BYTES, |status| status.checkpoint_bytes.map(number));

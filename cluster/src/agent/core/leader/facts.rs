@@ -51,6 +51,7 @@ impl Leader {
             probations: probation::processes(&cx.state.history, cx.wall, settings),
             ordered_at: &self.ordered_at,
             withheld_since: &known.findings.withheld_since,
+            faulty_since: &known.findings.faulty_since,
         })
     }
 }
@@ -107,6 +108,7 @@ fn peer_facts<'a>(known: &'a Snapshot, cx: &Context<'_>, id: NodeId, slot: &Slot
         },
         last_heard_ms,
         report_age_ms: peer.report_age_ms(cx.now),
+        overdue_ms: last_heard_ms.unwrap_or(0).saturating_sub(ms(cx.options.settings.heartbeat_interval)),
         verdicts,
         ..reported_facts(&peer.heartbeat)
     }

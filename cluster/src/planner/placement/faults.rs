@@ -1,0 +1,65 @@
+//! Finds the standbys on live nodes that cannot take over, and that a substitute would do better than.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use hotspare_types::{NodeId, PartitionId, Problem};
+
+use crate::health::has_stopped_following;
+use crate::history::CandidateReason;
+use crate::planner::Facts;
+use crate::state::State;
+
+/// A standby gets a substitute once it has had a fault of its own, or its node has been cut off, for this long.
+pub(super) const SUBSTITUTE_AFTER: Duration = Duration::from_secs(10);
+
+/// See [`Plan::faulty_standbys`](crate::planner::Plan::faulty_standbys).
+///
+/// A fault is a standby's own if the partition's active works, and the standbys of the other nodes do not all have one too.
+pub(in crate::planner) fn faulty_standbys(facts: &Facts<'_>, state: &State) -> Vec<(PartitionId, NodeId)> {
+    let mut faulty = Vec::new();
+    let mut working_nodes = BTreeSet::new();
+    for (&partition, entry) in &state.partitions {
+        for &node in entry.standbys.iter().filter(|node| facts.report(**node).is_some()) {
+            if has_fault(facts, state, partition, node) {
+                faulty.push((partition, node));
+            } else {
+                working_nodes.insert(node);
+            }
+        }
+    }
+    let faulty_nodes: BTreeSet<_> = faulty.iter().map(|(_, node)| *node).collect();
+    faulty.retain(|&(partition, node)| {
+        let is_other = |other: &NodeId| *other != node;
+        let is_shared = faulty_nodes.iter().any(is_other) && !working_nodes.iter().any(is_other);
+        let is_own = !is_shared && facts.has_working_active(partition, &state.partitions[&partition]);
+        is_own || is_given_up(facts, partition, node)
+    });
+    faulty
+}
+
+/// Whether a standby's fault has lasted so long that the standby no longer counts.
+pub(super) fn is_given_up(facts: &Facts<'_>, partition: PartitionId, node: NodeId) -> bool {
+    facts.faulty_since.get(&(partition, node)).is_some_and(|since| facts.now.saturating_sub(*since) >= SUBSTITUTE_AFTER)
+}
+
+fn has_fault(facts: &Facts<'_>, state: &State, partition: PartitionId, node: NodeId) -> bool {
+    match facts.check_takeover(state, partition, node) {
+        // An operator has caused these, and placement has a rule for each.
+        Ok(())
+        | Err(
+            CandidateReason::Draining
+            | CandidateReason::Stopping
+            | CandidateReason::Nofailover
+            | CandidateReason::VersionTooOld,
+        ) => false,
+        // What bars a replica is in the changelog or the input, so it would bar a substitute too.
+        Err(CandidateReason::PromotionFailed) => false,
+        Err(CandidateReason::Restoring | CandidateReason::Cold) => {
+            let is_throttled =
+                facts.report(node).is_some_and(|it| it.kafka_problem_code == Some(Problem::KafkaThrottled));
+            !is_throttled && facts.replica(partition, node).is_some_and(has_stopped_following)
+        }
+        Err(_) => true,
+    }
+}
