@@ -5,20 +5,11 @@ use std::time::Duration;
 use hotspare_system::simulation::HostId;
 use hotspare_system::simulation::faults::Dice;
 
+use crate::heartbeats::Heartbeats;
 use crate::world::{Shape, Trial};
 
 /// About the memory of one replica with the default windows.
 const REPLICA_BYTES: u64 = 80_000;
-
-/// Heartbeats are most of the cost of 15 minutes, so four of five seeds send fewer. All other timers keep their defaults.
-const SPARSE_HEARTBEATS: [&str; 6] = [
-    "failover.heartbeat_interval=400ms",
-    "failover.suspect_after=1600ms",
-    "raft.heartbeat_interval=400ms",
-    "raft.election_timeout_min=1200ms",
-    "raft.election_timeout_max=1800ms",
-    "raft.quorum_loss_probe_interval=3600ms",
-];
 
 /// Why a node is away.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +32,7 @@ pub struct Absence {
     pub standbys: u32,
     zones: usize,
     pub witness: Option<HostId>,
+    pub nofailover: Option<HostId>,
     /// The memory of each node, for its states and the copy for a checkpoint.
     pub memory_bytes: Option<u64>,
     pub host: HostId,
@@ -48,7 +40,7 @@ pub struct Absence {
     /// The node that is killed before the first one returns.
     pub second: Option<HostId>,
     pub loses_disk: bool,
-    has_sparse_heartbeats: bool,
+    pub heartbeats: Heartbeats,
 }
 
 impl Absence {
@@ -75,12 +67,13 @@ impl Absence {
             standbys,
             zones: dice.pick(&[1, 2, 3]),
             witness,
+            nofailover: (holders >= 5 && seed.is_multiple_of(2)).then(|| Dice::new(seed, 99).pick(&hosts)),
             memory_bytes: is_tight.then(|| (replicas_per_node + 1) * REPLICA_BYTES),
             host,
             cause: CAUSES[usize::try_from(seed).expect("a 64-bit host") % CAUSES.len()],
             second: has_second.then_some(second),
             loses_disk: !has_second && dice.chance(300),
-            has_sparse_heartbeats: !seed.is_multiple_of(5),
+            heartbeats: Heartbeats::of_seed(seed),
         }
     }
 
@@ -89,16 +82,10 @@ impl Absence {
         let mut settings = vec![
             format!("node.zone=\"zone-{}\"", host.0 % self.zones),
             format!("node.replicas={}", self.witness != Some(host)),
+            format!("node.nofailover={}", self.nofailover == Some(host)),
         ];
-        if self.has_sparse_heartbeats {
-            settings.extend(SPARSE_HEARTBEATS.map(str::to_owned));
-        }
+        settings.extend(self.heartbeats.settings());
         settings
-    }
-
-    /// The longest step of the clock with which heartbeats still arrive in time.
-    pub fn idle_step(&self) -> Duration {
-        Duration::from_millis(if self.has_sparse_heartbeats { 50 } else { 10 })
     }
 
     /// The time from a failure, or from the end of `planner.replace_after`, until the substitutes are warm.
@@ -106,7 +93,7 @@ impl Absence {
         match cause {
             Cause::CutFromKafka => Duration::from_secs(20),
             // Detection and an election take longer.
-            _ if self.has_sparse_heartbeats => Duration::from_secs(10),
+            _ if self.heartbeats == Heartbeats::Sparse => Duration::from_secs(10),
             _ => Duration::from_secs(3),
         }
     }

@@ -9,6 +9,7 @@ use hotspare_system::simulation::HostId;
 use hotspare_system::simulation::faults::Dice;
 
 use crate::absences::Absence;
+use crate::heartbeats::Heartbeats;
 use crate::kafka::BEGIN_MS;
 use crate::operators::TOKEN;
 use crate::world::{NAMES, Shape, Trial};
@@ -212,6 +213,9 @@ pub fn config(shape: Shape, slot: &str, folder: &Path, semantics: &str, seed: u6
     ];
     if shape.trial == Trial::Absence {
         sets.extend(Absence::of_seed(seed).settings(host));
+    } else if shape.trial == Trial::Sweep {
+        sets.extend(Heartbeats::of_seed(seed).settings());
+        sets.push("planner.rebalance_after=\"8s\"".to_owned());
     } else {
         // One node keeps its state on disk, and must still match the others.
         sets.push(format!("state.on_disk={}", slot == "b"));
@@ -238,7 +242,7 @@ fn short_timers(shape: Shape, seed: u64) -> Vec<String> {
     // One timer fires at a time, so readings overtake the others.
     sets.extend((seed % 7 < 2 && shape.trial == Trial::Storm).then(|| "active.commit_entries_max=7".to_owned()));
     sets.extend((seed % 5 == 4).then(|| "failover.suspect_after=\"800ms\"".to_owned()));
-    if matches!(shape.trial, Trial::GrayFailure | Trial::Routine | Trial::Sweep) {
+    if matches!(shape.trial, Trial::GrayFailure | Trial::Routine) {
         sets.retain(|set| !set.starts_with("failover."));
         sets.push("planner.rebalance_after=\"8s\"".to_owned());
     }

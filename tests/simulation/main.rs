@@ -8,6 +8,7 @@ mod checks;
 mod device_table;
 mod failpoints;
 mod gray_failures;
+mod heartbeats;
 mod input;
 mod kafka;
 mod mistakes;

@@ -27,7 +27,7 @@ const ELECTIONS_MAX: u64 = 3;
 
 /// Times the commits of input, as Kafka has them.
 pub(super) struct StallWatch {
-    stall_max: Duration,
+    pub(super) stall_max: Duration,
     /// The committed input offset of each partition, and when it was reached.
     advanced: BTreeMap<u32, (i64, Duration)>,
 }

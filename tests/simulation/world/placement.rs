@@ -3,6 +3,7 @@
 //! 1. Rest: if nothing changes, the assignments soon stop changing.
 //! 2. Protection: each partition gets as many live, warm standbys as fit.
 //! 3. No harm: no move lowers the number of warm copies below the wanted one, or takes a node beyond its limit.
+//! 4. Memory: a node that gets too full loses standbys, and only such a node does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -32,13 +33,22 @@ struct Watch {
     away: BTreeSet<HostId>,
     /// The replicas on the other nodes that have caught up.
     warm: BTreeSet<(PartitionId, HostId)>,
+    /// The nodes that have recently been too full.
+    full: BTreeSet<HostId>,
     /// The time of the last fault or new assignment.
     changed_at: Duration,
 }
 
 impl Watch {
+    /// The warm copies that can take over.
     fn copies(&self, partition: PartitionId) -> usize {
-        self.warm.iter().filter(|(of, _)| *of == partition).count()
+        self.warm.iter().filter(|(of, host)| *of == partition && self.absence.nofailover != Some(*host)).count()
+    }
+
+    fn is_full(&self, replicas: &Replicas) -> bool {
+        let stored_bytes: u64 = replicas.values().map(|replica| replica.stored_bytes).sum();
+        let copy_bytes = replicas.values().map(|replica| replica.peak_bytes(Instant::now())).max().unwrap_or(0);
+        self.absence.memory_bytes.is_some_and(|max| stored_bytes + copy_bytes > max / 100 * 95)
     }
 
     fn wanted_copies(&self) -> usize {
@@ -59,7 +69,13 @@ impl World {
             hotspare_node::simulate_memory_limit(bytes);
         }
         self.producers.end_at = Duration::MAX;
-        let mut watch = Watch { absence, away: BTreeSet::new(), warm: BTreeSet::new(), changed_at: Duration::ZERO };
+        let mut watch = Watch {
+            absence,
+            away: BTreeSet::new(),
+            warm: BTreeSet::new(),
+            full: BTreeSet::new(),
+            changed_at: Duration::ZERO,
+        };
         if let Err(error) = self.stay_away(&mut watch) {
             self.checks.failures.push(format!("at {:?}, {error}: {absence:?}", self.simulation.now()));
         }
@@ -102,7 +118,24 @@ impl World {
         watch.away.clear();
         watch.changed_at = self.simulation.now();
         self.watch_for(self.configs[0].cluster.slot_takeover_after.get(), watch)?;
-        self.rest_until(self.simulation.now() + self.settling_time() + MOVES_WITHIN, watch)
+        self.rest_until(self.simulation.now() + self.settling_time() + MOVES_WITHIN, watch)?;
+        self.lower_memory(watch)
+    }
+
+    /// The states of the simulation do not grow, so the limit falls instead.
+    fn lower_memory(&mut self, watch: &mut Watch) -> Result<(), String> {
+        let Some(bytes) = &mut watch.absence.memory_bytes else { return Ok(()) };
+        *bytes = *bytes * 2 / 3;
+        hotspare_node::simulate_memory_limit(*bytes);
+        watch.changed_at = self.simulation.now();
+        self.check_no_harm(watch)?;
+        self.rest_until(self.simulation.now() + self.settling_time() + MOVES_WITHIN, watch)?;
+        for (host, replicas) in self.present_replicas(watch) {
+            if watch.is_full(&replicas) && replicas.values().any(|replica| replica.role != Role::Active) {
+                return Err(format!("{} is too full, and keeps a standby", NAMES[host.0]));
+            }
+        }
+        Ok(())
     }
 
     fn leave(&mut self, host: HostId, cause: Cause, watch: &mut Watch) {
@@ -179,7 +212,7 @@ impl World {
         while self.simulation.now() < end {
             let revision = self.newest_revision();
             if self.simulation.now() >= watch.changed_at + IDLE_AFTER {
-                self.weather.lock().idle_step = Some(watch.absence.idle_step());
+                self.weather.lock().idle_step = Some(watch.absence.heartbeats.idle_step());
             }
             self.run_until(self.simulation.now() + CHECK_INTERVAL);
             self.weather.lock().idle_step = None;
@@ -203,7 +236,13 @@ impl World {
 
     fn check_no_harm(&self, watch: &mut Watch) -> Result<(), String> {
         let nodes = self.present_replicas(watch);
+        if self.simulation.now() >= watch.changed_at + IDLE_AFTER {
+            watch.full.clear();
+        }
         for (host, replicas) in &nodes {
+            if watch.is_full(replicas) {
+                watch.full.insert(*host);
+            }
             let caught_up = replicas.iter().filter(|(_, replica)| matches!(replica.role, Role::Active | Role::Standby));
             for (partition, _) in caught_up {
                 let is_new = watch.warm.insert((*partition, *host));
@@ -217,7 +256,8 @@ impl World {
         let dropped: Vec<_> =
             watch.warm.extract_if(.., |(partition, host)| !nodes[host].contains_key(partition)).collect();
         for (partition, host) in dropped {
-            if watch.copies(partition) < watch.wanted_copies() {
+            let needed = if watch.full.contains(&host) { 1 } else { watch.wanted_copies() };
+            if watch.copies(partition) < needed {
                 return Err(format!("partition {partition} has lost a copy that it needs, on {}", NAMES[host.0]));
             }
         }
@@ -244,7 +284,9 @@ impl World {
             if watch.copies(partition) >= watch.wanted_copies() {
                 continue;
             }
-            for (host, replicas) in nodes.iter().filter(|(host, _)| !watch.warm.contains(&(partition, **host))) {
+            let is_free =
+                |host: HostId| !watch.warm.contains(&(partition, host)) && watch.absence.nofailover != Some(host);
+            for (host, replicas) in nodes.iter().filter(|(host, _)| is_free(**host)) {
                 let needed = memory_for(replicas.keys().chain([&partition]).map(size));
                 if watch.absence.memory_bytes.is_none_or(|max| needed <= max / 100 * 85) {
                     return Err(format!("partition {partition} lacks a standby that fits on {}", NAMES[host.0]));

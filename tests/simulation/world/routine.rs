@@ -1,12 +1,12 @@
 //! Checks that a fault in Kafka alone makes no node unready and causes no promotion (P21). If a node fails at the same time, only its
-//! partitions move, once.
+//! partitions move, once. The errors of a leader change could concern one node alone, so a long one may cost an attempt.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hotspare_system::simulation::faults::{BrokerFault, Dice, Fault, PathFault};
 use hotspare_system::simulation::{Crash, HostId};
-use hotspare_types::Role;
+use hotspare_types::{PartitionId, Role};
 
 use super::{STORM_BEGIN, TIDY_EVERY, World, is_time};
 use crate::gray_failures::STALL_MAX;
@@ -21,8 +21,9 @@ fn broker_steps(seed: u64, dice: &mut Dice) -> Vec<(Fault, Duration)> {
     };
     match fault {
         BrokerFault::LeaderChange => {
+            let max_s = if seed.is_multiple_of(2) { 14 } else { 3 };
             for broker in 0..3 {
-                add(broker, Some(fault), 1, 14);
+                add(broker, Some(fault), 1, max_s);
                 add(broker, None, 0, 4);
             }
         }
@@ -36,6 +37,13 @@ fn broker_steps(seed: u64, dice: &mut Dice) -> Vec<(Fault, Duration)> {
     }
     add(first, None, 0, 0);
     steps
+}
+
+/// One attempt for each `failover.promote_timeout` that leader changes take in all.
+fn attempts_max(steps: &[(Fault, Duration)]) -> usize {
+    let changes = steps.iter().filter(|(fault, _)| matches!(fault, Fault::Broker(_, Some(BrokerFault::LeaderChange))));
+    let seconds = changes.map(|(_, time)| *time).sum::<Duration>().as_secs();
+    usize::try_from(seconds / 10).expect("a short time")
 }
 
 impl World {
@@ -88,7 +96,12 @@ impl World {
             return Err(format!("partition {partition} has not resumed"));
         }
         let failovers = self.failovers();
-        if failovers != expected {
+        let attempts_max = attempts_max(steps);
+        let is_expected = |partition: PartitionId| {
+            let due = expected.get(&partition).copied().unwrap_or(0);
+            (due..=due + attempts_max).contains(failovers.get(&partition).unwrap_or(&0))
+        };
+        if !(0..self.shape.partitions).map(PartitionId).all(is_expected) {
             return Err(format!("the failovers are {failovers:?}, not {expected:?}"));
         }
         Ok(())

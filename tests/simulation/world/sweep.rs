@@ -11,21 +11,22 @@ use hotspare_types::{PartitionId, Role};
 
 use super::availability::StallWatch;
 use super::{STORM_BEGIN, World};
+use crate::checks::status_of;
 use crate::gray_failures::STALL_MAX;
+use crate::heartbeats::Heartbeats;
 use crate::request_faults::RequestFault;
 
-/// The clock takes longer steps, because there are thousands of faults.
-const STEP: Duration = Duration::from_millis(10);
 /// The time in which a fault of all nodes may cause one attempt.
 const ONE_ATTEMPT_WITHIN: Duration = Duration::from_secs(60);
+/// P20: a standby that cannot take over has a substitute within this time.
+const PROTECTED_WITHIN: Duration = Duration::from_secs(20);
 
 impl World {
     pub(super) fn check_request_fault(&mut self) {
         let fault = RequestFault::of_seed(self.seed);
         self.producers.end_at = Duration::MAX;
-        self.run_until(STORM_BEGIN);
-        self.weather.lock().idle_step = Some(STEP);
-        // The first probes need time to prove the paths.
+        self.weather.lock().idle_step = Some(Heartbeats::of_seed(self.seed).idle_step());
+        // The cluster forms, and the first probes prove the paths.
         self.run_until(3 * STORM_BEGIN);
         self.set_request_fault(Some(fault));
         let result = match fault.host {
@@ -36,22 +37,26 @@ impl World {
             self.checks.failures.push(format!("{fault:?}: {error}"));
         }
         self.set_request_fault(None);
-        self.weather.lock().idle_step = None;
         self.producers.end_at = self.simulation.now();
     }
 
     fn endure_on_one(&mut self, fault: RequestFault, faulty: HostId) -> Result<(), String> {
         let watch = &mut StallWatch::new(STALL_MAX);
         if fault.needs_promotion() {
-            let delay = self.dice.pick(&[0, 1, 6]);
-            self.pass(Duration::from_secs(delay), watch)?;
+            let delay =
+                self.dice.pick(&[Duration::ZERO, Duration::from_secs(1), Duration::from_secs(6), PROTECTED_WITHIN]);
+            self.pass(delay, watch)?;
+            if delay == PROTECTED_WITHIN {
+                self.check_standbys(faulty)?;
+            }
             let backed = self.partitions_of(faulty, Role::Standby);
             let leads_one =
                 |host: &HostId| self.partitions_of(*host, Role::Active).iter().any(|it| backed.contains(it));
             let victim = self.shape.hosts().find(leads_one).unwrap_or(HostId((faulty.0 + 1) % self.shape.nodes));
             self.befall(Fault::Crash(victim, Crash::Process));
+            watch.stall_max += Heartbeats::of_seed(self.seed).election_delay();
         }
-        self.pass(STALL_MAX + Duration::from_secs(2), watch)
+        self.pass(watch.stall_max + Duration::from_secs(2), watch)
     }
 
     fn endure_on_all(&mut self, fault: RequestFault) -> Result<(), String> {
@@ -81,6 +86,16 @@ impl World {
             return Err(format!("too many failovers: {failovers:?}, with a kill for {orphans:?}"));
         }
         Ok(())
+    }
+
+    /// Each partition has a standby that can take over, as a node without the fault sees it.
+    fn check_standbys(&self, faulty: HostId) -> Result<(), String> {
+        let seen = self.shape.hosts().filter(|host| *host != faulty).find_map(|host| self.seen(host));
+        let status = status_of(&seen.ok_or("no other node runs")?, &self.configs[0]);
+        match status.partitions.iter().find(|partition| partition.promotable == 0) {
+            Some(unprotected) => Err(format!("no standby can take over: {unprotected:?}")),
+            None => Ok(()),
+        }
     }
 
     fn partitions_of(&self, host: HostId, role: Role) -> Vec<PartitionId> {
