@@ -36,8 +36,8 @@ struct Path {
     is_input: bool,
 }
 
-/// The errors of single topics on a path that works.
-type TopicErrors = BTreeMap<String, RequestError>;
+/// The errors of single partitions on a path that works.
+type PartitionErrors = BTreeMap<PartitionId, RequestError>;
 
 /// See [`Log::probe`](crate::Log::probe).
 pub(super) async fn probe(clients: &Arc<ClientFactory>, targets: &[ProbeTarget], within: Duration) -> ProbeRound {
@@ -68,7 +68,7 @@ pub(super) async fn probe(clients: &Arc<ClientFactory>, targets: &[ProbeTarget],
         round.add_response(path.id, BrokerResponse::after(took, within));
         for partition in partitions {
             let (topic, _) = clients.options.topics.locate(Topic::Input, partition);
-            if let Some(error) = result.as_ref().map_or_else(Some, |errors| errors.get(&*topic)) {
+            if let Some(error) = result.as_ref().map_or_else(Some, |errors| errors.get(&partition)) {
                 round.add_failure(partition, path.fault(error), path.describe(error, &topic));
             }
         }
@@ -155,54 +155,53 @@ async fn test(
     path: Path,
     partitions: Vec<PartitionId>,
     within: Duration,
-) -> Result<TopicErrors, RequestError> {
+) -> Result<PartitionErrors, RequestError> {
     if path.is_input {
-        let located = partitions.iter().rev().map(|it| clients.options.topics.locate(Topic::Input, *it));
-        let first_of_each: BTreeMap<_, _> = located.collect();
-        let wanted = first_of_each.iter().map(|(topic, number)| (&**topic, partition_index(*number)));
-        return fetch_at_end(&clients.reading, &path.broker, &Vec::from_iter(wanted), within).await;
+        return fetch_at_end(&clients, &path.broker, &partitions, within).await;
     }
     let connection = clients.writing.pool.connection(&path.broker, Lane::Probe).await?;
     if connection.throttled_until().is_none() {
         let ping = ping_request().with_unknown_tagged_field(PADDING_TAG, Bytes::from_static(&PADDING));
         connection.send(&ping)?.close_unless_answered(within).await;
     }
-    connection.is_open().then(TopicErrors::new).ok_or(RequestError::TimedOut(path.broker))
+    connection.is_open().then(PartitionErrors::new).ok_or(RequestError::TimedOut(path.broker))
 }
 
-/// Fetches at the log end, which returns no records and so uses up no quota.
+/// Looks up the log end of each partition, because nodes compare their results by partition. Then fetches one partition of each topic
+/// at its end, which returns no records and so uses up no quota.
 async fn fetch_at_end(
-    brokers: &Arc<Brokers>,
+    clients: &ClientFactory,
     broker: &str,
-    wanted: &[(&str, i32)],
+    partitions: &[PartitionId],
     within: Duration,
-) -> Result<TopicErrors, RequestError> {
-    let mut errors = TopicErrors::new();
+) -> Result<PartitionErrors, RequestError> {
+    let brokers = &clients.reading;
+    let mut errors = PartitionErrors::new();
     let connection = brokers.pool.connection(broker, Lane::Fetch(Topic::Input)).await?;
     connection.close_if_silent(brokers.timeout);
     if connection.throttled_until().is_some() {
         return Ok(errors);
     }
-    let mut partitions = Vec::new();
-    for (&(topic, number), end) in wanted.iter().zip(OffsetLookup::send(brokers, wanted, OffsetSpec::End).wait().await)
-    {
+    let located: Vec<_> = partitions.iter().map(|it| clients.options.topics.locate(Topic::Input, *it)).collect();
+    let wanted: Vec<_> = located.iter().map(|(topic, number)| (&**topic, partition_index(*number))).collect();
+    let ends = OffsetLookup::send(brokers, &wanted, OffsetSpec::End).wait().await;
+    let mut first_of_each = BTreeMap::new();
+    for ((partition, (topic, number)), end) in partitions.iter().zip(&wanted).zip(ends) {
         match end {
-            Ok(end) => partitions.push(WantedPartition {
-                topic: topic.into(),
-                topic_id: brokers.cached(topic).id,
-                partition: FetchPartition::default()
-                    .with_partition(number)
-                    .with_fetch_offset(end)
-                    .with_partition_max_bytes(1),
-            }),
-            Err(error) => drop(errors.insert(topic.to_owned(), error)),
+            Ok(end) => _ = first_of_each.entry(*topic).or_insert((*number, end)),
+            Err(error) => _ = errors.insert(*partition, error),
         }
     }
-    if partitions.is_empty() {
+    if first_of_each.is_empty() {
         return Ok(errors);
     }
+    let at_end = first_of_each.into_iter().map(|(topic, (number, end))| WantedPartition {
+        topic: topic.into(),
+        topic_id: brokers.cached(topic).id,
+        partition: FetchPartition::default().with_partition(number).with_fetch_offset(end).with_partition_max_bytes(1),
+    });
     let (done, mut response) = oneshot::channel();
-    Fetch { wait: Duration::ZERO, bytes_max: 1, rack: "", partitions }
+    Fetch { wait: Duration::ZERO, bytes_max: 1, rack: "", partitions: at_end.collect() }
         .send(&connection, move |result| drop(done.send(result)))?;
     let result = match task::timeout(within / 2, &mut response).await {
         Some(result) => result,
@@ -211,7 +210,10 @@ async fn fetch_at_end(
         None => response.await,
     };
     for (topic, found) in result.map_err(|_| RequestError::TimedOut(broker.to_owned()))?? {
-        errors.extend(check("Fetch", &topic, found.error_code).err().map(|error| (topic.to_string(), error)));
+        let Err(error) = check("Fetch", &topic, found.error_code) else { continue };
+        for (partition, _) in partitions.iter().zip(&wanted).filter(|(_, (name, _))| **name == *topic) {
+            errors.insert(*partition, error.clone());
+        }
     }
     Ok(errors)
 }
