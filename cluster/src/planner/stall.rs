@@ -19,6 +19,8 @@ use crate::state::{Partition, Stage, State};
 const SLOWER_FACTOR: u32 = 3;
 /// The approximate number of sequential Kafka requests in a commit.
 const COMMIT_ROUND_TRIPS: u32 = 4;
+/// A probation can last for half an hour, but a successor that has never committed keeps trying only for this long.
+const PROMOTION_RETRIED_MS: u64 = 60_000;
 
 /// Returns a failover trigger if the live active is cut off from Kafka, stuck or stalled.
 pub(super) fn find_trigger(
@@ -70,6 +72,9 @@ pub(super) fn has_had_attempt(facts: &Facts<'_>, partition: PartitionId, entry: 
     let is_retry = entry.active == Some(predecessor);
     let has_same_wait = replica.wait().is_some_and(|wait| wait.is_inherited() || is_retry);
     if !has_same_wait || replica.role == Role::Divergent || !facts.is_on_probation(predecessor) {
+        return false;
+    }
+    if entry.stage != Stage::Confirmed && facts.wall.0.abs_diff(entry.since.0) >= PROMOTION_RETRIED_MS {
         return false;
     }
     let shows_shared_fault = !is_retry && !facts.is_impaired(partition, predecessor);
