@@ -2,7 +2,7 @@
 
 use hotspare_types::{PartitionId, Problem, ReplicaReport, Role, Slot};
 
-use crate::health::takeover_obstacle;
+use crate::health::{has_stopped_following, takeover_obstacle};
 use crate::kafka_outage::KafkaOutage;
 use crate::quorum::judge_voters;
 use crate::view::{Liveness, NodeView, PartitionView, View};
@@ -94,6 +94,7 @@ fn describe_replica(node: &NodeView, replica: &ReplicaReport) -> String {
         Role::Active | Role::Standby if node.has_broken_path(replica.partition) => {
             "fails its probes of Kafka".to_owned()
         }
+        Role::Standby if has_stopped_following(replica) => "does not follow the changelog".to_owned(),
         Role::Active | Role::Standby => format!("is {} records behind", replica.lag_records),
     }
 }
