@@ -137,8 +137,10 @@ impl Observer {
     }
 
     /// A kill is timed only if no other fault blurs its start.
-    pub fn note_kill(&mut self, incarnation: u64, now_ms: i64) {
-        if self.slow_links.is_empty() && !self.are_messages_delayed && now_ms >= self.calm_from_ms {
+    pub fn note_kill(&mut self, host: HostId, incarnation: u64, now_ms: i64) {
+        // A cut holds back the reset of the connections.
+        let is_cut_off = self.cuts.iter().any(|(from, _)| *from == host);
+        if !is_cut_off && self.slow_links.is_empty() && !self.are_messages_delayed && now_ms >= self.calm_from_ms {
             self.kills.killed_at.insert(incarnation, now_ms);
         }
     }

@@ -54,7 +54,7 @@ impl World {
                 if let Some(seen) = &seen {
                     self.checks.counters(seen);
                     let now_ms = self.simulation.now().as_millis().try_into().expect("a short simulation");
-                    self.checks.observer.note_kill(seen.cluster.incarnation(), now_ms);
+                    self.checks.observer.note_kill(host, seen.cluster.incarnation(), now_ms);
                 }
                 let mut survivors = self.shape.hosts().filter_map(|host| self.seen(host)).map(|it| it.cluster.view());
                 let has_leader = survivors.any(|view| view.is_leader && hotspare_cluster::has_quorum(&view));
