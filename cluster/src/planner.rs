@@ -167,7 +167,7 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
     let busy_nodes = promotions::busy_nodes(facts);
     let trouble = facts.kafka_trouble();
     for (partition, entry) in state.partitions.iter().filter(|(_, entry)| !entry.is_new()) {
-        let is_wait_shared = trouble.affects(*partition) || stall::is_shared(facts, *partition, entry);
+        let is_wait_shared = trouble.affects(*partition) || stall::is_shared(facts, state, *partition, entry);
         if is_kafka_down || is_wait_shared || promotions::is_starting(facts, *partition, entry, &busy_nodes) {
             plan.timeouts_suspended.push(*partition);
         }
@@ -321,7 +321,7 @@ fn find_trigger(
     }
     let failed = match entry.stage {
         // The node keeps trying in the same epoch.
-        Stage::Failed { .. } => !stall::has_had_attempt(facts, partition, entry),
+        Stage::Failed { .. } => !stall::has_had_attempt(facts, state, partition, entry),
         Stage::Ordered => {
             let since = facts.ordered_at.get(&partition).filter(|(epoch, _)| *epoch == entry.epoch);
             let over = since.is_some_and(|(_, at)| facts.now.saturating_sub(*at) >= settings.promote_timeout);

@@ -330,6 +330,11 @@ impl HistoryEvent {
         self.evidence.iter().any(|it| matches!(it.symptom(), Some(Symptom::ConnectionReset | Symptom::Goodbye)))
     }
 
+    /// Whether the old active was replaced because Kafka responded to another node and not to it.
+    pub(crate) fn was_cut_off_from_kafka(&self) -> bool {
+        self.evidence.iter().any(|it| it.symptom() == Some(Symptom::KafkaSilent))
+    }
+
     /// Refines [`HistoryEvent::reason`] using the evidence. A silent node is `frozen`, `cut_off_from_peers` or
     /// `unreachable`. A stalled active may be `cut_off_from_kafka`. Otherwise returns the name of the reason.
     #[must_use]
@@ -340,7 +345,7 @@ impl HistoryEvent {
             Reason::Silent if seen(Symptom::AcceptsConnections) => "frozen",
             Reason::Silent if seen(Symptom::StillCommits) => "cut_off_from_peers",
             Reason::Silent => "unreachable",
-            Reason::Stalled if seen(Symptom::KafkaSilent) => "cut_off_from_kafka",
+            Reason::Stalled if self.was_cut_off_from_kafka() => "cut_off_from_kafka",
             _ => self.reason.name(),
         }
     }

@@ -9,7 +9,7 @@ use super::{Facts, NodeFacts, Trigger};
 use crate::blame::{has_shared_refusal, own_broken_path, succeeds_where};
 use crate::detector::{Moment, ms, ms_between};
 use crate::health::check_ready;
-use crate::history::{EventKind, Evidence, Reason, Symptom};
+use crate::history::{EventKind, Evidence, HistoryEvent, Reason, Symptom};
 use crate::options::Settings;
 use crate::report::{AgedReport, NodeReport};
 use crate::state::{Partition, Stage, State};
@@ -42,9 +42,9 @@ pub(super) fn find_trigger(
 }
 
 /// Whether another node would have the same wait as the active: by the kind of the wait, or because a failover has not ended it.
-pub(super) fn is_shared(facts: &Facts<'_>, partition: PartitionId, entry: &Partition) -> bool {
+pub(super) fn is_shared(facts: &Facts<'_>, state: &State, partition: PartitionId, entry: &Partition) -> bool {
     let Some(replica) = entry.active.and_then(|active| facts.replica(partition, active)) else { return false };
-    is_exempt(replica) || has_had_attempt(facts, partition, entry)
+    is_exempt(replica) || has_had_attempt(facts, state, partition, entry)
 }
 
 /// Whether the replica waits for something that cannot depend on its node. A reseed would start over.
@@ -65,17 +65,22 @@ fn waits_for_table(replica: &ReplicaReport) -> bool {
 
 /// Whether the successor of a node that did not commit has the same wait. The next attempt comes when that node's probation ends.
 /// Only if the two failures do not show a shared fault, a standby that is ready gets it at once.
-pub(super) fn has_had_attempt(facts: &Facts<'_>, partition: PartitionId, entry: &Partition) -> bool {
+pub(super) fn has_had_attempt(facts: &Facts<'_>, state: &State, partition: PartitionId, entry: &Partition) -> bool {
     let order = entry.order.as_ref().filter(|order| matches!(order.reason, Reason::Stalled | Reason::PromotionFailed));
-    let Some(predecessor) = order.and_then(|order| order.from) else { return false };
+    let Some((order, predecessor)) = order.and_then(|order| Some((order, order.from?))) else { return false };
     let Some(replica) = entry.active.and_then(|active| facts.replica(partition, active)) else { return false };
     let is_retry = entry.active == Some(predecessor);
     let has_same_wait = replica.wait().is_some_and(|wait| wait.is_inherited() || is_retry);
     if !has_same_wait || replica.role == Role::Divergent || !facts.is_on_probation(predecessor) {
         return false;
     }
-    if entry.stage != Stage::Confirmed && facts.wall.0.abs_diff(entry.since.0) >= PROMOTION_RETRIED_MS {
-        return false;
+    if entry.stage != Stage::Confirmed {
+        let event = state.history.events.iter().rfind(|event| event.seq == order.seq);
+        // A predecessor that alone had lost Kafka says nothing about why the promotion fails.
+        let was_own_fault = event.is_some_and(HistoryEvent::was_cut_off_from_kafka);
+        if was_own_fault || facts.wall.0.abs_diff(entry.since.0) >= PROMOTION_RETRIED_MS {
+            return false;
+        }
     }
     let shows_shared_fault = !is_retry && !facts.is_impaired(partition, predecessor);
     let is_untried = |node: &NodeId| facts.is_warm(partition, *node) && !facts.is_on_probation(*node);

@@ -223,6 +223,23 @@ fn a_successor_whose_promotion_fails_in_the_same_way_keeps_trying_for_a_minute()
 }
 
 #[test]
+fn a_promotion_that_fails_after_a_cut_from_kafka_is_no_shared_fault() {
+    let (mut world, active) = healthy(1);
+    world.replica(active, 0).waiting_ms = 3_000;
+    break_path(&mut world, active, 2_500);
+    world.commit(world.plan());
+    *world.replica(active, 0) = replica(PartitionId(0));
+    *paths(&mut world, active) = working();
+    let successor = world.replica(world.active(0), 0);
+    successor.role = Role::Promoting;
+    successor.inherited_ms = 3_000;
+    successor.waiting_ms = 10_000;
+    world.outcome(PartitionId(0), world.entry(0).epoch, PromotionResult::Failed { error: "timed out".into() });
+    world.pass(Duration::from_secs(10));
+    assert_eq!(failover_of(&world, 0).unwrap().target, NodeId(active));
+}
+
+#[test]
 fn a_refused_probe_counts_only_if_it_lasts_and_the_successor_has_succeeded_at_that_broker() {
     let (mut world, active) = healthy(1);
     world.replica(active, 0).waiting_ms = 3_000;
