@@ -15,7 +15,8 @@ pub(super) const SUBSTITUTE_AFTER: Duration = Duration::from_secs(10);
 
 /// See [`Plan::faulty_standbys`](crate::planner::Plan::faulty_standbys).
 ///
-/// A fault is a standby's own if the partition's active works, and the standbys of the other nodes do not all have one too.
+/// A fault is a standby's own if the partition's active works, and the standbys of the other nodes do not all have one too. If several
+/// standbys of one partition fail on nodes that otherwise work, a further one would fail too.
 pub(in crate::planner) fn faulty_standbys(facts: &Facts<'_>, state: &State) -> Vec<(PartitionId, NodeId)> {
     let mut faulty = Vec::new();
     let mut working_nodes = BTreeSet::new();
@@ -29,10 +30,15 @@ pub(in crate::planner) fn faulty_standbys(facts: &Facts<'_>, state: &State) -> V
         }
     }
     let faulty_nodes: BTreeSet<_> = faulty.iter().map(|(_, node)| *node).collect();
+    let on_working_nodes: BTreeSet<_> =
+        faulty.iter().copied().filter(|(_, node)| working_nodes.contains(node)).collect();
     faulty.retain(|&(partition, node)| {
+        let entry = &state.partitions[&partition];
+        let is_of_partition =
+            entry.standbys.len() > 1 && entry.standbys.iter().all(|it| on_working_nodes.contains(&(partition, *it)));
         let is_other = |other: &NodeId| *other != node;
         let is_shared = faulty_nodes.iter().any(is_other) && !working_nodes.iter().any(is_other);
-        let is_own = !is_shared && facts.has_working_active(partition, &state.partitions[&partition]);
+        let is_own = !is_shared && !is_of_partition && facts.has_working_active(partition, entry);
         is_own || is_given_up(facts, partition, node)
     });
     faulty

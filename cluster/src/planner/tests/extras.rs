@@ -110,6 +110,19 @@ fn a_backlog_a_drain_or_a_shared_fault_rebuilds_nothing() {
 }
 
 #[test]
+fn a_partition_that_no_standby_can_follow_gets_one_substitute() {
+    let mut site = Site::of(5, 1, &[1; 10]);
+    site.world.settings.rebalance = false;
+    for _ in 0..5 {
+        for node in site.world.entry(0).standbys.clone() {
+            site.world.replica(node.0, 0).standstill_ms = 60_000;
+        }
+        site.wait(PATIENCE);
+    }
+    assert_eq!(site.restores, 1);
+}
+
+#[test]
 fn the_last_node_to_recover_from_a_shared_fault_gets_its_ten_seconds() {
     let mut site = Site::of(3, 1, &[1; 6]);
     (1..=3).for_each(|id| change_standbys(&mut site, id, |replica| replica.standstill_ms = 60_000));
