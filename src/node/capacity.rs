@@ -33,9 +33,10 @@ struct Sample {
     /// The same for the planner, unless only the machine limits the process.
     limit: Option<Limit>,
     sizes: Option<Sizes>,
+    last_overhead_bytes: Option<u64>,
 }
 
-static SAMPLE: Mutex<Sample> = Mutex::new(Sample { memory: None, limit: None, sizes: None });
+static SAMPLE: Mutex<Sample> = Mutex::new(Sample { memory: None, limit: None, sizes: None, last_overhead_bytes: None });
 
 impl Sample {
     fn record(&mut self, memory: Option<LimitUsage>) {
@@ -51,6 +52,8 @@ impl Sample {
             Some(before) if sizes.copied_bytes > 0 => measured.max(before.overhead_bytes),
             _ => measured,
         };
+        // The sizes are a little older than the sample, so a rise counts only when the next sample confirms it.
+        let overhead_bytes = overhead_bytes.min(self.last_overhead_bytes.replace(overhead_bytes).unwrap_or(u64::MAX));
         self.limit = Some(Limit { max_bytes: memory.max, overhead_bytes, ..Limit::default() });
     }
 }
@@ -253,7 +256,7 @@ mod tests {
 
     #[test]
     fn restores_and_checkpoints_do_not_distort_the_overhead() {
-        let mut sample = Sample { memory: None, limit: None, sizes: None };
+        let mut sample = Sample { memory: None, limit: None, sizes: None, last_overhead_bytes: None };
         let mut overhead = |key, used, sizes| {
             sample.sizes = Some(Sizes { stored_bytes: 300, ..sizes });
             sample.record(Some(LimitUsage { key, used, max: 1_000 }));
@@ -264,6 +267,7 @@ mod tests {
         assert_eq!(overhead("the cgroup", 470, Sizes { is_restoring: true, ..idle }), Some(80));
         assert_eq!(overhead("the cgroup", 410, Sizes { copied_bytes: 100, ..idle }), Some(80));
         assert_eq!(overhead("the cgroup", 360, idle), Some(60));
+        assert_eq!([460, 360, 460, 460].map(|used| overhead("the cgroup", used, idle).unwrap()), [60, 60, 60, 160]);
         assert_eq!(overhead(MACHINE, 360, idle), None);
     }
 

@@ -153,7 +153,10 @@ impl<M: StateMachine> Checkpointer<M> {
             snapshot.entry(key, value);
             ControlFlow::Continue(())
         };
+        // An estimate, or the growing copy would count as the node's overhead.
+        self.status.update(|status| status.snapshot_bytes = status.stored_bytes);
         if workers.block_in_place(|| replica.state().try_for_each_entry(copy)).is_break() {
+            self.status.update(|status| status.snapshot_bytes = 0);
             // Freeing a large copy takes a while too.
             self.freeing = Some(workers.spawn(async move { drop((snapshot, turn)) }));
             return None;
