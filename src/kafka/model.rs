@@ -36,6 +36,7 @@
 mod broker;
 mod compaction;
 mod coordinator;
+mod failure;
 mod link;
 mod log;
 mod options;
@@ -49,7 +50,7 @@ mod writer;
 pub use kafka_protocol::error::ResponseError as Code;
 
 pub use self::broker::{Access, Bounds, Kafka};
-pub use self::link::Failure;
+pub use self::failure::Failure;
 pub use self::log::ModelLog;
 pub use self::options::ModelOptions;
 pub use self::partition::{Content, Entry, Isolation, NewRecord, Producer, TopicConfig};

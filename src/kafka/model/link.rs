@@ -9,33 +9,15 @@ use hotspare_system::task::sleep;
 use hotspare_types::PartitionId;
 
 use super::broker::late::LateRequest;
+use super::failure::Failure;
 use super::{Choice, Code, Kafka, Request, RequestKind, Route, World};
-use crate::error::{LogError, RequestError, is_fencing};
+use crate::error::RequestError;
 use crate::refusals::{BUSY_MAX, Refusals};
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(5);
 
 /// The maximum number of events in one poll, as in the real consumer.
 const BATCH_EVENTS: usize = 1024;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Failure {
-    /// The request may or may not have taken effect.
-    #[error("no response")]
-    NoResponse,
-    #[error("broker refused with {0}")]
-    Refused(#[from] Code),
-}
-
-impl From<Failure> for LogError {
-    fn from(failure: Failure) -> Self {
-        match failure {
-            Failure::Refused(Code::OffsetOutOfRange) => Self::OffsetOutOfRange { offset: -1 },
-            Failure::Refused(code) if is_fencing(code) => Self::Fenced,
-            failure => Self::Unavailable(failure.to_string()),
-        }
-    }
-}
 
 #[derive(Clone)]
 pub(super) struct Link {

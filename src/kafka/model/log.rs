@@ -9,7 +9,8 @@ use hotspare_system::sync::Mutex;
 use hotspare_system::task::{block_on, sleep};
 use hotspare_types::{Offset, PartitionId};
 
-use super::link::{Failure, Link};
+use super::failure::Failure;
+use super::link::Link;
 use super::reader::{self, ModelReader};
 use super::writer::ModelWriter;
 use super::{Access, Bounds, Code, Content, Entry, Kafka, ModelOptions, NewRecord, Request, RequestKind, Route, World};

@@ -9,7 +9,8 @@ use hotspare_system::task::{block_on, sleep};
 use hotspare_types::{Offset, PartitionId};
 use uuid::Uuid;
 
-use super::link::{Failure, Link};
+use super::failure::Failure;
+use super::link::Link;
 use super::{Access, Bounds, Choice, Code, Entry, Isolation, Kafka, Request, RequestKind};
 use crate::consumer::leader_epochs::LeaderEpochs;
 use crate::error::LogError;

@@ -6,6 +6,8 @@ use hotspare_system::sync::{Mutex, MutexGuard};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
+use super::failure::Failure;
+
 /// A nondeterministic decision. Option 0 is always the fault-free one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Choice {
@@ -116,7 +118,7 @@ pub trait World: Send + Sync {
     }
 
     /// How every request of this kind fails for this client, at whichever broker.
-    fn inject(&self, _request: Request) -> Result<(), super::Failure> {
+    fn inject(&self, _request: Request) -> Result<(), Failure> {
         Ok(())
     }
 

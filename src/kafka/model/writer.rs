@@ -9,7 +9,8 @@ use bytes::Bytes;
 use fail::fail_point;
 use hotspare_types::{Offset, PartitionId};
 
-use super::link::{Failure, Link};
+use super::failure::Failure;
+use super::link::Link;
 use super::{Bounds, Choice, Code, Kafka, ModelOptions, NewRecord, Producer, Request, RequestKind};
 use crate::error::{CommitError, LogError, is_fencing};
 use crate::log::{BrokerTime, CommitResult, Writer};
