@@ -29,8 +29,6 @@ pub enum LogError {
     /// The topic id has changed, so the reader's offsets are invalid.
     #[error("topic \"{topic}\" was deleted and recreated")]
     TopicRecreated { topic: String },
-    #[error("fenced: another producer has taken over this partition")]
-    Fenced,
 }
 
 impl LogError {
@@ -42,8 +40,7 @@ impl LogError {
             Self::Configuration(_)
             | Self::OffsetOutOfRange { .. }
             | Self::Truncated { .. }
-            | Self::TopicRecreated { .. }
-            | Self::Fenced => "fatal",
+            | Self::TopicRecreated { .. } => "fatal",
         }
     }
 }

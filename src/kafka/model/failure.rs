@@ -1,7 +1,7 @@
 //! How a request to the modelled broker fails.
 
 use super::Code;
-use crate::error::{LogError, is_fencing};
+use crate::error::LogError;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
@@ -16,7 +16,6 @@ impl From<Failure> for LogError {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::Refused(Code::OffsetOutOfRange) => Self::OffsetOutOfRange { offset: -1 },
-            Failure::Refused(code) if is_fencing(code) => Self::Fenced,
             failure => Self::Unavailable(failure.to_string()),
         }
     }
