@@ -172,7 +172,10 @@ impl RequestError {
     }
 
     pub(super) fn is_size_limit(&self) -> bool {
-        matches!(self.response_code(), Some(ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge))
+        let (Self::Refused { what, error, .. } | Self::RefusedWithMessage { what, error, .. }) = self else {
+            return false;
+        };
+        *what == "Produce" && matches!(error, ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge)
     }
 
     /// Marks the unreachable address as advertised by Kafka rather than configured by the user.

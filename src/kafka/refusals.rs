@@ -114,6 +114,13 @@ mod tests {
         assert_eq!(text_after(refused(ResponseError::ConcurrentTransactions)), Some(text));
     }
 
+    #[test]
+    fn only_records_can_exceed_a_size_limit() {
+        let refused = |what| RequestError::Refused { what, of: "id".into(), error: ResponseError::RecordListTooLarge };
+        assert!(refused("Produce").is_size_limit());
+        assert!(!refused("EndTxn").is_size_limit());
+    }
+
     /// The unshared code after one error a second.
     fn unshared_after(responses: &[(&'static str, ResponseError)]) -> Option<i16> {
         let mut errors = Errors::default();
