@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::time::Duration;
 
 use hotspare_cluster::{Cluster, Outage};
 use hotspare_system::simulation::HostId;
@@ -120,6 +121,10 @@ impl Observer {
             _ => {}
         }
         self.update_blind();
+    }
+
+    pub fn note_step(&mut self, step: Duration) {
+        self.kills.step_ms = i64::try_from(step.as_millis()).expect("a short step");
     }
 
     pub fn note_request_fault(&mut self, is_on: bool) {

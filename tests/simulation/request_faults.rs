@@ -70,6 +70,10 @@ impl RequestFault {
             (Request::Produce, Code::MessageTooLarge | Code::RecordListTooLarge) if is_for_one_node => {
                 Some("the limit belongs to the topic, and a successor would write the same record")
             }
+            (
+                Request::Produce | Request::AddPartitionsToTxn | Request::EndTxn,
+                Code::ProducerFenced | Code::InvalidProducerEpoch | Code::InvalidProducerIdMapping,
+            ) if !is_for_one_node => Some("every new epoch is outdated only if a foreign producer keeps taking the id"),
             _ => None,
         }
     }

@@ -14,6 +14,8 @@ const DELAY_MS: i64 = 20;
 pub(super) struct Kills {
     /// By incarnation.
     pub(super) killed_at: BTreeMap<u64, i64>,
+    /// The longest step of the clock. A message takes at least one.
+    pub(super) step_ms: i64,
     /// The two samples between which the first commit of each epoch appeared.
     pub(super) first_commits: BTreeMap<(PartitionId, Epoch), Period>,
 }
@@ -21,16 +23,17 @@ pub(super) struct Kills {
 impl Kills {
     /// Returns the number of failovers that it could judge.
     pub(super) fn check(&self, history: &[HistoryEvent]) -> Result<u64, String> {
+        let delay_ms = DELAY_MS.max(2 * self.step_ms);
         let mut judged = 0;
         for event in history.iter().filter(|event| !follows_failure(event, history)) {
             let Some((seen, recorded_ms)) = self.downtime_ms(event).zip(event.downtime_ms()) else { continue };
-            if !(seen.start - DELAY_MS..=seen.end + DELAY_MS).contains(&(recorded_ms as i64)) {
+            if !(seen.start - delay_ms..=seen.end + delay_ms).contains(&(recorded_ms as i64)) {
                 return Err(format!(
                     "a failover took {seen:?} ms from the kill, but the history has {recorded_ms} ms: {event:?}"
                 ));
             }
             // Coarse samples bound the failover, but not to within the delay.
-            judged += u64::from(seen.end - seen.start <= DELAY_MS);
+            judged += u64::from(delay_ms == DELAY_MS && seen.end - seen.start <= DELAY_MS);
         }
         Ok(judged)
     }

@@ -25,7 +25,9 @@ impl World {
     pub(super) fn check_request_fault(&mut self) {
         let fault = RequestFault::of_seed(self.seed);
         self.producers.end_at = Duration::MAX;
-        self.weather.lock().idle_step = Some(Heartbeats::of_seed(self.seed).idle_step());
+        let step = Heartbeats::of_seed(self.seed).idle_step();
+        self.weather.lock().idle_step = Some(step);
+        self.checks.observer.note_step(step);
         // The cluster forms, and the first probes prove the paths.
         self.run_until(3 * STORM_BEGIN);
         self.set_request_fault(Some(fault));
