@@ -14,7 +14,7 @@ pub struct Paths {
     /// Probes that get no response, or that the node's credentials do not allow.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub broken: Vec<BrokenPath>,
-    /// Probes to which Kafka responds with another error. They count against the node only if they name a broker, and last.
+    /// Probes to which Kafka responds with another error. One counts against the node only if it names a broker and persists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<BrokenPath>,
     /// The ids of the brokers that respond promptly, and have not been silent for a few seconds. Absent before format level 8.

@@ -12,7 +12,7 @@ pub struct Waiting {
     fetch: Option<Instant>,
     /// Since when the input has been known to have records that no fetch delivers.
     unread: Option<Instant>,
-    /// Since when each tenure has ended because a fetch did not find its offset.
+    /// When a tenure first ended because a fetch did not find its offset. Only a successful fetch ends this wait.
     lost: Option<Instant>,
     /// Since when the gate has held the next record.
     schema: Option<Instant>,

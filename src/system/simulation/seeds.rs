@@ -98,8 +98,9 @@ pub fn run_here(seed: u64, scenario: impl FnOnce(u64) -> SeedResult + Send) -> E
 /// Runs one seed in a child process. `bug` overrides the planted bug of the arguments.
 #[must_use]
 pub fn run_in_child(seed: u64, arguments: &Arguments, bug: Option<&str>) -> SeedResult {
-    let failed = SeedResult::failed;
-    let Ok(program) = std::env::current_exe() else { return failed("this program does not know its own path".into()) };
+    let Ok(program) = std::env::current_exe() else {
+        return SeedResult::failed("this program does not know its own path".into());
+    };
     let mut command = Command::new(program);
     let bug = bug.or(arguments.bug.as_deref());
     command.args(["--seed", &seed.to_string()]).args(bug.into_iter().flat_map(|bug| ["--bug", bug]));
@@ -107,7 +108,7 @@ pub fn run_in_child(seed: u64, arguments: &Arguments, bug: Option<&str>) -> Seed
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let mut child = match child {
         Ok(child) => child,
-        Err(error) => return failed(format!("no process: {error}")),
+        Err(error) => return SeedResult::failed(format!("no process: {error}")),
     };
     let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
     let errors = std::thread::spawn(move || read(stderr));
@@ -122,7 +123,7 @@ pub fn run_in_child(seed: u64, arguments: &Arguments, bug: Option<&str>) -> Seed
         let (elapsed, computed) = (begin.elapsed(), cpu_time(child.id()));
         if elapsed >= SEED_TIME_MAX || computed >= SEED_CPU_TIME_MAX {
             let _killed = child.kill().and_then(|()| child.wait());
-            return failed(format!(
+            return SeedResult::failed(format!(
                 "does not end: {} s, {} s of them computing",
                 elapsed.as_secs(),
                 computed.as_secs()
@@ -133,7 +134,10 @@ pub fn run_in_child(seed: u64, arguments: &Arguments, bug: Option<&str>) -> Seed
     let errors = errors.join().unwrap_or_default();
     let Some(line) = output.lines().rev().find_map(|line| line.strip_prefix(MARK)) else {
         let tail: Vec<_> = errors.lines().rev().take(5).collect();
-        return failed(format!("ended without a word: {}", tail.into_iter().rev().collect::<Vec<_>>().join(" | ")));
+        return SeedResult::failed(format!(
+            "ended without a word: {}",
+            tail.into_iter().rev().collect::<Vec<_>>().join(" | ")
+        ));
     };
     let mut fields = line.splitn(3, ' ');
     let trace = fields.next().and_then(|hex| u64::from_str_radix(hex, 16).ok()).unwrap_or(0);

@@ -15,7 +15,6 @@ use crate::report::NodeReport;
 use crate::state::{Node, Partition, Stage, State};
 use crate::view::Liveness;
 
-const SUBSTITUTE_AFTER_MS: u64 = SUBSTITUTE_AFTER.as_millis() as u64;
 /// A node may hold this much more than its fair share at no cost. Small states are thus placed by their number.
 const TOLERANCE_PERCENT: u64 = 15;
 const TOLERANCE_BYTES_MIN: u64 = 8 << 20;
@@ -206,7 +205,7 @@ impl<'a> Inventory<'a> {
         match self.status(node) {
             Status::Available | Status::Restarting => true,
             Status::Holding => {
-                self.facts.broken_path(node, partition).is_none_or(|path| path.for_ms < SUBSTITUTE_AFTER_MS)
+                self.facts.broken_path(node, partition).is_none_or(|path| path.for_ms < ms(SUBSTITUTE_AFTER))
             }
             Status::Failed | Status::Expired | Status::Evacuating | Status::Excluded => false,
         }
@@ -272,7 +271,7 @@ fn status(facts: &Facts<'_>, node: &Node, seen: &NodeFacts<'_>, settings: &Setti
     let silent_ms = seen.last_heard_ms.unwrap_or_else(|| ms(facts.now.saturating_sub(facts.leader_since)));
     match seen.liveness {
         Liveness::Stopped => Status::Restarting,
-        Liveness::Unknown | Liveness::Suspect if silent_ms >= SUBSTITUTE_AFTER_MS => Status::Failed,
+        Liveness::Unknown | Liveness::Suspect if silent_ms >= ms(SUBSTITUTE_AFTER) => Status::Failed,
         _ if was_shut_down => Status::Restarting,
         Liveness::Dead => Status::Failed,
         Liveness::Unknown | Liveness::Suspect | Liveness::Live => {
@@ -300,8 +299,8 @@ fn live_status(facts: &Facts<'_>, node: &Node, report: &NodeReport) -> Status {
         return Status::Restarting;
     }
     // A node probes only the paths of its own partitions, and it may have none.
-    let is_connected = |other: &NodeReport| other.kafka_ok && other.kafka_heard_ms >= SUBSTITUTE_AFTER_MS;
-    if report.kafka_age_ms >= SUBSTITUTE_AFTER_MS && facts.live_reports().any(is_connected) {
+    let is_connected = |other: &NodeReport| other.kafka_ok && other.kafka_heard_ms >= ms(SUBSTITUTE_AFTER);
+    if report.kafka_age_ms >= ms(SUBSTITUTE_AFTER) && facts.live_reports().any(is_connected) {
         return Status::Failed;
     }
     let has_fault = report.raft_stopped() || own_broken_path(report, &facts.aged_reports()).is_some();
