@@ -35,6 +35,11 @@ impl Heartbeats {
         Duration::from_secs(if self == Self::Sparse { 4 } else { 0 })
     }
 
+    /// How much older than with the defaults a node's last report can be.
+    pub fn report_delay(self) -> Duration {
+        Duration::from_millis(if self == Self::Sparse { 350 } else { 0 })
+    }
+
     /// The longest step of the clock with which heartbeats still arrive in time.
     pub fn idle_step(self) -> Duration {
         Duration::from_millis(if self == Self::Sparse { 50 } else { 10 })

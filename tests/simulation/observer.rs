@@ -13,6 +13,7 @@ use hotspare_system::simulation::faults::{Fault, TopicFault};
 use hotspare_types::{Epoch, PartitionId, Wait};
 
 use self::kills::Kills;
+use crate::heartbeats::Heartbeats;
 use crate::kafka::BEGIN_MS;
 
 mod kills;
@@ -56,6 +57,8 @@ pub struct Observer {
     kills: Kills,
     /// The failovers after kills that the last check has judged to within a few milliseconds.
     pub timed_kills: u64,
+    /// Adds to the tolerance, if the nodes send fewer heartbeats than by default.
+    report_delay_ms: i64,
     calm_from_ms: i64,
     are_messages_delayed: bool,
     slow_links: BTreeSet<(HostId, HostId)>,
@@ -123,8 +126,10 @@ impl Observer {
         self.update_blind();
     }
 
-    pub fn note_step(&mut self, step: Duration) {
-        self.kills.step_ms = i64::try_from(step.as_millis()).expect("a short step");
+    pub fn note_heartbeats(&mut self, heartbeats: Heartbeats) {
+        let ms = |duration: Duration| i64::try_from(duration.as_millis()).expect("a short time");
+        self.kills.step_ms = ms(heartbeats.idle_step());
+        self.report_delay_ms = ms(heartbeats.report_delay());
     }
 
     pub fn note_request_fault(&mut self, is_on: bool) {
@@ -173,7 +178,7 @@ impl Observer {
             .retain(|outage| !self.has_wrong_clock || !["nodes_down", "planned_stop"].contains(&outage.cause.as_str()));
         let tolerance_ms = |outage: &Outage| {
             let unseen_ms: i64 = self.blind.iter().map(|period| shared_ms(period, outage)).sum();
-            (TOLERANCE_MS + unseen_ms) * i64::try_from(outage.partitions.len()).expect("few")
+            (TOLERANCE_MS + self.report_delay_ms + unseen_ms) * i64::try_from(outage.partitions.len()).expect("few")
         };
         let gaps = |partition: &PartitionId| {
             let timeline = self.partitions.get(partition).into_iter();

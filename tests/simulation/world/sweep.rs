@@ -25,9 +25,9 @@ impl World {
     pub(super) fn check_request_fault(&mut self) {
         let fault = RequestFault::of_seed(self.seed);
         self.producers.end_at = Duration::MAX;
-        let step = Heartbeats::of_seed(self.seed).idle_step();
-        self.weather.lock().idle_step = Some(step);
-        self.checks.observer.note_step(step);
+        let heartbeats = Heartbeats::of_seed(self.seed);
+        self.weather.lock().idle_step = Some(heartbeats.idle_step());
+        self.checks.observer.note_heartbeats(heartbeats);
         // The cluster forms, and the first probes prove the paths.
         self.run_until(3 * STORM_BEGIN);
         self.set_request_fault(Some(fault));
