@@ -12,7 +12,6 @@ use hotspare_config::{HttpClient, Sections, read_setting_file};
 use hotspare_kafka::BrokerTime;
 use hotspare_system::sync::Mutex;
 use hotspare_system::wall_clock_ms;
-use jiff::fmt::rfc2822::DateTimeParser;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use ureq::Body;
@@ -20,7 +19,7 @@ use ureq::http::Response;
 
 use crate::alert::{Labels, Listed, Update};
 use crate::event::{Event, key_of};
-use crate::failure::Failure;
+use crate::failure::{Failure, parse_date, parse_retry_after};
 use crate::ports::{Kind, Transport};
 use crate::webhook::payload;
 
@@ -166,10 +165,11 @@ impl Receiver {
             format!("no response ({error}). Repair: start the receiver, or correct url and ca_file in [{table}]")
         })?;
         let header = |name: &str| response.headers().get(name)?.to_str().ok();
-        if let Some(date) = header("date").and_then(|date| DateTimeParser::new().parse_timestamp(date).ok())
+        let date_ms = header("date").and_then(parse_date);
+        if let Some(time_ms) = date_ms
             && sent_at.elapsed() < DATE_AGE_MAX
         {
-            *self.clock.lock() = Some(BrokerTime { time_ms: date.as_millisecond(), seen_at: Instant::now() });
+            *self.clock.lock() = Some(BrokerTime { time_ms, seen_at: Instant::now() });
         }
         let status = response.status().as_u16();
         let repair = match status {
@@ -179,7 +179,8 @@ impl Receiver {
             404 | 405 | 410 => format!("check the path in {table}.url"),
             _ => "see the receiver's log".to_owned(),
         };
-        let retry_after = header("retry-after").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
+        let retry_after =
+            header("retry-after").and_then(|text| parse_retry_after(text, date_ms.unwrap_or_else(wall_clock_ms)));
         Err(Failure { status: Some(status), retry_after, text: format!("HTTP status {status}. Repair: {repair}") })
     }
 
