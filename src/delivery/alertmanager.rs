@@ -1,12 +1,12 @@
 //! Alertmanager gets a state, as from Prometheus: the latest of each alarm, again and again.
 //!
 //! A restarted Alertmanager that has only the resolved alerts of a group sends an all-clear. So a probe precedes resolved alerts, and
-//! after a restart they wait until every node has had the time to send its firing ones.
+//! after a restart they wait until every node has had the time to send its firing ones. That wait has a deadline.
 
 mod alerts;
 mod rounds;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use alerts::{Alerts, Priority};
@@ -26,6 +26,12 @@ const PROBES_PER_ROUND: u32 = 12;
 const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(250);
 /// The probe intervals within which all nodes notice a restart, and send their alerts.
 const PROBES_TO_SETTLE: u32 = 4;
+/// Listings and restarts together delay an all-clear for at most this long, counted while the node can send.
+const HOLD_MAX: Duration = Duration::from_secs(20);
+/// After this time, audits begin without their first listing. That leaves the time to send the firing alerts first.
+const LISTING_WAIT_MAX: Duration = Duration::from_secs(15);
+/// One address can stand for many replicas, each with its own start time.
+const START_TIMES_MAX: usize = 1_000;
 /// Finding a position visits all alerts, so it is done rarely while none is accepted.
 const POSITION_AGE_MAX: Duration = Duration::from_secs(5);
 
@@ -34,12 +40,15 @@ struct Partition {
     rounds: Rounds,
     /// When resolved alerts may be sent. `None` until the firing ones can be sent after a restart.
     resolves_from: Option<Instant>,
+    /// How long the queued resolved alerts have waited for that.
+    held_for: Duration,
     position: Option<(Position, Instant)>,
 }
 
 impl Partition {
     fn may_resolve(&self, now: Instant) -> bool {
-        self.rounds.is_complete && self.resolves_from.is_some_and(|from| from <= now)
+        let has_waited = self.held_for >= HOLD_MAX || self.resolves_from.is_some_and(|from| from <= now);
+        self.rounds.is_complete && has_waited
     }
 }
 
@@ -65,14 +74,19 @@ pub(crate) struct AlertmanagerOutbox {
     probe_interval: Duration,
     partitions: BTreeMap<FeedId, Partition>,
     contact: Contact,
-    /// Alertmanager's start time at the last probe.
-    started: Option<String>,
-    /// The last `resolves_from` since that start. Partitions that come later need not wait again.
+    /// The start times that probes have seen, the newest first.
+    start_times: VecDeque<String>,
+    /// The last `resolves_from` since the newest start. Partitions that come later need not wait again.
     settled_at: Option<Instant>,
     probe_at: Instant,
     /// One request at a time keeps the states of an alert in order. A probe has no alerts.
     in_flight: Option<Vec<Sent>>,
     is_listing: bool,
+    /// How long some partition has been waiting for its first listing.
+    listing_wait: Duration,
+    /// Whether the refused firing alerts have had their attempt before the resolved alerts that are ready.
+    has_retried_refused: bool,
+    polled_at: Instant,
     /// Halves after a failure, which finds a refused alert or a size limit.
     batch_size: usize,
     batches: usize,
@@ -91,11 +105,14 @@ impl AlertmanagerOutbox {
             probe_interval: (resend_interval / PROBES_PER_ROUND).clamp(PROBE_INTERVAL_MIN, BACKOFF_MAX),
             partitions: BTreeMap::new(),
             contact: Contact::Lost,
-            started: None,
+            start_times: VecDeque::new(),
             settled_at: None,
             probe_at: now,
             in_flight: None,
             is_listing: false,
+            listing_wait: Duration::ZERO,
+            has_retried_refused: false,
+            polled_at: now,
             batch_size: ALERTS_PER_REQUEST,
             batches: 0,
             backoff: Duration::ZERO,
@@ -105,8 +122,8 @@ impl AlertmanagerOutbox {
     }
 
     fn probed(&mut self, started: Option<String>, now: Instant) {
-        let has_restarted = started != self.started;
         let may_have_restarted = started.is_none() && self.contact == Contact::Lost;
+        let has_restarted = started.is_some_and(|time| self.note_start_time(time));
         for partition in self.partitions.values_mut() {
             if has_restarted || may_have_restarted {
                 partition.alerts.resend(now);
@@ -118,12 +135,22 @@ impl AlertmanagerOutbox {
         if has_restarted {
             self.settled_at = None;
         }
-        self.started = started;
         self.contact = Contact::Unbroken;
         self.probe_at = now + self.probe_interval;
     }
 
+    /// Returns whether the start time is new.
+    fn note_start_time(&mut self, time: String) -> bool {
+        let is_new = !self.start_times.contains(&time);
+        if is_new {
+            self.start_times.push_front(time);
+            self.start_times.truncate(START_TIMES_MAX);
+        }
+        is_new
+    }
+
     fn lose_contact(&mut self, failure: Failure, now: Instant) {
+        self.has_retried_refused = false;
         self.contact = Contact::Lost;
         self.backoff = backoff(self.backoff, self.probe_interval);
         self.paused_until = now + self.backoff.max(failure.requested_pause());
@@ -207,6 +234,13 @@ impl AlertmanagerOutbox {
             None => {
                 self.contact = Contact::Established;
                 self.backoff = Duration::ZERO;
+                self.has_retried_refused = false;
+            }
+            // A group would look resolved while one of its firing alerts waits out a backoff.
+            Some((priority, _)) if priority >= Priority::Resolved && !self.has_retried_refused => {
+                self.has_retried_refused = true;
+                self.partitions.values_mut().for_each(|partition| partition.alerts.retry_refused(cx.now));
+                self.send(cx);
             }
             Some((priority, _)) if priority >= Priority::Resolved && self.contact != Contact::Unbroken => {
                 self.probe(cx)
@@ -231,7 +265,9 @@ impl Outbox for AlertmanagerOutbox {
             Source { partition: Some(id.partition), kafka_cluster_id: opened.kafka_cluster_id, ..self.source.clone() };
         let alerts = Alerts::new(source, self.firing_min, opened.position);
         let rounds = Rounds::new(self.resend_interval, now);
-        self.partitions.insert(id, Partition { alerts, rounds, resolves_from: self.settled_at, position: None });
+        let resolves_from = self.settled_at;
+        self.partitions
+            .insert(id, Partition { alerts, rounds, resolves_from, held_for: Duration::ZERO, position: None });
     }
 
     fn close(&mut self, id: FeedId) {
@@ -269,11 +305,23 @@ impl Outbox for AlertmanagerOutbox {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) {
-        for (&id, Partition { alerts, rounds, resolves_from, .. }) in &mut self.partitions {
-            alerts.fire_timers(cx.now);
+        let elapsed = cx.now - std::mem::replace(&mut self.polled_at, cx.now);
+        let mut lacks_listing = false;
+        for (&id, partition) in &mut self.partitions {
+            partition.alerts.fire_timers(cx.now);
             if self.contact == Contact::Lost || !cx.feeds[&id].is_caught_up() {
                 continue;
             }
+            if !partition.alerts.has_queued_resolved() {
+                partition.held_for = Duration::ZERO;
+            } else if !partition.may_resolve(cx.now) && cx.may_send(id) {
+                partition.held_for += elapsed;
+            }
+            let Partition { alerts, rounds, resolves_from, .. } = partition;
+            if rounds.lacks_first_listing() && self.listing_wait >= LISTING_WAIT_MAX {
+                rounds.take_listing(&[], alerts, cx.now);
+            }
+            lacks_listing |= rounds.lacks_first_listing();
             rounds.poll(id, alerts, cx.now, cx.commands);
             if !self.is_listing && rounds.begin_listing() {
                 self.is_listing = true;
@@ -284,6 +332,9 @@ impl Outbox for AlertmanagerOutbox {
                 *resolves_from = Some(cx.now + PROBES_TO_SETTLE * self.probe_interval);
                 self.settled_at = *resolves_from;
             }
+        }
+        if self.contact != Contact::Lost {
+            self.listing_wait = if lacks_listing { self.listing_wait + elapsed } else { Duration::ZERO };
         }
         if self.in_flight.is_none() && self.paused_until <= cx.now {
             self.send(cx);

@@ -107,7 +107,8 @@ pub(super) struct Alerts {
     queues: BTreeMap<(Priority, Arc<str>), BTreeSet<Key>>,
     /// The alerts to queue later.
     timers: BTreeSet<(Instant, Key)>,
-    refused: BTreeSet<Key>,
+    /// The alerts that Alertmanager refuses, with the time of their next attempt.
+    refused: BTreeMap<Key, Instant>,
     /// During an audit: the alerts that no open alarm has matched yet.
     unmatched: BTreeSet<Key>,
     /// The alerts that only Alertmanager has. They are not sent until the audit has decided.
@@ -125,7 +126,7 @@ impl Alerts {
             open_peak: 0,
             queues: BTreeMap::new(),
             timers: BTreeSet::new(),
-            refused: BTreeSet::new(),
+            refused: BTreeMap::new(),
             unmatched: BTreeSet::new(),
             unknown: BTreeMap::new(),
         }
@@ -221,12 +222,12 @@ impl Alerts {
         for (at, id) in Vec::from_iter(old.copied()) {
             let entry = &self.entries[&id];
             let needs_end = entry.was_sent && entry.end.as_ref().is_some_and(|end| !end.is_delivered);
-            if !needs_end || self.refused.contains(&id) {
+            if !needs_end || self.refused.contains_key(&id) {
                 self.remove(at, id);
             }
         }
         for id in Vec::from_iter(self.entries.keys().copied()) {
-            if !self.refused.contains(&id) {
+            if !self.refused.contains_key(&id) {
                 self.enqueue(id, now);
             }
         }
@@ -234,6 +235,10 @@ impl Alerts {
 
     pub(super) fn queued_rules(&self, priority: Priority) -> impl Iterator<Item = &Arc<str>> {
         self.queues.keys().filter(move |(own, _)| *own == priority).map(|(_, rule)| rule)
+    }
+
+    pub(super) fn has_queued_resolved(&self) -> bool {
+        self.queues.keys().next_back().is_some_and(|(priority, _)| *priority >= Priority::Resolved)
     }
 
     /// The first priority that has a queued alert.
@@ -267,7 +272,16 @@ impl Alerts {
         let Some(entry) = self.entries.get_mut(&id) else { return };
         entry.backoff = backoff(entry.backoff, BACKOFF_MAX);
         self.timers.insert((now + entry.backoff, id));
-        self.refused.insert(id);
+        self.refused.insert(id, now + entry.backoff);
+    }
+
+    /// Ends the backoff of the firing alerts.
+    pub(super) fn retry_refused(&mut self, now: Instant) {
+        for (id, at) in self.refused.clone() {
+            if self.entries[&id].resolution(now).is_none() && self.timers.remove(&(at, id)) {
+                self.enqueue(id, now);
+            }
+        }
     }
 
     pub(super) fn has_refused(&self) -> bool {

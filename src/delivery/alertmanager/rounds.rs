@@ -21,6 +21,7 @@ const PAGE_SIZE: usize = 256;
 enum Audit {
     Done,
     NeedsListing,
+    Listing,
     NeedsPage(Option<Cursor>, Instant),
     Requested,
 }
@@ -43,14 +44,25 @@ impl Rounds {
     pub(super) fn begin_listing(&mut self) -> bool {
         let is_due = matches!(self.audit, Audit::NeedsListing);
         if is_due {
-            self.audit = Audit::Requested;
+            self.audit = Audit::Listing;
         }
         is_due
     }
 
+    fn lacks_listing(&self) -> bool {
+        matches!(self.audit, Audit::NeedsListing | Audit::Listing)
+    }
+
+    pub(super) fn lacks_first_listing(&self) -> bool {
+        self.lacks_listing() && !self.is_complete
+    }
+
     pub(super) fn take_listing(&mut self, listed: &[Listed], alerts: &mut Alerts, now: Instant) {
-        alerts.begin_audit(listed, now);
-        self.audit = Audit::NeedsPage(None, now);
+        // The audit may have begun without it.
+        if self.lacks_listing() {
+            alerts.begin_audit(listed, now);
+            self.audit = Audit::NeedsPage(None, now);
+        }
     }
 
     pub(super) fn take_page(&mut self, page: Option<OpenAlarms>, alerts: &mut Alerts, now: Instant) {
