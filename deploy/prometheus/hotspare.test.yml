@@ -405,6 +405,30 @@ tests:
       - {series: 'hotspare_delivery_failing{cluster="a",slot="s1",receiver="webhook"}', values: '0x9 1 1 1 0x10'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="HotspareDeliveryFailing",alertstate="firing"}', eval_time: 180s}
+  - name: 'HotspareDeliveryFailing is a warning for one Alertmanager of two'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_delivery_failing{cluster="a",slot="s1",receiver="alertmanager-a:9093"}', values: '1x20'}
+      - {series: 'hotspare_delivery_failing{cluster="a",slot="s1",receiver="alertmanager-b:9093"}', values: '0x20'}
+    promql_expr_test:
+      - {expr: 'count by (severity) (ALERTS{alertname="HotspareDeliveryFailing",alertstate="firing"})', eval_time: 180s, exp_samples: [{labels: '{severity="warning"}', value: 1}]}
+  - name: 'HotspareDeliveryFailing is critical if one node reaches no Alertmanager'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_delivery_failing{cluster="a",slot="s1",receiver="alertmanager-a:9093"}', values: '1x20'}
+      - {series: 'hotspare_delivery_failing{cluster="a",slot="s1",receiver="alertmanager-b:9093"}', values: '1x20'}
+      - {series: 'hotspare_delivery_failing{cluster="a",slot="s1",receiver="webhook"}', values: '0x20'}
+      - {series: 'hotspare_delivery_failing{cluster="a",slot="s2",receiver="alertmanager-a:9093"}', values: '0x20'}
+      - {series: 'hotspare_delivery_failing{cluster="a",slot="s2",receiver="alertmanager-b:9093"}', values: '0x20'}
+    promql_expr_test:
+      - {expr: 'count by (severity) (ALERTS{alertname="HotspareDeliveryFailing",alertstate="firing"})', eval_time: 180s, exp_samples: [{labels: '{severity="critical"}', value: 2}]}
+  - name: 'HotspareDeliveryFailing is critical for the webhook beside a working Alertmanager'
+    interval: 10s
+    input_series:
+      - {series: 'hotspare_delivery_failing{cluster="a",slot="s1",receiver="alertmanager-a:9093"}', values: '0x20'}
+      - {series: 'hotspare_delivery_failing{cluster="a",slot="s1",receiver="webhook"}', values: '1x20'}
+    promql_expr_test:
+      - {expr: 'count by (severity) (ALERTS{alertname="HotspareDeliveryFailing",alertstate="firing"})', eval_time: 180s, exp_samples: [{labels: '{severity="critical"}', value: 1}]}
   - name: 'HotspareDeliveryDropped fires for a refused event'
     interval: 10s
     input_series:

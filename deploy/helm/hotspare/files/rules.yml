@@ -272,14 +272,30 @@ groups:
         annotations:
           summary: The alarm rule {{ $labels.alarm }} of {{ $labels.cluster }} keeps failing ({{ $labels.error }}).
           runbook_url: http://localhost:7401/runbooks#hotsparealarmrulefailing
+      # An instance of Alertmanager that a node cannot deliver to, while it can deliver to another.
+      - record: slot_receiver:hotspare_delivery_failing:redundant
+        expr: |
+          max_over_time(hotspare_delivery_failing{receiver=~"alertmanager-.*"}[1m]) > 0
+            and on (cluster, slot) max_over_time(hotspare_delivery_failing{receiver=~"alertmanager-.*"}[1m]) == 0
       - alert: HotspareDeliveryFailing
         expr: |
-          max by (cluster, receiver) (max_over_time(hotspare_delivery_failing[1m])) > 0
-            unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
+          max by (cluster, receiver) (
+            max_over_time(hotspare_delivery_failing[1m]) > 0
+              unless on (cluster, slot, receiver) slot_receiver:hotspare_delivery_failing:redundant
+          ) unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: The alarms of {{ $labels.cluster }} do not reach {{ $labels.receiver }} in time.
+          runbook_url: http://localhost:7401/runbooks#hotsparedeliveryfailing
+      - alert: HotspareDeliveryFailing
+        expr: |
+          max by (cluster, receiver) (slot_receiver:hotspare_delivery_failing:redundant)
+            unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The alarms of {{ $labels.cluster }} do not reach {{ $labels.receiver }}, but they reach another Alertmanager.
           runbook_url: http://localhost:7401/runbooks#hotsparedeliveryfailing
       - alert: HotspareDeliveryDropped
         expr: |
