@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use alerts::{Alerts, Priority};
 use hotspare_config::sections::DeliverySection;
+use hotspare_types::Offset;
 use rounds::Rounds;
 
 use crate::alert::{Source, Update};
@@ -298,7 +299,7 @@ impl Outbox for AlertmanagerOutbox {
             }
             Response::Page(id, _, page) => {
                 let Some(Partition { alerts, rounds, .. }) = self.partitions.get_mut(&id) else { return };
-                rounds.take_page(page, alerts, cx.now);
+                rounds.take_page(page.ok(), alerts, cx.now);
             }
             _ => {}
         }
@@ -322,7 +323,7 @@ impl Outbox for AlertmanagerOutbox {
                 rounds.take_listing(&[], alerts, cx.now);
             }
             lacks_listing |= rounds.lacks_first_listing();
-            rounds.poll(id, alerts, cx.now, cx.commands);
+            rounds.poll(id, alerts, cx);
             if !self.is_listing && rounds.begin_listing() {
                 self.is_listing = true;
                 cx.commands.push(Command::List(id, alerts.source.selector()));
@@ -346,6 +347,10 @@ impl Outbox for AlertmanagerOutbox {
         position.take_if(|(_, at)| now - *at >= POSITION_AGE_MAX);
         let (position, _) = position.get_or_insert_with(|| (alerts.position(feed.next(), now), now));
         Some(position.clone())
+    }
+
+    fn first_undelivered(&self, id: FeedId) -> Option<Offset> {
+        self.partitions.get(&id)?.alerts.first_unsent_raised()
     }
 
     fn waiting_since(&self, id: FeedId) -> Option<Instant> {

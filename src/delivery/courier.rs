@@ -7,14 +7,14 @@ use hotspare_kafka::LogError;
 use hotspare_types::{Offset, PartitionId};
 
 use crate::feed::Feed;
+use crate::lag::{Accepted, Obstacle};
 use crate::messages::{Command, FeedId, FeedResponse, Response};
 use crate::outbox::{Context, Outbox};
-use crate::ports::Tenure;
+use crate::ports::{NoPage, Tenure};
 
 /// How soon delivery follows a change of roles or a timer.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
-const LAG_MAX: Duration = Duration::from_mins(1);
 
 pub(crate) struct Courier {
     outbox: Box<dyn Outbox>,
@@ -25,7 +25,7 @@ pub(crate) struct Courier {
 
 #[derive(Debug, Default)]
 pub(crate) struct Health {
-    pub(crate) lag: Duration,
+    pub(crate) accepted: BTreeMap<PartitionId, Accepted>,
     pub(crate) failure: Option<String>,
 }
 
@@ -63,6 +63,11 @@ impl Courier {
                 Some(LogError::OffsetOutOfRange { .. }) => return self.reopen(*id, None, now),
                 _ => {}
             }
+        }
+        if let Response::Page(id, _, Ok(_) | Err(NoPage::NotDue)) = &response
+            && let Some(feed) = self.feeds.get_mut(id)
+        {
+            feed.lacks_page_since = None;
         }
         let Response::Feed(id, response) = response else {
             return self
@@ -120,21 +125,25 @@ impl Courier {
     }
 
     pub(crate) fn health(&self, now: Instant) -> Health {
-        let waits = self.feeds.values().filter_map(|feed| Some((now - self.outbox.waiting_since(feed.id)?, feed)));
-        let longest = waits.max_by_key(|(lag, _)| *lag);
-        let error = self.outbox.failure(now).or_else(|| self.feeds.values().find_map(Feed::error).map(String::as_str));
-        let failure = match (error, longest) {
-            (Some(error), _) => Some(error.to_owned()),
-            (None, Some((lag, feed))) if lag > LAG_MAX && feed.lease.is_in_doubt(now) => Some(format!(
-                "the node cannot confirm that it is still the active of partition {}. Repair: restore its access to the changelog",
-                feed.id.partition
-            )),
-            (None, Some((lag, _))) if lag > LAG_MAX => {
-                Some("events wait for more than a minute. Repair: let the receiver respond faster".to_owned())
-            }
-            _ => None,
+        let accepted = self.feeds.values().map(|feed| (feed.id.partition, self.accepted(feed, now))).collect();
+        let failure =
+            self.outbox.failure(now).or_else(|| self.feeds.values().find_map(Feed::error).map(String::as_str));
+        Health { accepted, failure: failure.map(str::to_owned) }
+    }
+
+    fn accepted(&self, feed: &Feed, now: Instant) -> Accepted {
+        let due_at = self.outbox.waiting_since(feed.id).into_iter().chain(feed.lacks_page_since).min();
+        let obstacle = if feed.lease.is_in_doubt(now) {
+            Obstacle::Lease
+        } else if feed.lacks_page_since.is_some() {
+            Obstacle::Replica
+        } else if feed.is_caught_up() && due_at.is_some_and(|at| at <= now) {
+            Obstacle::Receiver
+        } else {
+            Obstacle::Kafka
         };
-        Health { lag: longest.map_or(Duration::ZERO, |(lag, _)| lag), failure }
+        let next = self.outbox.first_undelivered(feed.id).unwrap_or(feed.next());
+        Accepted { epoch: feed.tenure.epoch, next, due_at, obstacle }
     }
 
     fn new_id(&mut self, partition: PartitionId) -> FeedId {

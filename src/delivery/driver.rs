@@ -3,23 +3,29 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use hotspare_kafka::LogError;
+use hotspare_system::sync::Mutex;
 use hotspare_types::PartitionId;
+use tokio::time::{sleep, timeout};
 
-use crate::courier::Courier;
+use crate::courier::{Courier, Health};
 use crate::failure::Failure;
+use crate::files::{self, Address, Files};
 use crate::messages::{Command, FeedId, FeedResponse, Opened, Response};
-use crate::monitor::Monitor;
+use crate::monitor::{Monitor, UPDATE_INTERVAL};
+use crate::now;
 use crate::ports::{Kind, Replicas, Route};
 use crate::position::Position;
 use crate::topic::{self, EventReader, LeaderEpochs, Start};
 
-const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// Alerts wait for Alertmanager's status, which only reveals a restart.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+const FIRST_READ_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(crate) struct Driver {
     pub(crate) route: Route,
@@ -40,53 +46,65 @@ type Completion = (Response, Option<EventReader>);
 
 struct Requests<'a> {
     driver: &'a Driver,
+    /// The open feeds belong to this address.
+    address: Address,
     feeds: BTreeMap<FeedId, OpenFeed>,
     running: FuturesUnordered<BoxFuture<'a, Completion>>,
 }
 
 impl Driver {
-    pub(crate) async fn run(self, mut courier: Courier) -> Infallible {
-        let mut requests = Requests { driver: &self, feeds: BTreeMap::new(), running: FuturesUnordered::new() };
-        let mut address = self.address().unwrap_or_default();
-        let mut reported_at = Instant::now();
+    pub(crate) async fn run(self, courier: Courier) -> Infallible {
+        let files = Mutex::default();
+        tokio::select! {
+            biased;
+            never = files::watch(&*self.route.transport, &files, self.node_started_ms) => never,
+            never = self.deliver(courier, &files) => never,
+        }
+    }
+
+    async fn deliver(&self, mut courier: Courier, files: &Mutex<Files>) -> Infallible {
+        let address = self.first_address(files).await;
+        let mut requests = Requests { driver: self, address, feeds: BTreeMap::new(), running: FuturesUnordered::new() };
+        let mut reported_at = now();
         let mut responses = Vec::new();
         loop {
-            courier.follow(self.replicas.tenures(), Instant::now());
+            courier.follow(self.replicas.tenures(), now());
             for response in responses {
-                courier.handle(response, Instant::now());
+                courier.handle(response, now());
             }
-            if reported_at.elapsed() >= REPORT_INTERVAL {
-                reported_at = Instant::now();
-                self.monitor.update(courier.health(reported_at));
-                if let Ok(current) = self.address()
-                    && current != address
-                {
-                    address = current;
-                    courier.reopen_all(reported_at);
-                }
+            if let Some(address) = files.lock().address.filter(|address| *address != requests.address) {
+                requests.address = address;
+                courier.reopen_all(now());
             }
-            for command in courier.poll(Instant::now()) {
+            for command in courier.poll(now()) {
                 requests.start(command);
             }
-            responses = requests.wait(courier.poll_interval(Instant::now())).await;
+            if now() - reported_at >= UPDATE_INTERVAL {
+                reported_at = now();
+                self.report(courier.health(reported_at), files);
+            }
+            responses = requests.wait(courier.poll_interval(now())).await;
         }
     }
 
-    fn address(&self) -> Result<Option<u32>, Failure> {
-        match self.route.kind {
-            Kind::Alertmanager => Ok(None),
-            Kind::Webhook => self.route.transport.address().map(Some),
+    async fn first_address(&self, files: &Mutex<Files>) -> Address {
+        loop {
+            if let Some(address) = files.lock().address {
+                return address;
+            }
+            self.report(Health::default(), files);
+            sleep(FIRST_READ_INTERVAL).await;
         }
     }
 
-    async fn open(&self, id: FeedId, known: Option<Position>) -> Completion {
-        let result = match self.address() {
-            Ok(address) => self.open_reader(id.partition, known, address).await.map_err(|error| error.to_string()),
-            Err(failure) => Err(failure.text),
-        };
-        match result {
+    fn report(&self, health: Health, files: &Mutex<Files>) {
+        self.monitor.update(Health { failure: files.lock().failure.clone().or(health.failure), ..health });
+    }
+
+    async fn open(&self, id: FeedId, known: Option<Position>, address: Address) -> Completion {
+        match self.open_reader(id.partition, known, address).await {
             Ok((opened, reader)) => (Response::Feed(id, FeedResponse::Opened(Ok(opened))), Some(reader)),
-            Err(error) => (Response::Feed(id, FeedResponse::Opened(Err(error))), None),
+            Err(error) => (Response::Feed(id, FeedResponse::Opened(Err(error.to_string()))), None),
         }
     }
 
@@ -94,16 +112,22 @@ impl Driver {
         &self,
         partition: PartitionId,
         known: Option<Position>,
-        address: Option<u32>,
+        Address { hash, since_ms }: Address,
     ) -> Result<(Opened, EventReader), LogError> {
-        let Self { route, monitor, node_started_ms, .. } = self;
-        let position =
-            Start { route, monitor, partition, address, node_started_ms: *node_started_ms }.position(known).await?;
-        let kafka_cluster_id = route.log.identity().await?.kafka_cluster_id;
+        let Self { route, monitor, .. } = self;
+        let address = if route.kind == Kind::Webhook { Some(hash) } else { None };
+        let position = Start { route, monitor, partition, address, live_since_ms: since_ms }.position(known).await?;
+        let kafka_cluster_id = route.topic.kafka_cluster_id().await?;
         let from = position.read_from();
         let leader_epoch = if from == position.next { position.leader_epoch } else { None };
-        let reader = EventReader::new(&*route.log, partition, from, leader_epoch)?;
+        let reader = EventReader::new(&*route.topic, partition, from, leader_epoch)?;
         Ok((Opened { position, kafka_cluster_id }, reader))
+    }
+
+    /// Checks that Alertmanager accepts alerts. Returns its start time, if it reveals that.
+    async fn probe(&self) -> Result<Option<String>, Failure> {
+        self.count(self.route.transport.post_alerts(Vec::new()).await)?;
+        Ok(timeout(STATUS_TIMEOUT, self.route.transport.start_time()).await.unwrap_or(None))
     }
 
     fn count<T>(&self, result: Result<T, Failure>) -> Result<T, Failure> {
@@ -117,12 +141,12 @@ impl<'a> Requests<'a> {
     }
 
     fn start(&mut self, command: Command) {
-        let driver = self.driver;
-        let Driver { route: Route { name, transport, log, positions, .. }, replicas, monitor, .. } = driver;
+        let Self { driver, address, .. } = *self;
+        let Driver { route: Route { name, transport, topic, positions, .. }, replicas, monitor, .. } = driver;
         match command {
             Command::Open(id, position) => {
                 self.feeds.entry(id).or_default();
-                self.running.push(driver.open(id, position).boxed());
+                self.running.push(driver.open(id, position, address).boxed());
             }
             Command::Read(id) => {
                 let reader = self.feeds.get_mut(&id).and_then(|feed| feed.reader.take());
@@ -141,7 +165,7 @@ impl<'a> Requests<'a> {
                 });
             }
             Command::Load(id, load) => self.spawn(async move {
-                let batch = topic::load(&**log, id.partition, &load).await;
+                let batch = topic::load(&**topic, id.partition, &load).await;
                 Response::Loaded(id, load, batch)
             }),
             Command::Page(id, query) => self.spawn(async move {
@@ -149,13 +173,14 @@ impl<'a> Requests<'a> {
                 Response::Page(id, query, page)
             }),
             Command::PostEvent(id, attempt) => self.spawn(async move {
-                let result = transport.post_event(Arc::clone(&attempt.event)).await;
+                let webhook_id = attempt.event.webhook_id(attempt.repeat.as_deref());
+                let result = transport.post_event(Arc::clone(&attempt.event), webhook_id, address.hash).await;
                 Response::EventPosted(id, attempt, driver.count(result))
             }),
             Command::PostAlerts(updates) => {
                 self.spawn(async move { Response::AlertsPosted(driver.count(transport.post_alerts(updates).await)) })
             }
-            Command::Probe => self.spawn(async move { Response::Probed(driver.count(transport.probe().await)) }),
+            Command::Probe => self.spawn(async move { Response::Probed(driver.probe().await) }),
             Command::List(id, selector) => self.spawn(async move {
                 let result = transport.list_alerts(selector).await;
                 if let Err(failure) = &result {
@@ -174,7 +199,7 @@ impl<'a> Requests<'a> {
         let mut next = tokio::select! {
             biased;
             Some(completion) = self.running.next() => Some(completion),
-            () = tokio::time::sleep(timeout) => None,
+            () = sleep(timeout) => None,
         };
         let mut responses = Vec::new();
         while let Some((response, reader)) = next {
@@ -188,7 +213,7 @@ impl<'a> Requests<'a> {
             responses.push(response);
             next = self.running.next().now_or_never().flatten();
         }
-        // The couriers of other receivers share the thread.
+        // Timers and the watch of the files must run during a storm, too.
         tokio::task::coop::consume_budget().await;
         responses
     }

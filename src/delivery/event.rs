@@ -66,6 +66,15 @@ impl Event {
         serde_json::from_str(&self.text).expect("the text has been parsed before")
     }
 
+    /// A repeat has an id of its own, or a receiver would drop it.
+    pub(crate) fn webhook_id(&self, repeat: Option<&str>) -> String {
+        let AlarmDoc { id, state, .. } = self.fields();
+        match repeat {
+            Some(repeat) => format!("{id}-{state}-{repeat}"),
+            None => format!("{id}-{state}"),
+        }
+    }
+
     pub(crate) fn describe(&self) -> String {
         let AlarmDoc { alarm, state, device, id, .. } = self.fields();
         format!("the event {alarm} {state} of {device:?} (id {id})")

@@ -30,6 +30,8 @@ pub(crate) struct Feed {
     pub(crate) id: FeedId,
     pub(crate) tenure: Tenure,
     pub(crate) lease: Lease,
+    /// Since when the outbox has been asking for open alarms in vain.
+    pub(crate) lacks_page_since: Option<Instant>,
     stage: Stage,
     /// The records after this node's last known commit. They may be a successor's.
     held: VecDeque<Record>,
@@ -55,6 +57,7 @@ impl Feed {
             id,
             tenure,
             lease: Lease::new(now),
+            lacks_page_since: None,
             stage: Stage::Closed { failed_at: if position.is_some() { Some(now) } else { None } },
             held: VecDeque::new(),
             held_since: now,

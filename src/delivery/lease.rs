@@ -8,7 +8,7 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 pub(crate) struct Lease {
     valid_until: Instant,
-    /// Checks happen on demand, so an idle partition causes few.
+    /// Checks happen on demand. An idle partition causes one a minute, when it stores its position.
     is_wanted: bool,
     checking_since: Option<Instant>,
     next_check_at: Instant,
@@ -29,7 +29,7 @@ impl Lease {
     }
 
     pub(crate) fn is_in_doubt(&self, now: Instant) -> bool {
-        self.has_check_failed && !self.is_valid(now)
+        (self.has_check_failed || self.checking_since.is_some()) && !self.is_valid(now)
     }
 
     fn is_valid(&self, now: Instant) -> bool {

@@ -1,7 +1,7 @@
 //! Delivers committed alarm events to Alertmanager and webhooks. SEMANTICS 11.
 //!
 //! A node runs one `courier` for each receiver. It is a pure core: a `feed` for each active reads the alarm topic, and the outbox of
-//! `alertmanager` or `webhook` decides what to send. The `driver` executes its commands through the `ports`.
+//! `alertmanager` or `webhook` decides what to send. The `driver` executes its commands through the `ports`. The node measures the `lag`.
 
 mod alert;
 mod alertmanager;
@@ -10,7 +10,9 @@ mod driver;
 mod event;
 mod failure;
 mod feed;
+mod files;
 mod group;
+mod lag;
 mod lease;
 mod messages;
 mod monitor;
@@ -36,7 +38,7 @@ pub use event::Event;
 pub use failure::Failure;
 use group::Group;
 use hotspare_config::Sections;
-use hotspare_kafka::LogError;
+use hotspare_kafka::{Log, LogError};
 use hotspare_system::{services, wall_clock_ms};
 use hotspare_types::delivery::DeliveryReport;
 use hotspare_types::metrics::Meters;
@@ -48,25 +50,26 @@ pub use receiver::Receiver;
 use tokio::runtime::{Builder, Handle};
 use webhook::WebhookOutbox;
 
-/// The receivers of a node, and where their couriers run.
-pub struct Routes {
-    pub all: Vec<Route>,
-    pub runtime: Handle,
+/// Tests can pause this clock.
+fn now() -> Instant {
+    tokio::time::Instant::now().into_std()
 }
 
+/// The receivers of a node, each with the runtime of its courier.
+pub struct Routes(pub Vec<(Route, Handle)>);
+
 impl Routes {
-    /// The couriers get their own thread and their own connections to Kafka, so that neither a commit nor a heartbeat waits for them.
+    /// Each courier gets its own thread and its own connections to Kafka, so that no commit, heartbeat or other receiver waits for it.
     pub fn configured(config: &Sections) -> io::Result<Self> {
         let receivers = if config.node.replicas { Receiver::all(config) } else { Vec::new() };
-        if receivers.is_empty() {
-            return Ok(Self { all: Vec::new(), runtime: Handle::current() });
+        let mut routes = Vec::new();
+        for receiver in receivers {
+            let route = route(config, receiver).map_err(io::Error::other)?;
+            let runtime = Builder::new_current_thread().enable_all().thread_name("delivery").build()?;
+            routes.push((route, runtime.handle().clone()));
+            services::spawn_thread("delivery", move || runtime.block_on(pending()))?;
         }
-        let all: Result<_, _> = receivers.into_iter().map(|receiver| route(config, receiver)).collect();
-        let all = all.map_err(io::Error::other)?;
-        let runtime = Builder::new_current_thread().enable_all().thread_name("delivery").build()?;
-        let routes = Self { all, runtime: runtime.handle().clone() };
-        services::spawn_thread("delivery", move || runtime.block_on(pending()))?;
-        Ok(routes)
+        Ok(Self(routes))
     }
 }
 
@@ -76,7 +79,7 @@ fn route(config: &Sections, receiver: Arc<Receiver>) -> Result<Route, LogError> 
         name: receiver.name().to_owned(),
         kind: receiver.kind,
         transport: Arc::new(receiver),
-        log: group.log.clone(),
+        topic: Arc::new(Arc::clone(&group.log) as Arc<dyn Log>),
         positions: Arc::new(group),
     })
 }
@@ -84,6 +87,7 @@ fn route(config: &Sections, receiver: Arc<Receiver>) -> Result<Route, LogError> 
 /// The delivery of one node.
 pub struct Delivery {
     monitors: Vec<Arc<Monitor>>,
+    replicas: Arc<dyn Replicas>,
 }
 
 impl Delivery {
@@ -95,28 +99,30 @@ impl Delivery {
         replicas: Arc<dyn Replicas>,
         meters: &Meters,
     ) -> Self {
-        let _runtime = routes.runtime.enter();
         let source = Source { cluster: config.cluster.name.clone(), page_url, ..Source::default() };
         let mut monitors = Vec::new();
-        for route in routes.all {
+        for (route, runtime) in routes.0 {
+            let _runtime = runtime.enter();
             let outbox: Box<dyn Outbox> = match route.kind {
-                Kind::Alertmanager => {
-                    Box::new(AlertmanagerOutbox::new(source.clone(), &config.delivery, Instant::now()))
-                }
-                Kind::Webhook => Box::new(WebhookOutbox::new(config.delivery.webhook.timeout.get(), Instant::now())),
+                Kind::Alertmanager => Box::new(AlertmanagerOutbox::new(source.clone(), &config.delivery, now())),
+                Kind::Webhook => Box::new(WebhookOutbox::new(config.delivery.webhook.timeout.get(), now())),
             };
             let monitor = Arc::new(Monitor::new(&route.name, meters.clone()));
             monitors.push(Arc::clone(&monitor));
             let driver = Driver { route, replicas: Arc::clone(&replicas), monitor, node_started_ms: wall_clock_ms() };
             services::spawn("courier", driver.run(Courier::new(outbox)));
         }
-        Self { monitors }
+        Self { monitors, replicas }
     }
 
-    /// Also updates the gauges.
+    /// Also updates the gauges. Call it regularly, because an event waits from the first call that sees its commit.
     #[must_use]
     pub fn reports(&self) -> Vec<DeliveryReport> {
-        self.monitors.iter().map(|monitor| monitor.report()).collect()
+        if self.monitors.is_empty() {
+            return Vec::new();
+        }
+        let tenures = self.replicas.tenures();
+        self.monitors.iter().map(|monitor| monitor.report(&tenures)).collect()
     }
 }
 

@@ -10,7 +10,7 @@ use hotspare_types::{Offset, PartitionId};
 use crate::alert::{Labels, Listed, Update};
 use crate::event::{Event, Record};
 use crate::failure::Failure;
-use crate::ports::{OpenAlarms, PageQuery};
+use crate::ports::{NoPage, OpenAlarms, PageQuery};
 use crate::position::Position;
 
 /// One pass of a reader over a partition. The number makes sure that a late response does not reach a later tenure.
@@ -23,12 +23,10 @@ pub(crate) struct FeedId {
 /// Where a webhook's event comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stream {
-    /// The first attempts for the events of the topic.
+    /// First attempts.
     New,
     /// The topic again, for the subjects that have had a failure.
     Retry,
-    /// The open alarms of the state.
-    Open,
 }
 
 /// A request for the first events of one rule in a range of the topic.
@@ -44,7 +42,9 @@ pub(crate) struct Load {
 #[derive(Debug)]
 pub(crate) struct Attempt {
     pub(crate) event: Arc<Event>,
-    pub(crate) is_retry: bool,
+    /// Set if the event is repeated, because an older one has arrived after it. It tells the repeats apart.
+    pub(crate) repeat: Option<String>,
+    pub(crate) stream: Stream,
     pub(crate) sent_at: Instant,
 }
 
@@ -84,7 +84,7 @@ pub(crate) enum Command {
 pub(crate) enum Response {
     Feed(FeedId, FeedResponse),
     Loaded(FeedId, Load, Batch),
-    Page(FeedId, PageQuery, Option<OpenAlarms>),
+    Page(FeedId, PageQuery, Result<OpenAlarms, NoPage>),
     EventPosted(FeedId, Attempt, Result<(), Failure>),
     AlertsPosted(Result<(), Failure>),
     Probed(Result<Option<String>, Failure>),

@@ -53,7 +53,7 @@ impl Receiver {
         });
         let event = Event::parse(event.to_string().as_bytes()).expect("the event has all fields");
         if self.kind == Kind::Webhook {
-            return self.send_event(&event);
+            return self.send_event(&event, event.webhook_id(None), None);
         }
         let source = Source { cluster: config.cluster.name.clone(), ..Source::default() };
         let ends_at = Instant::now() + config.delivery.firing_min.get().max(TEST_FIRING_MIN);

@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use hotspare_types::Offset;
+
 use crate::event::Record;
 use crate::feed::Feed;
 use crate::messages::{Command, FeedId, Opened, Response};
+use crate::ports::PageQuery;
 use crate::position::Position;
 
 pub(crate) struct Context<'a> {
@@ -18,6 +21,13 @@ impl Context<'_> {
     /// Call it only when the partition has something to send, because it can cause a request to Kafka.
     pub(crate) fn may_send(&mut self, id: FeedId) -> bool {
         self.feeds.get_mut(&id).is_some_and(|feed| feed.lease.acquire(self.now))
+    }
+
+    pub(crate) fn request_page(&mut self, id: FeedId, query: PageQuery) {
+        if let Some(feed) = self.feeds.get_mut(&id) {
+            feed.lacks_page_since.get_or_insert(self.now);
+        }
+        self.commands.push(Command::Page(id, query));
     }
 }
 
@@ -38,6 +48,9 @@ pub(crate) trait Outbox: Send {
 
     /// Where a successor has to start. `None` unless the feed is open.
     fn position(&mut self, feed: &Feed, now: Instant) -> Option<Position>;
+
+    /// The first event that has been due since its commit, and that the receiver has not had.
+    fn first_undelivered(&self, id: FeedId) -> Option<Offset>;
 
     /// Since when the oldest undelivered event has been due.
     fn waiting_since(&self, id: FeedId) -> Option<Instant>;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use async_trait::async_trait;
-use hotspare_kafka::{GroupOffset, Log, LogError};
+use hotspare_kafka::{GroupOffset, LogError, OffsetSpec, Reader};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::store::Cursor;
 
@@ -25,7 +25,7 @@ pub struct Route {
     pub name: String,
     pub kind: Kind,
     pub transport: Arc<dyn Transport>,
-    pub log: Arc<dyn Log>,
+    pub topic: Arc<dyn AlarmTopic>,
     pub positions: Arc<dyn Positions>,
 }
 
@@ -59,6 +59,14 @@ pub struct OpenAlarms {
     pub is_partial: bool,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoPage {
+    /// The active has yet to read its history, or to replay its input.
+    NotDue,
+    /// The replica is not known to be current, or the cursor is stale.
+    Unavailable,
+}
+
 #[async_trait]
 pub trait Replicas: Send + Sync + 'static {
     fn tenures(&self) -> BTreeMap<PartitionId, Tenure>;
@@ -66,8 +74,19 @@ pub trait Replicas: Send + Sync + 'static {
     /// Checks that the changelog has no commit of a successor. This needs Kafka, but no quorum.
     async fn confirm_tenure(&self, partition: PartitionId) -> bool;
 
-    /// `None` unless the replica is known to be current, and has read its history and replayed its input.
-    async fn open_alarms(&self, partition: PartitionId, query: &PageQuery) -> Option<OpenAlarms>;
+    async fn open_alarms(&self, partition: PartitionId, query: &PageQuery) -> Result<OpenAlarms, NoPage>;
+}
+
+#[async_trait]
+pub trait AlarmTopic: Send + Sync {
+    /// The log start offset and the last stable offset.
+    async fn range(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError>;
+
+    async fn offset(&self, partition: PartitionId, spec: OffsetSpec) -> Result<Offset, LogError>;
+
+    async fn kafka_cluster_id(&self) -> Result<String, LogError>;
+
+    fn reader(&self) -> Result<Box<dyn Reader>, LogError>;
 }
 
 #[async_trait]
@@ -82,15 +101,16 @@ pub trait Positions: Send + Sync {
 
 #[async_trait]
 pub trait Transport: Send + Sync {
-    /// A hash of the webhook's current URL.
-    fn address(&self) -> Result<u32, Failure>;
+    /// Takes up changed URLs, secrets and certificates. Returns a hash of the URL.
+    async fn read_files(&self) -> Result<u32, String>;
 
-    async fn post_event(&self, event: Arc<Event>) -> Result<(), Failure>;
+    /// Fails unless the URL still has the hash `address`. Another URL must get its events from its own position on.
+    async fn post_event(&self, event: Arc<Event>, webhook_id: String, address: u32) -> Result<(), Failure>;
 
     async fn post_alerts(&self, updates: Vec<Update>) -> Result<(), Failure>;
 
-    /// Checks that Alertmanager accepts alerts. Returns its start time, if it reveals that.
-    async fn probe(&self) -> Result<Option<String>, Failure>;
+    /// Alertmanager's start time, if it reveals that.
+    async fn start_time(&self) -> Option<String>;
 
     /// The firing alerts with these labels, including silenced ones.
     async fn list_alerts(&self, selector: Labels) -> Result<Vec<Listed>, Failure>;

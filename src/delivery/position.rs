@@ -44,6 +44,9 @@ pub(crate) struct Progress {
     pub(crate) until_ms: i64,
     /// The rules, subjects and alarms whose events are delivered only up to an earlier offset.
     pub(crate) exceptions: BTreeMap<Key, Offset>,
+    /// Whether further events may have passed a refused one. A successor then has to end each subject with its newest event.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) may_be_reordered: bool,
 }
 
 impl Progress {
@@ -64,6 +67,12 @@ impl Position {
 
     pub(crate) fn encode(&self) -> GroupOffset {
         GroupOffset { next: self.next, metadata: serde_json::json!(self).to_string() }
+    }
+
+    /// Whether a webhook skips the event.
+    pub(crate) fn is_history(&self, record: &Record) -> bool {
+        let is_owed = !record.event.is_raised && self.cleared_from.is_some_and(|from| from <= record.offset);
+        record.event.is_history || (record.offset < self.live_from && !is_owed)
     }
 
     /// Where a successor starts to read.

@@ -41,7 +41,8 @@ pub struct Receiver {
     settings: EndpointSection,
     url_file: PathBuf,
     secret_file: PathBuf,
-    client: Mutex<Option<Arc<Client>>>,
+    /// From the last read of the files.
+    client: Mutex<Option<Result<Arc<Client>, String>>>,
     /// A lower bound on the receiver's clock.
     clock: Mutex<Option<BrokerTime>>,
 }
@@ -51,6 +52,13 @@ struct Client {
     url: String,
     keys: Vec<hmac::Key>,
     created_at: Instant,
+}
+
+impl Client {
+    /// The hash is stored in Kafka, so it is too short to reveal a key.
+    fn address(&self) -> u32 {
+        key_of(&self.url) as u32
+    }
 }
 
 fn parse<T: DeserializeOwned>(mut response: Response<Body>) -> serde_json::Result<T> {
@@ -104,42 +112,44 @@ impl Receiver {
         result.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
     }
 
-    pub(crate) fn send_event(&self, event: &Event) -> Result<(), Failure> {
+    pub(crate) fn send_event(&self, event: &Event, webhook_id: String, address: Option<u32>) -> Result<(), Failure> {
+        let client = self.client()?;
+        if address.is_some_and(|address| address != client.address()) {
+            return Err("the URL has just changed".to_owned().into());
+        }
         let body = payload::body(event, &self.cluster);
-        self.post("", &body, &payload::headers(event, &body, &self.client()?.keys, wall_clock_ms()))
+        self.post(&client, "", &body, &payload::headers(webhook_id, &body, &client.keys, wall_clock_ms()))
     }
 
     pub(crate) fn send_alerts(&self, updates: &[Update]) -> Result<(), Failure> {
         let now = Instant::now();
-        self.post(ALERTS_PATH, &Update::body(updates, now, self.clock_ms(now)), &[])
+        self.post(&*self.client()?, ALERTS_PATH, &Update::body(updates, now, self.clock_ms(now)), &[])
     }
 
     pub(crate) fn firing(&self, selector: Labels) -> Result<Vec<Listed>, Failure> {
         let filters = selector.into_iter().map(|(name, value)| ("filter", format!("{name}={value:?}")));
-        let response = self.request(ALERTS_PATH, |http, url| http.get(url).query_pairs(filters).call())?;
+        let response =
+            self.request(&*self.client()?, ALERTS_PATH, |http, url| http.get(url).query_pairs(filters).call())?;
         Ok(parse(response).map_err(|_| "the response is no list of alerts".to_owned())?)
     }
 
-    fn start_time(&self) -> Result<Option<String>, Failure> {
+    /// A proxy may pass only the alerts.
+    fn read_start_time(&self) -> Option<String> {
         #[derive(Deserialize)]
         struct Status {
             uptime: String,
         }
 
-        match self.request(STATUS_PATH, |http, url| http.get(url).call()) {
-            Ok(response) => Ok(parse(response).ok().map(|status: Status| status.uptime)),
-            // A proxy may pass only the alerts.
-            Err(failure) if failure.status.is_some() => Ok(None),
-            Err(failure) => Err(failure),
-        }
+        let response = self.request(&*self.client().ok()?, STATUS_PATH, |http, url| http.get(url).call()).ok()?;
+        parse(response).ok().map(|status: Status| status.uptime)
     }
 
     pub(crate) fn clock_ms(&self, now: Instant) -> i64 {
         self.clock.lock().map_or_else(wall_clock_ms, |clock| clock.at(now))
     }
 
-    fn post(&self, path: &str, body: &str, headers: &[(&str, String)]) -> Result<(), Failure> {
-        let mut response = self.request(path, |http, url| {
+    fn post(&self, client: &Client, path: &str, body: &str, headers: &[(&str, String)]) -> Result<(), Failure> {
+        let mut response = self.request(client, path, |http, url| {
             let request = http.post(url).content_type("application/json");
             headers.iter().fold(request, |request, (name, value)| request.header(*name, value)).send(body)
         })?;
@@ -154,11 +164,11 @@ impl Receiver {
 
     fn request(
         &self,
+        client: &Client,
         path: &str,
         send: impl FnOnce(&HttpClient, &str) -> Result<Response<Body>, ureq::Error>,
     ) -> Result<Response<Body>, Failure> {
         let table = self.table();
-        let client = self.client()?;
         let sent_at = Instant::now();
         let response = send(&client.http, &format!("{}{path}", client.url)).map_err(|error| {
             let error = error.to_string().replace(&client.url, "the URL");
@@ -192,11 +202,16 @@ impl Receiver {
         Ok(text.trim().to_owned())
     }
 
+    /// A courier has the files read before its first request, so only a command reads them here.
     fn client(&self) -> Result<Arc<Client>, String> {
-        let mut cached = self.client.lock();
-        if let Some(client) = cached.as_ref().filter(|client| client.created_at.elapsed() < FILES_AGE_MAX) {
-            return Ok(Arc::clone(client));
-        }
+        let cached = self.client.lock().clone();
+        cached.unwrap_or_else(|| {
+            let client = self.new_client();
+            self.client.lock().insert(client).clone()
+        })
+    }
+
+    fn new_client(&self) -> Result<Arc<Client>, String> {
         let settings = EndpointSection { url: self.url()?, ..self.settings.clone() };
         let http = HttpClient::new(&settings).map_err(|error| format!("cannot use {}.{error}", self.table()))?;
         let secrets = read_setting_file("webhook_secret_file", &self.secret_file);
@@ -205,28 +220,34 @@ impl Receiver {
             "delivery.webhook_secret_file must hold secrets of 24 to 64 bytes in base64. Repair: create one with \
              echo whsec_$(openssl rand -base64 32)",
         )?;
-        Ok(Arc::clone(cached.insert(Arc::new(Client { http, url: settings.url, keys, created_at: Instant::now() }))))
+        Ok(Arc::new(Client { http, url: settings.url, keys, created_at: Instant::now() }))
     }
 }
 
 #[async_trait]
 impl Transport for Arc<Receiver> {
-    fn address(&self) -> Result<u32, Failure> {
-        // The hash is stored in Kafka, so it is too short to reveal a key.
-        Ok(key_of(&self.client()?.url) as u32)
+    async fn read_files(&self) -> Result<u32, String> {
+        let cached = self.client.lock().clone();
+        if let Some(Ok(client)) = cached
+            && client.created_at.elapsed() < FILES_AGE_MAX
+        {
+            return Ok(client.address());
+        }
+        let client = self.call(Receiver::new_client).await;
+        *self.client.lock() = Some(client.clone());
+        Ok(client?.address())
     }
 
-    async fn post_event(&self, event: Arc<Event>) -> Result<(), Failure> {
-        self.call(move |receiver| receiver.send_event(&event)).await
+    async fn post_event(&self, event: Arc<Event>, webhook_id: String, address: u32) -> Result<(), Failure> {
+        self.call(move |receiver| receiver.send_event(&event, webhook_id, Some(address))).await
     }
 
     async fn post_alerts(&self, updates: Vec<Update>) -> Result<(), Failure> {
         self.call(move |receiver| receiver.send_alerts(&updates)).await
     }
 
-    async fn probe(&self) -> Result<Option<String>, Failure> {
-        self.post_alerts(Vec::new()).await?;
-        self.call(Receiver::start_time).await
+    async fn start_time(&self) -> Option<String> {
+        self.call(Receiver::read_start_time).await
     }
 
     async fn list_alerts(&self, selector: Labels) -> Result<Vec<Listed>, Failure> {

@@ -1,9 +1,11 @@
 //! Finds where a partition's delivery starts, and reads the alarm topic.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use hotspare_kafka::{Event as Fetched, Log, LogError, OffsetSpec, Reader, Topic};
 use hotspare_system::wall_clock_ms;
 use hotspare_types::{Offset, PartitionId};
@@ -11,14 +13,30 @@ use hotspare_types::{Offset, PartitionId};
 use crate::event::{Event, Record, after};
 use crate::messages::{Batch, Load};
 use crate::monitor::Monitor;
-use crate::ports::Route;
+use crate::now;
+use crate::ports::{AlarmTopic, Route};
 use crate::position::Position;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
 
-async fn look_up(log: &dyn Log, partition: PartitionId, spec: OffsetSpec) -> Result<Offset, LogError> {
-    log.offsets(&[(Topic::Alarms, partition)], spec).await.remove(0)
+#[async_trait]
+impl AlarmTopic for Arc<dyn Log> {
+    async fn range(&self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
+        (**self).range(Topic::Alarms, partition).await
+    }
+
+    async fn offset(&self, partition: PartitionId, spec: OffsetSpec) -> Result<Offset, LogError> {
+        self.offsets(&[(Topic::Alarms, partition)], spec).await.remove(0)
+    }
+
+    async fn kafka_cluster_id(&self) -> Result<String, LogError> {
+        Ok(self.identity().await?.kafka_cluster_id)
+    }
+
+    fn reader(&self) -> Result<Box<dyn Reader>, LogError> {
+        (**self).reader(Topic::Alarms, "delivery")
+    }
 }
 
 /// What decides on the first position of a partition.
@@ -28,14 +46,15 @@ pub(crate) struct Start<'a> {
     pub(crate) partition: PartitionId,
     /// `None` for Alertmanager.
     pub(crate) address: Option<u32>,
-    pub(crate) node_started_ms: i64,
+    /// The node's start, or the last change of the URL.
+    pub(crate) live_since_ms: i64,
 }
 
 impl Start<'_> {
     /// Checks the `known` position, or else the stored one, against the topic and the receiver's address.
     pub(crate) async fn position(&self, known: Option<Position>) -> Result<Position, LogError> {
         let Self { route, partition, .. } = *self;
-        let (start, stable) = route.log.range(Topic::Alarms, partition).await?;
+        let (start, stable) = route.topic.range(partition).await?;
         let first_use_ms = match self.address {
             Some(address) => route.positions.first_use_ms(address).await,
             None => None,
@@ -48,12 +67,12 @@ impl Start<'_> {
             Some(position)
                 if position.next > stable
                     && (is_reopened || position.read_from() < position.next)
-                    && position.next > look_up(&*route.log, partition, OffsetSpec::End).await? =>
+                    && position.next > route.topic.offset(partition, OffsetSpec::End).await? =>
             {
-                Position { lacks_open_alarms: true, ..self.first(start, stable, first_use_ms).await? }
+                Position { lacks_open_alarms: true, ..self.first(stable, first_use_ms).await? }
             }
             Some(position) => position,
-            None => self.first(start, stable, first_use_ms).await?,
+            None => self.first(stable, first_use_ms).await?,
         };
         if position.next < start {
             let what = format!(
@@ -75,8 +94,8 @@ impl Start<'_> {
     }
 
     /// The position of a receiver that has none.
-    async fn first(&self, start: Offset, stable: Offset, first_use_ms: Option<i64>) -> Result<Position, LogError> {
-        let live_from = self.offset_since(self.node_started_ms, stable).await?;
+    async fn first(&self, stable: Offset, first_use_ms: Option<i64>) -> Result<Position, LogError> {
+        let live_from = self.offset_since(self.live_since_ms, stable).await?;
         if self.address.is_none() {
             return Ok(Position { next: live_from, live_from, ..Position::default() });
         }
@@ -84,17 +103,12 @@ impl Start<'_> {
             Some(time_ms) => Some(self.offset_since(time_ms, stable).await?),
             None => None,
         };
-        Ok(Position {
-            next: start,
-            live_from,
-            cleared_from,
-            lacks_open_alarms: start > Offset(0),
-            ..Position::default()
-        })
+        let next = cleared_from.map_or(live_from, |from| from.min(live_from));
+        Ok(Position { next, live_from, cleared_from, lacks_open_alarms: next > Offset(0), ..Position::default() })
     }
 
     async fn offset_since(&self, time_ms: i64, stable: Offset) -> Result<Offset, LogError> {
-        let offset = look_up(&*self.route.log, self.partition, OffsetSpec::Since(time_ms)).await?;
+        let offset = self.route.topic.offset(self.partition, OffsetSpec::Since(time_ms)).await?;
         Ok(if offset.0 < 0 { stable } else { offset.min(stable) })
     }
 }
@@ -129,18 +143,18 @@ pub(crate) struct EventReader {
 
 impl EventReader {
     pub(crate) fn new(
-        log: &dyn Log,
+        topic: &dyn AlarmTopic,
         partition: PartitionId,
         next: Offset,
         leader_epoch: Option<i32>,
     ) -> Result<Self, LogError> {
-        let mut reader = log.reader(Topic::Alarms, "delivery")?;
+        let mut reader = topic.reader()?;
         reader.resume(partition, next, leader_epoch)?;
         Ok(Self { reader, partition, next, error: None })
     }
 
     pub(crate) async fn read(&mut self) -> Batch {
-        if self.reader.fetch_status(self.partition).is_some_and(|status| status.next_due_at >= Instant::now()) {
+        if self.reader.fetch_status(self.partition).is_some_and(|status| status.next_due_at >= now()) {
             self.error = None;
         }
         let mut batch = Batch::default();
@@ -173,18 +187,18 @@ impl EventReader {
 /// Never in the future.
 fn instant_of(time_ms: i64) -> Instant {
     let age = Duration::from_millis(wall_clock_ms().saturating_sub(time_ms).try_into().unwrap_or(0));
-    let now = Instant::now();
+    let now = now();
     now.checked_sub(age).unwrap_or(now)
 }
 
-pub(crate) async fn load(log: &dyn Log, partition: PartitionId, load: &Load) -> Batch {
+pub(crate) async fn load(topic: &dyn AlarmTopic, partition: PartitionId, load: &Load) -> Batch {
     let mut found = Batch { next: load.offsets.start, ..Batch::default() };
-    let mut reader = match EventReader::new(log, partition, found.next, None) {
+    let mut reader = match EventReader::new(topic, partition, found.next, None) {
         Ok(reader) => reader,
         Err(error) => return Batch { error: Some(error), ..found },
     };
-    let began_at = Instant::now();
-    while found.next < load.offsets.end && found.error.is_none() && began_at.elapsed() < LOAD_TIMEOUT {
+    let began_at = now();
+    while found.next < load.offsets.end && found.error.is_none() && now() - began_at < LOAD_TIMEOUT {
         let batch = reader.read().await;
         for record in batch.records {
             if record.event.rule != load.rule || !load.offsets.contains(&record.offset) {

@@ -1,12 +1,12 @@
 //! A webhook gets the log: every event, in order for each subject. Rules take turns, so that none waits for another's backlog.
 
 mod backlog;
-mod history;
 mod lane;
 pub(crate) mod payload;
 mod resend;
 mod retries;
 mod scan;
+mod subject;
 mod throttle;
 
 use std::collections::BTreeMap;
@@ -14,12 +14,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use backlog::Backlog;
+use hotspare_types::Offset;
 use lane::Lane;
 use throttle::Throttle;
 
 use crate::event::Record;
 use crate::feed::Feed;
-use crate::messages::{Attempt, Command, FeedId, Opened, Response, Stream};
+use crate::messages::{Command, FeedId, Opened, Response, Stream};
 use crate::outbox::{Context, Outbox};
 use crate::position::Position;
 
@@ -37,7 +38,7 @@ pub(crate) struct WebhookOutbox {
 
 /// An event that could be sent now.
 struct Candidate<'a> {
-    /// The last turns of its rule and of its stream. The lowest goes first.
+    /// The last turns of its rule and of its lane. The lowest goes first.
     rank: (u64, u64),
     id: FeedId,
     lane: &'a mut Lane,
@@ -55,14 +56,12 @@ impl WebhookOutbox {
         let mut candidates = Vec::new();
         for (&id, backlog) in &mut self.backlogs {
             for (rule, lane) in &mut backlog.lanes {
-                let mut streams = [Stream::New, Stream::Retry, Stream::Open];
-                streams.sort_by_key(|stream| lane.turns[*stream as usize]);
-                for stream in streams {
-                    if self.throttle.allows(lane.is_retry(stream), cx.now)
+                for stream in [Stream::New, Stream::Retry] {
+                    if self.throttle.allows(stream, cx.now)
                         && let Some(index) = lane.find(stream, cx.feeds[&id].next(), cx.now)
                         && cx.may_send(id)
                     {
-                        let rank = (self.turns.get(rule).copied().unwrap_or(0), lane.turns[stream as usize]);
+                        let rank = (self.turns.get(rule).copied().unwrap_or(0), lane.turn);
                         candidates.push(Candidate { rank, id, lane, stream, index });
                         break;
                     }
@@ -71,9 +70,9 @@ impl WebhookOutbox {
         }
         let Candidate { id, lane, stream, index, .. } =
             candidates.into_iter().min_by_key(|candidate| candidate.rank)?;
-        let attempt = Attempt { event: lane.take(stream, index)?, is_retry: lane.is_retry(stream), sent_at: cx.now };
+        let attempt = lane.take(stream, index, cx.feeds[&id].tenure.epoch, cx.now)?;
         self.requests += 1;
-        lane.turns[stream as usize] = self.requests;
+        lane.turn = self.requests;
         self.turns.insert(Arc::clone(&attempt.event.rule), self.requests);
         self.throttle.begin(&attempt);
         Some(Command::PostEvent(id, attempt))
@@ -103,7 +102,7 @@ impl Outbox for WebhookOutbox {
             }
             Response::Page(id, query, page) => {
                 let Some(backlog) = self.backlogs.get_mut(&id) else { return };
-                backlog.take_page(&query, page, cx.feeds[&id].own_end(), cx.now);
+                backlog.take_page(&query, page.ok(), cx.feeds[&id].own_end(), cx.now);
             }
             Response::EventPosted(id, attempt, result) => {
                 match &result {
@@ -115,7 +114,7 @@ impl Outbox for WebhookOutbox {
                 }
                 let Some(backlog) = self.backlogs.get_mut(&id) else { return };
                 let Some(lane) = backlog.lanes.get_mut(&attempt.event.rule) else { return };
-                lane.complete(&attempt.event, &result, cx.now, cx.commands);
+                cx.commands.extend(lane.complete(&attempt, &result, cx.now));
             }
             _ => {}
         }
@@ -126,12 +125,16 @@ impl Outbox for WebhookOutbox {
             cx.commands.push(request);
         }
         for (id, backlog) in &mut self.backlogs {
-            backlog.poll(&cx.feeds[id], cx.now, cx.commands);
+            backlog.poll(*id, cx);
         }
     }
 
-    fn position(&mut self, feed: &Feed, _: Instant) -> Option<Position> {
-        Some(self.backlogs.get(&feed.id)?.position(feed))
+    fn position(&mut self, feed: &Feed, now: Instant) -> Option<Position> {
+        Some(self.backlogs.get(&feed.id)?.position(feed, now))
+    }
+
+    fn first_undelivered(&self, id: FeedId) -> Option<Offset> {
+        self.backlogs.get(&id)?.lanes.values().filter_map(Lane::next).min()
     }
 
     fn waiting_since(&self, id: FeedId) -> Option<Instant> {
@@ -140,9 +143,7 @@ impl Outbox for WebhookOutbox {
 
     fn failure(&self, now: Instant) -> Option<&str> {
         let mut lanes = self.backlogs.values().flat_map(|backlog| backlog.lanes.values());
-        let is_failing = lanes.any(|lane| {
-            lane.resend.is_retrying() || lane.parked_since().is_some_and(|since| now - since > RETRY_GRACE)
-        });
+        let is_failing = lanes.any(|lane| lane.parked_since().is_some_and(|since| now - since > RETRY_GRACE));
         if is_failing { self.last_failure.as_deref() } else { None }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use hotspare_config::Config;
-use hotspare_delivery::ports::{OpenAlarms, PageQuery, Replicas, Tenure};
+use hotspare_delivery::ports::{NoPage, OpenAlarms, PageQuery, Replicas, Tenure};
 use hotspare_kafka::{Log, Topic};
 use hotspare_replica::queries::QueryError;
 use hotspare_types::replay::ReplayStage;
@@ -58,10 +58,10 @@ impl Replicas for AlarmSource {
         self.statuses.confirm_tenure(&*self.log, partition).await
     }
 
-    async fn open_alarms(&self, partition: PartitionId, query: &PageQuery) -> Option<OpenAlarms> {
-        let replay = self.statuses.get(partition)?.own_commit?.replay;
+    async fn open_alarms(&self, partition: PartitionId, query: &PageQuery) -> Result<OpenAlarms, NoPage> {
+        let replay = self.statuses.get(partition).and_then(|status| status.own_commit).ok_or(NoPage::NotDue)?.replay;
         if replay == Some(ReplayStage::Input) {
-            return None;
+            return Err(NoPage::NotDue);
         }
         let kind = QueryKind::Alarms(query.rule.as_deref().map(str::to_owned));
         let query = Query { kind, from: query.from, windows_max: query.count, ..Query::default() };
@@ -74,7 +74,9 @@ impl Replicas for AlarmSource {
                 store.alarm_counts().into_iter().filter(|count| count.open > 0).map(|count| count.rule).collect();
             Ok(Some(OpenAlarms { events: page.alarms, next: page.next, rules, is_partial: replay.is_some() }))
         };
-        let response = self.statuses.query(Some(Arc::clone(&self.log)), partition, read, AGE_MAX).await.ok()?;
-        if response.role == Role::Active { response.found } else { None }
+        match self.statuses.query(Some(Arc::clone(&self.log)), partition, read, AGE_MAX).await {
+            Ok(response) if response.role == Role::Active => response.found.ok_or(NoPage::NotDue),
+            _ => Err(NoPage::Unavailable),
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 mod witness;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,6 +16,7 @@ use hotspare_system::simulation::HostId;
 use hotspare_system::simulation::faults::Dice;
 use hotspare_system::sync::Mutex;
 use hotspare_system::task::sleep;
+use hotspare_system::wall_clock_ms;
 use hotspare_types::PartitionId;
 use serde_json::Value;
 use witness::{Witness, text};
@@ -36,9 +37,14 @@ enum Trouble {
     LostPositions,
     /// The webhook is replaced by an empty one, for good.
     NewAddress,
+    HangingFiles,
+    /// Alertmanager's status and listings get no response.
+    HangingQueries,
 }
 
-const TROUBLES: [Trouble; 9] = [
+const TROUBLES: [Trouble; 11] = [
+    Trouble::HangingFiles,
+    Trouble::HangingQueries,
     Trouble::Restart,
     Trouble::Status(422),
     Trouble::Status(503),
@@ -56,8 +62,11 @@ struct State {
     busy_until: Instant,
     /// By the number of losses so far, the receiver and the partition.
     positions: BTreeMap<(u32, &'static str, PartitionId), GroupOffset>,
-    /// The accepted events of each address.
+    /// The accepted events of each address, without those whose `webhook-id` it had seen.
     events: BTreeMap<u32, Vec<Value>>,
+    webhook_ids: BTreeSet<(u32, String)>,
+    /// How many replicas of Alertmanager, each with its own start time, share the address.
+    replicas: u64,
     /// The firing alerts of each run of Alertmanager, by their labels.
     firing: BTreeMap<u32, BTreeMap<String, Value>>,
     witness: Witness,
@@ -122,6 +131,8 @@ impl Receivers {
             troubles.push((begin + from..begin + until, trouble));
         }
         Self(Arc::new(Mutex::new(State {
+            replicas: dice.pick(&[1, 1, 3]),
+            webhook_ids: BTreeSet::new(),
             dice,
             troubles,
             busy_until: begin,
@@ -135,7 +146,8 @@ impl Receivers {
     pub fn routes(&self, host: HostId, log: &Arc<dyn Log>) -> [Route; 2] {
         [("alertmanager", Kind::Alertmanager), ("webhook", Kind::Webhook)].map(|(name, kind)| {
             let link = Arc::new(Link { host, name, state: Arc::clone(&self.0) });
-            Route { name: name.to_owned(), kind, transport: link.clone(), log: Arc::clone(log), positions: link }
+            let topic = Arc::new(Arc::clone(log));
+            Route { name: name.to_owned(), kind, transport: link.clone(), topic, positions: link }
         })
     }
 
@@ -144,17 +156,13 @@ impl Receivers {
         let mut state = self.0.lock();
         let published = witness::read_topic(kafka, topic);
         let open = witness::open_ids(published.iter().map(|it| &it.event));
-        let mut received = state.events().clone();
-        if state.count(Trouble::NewAddress) > 0 {
-            // A repeated `raised` is new to this address, which may have its `cleared` already.
-            received.sort_by_key(|event| event["state"] == "cleared");
-        }
-        witness::compare("the webhook", &witness::open_ids(received.iter()), &open)?;
+        witness::compare("the webhook", &witness::open_ids(state.events().iter()), &open)?;
         let firing = state.firing().values().map(|alert| text(&alert["labels"]["id"]).to_owned());
         witness::compare("Alertmanager", &firing.collect(), &open)?;
         if has_lost_records {
             return Ok(());
         }
+        witness::check_newest(&published, state.events())?;
         if state.count(Trouble::NewAddress) + state.count(Trouble::LostPositions) == 0 {
             witness::check_log(&published, state.events())?;
         }
@@ -170,6 +178,14 @@ struct Link {
 }
 
 impl Link {
+    async fn hang_during(&self, trouble: Trouble) {
+        let is_current = |(span, own): &&(Range<Instant>, Trouble)| *own == trouble && span.contains(&Instant::now());
+        let end = self.state.lock().troubles.iter().find(is_current).map(|(span, _)| span.end);
+        if let Some(end) = end {
+            sleep(end - Instant::now()).await;
+        }
+    }
+
     /// A request takes effect when it is sent, and only its response is delayed.
     async fn request<T>(&self, ids: &[&str], apply: impl FnOnce(&mut State) -> T) -> Result<T, Failure> {
         let fate = self.state.lock().decide(ids);
@@ -181,16 +197,22 @@ impl Link {
 
 #[async_trait]
 impl Transport for Link {
-    fn address(&self) -> Result<u32, Failure> {
-        Ok(self.state.lock().count(Trouble::NewAddress))
+    async fn read_files(&self) -> Result<u32, String> {
+        self.hang_during(Trouble::HangingFiles).await;
+        Ok(if self.name == "webhook" { self.state.lock().count(Trouble::NewAddress) } else { 0 })
     }
 
-    async fn post_event(&self, event: Arc<Event>) -> Result<(), Failure> {
+    async fn post_event(&self, event: Arc<Event>, webhook_id: String, address: u32) -> Result<(), Failure> {
+        if address != self.state.lock().count(Trouble::NewAddress) {
+            return Err("the old webhook is gone".to_owned().into());
+        }
         let event: Value = event.text.parse().expect("JSON");
         let apply = |state: &mut State| {
             tracing::debug!(host = self.host.0, %event, "webhook");
             state.witness.note_event(self.host, text(&event["id"]), text(&event["state"]));
-            state.events().push(event.clone());
+            if state.webhook_ids.insert((address, webhook_id)) {
+                state.events().push(event.clone());
+            }
         };
         self.request(&[text(&event["id"])], apply).await
     }
@@ -214,11 +236,15 @@ impl Transport for Link {
         self.request(&Vec::from_iter(alerts.iter().map(|alert| text(&alert["labels"]["id"]))), apply).await
     }
 
-    async fn probe(&self) -> Result<Option<String>, Failure> {
-        self.request(&[], |state| Some(state.count(Trouble::Restart).to_string())).await
+    async fn start_time(&self) -> Option<String> {
+        self.hang_during(Trouble::HangingQueries).await;
+        let start_time =
+            |state: &mut State| format!("{} {}", state.count(Trouble::Restart), state.dice.below(state.replicas));
+        self.request(&[], start_time).await.ok()
     }
 
     async fn list_alerts(&self, _: Labels) -> Result<Vec<Listed>, Failure> {
+        self.hang_during(Trouble::HangingQueries).await;
         self.request(&[], |state| serde_json::from_value(state.firing().values().cloned().collect()).expect("alerts"))
             .await
     }
@@ -240,6 +266,9 @@ impl Positions for Link {
     }
 
     async fn first_use_ms(&self, _: u32) -> Option<i64> {
-        Some(0)
+        let state = self.state.lock();
+        let changes = state.troubles.iter().filter(|(_, trouble)| *trouble == Trouble::NewAddress);
+        let changed_at = changes.map(|(span, _)| span.start).filter(|at| *at <= Instant::now()).max();
+        Some(changed_at.map_or(0, |at| wall_clock_ms() - i64::try_from(at.elapsed().as_millis()).expect("a short run")))
     }
 }

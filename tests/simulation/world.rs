@@ -521,7 +521,7 @@ impl World {
                 };
                 *seen.lock() = Some(node);
             };
-            let routes = Routes { all: routes, runtime: tokio::runtime::Handle::current() };
+            let routes = Routes(routes.into_iter().map(|route| (route, tokio::runtime::Handle::current())).collect());
             let result = hotspare_node::run_simulated(&config, log, routes, started, stop).await;
             ends.lock().push(format!("{result:?}"));
         });

@@ -345,6 +345,10 @@ impl Alerts {
         self.entries.values().flat_map(|entry| [entry.lacks_raised, entry.lacks_cleared]).flatten()
     }
 
+    pub(super) fn first_unsent_raised(&self) -> Option<Offset> {
+        self.entries.values().filter_map(|entry| entry.lacks_raised).map(|(offset, _)| offset).min()
+    }
+
     /// May be in the future, while an alert waits for its minimum firing time.
     pub(super) fn waiting_since(&self) -> Option<Instant> {
         self.undelivered().map(|(_, since)| since).min()

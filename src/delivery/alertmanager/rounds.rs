@@ -11,7 +11,8 @@ use super::alerts::{Alerts, Priority};
 use crate::alert::Listed;
 use crate::event::Event;
 use crate::feed::RETRY_DELAY;
-use crate::messages::{Command, FeedId};
+use crate::messages::FeedId;
+use crate::outbox::Context;
 use crate::ports::{OpenAlarms, PageQuery};
 
 /// Listing alerts is expensive for Alertmanager, so it happens in the first two rounds and then only every Nth round.
@@ -82,12 +83,13 @@ impl Rounds {
         }
     }
 
-    pub(super) fn poll(&mut self, id: FeedId, alerts: &mut Alerts, now: Instant, commands: &mut Vec<Command>) {
+    pub(super) fn poll(&mut self, id: FeedId, alerts: &mut Alerts, cx: &mut Context<'_>) {
+        let now = cx.now;
         if let Audit::NeedsPage(from, at) = self.audit
             && at <= now
         {
             self.audit = Audit::Requested;
-            commands.push(Command::Page(id, PageQuery { rule: None, from, count: PAGE_SIZE }));
+            cx.request_page(id, PageQuery { rule: None, from, count: PAGE_SIZE });
         }
         // The interval begins when the firing alerts are sent, or a slow Alertmanager would never get the resolved ones.
         if alerts.queued_rules(Priority::Firing).next().is_some() {

@@ -24,7 +24,7 @@ fn a_short_alarm_outlasts_a_group_interval_and_its_end_is_repeated_across_failov
     {
         let found = distinct(world.run(seconds));
         assert!(wanted.is_empty() || found == [wanted], "{found:?}");
-        assert_eq!(world.courier.health(world.now).lag, Duration::ZERO);
+        assert!(world.courier.health(world.now).accepted.values().all(|it| it.due_at.is_none_or(|at| at > world.now)));
         world.fail_over();
     }
     assert!(world.run(300).is_empty() && world.position.read_from() == world.end());
@@ -35,7 +35,7 @@ fn after_a_restart_the_resolved_alerts_wait_for_the_firing_ones_of_all_nodes() {
     let mut world = World::new(Kind::Alertmanager);
     world.toggle_many("warm", "f", 2);
     world.run(400);
-    world.restarts += 1;
+    world.start_time = Box::new(|| 1);
     world.firing.clear();
     world.toggle("warm", "f0");
     assert_eq!(world.run(15), ["f1 firing"]);
@@ -131,4 +131,77 @@ fn a_refused_open_alert_does_not_wait_like_an_all_clear() {
     world.run(1);
     world.status = Box::new(|_| 200);
     assert_eq!(distinct(world.run(10)), ["a firing"]);
+}
+
+/// Two alarms that have fired for longer than `firing_min`.
+fn two_open_alarms() -> World {
+    let mut world = World::new(Kind::Alertmanager);
+    world.toggle_many("warm", "f", 2);
+    world.run(400);
+    world
+}
+
+#[test]
+fn replicas_behind_one_address_are_no_restarts() {
+    let mut world = two_open_alarms();
+    let mut replicas = (0..3).cycle();
+    world.start_time = Box::new(move || replicas.next().unwrap());
+    world.run(40);
+    world.toggle("warm", "f0");
+    assert_eq!(world.run(1), ["f0 resolved"]);
+    assert_eq!(world.run(60).len(), 2);
+}
+
+#[test]
+fn restarts_and_a_hanging_listing_together_delay_an_all_clear_by_20_s_and_the_firing_alerts_go_first() {
+    for (has_restarts, has_hanging_listing) in [(true, false), (false, true), (true, true)] {
+        let mut world = two_open_alarms();
+        world.run(2_000);
+        world.firing.clear();
+        let mut start_times = 1..;
+        world.start_time = Box::new(move || if has_restarts { start_times.next().unwrap() } else { 1 });
+        if has_hanging_listing {
+            world.listing_time = Duration::from_hours(1);
+            world.fail_over();
+        }
+        world.toggle("warm", "f0");
+        assert_eq!(distinct(world.run(19)), ["f1 firing"]);
+        assert!(world.run(2).contains(&"f0 resolved".to_owned()));
+    }
+}
+
+#[test]
+fn the_deadline_of_an_all_clear_counts_only_while_the_node_can_send() {
+    let mut world = two_open_alarms();
+    world.toggle("warm", "f0");
+    world.start_time = Box::new(|| 1);
+    world.run(1);
+    world.is_replaced = true;
+    world.start_time = Box::new(|| 2);
+    world.run(100);
+    world.is_replaced = false;
+    assert_eq!(distinct(world.run(15)), ["f1 firing"]);
+}
+
+#[test]
+fn a_refused_open_alert_is_offered_before_an_all_clear() {
+    for seconds in 30..35 {
+        let mut world = two_open_alarms();
+        world.status = Box::new(|labels| if labels["device"] == "new" { 400 } else { 200 });
+        world.toggle("warm", "new");
+        world.run(seconds);
+        world.status = Box::new(|_| 200);
+        world.toggle("warm", "f0");
+        assert_eq!(world.run(1), ["new firing", "f0 resolved"], "{seconds}");
+    }
+}
+
+#[test]
+fn an_alert_that_is_always_refused_holds_up_no_all_clear() {
+    let mut world = two_open_alarms();
+    world.status = Box::new(|labels| if labels["device"] == "bad" { 400 } else { 200 });
+    world.toggle("warm", "bad");
+    world.run(30);
+    world.toggle("warm", "f0");
+    assert_eq!(world.run(1), ["f0 resolved"]);
 }

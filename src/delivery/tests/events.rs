@@ -6,6 +6,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::world::World;
+use crate::lag::Obstacle;
 use crate::ports::Kind;
 
 const NOTHING: [&str; 0] = [];
@@ -51,7 +52,6 @@ fn an_ended_alarm_is_given_up_by_age_but_an_open_one_never() {
         "{:?}",
         world.given_up
     );
-    assert_eq!(world.position.next, world.end());
     world.fail_over();
     world.run(60);
     assert!(world.courier.health(world.now).failure.is_some_and(|text| text.contains("bad-open")));
@@ -72,17 +72,6 @@ fn refused_events_block_no_other_alarm_and_stay_out_of_memory() {
         world.status = Box::new(|_| 200);
         assert_eq!(world.run(10).len(), 5_000);
     }
-}
-
-#[test]
-fn a_refused_event_does_not_keep_the_next_alarm_of_its_device_waiting() {
-    let mut world = World::new(Kind::Webhook);
-    world.status = Box::new(|event| if event["state"] == "cleared" { 422 } else { 200 });
-    (0..3).for_each(|_| drop(world.toggle("warm", "a")));
-    assert_eq!(world.run(40), ["a raised", "a raised"]);
-    world.fail_over();
-    world.status = Box::new(|_| 200);
-    assert_eq!(world.run(6), ["a cleared"]);
 }
 
 #[test]
@@ -127,7 +116,7 @@ fn a_replaced_node_sends_neither_its_successors_events_nor_its_own() {
         world.now += Duration::from_secs(2);
         world.is_replaced = true;
         assert_eq!(world.run(120), NOTHING);
-        assert!(world.courier.health(world.now).failure.is_some_and(|text| text.contains("cannot confirm")));
+        assert!(world.courier.health(world.now).accepted.values().all(|it| it.obstacle == Obstacle::Lease));
     }
 }
 
@@ -145,6 +134,51 @@ fn a_new_address_gets_the_open_alarms_and_a_former_one_also_their_ends() {
     world.address = 0;
     world.fail_over();
     assert_eq!(world.run(1), ["f1 cleared"]);
+}
+
+/// Changes the webhook's URL.
+fn readdress(world: &mut World) {
+    world.address += 1;
+    world.courier.reopen_all(world.now);
+}
+
+#[test]
+fn a_page_of_open_alarms_raises_none_that_has_ended_since() {
+    let mut world = World::new(Kind::Webhook);
+    world.toggle("warm", "a");
+    world.run(1);
+    world.page_time = Duration::from_secs(2);
+    readdress(&mut world);
+    world.run(3);
+    world.toggle("warm", "a");
+    assert_eq!(world.run(10), ["a cleared"]);
+}
+
+#[test]
+fn an_open_alarm_does_not_pass_the_end_of_the_one_before() {
+    let mut world = World::new(Kind::Webhook);
+    world.toggle("warm", "a");
+    world.run(1);
+    (world.page_time, world.fetch_time) = (Duration::from_secs(2), Duration::from_secs(5));
+    readdress(&mut world);
+    world.run(1);
+    (0..2).for_each(|_| drop(world.toggle("warm", "a")));
+    assert_eq!(world.run(20), ["a cleared", "a raised"]);
+}
+
+#[test]
+fn open_alarms_that_a_new_address_refuses_take_little_memory_and_survive_a_failover() {
+    let mut world = World::new(Kind::Webhook);
+    world.toggle_many("offline", "s", 12_000);
+    world.run(10);
+    world.status = Box::new(|_| 404);
+    world.requests = 0;
+    readdress(&mut world);
+    world.run(10);
+    assert!((10_000..11_500).contains(&world.requests), "{}", world.requests);
+    world.fail_over();
+    world.status = Box::new(|_| 200);
+    assert_eq!(world.run(20).len(), 12_000);
 }
 
 fn by_device(events: &[String]) -> BTreeMap<&str, Vec<&str>> {

@@ -1,6 +1,6 @@
 //! One partition with its topic and state, a courier, and a receiver.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,8 +13,8 @@ use crate::alertmanager::AlertmanagerOutbox;
 use crate::courier::Courier;
 use crate::event::{Event, Record, after};
 use crate::failure::Failure;
-use crate::messages::{Batch, Command, FeedResponse, Load, Opened, Response};
-use crate::ports::{Kind, OpenAlarms, PageQuery, Tenure};
+use crate::messages::{Attempt, Batch, Command, FeedResponse, Load, Opened, Response};
+use crate::ports::{Kind, NoPage, OpenAlarms, PageQuery, Tenure};
 use crate::position::Position;
 use crate::webhook::WebhookOutbox;
 
@@ -43,10 +43,19 @@ pub(super) struct World {
     pub(super) in_flight_max: usize,
     /// The device and the state of each accepted event or alert.
     pub(super) accepted: Vec<String>,
+    /// Without the events whose `webhook-id` had come before.
+    pub(super) processed: Vec<String>,
+    webhook_ids: BTreeSet<(u32, String)>,
+    /// The text of each device's last processed event, and of all.
+    pub(super) last_processed: BTreeMap<String, String>,
+    pub(super) distinct: BTreeSet<String>,
     pub(super) given_up: Vec<String>,
     /// Alertmanager's alerts, by their labels.
     pub(super) firing: BTreeMap<String, Value>,
-    pub(super) restarts: u32,
+    pub(super) start_time: Box<dyn FnMut() -> u32>,
+    pub(super) listing_time: Duration,
+    pub(super) fetch_time: Duration,
+    pub(super) page_time: Duration,
     /// Every event that the courier has been given.
     copies: Vec<std::sync::Weak<Event>>,
 }
@@ -88,9 +97,16 @@ impl World {
             requests: 0,
             in_flight_max: 0,
             accepted: Vec::new(),
+            processed: Vec::new(),
+            webhook_ids: BTreeSet::new(),
+            last_processed: BTreeMap::new(),
+            distinct: BTreeSet::new(),
             given_up: Vec::new(),
             firing: BTreeMap::new(),
-            restarts: 0,
+            start_time: Box::new(|| 0),
+            listing_time: Duration::ZERO,
+            fetch_time: Duration::from_millis(1),
+            page_time: Duration::ZERO,
             copies: Vec::new(),
         };
         world.run(30);
@@ -122,6 +138,10 @@ impl World {
         Offset(self.topic.len() as i64)
     }
 
+    pub(super) fn newest(&self) -> String {
+        self.topic.last().unwrap().0.clone()
+    }
+
     pub(super) fn fail_over(&mut self) {
         self.tenure.epoch.0 += 1;
     }
@@ -147,8 +167,13 @@ impl World {
         }
         for command in self.courier.poll(self.now) {
             let is_post = matches!(command, Command::PostEvent(..) | Command::PostAlerts(_));
+            let delay = match command {
+                Command::List(..) => self.listing_time,
+                Command::Page(..) => self.page_time,
+                _ => Duration::ZERO,
+            };
             if let Some(response) = self.execute(command) {
-                let at = if is_post { self.busy_until.min(self.now + TIMEOUT) } else { self.now };
+                let at = if is_post { self.busy_until.min(self.now + TIMEOUT) } else { self.now + delay };
                 self.responses.push((at + Duration::from_millis(1), response));
             }
         }
@@ -200,6 +225,19 @@ impl World {
         if self.busy_until > self.now + TIMEOUT { Err("timeout".to_owned().into()) } else { Ok(()) }
     }
 
+    fn post_event(&mut self, attempt: &Attempt) -> Result<(), Failure> {
+        let event: Value = attempt.event.text.parse().unwrap();
+        let label = label(&event, event["state"].as_str().unwrap());
+        self.post(&[&event], |world| {
+            if world.webhook_ids.insert((world.address, attempt.event.webhook_id(attempt.repeat.as_deref()))) {
+                world.processed.push(label.clone());
+                world.last_processed.insert(attempt.event.fields().device, event.to_string());
+                world.distinct.insert(event.to_string());
+            }
+            world.accepted.push(label);
+        })
+    }
+
     fn post_alerts(&mut self, updates: &[Update]) -> Result<(), Failure> {
         let alerts: Vec<Value> = serde_json::from_str(&Update::body(updates, self.now, 0)).unwrap();
         self.post(&Vec::from_iter(alerts.iter().map(|alert| &alert["labels"])), |world| {
@@ -227,7 +265,7 @@ impl World {
             }
             Command::Read(id) => {
                 let batch = self.fetch();
-                let wait = Duration::from_millis(if batch.records.is_empty() { 25 } else { 1 });
+                let wait = if batch.records.is_empty() { Duration::from_millis(25) } else { self.fetch_time };
                 self.responses.push((self.now + wait, Response::Feed(id, FeedResponse::Read(batch))));
                 return None;
             }
@@ -241,18 +279,16 @@ impl World {
                 Response::Loaded(id, load, batch)
             }
             Command::Page(id, query) => {
-                let page = (!self.is_replaced).then(|| self.page(&query));
+                let page = if self.is_replaced { Err(NoPage::Unavailable) } else { Ok(self.page(&query)) };
                 Response::Page(id, query, page)
             }
             Command::PostEvent(id, attempt) => {
-                let event: Value = attempt.event.text.parse().unwrap();
-                let result =
-                    self.post(&[&event], |world| world.accepted.push(label(&event, event["state"].as_str().unwrap())));
+                let result = self.post_event(&attempt);
                 Response::EventPosted(id, attempt, result)
             }
             Command::PostAlerts(updates) => Response::AlertsPosted(self.post_alerts(&updates)),
             Command::Probe => {
-                Response::Probed(self.post(&[&Value::Null], |_| ()).map(|()| Some(self.restarts.to_string())))
+                Response::Probed(self.post(&[&Value::Null], |_| ()).map(|()| Some((self.start_time)().to_string())))
             }
             Command::List(id, _) => {
                 Response::Listed(id, Ok(serde_json::from_value(self.firing.values().cloned().collect()).unwrap()))

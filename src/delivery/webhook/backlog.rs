@@ -6,43 +6,30 @@ use std::time::Instant;
 
 use hotspare_types::Offset;
 
-use super::history::History;
 use super::lane::Lane;
+use super::resend::Resend;
 use crate::event::{Record, key_of};
 use crate::feed::{Feed, RETRY_DELAY};
-use crate::messages::{Batch, Command, Load, Stream};
+use crate::messages::{Batch, FeedId, Load, Stream};
+use crate::outbox::Context;
 use crate::ports::{OpenAlarms, PageQuery};
 use crate::position::{EXCEPTIONS_MAX, Position, Progress};
 
-/// Asks the replica whether its history has ended, and which rules have open alarms.
-enum Inquiry {
-    Due(Instant),
-    Requested,
-    /// The response applies once the topic is read up to this offset.
-    Answered(Offset, Vec<Arc<str>>),
-}
-
 pub(super) struct Backlog {
     pub(super) lanes: BTreeMap<Arc<str>, Lane>,
-    /// The position at which the feed was opened.
+    /// The position at which the feed was opened. Its two flags are cleared once the lanes have taken over their work.
     inherited: Position,
-    /// Whether the lanes have yet to start sending all open alarms.
-    lacks_open_alarms: bool,
-    history: History,
-    inquiry: Inquiry,
+    /// When to ask the replica which rules have open alarms. `None` during the request.
+    ask_at: Option<Instant>,
+    /// The last response has included the commits up to this offset.
+    asked_until: Offset,
     newest_ms: i64,
 }
 
 impl Backlog {
     pub(super) fn new(position: Position, now: Instant) -> Self {
-        Self {
-            lanes: BTreeMap::new(),
-            lacks_open_alarms: position.lacks_open_alarms,
-            history: History::new(&position, now),
-            inquiry: Inquiry::Due(now),
-            newest_ms: position.progress.until_ms,
-            inherited: position,
-        }
+        let newest_ms = position.progress.until_ms;
+        Self { lanes: BTreeMap::new(), inherited: position, ask_at: Some(now), asked_until: Offset(0), newest_ms }
     }
 
     fn lane(&mut self, rule: &Arc<str>, now: Instant) -> &mut Lane {
@@ -51,93 +38,99 @@ impl Backlog {
 
     pub(super) fn read(&mut self, record: Record, now: Instant) {
         self.newest_ms = self.newest_ms.max(record.timestamp_ms);
-        if self.history.includes(&record) {
-            return self.history.hold(&record);
+        let progress = &self.inherited.progress;
+        let is_delivered = progress.covers(&record);
+        let may_be_ahead = is_delivered || progress.may_be_reordered;
+        let may_be_passed = progress.may_be_reordered || progress.exceptions.contains_key(&record.event.id);
+        if self.inherited.is_history(&record) {
+            // The state knows which of these alarms are still open.
+            let is_unknown = record.event.is_raised && !is_delivered && record.offset >= self.asked_until;
+            self.inherited.lacks_open_alarms |= is_unknown;
+            return;
         }
-        self.end_history(now);
-        if !self.inherited.progress.covers(&record) {
-            let lane = self.lane(&record.event.rule, now);
-            lane.resend.supersede(record.event.id);
+        let lane = self.lane(&record.event.rule, now);
+        if may_be_passed && !is_delivered {
+            lane.retries.park(&record, now);
+        }
+        if may_be_ahead && let Some(subject) = lane.retries.parked.get_mut(&record.event.subject) {
+            subject.note_ahead(&record);
+        }
+        if let Some(resend) = &mut lane.resend {
+            resend.superseded.insert(record.event.id);
+        }
+        if !may_be_passed && !is_delivered {
             lane.new.push(record);
-        }
-    }
-
-    fn end_history(&mut self, now: Instant) {
-        for (rule, offsets) in self.history.end(now) {
-            self.lane(&rule, now).new.push_offsets(offsets);
         }
     }
 
     pub(super) fn take_batch(&mut self, load: &Load, mut batch: Batch, now: Instant) {
         let Some(lane) = self.lanes.get_mut(&load.rule) else { return };
-        let undelivered = batch.records.into_iter().filter(|record| !self.inherited.progress.covers(record));
-        batch.records = undelivered.filter_map(|record| self.history.release(record)).collect();
+        // A pass also needs delivered events, to repeat them.
         if load.stream == Stream::New {
-            lane.new.end_load(batch, now);
-        } else {
-            batch.records.retain(|record| lane.retries.is_in_pass(record));
-            lane.retries.scan.end_load(batch, now);
+            batch
+                .records
+                .retain(|record| !self.inherited.is_history(record) && !self.inherited.progress.covers(record));
         }
+        lane.scan(load.stream).end_load(batch, now);
     }
 
     /// The page includes the commits up to `end`.
     pub(super) fn take_page(&mut self, query: &PageQuery, page: Option<OpenAlarms>, end: Offset, now: Instant) {
-        match (&query.rule, page) {
-            (Some(rule), page) => self.lane(rule, now).resend.take_page(page, end, now),
-            (None, Some(page)) => self.inquiry = Inquiry::Answered(end, page.rules),
-            (None, None) => self.inquiry = Inquiry::Due(now + RETRY_DELAY),
+        if let Some(rule) = &query.rule {
+            let Some(resend) = &mut self.lane(rule, now).resend else { return };
+            return resend.take_page(page, end, now);
+        }
+        self.ask_at = Some(now + RETRY_DELAY);
+        let Some(page) = page else { return };
+        self.inherited.lacks_open_alarms = false;
+        self.asked_until = end;
+        for rule in page.rules {
+            self.lane(&rule, now).resend = Some(Resend::new(now));
         }
     }
 
-    pub(super) fn poll(&mut self, feed: &Feed, now: Instant, commands: &mut Vec<Command>) {
-        let needs_inquiry = self.lacks_open_alarms || self.history.start().is_some();
-        match &mut self.inquiry {
-            Inquiry::Due(at) if needs_inquiry && *at <= now && feed.is_caught_up() => {
-                self.inquiry = Inquiry::Requested;
-                commands.push(Command::Page(feed.id, PageQuery::default()));
+    pub(super) fn poll(&mut self, id: FeedId, cx: &mut Context<'_>) {
+        if cx.feeds[&id].is_caught_up() {
+            self.inherited.progress.may_be_reordered = false;
+            if self.inherited.lacks_open_alarms && self.ask_at.take_if(|at| *at <= cx.now).is_some() {
+                cx.request_page(id, PageQuery::default());
             }
-            Inquiry::Answered(end, rules) if *end <= feed.next() => {
-                let rules = std::mem::take(rules);
-                self.inquiry = Inquiry::Due(now);
-                self.end_history(now);
-                if std::mem::take(&mut self.lacks_open_alarms) {
-                    for rule in rules {
-                        self.lane(&rule, now).resend.wants_all = true;
-                    }
-                }
-            }
-            _ => {}
         }
         self.lanes.retain(|_, lane| !lane.is_empty());
         for (rule, lane) in &mut self.lanes {
-            lane.poll(feed.id, rule, now, commands);
+            lane.poll(id, rule, cx);
         }
     }
 
-    pub(super) fn position(&self, feed: &Feed) -> Position {
-        let lacks_open_alarms = self.lacks_open_alarms || self.lanes.values().any(|lane| !lane.resend.is_done());
-        let until = self.history.start().unwrap_or(feed.next());
+    pub(super) fn position(&self, feed: &Feed, now: Instant) -> Position {
+        let until = feed.next();
         if !feed.is_caught_up() && until < self.inherited.progress.until {
             return self.inherited.clone();
         }
         let mut exceptions = BTreeMap::new();
         let mut room = EXCEPTIONS_MAX.saturating_sub(self.lanes.len());
         for (rule, lane) in &self.lanes {
-            let parked = lane.retries.parked.iter().map(|(key, parked)| (*key, parked.next));
+            let parked = || lane.retries.parked.iter().flat_map(|(key, subject)| subject.exceptions(*key));
             let mut next = lane.next();
-            if parked.len() <= room {
-                room -= parked.len();
-                exceptions.extend(parked);
+            if parked().nth(room).is_none() {
+                room -= parked().count();
+                for (key, offset) in parked() {
+                    exceptions.entry(key).or_insert(offset);
+                }
             } else {
-                next = parked.map(|(_, next)| next).chain(next).min();
+                next = parked().map(|(_, offset)| offset).chain(next).min();
             }
             exceptions.extend(next.map(|next| (key_of(rule), next)));
         }
         let next = exceptions.values().copied().fold(until, Offset::min);
-        let progress = match exceptions.len() {
-            1..=EXCEPTIONS_MAX => Progress { until, until_ms: self.newest_ms, exceptions },
+        let mut progress = match exceptions.len() {
+            1..=EXCEPTIONS_MAX => Progress { until, until_ms: self.newest_ms, exceptions, ..Progress::default() },
             _ => Progress::default(),
         };
+        let mut subjects = self.lanes.values().flat_map(|lane| lane.retries.parked.values());
+        progress.may_be_reordered =
+            self.inherited.progress.may_be_reordered || subjects.any(|subject| subject.may_be_reordered(now));
+        let lacks_open_alarms = self.inherited.lacks_open_alarms || self.lanes.values().any(|it| it.resend.is_some());
         Position { next, leader_epoch: None, lacks_open_alarms, progress, ..self.inherited }
     }
 }

@@ -4,40 +4,33 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use hotspare_types::Offset;
+use hotspare_types::{Epoch, Offset};
 
-use super::resend::Resend;
+use super::resend::{FROM_STATE, Resend};
 use super::retries::Retries;
 use super::scan::{RECORDS_MAX, Scan};
-use crate::event::{Event, Key, Record};
+use crate::event::{Key, Record};
 use crate::failure::Failure;
-use crate::messages::{Command, FeedId, Load, Stream};
+use crate::messages::{Attempt, Command, FeedId, Load, Stream};
+use crate::outbox::Context;
 
-enum InFlight {
-    New(Record),
-    Retry(Record),
-    Open,
-}
+/// Open alarms that fail stay in memory, so no more are fetched from the state while this many subjects are parked.
+const PARKED_MAX_FOR_RESEND: usize = 10_000;
 
 pub(super) struct Lane {
     pub(super) new: Scan,
     pub(super) retries: Retries,
-    pub(super) resend: Resend,
+    /// Set until the webhook has accepted all open alarms that it lacked.
+    pub(super) resend: Option<Resend>,
     /// Each subject has at most one request in flight.
-    in_flight: BTreeMap<Key, InFlight>,
-    /// The number of the last request of each [`Stream`].
-    pub(super) turns: [u64; 3],
+    in_flight: BTreeMap<Key, (Stream, Record)>,
+    /// The number of its last request.
+    pub(super) turn: u64,
 }
 
 impl Lane {
     pub(super) fn new(now: Instant) -> Self {
-        Self {
-            new: Scan::default(),
-            retries: Retries::new(now),
-            resend: Resend::new(now),
-            in_flight: BTreeMap::new(),
-            turns: [0; 3],
-        }
+        Self { new: Scan::default(), retries: Retries::new(now), resend: None, in_flight: BTreeMap::new(), turn: 0 }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -45,138 +38,116 @@ impl Lane {
             && self.in_flight.is_empty()
             && self.retries.parked.is_empty()
             && self.retries.scan.is_empty()
-            && self.resend.is_done()
+            && self.resend.is_none()
+    }
+
+    pub(super) fn scan(&mut self, stream: Stream) -> &mut Scan {
+        if stream == Stream::New { &mut self.new } else { &mut self.retries.scan }
+    }
+
+    fn in_flight(&self, stream: Stream) -> impl Iterator<Item = &Record> {
+        self.in_flight.values().filter(move |(own, _)| *own == stream).map(|(_, record)| record)
     }
 
     /// Requests the events that are not in memory.
-    pub(super) fn poll(&mut self, id: FeedId, rule: &Arc<str>, now: Instant, commands: &mut Vec<Command>) {
-        let mut load = |stream, scan: &mut Scan| {
-            if let Some(offsets) = scan.begin_load(now) {
-                let count = RECORDS_MAX - scan.records.len();
-                commands.push(Command::Load(id, Load { rule: Arc::clone(rule), stream, offsets, count }));
-            }
-        };
-        load(Stream::New, &mut self.new);
-        if self.retries.scan.records.is_empty() && !self.in_flight.values().any(|it| matches!(it, InFlight::Retry(_))) {
-            self.retries.advance(now);
-            load(Stream::Retry, &mut self.retries.scan);
+    pub(super) fn poll(&mut self, id: FeedId, rule: &Arc<str>, cx: &mut Context<'_>) {
+        self.load(Stream::New, id, rule, cx);
+        // Until it has caught up, a successor does not know which events have passed the parked ones.
+        let may_retry = cx.feeds[&id].is_caught_up() && self.in_flight(Stream::Retry).count() == 0;
+        if may_retry && self.retries.scan.records.is_empty() {
+            self.retries.advance(cx.now);
+            self.load(Stream::Retry, id, rule, cx);
         }
-        if !self.in_flight.values().any(|it| matches!(it, InFlight::Open)) {
-            self.resend.poll(id, rule, now, commands);
+        let Some(resend) = &mut self.resend else { return };
+        if self.retries.parked.len() < PARKED_MAX_FOR_RESEND
+            && let Some(query) = resend.begin_page(rule, cx.now)
+        {
+            cx.request_page(id, query);
         }
-    }
-
-    pub(super) fn is_retry(&self, stream: Stream) -> bool {
-        match stream {
-            Stream::New => false,
-            Stream::Retry => true,
-            Stream::Open => !self.resend.wants_all,
+        if resend.is_done() && !self.holds_open_alarm() {
+            self.resend = None;
         }
     }
 
-    /// The index of the stream's next event. Sorts out the events before it that must wait for another pass or round.
+    fn load(&mut self, stream: Stream, id: FeedId, rule: &Arc<str>, cx: &mut Context<'_>) {
+        let scan = self.scan(stream);
+        if let Some(offsets) = scan.begin_load(cx.now) {
+            let count = RECORDS_MAX - scan.records.len();
+            cx.commands.push(Command::Load(id, Load { rule: Arc::clone(rule), stream, offsets, count }));
+        }
+    }
+
+    fn holds_open_alarm(&self) -> bool {
+        self.first_attempts().any(|record| record.offset == FROM_STATE)
+            || self.retries.parked.values().any(|subject| subject.open_alarm.is_some())
+    }
+
+    /// The index of the stream's next event. Sorts out the events before it that must wait for another pass.
     /// The topic has been read up to `read`.
     pub(super) fn find(&mut self, stream: Stream, read: Offset, now: Instant) -> Option<usize> {
-        let is_free = |event: &Event| !self.in_flight.contains_key(&event.subject);
-        loop {
-            match stream {
-                Stream::New => {
-                    let index = self.new.records.iter().position(|record| is_free(&record.event))?;
-                    if !self.retries.is_parked(&self.new.records[index].event) {
-                        return Some(index);
-                    }
-                    self.retries.park(&self.new.records.remove(index)?, now);
-                }
-                Stream::Retry => {
-                    let index = self.retries.scan.records.iter().position(|record| is_free(&record.event))?;
-                    if self.retries.is_in_pass(&self.retries.scan.records[index]) {
-                        return Some(index);
-                    }
-                    self.retries.scan.records.remove(index);
-                }
-                // An open alarm must not pass the `cleared` event of its predecessor.
-                Stream::Open if read < self.resend.page_end || !self.new.is_empty() => return None,
-                Stream::Open => {
-                    let index = self.resend.events.iter().position(|event| is_free(event))?;
-                    if !self.retries.is_parked(&self.resend.events[index]) {
-                        return Some(index);
-                    }
-                    let event = self.resend.events.remove(index)?;
-                    self.resend.add(event.id, None);
-                }
+        let is_free = |record: &Record| !self.in_flight.contains_key(&record.event.subject);
+        while stream == Stream::New {
+            if self.new.is_empty() {
+                self.new.push(self.resend.as_mut()?.pop(read, now)?);
             }
+            let index = self.new.records.iter().position(is_free)?;
+            if !self.retries.parked.contains_key(&self.new.records[index].event.subject) {
+                return Some(index);
+            }
+            self.retries.park(&self.new.records.remove(index)?, now);
+        }
+        loop {
+            let index = self.retries.scan.records.iter().position(is_free)?;
+            let record = &self.retries.scan.records[index];
+            if self.retries.offer(record) == Some(record.offset) {
+                return Some(index);
+            }
+            self.retries.scan.records.remove(index);
         }
     }
 
-    pub(super) fn take(&mut self, stream: Stream, index: usize) -> Option<Arc<Event>> {
-        let (event, in_flight) = match stream {
-            Stream::New => {
-                let record = self.new.records.remove(index)?;
-                (Arc::clone(&record.event), InFlight::New(record))
-            }
-            Stream::Retry => {
-                let record = self.retries.scan.records.remove(index)?;
-                (Arc::clone(&record.event), InFlight::Retry(record))
-            }
-            Stream::Open => (self.resend.events.remove(index)?, InFlight::Open),
-        };
-        self.in_flight.insert(event.subject, in_flight);
-        Some(event)
+    pub(super) fn take(&mut self, stream: Stream, index: usize, epoch: Epoch, now: Instant) -> Option<Attempt> {
+        let record = self.scan(stream).records.remove(index)?;
+        let event = Arc::clone(&record.event);
+        let cause = self.retries.parked.get(&event.subject).and_then(|subject| subject.cause_of_repeat(record.offset));
+        let repeat = cause.map(|offset| format!("{epoch}-{offset}"));
+        self.in_flight.insert(event.subject, (stream, record));
+        Some(Attempt { event, repeat, stream, sent_at: now })
     }
 
     pub(super) fn complete(
         &mut self,
-        event: &Event,
+        attempt: &Attempt,
         result: &Result<(), Failure>,
         now: Instant,
-        commands: &mut Vec<Command>,
-    ) {
-        let Some(in_flight) = self.in_flight.remove(&event.subject) else { return };
-        match (in_flight, result) {
-            (InFlight::New(_), Ok(())) => commands.push(Command::CountDelivered(1)),
-            (InFlight::New(record), Err(_)) => self.retries.park(&record, now),
-            (InFlight::Retry(record), Ok(())) => {
-                self.retries.finish(&record);
-                commands.push(Command::CountDelivered(1));
-            }
-            (InFlight::Retry(record), Err(failure)) => {
-                if self.retries.fail(&record, failure, now) {
-                    self.give_up(event, failure, commands);
-                }
-            }
-            (InFlight::Open, Ok(())) => {}
-            (InFlight::Open, Err(_)) => self.resend.add(event.id, None),
+    ) -> Option<Command> {
+        let (stream, record) = self.in_flight.remove(&attempt.event.subject)?;
+        let is_given_up = stream == Stream::Retry && self.retries.complete(&record, result, now);
+        let Err(failure) = result else { return Some(Command::CountDelivered(1)) };
+        if stream == Stream::New {
+            self.retries.park(&record, now);
         }
+        let what =
+            || format!("{}, which it still refuses after three days with {}", record.event.describe(), failure.text);
+        is_given_up.then(|| Command::CountRefused(what()))
     }
 
-    fn give_up(&mut self, event: &Event, failure: &Failure, commands: &mut Vec<Command>) {
-        let report = format!("{}, which it still refuses after three days with {}", event.describe(), failure.text);
-        if event.is_raised {
-            // For as long as the alarm is open, it now comes from the state.
-            self.resend.add(event.id, Some(report));
-        } else {
-            commands.push(Command::CountRefused(report));
-        }
-    }
-
-    fn new_in_flight(&self) -> impl Iterator<Item = &Record> {
-        self.in_flight.values().filter_map(|in_flight| match in_flight {
-            InFlight::New(record) => Some(record),
-            InFlight::Retry(_) | InFlight::Open => None,
-        })
+    /// The events that are neither delivered nor parked, as far as they are in memory.
+    fn first_attempts(&self) -> impl Iterator<Item = &Record> {
+        self.in_flight(Stream::New).chain(&self.new.records)
     }
 
     /// The offset of the first event that is neither delivered nor parked.
     pub(super) fn next(&self) -> Option<Offset> {
-        self.new_in_flight().map(|record| record.offset).chain(self.new.start()).min()
+        let unloaded = self.new.unloaded.as_ref().map(|offsets| offsets.start);
+        self.first_attempts().map(|record| record.offset).filter(|offset| *offset != FROM_STATE).chain(unloaded).min()
     }
 
     pub(super) fn parked_since(&self) -> Option<Instant> {
-        self.retries.parked.values().map(|parked| parked.committed_at).min()
+        self.retries.parked.values().map(|subject| subject.committed_at).min()
     }
 
     pub(super) fn waiting_since(&self) -> Option<Instant> {
-        let new = self.new_in_flight().chain(self.new.records.front());
-        new.map(|record| record.committed_at).chain(self.parked_since()).min()
+        self.first_attempts().map(|record| record.committed_at).chain(self.parked_since()).min()
     }
 }

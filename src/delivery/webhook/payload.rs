@@ -33,9 +33,7 @@ pub(crate) fn body(event: &Event, cluster: &str) -> String {
     )
 }
 
-pub(crate) fn headers(event: &Event, body: &str, keys: &[hmac::Key], now_ms: i64) -> Vec<(&'static str, String)> {
-    let fields = event.fields();
-    let id = format!("{}-{}", fields.id, fields.state);
+pub(crate) fn headers(id: String, body: &str, keys: &[hmac::Key], now_ms: i64) -> Vec<(&'static str, String)> {
     let now_s = now_ms / 1000;
     let signed = format!("{id}.{now_s}.{body}");
     let signatures: Vec<_> =
@@ -56,7 +54,7 @@ mod tests {
         let keys =
             parse_secrets(&format!("whsec_{}\r\n{}\n", STANDARD.encode([1; 24]), STANDARD.encode([2; 32]))).unwrap();
         let event = Event::parse(Event::sample("warm", "a", "a1", "raised").to_string().as_bytes()).unwrap();
-        let found = headers(&event, "{}", &keys, 7_999);
+        let found = headers(event.webhook_id(None), "{}", &keys, 7_999);
         // Computed with Python's `hmac`.
         let signature =
             "v1,8u3CVGcuiahT6wXI133RrxXvc38lrSZvM9yUa+dlMFM= v1,v6/Xr7HTrBtS3rPFlesfIw+qBvZA44t7eUvc2asBVwA=";

@@ -1,113 +1,74 @@
-//! Sends one rule's open alarms from the state, to a webhook that lacks their `raised` events. Rounds repeat until it has them all.
+//! Pages through one rule's open alarms in the state, for a webhook that lacks their `raised` events.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use hotspare_types::Offset;
 use hotspare_windows::store::Cursor;
 
-use crate::event::{Event, Key};
-use crate::failure::{BACKOFF_MAX, backoff};
+use crate::event::{Event, Key, Record};
 use crate::feed::RETRY_DELAY;
-use crate::messages::{Command, FeedId};
 use crate::ports::{OpenAlarms, PageQuery};
 
+/// The offset of an event that comes from the state. It is newer than all events that were read.
+pub(super) const FROM_STATE: Offset = Offset(i64::MAX);
 const PAGE_SIZE: usize = 256;
 
 enum Stage {
-    Waiting(Instant),
-    Paging(Option<Cursor>),
-    /// With the ids that the topic has had since the request. The page may be older than their events.
-    Requested(BTreeSet<Key>),
+    Due(Option<Cursor>, Instant),
+    Requested,
     LastPage,
 }
 
-/// The ids of alarms to send. An event that was given up has the report for the case that its alarm is no longer open.
-type Wanted = BTreeMap<Key, Option<String>>;
-
 pub(super) struct Resend {
-    pub(super) events: VecDeque<Arc<Event>>,
-    /// The events wait until the topic is read up to the commit of their page.
-    pub(super) page_end: Offset,
-    pub(super) wants_all: bool,
-    this_round: Wanted,
-    next_round: Wanted,
     stage: Stage,
-    backoff: Duration,
+    events: VecDeque<Arc<Event>>,
+    /// The events wait until the topic is read up to their page's commit, or one could pass the end of the alarm before it.
+    page_end: Offset,
+    /// The ids that the topic has had since the request. The page may be older than their events.
+    pub(super) superseded: BTreeSet<Key>,
 }
 
 impl Resend {
     pub(super) fn new(now: Instant) -> Self {
-        Self {
-            events: VecDeque::new(),
-            page_end: Offset(0),
-            wants_all: false,
-            this_round: Wanted::new(),
-            next_round: Wanted::new(),
-            stage: Stage::Waiting(now),
-            backoff: Duration::ZERO,
-        }
+        Self { stage: Stage::Due(None, now), events: VecDeque::new(), page_end: Offset(0), superseded: BTreeSet::new() }
     }
 
     pub(super) fn is_done(&self) -> bool {
-        matches!(self.stage, Stage::Waiting(_)) && !self.wants_all && self.next_round.is_empty()
+        matches!(self.stage, Stage::LastPage) && self.events.is_empty()
     }
 
-    pub(super) fn is_retrying(&self) -> bool {
-        !self.next_round.is_empty() || !(self.wants_all || self.is_done())
-    }
-
-    pub(super) fn add(&mut self, id: Key, report: Option<String>) {
-        self.next_round.insert(id, report);
-    }
-
-    /// The topic has a newer event of this alarm.
-    pub(super) fn supersede(&mut self, id: Key) {
-        self.events.retain(|event| event.id != id);
-        if let Stage::Requested(superseded) = &mut self.stage {
-            superseded.insert(id);
+    /// Returns the page to request now.
+    pub(super) fn begin_page(&mut self, rule: &Arc<str>, now: Instant) -> Option<PageQuery> {
+        let Stage::Due(from, at) = self.stage else { return None };
+        if now < at || !self.events.is_empty() {
+            return None;
         }
+        self.stage = Stage::Requested;
+        self.superseded.clear();
+        Some(PageQuery { rule: Some(Arc::clone(rule)), from, count: PAGE_SIZE })
     }
 
-    /// Call it only while none of its events is in flight.
-    pub(super) fn poll(&mut self, id: FeedId, rule: &Arc<str>, now: Instant, commands: &mut Vec<Command>) {
-        if !self.events.is_empty() || self.is_done() {
-            return;
-        }
-        match self.stage {
-            Stage::Waiting(until) if until <= now => {
-                self.this_round = std::mem::take(&mut self.next_round);
-                self.stage = Stage::Paging(None);
-            }
-            Stage::Paging(from) => {
-                self.stage = Stage::Requested(BTreeSet::new());
-                commands.push(Command::Page(id, PageQuery { rule: Some(Arc::clone(rule)), from, count: PAGE_SIZE }));
-            }
-            Stage::LastPage => {
-                let ended = std::mem::take(&mut self.this_round);
-                commands.extend(ended.into_values().flatten().map(Command::CountRefused));
-                self.wants_all = false;
-                self.backoff = backoff(self.backoff, BACKOFF_MAX);
-                self.stage = Stage::Waiting(now + self.backoff);
-            }
-            Stage::Waiting(_) | Stage::Requested(_) => {}
-        }
-    }
-
+    /// The page includes the commits up to `end`.
     pub(super) fn take_page(&mut self, page: Option<OpenAlarms>, end: Offset, now: Instant) {
-        let Stage::Requested(superseded) = &self.stage else { return };
         let Some(page) = page else {
-            self.next_round.append(&mut self.this_round);
-            self.stage = Stage::Waiting(now + RETRY_DELAY);
+            self.stage = Stage::Due(None, now + RETRY_DELAY);
             return;
         };
-        for event in page.events.iter().filter_map(|text| Event::parse(text.as_bytes())) {
-            if !superseded.contains(&event.id) && (self.this_round.remove(&event.id).is_some() || self.wants_all) {
-                self.events.push_back(event);
+        self.events.extend(page.events.iter().filter_map(|text| Event::parse(text.as_bytes())));
+        self.page_end = end;
+        self.stage = if page.next.is_some() { Stage::Due(page.next, now) } else { Stage::LastPage };
+    }
+
+    /// The topic has been read up to `read`.
+    pub(super) fn pop(&mut self, read: Offset, now: Instant) -> Option<Record> {
+        while read >= self.page_end {
+            let event = self.events.pop_front()?;
+            if !self.superseded.contains(&event.id) {
+                return Some(Record { event, offset: FROM_STATE, timestamp_ms: 0, committed_at: now });
             }
         }
-        self.page_end = end;
-        self.stage = if page.next.is_some() { Stage::Paging(page.next) } else { Stage::LastPage };
+        None
     }
 }

@@ -26,23 +26,13 @@ impl Scan {
         self.records.is_empty() && self.unloaded.is_none()
     }
 
-    pub(super) fn start(&self) -> Option<Offset> {
-        match self.records.front() {
-            Some(record) => Some(record.offset),
-            None => self.unloaded.as_ref().map(|offsets| offsets.start),
-        }
-    }
-
     pub(super) fn push(&mut self, record: Record) {
         if self.unloaded.is_none() && self.records.len() < RECORDS_MAX {
             self.records.push_back(record);
         } else {
-            self.push_offsets(record.offset..after(record.offset));
+            let end = after(record.offset);
+            self.unloaded.get_or_insert(record.offset..end).end = end;
         }
-    }
-
-    pub(super) fn push_offsets(&mut self, offsets: Range<Offset>) {
-        self.unloaded.get_or_insert(offsets.clone()).end = offsets.end;
     }
 
     pub(super) fn may_load(&self, now: Instant) -> bool {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use hotspare_config::HttpClient;
 
 use crate::failure::{BACKOFF_MAX, Failure, backoff};
-use crate::messages::Attempt;
+use crate::messages::{Attempt, Stream};
 
 /// Limits the rate of retries to a webhook that refuses many events.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_millis(100);
@@ -48,14 +48,14 @@ impl Throttle {
     }
 
     /// Each class can always have one request in flight.
-    pub(super) fn allows(&self, is_retry: bool, now: Instant) -> bool {
-        let class = if is_retry { &self.retries } else { &self.new };
+    pub(super) fn allows(&self, stream: Stream, now: Instant) -> bool {
+        let class = if stream == Stream::Retry { &self.retries } else { &self.new };
         let has_room = class.in_flight == 0 || self.new.in_flight + self.retries.in_flight < self.limit;
         has_room && class.paused_until <= now
     }
 
     fn class(&mut self, attempt: &Attempt) -> &mut Class {
-        if attempt.is_retry { &mut self.retries } else { &mut self.new }
+        if attempt.stream == Stream::Retry { &mut self.retries } else { &mut self.new }
     }
 
     pub(super) fn begin(&mut self, attempt: &Attempt) {
@@ -85,7 +85,7 @@ impl Throttle {
         if class.paused_until <= now && failure.is_overload() {
             class.backoff = backoff(class.backoff, BACKOFF_MAX);
             class.paused_until = now + class.backoff;
-        } else if class.paused_until <= now && attempt.is_retry {
+        } else if class.paused_until <= now && attempt.stream == Stream::Retry {
             class.paused_until = now + PAUSE_AFTER_REFUSAL;
         }
         for class in [&mut self.new, &mut self.retries] {
@@ -116,7 +116,7 @@ mod tests {
         let mut throttle = Throttle::new(Duration::from_secs(5), now);
         let event = Event::parse(Event::sample("warm", "a", "1", "raised").to_string().as_bytes()).unwrap();
         for latency_s in [0].into_iter().chain([4; 20]) {
-            let attempt = Attempt { event: event.clone(), is_retry: false, sent_at: now };
+            let attempt = Attempt { event: event.clone(), repeat: None, stream: Stream::New, sent_at: now };
             throttle.begin(&attempt);
             now += Duration::from_secs(latency_s);
             throttle.succeed(&attempt, now);

@@ -23,6 +23,10 @@ fn identity(event: &Value) -> (&str, &str) {
     (text(&event["id"]), text(&event["state"]))
 }
 
+fn subject(event: &Value) -> (Option<u64>, [&str; 3]) {
+    (event["partition"].as_u64(), ["alarm", "device", "metric"].map(|field| text(&event[field])))
+}
+
 pub(super) struct Published {
     partition: u32,
     offset: i64,
@@ -46,10 +50,9 @@ pub(super) fn read_topic(kafka: &Kafka, topic: &str) -> Vec<Published> {
     all
 }
 
-/// The alarms that are open for a reader which drops repeated events.
+/// The alarms that are open for a reader which matches events by `id`.
 pub(super) fn open_ids<'a>(events: impl Iterator<Item = &'a Value>) -> BTreeSet<String> {
-    let mut seen = BTreeSet::new();
-    let last_states: BTreeMap<_, _> = events.map(identity).filter(|identity| seen.insert(*identity)).collect();
+    let last_states: BTreeMap<_, _> = events.map(identity).collect();
     last_states.into_iter().filter(|(_, state)| *state == "raised").map(|(id, _)| id.to_owned()).collect()
 }
 
@@ -60,13 +63,23 @@ pub(super) fn compare(receiver: &str, found: &BTreeSet<String>, open: &BTreeSet<
     Err(format!("{receiver} lacks the open alarms {:?}, and has the ghosts {:?}", open - found, found - open))
 }
 
+/// The last event that the webhook has of each subject is the newest.
+pub(super) fn check_newest(published: &[Published], received: &[Value]) -> Result<(), String> {
+    let newest: BTreeMap<_, _> = published.iter().map(|it| (subject(&it.event), &it.event)).collect();
+    let last: BTreeMap<_, _> = received.iter().map(|event| (subject(event), event)).collect();
+    match last.iter().find(|(subject, event)| newest.get(*subject).map(|it| identity(it)) != Some(identity(event))) {
+        Some((_, event)) => Err(format!("the webhook's last event of a subject is not the newest: {event}")),
+        None => Ok(()),
+    }
+}
+
 /// From a subject's first `raised` event at the webhook on, the webhook has all its events, in order.
 pub(super) fn check_log(published: &[Published], received: &[Value]) -> Result<(), String> {
     let first_arrivals: BTreeMap<_, _> =
         received.iter().enumerate().rev().map(|(index, event)| (identity(event), index)).collect();
     let mut latest = BTreeMap::new();
-    for Published { partition, event, .. } in published {
-        let subject = (partition, text(&event["alarm"]), text(&event["device"]), text(&event["metric"]));
+    for Published { event, .. } in published {
+        let subject = subject(event);
         match (latest.get(&subject), first_arrivals.get(&identity(event))) {
             (Some(_), None) => return Err(format!("the webhook lacks {event}")),
             (Some(before), Some(index)) if index < before => return Err(format!("the webhook got {event} too early")),

@@ -1,0 +1,167 @@
+//! The undelivered events of a subject that has had a failure, and the order in which the webhook gets them.
+//!
+//! The oldest event is always offered first. If the webhook keeps refusing it, one later event may pass it each time. If the webhook
+//! then accepts the older event after all, the newest one is repeated.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use hotspare_types::Offset;
+
+use super::resend::FROM_STATE;
+use crate::event::{Key, Record};
+use crate::failure::{BACKOFF_MAX, Failure};
+
+/// With the wait for the next pass, a refused event holds up the next alarm for less than 30 s.
+const ORDER_KEPT_FOR: Duration = Duration::from_secs(20);
+/// A refused event is given up at this age, which outlasts a weekend.
+const AGE_MAX: Duration = Duration::from_hours(72);
+
+#[derive(Clone, Copy)]
+struct Entry {
+    offset: Offset,
+    id: Key,
+    failures: u32,
+}
+
+impl Entry {
+    fn of(record: &Record) -> Self {
+        Self { offset: record.offset, id: record.event.id, failures: 0 }
+    }
+}
+
+pub(super) struct Subject {
+    /// Oldest first.
+    waiting: VecDeque<Entry>,
+    /// The event to send next. `None` until the next pass.
+    pub(super) offer: Option<Offset>,
+    /// The newest event, if it comes from the state and so cannot be read again.
+    pub(super) open_alarm: Option<Record>,
+    /// Of the oldest event, when it was tried last.
+    pub(super) committed_at: Instant,
+    refused_since: Option<Instant>,
+    /// The newest event that has passed an older one.
+    ahead: Option<Entry>,
+    /// The last older event that the webhook has accepted since then.
+    late: Option<Entry>,
+}
+
+impl Subject {
+    pub(super) fn new(committed_at: Instant) -> Self {
+        Self {
+            waiting: VecDeque::with_capacity(1),
+            offer: None,
+            open_alarm: None,
+            committed_at,
+            refused_since: None,
+            ahead: None,
+            late: None,
+        }
+    }
+
+    pub(super) fn push(&mut self, record: &Record) {
+        if record.offset == FROM_STATE {
+            if self.waiting.iter().any(|entry| entry.id == record.event.id) {
+                return;
+            }
+            self.open_alarm = Some(record.clone());
+        } else if self.open_alarm.take().is_some() {
+            self.waiting.pop_back_if(|entry| entry.offset == FROM_STATE);
+            self.ahead.take_if(|entry| entry.offset == FROM_STATE);
+            self.offer.take_if(|offset| *offset == FROM_STATE);
+        }
+        if let Err(index) = self.find(record.offset) {
+            self.waiting.insert(index, Entry::of(record));
+        }
+    }
+
+    /// A predecessor may have sent this event while the earlier ones waited.
+    pub(super) fn note_ahead(&mut self, record: &Record) {
+        self.ahead = Some(Entry::of(record));
+    }
+
+    fn find(&self, offset: Offset) -> Result<usize, usize> {
+        self.waiting.binary_search_by_key(&offset, |entry| entry.offset)
+    }
+
+    /// The offsets of the undelivered events that are in the topic.
+    pub(super) fn offsets(&self) -> impl DoubleEndedIterator<Item = Offset> {
+        self.waiting.iter().map(|entry| entry.offset).filter(|offset| *offset != FROM_STATE)
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    pub(super) fn offer_oldest(&mut self) {
+        self.offer = self.waiting.front().map(|entry| entry.offset);
+    }
+
+    /// If the event is a repeat of the newest one, returns the offset of the late event that has caused it.
+    pub(super) fn cause_of_repeat(&self, offset: Offset) -> Option<Offset> {
+        let is_newest = self.ahead?.offset == offset && self.waiting.back()?.offset == offset;
+        if is_newest { Some(self.late?.offset) } else { None }
+    }
+
+    pub(super) fn accept(&mut self, record: &Record) {
+        let Ok(index) = self.find(record.offset) else { return };
+        self.waiting.remove(index);
+        if let Some(ahead) = self.ahead.filter(|ahead| ahead.offset > record.offset) {
+            self.late = Some(Entry::of(record));
+            if self.waiting.back().is_none_or(|newest| newest.offset < ahead.offset) {
+                self.waiting.push_back(ahead);
+            }
+        } else {
+            self.late = None;
+            self.ahead = if index > 0 { Some(Entry::of(record)) } else { None };
+        }
+        self.offer = None;
+        if index == 0 {
+            self.committed_at = record.committed_at;
+            self.refused_since = None;
+            self.offer_oldest();
+        }
+    }
+
+    /// Returns whether the event is given up.
+    pub(super) fn fail(&mut self, record: &Record, failure: &Failure, now: Instant) -> bool {
+        self.offer = None;
+        let Ok(index) = self.find(record.offset) else { return false };
+        self.waiting[index].failures += 1;
+        if index > 0 {
+            return false;
+        }
+        self.committed_at = record.committed_at;
+        if !failure.is_refusal() || now - *self.refused_since.get_or_insert(now) < ORDER_KEPT_FOR {
+            return false;
+        }
+        if now - record.committed_at >= AGE_MAX && self.has_ended(record) {
+            self.waiting.pop_front();
+            self.offer_oldest();
+            return true;
+        }
+        // A `cleared` event never passes its own `raised` event.
+        let pairs = self.waiting.iter().zip(self.waiting.iter().skip(1));
+        let may_pass = pairs.filter(|(before, entry)| before.id != entry.id).map(|(_, entry)| entry);
+        self.offer = may_pass.min_by_key(|entry| entry.failures).map(|entry| entry.offset);
+        false
+    }
+
+    fn has_ended(&self, oldest: &Record) -> bool {
+        !oldest.event.is_raised || self.waiting.iter().skip(1).any(|entry| entry.id == oldest.event.id)
+    }
+
+    /// Whether an event has passed another, or soon may. The position says so in time for a successor.
+    pub(super) fn may_be_reordered(&self, now: Instant) -> bool {
+        self.ahead.is_some() || self.refused_since.is_some_and(|since| now - since + BACKOFF_MAX >= ORDER_KEPT_FOR)
+    }
+
+    /// From where a successor has to send: each alarm that was passed, and the rest of the subject. A late event counts as undelivered
+    /// until its repeat is accepted.
+    pub(super) fn exceptions(&self, subject: Key) -> impl Iterator<Item = (Key, Offset)> {
+        let passed = self.ahead.map_or(0, |ahead| self.waiting.partition_point(|entry| entry.offset < ahead.offset));
+        let alarms = self.late.iter().chain(self.waiting.range(..passed)).map(|entry| (entry.id, entry.offset));
+        let rest = self.waiting.get(passed).map(|entry| (subject, entry.offset));
+        alarms.chain(rest).filter(|(_, offset)| *offset != FROM_STATE)
+    }
+}
