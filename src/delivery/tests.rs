@@ -2,4 +2,5 @@
 
 mod alerts;
 mod events;
+mod order;
 mod world;

@@ -1,0 +1,168 @@
+//! The last event that a webhook accepts for a subject is the newest. The webhook drops repeats by `webhook-id`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hotspare_types::Offset;
+use proptest::prelude::*;
+
+use super::world::World;
+use crate::event::key_of;
+use crate::ports::Kind;
+use crate::position::{Position, Progress};
+
+/// The last event of each device.
+fn last(events: &[String]) -> BTreeMap<&str, &str> {
+    events.iter().filter_map(|event| event.split_once(' ')).collect()
+}
+
+/// The webhook has accepted the first alarm of each device, and refuses its end. Then each device has a second alarm.
+fn refuse_ends(devices: usize) -> World {
+    let mut world = World::new(Kind::Webhook);
+    world.status = Box::new(|event| if event["state"] == "cleared" { 422 } else { 200 });
+    (0..3).for_each(|_| world.toggle_many("warm", "f", devices));
+    world
+}
+
+#[test]
+fn the_next_alarm_passes_a_refused_event_within_30_s_and_is_repeated_after_it() {
+    for devices in [1, 40, 400] {
+        for failovers in 0..2 {
+            let mut world = refuse_ends(devices);
+            assert_eq!(world.run(if devices < 400 { 30 } else { 60 }).len(), 2 * devices);
+            (0..failovers).for_each(|_| world.fail_over());
+            world.status = Box::new(|_| 200);
+            world.run(10);
+            assert!(last(&world.processed).values().all(|state| *state == "raised"), "{devices} {failovers}");
+            assert_eq!(world.processed.len(), 4 * devices);
+            assert_eq!(world.position, Position { next: world.end(), address: Some(0), ..Position::default() });
+        }
+    }
+}
+
+#[test]
+fn a_failover_sends_nothing_again_that_has_passed_a_refused_event() {
+    let mut world = refuse_ends(30);
+    world.run(30);
+    world.fail_over();
+    assert!(world.run(60).is_empty());
+}
+
+#[test]
+fn a_repeat_survives_a_failover() {
+    let mut world = refuse_ends(1);
+    world.run(30);
+    world.status = Box::new(|event| if event["state"] == "cleared" { 200 } else { 503 });
+    assert_eq!(world.run(10), ["f0 cleared"]);
+    world.fail_over();
+    world.status = Box::new(|_| 200);
+    world.run(10);
+    assert_eq!(world.processed, ["f0 raised", "f0 raised", "f0 cleared", "f0 raised"]);
+}
+
+#[test]
+fn a_successor_knows_of_a_passing_event_that_no_stored_position_names() {
+    let mut world = refuse_ends(1);
+    while world.accepted.len() < 2 {
+        world.step();
+    }
+    world.fail_over();
+    world.status = Box::new(|_| 200);
+    world.run(10);
+    assert_eq!(world.processed, ["f0 raised", "f0 raised", "f0 cleared", "f0 raised"]);
+}
+
+#[test]
+fn a_successor_retries_only_when_it_has_read_what_has_passed() {
+    let mut world = refuse_ends(0);
+    (0..2).for_each(|_| drop(world.toggle("warm", "f0")));
+    world.toggle_many("offline", "s", 3_000);
+    world.toggle("warm", "f0");
+    world.run(30);
+    world.fetch_time = Duration::from_secs(1);
+    world.fail_over();
+    world.status = Box::new(|_| 200);
+    assert_eq!(world.run(10), ["f0 cleared", "f0 raised"]);
+}
+
+#[test]
+fn the_upgrade_repeats_an_alarm_that_has_passed_under_0_5_0_only_after_the_late_event() {
+    let mut world = refuse_ends(1);
+    let progress =
+        Progress { until: world.end(), exceptions: [(key_of("0"), Offset(1))].into(), ..Progress::default() };
+    world.position = Position { next: Offset(1), progress, ..Position::default() };
+    world.fail_over();
+    assert!(world.run(60).is_empty());
+    world.status = Box::new(|_| 200);
+    assert_eq!(world.run(10), ["f0 cleared", "f0 raised"]);
+}
+
+#[test]
+fn an_outage_of_the_webhook_causes_few_second_notices_whenever_it_ends() {
+    for steps in (0..400).step_by(23) {
+        let mut world = World::new(Kind::Webhook);
+        world.toggle_many("warm", "f", 40);
+        world.run(10);
+        world.status = Box::new(|_| 500);
+        (0..2).for_each(|_| world.toggle_many("warm", "f", 40));
+        world.run(50);
+        (0..steps).for_each(|_| world.step());
+        world.status = Box::new(|_| 200);
+        world.run(10);
+        assert!(last(&world.processed).values().all(|state| *state == "raised"), "{steps}");
+        assert!((120..=124).contains(&world.processed.len()), "{steps}: {}", world.processed.len());
+    }
+}
+
+#[test]
+fn an_open_alarm_from_the_state_passes_a_refused_event_too() {
+    let mut world = refuse_ends(1);
+    world.position = Position { live_from: world.end(), cleared_from: Some(Offset(0)), ..Position::default() };
+    world.fail_over();
+    assert_eq!(world.run(30), ["f0 raised"]);
+    world.status = Box::new(|_| 200);
+    world.run(10);
+    assert_eq!(world.processed, ["f0 raised", "f0 cleared", "f0 raised"]);
+}
+
+#[test]
+fn a_flapping_sensor_that_is_refused_delays_no_other_retry() {
+    let mut world = World::new(Kind::Webhook);
+    let mut statuses = [200, 500].into_iter().cycle().skip(1);
+    world.status = Box::new(move |event| if event["device"] == "bad" { 422 } else { statuses.next().unwrap() });
+    (0..5_000).for_each(|_| drop(world.toggle("warm", "bad")));
+    world.run(100);
+    let freezer = world.toggle("warm", "freezer");
+    assert_eq!(world.run(1), [freezer]);
+}
+
+proptest! {
+    #![proptest_config(hotspare_types::testing::cases(128))]
+
+    #[test]
+    fn each_event_arrives_and_each_subject_ends_with_its_newest(
+        steps in prop::collection::vec((0..8u8, 0..12u64, 0..40u8), 1..40),
+    ) {
+        let mut world = World::new(Kind::Webhook);
+        let mut newest = BTreeMap::new();
+        for (number, (choice, seconds, more_steps)) in steps.into_iter().enumerate() {
+            match choice {
+                0 => world.fail_over(),
+                1 => world.status = Box::new(move |event| [200, 422][usize::from(event["state"] == "cleared")]),
+                2 => world.status = Box::new(move |event| [200, 500, 503][(event["id"].to_string().len() + number) % 3]),
+                3 => world.status = Box::new(|_| 500),
+                device => {
+                    let device = (device % 2).to_string();
+                    world.toggle("warm", &device);
+                    newest.insert(device, world.newest());
+                }
+            }
+            world.run(seconds);
+            (0..more_steps).for_each(|_| world.step());
+        }
+        world.status = Box::new(|_| 200);
+        world.run(30);
+        prop_assert_eq!(&world.last_processed, &newest);
+        prop_assert_eq!((world.position.next, world.distinct.len() as i64), (world.end(), world.end().0));
+    }
+}
