@@ -3,4 +3,6 @@
 mod alerts;
 mod events;
 mod order;
+mod rig;
+mod sweep;
 mod world;

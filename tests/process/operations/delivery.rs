@@ -189,3 +189,31 @@ fn each_alertmanager_has_the_open_alarms_whatever_happens_to_their_labels() {
     expect(&mut cluster, &second, &["b"]);
     assert_eq!(second.firing("site").unwrap(), ["north"]);
 }
+
+#[test]
+fn a_secret_that_cannot_be_read_stops_no_alarm_and_is_reported() {
+    let webhook = Webhook::start();
+    let mut cluster = TestCluster::of(Broker::shared(), 1, 1).config(HIGH).prepare();
+    let [secret, next] = ["secret", "next"].map(|name| cluster.dir().join(name));
+    let write_secret = || {
+        std::fs::write(&next, "c2VjcmV0".repeat(4)).unwrap();
+        std::fs::rename(&next, &secret).unwrap();
+    };
+    write_secret();
+    cluster.nodes[0].start_with_env(&[
+        ("HOTSPARE_DELIVERY__WEBHOOK__URL", &webhook.url()),
+        ("HOTSPARE_DELIVERY__WEBHOOK_SECRET_FILE", secret.to_str().unwrap()),
+    ]);
+    send(&cluster, 0, "before", 9);
+    expect(&mut cluster, &webhook, &["before raised"]);
+
+    // Opening a pipe without a writer blocks, like a dead mount.
+    assert!(Command::new("mkfifo").arg(&next).status().unwrap().success());
+    std::fs::rename(&next, &secret).unwrap();
+    assert!(finding(&mut cluster, "delivery_failing").contains("hangs"));
+    send(&cluster, 0, "during", 9);
+    expect(&mut cluster, &webhook, &["before raised", "during raised"]);
+    write_secret();
+    wait_for_metric(&mut cluster, "hotspare_delivery_failing", "receiver=\"webhook\"", |value| value == 0.0);
+    wait_for_metric(&mut cluster, "hotspare_delivery_lag_seconds", "receiver=\"webhook\"", |value| value == 0.0);
+}
