@@ -15,6 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::courier::{Courier, Health};
 use crate::failure::Failure;
+use crate::feed::RETRY_DELAY;
 use crate::files::{self, Address, Files};
 use crate::messages::{Command, FeedId, FeedResponse, Opened, Response};
 use crate::monitor::{Monitor, UPDATE_INTERVAL};
@@ -166,6 +167,9 @@ impl<'a> Requests<'a> {
             }
             Command::Load(id, load) => self.spawn(async move {
                 let batch = topic::load(&**topic, id.partition, &load).await;
+                if batch.error.is_some() {
+                    sleep(RETRY_DELAY).await;
+                }
                 Response::Loaded(id, load, batch)
             }),
             Command::Page(id, query) => self.spawn(async move {

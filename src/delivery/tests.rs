@@ -2,7 +2,9 @@
 
 mod alerts;
 mod events;
+mod open_alarms;
 mod order;
+mod pace;
 mod rig;
 mod sweep;
 mod world;

@@ -98,7 +98,7 @@ impl Outbox for WebhookOutbox {
         match response {
             Response::Loaded(id, load, batch) => {
                 let Some(backlog) = self.backlogs.get_mut(&id) else { return };
-                backlog.take_batch(&load, batch, cx.now);
+                backlog.take_batch(&load, batch);
             }
             Response::Page(id, query, page) => {
                 let Some(backlog) = self.backlogs.get_mut(&id) else { return };

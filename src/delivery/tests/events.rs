@@ -103,6 +103,21 @@ fn requests_in_flight_shrink_for_a_slow_worker_and_grow_again() {
 }
 
 #[test]
+fn a_node_that_is_replaced_before_it_has_caught_up_keeps_the_position_of_its_predecessor() {
+    let mut world = World::new(Kind::Webhook);
+    refuse_bad_devices(&mut world, 422);
+    world.toggle("warm", "bad");
+    world.toggle_many("warm", "f", 3_000);
+    world.run(5);
+    world.fetch_time = Duration::from_secs(1);
+    for _ in 0..2 {
+        world.fail_over();
+        assert_eq!(world.run(2), NOTHING);
+    }
+    assert_eq!(world.run(5), NOTHING);
+}
+
+#[test]
 fn a_replaced_node_sends_neither_its_successors_events_nor_its_own() {
     for kind in [Kind::Webhook, Kind::Alertmanager] {
         let mut world = World::new(kind);
@@ -118,67 +133,6 @@ fn a_replaced_node_sends_neither_its_successors_events_nor_its_own() {
         assert_eq!(world.run(120), NOTHING);
         assert!(world.courier.health(world.now).accepted.values().all(|it| it.obstacle == Obstacle::Lease));
     }
-}
-
-#[test]
-fn a_new_address_gets_the_open_alarms_and_a_former_one_also_their_ends() {
-    let mut world = World::new(Kind::Webhook);
-    world.toggle_many("warm", "f", 2);
-    world.toggle("warm", "f0");
-    world.run(1);
-    world.address = 1;
-    world.courier.reopen_all(world.now);
-    assert_eq!(world.run(1), ["f1 raised"]);
-    world.toggle("warm", "f1");
-    world.run(1);
-    world.address = 0;
-    world.fail_over();
-    assert_eq!(world.run(1), ["f1 cleared"]);
-}
-
-/// Changes the webhook's URL.
-fn readdress(world: &mut World) {
-    world.address += 1;
-    world.courier.reopen_all(world.now);
-}
-
-#[test]
-fn a_page_of_open_alarms_raises_none_that_has_ended_since() {
-    let mut world = World::new(Kind::Webhook);
-    world.toggle("warm", "a");
-    world.run(1);
-    world.page_time = Duration::from_secs(2);
-    readdress(&mut world);
-    world.run(3);
-    world.toggle("warm", "a");
-    assert_eq!(world.run(10), ["a cleared"]);
-}
-
-#[test]
-fn an_open_alarm_does_not_pass_the_end_of_the_one_before() {
-    let mut world = World::new(Kind::Webhook);
-    world.toggle("warm", "a");
-    world.run(1);
-    (world.page_time, world.fetch_time) = (Duration::from_secs(2), Duration::from_secs(5));
-    readdress(&mut world);
-    world.run(1);
-    (0..2).for_each(|_| drop(world.toggle("warm", "a")));
-    assert_eq!(world.run(20), ["a cleared", "a raised"]);
-}
-
-#[test]
-fn open_alarms_that_a_new_address_refuses_take_little_memory_and_survive_a_failover() {
-    let mut world = World::new(Kind::Webhook);
-    world.toggle_many("offline", "s", 12_000);
-    world.run(10);
-    world.status = Box::new(|_| 404);
-    world.requests = 0;
-    readdress(&mut world);
-    world.run(10);
-    assert!((10_000..11_500).contains(&world.requests), "{}", world.requests);
-    world.fail_over();
-    world.status = Box::new(|_| 200);
-    assert_eq!(world.run(20).len(), 12_000);
 }
 
 fn by_device(events: &[String]) -> BTreeMap<&str, Vec<&str>> {

@@ -29,7 +29,7 @@ fn the_next_alarm_passes_a_refused_event_within_30_s_and_is_repeated_after_it() 
     for devices in [1, 40, 400] {
         for failovers in 0..2 {
             let mut world = refuse_ends(devices);
-            assert_eq!(world.run(if devices < 400 { 30 } else { 60 }).len(), 2 * devices);
+            assert_eq!(world.run(30).len(), 2 * devices);
             (0..failovers).for_each(|_| world.fail_over());
             world.status = Box::new(|_| 200);
             world.run(10);
@@ -46,6 +46,33 @@ fn a_failover_sends_nothing_again_that_has_passed_a_refused_event() {
     world.run(30);
     world.fail_over();
     assert!(world.run(60).is_empty());
+}
+
+#[test]
+fn several_refused_events_hold_up_no_later_alarm() {
+    let mut world = refuse_ends(1);
+    (0..4).for_each(|_| drop(world.toggle("warm", "f0")));
+    assert_eq!(world.run(30), ["f0 raised"; 4]);
+}
+
+#[test]
+fn a_new_alarm_does_not_wait_for_the_events_that_a_successor_sends_again() {
+    let mut world = refuse_ends(100);
+    (0..20).for_each(|_| world.toggle_many("warm", "f", 100));
+    world.run(200);
+    world.fail_over();
+    world.run(1);
+    (0..2).for_each(|_| drop(world.toggle("warm", "f0")));
+    world.run(40);
+    assert_eq!(world.last_processed["f0"], world.newest());
+}
+
+#[test]
+fn the_end_of_an_alarm_does_not_pass_its_beginning() {
+    let mut world = World::new(Kind::Webhook);
+    world.status = Box::new(|event| if event["state"] == "raised" { 422 } else { 200 });
+    (0..2).for_each(|_| drop(world.toggle("warm", "a")));
+    assert!(world.run(100).is_empty());
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::alertmanager::AlertmanagerOutbox;
 use crate::courier::Courier;
 use crate::event::{Event, Record, after};
 use crate::failure::Failure;
-use crate::messages::{Attempt, Batch, Command, FeedResponse, Load, Opened, Response};
+use crate::messages::{Attempt, Batch, Command, FeedId, FeedResponse, Load, Opened, Response};
 use crate::ports::{Kind, NoPage, OpenAlarms, PageQuery, Tenure};
 use crate::position::Position;
 use crate::webhook::WebhookOutbox;
@@ -27,18 +27,23 @@ pub(super) struct World {
     /// Events are then published by a successor.
     pub(super) is_replaced: bool,
     pub(super) is_restored: bool,
+    pub(super) is_history: bool,
     topic: Vec<(String, Instant)>,
     /// The `raised` events, by rule and device.
     pub(super) open: BTreeMap<(String, String), Value>,
     pub(super) position: Position,
     pub(super) address: u32,
-    read: usize,
+    /// They all have the same topic.
+    pub(super) partitions: u32,
+    read: BTreeMap<FeedId, usize>,
     responses: Vec<(Instant, Response)>,
     /// The HTTP status for an event or the labels of an alert. A probe has null.
     pub(super) status: Box<dyn FnMut(&Value) -> u16>,
     /// The receiver has one worker, which takes this long for a request.
     pub(super) service_time: Duration,
+    pub(super) retry_after: Option<Duration>,
     busy_until: Instant,
+    pub(super) pages: usize,
     pub(super) requests: usize,
     pub(super) in_flight_max: usize,
     /// The device and the state of each accepted event or alert.
@@ -85,15 +90,19 @@ impl World {
             },
             is_replaced: false,
             is_restored: false,
+            is_history: false,
             topic: Vec::new(),
             open: BTreeMap::new(),
             position: Position::default(),
             address: 0,
-            read: 0,
+            partitions: 1,
+            read: BTreeMap::new(),
             responses: Vec::new(),
             status: Box::new(|_| 200),
             service_time: Duration::ZERO,
+            retry_after: None,
             busy_until: now,
+            pages: 0,
             requests: 0,
             in_flight_max: 0,
             accepted: Vec::new(),
@@ -116,12 +125,15 @@ impl World {
     /// Raises or clears an alarm. Returns what the receiver notes for it.
     pub(super) fn toggle(&mut self, rule: &str, device: &str) -> String {
         let key = (rule.to_owned(), device.to_owned());
-        let event = if let Some(mut event) = self.open.remove(&key) {
+        let mut event = if let Some(mut event) = self.open.remove(&key) {
             event["state"] = "cleared".into();
             event
         } else {
             self.open.entry(key).or_insert(Event::sample(rule, device, &self.topic.len().to_string(), "raised")).clone()
         };
+        if self.is_history {
+            event["history"] = true.into();
+        }
         self.topic.push((event.to_string(), self.now));
         if !self.is_replaced {
             self.tenure.commit_began_at = Some(self.now);
@@ -161,7 +173,7 @@ impl World {
     }
 
     pub(super) fn step(&mut self) {
-        self.courier.follow([(PartitionId(0), self.tenure)].into(), self.now);
+        self.courier.follow((0..self.partitions).map(|it| (PartitionId(it), self.tenure)).collect(), self.now);
         for (_, response) in self.responses.extract_if(.., |(at, _)| *at <= self.now) {
             self.courier.handle(response, self.now);
         }
@@ -190,10 +202,10 @@ impl World {
         Record { event, offset: Offset(index as i64), timestamp_ms: 0, committed_at: *committed_at }
     }
 
-    fn fetch(&mut self) -> Batch {
-        let end = self.topic.len().min(self.read + 1_024);
-        let records = (self.read..end).map(|index| self.record(index)).collect();
-        self.read = end;
+    fn fetch(&mut self, id: FeedId) -> Batch {
+        let end = self.topic.len().min(self.read[&id] + 1_024);
+        let records = (self.read[&id]..end).map(|index| self.record(index)).collect();
+        self.read.insert(id, end);
         Batch { records, next: Offset(end as i64), is_at_end: end == self.topic.len(), error: None }
     }
 
@@ -219,7 +231,7 @@ impl World {
         self.busy_until = self.busy_until.max(self.now) + self.service_time;
         let status = contents.iter().map(|content| (self.status)(content)).max();
         if status != Some(200) {
-            return Err(Failure { status, retry_after: None, text: format!("{status:?}") });
+            return Err(Failure { status, retry_after: self.retry_after, text: format!("{status:?}") });
         }
         accept(self);
         if self.busy_until > self.now + TIMEOUT { Err("timeout".to_owned().into()) } else { Ok(()) }
@@ -259,12 +271,12 @@ impl World {
             Command::Open(id, known) => {
                 let mut position = known.unwrap_or_else(|| Position::decode(&self.position.encode()));
                 position.set_address(self.address, Offset(0));
-                self.read = position.read_from().0 as usize;
+                self.read.insert(id, position.read_from().0 as usize);
                 self.position = position.clone();
                 Response::Feed(id, FeedResponse::Opened(Ok(Opened { position, kafka_cluster_id: "k".into() })))
             }
             Command::Read(id) => {
-                let batch = self.fetch();
+                let batch = self.fetch(id);
                 let wait = if batch.records.is_empty() { Duration::from_millis(25) } else { self.fetch_time };
                 self.responses.push((self.now + wait, Response::Feed(id, FeedResponse::Read(batch))));
                 return None;
@@ -279,6 +291,7 @@ impl World {
                 Response::Loaded(id, load, batch)
             }
             Command::Page(id, query) => {
+                self.pages += 1;
                 let page = if self.is_replaced { Err(NoPage::Unavailable) } else { Ok(self.page(&query)) };
                 Response::Page(id, query, page)
             }

@@ -56,22 +56,19 @@ impl Backlog {
             subject.note_ahead(&record);
         }
         if let Some(resend) = &mut lane.resend {
-            resend.superseded.insert(record.event.id);
+            resend.supersede(record.event.id);
         }
         if !may_be_passed && !is_delivered {
             lane.new.push(record);
         }
     }
 
-    pub(super) fn take_batch(&mut self, load: &Load, mut batch: Batch, now: Instant) {
+    pub(super) fn take_batch(&mut self, load: &Load, mut batch: Batch) {
         let Some(lane) = self.lanes.get_mut(&load.rule) else { return };
+        let is_wanted = |record: &Record| !self.inherited.is_history(record) && !self.inherited.progress.covers(record);
         // A pass also needs delivered events, to repeat them.
-        if load.stream == Stream::New {
-            batch
-                .records
-                .retain(|record| !self.inherited.is_history(record) && !self.inherited.progress.covers(record));
-        }
-        lane.scan(load.stream).end_load(batch, now);
+        batch.records.retain(|record| load.stream == Stream::Retry || is_wanted(record));
+        lane.scan(load.stream).end_load(batch);
     }
 
     /// The page includes the commits up to `end`.

@@ -71,7 +71,7 @@ impl Lane {
 
     fn load(&mut self, stream: Stream, id: FeedId, rule: &Arc<str>, cx: &mut Context<'_>) {
         let scan = self.scan(stream);
-        if let Some(offsets) = scan.begin_load(cx.now) {
+        if let Some(offsets) = scan.begin_load() {
             let count = RECORDS_MAX - scan.records.len();
             cx.commands.push(Command::Load(id, Load { rule: Arc::clone(rule), stream, offsets, count }));
         }
@@ -122,14 +122,18 @@ impl Lane {
         now: Instant,
     ) -> Option<Command> {
         let (stream, record) = self.in_flight.remove(&attempt.event.subject)?;
-        let is_given_up = stream == Stream::Retry && self.retries.complete(&record, result, now);
-        let Err(failure) = result else { return Some(Command::CountDelivered(1)) };
+        let Err(failure) = result else {
+            self.retries.accept(&record, now);
+            return Some(Command::CountDelivered(1));
+        };
         if stream == Stream::New {
             self.retries.park(&record, now);
         }
-        let what =
-            || format!("{}, which it still refuses after three days with {}", record.event.describe(), failure.text);
-        is_given_up.then(|| Command::CountRefused(what()))
+        if !self.retries.fail(&record, failure, now) {
+            return None;
+        }
+        let event = record.event.describe();
+        Some(Command::CountRefused(format!("{event}, which it still refuses after three days with {}", failure.text)))
     }
 
     /// The events that are neither delivered nor parked, as far as they are in memory.

@@ -26,8 +26,8 @@ pub(super) struct Resend {
     events: VecDeque<Arc<Event>>,
     /// The events wait until the topic is read up to their page's commit, or one could pass the end of the alarm before it.
     page_end: Offset,
-    /// The ids that the topic has had since the request. The page may be older than their events.
-    pub(super) superseded: BTreeSet<Key>,
+    /// The alarms that the topic has had meanwhile. A page may be older than their events.
+    superseded: BTreeSet<Key>,
 }
 
 impl Resend {
@@ -39,6 +39,12 @@ impl Resend {
         matches!(self.stage, Stage::LastPage) && self.events.is_empty()
     }
 
+    pub(super) fn supersede(&mut self, id: Key) {
+        if !self.is_done() {
+            self.superseded.insert(id);
+        }
+    }
+
     /// Returns the page to request now.
     pub(super) fn begin_page(&mut self, rule: &Arc<str>, now: Instant) -> Option<PageQuery> {
         let Stage::Due(from, at) = self.stage else { return None };
@@ -46,7 +52,6 @@ impl Resend {
             return None;
         }
         self.stage = Stage::Requested;
-        self.superseded.clear();
         Some(PageQuery { rule: Some(Arc::clone(rule)), from, count: PAGE_SIZE })
     }
 

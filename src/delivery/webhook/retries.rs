@@ -46,29 +46,36 @@ impl Retries {
         self.parked.get(&record.event.subject)?.offer
     }
 
+    pub(super) fn accept(&mut self, record: &Record, now: Instant) {
+        let Some(subject) = self.parked.get_mut(&record.event.subject) else { return };
+        subject.accept(record);
+        self.hurry(now);
+        self.follow_up(record.event.subject);
+    }
+
     /// Returns whether the event is given up.
-    pub(super) fn complete(&mut self, record: &Record, result: &Result<(), Failure>, now: Instant) -> bool {
-        if result.is_ok() {
-            self.hurry(now);
-        }
-        let key = record.event.subject;
-        let Some(subject) = self.parked.get_mut(&key) else { return false };
-        let mut is_given_up = false;
-        match result {
-            Ok(()) => subject.accept(record),
-            Err(failure) => is_given_up = subject.fail(record, failure, now),
-        }
+    pub(super) fn fail(&mut self, record: &Record, failure: &Failure, now: Instant) -> bool {
+        let subject = self.parked.get_mut(&record.event.subject);
+        let is_given_up = subject.is_some_and(|subject| subject.fail(record, failure, now));
+        self.follow_up(record.event.subject);
+        is_given_up
+    }
+
+    /// The subject's next event goes first, because a webhook that recovers between a refused event and the next gets them out of order.
+    fn follow_up(&mut self, key: Key) {
+        let Some(subject) = self.parked.get(&key) else { return };
         if subject.is_done() {
             self.parked.remove(&key);
-        } else {
-            bring_forward(subject, &mut self.scan);
+        } else if let Some(record) = subject.offered_open_alarm() {
+            self.scan.records.push_front(record);
+        } else if let Some(index) = self.scan.records.iter().position(|record| Some(record.offset) == subject.offer) {
+            self.scan.records.make_contiguous()[..=index].rotate_right(1);
         }
-        is_given_up
     }
 
     /// Begins or continues a pass. Call it only while no retry is queued or in flight.
     pub(super) fn advance(&mut self, now: Instant) {
-        if !self.scan.may_load(now) {
+        if self.scan.is_loading {
             return;
         }
         if self.scan.is_empty() && !self.parked.is_empty() && self.next_pass_at <= now {
@@ -77,7 +84,7 @@ impl Retries {
             self.scan.unloaded = Some(Offset(0)..FROM_STATE);
             for subject in self.parked.values_mut() {
                 subject.offer_oldest();
-                self.scan.records.extend(offered_open_alarm(subject));
+                self.scan.records.extend(subject.offered_open_alarm());
             }
         }
         // Skip the offsets that no subject in the pass needs.
@@ -87,21 +94,5 @@ impl Retries {
             Some(offer..after(subject.offsets().next_back()?).min(rest.end))
         });
         self.scan.unloaded = needed.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end));
-    }
-}
-
-fn offered_open_alarm(subject: &Subject) -> Option<Record> {
-    if subject.offer == Some(FROM_STATE) { subject.open_alarm.clone() } else { None }
-}
-
-/// An event that passes a refused one follows it at once. A webhook that recovers between the two gets them out of order.
-fn bring_forward(subject: &Subject, scan: &mut Scan) {
-    let Some(offer) = subject.offer else { return };
-    let next = offered_open_alarm(subject).or_else(|| {
-        let index = scan.records.iter().position(|record| record.offset == offer)?;
-        scan.records.remove(index)
-    });
-    if let Some(record) = next {
-        scan.records.push_front(record);
     }
 }

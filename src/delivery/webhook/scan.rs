@@ -2,12 +2,10 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::time::Instant;
 
 use hotspare_types::Offset;
 
 use crate::event::{Record, after};
-use crate::feed::RETRY_DELAY;
 use crate::messages::Batch;
 
 pub(super) const RECORDS_MAX: usize = 1_000;
@@ -17,8 +15,7 @@ pub(super) struct Scan {
     pub(super) records: VecDeque<Record>,
     /// The offsets with the events that follow `records`.
     pub(super) unloaded: Option<Range<Offset>>,
-    is_loading: bool,
-    failed_at: Option<Instant>,
+    pub(super) is_loading: bool,
 }
 
 impl Scan {
@@ -35,24 +32,17 @@ impl Scan {
         }
     }
 
-    pub(super) fn may_load(&self, now: Instant) -> bool {
-        !self.is_loading
-            && self.records.len() <= RECORDS_MAX / 4
-            && self.failed_at.is_none_or(|at| at + RETRY_DELAY <= now)
-    }
-
     /// Returns the offsets to load now.
-    pub(super) fn begin_load(&mut self, now: Instant) -> Option<Range<Offset>> {
-        if !self.may_load(now) {
+    pub(super) fn begin_load(&mut self) -> Option<Range<Offset>> {
+        if self.is_loading || self.records.len() > RECORDS_MAX / 4 {
             return None;
         }
         self.is_loading = self.unloaded.is_some();
         self.unloaded.clone()
     }
 
-    pub(super) fn end_load(&mut self, batch: Batch, now: Instant) {
+    pub(super) fn end_load(&mut self, batch: Batch) {
         self.is_loading = false;
-        self.failed_at = if batch.error.is_some() { Some(now) } else { None };
         self.records.extend(batch.records);
         if let Some(offsets) = self.unloaded.take()
             && batch.next < offsets.end

@@ -61,9 +61,6 @@ impl Subject {
 
     pub(super) fn push(&mut self, record: &Record) {
         if record.offset == FROM_STATE {
-            if self.waiting.iter().any(|entry| entry.id == record.event.id) {
-                return;
-            }
             self.open_alarm = Some(record.clone());
         } else if self.open_alarm.take().is_some() {
             self.waiting.pop_back_if(|entry| entry.offset == FROM_STATE);
@@ -95,6 +92,10 @@ impl Subject {
 
     pub(super) fn offer_oldest(&mut self) {
         self.offer = self.waiting.front().map(|entry| entry.offset);
+    }
+
+    pub(super) fn offered_open_alarm(&self) -> Option<Record> {
+        if self.offer == Some(FROM_STATE) { self.open_alarm.clone() } else { None }
     }
 
     /// If the event is a repeat of the newest one, returns the offset of the late event that has caused it.
@@ -140,11 +141,16 @@ impl Subject {
             self.offer_oldest();
             return true;
         }
-        // A `cleared` event never passes its own `raised` event.
+        self.offer = self.next_to_pass();
+        false
+    }
+
+    /// Events take turns, and those that the webhook cannot have had go first. A `cleared` event never passes its own `raised` event.
+    fn next_to_pass(&self) -> Option<Offset> {
         let pairs = self.waiting.iter().zip(self.waiting.iter().skip(1));
         let may_pass = pairs.filter(|(before, entry)| before.id != entry.id).map(|(_, entry)| entry);
-        self.offer = may_pass.min_by_key(|entry| entry.failures).map(|entry| entry.offset);
-        false
+        let may_be_known = |entry: &Entry| self.ahead.is_some_and(|ahead| entry.offset <= ahead.offset);
+        may_pass.min_by_key(|entry| (entry.failures, may_be_known(entry))).map(|entry| entry.offset)
     }
 
     fn has_ended(&self, oldest: &Record) -> bool {

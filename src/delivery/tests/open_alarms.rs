@@ -1,0 +1,104 @@
+//! The open alarms that a webhook gets from the state: after a history, and at a new address.
+
+use std::time::Duration;
+
+use super::world::World;
+use crate::ports::Kind;
+
+/// Changes the webhook's URL.
+fn readdress(world: &mut World) {
+    world.address += 1;
+    world.courier.reopen_all(world.now);
+}
+
+#[test]
+fn a_page_of_open_alarms_raises_none_that_has_ended_since() {
+    let mut world = World::new(Kind::Webhook);
+    world.toggle("warm", "a");
+    world.run(1);
+    world.page_time = Duration::from_secs(2);
+    readdress(&mut world);
+    world.run(3);
+    world.toggle("warm", "a");
+    assert_eq!(world.run(10), ["a cleared"]);
+}
+
+#[test]
+fn an_open_alarm_does_not_pass_the_end_of_the_one_before() {
+    let mut world = World::new(Kind::Webhook);
+    world.toggle("warm", "a");
+    world.run(1);
+    (world.page_time, world.fetch_time) = (Duration::from_secs(2), Duration::from_secs(5));
+    readdress(&mut world);
+    world.run(1);
+    (0..2).for_each(|_| drop(world.toggle("warm", "a")));
+    assert_eq!(world.run(20), ["a cleared", "a raised"]);
+}
+
+#[test]
+fn open_alarms_that_a_new_address_refuses_take_little_memory_and_survive_a_failover() {
+    let mut world = World::new(Kind::Webhook);
+    world.toggle_many("offline", "s", 12_000);
+    world.run(10);
+    world.status = Box::new(|_| 404);
+    world.requests = 0;
+    readdress(&mut world);
+    world.run(10);
+    assert!((10_000..11_500).contains(&world.requests), "{}", world.requests);
+    world.fail_over();
+    world.status = Box::new(|_| 200);
+    assert_eq!(world.run(20).len(), 12_000);
+}
+
+#[test]
+fn a_new_address_gets_the_open_alarms_and_a_former_one_also_their_ends() {
+    let mut world = World::new(Kind::Webhook);
+    world.toggle_many("warm", "f", 2);
+    world.toggle("warm", "f0");
+    world.run(1);
+    readdress(&mut world);
+    assert_eq!(world.run(1), ["f1 raised"]);
+    world.toggle("warm", "f1");
+    world.run(1);
+    world.address = 0;
+    world.fail_over();
+    assert_eq!(world.run(1), ["f1 cleared"]);
+}
+
+/// The new address refuses the only open alarm.
+fn refused_at_new_address() -> World {
+    let mut world = World::new(Kind::Webhook);
+    world.toggle("warm", "a");
+    world.run(1);
+    world.status = Box::new(|_| 404);
+    readdress(&mut world);
+    world.run(10);
+    world
+}
+
+#[test]
+fn a_successor_sends_the_open_alarm_that_was_refused() {
+    let mut world = refused_at_new_address();
+    world.fail_over();
+    world.status = Box::new(|_| 200);
+    assert_eq!(world.run(10), ["a raised"]);
+}
+
+#[test]
+fn a_refused_open_alarm_is_not_raised_after_its_end() {
+    let mut world = refused_at_new_address();
+    world.toggle("warm", "a");
+    world.run(1);
+    world.status = Box::new(|_| 200);
+    assert_eq!(world.run(10), ["a cleared"]);
+}
+
+#[test]
+fn of_a_history_that_is_read_slowly_each_open_alarm_is_sent_once() {
+    let mut world = World::new(Kind::Webhook);
+    (world.is_history, world.fetch_time) = (true, Duration::from_secs(1));
+    world.toggle("warm", "open");
+    (0..4_000).for_each(|_| drop(world.toggle("warm", "past")));
+    assert_eq!(world.run(10), ["open raised"]);
+    assert_eq!(world.pages, 3, "the rules, one page, and its end");
+}
