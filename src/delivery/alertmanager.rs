@@ -41,7 +41,7 @@ struct Partition {
     rounds: Rounds,
     /// When resolved alerts may be sent. `None` until the firing ones can be sent after a restart.
     resolves_from: Option<Instant>,
-    /// How long the queued resolved alerts have waited for that.
+    /// How long an all-clear has waited for that.
     held_for: Duration,
     position: Option<(Position, Instant)>,
 }
@@ -313,7 +313,7 @@ impl Outbox for AlertmanagerOutbox {
             if self.contact == Contact::Lost || !cx.feeds[&id].is_caught_up() {
                 continue;
             }
-            if !partition.alerts.has_queued_resolved() {
+            if !partition.alerts.has_all_clear() {
                 partition.held_for = Duration::ZERO;
             } else if !partition.may_resolve(cx.now) && cx.may_send(id) {
                 partition.held_for += elapsed;

@@ -25,7 +25,7 @@ use crate::position::Position;
 use crate::topic::{self, EventReader, LeaderEpochs, Start};
 
 /// Alerts wait for Alertmanager's status, which only reveals a restart.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_READ_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(crate) struct Driver {

@@ -69,10 +69,10 @@ impl Start<'_> {
                     && (is_reopened || position.read_from() < position.next)
                     && position.next > route.topic.offset(partition, OffsetSpec::End).await? =>
             {
-                Position { lacks_open_alarms: true, ..self.first(stable, first_use_ms).await? }
+                Position { lacks_open_alarms: true, ..self.first(start, stable, first_use_ms).await? }
             }
             Some(position) => position,
-            None => self.first(stable, first_use_ms).await?,
+            None => self.first(start, stable, first_use_ms).await?,
         };
         if position.next < start {
             let what = format!(
@@ -94,7 +94,7 @@ impl Start<'_> {
     }
 
     /// The position of a receiver that has none.
-    async fn first(&self, stable: Offset, first_use_ms: Option<i64>) -> Result<Position, LogError> {
+    async fn first(&self, start: Offset, stable: Offset, first_use_ms: Option<i64>) -> Result<Position, LogError> {
         let live_from = self.offset_since(self.live_since_ms, stable).await?;
         if self.address.is_none() {
             return Ok(Position { next: live_from, live_from, ..Position::default() });
@@ -103,8 +103,13 @@ impl Start<'_> {
             Some(time_ms) => Some(self.offset_since(time_ms, stable).await?),
             None => None,
         };
-        let next = cleared_from.map_or(live_from, |from| from.min(live_from));
-        Ok(Position { next, live_from, cleared_from, lacks_open_alarms: next > Offset(0), ..Position::default() })
+        Ok(Position {
+            next: start,
+            live_from,
+            cleared_from,
+            lacks_open_alarms: start > Offset(0),
+            ..Position::default()
+        })
     }
 
     async fn offset_since(&self, time_ms: i64, stable: Offset) -> Result<Offset, LogError> {

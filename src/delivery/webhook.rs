@@ -1,6 +1,7 @@
 //! A webhook gets the log: every event, in order for each subject. Rules take turns, so that none waits for another's backlog.
 
 mod backlog;
+mod history;
 mod lane;
 pub(crate) mod payload;
 mod resend;

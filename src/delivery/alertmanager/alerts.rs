@@ -105,6 +105,8 @@ pub(super) struct Alerts {
     open_peak: usize,
     /// The alerts to send, by rule.
     queues: BTreeMap<(Priority, Arc<str>), BTreeSet<Key>>,
+    /// The queued alerts whose end Alertmanager has yet to get. The other resolved ones are repeats.
+    all_clears: BTreeSet<Key>,
     /// The alerts to queue later.
     timers: BTreeSet<(Instant, Key)>,
     /// The alerts that Alertmanager refuses, with the time of their next attempt.
@@ -125,6 +127,7 @@ impl Alerts {
             ended: BTreeSet::new(),
             open_peak: 0,
             queues: BTreeMap::new(),
+            all_clears: BTreeSet::new(),
             timers: BTreeSet::new(),
             refused: BTreeMap::new(),
             unmatched: BTreeSet::new(),
@@ -195,6 +198,7 @@ impl Alerts {
     }
 
     fn dequeue(&mut self, id: Key) {
+        self.all_clears.remove(&id);
         self.queues.retain(|_, queue| {
             queue.remove(&id);
             !queue.is_empty()
@@ -204,6 +208,9 @@ impl Alerts {
     pub(super) fn enqueue(&mut self, id: Key, now: Instant) {
         self.dequeue(id);
         let Some(entry) = self.entries.get(&id) else { return };
+        if entry.resolution(now).is_some_and(|end| !end.is_delivered) {
+            self.all_clears.insert(id);
+        }
         self.queues.entry((entry.priority(now), Arc::clone(&entry.rule))).or_default().insert(id);
     }
 
@@ -237,8 +244,8 @@ impl Alerts {
         self.queues.keys().filter(move |(own, _)| *own == priority).map(|(_, rule)| rule)
     }
 
-    pub(super) fn has_queued_resolved(&self) -> bool {
-        self.queues.keys().next_back().is_some_and(|(priority, _)| *priority >= Priority::Resolved)
+    pub(super) fn has_all_clear(&self) -> bool {
+        !self.all_clears.is_empty()
     }
 
     /// The first priority that has a queued alert.

@@ -205,3 +205,14 @@ fn an_alert_that_is_always_refused_holds_up_no_all_clear() {
     world.toggle("warm", "f0");
     assert_eq!(world.run(1), ["f0 resolved"]);
 }
+
+#[test]
+fn repeats_of_old_all_clears_wait_for_every_restart() {
+    let mut world = two_open_alarms();
+    world.toggle("warm", "f0");
+    world.run(1);
+    for start_time in 1..5 {
+        world.start_time = Box::new(move || start_time);
+        assert_eq!(distinct(world.run(15)), ["f1 firing"]);
+    }
+}

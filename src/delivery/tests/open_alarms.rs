@@ -1,4 +1,4 @@
-//! The open alarms that a webhook gets from the state: after a history, and at a new address.
+//! The open alarms that a webhook gets after a history, and at a new address.
 
 use std::time::Duration;
 
@@ -26,13 +26,16 @@ fn a_page_of_open_alarms_raises_none_that_has_ended_since() {
 #[test]
 fn an_open_alarm_does_not_pass_the_end_of_the_one_before() {
     let mut world = World::new(Kind::Webhook);
-    world.toggle("warm", "a");
+    world.toggle_many("warm", "first-page", 300);
+    world.toggle("warm", "z");
     world.run(1);
     (world.page_time, world.fetch_time) = (Duration::from_secs(2), Duration::from_secs(5));
     readdress(&mut world);
-    world.run(1);
-    (0..2).for_each(|_| drop(world.toggle("warm", "a")));
-    assert_eq!(world.run(20), ["a cleared", "a raised"]);
+    world.run(3);
+    (0..2).for_each(|_| drop(world.toggle("warm", "z")));
+    let mut events = world.run(20);
+    events.retain(|event| event.starts_with('z'));
+    assert_eq!(events, ["z cleared", "z raised"]);
 }
 
 #[test]
@@ -94,11 +97,30 @@ fn a_refused_open_alarm_is_not_raised_after_its_end() {
 }
 
 #[test]
-fn of_a_history_that_is_read_slowly_each_open_alarm_is_sent_once() {
+fn a_history_gives_each_open_alarm_once_and_before_its_end() {
     let mut world = World::new(Kind::Webhook);
-    (world.is_history, world.fetch_time) = (true, Duration::from_secs(1));
-    world.toggle("warm", "open");
+    world.service_time = Duration::from_millis(100);
+    world.is_history = true;
+    world.toggle_many("warm", "open", 100);
     (0..4_000).for_each(|_| drop(world.toggle("warm", "past")));
-    assert_eq!(world.run(10), ["open raised"]);
-    assert_eq!(world.pages, 3, "the rules, one page, and its end");
+    world.is_history = false;
+    world.run(2);
+    world.toggle_many("warm", "open", 100);
+    world.run(30);
+    world.fail_over();
+    world.run(30);
+    assert!(world.accepted.len() == 200 && world.distinct.len() == 200);
+    assert!(world.distinct.iter().all(|event| event.contains("history") == event.contains(r#""state":"raised""#)));
+}
+
+#[test]
+fn open_alarms_are_due_from_the_change_of_the_address() {
+    let mut world = World::new(Kind::Webhook);
+    world.toggle_many("warm", "f", 1_000);
+    world.run(1);
+    world.service_time = Duration::from_millis(100);
+    readdress(&mut world);
+    world.run(70);
+    let health = world.courier.health(world.now);
+    assert!(health.accepted.values().all(|it| world.now - it.due_at.unwrap() > Duration::from_secs(69)));
 }

@@ -142,14 +142,80 @@ fn an_outage_of_the_webhook_causes_few_second_notices_whenever_it_ends() {
 }
 
 #[test]
-fn an_open_alarm_from_the_state_passes_a_refused_event_too() {
-    let mut world = refuse_ends(1);
-    world.position = Position { live_from: world.end(), cleared_from: Some(Offset(0)), ..Position::default() };
-    world.fail_over();
-    assert_eq!(world.run(30), ["f0 raised"]);
+fn a_backlog_keeps_its_order_if_the_webhook_recovers_just_after_a_refusal() {
+    let mut world = World::new(Kind::Webhook);
+    let mut has_recovered = false;
+    world.status = Box::new(move |event| {
+        has_recovered |= event["id"] != "0";
+        if has_recovered { 200 } else { 500 }
+    });
+    let mut events: Vec<_> = (0..40).map(|_| world.toggle("warm", "a")).collect();
+    events[..3].rotate_right(1);
+    assert_eq!(world.run(40), events);
+}
+
+#[test]
+fn a_failover_announces_no_alarm_of_a_healthy_device_again() {
+    let mut world = World::new(Kind::Webhook);
+    world.status = Box::new(|event| if event["device"].as_str().unwrap().starts_with("bad") { 400 } else { 200 });
+    for _ in 0..3 {
+        world.toggle_many("warm", "bad", 100);
+        world.toggle_many("warm", "f", 500);
+    }
+    for _ in 0..3 {
+        world.run(60);
+        world.fail_over();
+    }
+    assert!((1_500..1_510).contains(&world.processed.len()), "{}", world.processed.len());
+}
+
+#[test]
+fn a_passing_event_without_a_response_is_repeated_too() {
+    let mut world = refuse_ends(0);
+    (0..2).for_each(|_| drop(world.toggle("warm", "f0")));
+    world.run(1);
+    world.status = Box::new(|event| if event["state"] == "cleared" { 422 } else { 504 });
+    world.toggle("warm", "f0");
+    world.run(30);
     world.status = Box::new(|_| 200);
     world.run(10);
-    assert_eq!(world.processed, ["f0 raised", "f0 cleared", "f0 raised"]);
+    assert_eq!(world.processed, ["f0 raised", "f0 raised", "f0 cleared", "f0 raised"]);
+}
+
+#[test]
+fn a_successor_keeps_the_order_of_an_alarm_from_a_history() {
+    let mut world = World::new(Kind::Webhook);
+    world.status = Box::new(|event| if event["id"] == "0" { 422 } else { 200 });
+    world.is_history = true;
+    world.toggle("warm", "a");
+    world.toggle_many("warm", "f", 3_000);
+    world.is_history = false;
+    (0..2).for_each(|_| drop(world.toggle("warm", "a")));
+    assert_eq!(world.run(30).last().unwrap(), "a raised");
+    world.first_load_time = Duration::from_secs(1);
+    world.fail_over();
+    world.status = Box::new(|_| 200);
+    assert_eq!(world.run(10), ["a raised", "a cleared", "a raised"]);
+}
+
+#[test]
+fn an_old_refused_event_does_not_slow_a_burst_of_its_subject() {
+    let mut world = refuse_ends(1);
+    world.status = Box::new(|event| if event["id"] == "0" && event["state"] == "cleared" { 422 } else { 200 });
+    world.run(60);
+    (0..100).for_each(|_| drop(world.toggle("warm", "f0")));
+    assert_eq!(world.run(1).len(), 100);
+}
+
+#[test]
+fn a_refused_event_that_compaction_removes_blocks_nothing() {
+    let mut world = World::new(Kind::Webhook);
+    world.status = Box::new(|_| 500);
+    (0..2).for_each(|_| drop(world.toggle("warm", "a")));
+    world.run(1);
+    world.removed = Some(0);
+    world.status = Box::new(|_| 200);
+    assert_eq!(world.run(10), ["a cleared"]);
 }
 
 #[test]

@@ -57,11 +57,14 @@ async fn endure(fault: Fault, is_from_start: bool, is_brief: bool) {
     }
     if !is_brief {
         rig.run(24).await;
-        let is_nicety = matches!(fault.call, Call::Status | Call::Listing);
-        for kind in others.chain(fault.kind.filter(|_| is_nicety)) {
-            assert!(rig.has_converged(kind), "{kind:?} waits: {case}");
+        for other in others {
+            assert!(rig.has_converged(other), "{other:?} waits: {case}");
         }
-        rig.run(37).await;
+        rig.run(10).await;
+        if matches!(fault.call, Call::Status | Call::Listing) {
+            assert!(rig.has_converged(Kind::Alertmanager), "{case}");
+        }
+        rig.run(27).await;
         for kind in KINDS {
             assert!(rig.has_converged(kind) || rig.report(kind).failure.is_some(), "{kind:?} is not reported: {case}");
         }

@@ -13,7 +13,7 @@ use crate::alertmanager::AlertmanagerOutbox;
 use crate::courier::Courier;
 use crate::event::{Event, Record, after};
 use crate::failure::Failure;
-use crate::messages::{Attempt, Batch, Command, FeedId, FeedResponse, Load, Opened, Response};
+use crate::messages::{Attempt, Batch, Command, FeedId, FeedResponse, Load, Opened, Response, Stream};
 use crate::ports::{Kind, NoPage, OpenAlarms, PageQuery, Tenure};
 use crate::position::Position;
 use crate::webhook::WebhookOutbox;
@@ -29,6 +29,8 @@ pub(super) struct World {
     pub(super) is_restored: bool,
     pub(super) is_history: bool,
     topic: Vec<(String, Instant)>,
+    /// An offset that compaction has removed.
+    pub(super) removed: Option<i64>,
     /// The `raised` events, by rule and device.
     pub(super) open: BTreeMap<(String, String), Value>,
     pub(super) position: Position,
@@ -43,7 +45,6 @@ pub(super) struct World {
     pub(super) service_time: Duration,
     pub(super) retry_after: Option<Duration>,
     busy_until: Instant,
-    pub(super) pages: usize,
     pub(super) requests: usize,
     pub(super) in_flight_max: usize,
     /// The device and the state of each accepted event or alert.
@@ -61,6 +62,8 @@ pub(super) struct World {
     pub(super) listing_time: Duration,
     pub(super) fetch_time: Duration,
     pub(super) page_time: Duration,
+    /// For the loads of first attempts.
+    pub(super) first_load_time: Duration,
     /// Every event that the courier has been given.
     copies: Vec<std::sync::Weak<Event>>,
 }
@@ -92,6 +95,7 @@ impl World {
             is_restored: false,
             is_history: false,
             topic: Vec::new(),
+            removed: None,
             open: BTreeMap::new(),
             position: Position::default(),
             address: 0,
@@ -102,7 +106,6 @@ impl World {
             service_time: Duration::ZERO,
             retry_after: None,
             busy_until: now,
-            pages: 0,
             requests: 0,
             in_flight_max: 0,
             accepted: Vec::new(),
@@ -116,6 +119,7 @@ impl World {
             listing_time: Duration::ZERO,
             fetch_time: Duration::from_millis(1),
             page_time: Duration::ZERO,
+            first_load_time: Duration::ZERO,
             copies: Vec::new(),
         };
         world.run(30);
@@ -182,6 +186,7 @@ impl World {
             let delay = match command {
                 Command::List(..) => self.listing_time,
                 Command::Page(..) => self.page_time,
+                Command::Load(_, Load { stream: Stream::New, .. }) => self.first_load_time,
                 _ => Duration::ZERO,
             };
             if let Some(response) = self.execute(command) {
@@ -210,7 +215,9 @@ impl World {
     }
 
     fn load(&mut self, load: &Load) -> Batch {
-        let all = (load.offsets.start.0..load.offsets.end.0).map(|offset| self.record(offset as usize));
+        let removed = self.removed;
+        let offsets = (load.offsets.start.0..load.offsets.end.0).filter(|offset| Some(*offset) != removed);
+        let all = offsets.map(|offset| self.record(offset as usize));
         let records: Vec<_> = all.filter(|record| record.event.rule == load.rule).take(load.count).collect();
         let next = records.last().map_or(load.offsets.end, |record| after(record.offset));
         Batch { records, next, ..Batch::default() }
@@ -230,6 +237,11 @@ impl World {
         self.requests += 1;
         self.busy_until = self.busy_until.max(self.now) + self.service_time;
         let status = contents.iter().map(|content| (self.status)(content)).max();
+        // A gateway has timed out, but the request has arrived.
+        if status == Some(504) {
+            accept(self);
+            return Err(Failure { status, retry_after: None, text: "504".into() });
+        }
         if status != Some(200) {
             return Err(Failure { status, retry_after: self.retry_after, text: format!("{status:?}") });
         }
@@ -291,7 +303,6 @@ impl World {
                 Response::Loaded(id, load, batch)
             }
             Command::Page(id, query) => {
-                self.pages += 1;
                 let page = if self.is_replaced { Err(NoPage::Unavailable) } else { Ok(self.page(&query)) };
                 Response::Page(id, query, page)
             }

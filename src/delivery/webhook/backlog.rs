@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use hotspare_types::Offset;
 
+use super::history::History;
 use super::lane::Lane;
 use super::resend::Resend;
 use crate::event::{Record, key_of};
@@ -13,23 +14,34 @@ use crate::feed::{Feed, RETRY_DELAY};
 use crate::messages::{Batch, FeedId, Load, Stream};
 use crate::outbox::Context;
 use crate::ports::{OpenAlarms, PageQuery};
-use crate::position::{EXCEPTIONS_MAX, Position, Progress};
+use crate::position::{EXCEPTIONS_MAX, Position, Progress, SubjectFilter};
+
+/// Asks the replica whether its history has ended, and which rules have open alarms.
+enum Inquiry {
+    Due(Instant),
+    Requested,
+    /// The response applies once the topic is read up to this offset.
+    Answered(Offset, Vec<Arc<str>>),
+}
 
 pub(super) struct Backlog {
     pub(super) lanes: BTreeMap<Arc<str>, Lane>,
-    /// The position at which the feed was opened. Its two flags are cleared once the lanes have taken over their work.
+    /// The position at which the feed was opened, without what the lanes have taken over.
     inherited: Position,
-    /// When to ask the replica which rules have open alarms. `None` during the request.
-    ask_at: Option<Instant>,
-    /// The last response has included the commits up to this offset.
-    asked_until: Offset,
+    history: History,
+    inquiry: Inquiry,
     newest_ms: i64,
 }
 
 impl Backlog {
     pub(super) fn new(position: Position, now: Instant) -> Self {
-        let newest_ms = position.progress.until_ms;
-        Self { lanes: BTreeMap::new(), inherited: position, ask_at: Some(now), asked_until: Offset(0), newest_ms }
+        Self {
+            lanes: BTreeMap::new(),
+            history: History::new(&position, now),
+            inquiry: Inquiry::Due(now),
+            newest_ms: position.progress.until_ms,
+            inherited: position,
+        }
     }
 
     fn lane(&mut self, rule: &Arc<str>, now: Instant) -> &mut Lane {
@@ -38,60 +50,73 @@ impl Backlog {
 
     pub(super) fn read(&mut self, record: Record, now: Instant) {
         self.newest_ms = self.newest_ms.max(record.timestamp_ms);
+        if self.history.includes(&record) {
+            return self.history.hold(&record);
+        }
+        self.end_history(now);
         let progress = &self.inherited.progress;
         let is_delivered = progress.covers(&record);
-        let may_be_ahead = is_delivered || progress.may_be_reordered;
-        let may_be_passed = progress.may_be_reordered || progress.exceptions.contains_key(&record.event.id);
-        if self.inherited.is_history(&record) {
-            // The state knows which of these alarms are still open.
-            let is_unknown = record.event.is_raised && !is_delivered && record.offset >= self.asked_until;
-            self.inherited.lacks_open_alarms |= is_unknown;
-            return;
-        }
+        // 0.5.0 has stored no filter, but it has named the alarms that were passed.
+        let is_reordered =
+            progress.reordered.contains(record.event.subject) || progress.exceptions.contains_key(&record.event.id);
         let lane = self.lane(&record.event.rule, now);
-        if may_be_passed && !is_delivered {
-            lane.retries.park(&record, now);
+        if is_delivered || is_reordered {
+            lane.inherit(&record, is_delivered, now);
+        } else {
+            lane.push(record);
         }
-        if may_be_ahead && let Some(subject) = lane.retries.parked.get_mut(&record.event.subject) {
-            subject.note_ahead(&record);
-        }
-        if let Some(resend) = &mut lane.resend {
-            resend.supersede(record.event.id);
-        }
-        if !may_be_passed && !is_delivered {
-            lane.new.push(record);
+    }
+
+    fn end_history(&mut self, now: Instant) {
+        for (rule, offsets) in self.history.end(now) {
+            self.lane(&rule, now).new.push_offsets(offsets);
         }
     }
 
     pub(super) fn take_batch(&mut self, load: &Load, mut batch: Batch) {
         let Some(lane) = self.lanes.get_mut(&load.rule) else { return };
-        let is_wanted = |record: &Record| !self.inherited.is_history(record) && !self.inherited.progress.covers(record);
-        // A pass also needs delivered events, to repeat them.
-        batch.records.retain(|record| load.stream == Stream::Retry || is_wanted(record));
-        lane.scan(load.stream).end_load(batch);
+        if load.stream == Stream::Retry {
+            return lane.retries.take_batch(load.offsets.start, batch);
+        }
+        let undelivered = batch.records.into_iter().filter(|record| !self.inherited.progress.covers(record));
+        batch.records = undelivered.filter_map(|record| self.history.release(record)).collect();
+        lane.new.end_load(batch);
     }
 
     /// The page includes the commits up to `end`.
     pub(super) fn take_page(&mut self, query: &PageQuery, page: Option<OpenAlarms>, end: Offset, now: Instant) {
-        if let Some(rule) = &query.rule {
-            let Some(resend) = &mut self.lane(rule, now).resend else { return };
-            return resend.take_page(page, end, now);
-        }
-        self.ask_at = Some(now + RETRY_DELAY);
-        let Some(page) = page else { return };
-        self.inherited.lacks_open_alarms = false;
-        self.asked_until = end;
-        for rule in page.rules {
-            self.lane(&rule, now).resend = Some(Resend::new(now));
+        match (&query.rule, page) {
+            (Some(rule), page) => {
+                let Some(resend) = &mut self.lane(rule, now).resend else { return };
+                resend.take_page(page, end, now);
+            }
+            (None, Some(page)) => self.inquiry = Inquiry::Answered(end, page.rules),
+            (None, None) => self.inquiry = Inquiry::Due(now + RETRY_DELAY),
         }
     }
 
     pub(super) fn poll(&mut self, id: FeedId, cx: &mut Context<'_>) {
-        if cx.feeds[&id].is_caught_up() {
-            self.inherited.progress.may_be_reordered = false;
-            if self.inherited.lacks_open_alarms && self.ask_at.take_if(|at| *at <= cx.now).is_some() {
+        let (feed, now) = (&cx.feeds[&id], cx.now);
+        if feed.is_caught_up() {
+            self.inherited.progress.reordered = SubjectFilter::default();
+        }
+        let needs_inquiry = self.inherited.lacks_open_alarms || self.history.start().is_some();
+        match &mut self.inquiry {
+            Inquiry::Due(at) if needs_inquiry && *at <= now && feed.is_caught_up() => {
+                self.inquiry = Inquiry::Requested;
                 cx.request_page(id, PageQuery::default());
             }
+            Inquiry::Answered(end, rules) if *end <= feed.next() => {
+                let rules = std::mem::take(rules);
+                self.inquiry = Inquiry::Due(now);
+                self.end_history(now);
+                if std::mem::take(&mut self.inherited.lacks_open_alarms) {
+                    for rule in rules {
+                        self.lane(&rule, now).resend = Some(Resend::new(now));
+                    }
+                }
+            }
+            _ => {}
         }
         self.lanes.retain(|_, lane| !lane.is_empty());
         for (rule, lane) in &mut self.lanes {
@@ -100,11 +125,12 @@ impl Backlog {
     }
 
     pub(super) fn position(&self, feed: &Feed, now: Instant) -> Position {
-        let until = feed.next();
+        let until = self.history.start().unwrap_or(feed.next());
         if !feed.is_caught_up() && until < self.inherited.progress.until {
             return self.inherited.clone();
         }
         let mut exceptions = BTreeMap::new();
+        let mut reordered = self.inherited.progress.reordered.clone();
         let mut room = EXCEPTIONS_MAX.saturating_sub(self.lanes.len());
         for (rule, lane) in &self.lanes {
             let parked = || lane.retries.parked.iter().flat_map(|(key, subject)| subject.exceptions(*key));
@@ -117,16 +143,15 @@ impl Backlog {
             } else {
                 next = parked().map(|(_, offset)| offset).chain(next).min();
             }
+            let at_risk = lane.retries.parked.iter().filter(|(_, subject)| subject.may_be_reordered(now));
+            at_risk.for_each(|(key, _)| reordered.insert(*key));
             exceptions.extend(next.map(|next| (key_of(rule), next)));
         }
         let next = exceptions.values().copied().fold(until, Offset::min);
-        let mut progress = match exceptions.len() {
-            1..=EXCEPTIONS_MAX => Progress { until, until_ms: self.newest_ms, exceptions, ..Progress::default() },
+        let progress = match exceptions.len() {
+            1..=EXCEPTIONS_MAX => Progress { until, until_ms: self.newest_ms, exceptions, reordered },
             _ => Progress::default(),
         };
-        let mut subjects = self.lanes.values().flat_map(|lane| lane.retries.parked.values());
-        progress.may_be_reordered =
-            self.inherited.progress.may_be_reordered || subjects.any(|subject| subject.may_be_reordered(now));
         let lacks_open_alarms = self.inherited.lacks_open_alarms || self.lanes.values().any(|it| it.resend.is_some());
         Position { next, leader_epoch: None, lacks_open_alarms, progress, ..self.inherited }
     }

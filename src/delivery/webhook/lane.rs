@@ -22,6 +22,8 @@ pub(super) struct Lane {
     pub(super) retries: Retries,
     /// Set until the webhook has accepted all open alarms that it lacked.
     pub(super) resend: Option<Resend>,
+    /// The first event that was parked at once, because a predecessor may have reordered its subject.
+    inherited_from: Option<Offset>,
     /// Each subject has at most one request in flight.
     in_flight: BTreeMap<Key, (Stream, Record)>,
     /// The number of its last request.
@@ -30,7 +32,14 @@ pub(super) struct Lane {
 
 impl Lane {
     pub(super) fn new(now: Instant) -> Self {
-        Self { new: Scan::default(), retries: Retries::new(now), resend: None, in_flight: BTreeMap::new(), turn: 0 }
+        Self {
+            new: Scan::default(),
+            retries: Retries::new(now),
+            resend: None,
+            inherited_from: None,
+            in_flight: BTreeMap::new(),
+            turn: 0,
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -41,7 +50,25 @@ impl Lane {
             && self.resend.is_none()
     }
 
-    pub(super) fn scan(&mut self, stream: Stream) -> &mut Scan {
+    pub(super) fn push(&mut self, record: Record) {
+        if let Some(resend) = &mut self.resend {
+            resend.supersede(record.event.id);
+        }
+        self.new.push(record);
+    }
+
+    /// Takes an event that a predecessor has sent, or may have sent, ahead of earlier ones.
+    pub(super) fn inherit(&mut self, record: &Record, is_delivered: bool, now: Instant) {
+        if !is_delivered {
+            self.inherited_from.get_or_insert(record.offset);
+            self.retries.park(record, now);
+        }
+        if let Some(subject) = self.retries.parked.get_mut(&record.event.subject) {
+            subject.note_ahead(record);
+        }
+    }
+
+    fn scan(&mut self, stream: Stream) -> &mut Scan {
         if stream == Stream::New { &mut self.new } else { &mut self.retries.scan }
     }
 
@@ -52,8 +79,14 @@ impl Lane {
     /// Requests the events that are not in memory.
     pub(super) fn poll(&mut self, id: FeedId, rule: &Arc<str>, cx: &mut Context<'_>) {
         self.load(Stream::New, id, rule, cx);
-        // Until it has caught up, a successor does not know which events have passed the parked ones.
-        let may_retry = cx.feeds[&id].is_caught_up() && self.in_flight(Stream::Retry).count() == 0;
+        // An inherited subject is retried only when all its events are known, also those of a history.
+        if self
+            .inherited_from
+            .is_some_and(|from| cx.feeds[&id].is_caught_up() && self.next().is_none_or(|it| it > from))
+        {
+            self.inherited_from = None;
+        }
+        let may_retry = self.inherited_from.is_none() && self.in_flight(Stream::Retry).count() == 0;
         if may_retry && self.retries.scan.records.is_empty() {
             self.retries.advance(cx.now);
             self.load(Stream::Retry, id, rule, cx);
@@ -85,24 +118,24 @@ impl Lane {
     /// The index of the stream's next event. Sorts out the events before it that must wait for another pass.
     /// The topic has been read up to `read`.
     pub(super) fn find(&mut self, stream: Stream, read: Offset, now: Instant) -> Option<usize> {
-        let is_free = |record: &Record| !self.in_flight.contains_key(&record.event.subject);
-        while stream == Stream::New {
-            if self.new.is_empty() {
-                self.new.push(self.resend.as_mut()?.pop(read, now)?);
-            }
-            let index = self.new.records.iter().position(is_free)?;
-            if !self.retries.parked.contains_key(&self.new.records[index].event.subject) {
-                return Some(index);
-            }
-            self.retries.park(&self.new.records.remove(index)?, now);
-        }
         loop {
-            let index = self.retries.scan.records.iter().position(is_free)?;
-            let record = &self.retries.scan.records[index];
-            if self.retries.offer(record) == Some(record.offset) {
+            if stream == Stream::New && self.new.is_empty() {
+                self.new.push(self.resend.as_mut()?.pop(read)?);
+            }
+            let records = if stream == Stream::New { &mut self.new.records } else { &mut self.retries.scan.records };
+            let index = records.iter().position(|record| !self.in_flight.contains_key(&record.event.subject))?;
+            let subject = self.retries.parked.get(&records[index].event.subject);
+            let is_next = match stream {
+                Stream::New => subject.is_none(),
+                Stream::Retry => subject.is_some_and(|subject| subject.offer == Some(records[index].offset)),
+            };
+            if is_next {
                 return Some(index);
             }
-            self.retries.scan.records.remove(index);
+            let record = records.remove(index)?;
+            if stream == Stream::New {
+                self.retries.park(&record, now);
+            }
         }
     }
 

@@ -22,6 +22,7 @@ enum Stage {
 }
 
 pub(super) struct Resend {
+    began_at: Instant,
     stage: Stage,
     events: VecDeque<Arc<Event>>,
     /// The events wait until the topic is read up to their page's commit, or one could pass the end of the alarm before it.
@@ -32,7 +33,13 @@ pub(super) struct Resend {
 
 impl Resend {
     pub(super) fn new(now: Instant) -> Self {
-        Self { stage: Stage::Due(None, now), events: VecDeque::new(), page_end: Offset(0), superseded: BTreeSet::new() }
+        Self {
+            began_at: now,
+            stage: Stage::Due(None, now),
+            events: VecDeque::new(),
+            page_end: Offset(0),
+            superseded: BTreeSet::new(),
+        }
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -67,11 +74,11 @@ impl Resend {
     }
 
     /// The topic has been read up to `read`.
-    pub(super) fn pop(&mut self, read: Offset, now: Instant) -> Option<Record> {
+    pub(super) fn pop(&mut self, read: Offset) -> Option<Record> {
         while read >= self.page_end {
             let event = self.events.pop_front()?;
             if !self.superseded.contains(&event.id) {
-                return Some(Record { event, offset: FROM_STATE, timestamp_ms: 0, committed_at: now });
+                return Some(Record { event, offset: FROM_STATE, timestamp_ms: 0, committed_at: self.began_at });
             }
         }
         None

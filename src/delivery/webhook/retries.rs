@@ -13,6 +13,7 @@ use super::scan::Scan;
 use super::subject::Subject;
 use crate::event::{Key, Record, after};
 use crate::failure::{BACKOFF_MAX, BACKOFF_MIN, Failure, backoff};
+use crate::messages::Batch;
 
 pub(super) struct Retries {
     pub(super) parked: BTreeMap<Key, Subject>,
@@ -29,11 +30,8 @@ impl Retries {
 
     /// Takes a new event that has failed, or whose subject is parked.
     pub(super) fn park(&mut self, record: &Record, now: Instant) {
-        let key = record.event.subject;
-        if !self.parked.contains_key(&key) {
-            self.hurry(now);
-        }
-        self.parked.entry(key).or_insert_with(|| Subject::new(record.committed_at)).push(record);
+        self.hurry(now);
+        self.parked.entry(record.event.subject).or_insert_with(|| Subject::new(record.committed_at)).push(record);
     }
 
     fn hurry(&mut self, now: Instant) {
@@ -42,8 +40,19 @@ impl Retries {
         self.backoff = Duration::ZERO;
     }
 
-    pub(super) fn offer(&self, record: &Record) -> Option<Offset> {
-        self.parked.get(&record.event.subject)?.offer
+    /// Takes the events from `start` on.
+    pub(super) fn take_batch(&mut self, start: Offset, batch: Batch) {
+        // Compaction removes records without an error.
+        let is_missing = |offset: &Offset| {
+            (start..batch.next).contains(offset) && batch.records.binary_search_by_key(offset, |it| it.offset).is_err()
+        };
+        self.parked.retain(|_, subject| {
+            while let Some(offset) = subject.offer.filter(is_missing) {
+                subject.give_up(offset);
+            }
+            !subject.is_done()
+        });
+        self.scan.end_load(batch);
     }
 
     pub(super) fn accept(&mut self, record: &Record, now: Instant) {

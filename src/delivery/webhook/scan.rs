@@ -27,9 +27,12 @@ impl Scan {
         if self.unloaded.is_none() && self.records.len() < RECORDS_MAX {
             self.records.push_back(record);
         } else {
-            let end = after(record.offset);
-            self.unloaded.get_or_insert(record.offset..end).end = end;
+            self.push_offsets(record.offset..after(record.offset));
         }
+    }
+
+    pub(super) fn push_offsets(&mut self, offsets: Range<Offset>) {
+        self.unloaded.get_or_insert(offsets.clone()).end = offsets.end;
     }
 
     /// Returns the offsets to load now.

@@ -1,6 +1,6 @@
 //! The undelivered events of a subject that has had a failure, and the order in which the webhook gets them.
 //!
-//! The oldest event is always offered first. If the webhook keeps refusing it, one later event may pass it each time. If the webhook
+//! The oldest event is always offered first. If the webhook keeps refusing it, later events may pass it. If the webhook
 //! then accepts the older event after all, the newest one is repeated.
 
 use std::collections::VecDeque;
@@ -72,9 +72,11 @@ impl Subject {
         }
     }
 
-    /// A predecessor may have sent this event while the earlier ones waited.
+    /// The webhook may have got this event while earlier ones waited.
     pub(super) fn note_ahead(&mut self, record: &Record) {
-        self.ahead = Some(Entry::of(record));
+        if self.ahead.is_none_or(|ahead| ahead.offset < record.offset) {
+            self.ahead = Some(Entry::of(record));
+        }
     }
 
     fn find(&self, offset: Offset) -> Result<usize, usize> {
@@ -107,6 +109,7 @@ impl Subject {
     pub(super) fn accept(&mut self, record: &Record) {
         let Ok(index) = self.find(record.offset) else { return };
         self.waiting.remove(index);
+        let had_passed = self.ahead.is_some();
         if let Some(ahead) = self.ahead.filter(|ahead| ahead.offset > record.offset) {
             self.late = Some(Entry::of(record));
             if self.waiting.back().is_none_or(|newest| newest.offset < ahead.offset) {
@@ -121,7 +124,17 @@ impl Subject {
             self.committed_at = record.committed_at;
             self.refused_since = None;
             self.offer_oldest();
+        } else if had_passed {
+            // The first event that passes may only show that the webhook has recovered.
+            self.offer = self.next_to_pass().filter(|entry| entry.failures == 0).map(|entry| entry.offset);
         }
+    }
+
+    pub(super) fn give_up(&mut self, offset: Offset) {
+        if let Ok(index) = self.find(offset) {
+            self.waiting.remove(index);
+        }
+        self.offer_oldest();
     }
 
     /// Returns whether the event is given up.
@@ -130,6 +143,10 @@ impl Subject {
         let Ok(index) = self.find(record.offset) else { return false };
         self.waiting[index].failures += 1;
         if index > 0 {
+            // Without a response, the event may have arrived.
+            if !failure.is_refusal() {
+                self.note_ahead(record);
+            }
             return false;
         }
         self.committed_at = record.committed_at;
@@ -137,20 +154,19 @@ impl Subject {
             return false;
         }
         if now - record.committed_at >= AGE_MAX && self.has_ended(record) {
-            self.waiting.pop_front();
-            self.offer_oldest();
+            self.give_up(record.offset);
             return true;
         }
-        self.offer = self.next_to_pass();
+        self.offer = self.next_to_pass().map(|entry| entry.offset);
         false
     }
 
     /// Events take turns, and those that the webhook cannot have had go first. A `cleared` event never passes its own `raised` event.
-    fn next_to_pass(&self) -> Option<Offset> {
+    fn next_to_pass(&self) -> Option<&Entry> {
         let pairs = self.waiting.iter().zip(self.waiting.iter().skip(1));
         let may_pass = pairs.filter(|(before, entry)| before.id != entry.id).map(|(_, entry)| entry);
         let may_be_known = |entry: &Entry| self.ahead.is_some_and(|ahead| entry.offset <= ahead.offset);
-        may_pass.min_by_key(|entry| (entry.failures, may_be_known(entry))).map(|entry| entry.offset)
+        may_pass.min_by_key(|entry| (entry.failures, may_be_known(entry)))
     }
 
     fn has_ended(&self, oldest: &Record) -> bool {

@@ -1,0 +1,69 @@
+//! Holds back the events of a history. At its end, the webhook gets the alarms that are still open.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Instant;
+
+use hotspare_types::Offset;
+
+use crate::event::{Key, Record, after};
+use crate::position::Position;
+
+pub(super) struct History {
+    /// The events before this offset count as history too.
+    live_from: Offset,
+    cleared_from: Option<Offset>,
+    /// The offsets of each rule's events, until the history ends.
+    held: BTreeMap<Arc<str>, Range<Offset>>,
+    /// The ids of the `raised` events without a `cleared` event.
+    open: BTreeSet<Key>,
+    ended_at: Instant,
+}
+
+impl History {
+    pub(super) fn new(position: &Position, now: Instant) -> Self {
+        let Position { live_from, cleared_from, .. } = *position;
+        Self { live_from, cleared_from, held: BTreeMap::new(), open: BTreeSet::new(), ended_at: now }
+    }
+
+    /// The offset of the first event that is held back.
+    pub(super) fn start(&self) -> Option<Offset> {
+        self.held.values().map(|offsets| offsets.start).min()
+    }
+
+    pub(super) fn includes(&self, record: &Record) -> bool {
+        record.event.is_history || record.offset < self.live_from
+    }
+
+    pub(super) fn hold(&mut self, record: &Record) {
+        let Record { event, offset, .. } = record;
+        self.held.entry(Arc::clone(&event.rule)).or_insert(*offset..*offset).end = after(*offset);
+        if event.is_raised {
+            self.open.insert(event.id);
+        } else {
+            self.open.remove(&event.id);
+        }
+    }
+
+    /// Returns the offsets that each rule has to load.
+    pub(super) fn end(&mut self, now: Instant) -> BTreeMap<Arc<str>, Range<Offset>> {
+        if !self.held.is_empty() {
+            self.ended_at = now;
+        }
+        std::mem::take(&mut self.held)
+    }
+
+    /// Returns a loaded record if it is to be delivered.
+    pub(super) fn release(&self, record: Record) -> Option<Record> {
+        if !self.includes(&record) {
+            return Some(record);
+        }
+        let is_wanted = if record.event.is_raised {
+            self.open.contains(&record.event.id)
+        } else {
+            !record.event.is_history && self.cleared_from.is_some_and(|from| from <= record.offset)
+        };
+        is_wanted.then_some(Record { committed_at: self.ended_at, ..record })
+    }
+}
