@@ -57,8 +57,8 @@ impl Backlog {
         let progress = &self.inherited.progress;
         let is_delivered = progress.covers(&record);
         // 0.5.0 has stored no filter, but it has named the alarms that were passed.
-        let is_reordered =
-            progress.reordered.contains(record.event.subject) || progress.exceptions.contains_key(&record.event.id);
+        let was_passed = record.offset < progress.until && progress.exceptions.contains_key(&record.event.id);
+        let is_reordered = was_passed || progress.reordered.contains(record.event.subject);
         let lane = self.lane(&record.event.rule, now);
         if is_delivered || is_reordered {
             lane.inherit(&record, is_delivered, now);

@@ -80,9 +80,9 @@ impl Lane {
     pub(super) fn poll(&mut self, id: FeedId, rule: &Arc<str>, cx: &mut Context<'_>) {
         self.load(Stream::New, id, rule, cx);
         // An inherited subject is retried only when all its events are known, also those of a history.
-        if self
-            .inherited_from
-            .is_some_and(|from| cx.feeds[&id].is_caught_up() && self.next().is_none_or(|it| it > from))
+        if let Some(from) = self.inherited_from
+            && cx.feeds[&id].is_caught_up()
+            && self.next().is_none_or(|next| next > from)
         {
             self.inherited_from = None;
         }

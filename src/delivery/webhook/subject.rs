@@ -1,7 +1,7 @@
 //! The undelivered events of a subject that has had a failure, and the order in which the webhook gets them.
 //!
-//! The oldest event is always offered first. If the webhook keeps refusing it, later events may pass it. If the webhook
-//! then accepts the older event after all, the newest one is repeated.
+//! The oldest event is always offered first. If the webhook keeps refusing it, later events may pass it. If the webhook then accepts
+//! the older event after all, the newest one is repeated.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -175,7 +175,9 @@ impl Subject {
 
     /// Whether an event has passed another, or soon may. The position says so in time for a successor.
     pub(super) fn may_be_reordered(&self, now: Instant) -> bool {
-        self.ahead.is_some() || self.refused_since.is_some_and(|since| now - since + BACKOFF_MAX >= ORDER_KEPT_FOR)
+        let is_nearly_due = self.refused_since.is_some_and(|since| now - since + BACKOFF_MAX >= ORDER_KEPT_FOR);
+        let has_later_alarm = self.waiting.front().zip(self.waiting.back()).is_some_and(|(old, new)| old.id != new.id);
+        self.ahead.is_some() || (is_nearly_due && has_later_alarm)
     }
 
     /// From where a successor has to send: each alarm that was passed, and the rest of the subject. A late event counts as undelivered
