@@ -10,15 +10,16 @@ use hotspare_harness::node::{Node, node_program};
 use hotspare_harness::records::Rec;
 use hotspare_harness::webhook::Webhook;
 use hotspare_system::wall_clock_ms;
+use hotspare_types::FORMAT_LEVEL;
 
 use super::downtime::Downtime;
 use super::fleet::{FREEZERS, METERS};
-use super::{HOUR, NODES, PARTITIONS, WITHIN, deliveries, minutes, windows};
+use super::{HOUR, LAST_RELEASE_LEVEL, NODES, PARTITIONS, WITHIN, deliveries, minutes, windows};
 use crate::nemesis::faults::Scene;
 use crate::nemesis::site::{Disks, Places};
 use crate::recovery::operator::Operator;
 
-/// The last release lacks this key. Its default fits Alertmanager's real intervals, and would outlast the compressed day.
+/// The default fits Alertmanager's real intervals, and would outlast the compressed day.
 const FIRING_MIN: &str = "delivery.firing_min = '30s'";
 
 pub struct Deployment<'a> {
@@ -62,15 +63,13 @@ impl<'a> Deployment<'a> {
         let mut builder = TestCluster::of(&brokers.all[0], NODES, PARTITIONS)
             .config(&windows::settings(seed).toml())
             .config(&settings)
+            .config(FIRING_MIN)
             .config(&brokers.topics_config())
             .config(&deliveries::rules("-15.0"))
             .without("input", "topic")
             .env("NO_PROXY", &places.client.host)
             .hosts(&places.nodes)
             .production_timeouts();
-        if program == node_program() {
-            builder = builder.config(FIRING_MIN);
-        }
         if seed.is_multiple_of(2) {
             builder = builder.without("input", "max_outage");
         }
@@ -88,18 +87,19 @@ impl<'a> Deployment<'a> {
         self.scene.cluster.broker.read_committed(&self.scene.cluster.alarm_topic())
     }
 
-    /// Upgrades one node after the other, and finalizes.
+    /// Upgrades one node after the other, and finalizes if there is a new format level.
     pub fn upgrade(&mut self) {
         for index in 0..NODES {
             let node = &mut self.scene.cluster.nodes[index];
             node.sigterm();
             node.wait_exit_code(0, WITHIN);
-            edit_config(node, FIRING_MIN);
             self.scene.start_program(index, &node_program());
             self.scene.cluster.wait_ready();
         }
         self.operator.program = node_program().into();
-        self.operate("upgrade finalize --reason soak --wait 60s");
+        if FORMAT_LEVEL > LAST_RELEASE_LEVEL {
+            self.operate("upgrade finalize --reason soak --wait 60s");
+        }
     }
 
     /// The changelog and all checkpoints are lost, and the changelog is reseeded from a backup.
