@@ -23,8 +23,8 @@ fn identity(event: &Value) -> (&str, &str) {
     (text(&event["id"]), text(&event["state"]))
 }
 
-fn subject(event: &Value) -> (Option<u64>, [&str; 3]) {
-    (event["partition"].as_u64(), ["alarm", "device", "metric"].map(|field| text(&event[field])))
+fn subject(event: &Value) -> (Option<u64>, [&str; 4]) {
+    (event["partition"].as_u64(), ["topic", "alarm", "device", "metric"].map(|field| text(&event[field])))
 }
 
 pub(super) struct Published {
