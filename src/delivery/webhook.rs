@@ -1,4 +1,15 @@
 //! A webhook gets the log: every event, in order for each subject. Rules take turns, so that none waits for another's backlog.
+//!
+//! An event goes to the `backlog` of its partition, and there to the `lane` of its rule. Usually it is then posted, and that is all.
+//! Each other module serves one exception:
+//!
+//! | when | module |
+//! |---|---|
+//! | more events wait than fit into memory | `scan` leaves them in the topic |
+//! | the webhook is slow or overloaded | `throttle` sends fewer requests |
+//! | an event fails | `retries` parks its `subject`, which keeps the order |
+//! | the input is old | `history` holds back the alarms that have ended |
+//! | the URL is new, or Kafka has deleted events | `resend` takes the open alarms from the state |
 
 mod backlog;
 mod history;
