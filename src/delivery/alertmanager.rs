@@ -124,7 +124,11 @@ impl AlertmanagerOutbox {
 
     fn probed(&mut self, started: Option<String>, now: Instant) {
         let may_have_restarted = started.is_none() && self.contact == Contact::Lost;
-        let has_restarted = started.is_some_and(|time| self.note_start_time(time));
+        let has_restarted = match started {
+            Some(time) => self.note_start_time(time),
+            // An instance that used to reveal its start time may be too busy for that after a restart.
+            None => may_have_restarted && !self.start_times.is_empty(),
+        };
         for partition in self.partitions.values_mut() {
             if has_restarted || may_have_restarted {
                 partition.alerts.resend(now);

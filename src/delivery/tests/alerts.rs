@@ -35,7 +35,7 @@ fn after_a_restart_the_resolved_alerts_wait_for_the_firing_ones_of_all_nodes() {
     let mut world = World::new(Kind::Alertmanager);
     world.toggle_many("warm", "f", 2);
     world.run(400);
-    world.start_time = Box::new(|| 1);
+    world.start_time = Box::new(|| Some(1));
     world.firing.clear();
     world.toggle("warm", "f0");
     assert_eq!(world.run(15), ["f1 firing"]);
@@ -145,7 +145,7 @@ fn two_open_alarms() -> World {
 fn replicas_behind_one_address_are_no_restarts() {
     let mut world = two_open_alarms();
     let mut replicas = (0..3).cycle();
-    world.start_time = Box::new(move || replicas.next().unwrap());
+    world.start_time = Box::new(move || replicas.next());
     world.run(40);
     world.toggle("warm", "f0");
     assert_eq!(world.run(1), ["f0 resolved"]);
@@ -159,7 +159,7 @@ fn restarts_and_a_hanging_listing_together_delay_an_all_clear_by_20_s_and_the_fi
         world.run(2_000);
         world.firing.clear();
         let mut start_times = 1..;
-        world.start_time = Box::new(move || if has_restarts { start_times.next().unwrap() } else { 1 });
+        world.start_time = Box::new(move || if has_restarts { start_times.next() } else { Some(1) });
         if has_hanging_listing {
             world.listing_time = Duration::from_hours(1);
             world.fail_over();
@@ -174,10 +174,10 @@ fn restarts_and_a_hanging_listing_together_delay_an_all_clear_by_20_s_and_the_fi
 fn the_deadline_of_an_all_clear_counts_only_while_the_node_can_send() {
     let mut world = two_open_alarms();
     world.toggle("warm", "f0");
-    world.start_time = Box::new(|| 1);
+    world.start_time = Box::new(|| Some(1));
     world.run(1);
     world.is_replaced = true;
-    world.start_time = Box::new(|| 2);
+    world.start_time = Box::new(|| Some(2));
     world.run(100);
     world.is_replaced = false;
     assert_eq!(distinct(world.run(15)), ["f1 firing"]);
@@ -212,7 +212,19 @@ fn repeats_of_old_all_clears_wait_for_every_restart() {
     world.toggle("warm", "f0");
     world.run(1);
     for start_time in 1..5 {
-        world.start_time = Box::new(move || start_time);
+        world.start_time = Box::new(move || Some(start_time));
         assert_eq!(distinct(world.run(15)), ["f1 firing"]);
     }
+}
+
+#[test]
+fn an_all_clear_waits_if_alertmanager_returns_without_its_status() {
+    let mut world = two_open_alarms();
+    world.status = Box::new(|_| 503);
+    world.toggle("warm", "f0");
+    world.run(10);
+    world.status = Box::new(|_| 200);
+    world.start_time = Box::new(|| None);
+    assert_eq!(distinct(world.run(19)), ["f1 firing"]);
+    assert!(world.run(7).contains(&"f0 resolved".to_owned()));
 }

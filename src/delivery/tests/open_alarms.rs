@@ -124,3 +124,29 @@ fn open_alarms_are_due_from_the_change_of_the_address() {
     let health = world.courier.health(world.now);
     assert!(health.accepted.values().all(|it| world.now - it.due_at.unwrap() > Duration::from_secs(69)));
 }
+
+#[test]
+fn the_alarm_of_a_history_is_as_old_as_its_end_also_when_it_is_retried() {
+    let mut world = World::new(Kind::Webhook);
+    world.status = Box::new(|_| 500);
+    world.is_history = true;
+    world.toggle("warm", "a");
+    world.now += Duration::from_hours(100);
+    world.fail_over();
+    world.run(30);
+    let health = world.courier.health(world.now);
+    assert!(health.accepted.values().all(|it| world.now - it.due_at.unwrap() <= Duration::from_secs(30)));
+}
+
+#[test]
+fn a_failed_inquiry_leaves_no_lag_if_a_live_event_ends_the_history() {
+    let mut world = World::new(Kind::Webhook);
+    world.is_history = true;
+    world.toggle("warm", "old");
+    world.is_replaced = true;
+    world.run(1);
+    (world.is_history, world.is_replaced) = (false, false);
+    world.toggle("warm", "live");
+    assert_eq!(world.run(5).len(), 2);
+    assert!(world.courier.health(world.now).accepted.values().all(|it| it.due_at.is_none()));
+}

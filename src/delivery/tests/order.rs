@@ -199,6 +199,42 @@ fn a_successor_keeps_the_order_of_an_alarm_from_a_history() {
 }
 
 #[test]
+fn a_successor_with_a_backlog_sends_no_inherited_event_after_a_newer_one() {
+    let mut world = World::new(Kind::Webhook);
+    world.status = Box::new(|_| 500);
+    (0..2).for_each(|_| drop(world.toggle("warm", "a")));
+    world.toggle_many("warm", "before", 1_200);
+    world.toggle("warm", "a");
+    world.toggle_many("warm", "after", 100);
+    world.toggle("warm", "a");
+    world.run(60);
+    world.first_load_time = Duration::from_secs(5);
+    world.fail_over();
+    world.status = Box::new(|_| 200);
+    let mut events = world.run(20);
+    events.retain(|event| event.starts_with("a "));
+    assert_eq!(events, ["a raised", "a cleared", "a raised", "a cleared"]);
+}
+
+#[test]
+fn a_repeat_survives_a_lost_position_and_a_resend_of_the_open_alarms() {
+    for is_lost in [true, false] {
+        let mut world = refuse_ends(1);
+        if is_lost {
+            world.position = Position { live_from: world.end(), cleared_from: Some(Offset(0)), ..Position::default() };
+            world.fail_over();
+        }
+        world.run(30);
+        world.position.lacks_open_alarms = !is_lost;
+        world.fail_over();
+        world.run(2);
+        world.status = Box::new(|_| 200);
+        world.run(10);
+        assert!(world.processed.ends_with(&["f0 cleared", "f0 raised"].map(String::from)), "{:?}", world.processed);
+    }
+}
+
+#[test]
 fn an_old_refused_event_does_not_slow_a_burst_of_its_subject() {
     let mut world = refuse_ends(1);
     world.status = Box::new(|event| if event["id"] == "0" && event["state"] == "cleared" { 422 } else { 200 });

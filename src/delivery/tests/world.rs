@@ -58,7 +58,7 @@ pub(super) struct World {
     pub(super) given_up: Vec<String>,
     /// Alertmanager's alerts, by their labels.
     pub(super) firing: BTreeMap<String, Value>,
-    pub(super) start_time: Box<dyn FnMut() -> u32>,
+    pub(super) start_time: Box<dyn FnMut() -> Option<u32>>,
     pub(super) listing_time: Duration,
     pub(super) fetch_time: Duration,
     pub(super) page_time: Duration,
@@ -115,7 +115,7 @@ impl World {
             distinct: BTreeSet::new(),
             given_up: Vec::new(),
             firing: BTreeMap::new(),
-            start_time: Box::new(|| 0),
+            start_time: Box::new(|| Some(0)),
             listing_time: Duration::ZERO,
             fetch_time: Duration::from_millis(1),
             page_time: Duration::ZERO,
@@ -311,9 +311,9 @@ impl World {
                 Response::EventPosted(id, attempt, result)
             }
             Command::PostAlerts(updates) => Response::AlertsPosted(self.post_alerts(&updates)),
-            Command::Probe => {
-                Response::Probed(self.post(&[&Value::Null], |_| ()).map(|()| Some((self.start_time)().to_string())))
-            }
+            Command::Probe => Response::Probed(
+                self.post(&[&Value::Null], |_| ()).map(|()| (self.start_time)().map(|time| time.to_string())),
+            ),
             Command::List(id, _) => {
                 Response::Listed(id, Ok(serde_json::from_value(self.firing.values().cloned().collect()).unwrap()))
             }

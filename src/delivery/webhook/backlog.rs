@@ -18,6 +18,7 @@ use crate::position::{EXCEPTIONS_MAX, Position, Progress, SubjectFilter};
 
 /// Asks the replica whether its history has ended, and which rules have open alarms.
 enum Inquiry {
+    Idle,
     Due(Instant),
     Requested,
     /// The response applies once the topic is read up to this offset.
@@ -38,7 +39,7 @@ impl Backlog {
         Self {
             lanes: BTreeMap::new(),
             history: History::new(&position, now),
-            inquiry: Inquiry::Due(now),
+            inquiry: Inquiry::Idle,
             newest_ms: position.progress.until_ms,
             inherited: position,
         }
@@ -50,18 +51,23 @@ impl Backlog {
 
     pub(super) fn read(&mut self, record: Record, now: Instant) {
         self.newest_ms = self.newest_ms.max(record.timestamp_ms);
-        if self.history.includes(&record) {
-            return self.history.hold(&record);
-        }
-        self.end_history(now);
         let progress = &self.inherited.progress;
         let is_delivered = progress.covers(&record);
         // 0.5.0 has stored no filter, but it has named the alarms that were passed.
         let was_passed = record.offset < progress.until && progress.exceptions.contains_key(&record.event.id);
         let is_reordered = was_passed || progress.reordered.contains(record.event.subject);
+        if self.history.includes(&record) {
+            self.history.hold(&record);
+            if is_reordered {
+                let must_send = !is_delivered && self.history.owes(&record);
+                self.lane(&record.event.rule, now).inherit(&record, must_send, now);
+            }
+            return;
+        }
+        self.end_history(now);
         let lane = self.lane(&record.event.rule, now);
         if is_delivered || is_reordered {
-            lane.inherit(&record, is_delivered, now);
+            lane.inherit(&record, !is_delivered, now);
         } else {
             lane.push(record);
         }
@@ -75,11 +81,11 @@ impl Backlog {
 
     pub(super) fn take_batch(&mut self, load: &Load, mut batch: Batch) {
         let Some(lane) = self.lanes.get_mut(&load.rule) else { return };
+        batch.records.iter_mut().for_each(|record| self.history.redate(record));
         if load.stream == Stream::Retry {
             return lane.retries.take_batch(load.offsets.start, batch);
         }
-        let undelivered = batch.records.into_iter().filter(|record| !self.inherited.progress.covers(record));
-        batch.records = undelivered.filter_map(|record| self.history.release(record)).collect();
+        batch.records.retain(|record| !self.inherited.progress.covers(record) && !self.history.skips(record));
         lane.new.end_load(batch);
     }
 
@@ -102,13 +108,14 @@ impl Backlog {
         }
         let needs_inquiry = self.inherited.lacks_open_alarms || self.history.start().is_some();
         match &mut self.inquiry {
-            Inquiry::Due(at) if needs_inquiry && *at <= now && feed.is_caught_up() => {
+            Inquiry::Idle if needs_inquiry && feed.is_caught_up() => self.inquiry = Inquiry::Due(now),
+            Inquiry::Due(at) if *at <= now => {
                 self.inquiry = Inquiry::Requested;
                 cx.request_page(id, PageQuery::default());
             }
             Inquiry::Answered(end, rules) if *end <= feed.next() => {
                 let rules = std::mem::take(rules);
-                self.inquiry = Inquiry::Due(now);
+                self.inquiry = Inquiry::Idle;
                 self.end_history(now);
                 if std::mem::take(&mut self.inherited.lacks_open_alarms) {
                     for rule in rules {
@@ -150,7 +157,7 @@ impl Backlog {
         let next = exceptions.values().copied().fold(until, Offset::min);
         let progress = match exceptions.len() {
             1..=EXCEPTIONS_MAX => Progress { until, until_ms: self.newest_ms, exceptions, reordered },
-            _ => Progress::default(),
+            _ => Progress { reordered, ..Progress::default() },
         };
         let lacks_open_alarms = self.inherited.lacks_open_alarms || self.lanes.values().any(|it| it.resend.is_some());
         Position { next, leader_epoch: None, lacks_open_alarms, progress, ..self.inherited }

@@ -54,16 +54,21 @@ impl History {
         std::mem::take(&mut self.held)
     }
 
-    /// Returns a loaded record if it is to be delivered.
-    pub(super) fn release(&self, record: Record) -> Option<Record> {
-        if !self.includes(&record) {
-            return Some(record);
+    /// Whether the record ends an alarm that the webhook may have got before it lost its position.
+    pub(super) fn owes(&self, record: &Record) -> bool {
+        let Record { event, offset, .. } = record;
+        !event.is_raised && !event.is_history && self.cleared_from.is_some_and(|from| from <= *offset)
+    }
+
+    pub(super) fn skips(&self, record: &Record) -> bool {
+        let is_open = record.event.is_raised && self.open.contains(&record.event.id);
+        self.includes(record) && !is_open && !self.owes(record)
+    }
+
+    /// The events of a history are due from its end.
+    pub(super) fn redate(&self, record: &mut Record) {
+        if self.includes(record) {
+            record.committed_at = self.ended_at;
         }
-        let is_wanted = if record.event.is_raised {
-            self.open.contains(&record.event.id)
-        } else {
-            !record.event.is_history && self.cleared_from.is_some_and(|from| from <= record.offset)
-        };
-        is_wanted.then_some(Record { committed_at: self.ended_at, ..record })
     }
 }

@@ -22,8 +22,8 @@ pub(super) struct Lane {
     pub(super) retries: Retries,
     /// Set until the webhook has accepted all open alarms that it lacked.
     pub(super) resend: Option<Resend>,
-    /// The first event that was parked at once, because a predecessor may have reordered its subject.
-    inherited_from: Option<Offset>,
+    /// The last event of the subjects that were parked at once, because a predecessor may have reordered them.
+    last_inherited: Option<Offset>,
     /// Each subject has at most one request in flight.
     in_flight: BTreeMap<Key, (Stream, Record)>,
     /// The number of its last request.
@@ -36,7 +36,7 @@ impl Lane {
             new: Scan::default(),
             retries: Retries::new(now),
             resend: None,
-            inherited_from: None,
+            last_inherited: None,
             in_flight: BTreeMap::new(),
             turn: 0,
         }
@@ -58,13 +58,13 @@ impl Lane {
     }
 
     /// Takes an event that a predecessor has sent, or may have sent, ahead of earlier ones.
-    pub(super) fn inherit(&mut self, record: &Record, is_delivered: bool, now: Instant) {
-        if !is_delivered {
-            self.inherited_from.get_or_insert(record.offset);
+    pub(super) fn inherit(&mut self, record: &Record, must_send: bool, now: Instant) {
+        if must_send {
             self.retries.park(record, now);
         }
         if let Some(subject) = self.retries.parked.get_mut(&record.event.subject) {
             subject.note_ahead(record);
+            self.last_inherited = Some(record.offset);
         }
     }
 
@@ -79,14 +79,14 @@ impl Lane {
     /// Requests the events that are not in memory.
     pub(super) fn poll(&mut self, id: FeedId, rule: &Arc<str>, cx: &mut Context<'_>) {
         self.load(Stream::New, id, rule, cx);
-        // An inherited subject is retried only when all its events are known, also those of a history.
-        if let Some(from) = self.inherited_from
+        // An inherited subject is retried only when all its events are known, and the first attempts cannot meet them again.
+        if let Some(last) = self.last_inherited
             && cx.feeds[&id].is_caught_up()
-            && self.next().is_none_or(|next| next > from)
+            && self.next().is_none_or(|next| next > last)
         {
-            self.inherited_from = None;
+            self.last_inherited = None;
         }
-        let may_retry = self.inherited_from.is_none() && self.in_flight(Stream::Retry).count() == 0;
+        let may_retry = self.last_inherited.is_none() && self.in_flight(Stream::Retry).count() == 0;
         if may_retry && self.retries.scan.records.is_empty() {
             self.retries.advance(cx.now);
             self.load(Stream::Retry, id, rule, cx);

@@ -62,6 +62,9 @@ impl Subject {
     pub(super) fn push(&mut self, record: &Record) {
         if record.offset == FROM_STATE {
             self.open_alarm = Some(record.clone());
+            if self.ahead.is_some_and(|ahead| ahead.id == record.event.id) {
+                self.note_ahead(record);
+            }
         } else if self.open_alarm.take().is_some() {
             self.waiting.pop_back_if(|entry| entry.offset == FROM_STATE);
             self.ahead.take_if(|entry| entry.offset == FROM_STATE);
@@ -170,7 +173,8 @@ impl Subject {
     }
 
     fn has_ended(&self, oldest: &Record) -> bool {
-        !oldest.event.is_raised || self.waiting.iter().skip(1).any(|entry| entry.id == oldest.event.id)
+        let is_end = |entry: &Entry| entry.id == oldest.event.id && entry.offset != FROM_STATE;
+        !oldest.event.is_raised || self.waiting.iter().skip(1).any(is_end)
     }
 
     /// Whether an event has passed another, or soon may. The position says so in time for a successor.
