@@ -272,17 +272,16 @@ groups:
         annotations:
           summary: The alarm rule {{ $labels.alarm }} of {{ $labels.cluster }} keeps failing ({{ $labels.error }}).
           runbook_url: http://localhost:7401/runbooks#hotsparealarmrulefailing
-      # An instance of Alertmanager that a node cannot deliver to, while it can deliver to another.
-      - record: slot_receiver:hotspare_delivery_failing:redundant
+      # An instance of Alertmanager counts here only if the node cannot deliver to any other.
+      - record: slot_receiver:hotspare_delivery_failing:without_spare
         expr: |
-          max_over_time(hotspare_delivery_failing{receiver=~"alertmanager-.*"}[1m]) > 0
-            and on (cluster, slot) max_over_time(hotspare_delivery_failing{receiver=~"alertmanager-.*"}[1m]) == 0
+          max_over_time(hotspare_delivery_failing{receiver=~"alertmanager-.*"}[1m]) * on (cluster, slot) group_left ()
+            min by (cluster, slot) (max_over_time(hotspare_delivery_failing{receiver=~"alertmanager-.*"}[1m]))
+          or max_over_time(hotspare_delivery_failing[1m])
       - alert: HotspareDeliveryFailing
         expr: |
-          max by (cluster, receiver) (
-            max_over_time(hotspare_delivery_failing[1m]) > 0
-              unless on (cluster, slot, receiver) slot_receiver:hotspare_delivery_failing:redundant
-          ) unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
+          max by (cluster, receiver) (slot_receiver:hotspare_delivery_failing:without_spare) > 0
+            unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -290,7 +289,9 @@ groups:
           runbook_url: http://localhost:7401/runbooks#hotsparedeliveryfailing
       - alert: HotspareDeliveryFailing
         expr: |
-          max by (cluster, receiver) (slot_receiver:hotspare_delivery_failing:redundant)
+          max by (cluster, receiver) (
+            max_over_time(hotspare_delivery_failing[1m]) - slot_receiver:hotspare_delivery_failing:without_spare
+          ) > 0
             unless on (cluster) cluster:hotspare_kafka_silence_seconds:min > 10
         for: 2m
         labels: {severity: warning}
