@@ -6,15 +6,17 @@ use std::time::{Duration, Instant};
 use hotspare_kafka::LogError;
 use hotspare_types::Offset;
 
-use crate::event::Record;
+use crate::event::{Key, Record};
 use crate::lease::Lease;
 use crate::messages::{Batch, Command, FeedId};
 use crate::ports::Tenure;
-use crate::position::Position;
+use crate::position::{Position, SubjectFilter};
 
 const STORE_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// Kafka deletes offsets that are not committed again.
 const STORE_INTERVAL_MAX: Duration = Duration::from_mins(1);
+/// An alarm does not wait longer than this for a position that cannot be stored.
+const STORE_AWAITED_FOR: Duration = Duration::from_secs(2);
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Without rules, the topic exists only if there have been some.
 const RETRY_DELAY_WITHOUT_RULES: Duration = Duration::from_secs(5);
@@ -44,6 +46,10 @@ pub(crate) struct Feed {
     first_end: Option<Offset>,
     /// The position that was last opened or stored.
     pub(crate) position: Option<Position>,
+    /// Of the last position that Kafka has acknowledged.
+    stored_reordered: SubjectFilter,
+    /// The first attempt since then.
+    storing_since: Option<Instant>,
     stored_at: Instant,
     /// When to look for a new position. `None` while one is being stored.
     store_at: Option<Instant>,
@@ -66,6 +72,8 @@ impl Feed {
             confirmed_end: Offset(0),
             first_end: None,
             position,
+            stored_reordered: SubjectFilter::default(),
+            storing_since: None,
             stored_at: now,
             store_at: Some(now),
             read_error: None,
@@ -100,6 +108,7 @@ impl Feed {
         self.stage = Stage::Idle;
         self.fetched = position.read_from();
         self.position = Some(position.clone());
+        self.stored_reordered = position.progress.reordered.clone();
         self.read_error = None;
     }
 
@@ -137,7 +146,18 @@ impl Feed {
 
     pub(crate) fn stored(&mut self, result: Result<(), LogError>, now: Instant) {
         self.store_at = Some(now + if result.is_ok() { STORE_INTERVAL_MIN } else { RETRY_DELAY });
+        if let (Ok(()), Some(position)) = (&result, &self.position) {
+            self.stored_reordered = position.progress.reordered.clone();
+            self.storing_since = None;
+        }
         self.store_error = result.err().map(|error| error.to_string());
+    }
+
+    /// Whether an event of the subject may pass a refused one. A successor has to know that, to end the subject with its newest event.
+    pub(crate) fn may_reorder(&self, subject: Key, now: Instant) -> bool {
+        let is_in_last = self.position.as_ref().is_some_and(|position| position.progress.reordered.contains(subject));
+        let is_overdue = self.storing_since.is_some_and(|since| now - since >= STORE_AWAITED_FOR);
+        (is_in_last && self.stored_reordered.contains(subject)) || is_overdue
     }
 
     pub(crate) fn may_store(&self, now: Instant) -> bool {
@@ -153,6 +173,7 @@ impl Feed {
         }
         self.store_at = None;
         self.stored_at = now;
+        self.storing_since.get_or_insert(now);
         self.position = Some(position.clone());
         commands.push(Command::Store(self.id, position));
     }

@@ -10,7 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::event::{Key, Record, key_of};
 
-/// The entries of a [`Progress`] that fit into the 4,096 bytes of metadata that Kafka allows by default.
+/// Kafka's default for `offset.metadata.max.bytes`.
+const METADATA_BYTES_MAX: usize = 4_096;
+/// The entries of a [`Progress`] that fit into the metadata.
 pub(crate) const EXCEPTIONS_MAX: usize = 80;
 
 /// All but `next` is stored as the metadata of the committed offset. 0.4.0 knows the first four fields, and drops the others.
@@ -34,6 +36,9 @@ pub(crate) struct Position {
     pub(crate) address: Option<u32>,
     /// The address before that one, and its last `next`. A partition can return to it during a rolling restart.
     pub(crate) previous: Option<(u32, Offset)>,
+    /// Whether an event may have passed a refused one at that address.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_previous_reordered: bool,
     pub(crate) progress: Progress,
 }
 
@@ -62,6 +67,10 @@ impl SubjectFilter {
     /// Two bits, each as the index of its byte and a mask.
     fn bits(subject: Key) -> [(usize, u8); 2] {
         [subject, subject >> 32].map(|hash| ((hash / 8) as usize % Self::BYTES, 1 << (hash % 8)))
+    }
+
+    fn all() -> Self {
+        Self(vec![u8::MAX; Self::BYTES])
     }
 
     pub(crate) fn insert(&mut self, subject: Key) {
@@ -108,8 +117,14 @@ impl Position {
         Self { next: stored.next, ..serde_json::from_str(&stored.metadata).unwrap_or_default() }
     }
 
+    /// If the exceptions do not fit, a successor repeats all events from `next` on.
     pub(crate) fn encode(&self) -> GroupOffset {
-        GroupOffset { next: self.next, metadata: serde_json::json!(self).to_string() }
+        let mut metadata = serde_json::json!(self).to_string();
+        if metadata.len() > METADATA_BYTES_MAX {
+            let progress = Progress { reordered: self.progress.reordered.clone(), ..Progress::default() };
+            metadata = serde_json::json!(Self { progress, ..*self }).to_string();
+        }
+        GroupOffset { next: self.next, metadata }
     }
 
     /// Where a successor starts to read.
@@ -137,6 +152,7 @@ impl Position {
         }
         self.lacks_open_alarms = true;
         self.cleared_from = None;
+        let was_reordered = std::mem::replace(&mut self.was_previous_reordered, !self.progress.reordered.is_empty());
         if let Some((earlier, left_at)) = self.previous.replace((old, self.next))
             && earlier == address
         {
@@ -144,7 +160,8 @@ impl Position {
             self.next = self.next.min(left_at.max(start));
             self.cleared_from = Some(self.next);
             self.leader_epoch = None;
-            self.progress = Progress::default();
+            let reordered = if was_reordered { SubjectFilter::all() } else { SubjectFilter::default() };
+            self.progress = Progress { reordered, ..Progress::default() };
         }
     }
 }
@@ -162,22 +179,38 @@ mod tests {
         assert!(!position.lacks_open_alarms);
     }
 
+    fn largest_position(offset: Offset) -> Position {
+        let exceptions = (0..=Key::MAX).rev().take(EXCEPTIONS_MAX).map(|key| (key, offset)).collect();
+        Position {
+            live_from: offset,
+            leader_epoch: Some(i32::MAX),
+            cleared_from: Some(offset),
+            address: Some(u32::MAX),
+            previous: Some((u32::MAX, offset)),
+            was_previous_reordered: true,
+            progress: Progress { until: offset, until_ms: i64::MAX, exceptions, reordered: SubjectFilter::all() },
+            ..Position::default()
+        }
+    }
+
+    #[test]
+    fn the_filter_of_400_subjects_seems_to_contain_3_percent_of_the_others() {
+        let key = |number: u32| key_of(&format!("freezer-{number}"));
+        let mut filter = SubjectFilter::default();
+        (0..400).for_each(|number| filter.insert(key(number)));
+        assert!((0..400).all(|number| filter.contains(key(number))));
+        let mistaken = (400..10_400).filter(|number| filter.contains(key(*number))).count();
+        assert!((250..350).contains(&mistaken), "{mistaken}");
+    }
+
     #[test]
     fn the_largest_position_fits_into_the_metadata() {
-        let offset = Offset(999_999_999_999);
-        let exceptions = (0..=Key::MAX).rev().take(EXCEPTIONS_MAX).map(|key| (key, offset)).collect();
-        let mut progress = Progress { until: offset, until_ms: i64::MAX, exceptions, ..Progress::default() };
-        progress.reordered.insert(0);
-        let (address, previous) = (Some(u32::MAX), Some((u32::MAX, offset)));
-        let position = Position {
-            live_from: offset,
-            cleared_from: Some(offset),
-            address,
-            previous,
-            progress,
-            ..Position::default()
-        };
-        assert!(position.encode().metadata.len() < 4_000);
+        assert!(largest_position(Offset(i64::MAX)).encode().metadata.len() < 3_800);
+    }
+
+    #[test]
+    fn all_exceptions_are_stored_for_the_first_trillion_events() {
+        let position = largest_position(Offset(999_999_999_999));
         assert_eq!(Position::decode(&position.encode()), position);
     }
 }

@@ -126,7 +126,7 @@ impl Outbox for WebhookOutbox {
                 }
                 let Some(backlog) = self.backlogs.get_mut(&id) else { return };
                 let Some(lane) = backlog.lanes.get_mut(&attempt.event.rule) else { return };
-                cx.commands.extend(lane.complete(&attempt, &result, cx.now));
+                cx.commands.extend(lane.complete(&attempt, &result, &cx.feeds[&id], cx.now));
             }
             _ => {}
         }

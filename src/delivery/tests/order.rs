@@ -99,6 +99,47 @@ fn a_successor_knows_of_a_passing_event_that_no_stored_position_names() {
     assert_eq!(world.processed, ["f0 raised", "f0 raised", "f0 cleared", "f0 raised"]);
 }
 
+/// The webhook has refused the end of an alarm for a minute when the next alarm begins.
+fn raise_after_a_long_refusal(store_time: Duration) -> World {
+    let mut world = refuse_ends(0);
+    (0..2).for_each(|_| drop(world.toggle("warm", "f0")));
+    world.run(60);
+    world.store_time = store_time;
+    world.toggle("warm", "f0");
+    world
+}
+
+#[test]
+fn an_event_passes_only_when_the_stored_position_tells_a_successor() {
+    let mut world = raise_after_a_long_refusal(Duration::from_millis(700));
+    while world.accepted.len() < 2 {
+        world.step();
+    }
+    world.fail_over();
+    world.status = Box::new(|_| 200);
+    world.run(10);
+    assert_eq!(world.processed, ["f0 raised", "f0 raised", "f0 cleared", "f0 raised"]);
+}
+
+#[test]
+fn a_position_that_cannot_be_stored_holds_up_no_alarm() {
+    assert_eq!(raise_after_a_long_refusal(Duration::from_hours(1)).run(10), ["f0 raised"]);
+}
+
+#[test]
+fn a_url_that_comes_back_ends_with_the_newest_event() {
+    let mut world = refuse_ends(1);
+    world.run(30);
+    world.status = Box::new(|_| 200);
+    for address in [1, 0] {
+        world.address = address;
+        world.processed.clear();
+        world.fail_over();
+        world.run(10);
+        assert!(world.processed.ends_with(&["f0 cleared", "f0 raised"].map(String::from)), "{:?}", world.processed);
+    }
+}
+
 #[test]
 fn a_successor_retries_only_when_it_has_read_what_has_passed() {
     let mut world = refuse_ends(0);
@@ -270,7 +311,7 @@ proptest! {
 
     #[test]
     fn each_event_arrives_and_each_subject_ends_with_its_newest(
-        steps in prop::collection::vec((0..8u8, 0..12u64, 0..40u8), 1..40),
+        steps in prop::collection::vec((0..9u8, 0..12u64, 0..40u8), 1..40),
     ) {
         let mut world = World::new(Kind::Webhook);
         let mut newest = BTreeMap::new();
@@ -278,6 +319,7 @@ proptest! {
             match choice {
                 0 => world.fail_over(),
                 1 => world.status = Box::new(move |event| [200, 422][usize::from(event["state"] == "cleared")]),
+                8 => world.store_time = Duration::from_millis(40 * u64::from(more_steps)),
                 2 => world.status = Box::new(move |event| [200, 500, 503][(event["id"].to_string().len() + number) % 3]),
                 3 => world.status = Box::new(|_| 500),
                 device => {

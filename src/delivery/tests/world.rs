@@ -62,6 +62,9 @@ pub(super) struct World {
     pub(super) listing_time: Duration,
     pub(super) fetch_time: Duration,
     pub(super) page_time: Duration,
+    /// A position is lost if the node is replaced within this time.
+    pub(super) store_time: Duration,
+    storing: Option<(FeedId, Position)>,
     /// For the loads of first attempts.
     pub(super) first_load_time: Duration,
     /// Every event that the courier has been given.
@@ -119,6 +122,8 @@ impl World {
             listing_time: Duration::ZERO,
             fetch_time: Duration::from_millis(1),
             page_time: Duration::ZERO,
+            store_time: Duration::ZERO,
+            storing: None,
             first_load_time: Duration::ZERO,
             copies: Vec::new(),
         };
@@ -160,6 +165,7 @@ impl World {
 
     pub(super) fn fail_over(&mut self) {
         self.tenure.epoch.0 += 1;
+        self.storing = None;
     }
 
     pub(super) fn events_in_memory(&self) -> usize {
@@ -179,6 +185,11 @@ impl World {
     pub(super) fn step(&mut self) {
         self.courier.follow((0..self.partitions).map(|it| (PartitionId(it), self.tenure)).collect(), self.now);
         for (_, response) in self.responses.extract_if(.., |(at, _)| *at <= self.now) {
+            if let Response::Feed(id, FeedResponse::Stored(_)) = &response
+                && let Some((_, position)) = self.storing.take_if(|(own, _)| own == id)
+            {
+                self.position = position;
+            }
             self.courier.handle(response, self.now);
         }
         for command in self.courier.poll(self.now) {
@@ -186,6 +197,7 @@ impl World {
             let delay = match command {
                 Command::List(..) => self.listing_time,
                 Command::Page(..) => self.page_time,
+                Command::Store(..) => self.store_time,
                 Command::Load(_, Load { stream: Stream::New, .. }) => self.first_load_time,
                 _ => Duration::ZERO,
             };
@@ -295,7 +307,7 @@ impl World {
             }
             Command::Confirm(id) => Response::Feed(id, FeedResponse::Confirmed(!self.is_replaced)),
             Command::Store(id, position) => {
-                self.position = position;
+                self.storing = Some((id, position));
                 Response::Feed(id, FeedResponse::Stored(Ok(())))
             }
             Command::Load(id, load) => {

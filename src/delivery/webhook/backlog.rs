@@ -102,7 +102,8 @@ impl Backlog {
     }
 
     pub(super) fn poll(&mut self, id: FeedId, cx: &mut Context<'_>) {
-        let (feed, now) = (&cx.feeds[&id], cx.now);
+        let feed = &cx.feeds[&id];
+        let now = cx.now;
         if feed.is_caught_up() {
             self.inherited.progress.reordered = SubjectFilter::default();
         }
@@ -155,9 +156,10 @@ impl Backlog {
             exceptions.extend(next.map(|next| (key_of(rule), next)));
         }
         let next = exceptions.values().copied().fold(until, Offset::min);
-        let progress = match exceptions.len() {
-            1..=EXCEPTIONS_MAX => Progress { until, until_ms: self.newest_ms, exceptions, reordered },
-            _ => Progress { reordered, ..Progress::default() },
+        let progress = if exceptions.is_empty() {
+            Progress { reordered, ..Progress::default() }
+        } else {
+            Progress { until, until_ms: self.newest_ms, exceptions, reordered }
         };
         let lacks_open_alarms = self.inherited.lacks_open_alarms || self.lanes.values().any(|it| it.resend.is_some());
         Position { next, leader_epoch: None, lacks_open_alarms, progress, ..self.inherited }

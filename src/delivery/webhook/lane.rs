@@ -11,6 +11,7 @@ use super::retries::Retries;
 use super::scan::{RECORDS_MAX, Scan};
 use crate::event::{Key, Record};
 use crate::failure::Failure;
+use crate::feed::Feed;
 use crate::messages::{Attempt, Command, FeedId, Load, Stream};
 use crate::outbox::Context;
 
@@ -152,6 +153,7 @@ impl Lane {
         &mut self,
         attempt: &Attempt,
         result: &Result<(), Failure>,
+        feed: &Feed,
         now: Instant,
     ) -> Option<Command> {
         let (stream, record) = self.in_flight.remove(&attempt.event.subject)?;
@@ -162,7 +164,7 @@ impl Lane {
         if stream == Stream::New {
             self.retries.park(&record, now);
         }
-        if !self.retries.fail(&record, failure, now) {
+        if !self.retries.fail(&record, failure, feed, now) {
             return None;
         }
         let event = record.event.describe();

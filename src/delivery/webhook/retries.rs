@@ -13,6 +13,7 @@ use super::scan::Scan;
 use super::subject::Subject;
 use crate::event::{Key, Record, after};
 use crate::failure::{BACKOFF_MAX, BACKOFF_MIN, Failure, backoff};
+use crate::feed::Feed;
 use crate::messages::Batch;
 
 pub(super) struct Retries {
@@ -63,9 +64,9 @@ impl Retries {
     }
 
     /// Returns whether the event is given up.
-    pub(super) fn fail(&mut self, record: &Record, failure: &Failure, now: Instant) -> bool {
+    pub(super) fn fail(&mut self, record: &Record, failure: &Failure, feed: &Feed, now: Instant) -> bool {
         let subject = self.parked.get_mut(&record.event.subject);
-        let is_given_up = subject.is_some_and(|subject| subject.fail(record, failure, now));
+        let is_given_up = subject.is_some_and(|subject| subject.fail(record, failure, feed, now));
         self.follow_up(record.event.subject);
         is_given_up
     }

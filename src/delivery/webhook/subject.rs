@@ -11,6 +11,7 @@ use hotspare_types::Offset;
 use super::resend::FROM_STATE;
 use crate::event::{Key, Record};
 use crate::failure::{BACKOFF_MAX, Failure};
+use crate::feed::Feed;
 
 /// With the wait for the next pass, a refused event holds up the next alarm for less than 30 s.
 const ORDER_KEPT_FOR: Duration = Duration::from_secs(20);
@@ -141,7 +142,7 @@ impl Subject {
     }
 
     /// Returns whether the event is given up.
-    pub(super) fn fail(&mut self, record: &Record, failure: &Failure, now: Instant) -> bool {
+    pub(super) fn fail(&mut self, record: &Record, failure: &Failure, feed: &Feed, now: Instant) -> bool {
         self.offer = None;
         let Ok(index) = self.find(record.offset) else { return false };
         self.waiting[index].failures += 1;
@@ -160,7 +161,9 @@ impl Subject {
             self.give_up(record.offset);
             return true;
         }
-        self.offer = self.next_to_pass().map(|entry| entry.offset);
+        if feed.may_reorder(record.event.subject, now) {
+            self.offer = self.next_to_pass().map(|entry| entry.offset);
+        }
         false
     }
 
