@@ -41,6 +41,8 @@ struct Rank {
     rounded_offset: Option<i64>,
     /// Whether the node is not on probation.
     is_trusted: bool,
+    /// Two nodes with the same fault must not take turns while a third has not tried.
+    is_untried: bool,
     actives: Reverse<usize>,
     offset: Option<i64>,
     /// The Raft leader has other work.
@@ -83,6 +85,7 @@ pub(crate) fn choose(
             is_preferred: is_warm && is_trusted && facts.is_preferred(node),
             rounded_offset: if planned { None } else { Some(rounded_offset) },
             is_trusted,
+            is_untried: !judge.has_failed_last(node),
             actives: Reverse(loads.actives(node)),
             offset: if planned { None } else { Some(applied) },
             is_follower: node != facts.me,
@@ -130,6 +133,13 @@ struct Evaluator<'a> {
 }
 
 impl Evaluator<'_> {
+    /// Whether the active does not commit, and has replaced this node for the same reason.
+    fn has_failed_last(&self, node: NodeId) -> bool {
+        let is_stall = |reason| matches!(reason, Reason::Stalled | Reason::PromotionFailed);
+        let Some(order) = &self.entry.order else { return false };
+        is_stall(self.trigger.reason) && is_stall(order.reason) && order.from == Some(node)
+    }
+
     fn candidates(&self) -> Vec<NodeId> {
         if self.trigger.kind == EventKind::Initial {
             return self.state.nodes.keys().copied().collect();

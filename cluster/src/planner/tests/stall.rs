@@ -8,7 +8,11 @@ mod attempts;
 
 /// Returns a cluster whose nodes all reach Kafka, and the active of partition 0.
 fn healthy(partitions: u32) -> (World, u64) {
-    let mut world = World::settled(3, partitions, 1);
+    with_standbys(partitions, 1)
+}
+
+fn with_standbys(partitions: u32, standbys: u32) -> (World, u64) {
+    let mut world = World::settled(3, partitions, standbys);
     for sim in world.nodes.values_mut() {
         (sim.report.kafka_age_ms, sim.report.kafka_heard_ms, sim.report.kafka_gap_ms) = (10, 60_000, 260);
         sim.report.paths = Some(working());

@@ -26,6 +26,19 @@ fn a_failover_that_has_not_ended_a_stall_is_repeated_only_after_a_minute() {
 }
 
 #[test]
+fn the_second_attempt_goes_to_the_node_that_has_not_tried() {
+    let (mut world, first) = with_standbys(3, 2);
+    stall(&mut world);
+    let second = world.active(0);
+    world.pass(Duration::from_mins(1));
+    let replica = world.replica(second, 0);
+    replica.waiting_ms = 60_000;
+    replica.inherited_ms = 11_500;
+    let third = (1..=3).find(|node| ![first, second].contains(node)).unwrap();
+    assert_eq!(failover_of(&world, 0).unwrap().target, NodeId(third));
+}
+
+#[test]
 fn a_node_that_has_stalled_gets_no_partition_back_for_a_growing_time() {
     let (mut world, active) = healthy(3);
     world.settings.rebalance_after = Duration::ZERO;
