@@ -1,5 +1,6 @@
 //! Computes the windows of sample records without a cluster, for `hotspare try`.
 
+mod excerpt;
 mod lookahead;
 mod source;
 mod spool;

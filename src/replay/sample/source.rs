@@ -13,6 +13,7 @@ use hotspare_types::{Offset, WallTime};
 use hotspare_windows::settings::SemanticsError;
 use hotspare_windows::store::StoredSchemas;
 
+use super::excerpt::Excerpt;
 use super::topic;
 use crate::sample_file::{self, Entry, FileError, Layout, Target};
 
@@ -111,14 +112,17 @@ impl Source<'_> {
 
     /// Returns the sample for `config init`, with its schemas if a registry is configured, and notes for the user.
     pub fn collect(self, settings: &Sections) -> Result<(Sample, Vec<String>), TryError> {
-        let mut sample = Sample::default();
-        let layout = self.read(settings, None, |entry| {
+        let mut excerpt = Excerpt::default();
+        let mut layout = self.read(settings, None, |entry| {
             if let Entry::Record(partition, _, record) = entry {
-                sample.records.push(record);
-                sample.partitions.push(partition);
+                excerpt.offer(partition, record);
             }
             Ok(())
         })?;
+        let (records, note) = excerpt.finish();
+        layout.notes.extend(note);
+        let (partitions, records) = records.into_iter().unzip();
+        let mut sample = Sample { records, partitions, ..Sample::default() };
         (sample.how, sample.has_metadata) = (layout.name, layout.has_metadata);
         if !layout.has_metadata {
             sample.file_time_ms = sample.records.first().map_or(-1, |record| record.timestamp_ms);
