@@ -41,6 +41,7 @@ pub use mapping::evidence::{Candidate, Reading};
 pub use mapping::identity::Identity;
 pub(crate) use mapping::influx::to_json as influx_to_json;
 use mapping::input_format::{InputFormat, Resources};
+pub use mapping::source::FAILED_LABEL;
 pub use outcome::{Outcome, Reason};
 pub use probe::Probe;
 pub use review::{Advice, Review, Row, check_expressions};

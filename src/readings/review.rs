@@ -22,7 +22,7 @@ use crate::pointer::Pointer;
 use crate::settings::rules::{Extent, Selector, Source, TimeSource};
 use crate::settings::variable::Root;
 use crate::timestamp::TIME_MAX_MS;
-use crate::{Candidate, Decoder, Input, InputRecord, Reader, Reason, influx_to_json};
+use crate::{Candidate, Decoder, FAILED_LABEL, Input, InputRecord, Reader, Reason, influx_to_json};
 
 /// The fields of larger records are not listed, because a document can take a hundred times its size in memory.
 const DOCUMENT_BYTES_MAX: usize = 2 << 20;
@@ -303,7 +303,7 @@ impl Review {
         );
         for Label { name, failures, first_failure, .. } in &self.tally.labels {
             if let Some(first) = first_failure {
-                warnings.push(format!("input.label {name:?} is null in {failures} readings, because its expression fails. The first is from {first}"));
+                warnings.push(format!("input.label {name:?} is null or stale in {failures} readings, because its expression fails. The first is from {first}"));
             }
         }
         if let Some(repeats) = self.frequent_repeats() {
@@ -420,7 +420,7 @@ impl Tally {
                 .get_or_insert_with(|| format!("device {:?}: {}", reading.device, candidate.why_label_failed()));
         }
         for (label, text) in self.labels.iter_mut().zip(reading.labels.split(|byte| *byte == 0xFF)) {
-            if !text.is_empty() {
+            if !text.is_empty() && text != [FAILED_LABEL] {
                 label.readings += 1;
                 label.values.observe(&Value::text(String::from_utf8_lossy(text)));
             }

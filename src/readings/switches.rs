@@ -4,7 +4,7 @@
 //! `docs/reference/earlier-rules.md` describes the results of the old branches.
 
 /// The format level that each rules version needs, from the first version on.
-const FORMAT_LEVELS: [u32; 5] = [0, 5, 6, 7, 8];
+const FORMAT_LEVELS: [u32; 6] = [0, 5, 6, 7, 8, 9];
 
 pub const FIRST_RULES_VERSION: u32 = 1;
 /// The newest version of the computation.
@@ -144,4 +144,9 @@ switches! {
     FormatChanges: 5..,
     /// The settings that came with format level 8 are available.
     Level8Settings: 5..,
+
+    /// A label whose expression fails does not replace the one that a window or a subject has.
+    FailedLabelKeepsValue: 6..,
+    /// The settings that came with format level 9 are available.
+    Level9Settings: 6..,
 }

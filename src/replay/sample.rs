@@ -236,7 +236,7 @@ impl Run {
         summary.extend(summary::alarms(&stores, self.collected.alarm_events));
         let mut advice = match &account {
             Some(account) => account.advice(&stores),
-            None => Advice { warnings: semantics.warnings(None), notes: Vec::new() },
+            None => Advice { warnings: semantics.warnings(None), notes: semantics.notes() },
         };
         advice.warnings.extend(summary::nothing_counted(&stores));
         let table = account.map(|account| account.table(&stores)).unwrap_or_default();

@@ -14,6 +14,9 @@ pub struct DeviceTroubles {
     pub refused: BTreeMap<String, AffectedDevices>,
     /// The devices for which the expression of a label fails, by label.
     pub failing_labels: BTreeMap<String, AffectedDevices>,
+    /// The devices with a counter in `never_restarts` that has been below its last good total for a day, by metric.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub low_counters: BTreeMap<String, AffectedDevices>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,12 +32,28 @@ pub struct AffectedDevices {
 impl DeviceTroubles {
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.refused.is_empty() && self.failing_labels.is_empty()
+        self.refused.is_empty() && self.failing_labels.is_empty() && self.low_counters.is_empty()
+    }
+
+    pub fn describe_low_counters(&self) -> impl Iterator<Item = String> {
+        self.low_counters.iter().map(|(metric, devices)| {
+            format!(
+                "metric {metric:?} is in never_restarts, and has counted nothing for a day for {devices}; the first has been {}. Repair: if \
+                 the meter was replaced, run hotspare forget-device DEVICE. That also clears the device's alarms, and publishes its open \
+                 windows now, so each can be published a second time",
+                devices.error
+            )
+        })
     }
 
     /// Adds the devices of other partitions.
     pub fn merge(&mut self, other: &Self) {
-        for (own, other) in [(&mut self.refused, &other.refused), (&mut self.failing_labels, &other.failing_labels)] {
+        let pairs = [
+            (&mut self.refused, &other.refused),
+            (&mut self.failing_labels, &other.failing_labels),
+            (&mut self.low_counters, &other.low_counters),
+        ];
+        for (own, other) in pairs {
             for (cause, devices) in other {
                 own.entry(cause.clone()).and_modify(|known| known.merge(devices)).or_insert_with(|| devices.clone());
             }

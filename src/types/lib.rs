@@ -65,4 +65,5 @@ pub use wall_time::WallTime;
 ///   the operations `forget_device` and `release_devices`.
 /// - 8: rules version 5, with its facts, counters, settings and longer entries;
 ///   the time at which the cluster was protected again, in the history.
-pub const FORMAT_LEVEL: u32 = 8;
+/// - 9: rules version 6, with its settings, failed labels in windows, and the time since which a counter has been low.
+pub const FORMAT_LEVEL: u32 = 9;

@@ -80,6 +80,7 @@ problems! {
     DeviceTableFailing: Degraded, "the-device-table-is-unavailable";
     DevicesMissing: Degraded, "hotsparedevicesmissing";
     LabelFailing: Degraded, "hotsparealarmrulefailing";
+    CounterStaysLow: Degraded, "a-counter-stays-low";
     InputSilent: Degraded, "hotspareinputsilent";
     AlarmRuleFailing: Degraded, "hotsparealarmrulefailing";
     DeliveryFailing: Degraded, "hotsparedeliveryfailing";

@@ -22,6 +22,8 @@ pub(crate) use basic::{Basic, EncodedBasic};
 use circular_mean::AngleUnit;
 use fields::{FieldSink, OwnedName, Value, name};
 use hotspare_types::bytes::Reader;
+pub(crate) use increase::CounterKind;
+pub(crate) use labels::{Labels, with_known_labels};
 pub(crate) use meter::{Meter, SCHEDULE_TOLERANCE_MS, StepEvent};
 pub(crate) use ordered::{OrderedSettings, OrderedTotals, Totals};
 use part::Part;
@@ -35,6 +37,7 @@ pub(crate) struct Aggregates {
     pub(crate) variance: variance::Variance,
     pub(crate) time_weighted_mean: Option<PerMetric<time_weighted_mean::Settings>>,
     pub(crate) increase: Option<PerMetric<increase::Settings>>,
+    pub(crate) counter_kinds: Vec<(String, CounterKind)>,
     pub(crate) percentiles: Option<PerMetric<percentiles::Settings>>,
     pub(crate) circular_mean: Option<PerMetric<AngleUnit>>,
     pub(crate) labels: Vec<OwnedName>,
@@ -58,7 +61,10 @@ impl Aggregates {
     /// Returns the settings of a metric's time-ordered aggregates, or `None` if it has none.
     pub(crate) fn ordered(&self, metric: &str) -> Option<OrderedSettings> {
         let mean = PerMetric::get(&self.time_weighted_mean, metric).copied();
-        let increase = PerMetric::get(&self.increase, metric).copied();
+        let mut increase = PerMetric::get(&self.increase, metric).copied();
+        if let Some((_, kind)) = self.counter_kinds.iter().find(|(name, _)| name == metric) {
+            increase = increase.map(|settings| settings.of_kind(*kind));
+        }
         (mean.is_some() || increase.is_some()).then_some(OrderedSettings { mean, increase })
     }
 

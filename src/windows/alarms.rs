@@ -18,5 +18,5 @@ pub use section::AlarmSection;
 pub(crate) use section::{Context, compile};
 pub use subject::SubjectKey;
 pub(crate) use subject::{Alarm, Deadline, Exclusion, Raised, Signs, Subject};
-pub(crate) use warnings::{check, check_without_fill};
+pub(crate) use warnings::{check, check_without_fill, note_previous, note_without_fill};
 pub(crate) use watch::{ClosedWindow, Observer, Watch};

@@ -4,6 +4,7 @@ mod clocks;
 mod counters;
 mod days;
 mod fleets;
+mod labels;
 mod partition;
 mod silence;
 mod subjects;

@@ -124,7 +124,12 @@ class Counter:
     def read(self, point: Point, following: Point | None) -> tuple[Fraction, int]:
         """The increase and the restarts that the point books."""
         total, restarts = self.booked
-        if self._restart_on_schedule(point, following):
+        if self.rule.kind == "restarts_on_fall":
+            point = Point(point.time_ms, max(point.value, 0.0))
+            self._judge_restarting(point, following)
+        elif self.rule.kind == "never_restarts":
+            self._judge_lifetime(point, following)
+        elif self._restart_on_schedule(point, following):
             self.fall = None
         elif self.rule.both_ways:
             self.fall = None
@@ -140,15 +145,37 @@ class Counter:
             self.booked = self.total, self.restarts
         return self.booked[0] - total, self.booked[1] - restarts
 
+    def _judge_restarting(self, point: Point, following: Point | None) -> None:
+        level = max(self.level.at.value, 0.0)
+        self.level = replace(self.level, at=Point(self.level.at.time_ms, level))
+        if not self._restart_on_schedule(point, None):
+            if point.value < level:
+                self._book("drop" if self._is_too_large(point.value, point) else "restart", point)
+            elif self._is_too_large(point.value - level, point):
+                self._book("skip" if following and following.value < point.value else "drop", point)
+            else:
+                self._book("step", point)
+        self.jump = self.fall = None
+
+    def _judge_lifetime(self, point: Point, following: Point | None) -> None:
+        if self.fall:
+            self._take_back(self.fall)
+        self.fall = None
+        self._correct(point)
+        self._book("skip" if point.value < self.level.at.value else self._rise(point, following), point)
+
+    def _take_back(self, fall: Fall) -> None:
+        self.level = replace(fall.level, skipped=fall.level.skipped + fall.readings)
+        self.last, self.jump, self.total, self.restarts = fall.level.at.value, None, fall.total, fall.restarts
+        self.top_rate = fall.top_rate
+
     def _end_fall(self, point: Point) -> None:
         if not (fall := self.fall):
             return
         old = fall.level.at.value
         has_leapt = fall.has_leapt or fall.is_leap(self.level.at, point)
         if fall.is_over(self.last, point, has_leapt):
-            self.level = replace(fall.level, skipped=fall.level.skipped + fall.readings)
-            self.last, self.jump, self.total, self.restarts = old, None, fall.total, fall.restarts
-            self.top_rate = fall.top_rate
+            self._take_back(fall)
         elif fall.readings < 12 and point.value - old <= 0.01 * old:
             return
         elif self.restarts > fall.restarts:
@@ -223,7 +250,7 @@ class Counter:
                 self.level, self.total, self.jump = replace(level, pace=0.0), jump.total, None
                 return
         is_far_below = level.is_high(self.last) and level.at.value - point.value > 20 * level.pace
-        if not self.rule.both_ways and is_far_below and 0 < point.value - self.last <= 4 * level.pace:
+        if not self.rule.both_ways and not self.rule.kind and is_far_below and 0 < point.value - self.last <= 4 * level.pace:
             self.jump = Jump("drop", level, self.total, self.restarts)
             self.level = replace(level, at=Point(level.at.time_ms, self.last))
 

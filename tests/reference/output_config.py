@@ -1,7 +1,7 @@
 """[output] and its tables."""
 
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
 from typing import Any
 
 from decimals import shortest
@@ -32,7 +32,17 @@ class CounterRule:
     restarts: bool
     falls_back: bool = False
     restarts_each: str | None = None
+    restarts_on_fall: Sequence[str] = ()
+    never_restarts: Sequence[str] = ()
     last_restart: Callable[[int], int] | None = None  # the latest scheduled restart up to a time
+    kind: str | None = None  # the list that names the metric
+
+    def of_metric(self, metric: str) -> "CounterRule":
+        if metric in self.restarts_on_fall:
+            return replace(self, kind="restarts_on_fall", wrap_at=None, both_ways=False, falls_back=False)
+        if metric in self.never_restarts:
+            return replace(self, kind="never_restarts", last_restart=None)
+        return self
 
 
 @dataclass
@@ -63,6 +73,11 @@ class Output:
 
 def setting_for(extra: Extra | None, metric: str) -> Any:
     return extra.setting if extra and extra.is_for(metric) else None
+
+
+def counter_rule(output: Output, metric: str) -> CounterRule | None:
+    rule: CounterRule | None = setting_for(output.increase, metric)
+    return rule.of_metric(metric) if rule else None
 
 
 def read(table):
@@ -101,8 +116,14 @@ def _counter(table: Table) -> CounterRule:
     if any(number is not None and number <= 0 for number in numbers):
         table.refuse("max_step, max_rate and wrap_at must be above 0")
     per_ms = table.duration("max_rate_per", "1h") if max_rate else 1
-    return CounterRule(max_step, max_rate, per_ms, wrap_at, table.take("both_ways", False), table.take("restarts", False),
-                       table.take("falls_back", False), table.take("restarts_each"))
+    rule = CounterRule(max_step, max_rate, per_ms, wrap_at, table.take("both_ways", False), table.take("restarts", False),
+                       table.take("falls_back", False), table.take("restarts_each"),
+                       table.take("restarts_on_fall", []), table.take("never_restarts", []))
+    if rule.never_restarts and (rule.wrap_at or rule.both_ways or rule.falls_back):
+        table.refuse("never_restarts excludes wrap_at, both_ways and falls_back")
+    if set(rule.never_restarts) & set(rule.restarts_on_fall):
+        table.refuse("a metric is in restarts_on_fall and in never_restarts")
+    return rule
 
 
 def _percentages(table):

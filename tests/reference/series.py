@@ -5,7 +5,7 @@ from typing import NamedTuple
 from changes import breaks, closes_at, grace
 from config import Config
 from in_order import Points, by_time
-from output_config import setting_for
+from output_config import counter_rule
 from shapes import window_after, windows_of
 
 NEVER = float("-inf")
@@ -46,13 +46,13 @@ class Definition:
     def keep_points(self, config: Config, metric: str) -> None:
         """An added aggregate starts from the last reading of the newest open window."""
         if self.points is None:
-            self.points = Points(setting_for(config.output.increase, metric), self.ends_left_out)
+            self.points = Points(counter_rule(config.output, metric), self.ends_left_out)
             self.is_new = not self.windows
             for window in self.ordered()[-1:]:
                 last = max(window.readings, key=by_time)
                 self.points.waiting[last.time_ms] = last.value
                 self.points.judge(last.time_ms, includes_end=True)
-        self.points.rule, self.points.breaks = setting_for(config.output.increase, metric), breaks(config, metric)
+        self.points.rule, self.points.breaks = counter_rule(config.output, metric), breaks(config, metric)
         self.is_on_time = config.output.emit == "on_time"
         self.unordered_until = max((newest for newest, it in config.outputs if not it.is_in_order_of_time(metric)), default=NEVER)
 

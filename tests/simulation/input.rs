@@ -119,6 +119,11 @@ impl Input {
                 let schedule = if window.contains("kind") { "" } else { "restarts_each = \"window\", " };
                 let counter = dice.pick(&["", "falls_back = true, ", schedule]);
                 let extra = extra.replace("wrap_at", &format!("{counter}wrap_at"));
+                let kind = Dice::new(seed, 58).pick(&["", "", "restarts_on_fall", "never_restarts"]);
+                let extra = match kind {
+                    "" => extra,
+                    _ => extra.replace("max_step = 50\n", &format!("max_step = 50\n{kind} = ['value']\n")),
+                };
                 let dice = &mut Dice::new(seed, 53);
                 let rules = ALARMS.iter().filter(|_| seed % 8 < 5 && dice.chance(600)).copied().collect::<String>();
                 let keys = INPUT_KEYS.iter().filter(|_| dice.chance(400)).copied().collect::<String>();

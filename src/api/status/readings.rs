@@ -41,19 +41,25 @@ pub(super) fn open_alarms(view: &View) -> Option<u64> {
     newest.into_values().filter_map(|(_, open)| open).reduce(u64::saturating_add)
 }
 
-/// Describes the alarm rules that keep failing. Labels that fail and devices whose readings are all refused get notes.
+/// Describes the alarm rules that keep failing. The troubles of single devices get notes.
 pub(super) fn failures(view: &View, findings: &mut Vec<Finding>) {
     let mut all = RecentReadings::default();
     view.live_nodes().filter_map(|node| node.report.as_ref()?.readings.as_ref()).for_each(|recent| all.add(recent));
     for (rule, failing) in all.failing_rules {
         findings.push(Finding::new(Problem::AlarmRuleFailing, failing.describe(&rule)));
     }
+    for text in all.device_troubles.describe_low_counters() {
+        findings.push(Finding::note(Problem::CounterStaysLow, text));
+    }
     for (reason, devices) in all.device_troubles.refused {
         let text = format!("all recent readings of {devices} are refused as {reason}. Repair: {}", repair(&reason));
         findings.push(Finding::note(Problem::DevicesRefused, text));
     }
     for (label, devices) in all.device_troubles.failing_labels {
-        let text = format!("label {label:?} is null for {devices}: {}. Repair: correct its expression", devices.error);
+        let text = format!(
+            "label {label:?} is null or stale for {devices}: {}. Repair: correct its expression",
+            devices.error
+        );
         findings.push(Finding::note(Problem::LabelFailing, text));
     }
 }

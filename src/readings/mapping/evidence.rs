@@ -21,7 +21,7 @@ pub struct Reading<'a> {
     pub value: f64,
     /// The deduplication key. A reading without one is never a duplicate.
     pub identity: Option<Identity>,
-    /// The label values, separated by 0xFF, which never occurs in UTF-8. A null label is empty.
+    /// The label values, separated by 0xFF, which never occurs in UTF-8. A null label is empty, or [`FAILED_LABEL`](crate::FAILED_LABEL).
     pub labels: &'a [u8],
     /// Only windows that start after this time count the reading.
     pub since_ms: i64,
@@ -46,7 +46,7 @@ impl Candidate<'_> {
         body.device.ok()
     }
 
-    /// The index of the first label of a reading that is null because its expression has failed.
+    /// The index of the first label of a reading whose expression has failed.
     #[inline(always)]
     pub fn failed_label(&self) -> Option<usize> {
         match &self.evidence {

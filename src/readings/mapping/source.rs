@@ -120,7 +120,10 @@ pub(crate) fn excluded_by<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result
     result
 }
 
-/// The label values, separated by 0xFF. A null label is empty. Also returns the index of the first label whose expression
+/// Stands for a label whose expression has failed. It is no UTF-8, so it reads as null.
+pub const FAILED_LABEL: u8 = 0xFE;
+
+/// The label values, as in [`Reading::labels`](crate::Reading::labels). Also returns the index of the first label whose expression
 /// has failed. SEMANTICS 3.7.
 #[inline(always)]
 pub(crate) fn labels<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<(Vec<u8>, Option<usize>), Reason> {
@@ -134,6 +137,9 @@ pub(crate) fn labels<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<(Vec
             SourceValue::Content(Content::Bool(flag)) => Cow::Borrowed(if flag { "true" } else { "false" }),
             SourceValue::Failed(_) if of.rules.has(Switch::FailedLabelIsNull) => {
                 failed.get_or_insert(index);
+                if of.rules.has(Switch::FailedLabelKeepsValue) {
+                    labels.push(FAILED_LABEL);
+                }
                 continue;
             }
             SourceValue::Failed(_) => return Err(Reason::BadExpression),

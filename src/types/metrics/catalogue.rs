@@ -205,7 +205,7 @@ catalogue! {
     IDLE_CLOSED = "idle_closed_readings_total", Counter, Progress, ["partition": ANY], "Readings that missed a window only because idle_close had closed it.";
     ALARM_IGNORED = "alarm_ignored_readings_total", Counter, Progress, ["partition": ANY], "Readings that the conditions of alarms did not see: repeated, out of order, or beyond a limit of the state.";
     SUBJECTS_EVICTED = "alarm_subjects_evicted_total", Counter, Progress, ["partition": ANY], "Devices and series beyond their retention whose alarms were forgotten early, to make room for live ones.";
-    LABEL_FAILURES = "label_failures_total", Counter, Progress, ["partition": ANY], "Readings with a label that is null because its expression has failed.";
+    LABEL_FAILURES = "label_failures_total", Counter, Progress, ["partition": ANY], "Readings with a label whose expression has failed. The label is null, or keeps its last value.";
     DEAD_LETTERS = "dead_letters_total", Counter, Progress, ["partition": ANY], "Dead letters.";
     ALARMS_OPEN = "alarms_open", GaugeSum, Node, ["partition": ANY, "alarm": ANY], "Open alarms of each rule at the last commit. Only the active exports it.";
     DELIVERY_EVENTS = "delivery_events_total", Counter, Node, ["receiver": ANY, "outcome": ["delivered", "refused", "expired"]], "Alarm events by outcome. For `expired`, each gap that retention has left counts once.";

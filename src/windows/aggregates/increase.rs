@@ -17,6 +17,14 @@ pub(super) const FIELDS: &[&str] = &["increase"];
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct IncreaseSection {
+    /// The metrics that begin at 0 with each job or day. Every fall is a restart, so a false 0 counts the run again. `wrap_at`,
+    /// `both_ways` and `falls_back` do not apply to them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    restarts_on_fall: Vec<String>,
+    /// The metrics that are lifetime totals. After a fall, counting resumes above the last good total, so a replacement with a lower
+    /// total counts nothing. `restarts_each` does not apply to them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    never_restarts: Vec<String>,
     /// A larger step between two readings is treated as a meter replacement and ignored.
     #[serde(skip_serializing_if = "Option::is_none")]
     max_step: Option<f64>,
@@ -48,8 +56,26 @@ pub struct IncreaseSection {
     metrics: Option<Vec<String>>,
 }
 
+/// What the user has declared that a fall of a counter means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CounterKind {
+    RestartsOnFall,
+    NeverRestarts,
+}
+
+impl CounterKind {
+    pub(crate) fn key(self) -> String {
+        match self {
+            Self::RestartsOnFall => "output.increase.restarts_on_fall".to_owned(),
+            Self::NeverRestarts => "output.increase.never_restarts".to_owned(),
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
+    /// Without one, the meaning of each fall is guessed.
+    pub(super) kind: Option<CounterKind>,
     step_max: Option<f64>,
     rate_max: Option<f64>,
     rate_per_ms: i64,
@@ -62,6 +88,12 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
+    /// Leaves out the settings that do not apply to this kind.
+    pub(super) fn of_kind(self, kind: CounterKind) -> Self {
+        let schedule = if kind == CounterKind::RestartsOnFall { self.schedule } else { None };
+        Self { kind: Some(kind), wrap_at: None, both_ways: false, falls_back: false, schedule, ..self }
+    }
+
     pub(super) fn has_limit(&self) -> bool {
         self.step_max.is_some() || self.rate_max.is_some()
     }
@@ -83,6 +115,41 @@ impl IncreaseSection {
     pub(crate) fn extensions(&self) -> impl Iterator<Item = &'static str> {
         let schedule = self.restarts_each.as_ref().map(|_| "output.increase.restarts_each");
         self.falls_back.then_some("output.increase.falls_back").into_iter().chain(schedule)
+    }
+
+    /// Takes the two lists, which change no state that a running session needs.
+    pub(crate) fn copy_kinds(&mut self, other: &Self) {
+        self.restarts_on_fall.clone_from(&other.restarts_on_fall);
+        self.never_restarts.clone_from(&other.never_restarts);
+    }
+
+    /// Returns the listed metrics with their kinds.
+    pub(crate) fn compile_kinds(&self, errors: &mut Errors) -> Vec<(String, CounterKind)> {
+        let restarting = self.restarts_on_fall.iter().map(|name| (name.clone(), CounterKind::RestartsOnFall));
+        let lasting = self.never_restarts.iter().map(|name| (name.clone(), CounterKind::NeverRestarts));
+        let kinds: Vec<_> = restarting.chain(lasting).collect();
+        for (name, kind) in &kinds {
+            if self.metrics.as_ref().is_some_and(|metrics| !metrics.contains(name)) {
+                errors.add(&kind.key(), format!("{name:?} has no increase; add it to output.increase.metrics"));
+            }
+        }
+        let key = CounterKind::NeverRestarts.key();
+        for name in self.never_restarts.iter().filter(|name| self.restarts_on_fall.contains(name)) {
+            errors.add(&key, format!("{name:?} is also in restarts_on_fall; remove it from one of the lists"));
+        }
+        let rivals =
+            [("wrap_at", self.wrap_at.is_some()), ("both_ways", self.both_ways), ("falls_back", self.falls_back)];
+        for (rival, is_set) in rivals {
+            if is_set && !self.never_restarts.is_empty() {
+                errors.add(
+                    &key,
+                    format!(
+                        "ignores every fall, but with {rival} a counter continues from one; remove one of the keys"
+                    ),
+                );
+            }
+        }
+        kinds
     }
 
     /// `windows` has the name of each window definition, and whether its windows follow one another without overlapping.
@@ -109,6 +176,7 @@ impl IncreaseSection {
             u8::try_from(index?).ok()
         });
         let settings = Settings {
+            kind: None,
             falls_back: self.falls_back,
             schedule,
             step_max: self.max_step,
@@ -124,8 +192,17 @@ impl IncreaseSection {
 
 impl PerMetric<Settings> {
     pub(crate) fn fingerprint(&self, canonical: &mut Canonical) {
-        let Settings { step_max, rate_max, rate_per_ms, wrap_at, both_ways, has_restarts, falls_back, schedule } =
-            self.settings;
+        let Settings {
+            step_max,
+            rate_max,
+            rate_per_ms,
+            wrap_at,
+            both_ways,
+            has_restarts,
+            falls_back,
+            schedule,
+            kind: _,
+        } = self.settings;
         let bits = |number: Option<f64>| number.map_or(0, |number| number.to_bits().cast_signed());
         self.fingerprint_as(canonical, "output.increase", &step_max.unwrap_or(0.0).to_be_bytes());
         canonical.number("output.increase.max_rate", bits(rate_max), 0);

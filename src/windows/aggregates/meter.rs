@@ -2,6 +2,7 @@
 //!
 //! The rules compare in doubles, but every amount is booked exactly, as the difference of two readings.
 
+mod declared;
 mod fall;
 mod state;
 
@@ -11,7 +12,7 @@ use hotspare_readings::Switch;
 pub(crate) use state::Meter;
 use state::{Jump, JumpKind, Level, MeterState};
 
-use super::increase::Settings;
+use super::increase::{CounterKind, Settings};
 use super::ordered::{OrderedSettings, Totals};
 use super::timeline::Point;
 
@@ -43,6 +44,7 @@ enum Verdict {
     FallBack,
     OutOfRange,
     Dip,
+    Low,
     Glitch,
     Unconfirmed,
     Return,
@@ -68,6 +70,7 @@ impl fmt::Display for StepEvent {
             Verdict::FallBack => "is a return to an older total, from which the counter continues",
             Verdict::OutOfRange => "is dropped: the reading is above wrap_at",
             Verdict::Dip => "is a small dip, which is ignored",
+            Verdict::Low => "is ignored: with never_restarts, counting resumes above the last good total",
             Verdict::Glitch => "is a glitch, which is ignored: the next reading is back to normal",
             Verdict::Unconfirmed => "is a glitch unless a later reading confirms it, such as after a restart",
             Verdict::Return => "is a return to normal after a glitch, so the increase from the glitch is taken back",
@@ -93,6 +96,16 @@ impl Meter {
             *self = Self::starting_at(point);
             return None;
         };
+        let low_since_ms = state.low_since_ms.take();
+        match settings.kind {
+            Some(CounterKind::RestartsOnFall) => {
+                return state.judge_restarting(point, next, last_restart, totals, settings);
+            }
+            Some(CounterKind::NeverRestarts) => {
+                return state.judge_lifetime(point, next, low_since_ms, totals, settings);
+            }
+            None => {}
+        }
         let from = state.level.point.value;
         if let Some(last_restart) = last_restart
             && let Some(verdict) = state.restart_on_schedule(point, next, last_restart, totals, settings)
@@ -191,6 +204,7 @@ impl MeterState {
         // A counter that keeps its pace far below its level was set back, and will not return.
         let rise = point.value - self.last;
         let is_set_back = !settings.both_ways
+            && settings.kind.is_none()
             && level.is_dip(self.last)
             && value - point.value > 20.0 * level.pace
             && rise > 0.0
@@ -206,7 +220,12 @@ impl MeterState {
         let (before, from, to) = (self.level, self.level.point.value, step.point.value);
         let jump = |base, kind| Some(Jump { before, base, kind, moves: 0 });
         match verdict {
-            Verdict::OutOfRange | Verdict::Dip | Verdict::Glitch | Verdict::Unconfirmed | Verdict::Return => {
+            Verdict::OutOfRange
+            | Verdict::Dip
+            | Verdict::Low
+            | Verdict::Glitch
+            | Verdict::Unconfirmed
+            | Verdict::Return => {
                 self.level.skipped = before.skipped.saturating_add(1);
                 return;
             }

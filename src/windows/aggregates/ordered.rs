@@ -3,7 +3,7 @@
 use hotspare_types::bytes::{Reader, write_signed};
 
 use super::fields::{FieldSink, Value, name};
-use super::increase::{self, Increase};
+use super::increase::{self, CounterKind, Increase};
 use super::time_weighted_mean::{self, Integral};
 use super::timeline::{Bounds, Fold, Point};
 
@@ -24,9 +24,23 @@ impl OrderedSettings {
         self.increase?.schedule
     }
 
-    /// Whether the settings say that the counter can fall without a restart.
+    /// Whether the settings explain a fall that leaves much of the value.
     pub(crate) fn expects_falls(&self) -> bool {
-        self.increase.is_some_and(|increase| increase.both_ways || increase.wrap_at.is_some())
+        self.increase
+            .is_some_and(|increase| increase.both_ways || increase.wrap_at.is_some() || increase.kind.is_some())
+    }
+
+    /// Whether no setting says what a fall between scheduled restarts means.
+    pub(crate) fn guesses_falls(&self) -> bool {
+        !self.expects_falls() && self.increase.is_some_and(|increase| !increase.falls_back)
+    }
+
+    pub(crate) fn counter_kind(&self) -> Option<CounterKind> {
+        self.increase?.kind
+    }
+
+    pub(crate) fn with_counter_kind(self, kind: CounterKind) -> Self {
+        Self { increase: self.increase.map(|increase| increase.of_kind(kind)), ..self }
     }
 
     pub(crate) fn missing_ends_hold(&self) -> bool {
@@ -62,6 +76,10 @@ impl Totals {
         let mean = Integral { weighted: mean.weighted.negated(), held_ms: mean.held_ms.wrapping_neg() };
         let sums = OrderedTotals { mean, increase: Increase(increase.0.negated()) };
         self.add(&Self { sums, restarts: other.restarts.wrapping_neg() });
+    }
+
+    pub(crate) fn increase(&self) -> f64 {
+        self.sums.increase.0.rounded(1).unwrap_or(f64::INFINITY)
     }
 
     /// Whether the increases and the restarts are equal.

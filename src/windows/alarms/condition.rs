@@ -27,6 +27,10 @@ pub(super) enum Variable {
 }
 
 impl Variable {
+    pub(super) fn is_previous(&self) -> bool {
+        matches!(self, Self::PreviousValue | Self::PreviousTime)
+    }
+
     pub(super) fn is_of_reading(&self) -> bool {
         matches!(self, Self::Value | Self::Time | Self::PreviousValue | Self::PreviousTime)
     }

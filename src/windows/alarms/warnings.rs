@@ -70,3 +70,29 @@ pub(crate) fn check_without_fill(rule: &Rule) -> Option<String> {
         rule.name
     ))
 }
+
+/// A verdict holds until the next reading, so a step that was true once stays true while the device is quiet.
+pub(crate) fn note_previous(rule: &Rule) -> Option<String> {
+    if !rule.conditions.as_ref()?.variables().any(Variable::is_previous) {
+        return None;
+    }
+    Some(format!(
+        "alarm.{} reads previous, and its verdict holds until the next reading. For devices that send only changes, use a rule on windows \
+         with window.fill instead",
+        rule.name
+    ))
+}
+
+/// Without `fill`, no window shows that nothing has happened, so the duration runs through the quiet hours.
+pub(crate) fn note_without_fill(rule: &Rule) -> Option<String> {
+    let mut fields = rule.conditions.as_ref()?.variables().filter_map(Variable::window_field);
+    let field = fields.find(|field| ["sum", "count", "increase"].contains(field))?;
+    if rule.wait_ms == 0 {
+        return None;
+    }
+    Some(format!(
+        "alarm.{}.for also runs through windows without a reading, which give no window.{field} of 0. For devices that send only changes, \
+         set window.fill and window.idle_close",
+        rule.name
+    ))
+}

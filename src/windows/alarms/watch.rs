@@ -16,7 +16,7 @@ use super::event::{Event, write_labels};
 use super::order::{Heard, Order};
 use super::rules::{Alarms, Kind, Rule, SignOfLife};
 use super::subject::{Alarm, Raised, Signs, Subject, SubjectKey};
-use crate::aggregates::Point;
+use crate::aggregates::{Point, with_known_labels};
 use crate::devices::{DeviceTable, Row};
 pub(crate) use windows::ClosedWindow;
 
@@ -58,6 +58,7 @@ impl<O: Observer> Watch<'_, O> {
     #[inline]
     pub(crate) fn hear(&mut self, heard: &Heard<'_>, order: Order) {
         let Reading { device, metric, time_ms, value, labels, .. } = *heard.reading;
+        let labels = &*with_known_labels(labels, &self.subject.labels);
         let mut next = heard.as_followed();
         match (order, self.subject.followed) {
             (Order::Stepped, _) => self.subject.step_clock(heard),

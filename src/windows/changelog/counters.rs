@@ -40,7 +40,7 @@ pub struct Counters {
     pub idle_close_at_ms: u64,
     /// Dead subjects of alarms that were forgotten early, to make room.
     pub subjects_evicted: u64,
-    /// Readings with a label that is null because its expression has failed.
+    /// Readings with a label whose expression has failed.
     pub label_failures: u64,
 }
 

@@ -48,8 +48,13 @@ pub(super) fn with_compatible_changes(old: &Tables, new: &Tables, metrics: Optio
     tables.input.compression = new.input.compression;
     if !has_sessions(new) {
         tables.output = with_further_aggregates(&tables.output, &new.output, metrics).unwrap_or(tables.output);
-    } else if !new.input.values().iter().all(|value| is_known(&value.name)) {
+        return tables;
+    }
+    if !new.input.values().iter().all(|value| is_known(&value.name)) {
         tables.input.value.clone_from(&old.input.value);
+    }
+    if let (Some(increase), Some(wanted)) = (&mut tables.output.increase, &new.output.increase) {
+        increase.copy_kinds(wanted);
     }
     tables
 }

@@ -109,6 +109,7 @@ impl OutputRules {
             variance: section.variance,
             time_weighted_mean: section.time_weighted_mean.as_ref().and_then(|section| section.compile(errors)),
             increase: section.increase.as_ref().and_then(|section| section.compile(windows, errors)),
+            counter_kinds: section.increase.iter().flat_map(|section| section.compile_kinds(errors)).collect(),
             percentiles: section.percentiles.as_ref().and_then(|section| section.compile(errors)),
             circular_mean: section.circular_mean.as_ref().map(CircularMeanSection::compile),
             labels: labels.iter().map(|label| OwnedName::new(&label.name)).collect(),
@@ -130,7 +131,7 @@ impl OutputRules {
 
     /// Adds these settings to the settings hash. Reordering the calls would change the hashes of running clusters.
     pub(super) fn fingerprint(&self, canonical: &mut Canonical) {
-        let Aggregates { variance, time_weighted_mean, increase, percentiles, circular_mean, labels } =
+        let Aggregates { variance, time_weighted_mean, increase, counter_kinds, percentiles, circular_mean, labels } =
             &self.aggregates;
         variance.fingerprint(canonical);
         if self.format != OutputFormat::default() {
@@ -138,6 +139,7 @@ impl OutputRules {
         }
         time_weighted_mean.iter().for_each(|settings| settings.fingerprint(canonical));
         increase.iter().for_each(|settings| settings.fingerprint(canonical));
+        counter_kinds.iter().for_each(|(metric, kind)| canonical.text(&kind.key(), metric));
         percentiles.iter().for_each(|settings| settings.fingerprint(canonical));
         circular_mean.iter().for_each(|settings| settings.fingerprint(canonical));
         labels.iter().for_each(|label| canonical.text("input.label.name", &label.plain));

@@ -132,6 +132,9 @@ impl Semantics {
             if !Switch::Level8Settings.is_on(version) {
                 unknown.extend(self.level_8_settings());
             }
+            if !Switch::Level9Settings.is_on(version) {
+                unknown.extend(self.level_9_settings());
+            }
         } else {
             unknown = level_4::unknown_settings(self);
         }
@@ -167,6 +170,10 @@ impl Semantics {
             .chain(self.input_key_in_use("alarm_retention"))
             .chain(self.devices().map(|_| "devices".to_owned()))
             .collect()
+    }
+
+    fn level_9_settings(&self) -> BTreeSet<String> {
+        self.aggregates().counter_kinds.iter().map(|(_, kind)| kind.key()).collect()
     }
 
     /// The full name of an optional key of `[input]`, if it is set for any topic.

@@ -31,6 +31,26 @@ impl Semantics {
         warnings
     }
 
+    /// Finds the rules that are right only if the devices report regularly, which the settings do not say.
+    #[must_use]
+    pub fn notes(&self) -> Vec<String> {
+        let mut notes = BTreeSet::new();
+        for own in self.settings_of_topics() {
+            notes.extend(own.notes_on_own_rules());
+        }
+        Vec::from_iter(notes)
+    }
+
+    fn notes_on_own_rules(&self) -> impl Iterator<Item = String> {
+        self.alarms.rules().iter().filter_map(|rule| match rule.kind {
+            Kind::Readings => alarms::note_previous(rule),
+            Kind::Windows(index) if self.windows[usize::from(index)].fill_ms.is_none() => {
+                alarms::note_without_fill(rule)
+            }
+            _ => None,
+        })
+    }
+
     /// Checks the topic of a sample, with the types and the metrics that the sample has.
     pub(crate) fn sample_advice(&self, sample: &Review) -> Advice {
         let input = self.input_section();
@@ -41,6 +61,7 @@ impl Semantics {
         // These hold only if the sample has all metrics.
         let mut notes = self.result_warnings(self, self.metric_names(sample.metrics(), false), Some(sample));
         notes.retain(|note| !warnings.contains(note));
+        notes.extend(self.notes_on_own_rules());
         Advice { warnings, notes }
     }
 
@@ -65,6 +86,14 @@ impl Semantics {
                     )
                 }));
             }
+        }
+        for (name, kind) in &self.aggregates().counter_kinds {
+            warnings.extend(metrics.iter().filter(|metrics| !metrics.contains(name)).map(|metrics| {
+                format!(
+                    "{}: {name:?} matches no metric, so it has no effect: {metrics}. Repair: correct the name",
+                    kind.key()
+                )
+            }));
         }
         if own.has_column_labels() && own.output.format == OutputFormat::Influx && own.emit != Emit::Final {
             warnings.push("input.label: a changed cell of the device table changes a tag, so InfluxDB keeps an open window twice. Repair: set output.emit = \"final\"".to_owned());
@@ -99,6 +128,24 @@ mod tests {
         );
         for input in ["format = 'senml'", "value = [{ pointer = '/v', members = true }]"] {
             assert_eq!(with(input), [""; 0]);
+        }
+    }
+
+    #[test]
+    fn rules_that_need_regular_readings_get_a_note_and_no_warning() {
+        let fill = "idle_close = '1h'\nfill = '7d'";
+        for (window, rule, has_note) in [
+            (fill, "raise = 'value > previous.value'", true),
+            ("", "raise = 'window.increase > 0'\nfor = '3h'", true),
+            (fill, "raise = 'window.increase > 0'\nfor = '3h'", false),
+            ("", "raise = 'window.sum > 0'", false),
+            ("", "raise = 'window.mean > 0'\nfor = '3h'", false),
+        ] {
+            let text =
+                format!("[input]\ntopic = 't'\n[window]\n{window}\n[output.increase]\n[[alarm]]\nname = 'a'\n{rule}");
+            let settings = Semantics::from_toml(&text).unwrap();
+            assert_eq!(settings.notes().concat().contains("window.fill"), has_note, "{text}");
+            assert_eq!(settings.warnings(None), [""; 0]);
         }
     }
 

@@ -6,7 +6,7 @@ mod silence;
 use std::sync::Arc;
 
 use hotspare_readings::{Advice, InputRecord, Review, Row};
-use hotspare_types::{PartitionId, printable};
+use hotspare_types::{DeviceTroubles, PartitionId, printable};
 
 use super::Store;
 use crate::alarms::{Kind, Rule};
@@ -58,6 +58,9 @@ impl Account {
         let mut advice = self.semantics.sample_advice(&self.review);
         self.review.advise(&mut advice);
         counters::advise(&self.review, &self.semantics, &mut advice);
+        let mut troubles = DeviceTroubles::default();
+        stores.iter().for_each(|store| troubles.merge(&store.engine.device_troubles()));
+        advice.notes.extend(troubles.describe_low_counters());
         for rule in self.semantics.alarms().rules() {
             silence::advise(&self.review, rule, raised(rule, stores), &mut advice);
             if let Some(first) = stores.iter().find_map(|it| it.engine.alarms().failures(&rule.name)?.first.as_ref()) {

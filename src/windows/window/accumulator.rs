@@ -1,7 +1,7 @@
 //! The aggregate state of one open window.
 
 use crate::aggregates::percentiles::Histogram;
-use crate::aggregates::{Basic, PartSet, Parts, Point, Sample, Timeline};
+use crate::aggregates::{Basic, Labels, PartSet, Parts, Point, Sample, Timeline};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Accumulator {
@@ -15,6 +15,8 @@ impl Accumulator {
     pub(crate) fn new(Point { time_ms, value }: Point, labels: &[u8], set: PartSet) -> Self {
         let mut parts = (set != PartSet::NONE).then(|| Box::new(Parts::new(set)));
         if let Some(parts) = &mut parts {
+            // A label that fails in the first reading has nothing to keep, so an earlier reading may still fill it.
+            parts.labels = set.labels.then(|| Labels(labels.into()));
             parts.add_sample(Sample { value, labels, is_latest: true });
         }
         Self { basic: Basic::new(time_ms, value), parts }

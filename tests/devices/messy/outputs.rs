@@ -113,7 +113,15 @@ impl Messy {
                 _ => {}
             }
             self.option(text, 60, "restarts", &["true"]);
+            let before = text.len();
             self.option(text, 30, "metrics", &METRICS);
+            let has_value = text.len() == before || text[before..].contains("\"value\"");
+            let counts_falls = ["wrap_at", "both_ways", "falls_back"].iter().any(|key| text.contains(key));
+            match self.seed % 5 {
+                0 if has_value => *text += "restarts_on_fall = [\"value\"]\n",
+                1..4 if has_value && !counts_falls => *text += "never_restarts = [\"value\"]\n",
+                _ => {}
+            }
         }
         if self.chance(percent) {
             *text += "[output.circular_mean]\n";

@@ -50,6 +50,7 @@ fn the_table_accounts_for_the_whole_sample() {
             "label    site         set in 1 of 1499 readings, such as \"north\"",
             "metric   value        1499 of 1500 valid, from 1 to 1000",
             "counter  value        1 restarts and 0 dropped steps in 1 series",
+            "guess    value        the increase of 1499 rests on guesses about its falls. If it is a lifetime total, they add 500: list it in output.increase.never_restarts",
             "rule     high         1 raised; matches 10 of 1499 readings, fails on 0",
         ]
     );
@@ -224,7 +225,9 @@ fn the_rules_of_the_guide_get_no_warning_and_do_not_fail() {
             "time.from = 'record'\nlabel = [{{ name = 'limit', pointer = '/limit' }}]\n\
              [devices]\nkey = 'serial'\ncolumns.limit = 25\n[[alarm]]\nname = 'r'\nraise = '{rule}'"
         );
-        assert_eq!(advice(&settings, &records), "");
+        let advice = advice(&settings, &records);
+        assert_eq!(advice.lines().count(), usize::from(rule.contains("previous")), "{advice}");
+        assert_eq!(advice.contains("window.fill"), rule.contains("previous"), "{advice}");
     }
 }
 
@@ -236,7 +239,7 @@ fn a_label_that_fails_is_null_and_named_and_its_reading_counts() {
         ["sum", "site", "id"].map(|field| windows(settings, &records, field).concat()),
         ["m value 0 3", "m value 0 null", "m value 0 \"m\""]
     );
-    assert_has(&advice(settings, &records), "input.label \"site\" is null in 2 readings");
+    assert_has(&advice(settings, &records), "input.label \"site\" is null or stale in 2 readings");
 }
 
 fn values(value: fn(i64) -> i64) -> String {
@@ -291,5 +294,36 @@ fn counters_that_behave_as_declared_get_no_advice() {
         ("both_ways = true", values(|n| 500 + n * 3 % 5)),
     ] {
         assert_eq!(advice(&format!("[output.increase]\n{settings}"), &records), "", "{settings}");
+    }
+}
+
+#[test]
+fn the_amount_that_rests_on_guesses_is_shown_with_the_key_that_settles_it() {
+    let jobs = members(9, |n| format!(r#""value":{}"#, [0, 10, 20, 30, 40, 0, 40, 0, 40][n as usize]));
+    let guesses = |settings: &str| {
+        let config = format!("[input]\ntopic = 't'\n[output.increase]\n{settings}");
+        let (_, report) = with_files(&config, &jobs, hotspare_replay::sample::run);
+        report.table.into_iter().find(|row| row.starts_with("guess"))
+    };
+    let row = guesses("").unwrap();
+    assert_has(&row, "If each fall is a restart, they leave out 80");
+    assert_has(&row, "list it in output.increase.restarts_on_fall");
+    for key in ["restarts_on_fall", "never_restarts"] {
+        assert_eq!(guesses(&format!("{key} = ['value']")), None);
+        assert_has(&advice(&format!("[output.increase]\n{key} = ['valeu']"), &jobs), "\"valeu\" matches no metric");
+    }
+}
+
+#[test]
+fn the_guides_rule_finds_a_leak_and_ignores_showers_on_a_meter_that_sends_only_changes() {
+    let guide = include_str!("../../../docs/guide/alarms.md");
+    let recipe =
+        guide.split("```").filter_map(|block| block.strip_prefix("toml\n")).find(|block| block.contains("leak"));
+    let config = format!("[input]\ntopic = 't'\n{}", recipe.unwrap());
+    for (hours_apart, has_leak) in [(24, false), (1, true)] {
+        let payloads = Vec::from_iter((1..9).map(|total| format!(r#"{{"device_id":"m","ts":TS,"value":{total}}}"#)));
+        let seconds = (600..).step_by(3_600 * hours_apart);
+        let result = tried(&config, &records(seconds.zip(payloads.iter().map(String::as_str)), 1));
+        assert_eq!(result.contains(r#""state":"raised""#), has_leak, "{result}");
     }
 }

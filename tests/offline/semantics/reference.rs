@@ -176,7 +176,7 @@ fn messy_records_give_the_bytes_of_the_reference() {
 fn random_fleets_of_meters_give_the_bytes_of_the_reference() {
     let mut unmet: Vec<_> =
         "offset starts_at idle_close_early fill on_time missing_ends_hold covered integral max_rate_per \
-        wrap_at both_ways falls_back restarts_each restarts radians"
+        wrap_at both_ways falls_back restarts_each restarts_on_fall never_restarts restarts radians"
             .split(' ')
             .collect();
     for seed in (first_seed()..).take(RANDOM_CONFIGS) {
@@ -190,7 +190,8 @@ fn random_fleets_of_meters_give_the_bytes_of_the_reference() {
 
 #[test]
 fn partial_totals_give_the_bytes_of_the_reference() {
-    for (seed, settings) in (first_seed()..).zip(["", "falls_back = true", "wrap_at = 200000", "max_step = 20000"]) {
+    let all = ["", "falls_back = true", "wrap_at = 200000", "max_step = 20000", "never_restarts = ['value']"];
+    for (seed, settings) in (first_seed()..).zip(all) {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let mut records = String::new();
         let mut total = 90_000;

@@ -1,6 +1,7 @@
-//! Totals that are too low for a few readings, and counters that really restart.
+//! Totals that are too low for a few readings, counters that really restart, and counters whose kind is declared.
 
 use hotspare_devices::ledger::settings::pick;
+use hotspare_types::state_machine::StateMachine as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
@@ -92,5 +93,107 @@ fn counters_that_really_restart_keep_their_results() {
         }
         let values = &values[random.random_range(0..2)..];
         assert_eq!(increases(values, "", RULES_VERSION), increases(values, "", 4), "seed {seed}: {values:?}");
+    }
+}
+
+const RESTARTING: &str = "restarts_on_fall = ['value']";
+const LIFETIME: &str = "never_restarts = ['value']";
+
+/// Sends the values at irregular times and out of order, with failovers. Returns the sum of the increases.
+fn total_increase(values: &[i32], key: &str, random: &mut ChaCha8Rng) -> f64 {
+    let window = pick(random, &["size = '1h'", "size = '5m'", "kind = 'session'\ngap = '20m'"]);
+    let mut partition =
+        Partition::new(&format!("[window]\n{window}\ngrace = '30m'\n[output.increase]\n{key}"), RULES_VERSION);
+    let mut minute = 0;
+    let mut readings = Vec::new();
+    for value in values {
+        minute += pick(random, &[1, 1, 2, 15, 600]);
+        readings.push((minute + random.random_range(0..30), minute, *value));
+    }
+    readings.sort_unstable();
+    // It closes the last windows.
+    readings.push((minute + 600, minute + 600, 0));
+    for (arrival, minute, value) in readings {
+        partition.now_ms = ms(arrival);
+        assert!(partition.send("a", ms(minute), f64::from(value)));
+        if random.random_bool(0.2) {
+            partition.fail_over();
+        }
+    }
+    partition.outputs.iter().map(|output| output["increase"].as_f64().unwrap()).sum()
+}
+
+#[test]
+fn the_increases_of_a_counter_that_restarts_add_up_to_what_its_readings_prove() {
+    for seed in seeds(200) {
+        let random = &mut ChaCha8Rng::seed_from_u64(seed);
+        let mut values = vec![random.random_range(0..50)];
+        let mut proven = 0;
+        for index in 0..60 {
+            let step = pick(random, &[0, 1, 10, 40, 50_000]);
+            let value = if random.random_bool(0.3) { step } else { values[index] + step };
+            proven += if value < values[index] { value } else { value - values[index] };
+            values.push(value);
+        }
+        assert_eq!(total_increase(&values, RESTARTING, random), f64::from(proven), "seed {seed}: {values:?}");
+    }
+}
+
+#[test]
+fn the_increases_of_a_lifetime_total_add_up_to_its_growth_however_long_it_is_too_low() {
+    for seed in seeds(200) {
+        let random = &mut ChaCha8Rng::seed_from_u64(seed);
+        let first = pick(random, &[1, 100, 900_000]);
+        let mut total = first;
+        let mut values = vec![total];
+        for _ in 0..40 {
+            let low_readings = pick(random, &[0, 0, 0, 0, 1, 3, 20]);
+            values.extend((0..low_readings).map(|_| random.random_range(0..total)));
+            total += pick(random, &[0, 1, 1, 10, 50_000]);
+            values.push(total);
+        }
+        // A large last step would still wait for its confirmation.
+        values.extend([total + 1, total + 2]);
+        assert_eq!(total_increase(&values, LIFETIME, random), f64::from(total + 2 - first), "seed {seed}: {values:?}");
+    }
+}
+
+#[test]
+fn a_kind_that_is_declared_during_a_fall_decides_that_fall() {
+    for window in ["size = '10m'", "kind = 'session'\ngap = '10m'"] {
+        for (key, expected) in [(LIFETIME, 4.0), (RESTARTING, 9_006.0)] {
+            let settings = format!("[window]\n{window}\ngrace = '0s'\n[output.increase]\n");
+            let mut partition = Partition::new(&settings, RULES_VERSION);
+            for (minute, value) in (5..).step_by(20).zip([9_000, 9_001, 9_002, 1, 2, 3, 4, 9_003, 9_004, 9_004]) {
+                partition.now_ms = ms(minute);
+                if value == 4 {
+                    partition.configure(&format!("{settings}{key}")).unwrap();
+                }
+                partition.send("a", ms(minute), f64::from(value));
+            }
+            let sum: f64 = partition.outputs.iter().map(|output| output["increase"].as_f64().unwrap()).sum();
+            assert_eq!(sum, expected, "{window} {key}");
+        }
+    }
+}
+
+#[test]
+fn a_lifetime_total_that_stays_low_for_a_day_is_named_until_it_returns() {
+    for (window, hours_apart) in [("size = '1h'", 1), ("kind = 'calendar'\nunit = 'day'", 6)] {
+        let mut partition =
+            Partition::new(&format!("[window]\n{window}\n[output.increase]\n{LIFETIME}"), RULES_VERSION);
+        for hour in (0..120).step_by(hours_apart) {
+            partition.now_ms = ms(60 * hour);
+            partition.fail_over();
+            let value = if (48..96).contains(&hour) { hour } else { 9_000 + hour };
+            partition.send("replaced", ms(60 * hour), value as f64);
+            partition.send("dark-at-night", ms(60 * hour), if hour % 24 < 12 { 9_000.0 } else { 0.0 });
+            let notes = Vec::from_iter(partition.active.stats().device_troubles.describe_low_counters());
+            if (72..96).contains(&hour) {
+                assert!(matches!(&notes[..], [note] if note.contains("for device \"replaced\"")), "{hour}: {notes:?}");
+            } else {
+                assert_eq!(notes, [""; 0], "{hour}");
+            }
+        }
     }
 }

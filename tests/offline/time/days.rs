@@ -260,6 +260,36 @@ fn the_comparison_finds_the_faults_of_rules_version_4() {
 }
 
 #[test]
+fn only_labels_that_fail_differ_from_0_5_0() {
+    let mut kept_labels = 0;
+    for seed in seeds(10) {
+        let mut scenario = Scenario { upgrade: None, ..Scenario::draw(seed) };
+        for (index, message) in scenario.messages.iter_mut().enumerate() {
+            message.body["site"] = if index % 7 == 0 { "new" } else { "old" }.into();
+        }
+        let [found, released] = [RULES_VERSION, 5].map(|rules_version| {
+            let partition = scenario.run(rules_version).partition;
+            [partition.outputs, partition.events].concat()
+        });
+        assert_eq!(found.len(), released.len(), "seed {seed}");
+        for (mut found, mut released) in found.into_iter().zip(released) {
+            for pointer in ["/region", "/labels/region"] {
+                if let (Some(kept), Some(null @ Value::Null)) = (found.pointer(pointer), released.pointer_mut(pointer))
+                {
+                    kept_labels += usize::from(!kept.is_null());
+                    *null = kept.clone();
+                }
+            }
+            for result in [&mut found, &mut released] {
+                result.as_object_mut().unwrap().remove("raised_labels");
+            }
+            assert_eq!(found, released, "seed {seed}");
+        }
+    }
+    assert!(kept_labels > 0);
+}
+
+#[test]
 fn each_difference_from_the_releases_is_in_the_changelog() {
     let mut failures = Vec::new();
     for seed in seeds(40) {

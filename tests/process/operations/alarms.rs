@@ -209,7 +209,9 @@ fn on_topics_without_an_append_time_a_lagging_fleet_goes_offline_and_gets_notes(
         cluster.nodes[0].status().filter(|status| status["notes"].to_string().contains("input_silent"))
     });
     assert!(!status["findings"].to_string().contains("input_silent"), "{status}");
-    for text in [r#"device "broken" are refused as not_numeric"#, r#"label "site" is null for device "unlisted""#] {
+    for text in
+        [r#"device "broken" are refused as not_numeric"#, r#"label "site" is null or stale for device "unlisted""#]
+    {
         let mut notes = status["notes"].as_array().into_iter().flatten().filter_map(|note| note["text"].as_str());
         assert!(notes.any(|note| note.contains(text)), "{}", status["notes"]);
     }

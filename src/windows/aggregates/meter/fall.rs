@@ -55,12 +55,7 @@ impl MeterState {
         let Some(fall) = &self.fall else { return false };
         let has_leapt = fall.is_withholding || fall.is_leap(self.level.point, point);
         if fall.is_return(self.last, point, has_leapt) {
-            totals.subtract(&fall.booked);
-            self.level = Level { skipped: fall.before.skipped.saturating_add(fall.readings.into()), ..fall.before };
-            self.last = fall.before.point.value;
-            self.jump = None;
-            self.top_rate = fall.top_rate;
-            self.fall = None;
+            self.take_back_fall(totals);
             return true;
         }
         if fall.readings >= READINGS_MAX
@@ -73,6 +68,16 @@ impl MeterState {
             self.accept_fall(totals);
         }
         false
+    }
+
+    /// Returns to the state before the fall, because it was a glitch.
+    pub(super) fn take_back_fall(&mut self, totals: &mut Totals) {
+        let Some(fall) = self.fall.take() else { return };
+        totals.subtract(&fall.booked);
+        self.level = Level { skipped: fall.before.skipped.saturating_add(fall.readings.into()), ..fall.before };
+        self.last = fall.before.point.value;
+        self.jump = None;
+        self.top_rate = fall.top_rate;
     }
 
     /// Books what was withheld, because the fall was real.

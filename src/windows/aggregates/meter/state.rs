@@ -20,6 +20,8 @@ pub(super) struct MeterState {
     /// The most that the counter has counted per millisecond, or 0.
     pub(super) top_rate: f64,
     pub(super) fall: Option<Box<Fall>>,
+    /// With `never_restarts`, the first of the latest readings that are all below the level.
+    pub(super) low_since_ms: Option<i64>,
 }
 
 /// A recent fall of the level, which may turn out to be a glitch of several readings.
@@ -73,15 +75,25 @@ const SCHEDULED: u8 = 5;
 /// Further prefixes, from format level 8 on.
 const TOP_RATE: u8 = 6;
 const FALL: u8 = 7;
+/// From format level 9 on.
+const LOW: u8 = 8;
 
 impl Meter {
     pub(crate) fn starting_at(point: Point) -> Self {
         let level = Level { point, pace: 0.0, interval_ms: 1.0, skipped: 0 };
-        Self(Some(MeterState { level, last: point.value, jump: None, restarted_ms: None, top_rate: 0.0, fall: None }))
+        Self(Some(MeterState {
+            level,
+            last: point.value,
+            jump: None,
+            restarted_ms: None,
+            top_rate: 0.0,
+            fall: None,
+            low_since_ms: None,
+        }))
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let Some(MeterState { level, last, jump, restarted_ms, top_rate, fall }) = &self.0 else {
+        let Some(MeterState { level, last, jump, restarted_ms, top_rate, fall, low_since_ms }) = &self.0 else {
             return out.push(EMPTY);
         };
         if let Some(restarted_ms) = restarted_ms {
@@ -95,6 +107,10 @@ impl Meter {
         if let Some(fall) = fall {
             out.push(FALL);
             fall.encode(out);
+        }
+        if let Some(low_since_ms) = low_since_ms {
+            out.push(LOW);
+            write_signed(out, *low_since_ms);
         }
         out.push(jump.map_or(NO_JUMP, |jump| jump.kind as u8));
         level.encode(out);
@@ -124,6 +140,11 @@ impl Meter {
             fall = Some(Box::new(Fall::decode(reader)?));
             tag = reader.byte()?;
         }
+        let mut low_since_ms = None;
+        if tag == LOW {
+            low_since_ms = Some(reader.signed()?);
+            tag = reader.byte()?;
+        }
         let level = Level::decode(reader)?;
         let last = if level.skipped > 0 { reader.double()? } else { level.point.value };
         let mut jump = None;
@@ -132,7 +153,7 @@ impl Meter {
             let (before, base) = (Level::decode(reader)?, reader.double()?);
             jump = Some(Jump { before, base, kind, moves: reader.byte().filter(|moves| *moves < u8::MAX)? });
         }
-        Some(Self(Some(MeterState { level, last, jump, restarted_ms, top_rate, fall })))
+        Some(Self(Some(MeterState { level, last, jump, restarted_ms, top_rate, fall, low_since_ms })))
     }
 }
 

@@ -82,7 +82,7 @@ impl<O: Observer> Watch<'_, O> {
         let labels = self.subject.labels.clone();
         for rule in self.alarms.watching(self.key.metric).filter(|rule| rule.reads_table || rule.is_selected_by_table) {
             let mut variables = rule.conditions.iter().flat_map(Conditions::variables);
-            if variables.any(|variable| matches!(variable, Variable::PreviousValue | Variable::PreviousTime)) {
+            if variables.any(Variable::is_previous) {
                 continue;
             }
             let Some((verdict, cause)) = self.judge_held(rule, now_ms) else { continue };

@@ -4,7 +4,7 @@ use compact_str::CompactString;
 use hotspare_readings::expression::RecordBudget;
 
 use super::{Cause, Observer, Watch};
-use crate::aggregates::Bounds;
+use crate::aggregates::{Bounds, with_known_labels};
 use crate::alarms::condition::{Conditions, Evaluation, Inputs, Variable};
 use crate::alarms::rules::{Alarms, Kind, Rule};
 use crate::alarms::subject::SubjectKey;
@@ -58,15 +58,16 @@ impl ClosedWindow {
 impl<O: Observer> Watch<'_, O> {
     pub(crate) fn close_window(&mut self, window: &ClosedWindow) {
         let numbers: Vec<_> = window.numbers.iter().map(|(field, value)| (field.as_str(), *value)).collect();
+        let labels = &*with_known_labels(&window.labels, &self.subject.labels);
         // A timer can close the window as well as a record, and the verdict must be the same.
         let budget = &RecordBudget::default();
         for (rule, conditions) in rules_on(self.alarms, window.definition, &window.metric) {
-            let inputs = Inputs { window: &numbers, row: self.row_for(rule), ..self.key.inputs(&window.labels) };
+            let inputs = Inputs { window: &numbers, row: self.row_for(rule), ..self.key.inputs(labels) };
             let verdict = conditions.judge(&Evaluation { inputs, dialect: &self.alarms.dialect, budget }, true);
             let field = conditions.raise.variables().iter().find_map(Variable::window_field);
             let value = field.and_then(|field| inputs.window_value(field));
-            if !self.skips(rule, &window.labels) {
-                let cause = Cause { time_ms: window.bounds.end_ms, value, labels: Some(&window.labels) };
+            if !self.skips(rule, labels) {
+                let cause = Cause { time_ms: window.bounds.end_ms, value, labels: Some(labels) };
                 self.apply(rule, &verdict, window.bounds.start_ms, cause);
             }
         }

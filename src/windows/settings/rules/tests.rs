@@ -164,6 +164,25 @@ fn settings_that_older_versions_cannot_read_need_the_newest_rules_and_have_their
 }
 
 #[test]
+fn the_kind_of_a_counter_waits_for_format_level_9_and_must_not_contradict_itself() {
+    let compile =
+        |keys: &str| Semantics::from_toml(&format!("[input]\ntopic = 't'\n[output.increase]\n{keys}")).map(Arc::new);
+    let [guessed, restarting, lifetime] =
+        ["", "restarts_on_fall = ['value']", "never_restarts = ['value']"].map(|keys| compile(keys).unwrap());
+    assert!(guessed.hash() != restarting.hash() && restarting.hash() != lifetime.hash());
+    for settings in [restarting, lifetime] {
+        assert_eq!([8, 9].map(|level| settings.at_format_level(level).is_ok()), [false, true]);
+    }
+    for other in
+        ["wrap_at = 256", "both_ways = true", "falls_back = true", "restarts_on_fall = ['a']", "metrics = ['b']"]
+    {
+        let errors = compile(&format!("never_restarts = ['a']\n{other}")).err().unwrap();
+        let message = errors[0].to_string();
+        assert!(message.contains("never_restarts") && message.contains(other.split(' ').next().unwrap()), "{message}");
+    }
+}
+
+#[test]
 fn expressions_use_the_recorded_zone_data() {
     let text = r#"[input]
         topic = "t"

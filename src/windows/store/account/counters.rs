@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hotspare_readings::{Advice, Review, Row};
 
-use crate::aggregates::{Meter, OrderedSettings, Point, SCHEDULE_TOLERANCE_MS, Totals};
+use crate::aggregates::{CounterKind, Meter, OrderedSettings, Point, SCHEDULE_TOLERANCE_MS, Totals};
 use crate::settings::Semantics;
 use crate::store::series::definition::Definition;
 
@@ -33,7 +33,10 @@ fn counters<'a>(review: &'a Review, semantics: &Semantics) -> impl Iterator<Item
 #[derive(Default)]
 struct Tally {
     series: u64,
-    restarts: i64,
+    totals: Totals,
+    /// The totals if the metric were in `restarts_on_fall`, and in `never_restarts`.
+    if_restarting: Totals,
+    if_lifetime: Totals,
     dropped: u64,
     /// The steps that are not 0.
     moves: u64,
@@ -79,15 +82,20 @@ fn tallies<'a>(review: &'a Review, semantics: &Semantics) -> BTreeMap<&'a str, T
         let schedule = settings.restart_schedule().and_then(|index| Definition::at(semantics, index));
         let last_restart = schedule.map(|definition| move |time_ms| definition.starts_around(time_ms).1);
         let tally = tallies.entry(metric).or_default();
-        let mut meter = Meter::default();
-        let mut totals = Totals::default();
-        for (index, point) in points.iter().enumerate() {
-            let next = points.get(index + 1).copied();
-            let event = meter.step(*point, next, last_restart, &mut totals, settings, semantics.rules_version());
-            tally.dropped += u64::from(event.is_some_and(|event| event.is_dropped()));
-        }
+        let count = |settings, totals: &mut Totals| {
+            let mut meter = Meter::default();
+            let mut dropped = 0;
+            for (index, point) in points.iter().enumerate() {
+                let next = points.get(index + 1).copied();
+                let event = meter.step(*point, next, last_restart, totals, settings, semantics.rules_version());
+                dropped += u64::from(event.is_some_and(|event| event.is_dropped()));
+            }
+            dropped
+        };
+        tally.dropped += count(settings, &mut tally.totals);
+        count(settings.with_counter_kind(CounterKind::RestartsOnFall), &mut tally.if_restarting);
+        count(settings.with_counter_kind(CounterKind::NeverRestarts), &mut tally.if_lifetime);
         tally.series += 1;
-        tally.restarts += totals.restarts;
         tally.count_moves(&points);
         if let Some(last_restart) = last_restart {
             tally.count_periods(&points, last_restart);
@@ -99,12 +107,15 @@ fn tallies<'a>(review: &'a Review, semantics: &Semantics) -> BTreeMap<&'a str, T
 pub(super) fn rows(review: &Review, semantics: &Semantics) -> Vec<Row> {
     let part =
         review.series_cutoff().map_or(String::new(), |count| format!(", in the sample's first {count} readings"));
-    let row = |(metric, Tally { series, restarts, dropped, .. }): (&str, _)| Row {
-        kind: "counter",
-        name: metric.to_owned(),
-        result: format!("{restarts} restarts and {dropped} dropped steps in {series} series{part}"),
-    };
-    tallies(review, semantics).into_iter().map(row).collect()
+    let mut rows = Vec::new();
+    for (metric, tally) in tallies(review, semantics) {
+        let Tally { series, totals, dropped, .. } = &tally;
+        let result = format!("{} restarts and {dropped} dropped steps in {series} series{part}", totals.restarts);
+        rows.push(Row { kind: "counter", name: metric.to_owned(), result });
+        let guesses = describe_guesses(&tally, semantics.aggregates().ordered(metric).unwrap_or_default());
+        rows.extend(guesses.map(|result| Row { kind: "guess", name: metric.to_owned(), result }));
+    }
+    rows
 }
 
 /// Compares how the series of a metric move with what the settings declare.
@@ -123,13 +134,40 @@ fn check_moves(metric: &str, tally: &Tally, settings: OrderedSettings, advice: &
 ));
     }
     if periods_with_fall > 0 {
-        let is_regular = periods_with_fall > 1 && 2 * periods_with_fall > periods;
+        let is_regular = periods_with_fall > 1 && 2 * periods_with_fall > periods && settings.counter_kind().is_none();
         let list = if is_regular { &mut advice.warnings } else { &mut advice.notes };
         list.push(format!(
             "output.increase.restarts_each: metric {metric:?} falls at another time in {periods_with_fall} of {periods} periods. If it shows \
              the old total until then, that counts twice. Repair: remove restarts_each, or correct the window's zone and starts_at"
 ));
     }
+}
+
+/// Says what the guesses about falls have added or left out, compared with each kind that the user can declare.
+fn describe_guesses(tally: &Tally, settings: OrderedSettings) -> Option<String> {
+    let compare = |declared: &Totals, condition: &str, kind: CounterKind| {
+        let mut excess = tally.totals.clone();
+        excess.subtract(declared);
+        let amount = excess.increase();
+        let verb = if amount > 0.0 { "add" } else { "leave out" };
+        let text = format!("{condition}, they {verb} {}: list it in {}", rounded(amount.abs()), kind.key());
+        if amount == 0.0 { None } else { Some(text) }
+    };
+    let mut cases =
+        Vec::from_iter(compare(&tally.if_restarting, "If each fall is a restart", CounterKind::RestartsOnFall));
+    if settings.restart_schedule().is_none() {
+        cases.extend(compare(&tally.if_lifetime, "If it is a lifetime total", CounterKind::NeverRestarts));
+    }
+    if cases.is_empty() || !settings.guesses_falls() {
+        return None;
+    }
+    let increase = rounded(tally.totals.increase());
+    Some(format!("the increase of {increase} rests on guesses about its falls. {}", cases.join(". ")))
+}
+
+/// To nine digits, which hides the rounding errors of decimal readings.
+fn rounded(amount: f64) -> f64 {
+    format!("{amount:.8e}").parse().unwrap_or(amount)
 }
 
 pub(super) fn advise(review: &Review, semantics: &Semantics, advice: &mut Advice) {
@@ -141,7 +179,10 @@ pub(super) fn advise(review: &Review, semantics: &Semantics, advice: &mut Advice
         let compared = &of_device[..of_device.len().min(COMPARED_MAX)];
         (1..compared.len()).find_map(|index| compared[..index].iter().find_map(|it| split(it, &compared[index])))
     });
-    advice.notes.extend(counters.iter().filter(|counter| !counter.settings.expects_falls()).find_map(merged));
+    let may_be_merged = |counter: &&Counter<'_>| {
+        !counter.settings.expects_falls() || counter.settings.counter_kind() == Some(CounterKind::NeverRestarts)
+    };
+    advice.notes.extend(counters.iter().filter(may_be_merged).find_map(merged));
     advice.notes.extend(split);
 }
 

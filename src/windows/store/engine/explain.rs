@@ -43,7 +43,7 @@ impl AppliedCandidate<'_> {
         }
         if let Some(index) = self.candidate.failed_label() {
             let name = &self.semantics.aggregates().labels[index].plain;
-            text += &format!("; label {name:?} is null: {}", self.candidate.why_label_failed());
+            text += &format!("; label {name:?} fails: {}", self.candidate.why_label_failed());
         }
         if let Some(hint) = self.candidate.hint(self.semantics.input(), self.value) {
             text += &format!(" ({hint})");

@@ -3,7 +3,7 @@
 use hotspare_types::invariants;
 
 use super::Engine;
-use crate::aggregates::Point;
+use crate::aggregates::{CounterKind, Point};
 use crate::changelog::{PendingPoint, SeriesKey, UnfinishedRecord};
 use crate::settings::{Emit, Semantics, Switch};
 use crate::store::ids::{Lane, SeriesId};
@@ -281,6 +281,10 @@ impl Engine {
         self.record.part.revisions.extend(before.into_iter().filter_map(|bookings| bookings.changes(series)));
         if let Some(events) = &mut self.record.explained_steps {
             *events = fold.events_at(series, time_ms);
+        }
+        if has_value && fold.settings.counter_kind() == Some(CounterKind::NeverRestarts) {
+            let low = fold.low_since(series, reading.value);
+            self.note_counter(reading, low);
         }
         has_new_chunk
     }

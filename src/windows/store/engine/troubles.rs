@@ -1,13 +1,19 @@
-//! Notices the devices whose readings are all refused, or whose labels fail, however few they are. It changes no result.
+//! Notices the devices whose readings are all refused, whose labels fail or whose counters stay low, however few they are.
+//! It changes no result.
+
+use std::collections::BTreeMap;
 
 use compact_str::CompactString;
-use hotspare_readings::{Candidate, Outcome};
-use hotspare_types::{AffectedDevices, DeviceTroubles};
+use hotspare_readings::{Candidate, Outcome, Reading};
+use hotspare_types::{AffectedDevices, DeviceTroubles, WallTime};
 
 use super::Engine;
 use crate::alarms::SubjectKey;
 use crate::settings::Semantics;
 use crate::store::streaks::{STREAK_MIN, Streaks};
+
+/// A lifetime total that is too low for this long will probably not return.
+const LOW_NOTED_AFTER_MS: i64 = 86_400_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Troubles {
@@ -15,6 +21,8 @@ pub(super) struct Troubles {
     refused: Streaks<Outcome>,
     /// With the name of the label, and the error.
     labels: Streaks<(String, String)>,
+    /// With the metric, and a description of the totals.
+    low_counters: Streaks<(String, String)>,
     /// The number of the record and the device that `refused` has last looked at.
     last: (u64, CompactString),
 }
@@ -61,17 +69,38 @@ impl Engine {
         }
     }
 
+    /// `low` is the last good total of a counter that never restarts, and since when its readings have been below it.
+    pub(super) fn note_counter(&mut self, reading: &Reading<'_>, low: Option<(f64, i64)>) {
+        let key = SubjectKey { device: reading.device, metric: Some(reading.metric) };
+        let now_ms = self.time.arrival_ms();
+        match low {
+            Some((level, since_ms)) if reading.time_ms - since_ms >= LOW_NOTED_AFTER_MS => {
+                let describe = || format!("below {level} since {}", WallTime(since_ms));
+                self.troubles.low_counters.extend(key, now_ms, || (reading.metric.to_owned(), describe()));
+            }
+            _ => self.troubles.low_counters.end(key, now_ms),
+        }
+    }
+
     pub(crate) fn device_troubles(&self) -> DeviceTroubles {
         let now_ms = self.time.arrival_ms();
         let mut troubles = DeviceTroubles::default();
         for streak in self.troubles.refused.ongoing(STREAK_MIN, now_ms) {
             troubles.refused.entry(streak.cause.label().to_owned()).or_default().add(&streak.device);
         }
-        for streak in self.troubles.labels.ongoing(1, now_ms) {
-            let (label, error) = &streak.cause;
-            let first = || AffectedDevices { error: error.clone(), ..AffectedDevices::default() };
-            troubles.failing_labels.entry(label.clone()).or_insert_with(first).add(&streak.device);
-        }
+        troubles.failing_labels = by_name(&self.troubles.labels, now_ms);
+        troubles.low_counters = by_name(&self.troubles.low_counters, now_ms);
         troubles
     }
+}
+
+/// Groups the devices by the name in the cause of their streaks.
+fn by_name(streaks: &Streaks<(String, String)>, now_ms: i64) -> BTreeMap<String, AffectedDevices> {
+    let mut devices = BTreeMap::new();
+    for streak in streaks.ongoing(1, now_ms) {
+        let (name, error) = &streak.cause;
+        let first = || AffectedDevices { error: error.clone(), ..AffectedDevices::default() };
+        devices.entry(name.clone()).or_insert_with(first).add(&streak.device);
+    }
+    devices
 }

@@ -13,6 +13,8 @@ use crate::changelog::{Counters, FoldState, PendingPoint, Subtotal};
 use crate::settings::Switch;
 use crate::store::open_batch::OpenBatch;
 
+const PENDING_SEEN_MAX: usize = 32;
+
 /// The fold of one metric for one definition.
 #[derive(Clone, Copy)]
 pub(crate) struct Fold<'a> {
@@ -45,6 +47,22 @@ impl<'a> Fold<'a> {
     pub(crate) fn steps(self, series: &Series, from_ms: i64) -> impl Iterator<Item = Step> {
         let mut points = series.points(self.definition, from_ms).peekable();
         std::iter::from_fn(move || Some((points.next()?, points.peek().copied())))
+    }
+
+    /// If the value is below the last good total of a counter, returns that total, and since when the counter has been below it.
+    /// It only gives a note, so it looks at no more than the first pending points.
+    pub(crate) fn low_since(self, series: &Series, value: f64) -> Option<(f64, i64)> {
+        let state = self.state(series);
+        let (level, mut since_ms) = state.meter.level().filter(|(level, _)| value < *level)?;
+        let pending = series.points(self.definition, state.folded_ms).take(PENDING_SEEN_MAX);
+        for point in pending {
+            match point.value {
+                Some(value) if value < level => since_ms = since_ms.or(Some(point.time_ms)),
+                Some(_) => since_ms = None,
+                None => {}
+            }
+        }
+        Some((level, since_ms?))
     }
 
     /// The time in `(from_ms, to_ms]` at which a corrected mapping took effect. No hold or step crosses it.
