@@ -103,6 +103,18 @@ impl ClientError {
         }
     }
 
+    /// Whether a node may have received the request, and has not finished it.
+    #[must_use]
+    pub fn is_unanswered(&self) -> bool {
+        match self {
+            Self::Unreachable(failures) => {
+                failures.iter().any(|failure| !failure.to_lowercase().contains("connection refused"))
+            }
+            Self::Refused { status, .. } => *status >= 500,
+            Self::Token { .. } | Self::Authority { .. } | Self::InvalidResponse { .. } => false,
+        }
+    }
+
     /// Whether the request may have taken effect despite the error.
     #[must_use]
     pub fn is_in_doubt(&self) -> bool {

@@ -14,6 +14,7 @@ use crate::operations::TokenRole;
 /// The whole table as CSV.
 pub const TABLE_PATH: &str = "/v1/devices";
 pub const ROW_PATH: &str = "/v1/devices/row";
+pub const REMOVE_PATH: &str = "/v1/devices/remove";
 pub const MISSING_PATH: &str = "/v1/devices/missing";
 pub const UNLISTED_PATH: &str = "/v1/devices/unlisted";
 /// For a change. A dry run needs any token.
@@ -28,6 +29,13 @@ pub struct SetCells {
     pub device: String,
     /// By column: a value, or its text as in a file. Null or an empty string means the default.
     pub cells: BTreeMap<String, serde_json::Value>,
+}
+
+/// Removes one row of the device table, if the table has it.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RemoveRow {
+    pub device: String,
 }
 
 /// One device in the newest version of the table.

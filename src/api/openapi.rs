@@ -6,7 +6,7 @@ use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
-use crate::devices::{self, DeviceList, RowDoc, SetCells};
+use crate::devices::{self, DeviceList, RemoveRow, RowDoc, SetCells};
 use crate::document::{PartitionDoc, StatusDoc};
 use crate::operations::{
     AcceptedResponse, Inject, InjectResponse, Join, JoinResponse, ROUTES, Route, SendTest, TokenRole,
@@ -65,16 +65,20 @@ pub const RECORDS: &[Parameter] = &[
     ("wait", "string", "Wait up to this long for the first record, such as `5s`."),
 ];
 
-pub const EXPORT: &[Parameter] = &[("version", "integer", "Default: the newest.")];
+pub const EXPORT: &[Parameter] = &[
+    ("version", "integer", "Default: the newest."),
+    ("for_edit", "boolean", "Name the version in the file, so that only its edited cells are applied."),
+];
 pub const ROW: &[Parameter] = &[("device", "string", "The name of the device. Required.")];
 pub const DEVICE_LIST: &[Parameter] = &[("limit", "integer", "At most this many names. Default: all.")];
 pub const APPLY_FILE: &[Parameter] = &[
     ("remove", "integer", "Remove the rows that the file lacks. This must be their number."),
+    ("strict", "boolean", "Refuse the file if its summary has a warning."),
     ("dry_run", "boolean", "Only say what would change."),
     ("now", "boolean", "Also apply the change to input that is waiting."),
     ("reason", "string", "Recorded in the history."),
 ];
-pub const SET_CELLS: &[Parameter] = APPLY_FILE.split_at(1).1;
+pub const CHANGE_ROW: &[Parameter] = APPLY_FILE.split_at(2).1;
 
 /// The header with which a changing request names its cluster.
 pub const CLUSTER_HEADER: &str = "Hotspare-Cluster";
@@ -192,7 +196,9 @@ pub fn document() -> Value {
     paths[devices::TABLE_PATH]["post"] =
         post_devices(APPLY_FILE, &json!({"text/csv": {}}), "Applies a file of devices.", schemas);
     paths[devices::ROW_PATH]["post"] =
-        post_devices(SET_CELLS, &content::<SetCells>(schemas), "Changes one row of the device table.", schemas);
+        post_devices(CHANGE_ROW, &content::<SetCells>(schemas), "Changes one row of the device table.", schemas);
+    paths[devices::REMOVE_PATH]["post"] =
+        post_devices(CHANGE_ROW, &content::<RemoveRow>(schemas), "Removes one row of the device table.", schemas);
     let error = json!({"application/problem+json": {"schema": schemas.subschema_for::<ErrorDoc>()}});
     json!({
         "openapi": "3.1.0",

@@ -185,6 +185,9 @@ pub struct AlarmDoc {
     /// The labels of the `raised` event, if they differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub raised_labels: Option<BTreeMap<String, Option<String>>>,
+    /// In a `raised` event, the cells of the device table that the rule has read.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub row: BTreeMap<String, serde_json::Value>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
     /// Whether the event comes from records that are older than the cluster's start on their topic.

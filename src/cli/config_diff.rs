@@ -1,11 +1,10 @@
 //! `hotspare config show`, `diff` and `apply`.
 
 use std::io::{self, IsTerminal as _, Write};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_admin::maintenance::settings::{
-    Comparison, create_optional_topics, differences, in_effect, plan_apply, read_settings,
+    ClusterSettings, Comparison, create_optional_topics, differences, in_effect, plan_apply, read_settings,
 };
 use hotspare_api::Exit;
 use hotspare_api::client::Client;
@@ -13,7 +12,7 @@ use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::OperationList;
 use hotspare_cluster::Operation;
 use hotspare_config::Config;
-use hotspare_windows::settings::{InputSection, RULES_FORMAT_LEVEL, Semantics};
+use hotspare_windows::settings::{InputSection, RULES_FORMAT_LEVEL};
 
 use crate::failure::{CommandResult, Failure};
 use crate::operate::OperationArgs;
@@ -55,6 +54,7 @@ pub(crate) fn run(config: &Config, out: &mut dyn Write) -> CommandResult {
         }
     }
     settings.rules.iter().try_for_each(|line| writeln!(out, "{line}"))?;
+    settings.lost_columns(config).iter().try_for_each(|warning| writeln!(out, "warning: {warning}"))?;
     Ok(exit)
 }
 
@@ -66,7 +66,9 @@ pub(crate) fn apply(
     confirm: impl Fn(&str) -> bool,
 ) -> CommandResult {
     config.semantics().warnings(None).iter().try_for_each(|warning| writeln!(err, "warning: {warning}"))?;
-    let outdated = outdated_settings(config, args)?;
+    let settings = settled_settings(config, args)?;
+    settings.lost_columns(config).iter().try_for_each(|warning| writeln!(err, "warning: {warning}"))?;
+    let outdated = settings.outdated()?;
     let Some(cluster) = outdated.first() else {
         writeln!(err, "cluster {}", config.cluster.name)?;
         writeln!(out, "nothing to change: the cluster has these settings")?;
@@ -96,16 +98,16 @@ pub(crate) fn apply(
     crate::topics::adopt(config, &args.next_request(), out, err)
 }
 
-/// The settings to replace. Right after `upgrade finalize`, this waits for the partitions to switch to the new rules.
-fn outdated_settings(config: &Config, args: &OperationArgs) -> Result<Vec<Arc<Semantics>>, Failure> {
+/// Right after `upgrade finalize`, this waits for the partitions to switch to the new rules.
+fn settled_settings(config: &Config, args: &OperationArgs) -> Result<ClusterSettings, Failure> {
     let status = || Client::new(&args.client).get("/v1/status").ok()?.document::<StatusDoc>().ok();
     let deadline = Instant::now() + NEW_RULES_WITHIN;
     loop {
-        let outdated = read_settings(config)?.outdated()?;
-        let is_switching = outdated.iter().any(|it| it.rules_version() < config.semantics().rules_version())
+        let settings = read_settings(config)?;
+        let is_switching = settings.has_older_rules(config.semantics())
             && status().is_some_and(|status| status.format_level >= RULES_FORMAT_LEVEL);
         if !is_switching || Instant::now() >= deadline {
-            return Ok(outdated);
+            return Ok(settings);
         }
         std::thread::sleep(NEW_RULES_POLL);
     }

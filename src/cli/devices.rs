@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::Exit;
 use hotspare_api::client::{Client, ClientArgs, ClientError, Format, Reply};
-use hotspare_api::devices::{DeviceList, MISSING_PATH, ROW_PATH, RowDoc, SetCells, TABLE_PATH, TIMEOUT, UNLISTED_PATH};
+use hotspare_api::devices::{
+    DeviceList, MISSING_PATH, REMOVE_PATH, ROW_PATH, RemoveRow, RowDoc, SetCells, TABLE_PATH, TIMEOUT, UNLISTED_PATH,
+};
 use hotspare_api::document::StatusDoc;
 use hotspare_types::device_table::ChangeResult;
 use hotspare_types::printable;
@@ -32,6 +34,9 @@ pub(crate) enum DevicesCommand {
         /// Also remove the rows that the file lacks. This must be their number, which --dry-run shows.
         #[arg(long, value_name = "COUNT")]
         remove: Option<u64>,
+        /// Refuse a file that reaches no reporting device, or fills none of the columns that raise and clear read.
+        #[arg(long)]
+        strict: bool,
         #[command(flatten)]
         change: ChangeArgs,
     },
@@ -42,6 +47,13 @@ pub(crate) enum DevicesCommand {
         /// The new cells. Without a value, a cell returns to its default.
         #[arg(value_name = "COLUMN=VALUE", required = true, value_parser = parse_cell)]
         cells: Vec<(String, Value)>,
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
+    /// Remove the row of one device, which then has the defaults.
+    Remove {
+        /// The name of the device.
+        device: String,
         #[command(flatten)]
         change: ChangeArgs,
     },
@@ -57,6 +69,9 @@ pub(crate) enum DevicesCommand {
         /// A version of the last 8 days. Default: the newest.
         #[arg(long, value_name = "NUMBER")]
         version: Option<u64>,
+        /// Name the version in an extra column. Applying the file then changes only the cells that you have edited.
+        #[arg(long)]
+        for_edit: bool,
         #[command(flatten)]
         client: ClientArgs,
     },
@@ -122,14 +137,19 @@ fn patient_client(args: &ClientArgs) -> Client {
 
 pub(crate) fn run(command: &DevicesCommand, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
     match command {
-        DevicesCommand::Apply { file, remove, change } => {
+        DevicesCommand::Apply { file, remove, strict, change } => {
             let bytes = hotspare_replay::device_table::read_bytes(file)
                 .map_err(|error| Failure::new(Exit::Usage, format!("cannot read {}: {error}", file.display())))?;
-            change.send(|args| patient_client(args).post_csv(&change.url(TABLE_PATH, *remove), &bytes), out, err)
+            let url = change.url(TABLE_PATH, json!({ "remove": remove, "strict": strict.then_some(true) }));
+            change.send(|args| patient_client(args).post_csv(&url, &bytes), out, err)
         }
         DevicesCommand::Set { device, cells, change } => {
             let body = json!(SetCells { device: device.clone(), cells: cells.iter().cloned().collect() }).to_string();
-            change.send(|args| Client::new(args).post(&change.url(ROW_PATH, None), &body, ""), out, err)
+            change.send(|args| Client::new(args).post(&change.url(ROW_PATH, json!({})), &body, ""), out, err)
+        }
+        DevicesCommand::Remove { device, change } => {
+            let body = json!(RemoveRow { device: device.clone() }).to_string();
+            change.send(|args| Client::new(args).post(&change.url(REMOVE_PATH, json!({})), &body, ""), out, err)
         }
         DevicesCommand::Show { device, client } => print_reply(
             &Client::new(client).get(&url(ROW_PATH, &json!({ "device": device })))?,
@@ -137,8 +157,9 @@ pub(crate) fn run(command: &DevicesCommand, out: &mut dyn Write, err: &mut dyn W
             out,
             render_row,
         ),
-        DevicesCommand::Export { version, client } => {
-            let reply = patient_client(client).get(&url(TABLE_PATH, &json!({ "version": version })))?;
+        DevicesCommand::Export { version, for_edit, client } => {
+            let reply = patient_client(client)
+                .get(&url(TABLE_PATH, &json!({ "version": version, "for_edit": for_edit.then_some(true) })))?;
             crate::printable::results().write_all(reply.body.as_bytes())?;
             Ok(Exit::Done)
         }
@@ -148,8 +169,11 @@ pub(crate) fn run(command: &DevicesCommand, out: &mut dyn Write, err: &mut dyn W
 }
 
 impl ChangeArgs {
-    fn url(&self, path: &str, remove: Option<u64>) -> String {
-        url(path, &json!({ "dry_run": self.dry_run, "now": self.now, "reason": self.reason, "remove": remove }))
+    fn url(&self, path: &str, mut parameters: Value) -> String {
+        parameters["dry_run"] = self.dry_run.into();
+        parameters["now"] = self.now.into();
+        parameters["reason"] = self.reason.as_str().into();
+        url(path, &parameters)
     }
 
     /// A change can be repeated, because the second time it changes nothing.
@@ -161,19 +185,34 @@ impl ChangeArgs {
     ) -> CommandResult {
         let args = check_cluster(&self.client, err)?;
         let begin = Instant::now();
+        let mut is_in_doubt = false;
         let reply = loop {
-            match post(&args) {
+            let error = match post(&args) {
                 Ok(reply) => break reply,
-                Err(ClientError::Unreachable(_) | ClientError::Refused { status: 502.., .. })
-                    if begin.elapsed() < args.timeout.get() =>
-                {
-                    std::thread::sleep(RETRY_AFTER);
-                }
-                Err(error) => return print_refusal("refused", error, args.format, out),
+                Err(error) => error,
+            };
+            is_in_doubt |= error.is_unanswered() && !self.dry_run;
+            let may_pass = matches!(error, ClientError::Unreachable(_) | ClientError::Refused { status: 502.., .. });
+            if may_pass && begin.elapsed() < args.timeout.get() {
+                std::thread::sleep(RETRY_AFTER);
+                continue;
             }
+            if is_in_doubt {
+                writeln!(
+                    err,
+                    "note: the outcome is unknown: a node may have stored the change, or may still do so. To find out, look at hotspare history, \
+                     or repeat the command with --dry-run, which then shows no change"
+                )?;
+            }
+            return print_refusal("refused", error, args.format, out);
         };
         print_reply(&reply, args.format, out, |result| render_change(result, self.dry_run))?;
-        let ChangeResult { change, .. } = reply.document()?;
+        let ChangeResult { change, summary, .. } = reply.document()?;
+        let summary = summary.unwrap_or_default();
+        if args.format == Format::Table {
+            summary.notes().iter().try_for_each(|note| writeln!(err, "note: {}", printable(note)))?;
+            summary.warnings.iter().try_for_each(|warning| writeln!(err, "warning: {warning}"))?;
+        }
         let client = Client::new(&args);
         if self.dry_run {
             return Ok(Exit::Done);
@@ -183,7 +222,8 @@ impl ChangeArgs {
                 err,
                 "note: some partitions still read older input, or stand still. They switch once they have caught up; see hotspare status"
             )?;
-        } else if change.added + change.removed > 0 && args.format == Format::Table {
+        } else if change.added + change.removed > 0 && summary.unmatched_rows.is_none() && args.format == Format::Table
+        {
             // These show a mistyped key.
             for (path, name) in [(MISSING_PATH, "missing"), (UNLISTED_PATH, "unlisted")] {
                 let found = client.get(&url(path, &json!({ "limit": 3 }))).and_then(|reply| reply.document());
@@ -227,7 +267,7 @@ impl ListArgs {
 }
 
 fn render_change(result: &ChangeResult, is_dry_run: bool) -> String {
-    let ChangeResult { change, kept, ignored_columns, absent_columns } = result;
+    let ChangeResult { change, kept, ignored_columns, absent_columns, summary } = result;
     let mut text = format!("{}{change}\n", if is_dry_run { "dry run, would be " } else { "" });
     for example in &change.examples {
         writeln!(text, "  {}", printable(example)).ok();
@@ -237,7 +277,9 @@ fn render_change(result: &ChangeResult, is_dry_run: bool) -> String {
         writeln!(text, "  and {more} more").ok();
     }
     if *kept > 0 {
-        writeln!(text, "rows that are not in the file and stay: {kept}; --remove {kept} removes them").ok();
+        let is_suspect = summary.as_ref().is_some_and(|summary| !summary.warnings.is_empty());
+        let advice = if is_suspect { String::new() } else { format!("; --remove {kept} removes them") };
+        writeln!(text, "rows that are not in the file and stay: {kept}{advice}").ok();
     }
     for (what, columns) in
         [("ignored columns", ignored_columns), ("columns that are not in the file and stay", absent_columns)]

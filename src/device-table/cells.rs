@@ -18,6 +18,14 @@ pub(crate) fn shown(text: &str) -> String {
     }
 }
 
+pub(crate) fn describe(cell: Option<Cell<'_>>) -> String {
+    match cell {
+        Some(Cell::Text(text)) => shown(text),
+        Some(cell) => cell.to_string(),
+        None => "empty".to_owned(),
+    }
+}
+
 pub(crate) fn check_key(key: &str) -> Result<(), String> {
     let is_rounded = key.split_once('+').is_some_and(|(mantissa, exponent)| {
         is_digits(exponent)

@@ -1,13 +1,16 @@
 //! Computes what a file or a few cells change in a table. No IO.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use hotspare_kafka::LogError;
 use hotspare_types::device_table::{ChangeResult, TABLE_BYTES_MAX};
-use hotspare_windows::devices::{Cell, Column, DeviceTable, LayerBuilder, Row, Schema, TableId, device_hash};
+use hotspare_windows::devices::{Cell, Column, DeviceTable, LayerBuilder, Row, Schema, device_hash};
 
-use crate::cells::{self, shown};
+use crate::cells::{self, describe, shown};
+use crate::edits::{AppliedExport, Edits};
 use crate::file::{FileRow, TableFile};
+use crate::summary::Sheet;
 
 pub(crate) const ROWS_MAX: u64 = 2_000_000;
 /// For each of added, changed and removed rows.
@@ -19,6 +22,8 @@ pub enum Edit {
     File { bytes: Vec<u8>, remove: Option<u64> },
     /// Writes some cells of one row, as they would stand in a file.
     Cells { device: String, cells: BTreeMap<String, String> },
+    /// Removes one row, if the table has it.
+    Removal { device: String },
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -37,26 +42,34 @@ pub(crate) struct Draft<'a> {
     base: &'a DeviceTable,
     pub(crate) layer: LayerBuilder,
     pub(crate) result: ChangeResult,
+    /// Set for a file.
+    pub(crate) sheet: Option<Sheet>,
+    pub(crate) export: Option<AppliedExport>,
     buffer: Vec<u8>,
 }
 
 impl<'a> Draft<'a> {
-    /// `rows` is the size of `base`. The error explains the refusal.
-    pub(crate) fn new(base: &'a DeviceTable, rows: u64, schema: &Schema, edit: Edit) -> Result<Self, String> {
-        let mut draft =
-            Self { base, layer: LayerBuilder::default(), result: ChangeResult::default(), buffer: Vec::new() };
-        draft.result.change.rows = rows;
-        match edit {
-            Edit::File { bytes, remove } => draft.apply_file(&TableFile::open(bytes, schema)?, schema, remove)?,
-            Edit::Cells { device, cells } => draft.apply_cells(device.trim(), &cells, schema)?,
-        }
-        if draft.result.change.rows > ROWS_MAX {
-            return Err(format!("the table would have {} rows; the limit is {ROWS_MAX}", draft.result.change.rows));
-        }
-        Ok(draft)
+    /// `rows` is the size of `base`.
+    pub(crate) fn new(base: &'a DeviceTable, rows: u64) -> Self {
+        let mut result = ChangeResult::default();
+        result.change.rows = rows;
+        Self { base, layer: LayerBuilder::default(), result, sheet: None, export: None, buffer: Vec::new() }
     }
 
-    fn apply_cells(&mut self, device: &str, texts: &BTreeMap<String, String>, schema: &Schema) -> Result<(), String> {
+    /// Like the other errors of a draft, this one explains the refusal.
+    fn check_size(&self) -> Result<(), String> {
+        match self.result.change.rows {
+            ..=ROWS_MAX => Ok(()),
+            rows => Err(format!("the table would have {rows} rows; the limit is {ROWS_MAX}")),
+        }
+    }
+
+    pub(crate) fn apply_cells(
+        &mut self,
+        device: &str,
+        texts: &BTreeMap<String, String>,
+        schema: &Schema,
+    ) -> Result<(), String> {
         cells::check_key(device)?;
         let mut cells = Vec::new();
         for (name, text) in texts {
@@ -64,41 +77,77 @@ impl<'a> Draft<'a> {
             cells.push((column, cells::parse(text.trim(), column, || text.contains('.').then_some('.'))?));
         }
         self.write(device, &mut cells);
-        Ok(())
+        self.check_size()
     }
 
-    fn apply_file(&mut self, file: &TableFile<'_>, schema: &Schema, remove: Option<u64>) -> Result<(), String> {
+    /// With `edits`, applies only what differs from the export.
+    pub(crate) fn apply_file(
+        &mut self,
+        file: &TableFile<'_>,
+        schema: &Schema,
+        remove: Option<u64>,
+        mut edits: Option<Edits>,
+    ) -> Result<(), String> {
         self.result.ignored_columns = file.ignored_columns();
         self.result.absent_columns =
             schema.columns.iter().filter(|column| !file.has(column)).map(|column| column.name.clone()).collect();
-        let mut seen = Vec::new();
+        let mut sheet = Sheet::default();
         file.for_each_row(|mut row| {
-            seen.push(device_hash(row.device));
-            if seen.len() as u64 > ROWS_MAX || self.layer.bytes() > TABLE_BYTES_MAX {
+            sheet.add(&row);
+            if sheet.rows() > ROWS_MAX || self.layer.bytes() > TABLE_BYTES_MAX {
                 return Err(format!("the file exceeds the limit of {ROWS_MAX} rows or {} MiB of stored cells", TABLE_BYTES_MAX >> 20));
             }
             let is_shortened = row.is_unterminated && self.is_last_cell_shortened(&row);
-            let is_changed = self.write(row.device, &mut row.cells);
-            let lacks_rows = self.result.change.rows > seen.len() as u64;
+            let is_edited = edits.as_mut().is_none_or(|edits| edits.reduce(&mut row, self.base));
+            let is_changed = is_edited && self.write(row.device, &mut row.cells);
+            let lacks_rows = self.result.change.rows > sheet.rows();
             if row.is_unterminated && is_changed && (lacks_rows || is_shortened) {
                 return Err("the file may have been cut here: it ends within a changed row, and has less than the table. Repair: if it is complete, end it with a newline".to_owned());
             }
             Ok(())
         })?;
-        seen.sort_unstable();
-        check_unique(file, &seen)?;
-        let absent = self.result.change.rows - seen.len() as u64;
+        sheet.hashes.sort_unstable();
+        check_unique(file, &sheet.hashes)?;
+        let absent = match edits {
+            Some(edits) => self.finish_edits(edits, &sheet, remove.is_some())?,
+            None => self.finish_file(&sheet, remove.is_some()),
+        };
         match remove {
-            Some(count) if count == absent => self.remove_others(&seen),
-            // Otherwise this may repeat a command that has succeeded.
-            Some(count) if absent > 0 => {
+            None => self.result.kept = absent,
+            // With no absent row, this may repeat a command that has succeeded.
+            Some(count) if count != absent && absent > 0 => {
                 return Err(format!(
-                    "the file lacks {absent} rows of the table, not {count}. Repair: check that it is complete, and use --remove {absent}"
+                    "the file lacks {absent} rows of the table, not {count}. Repair: check with --dry-run that it is complete and has the right keys"
                 ));
             }
-            _ => self.result.kept = absent,
+            Some(_) => {}
         }
-        Ok(())
+        self.sheet = Some(sheet);
+        self.check_size()
+    }
+
+    /// Returns the number of the rows that the file lacks.
+    fn finish_file(&mut self, sheet: &Sheet, removes: bool) -> u64 {
+        let absent = self.result.change.rows - sheet.rows();
+        if removes && absent > 0 {
+            self.base.rows().filter(|(device, _)| !sheet.has(device)).for_each(|(device, _)| self.remove(device));
+        }
+        absent
+    }
+
+    /// Like [`Self::finish_file`], but the rows that others have added since the export do not count.
+    fn finish_edits(&mut self, mut edits: Edits, sheet: &Sheet, removes: bool) -> Result<u64, String> {
+        let mut absent = 0;
+        for (device, _) in Rc::clone(&edits.exported).rows().filter(|(device, _)| !sheet.has(device)) {
+            let current = self.base.row(device);
+            absent += u64::from(current.is_listed());
+            edits.note_absent(device, (removes && current.is_listed()).then_some(current));
+            if removes {
+                self.remove(device);
+            }
+        }
+        self.export = edits.finish()?;
+        Ok(absent)
     }
 
     /// Whether the last cell is the start of the stored one, as `-1` is of `-18`.
@@ -139,26 +188,17 @@ impl<'a> Draft<'a> {
         true
     }
 
-    fn remove_others(&mut self, sorted_hashes: &[u64]) {
-        let change = &mut self.result.change;
-        for (device, _) in
-            self.base.rows().filter(|(device, _)| sorted_hashes.binary_search(&device_hash(device)).is_err())
-        {
-            self.layer.push(device, Row::default());
-            change.rows -= 1;
-            change.removed += 1;
-            if change.removed <= EXAMPLES_MAX {
-                change.examples.push(format!("removed {}", shown(device)));
-            }
+    pub(crate) fn remove(&mut self, device: &str) {
+        if !self.base.row(device).is_listed() {
+            return;
         }
-    }
-}
-
-fn describe(cell: Option<Cell<'_>>) -> String {
-    match cell {
-        Some(Cell::Text(text)) => shown(text),
-        Some(cell) => cell.to_string(),
-        None => "empty".to_owned(),
+        self.layer.push(device, Row::default());
+        let change = &mut self.result.change;
+        change.rows -= 1;
+        change.removed += 1;
+        if change.removed <= EXAMPLES_MAX {
+            change.examples.push(format!("removed {}", shown(device)));
+        }
     }
 }
 
@@ -181,11 +221,4 @@ fn check_unique(file: &TableFile<'_>, sorted_hashes: &[u64]) -> Result<(), Strin
         }
         Ok(())
     })
-}
-
-/// The table that a cluster without one would have after this file.
-pub fn table_of_file(bytes: Vec<u8>, schema: &Schema) -> Result<DeviceTable, String> {
-    let empty = DeviceTable::default();
-    let draft = Draft::new(&empty, 0, schema, Edit::File { bytes, remove: None })?;
-    Ok(DeviceTable { id: TableId { version: 1, digest: 0 }, layers: empty.layers_with(draft.layer.finish()) })
 }

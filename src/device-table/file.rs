@@ -1,34 +1,26 @@
 //! Reads the rows of a CSV file, in the dialects of spreadsheets. Every error refuses the whole file.
 
 use std::cell::OnceCell;
-use std::cmp::Reverse;
 
 use csv::StringRecord;
 use hotspare_types::device_table::TABLE_BYTES_MAX;
 use hotspare_types::{spreadsheet, text_file};
-use hotspare_windows::devices::{Cell, Column, Schema, simplified_name};
+use hotspare_windows::devices::{Cell, Column, Schema};
 
 use crate::cells::{self, ESCAPED, shown};
+use crate::export::ExportMark;
+use crate::header::{Header, LINE_BYTES_MAX, UNKNOWN, reader};
+use crate::quotes;
 
-/// The header must begin within this many bytes, and no line may be longer.
-const LINE_BYTES_MAX: usize = 64 << 10;
-const DELIMITERS: [u8; 4] = *b",;\t|";
+const SAVE_AS_UTF_8: &str = "Repair: save the sheet as \"CSV UTF-8\"";
 
 pub(crate) struct TableFile<'a> {
     text: String,
+    /// Whether the file is neither UTF-8 nor UTF-16, so that only its ASCII is certain.
+    is_ascii_only: bool,
     header: Header<'a>,
     /// What the numbers of the file show, once one of them is ambiguous.
     decimal_mark: OnceCell<Option<char>>,
-}
-
-struct Header<'a> {
-    delimiter: u8,
-    names: StringRecord,
-    /// The position of the first row.
-    end: usize,
-    /// The index of the key.
-    key: usize,
-    columns: Vec<(usize, &'a Column)>,
 }
 
 pub(crate) struct FileRow<'a, 'b> {
@@ -39,10 +31,6 @@ pub(crate) struct FileRow<'a, 'b> {
     pub(crate) cells: Vec<(&'a Column, Option<Cell<'b>>)>,
     /// Whether the file ends within this row's line.
     pub(crate) is_unterminated: bool,
-}
-
-fn reader(bytes: &[u8], delimiter: u8) -> csv::Reader<&[u8]> {
-    csv::ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(bytes)
 }
 
 /// Removes padding, and the apostrophe that an export has added.
@@ -56,40 +44,35 @@ fn width(record: &StringRecord) -> usize {
     record.len() - record.iter().rev().take_while(|cell| content(cell).is_empty()).count()
 }
 
-impl<'a> Header<'a> {
-    /// Of the rows that name the key, takes the first with the most known columns. A title can name the key too.
-    fn find(text: &str, schema: &'a Schema) -> Option<Self> {
-        let head = &text[..text.floor_char_boundary(2 * LINE_BYTES_MAX)];
-        let mut candidates = Vec::new();
-        for delimiter in DELIMITERS {
-            let mut reader = reader(head.as_bytes(), delimiter);
-            let mut names = StringRecord::new();
-            while reader.position().byte() < LINE_BYTES_MAX as u64 && reader.read_record(&mut names).unwrap_or(false) {
-                let Some(key) = positions_of(&names, &schema.key).next() else { continue };
-                let columns = schema
-                    .columns
-                    .iter()
-                    .filter_map(|column| Some((positions_of(&names, &column.name).next()?, column)));
-                let mut columns: Vec<_> = columns.collect();
-                columns.sort_unstable_by_key(|(index, _)| *index);
-                candidates.push(Self {
-                    delimiter,
-                    names: names.clone(),
-                    end: reader.position().byte() as usize,
-                    key,
-                    columns,
-                });
-            }
-        }
-        candidates
-            .into_iter()
-            .min_by_key(|header| (Reverse(header.columns.len()), header.end, Reverse(header.names.len())))
+/// Returns the text, and whether its bytes above ASCII had to be replaced.
+fn decode(bytes: Vec<u8>) -> Result<(String, bool), String> {
+    let mut bytes = match String::from_utf8(text_file::decode(bytes).map_err(|error| error.to_string())?) {
+        Ok(text) => return Ok((text, false)),
+        Err(error) => error.into_bytes(),
+    };
+    if bytes.contains(&0) {
+        return Err(format!("the file is binary, or UTF-16 without a byte order mark. {SAVE_AS_UTF_8}"));
     }
+    bytes.iter_mut().filter(|byte| !byte.is_ascii()).for_each(|byte| *byte = UNKNOWN as u8);
+    Ok((String::from_utf8(bytes).map_err(|error| error.to_string())?, true))
 }
 
-fn positions_of(names: &StringRecord, name: &str) -> impl Iterator<Item = usize> {
-    let wanted = simplified_name(name);
-    names.iter().enumerate().filter(move |(_, found)| simplified_name(found) == wanted).map(|(index, _)| index)
+fn readable(text: &str) -> String {
+    text.replace(UNKNOWN, "?")
+}
+
+fn ambiguous(text: &str) -> String {
+    format!(
+        "{} is not ASCII, and the file is neither UTF-8 nor UTF-16, so its letters are unknown. {SAVE_AS_UTF_8}",
+        shown(&readable(text))
+    )
+}
+
+/// The line of the row at a position, whatever ends the lines.
+fn line_at(text: &str, position: usize) -> usize {
+    let rest = text[position..].trim_start_matches(['\r', '\n']);
+    let before = &text[..text.len() - rest.len()];
+    1 + before.matches(['\r', '\n']).count() - before.matches("\r\n").count()
 }
 
 impl<'a> TableFile<'a> {
@@ -103,45 +86,65 @@ impl<'a> TableFile<'a> {
         if bytes.starts_with(b"PK\x03\x04") {
             return Err("the file is a workbook or an archive. Repair: save the sheet as CSV".to_owned());
         }
-        let text = text_file::to_text(bytes).map_err(|error| error.to_string())?;
+        let (text, is_ascii_only) = decode(bytes)?;
         let Some(first_line) = text.trim_start().lines().next() else {
             return Err("the file is empty. Repair: check the program that has written it".to_owned());
         };
-        let header = Header::find(&text, schema).ok_or_else(|| {
-            format!(
+        let Some(header) = Header::find(&text, schema) else {
+            if let Some(position) = text.find(UNKNOWN).filter(|_| is_ascii_only && !schema.key.is_ascii()) {
+                return Err(format!("line {}: {}", line_at(&text, position), ambiguous(&schema.key)));
+            }
+            return Err(format!(
                 "no header has the column {:?}; the file begins with {}. Repair: add a header, or change devices.key",
                 schema.key,
                 shown(first_line)
-            )
-        })?;
-        let file = Self { text, header, decimal_mark: OnceCell::new() };
-        for name in schema.columns.iter().map(|column| &column.name).chain([&schema.key]) {
-            if positions_of(&file.header.names, name).count() > 1 {
-                let line = file.line_at(file.header.names.position().map_or(0, |position| position.byte() as usize));
-                return Err(format!(
-                    "line {line}: the header has the column {name:?} twice. Repair: rename or delete one"
-                ));
-            }
+            ));
+        };
+        let file = Self { text, is_ascii_only, header, decimal_mark: OnceCell::new() };
+        file.check_lines()?;
+        let line = file.line_at(file.header.start);
+        if let Some(name) = file.header.repeated_name(schema) {
+            return Err(format!("line {line}: the header has the column {name:?} twice. Repair: rename or delete one"));
         }
-        Ok(file)
+        match file.header.ambiguous_name(schema) {
+            Some(name) => Err(format!("line {line}: {}", ambiguous(name))),
+            None => Ok(file),
+        }
+    }
+
+    /// Bounds the memory of the parser, which needs eight bytes for each delimiter of a record.
+    fn check_lines(&self) -> Result<(), String> {
+        if let Some(long) = self.text.split(['\r', '\n']).find(|line| line.len() > LINE_BYTES_MAX) {
+            let line = self.line_at(long.as_ptr().addr() - self.text.as_ptr().addr());
+            return Err(format!("line {line} has {} bytes; the limit is {LINE_BYTES_MAX}", long.len()));
+        }
+        let Header { start, end, delimiter, .. } = self.header;
+        for part in [start..end, end..self.text.len()] {
+            quotes::check(&self.text.as_bytes()[part.clone()], delimiter)
+                .map_err(|(position, fault)| format!("line {}: {fault}", self.line_at(part.start + position)))?;
+        }
+        Ok(())
     }
 
     pub(crate) fn has(&self, column: &Column) -> bool {
-        self.header.columns.iter().any(|(_, found)| *found == column)
+        self.header.has(column)
+    }
+
+    /// The export for editing from which the file comes.
+    pub(crate) fn export_mark(&self) -> Result<Option<ExportMark>, String> {
+        self.header.names.iter().find(|name| ExportMark::is_meant(name)).map(str::parse).transpose()
     }
 
     pub(crate) fn ignored_columns(&self) -> Vec<String> {
         let Header { names, key, columns, .. } = &self.header;
         let unused =
             names.iter().enumerate().filter(|(index, _)| index != key && columns.iter().all(|(used, _)| used != index));
-        unused.map(|(_, name)| content(name).to_owned()).filter(|name| !name.is_empty()).collect()
+        let names = unused.map(|(_, name)| readable(content(name)));
+        names.filter(|name| !name.is_empty() && !ExportMark::is_meant(name)).collect()
     }
 
-    /// The line of the row at a position, whatever ends the lines.
     pub(crate) fn line_at(&self, position: usize) -> usize {
-        let rest = self.text[position..].trim_start_matches(['\r', '\n']);
-        let before = &self.text[..self.text.len() - rest.len()];
-        1 + before.matches(['\r', '\n']).count() - before.matches("\r\n").count()
+        line_at(&self.text, position)
     }
 
     fn body(&self) -> csv::Reader<&[u8]> {
@@ -153,11 +156,6 @@ impl<'a> TableFile<'a> {
         &self,
         mut visit: impl FnMut(FileRow<'a, '_>) -> Result<(), String>,
     ) -> Result<(), String> {
-        // The parser would need eight bytes for each delimiter of such a line.
-        if let Some(long) = self.text.split(['\r', '\n']).find(|line| line.len() > LINE_BYTES_MAX) {
-            let line = self.line_at(long.as_ptr().addr() - self.text.as_ptr().addr());
-            return Err(format!("line {line} has {} bytes; the limit is {LINE_BYTES_MAX}", long.len()));
-        }
         let mut reader = self.body();
         let mut record = StringRecord::new();
         let mut start = self.header.end;
@@ -176,12 +174,6 @@ impl<'a> TableFile<'a> {
     fn row<'b>(&self, record: &'b StringRecord, start: usize, end: usize) -> Result<FileRow<'a, 'b>, String> {
         let Header { delimiter, names, key, columns, .. } = &self.header;
         let is_last = end == self.text.len();
-        if is_last && self.ends_within_quotes(start) {
-            return Err(
-                "a quote is never closed. Repair: check that the file is complete, and double the quotes within a cell"
-                    .to_owned(),
-            );
-        }
         let last_used = columns.last().map_or(*key, |(index, _)| *index.max(key));
         if record.len() <= last_used || width(record) > width(names) {
             return Err(format!(
@@ -191,6 +183,12 @@ impl<'a> TableFile<'a> {
                 char::from(*delimiter)
             ));
         }
+        let mut used = [key].into_iter().chain(columns.iter().map(|(index, _)| index)).map(|index| &record[*index]);
+        if self.is_ascii_only
+            && let Some(text) = used.find(|text| text.contains(UNKNOWN))
+        {
+            return Err(ambiguous(text));
+        }
         let device = content(&record[*key]);
         cells::check_key(device)?;
         let mut cells = Vec::with_capacity(columns.len());
@@ -199,12 +197,6 @@ impl<'a> TableFile<'a> {
             cells.push((*column, cells::parse(text, column, || self.decimal_mark_of(text))?));
         }
         Ok(FileRow { position: start, device, cells, is_unterminated: is_last && !self.text.ends_with(['\r', '\n']) })
-    }
-
-    /// The parser accepts that. But a further line would then be no row of its own.
-    fn ends_within_quotes(&self, last_row: usize) -> bool {
-        let continued = format!("{}\nfurther", &self.text[last_row..]);
-        reader(continued.as_bytes(), self.header.delimiter).into_byte_records().count() == 1
     }
 
     /// Goes by the other numbers, and else by the delimiter: spreadsheets write semicolons where the decimal mark is a comma.

@@ -7,14 +7,19 @@ use std::time::{Duration, Instant};
 use hotspare_kafka::{Log, LogError, OffsetSpec, Topic};
 use hotspare_system::task::block_on;
 use hotspare_system::wall_clock_ms;
-use hotspare_types::device_table::{ChangeResult, TABLE_BYTES_MAX};
+use hotspare_types::device_table::{ChangeResult, ChangeSummary, TABLE_BYTES_MAX};
 use hotspare_types::{Offset, PartitionId, WallTime};
+use hotspare_windows::alarms::TableUse;
 use hotspare_windows::devices::{DeviceTable, Schema, TableId};
 
 use crate::catalog::{Catalog, Version};
 use crate::change::{ChangeError, Draft, Edit};
+use crate::edits::Edits;
+use crate::export::ExportMark;
+use crate::file::TableFile;
 use crate::folder;
 use crate::seal::{LayerId, Seal};
+use crate::summary::{Change, Fleet};
 use crate::topic::TableTopic;
 
 /// A recreated topic can end at the same offset, so its last record is compared this often.
@@ -53,6 +58,11 @@ pub struct ChangeRequest {
     pub in_force: Vec<Option<u64>>,
     /// The newest version of which a live node has a copy.
     pub newest_copy: u64,
+    /// For the summary. `None` if they are unknown.
+    pub rules: Option<TableUse>,
+    pub fleet: Option<Fleet>,
+    /// Whether a warning in the summary refuses the change.
+    pub is_strict: bool,
 }
 
 pub(crate) struct Follower {
@@ -131,7 +141,7 @@ impl Follower {
         for _ in 0..ATTEMPTS_MAX {
             self.follow(demand)?;
             // A file can be large, so its client sends it again.
-            let again = matches!(edit, Edit::Cells { .. }).then(|| edit.clone());
+            let again = if matches!(edit, Edit::File { .. }) { None } else { Some(edit.clone()) };
             if let Some(result) = self.try_change(request, edit)? {
                 return Ok(result);
             }
@@ -152,17 +162,20 @@ impl Follower {
             ));
         }
         let is_lost = newest > table.id.version;
-        if is_lost && matches!(edit, Edit::Cells { .. }) {
-            return Err(ChangeError::Refused(format!(
-                "version {newest} of the device table is lost. Repair: hotspare devices apply FILE, with all rows"
-            )));
+        let mut draft = Draft::new(&table, base.as_ref().map_or(0, |base| base.seal.change.rows));
+        self.fill(&mut draft, edit, &request.schema, is_lost.then_some(newest))?;
+        let Draft { layer, mut result, sheet, export, .. } = draft;
+        let layer = Arc::new(layer.finish());
+        let summarize = |rules| {
+            Change { base: &table, layer: &layer, sheet: sheet.as_ref() }.summary(rules, request.fleet.as_ref())
+        };
+        result.summary = request.rules.as_ref().map(summarize);
+        if request.is_strict {
+            check_strictly(result.summary.as_ref())?;
         }
-        let rows = base.as_ref().map_or(0, |base| base.seal.change.rows);
-        let Draft { layer, mut result, .. } =
-            Draft::new(&table, rows, &request.schema, edit).map_err(ChangeError::Refused)?;
         let change = &mut result.change;
         // After a loss, a file that confirms an older copy also ends the wait.
-        let is_needed = !change.is_empty() || (is_lost && change.rows > result.kept);
+        let is_needed = !change.is_empty() || export.is_some() || (is_lost && change.rows > result.kept);
         change.version = if is_needed { newest.saturating_add(1) } else { table.id.version };
         change.at = WallTime(wall_clock_ms());
         change.by.clone_from(&request.by);
@@ -170,7 +183,7 @@ impl Follower {
         if !is_needed || request.is_dry_run {
             return Ok(Some(result));
         }
-        let layers = table.layers_with(layer.finish());
+        let layers = table.layers_with(layer);
         let mut ids: Vec<_> =
             base.iter().flat_map(|base| base.seal.layers.iter().copied()).take(layers.len() - 1).collect();
         ids.extend(layers.last().map(|top| LayerId::of(change.version, top.bytes())));
@@ -181,8 +194,61 @@ impl Follower {
             )));
         }
         let input_ends = self.input_ends(request.in_force.len());
-        let seal = Seal { change: change.clone(), layers: ids, input_ends, is_immediate: request.is_immediate };
+        let seal = Seal { change: change.clone(), layers: ids, input_ends, is_immediate: request.is_immediate, export };
         Ok(self.publish(Version::new(Arc::new(seal), layers), request)?.then_some(result))
+    }
+
+    /// If a version is `lost`, only a whole file can replace it.
+    fn fill(
+        &mut self,
+        draft: &mut Draft<'_>,
+        edit: Edit,
+        schema: &Schema,
+        lost: Option<u64>,
+    ) -> Result<(), ChangeError> {
+        let check_not_lost = || match lost {
+            Some(version) => Err(ChangeError::Refused(format!(
+                "version {version} of the device table is lost. Repair: hotspare devices apply FILE, with all rows and without the column of --for-edit"
+            ))),
+            None => Ok(()),
+        };
+        match edit {
+            Edit::File { bytes, remove } => {
+                let file = TableFile::open(bytes, schema).map_err(ChangeError::Refused)?;
+                let mut edits = None;
+                if let Some(mark) = file.export_mark().map_err(ChangeError::Refused)? {
+                    check_not_lost()?;
+                    edits = Some(self.begin_edits(mark)?);
+                }
+                draft.apply_file(&file, schema, remove, edits).map_err(ChangeError::Refused)
+            }
+            Edit::Cells { device, cells } => {
+                check_not_lost()?;
+                draft.apply_cells(device.trim(), &cells, schema).map_err(ChangeError::Refused)
+            }
+            Edit::Removal { device } => check_not_lost().map(|()| draft.remove(device.trim())),
+        }
+    }
+
+    fn begin_edits(&mut self, mark: ExportMark) -> Result<Edits, ChangeError> {
+        let loaded = self.topic.load(&*self.log, &self.catalog, |seal| seal.id() == mark.table)?;
+        let exported = match loaded.newest() {
+            Some(version) => version.table.clone(),
+            None if mark.table == TableId::default() => DeviceTable::default(),
+            None => {
+                return Err(ChangeError::Refused(format!(
+                    "the file is an export of version {}, which this cluster does not have, so its edits are unknown; a replaced version is kept for \
+                     8 days. Repair: run hotspare devices export --for-edit again. To apply all cells, delete the column {mark}",
+                    mark.table.version
+                )));
+            }
+        };
+        let mut applied = self.topic.seals().filter_map(|seal| Some((seal.version(), seal.export?)));
+        Ok(Edits::new(
+            mark,
+            exported,
+            applied.find(|(version, export)| *version > mark.table.version && export.id == mark.id),
+        ))
     }
 
     fn publish(&mut self, version: Version, request: &ChangeRequest) -> Result<bool, LogError> {
@@ -206,5 +272,15 @@ impl Follower {
         let inputs: Vec<_> = (0..).take(partitions).map(|number| (Topic::Input, PartitionId(number))).collect();
         let ends = block_on(self.log.offsets(&inputs, OffsetSpec::Stable));
         ends.into_iter().map(|end| end.unwrap_or(Offset(i64::MAX))).collect()
+    }
+}
+
+fn check_strictly(summary: Option<&ChangeSummary>) -> Result<(), ChangeError> {
+    match summary {
+        Some(summary) if !summary.warnings.is_empty() => Err(ChangeError::Refused(summary.warnings.join("; "))),
+        Some(summary) if summary.unmatched_rows.is_some() => Ok(()),
+        _ => Err(ChangeError::Refused(
+            "--strict needs the rules and the reporting devices, and a partition cannot respond. Repair: see hotspare status".to_owned(),
+        )),
     }
 }

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use hotspare_replica::context::{GateState, InputGate};
 use hotspare_system::task::sleep;
 use hotspare_types::record::InputRecord;
+use hotspare_types::replay::{Deduplication as _, Destination};
 use hotspare_types::{Offset, PartitionId, Problem};
 use hotspare_windows::devices::{DeviceTable, TableId};
 use hotspare_windows::store::{Operation, Store};
@@ -27,6 +28,8 @@ pub struct TableGate {
     /// Whether the partition has no usable version, so that the first newer one applies at once.
     needs_any: bool,
     is_replaying: bool,
+    /// Whether the alarm topic has events that the state has yet to reproduce. That outlasts the replay of the input.
+    has_events_ahead: bool,
     /// The lowest offset at which a newer version is due.
     due_from: Option<Offset>,
     /// Transaction markers can lie between the next input offset and the record that was held.
@@ -44,6 +47,7 @@ impl TableGate {
             in_force: TableId::default(),
             needs_any: false,
             is_replaying: false,
+            has_events_ahead: false,
             due_from: None,
             held: Offset(0),
             waiting_since: None,
@@ -71,13 +75,15 @@ impl TableGate {
         let catalog = self.service.catalog();
         let is_known = catalog.is_some();
         self.catalog = catalog.unwrap_or_default();
-        self.needs_any = self.in_force.version == 0;
-        if self.needs_any {
+        if self.in_force.version == 0 {
+            // The lost commits have read their input without a table, up to the offset of the first version.
+            self.needs_any = !self.is_replaying || store.counters().records == 0;
             store.supply_table(DeviceTable::default());
             // A partition that has run without a table continues. A new one must not take an unread table for an empty one.
             let is_readable = is_known && (self.catalog.seals.is_empty() || self.catalog.newest().is_some());
             return is_readable || store.counters().records > 0;
         }
+        self.needs_any = false;
         let Some(missing) = store.missing_table() else { return true };
         self.needs_any = self.catalog.get(missing).is_none() && self.service.is_lost(missing);
         let found = if self.needs_any { self.newer_versions().next() } else { self.catalog.get(missing) };
@@ -97,6 +103,7 @@ impl InputGate<Store> for TableGate {
         self.service.start();
         self.in_force = in_force;
         self.is_replaying = store.is_replaying_input();
+        self.has_events_ahead = store.has_notes(Destination::Alarms);
         let is_supplied = self.supply_version(store);
         self.due_from = self.newer_versions().map(|version| self.due_offset(version)).min();
         if is_supplied {
@@ -108,7 +115,7 @@ impl InputGate<Store> for TableGate {
         is_supplied
     }
 
-    /// Skips the versions under which the partition would read no record.
+    /// Skips the versions under which the partition would read no record, except in a replay.
     fn due_operation(&mut self, next_input: Offset, consumed_as_of: Option<Instant>) -> Option<Operation> {
         self.due_from?;
         let position = next_input.max(std::mem::take(&mut self.held));
@@ -117,7 +124,10 @@ impl InputGate<Store> for TableGate {
             version.seal.input_end(self.partition) <= position
                 || consumed_as_of.is_some_and(|moment| moment >= version.loaded_at)
         };
-        let version = match self.newer_versions().rfind(|version| self.is_immediate(version) || is_reached(version)) {
+        let mut due = self.newer_versions().filter(|version| self.is_immediate(version) || is_reached(version));
+        // The lost commits have published the events of each version, and the ids of later alarms count those.
+        let due = if self.has_events_ahead { due.next() } else { due.next_back() };
+        let version = match due {
             None if self.needs_any => self.newer_versions().next()?,
             due => due?,
         };

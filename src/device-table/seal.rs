@@ -8,6 +8,8 @@ use hotspare_windows::devices::{Layer, TableId};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use crate::edits::AppliedExport;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct LayerId {
     /// The version for which the layer was written. No later writer can produce a layer that is being deleted.
@@ -42,6 +44,8 @@ pub struct Seal {
     pub input_ends: Vec<Offset>,
     /// Whether the version also applies to the unread input before those ends.
     pub(crate) is_immediate: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) export: Option<AppliedExport>,
 }
 
 impl Seal {

@@ -1,4 +1,6 @@
+mod edits;
 mod files;
+mod summaries;
 mod versions;
 
 use std::sync::Arc;

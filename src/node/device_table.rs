@@ -102,6 +102,9 @@ impl NodeTable {
             reason: String::new(),
             is_dry_run: false,
             is_immediate: false,
+            rules: None,
+            fleet: None,
+            is_strict: false,
             in_force: versions_in_force(view),
             newest_copy: newest_copy(view).map_or(0, |copy| copy.version),
         }

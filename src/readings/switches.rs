@@ -147,6 +147,10 @@ switches! {
 
     /// A label whose expression fails does not replace the one that a window or a subject has.
     FailedLabelKeepsValue: 6..,
+    /// An event that a change of the device table causes at once has the time at which the change was written.
+    TableEventsAtWriteTime: 6..,
+    /// A `raised` event has the cells of the device table that its rule reads.
+    RaisedCells: 6..,
     /// The settings that came with format level 9 are available.
     Level9Settings: 6..,
 }

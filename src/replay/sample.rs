@@ -12,6 +12,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
+use hotspare_device_table::FileTable;
 use hotspare_readings::text::{as_string, write_string};
 use hotspare_readings::{Advice, InputRecord};
 use hotspare_registry::SchemaSource;
@@ -99,6 +100,8 @@ struct Run {
     config_text: String,
     semantics: Arc<Semantics>,
     table: Option<DeviceTable>,
+    /// The file of `--devices`.
+    file: Option<FileTable>,
     partitions: BTreeMap<PartitionId, Partition>,
     collected: Collected,
     skips_review: bool,
@@ -143,12 +146,11 @@ impl Run {
             }
             (only, None) => only,
         };
+        let file =
+            options.devices.map(|path| device_table::read(path, &semantics)).transpose().map_err(TryError::Devices)?;
         Ok(Self {
-            table: options
-                .devices
-                .map(|path| device_table::read(path, &semantics))
-                .transpose()
-                .map_err(TryError::Devices)?,
+            table: file.as_ref().map(|file| file.table.clone()),
+            file,
             config_text: text,
             semantics,
             partitions: BTreeMap::new(),
@@ -191,11 +193,12 @@ impl Run {
                 Entry::Settings { partition, toml, line } => {
                     run.change(partition, &toml)?.map_err(|message| TryError::Change { line, message })?;
                 }
-                Entry::Devices { partition, csv, line } => {
+                Entry::Devices { partition, csv, written_ms, line } => {
                     let Partition { store, next_offset } = run.partition(partition);
                     let table = device_table::parse(csv.into_bytes(), store.semantics())
-                        .map_err(|message| TryError::Change { line, message })?;
-                    store.switch_table(table, *next_offset, i64::MIN, 0);
+                        .map_err(|message| TryError::Change { line, message })?
+                        .table;
+                    store.switch_table(table, *next_offset, written_ms.unwrap_or(i64::MIN), written_ms, 0);
                     store.raise_log_time(i64::MIN, usize::MAX);
                 }
                 Entry::Record(id, offset, record) => {
@@ -238,6 +241,9 @@ impl Run {
             Some(account) => account.advice(&stores),
             None => Advice { warnings: semantics.warnings(None), notes: semantics.notes() },
         };
+        if let Some(file) = &self.file {
+            device_table::advise(file, &semantics, &stores, &mut advice);
+        }
         advice.warnings.extend(summary::nothing_counted(&stores));
         let table = account.map(|account| account.table(&stores)).unwrap_or_default();
         Ok(Report { notes: layout.notes.into_iter().chain(table_note).collect(), advice, summary, table })

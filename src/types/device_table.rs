@@ -1,6 +1,6 @@
 //! What nodes and operators learn about the device table.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use schemars::JsonSchema;
@@ -82,4 +82,80 @@ pub struct ChangeResult {
     pub ignored_columns: Vec<String>,
     /// Columns that are not in the file, and stay.
     pub absent_columns: Vec<String>,
+    /// Null if the node cannot read the cluster's rules.
+    pub summary: Option<ChangeSummary>,
+}
+
+/// What a change of the device table means for the alarms.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChangeSummary {
+    /// The rows of the file that match no reporting device. Null without a file, and while a partition cannot respond.
+    pub unmatched_rows: Option<NamedDevices>,
+    /// The reporting devices without a row after the change. Null like `unmatched_rows`.
+    pub unlisted_devices: Option<NamedDevices>,
+    /// The columns that a rule reads, and that no row fills after a file.
+    pub empty_columns: Vec<String>,
+    /// The devices for which a rule can no longer raise an alarm.
+    pub muted: NamedDevices,
+    /// The devices whose alarms get another label.
+    pub relabelled: NamedDevices,
+    /// Why the file is probably a mistake. With `strict`, it is then refused.
+    pub warnings: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NamedDevices {
+    pub count: u64,
+    /// The first few in alphabetical order.
+    pub names: BTreeSet<String>,
+}
+
+impl NamedDevices {
+    pub fn add(&mut self, device: &str, names_max: usize) {
+        self.count += 1;
+        if self.names.len() < names_max || self.names.last().is_some_and(|last| device < last.as_str()) {
+            self.names.insert(device.to_owned());
+        }
+        if self.names.len() > names_max {
+            self.names.pop_last();
+        }
+    }
+}
+
+impl fmt::Display for NamedDevices {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names = Vec::from_iter(self.names.iter().map(|name| format!("{name:?}"))).join(", ");
+        match self.count.saturating_sub(self.names.len() as u64) {
+            0 => f.write_str(&names),
+            _ if names.is_empty() => write!(f, "{}", self.count),
+            more => write!(f, "{names} and {more} more"),
+        }
+    }
+}
+
+impl ChangeSummary {
+    /// All but the warnings, in sentences.
+    #[must_use]
+    pub fn notes(&self) -> Vec<String> {
+        let lists = [
+            ("rows that match no reporting device", self.unmatched_rows.as_ref(), ""),
+            ("reporting devices without a row", self.unlisted_devices.as_ref(), "; they have the defaults"),
+            ("devices that the change mutes", Some(&self.muted), ""),
+            (
+                "devices that get another label",
+                Some(&self.relabelled),
+                "; an open alarm keeps its route until it clears",
+            ),
+        ];
+        let mut notes = Vec::new();
+        for (title, devices, effect) in lists {
+            notes.extend(
+                devices.filter(|devices| devices.count > 0).map(|devices| format!("{title}: {devices}{effect}")),
+            );
+        }
+        if !self.empty_columns.is_empty() {
+            notes.push(format!("columns that a rule reads and no row fills: {}", self.empty_columns.join(", ")));
+        }
+        notes
+    }
 }

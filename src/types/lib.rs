@@ -65,5 +65,5 @@ pub use wall_time::WallTime;
 ///   the operations `forget_device` and `release_devices`.
 /// - 8: rules version 5, with its facts, counters, settings and longer entries;
 ///   the time at which the cluster was protected again, in the history.
-/// - 9: rules version 6, with its settings, failed labels in windows, and the time since which a counter has been low.
+/// - 9: rules version 6, with its settings, facts and longer entries; exports of the device table for editing.
 pub const FORMAT_LEVEL: u32 = 9;

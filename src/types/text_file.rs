@@ -48,7 +48,8 @@ pub fn to_text(bytes: Vec<u8>) -> io::Result<String> {
     })
 }
 
-fn decode(mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
+/// Removes a byte order mark, and converts UTF-16 to UTF-8. Leaves other encodings as they are.
+pub fn decode(mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
     let unit: fn([u8; 2]) -> u16 = match bytes[..] {
         [0xef, 0xbb, 0xbf, ..] => {
             bytes.drain(..3);
@@ -59,13 +60,17 @@ fn decode(mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
         _ => return Ok(bytes),
     };
     let (pairs, rest) = bytes[2..].as_chunks();
-    let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-    match String::from_utf16(&units) {
-        Ok(text) if rest.is_empty() => Ok(text.into_bytes()),
-        _ => Err(invalid(
+    let chars = || char::decode_utf16(pairs.iter().copied().map(unit));
+    // The exact size comes first, because a string that grows would need twice the memory.
+    let size: Result<usize, _> = chars().map(|char| char.map(char::len_utf8)).sum();
+    let (Ok(size), []) = (size, rest) else {
+        return Err(invalid(
             "the file has a UTF-16 byte order mark but is not valid UTF-16. Save the file as UTF-8".to_owned(),
-        )),
-    }
+        ));
+    };
+    let mut text = String::with_capacity(size);
+    text.extend(chars().flatten());
+    Ok(text.into_bytes())
 }
 
 fn invalid(message: String) -> io::Error {

@@ -6,6 +6,7 @@ mod order;
 mod rules;
 mod section;
 mod subject;
+mod table_use;
 mod warnings;
 mod watch;
 
@@ -18,5 +19,6 @@ pub use section::AlarmSection;
 pub(crate) use section::{Context, compile};
 pub use subject::SubjectKey;
 pub(crate) use subject::{Alarm, Deadline, Exclusion, Raised, Signs, Subject};
+pub use table_use::TableUse;
 pub(crate) use warnings::{check, check_without_fill, note_previous, note_without_fill};
 pub(crate) use watch::{ClosedWindow, Observer, Watch};

@@ -145,6 +145,7 @@ const scenarios = [
       await page.getByRole("link", { name: "1 warm" }).click();
       await page.getByText("Delivery to webhook: No event waits.").waitFor();
       await page.getByText("Check the door.").waitFor();
+      await page.getByText(/value [\d.]+ \(site <b>north\)/).waitFor();
       await page.getByRole("link", { name: DEVICE }).click();
       await page.getByText("provisional").first().waitFor();
       await page.getByText("consumption in").waitFor();

@@ -70,7 +70,7 @@ fn the_page_shows_and_does_what_operators_need() {
         // The browser moves actives, and expects them to stay where it has put them.
         .config(&format!("[auth]\ntokens_file = {tokens:?}\n[replication]\nstandbys = 2\n[planner]\nrebalance = false"))
         .config("[cluster]\nname = \"plant\"\n[window]\nsize = \"1h\"")
-        .config("[output.increase]\n[[alarm]]\nname = 'warm'\nraise = 'value > 25'\nsummary = 'Check the door.'\nlabels.severity = 'critical'\n\
+        .config("[output.increase]\n[[alarm]]\nname = 'warm'\nraise = 'value > 25'\nonly = 'row.site != \"\"'\nsummary = 'Check the door.'\nlabels.severity = 'critical'\n\
             [[alarm]]\nname = 'low'\nraise = 'value < 19'")
         .config("devices = { key = 'serial', columns = { site = '<b>north' } }")
         .config(&format!("delivery.webhook.url = {:?}", webhook.url()))

@@ -253,21 +253,24 @@ class Alarms:
             time_ms = held.time_ms + max(now_ms - held.arrival_ms, 0)
             self._judge(subject, rule, (time_ms, time_ms), held.value, subject.labels, {"value": held.value, "time_ms": held.time_ms})
 
-    def switch_table(self, rows: Rows, now_ms: int) -> None:
+    def switch_table(self, rows: Rows, now_ms: int, written_ms: int | None) -> None:
         before, self.rows = self.rows, rows
         for subject in sorted(self.subjects.values(), key=Subject.order):
             if before.get(subject.device) != rows.get(subject.device):
-                self._follow_row(subject, now_ms)
-                self._judge_by_row(subject, now_ms)
+                held, dated_ms = subject.followed, written_ms
+                if held and written_ms is not None and not held.is_untimed:
+                    dated_ms = max(written_ms, held.time_ms)
+                self._follow_row(subject, now_ms, dated_ms)
+                self._judge_by_row(subject, now_ms, dated_ms)
 
     def _reads_table(self, *conditions: Condition | None) -> bool:
         return not self.config.devices.names().isdisjoint(_names(*conditions))
 
-    def _follow_row(self, subject: Subject, now_ms: int) -> None:
+    def _follow_row(self, subject: Subject, now_ms: int, dated_ms: int | None = None) -> None:
         subject.labels = subject.labels | self.config.devices.labels(self.rows, subject.device)
-        self._select(subject, subject.labels, now_ms, absent_excludes=True)
+        self._select(subject, subject.labels, now_ms, absent_excludes=True, dated_ms=dated_ms)
 
-    def _select(self, subject: Subject, labels: Labels, now_ms: int, absent_excludes: bool) -> None:
+    def _select(self, subject: Subject, labels: Labels, now_ms: int, absent_excludes: bool, dated_ms: int | None = None) -> None:
         filters = {rule.name: rule.only for rule in self._rules(subject.metric) if rule.only and self._reads_table(rule.only)}
         subject.excluded &= filters.keys()
         for name, only in filters.items():
@@ -277,7 +280,7 @@ class Alarms:
                 subject.admitted[name] = now_ms
             elif selects is False or (selects is None and absent_excludes):
                 subject.excluded.add(name)
-                self._clear(subject, name, "excluded", max(now_ms, subject.active_ms), None, subject.labels)
+                self._clear(subject, name, "excluded", max(now_ms, subject.active_ms) if dated_ms is None else dated_ms, None, subject.labels)
         self._drop_admissions(subject)
 
     def _drop_admissions(self, subject: Subject) -> None:
@@ -285,7 +288,7 @@ class Alarms:
         signs = {rule.name: subject.last_sign(rule.sign_of_life) for rule in rules if rule.silent_ms}
         subject.admitted = {name: subject.admitted[name] for name, sign_ms in signs.items() if subject.admitted[name] > sign_ms}
 
-    def _judge_by_row(self, subject: Subject, now_ms: int) -> None:
+    def _judge_by_row(self, subject: Subject, now_ms: int, dated_ms: int | None = None) -> None:
         for rule in self._rules(subject.metric):
             if rule.kind() != "readings" or not subject.followed or not self._reads_table(rule.raises, rule.clears, rule.only):
                 continue
@@ -297,6 +300,8 @@ class Alarms:
             changes = clears if rule.name in subject.open else raises and self._selects(rule, subject, subject.labels)
             if not (changes and rule.name in subject.durations):
                 time_ms = held.time_ms + max(now_ms - held.arrival_ms, 0)
+                if dated_ms is not None and not (rule.clear_for_ms if rule.name in subject.open else rule.for_ms):
+                    time_ms = dated_ms
                 self._judge(subject, rule, (time_ms, time_ms), held.value, subject.labels, numbers)
 
     def _variables(self, subject: Subject, labels: Labels) -> dict[str, Value]:
@@ -331,6 +336,17 @@ class Alarms:
             self._publish(subject, name, "cleared", reason, time_ms, value, labels)
             del subject.open[name]
 
+    def _cells(self, subject: Subject, name: str) -> dict[str, object]:
+        """Those that the rule's conditions name."""
+        rule = next(rule for rule in self.config.alarms if rule.name == name)
+        named = _names(rule.raises, rule.clears, rule.only)
+        cells = sorted(self.config.devices.variables(self.rows, subject.device).items())
+        return {
+            variable.removeprefix("row."): cell if isinstance(cell, bool | str) else json_text.NumberText(shortest(float(cell)))
+            for variable, cell in cells
+            if variable in named
+        }
+
     def _publish(self, subject: Subject, name: str, state: str, reason: str, time_ms: int, value: float | None, labels: Labels) -> None:
         alarm = subject.open[name]
         labels = self._all_labels(name, labels)
@@ -350,6 +366,8 @@ class Alarms:
         }
         if list(labels.items()) != list(alarm.labels.items()):
             event["raised_labels"] = alarm.labels
+        if state == "raised" and (cells := self._cells(subject, name)):
+            event["row"] = cells
         summary = next((rule.summary for rule in self.config.alarms if rule.name == name), None)
         if summary is not None:
             event["summary"] = summary

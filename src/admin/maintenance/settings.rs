@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use hotspare_api::operations::Configure;
 use hotspare_config::Config;
+use hotspare_device_table::TableReader;
 use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
 use hotspare_replica::last_commit::effective_settings;
 use hotspare_system::task::block_on;
 use hotspare_types::PartitionId;
+use hotspare_windows::devices::{Column, DeviceTable, Schema};
 use hotspare_windows::settings::{Difference, ReconfigureError, Semantics, Switch};
 use hotspare_windows::store::Store;
 
@@ -35,6 +37,42 @@ pub struct ClusterSettings {
 }
 
 impl ClusterSettings {
+    /// A warning for each filled column of the device table that the configuration lacks.
+    #[must_use]
+    pub fn lost_columns(&self, config: &Config) -> Vec<String> {
+        let Some(schema) = self.other.values().find_map(|settings| settings.devices()) else { return Vec::new() };
+        let wanted = config.semantics().devices().map(|schema| &**schema);
+        let lost = Vec::from_iter(schema.columns.iter().filter(|column| Schema::column(wanted, &column.name).is_err()));
+        if lost.is_empty() {
+            return Vec::new();
+        }
+        let table = KafkaLog::new(config.kafka_options()).and_then(|log| TableReader::new(&log).version(None));
+        let describe = |column: &Column| {
+            let filled = match &table {
+                Ok(table) => {
+                    match table.iter().flat_map(DeviceTable::rows).filter(|(_, row)| row.cell(column).is_some()).count()
+                    {
+                        0 => return None,
+                        rows => format!("is filled in {rows} rows"),
+                    }
+                }
+                Err(error) => format!("may be filled (the device table cannot be read: {error})"),
+            };
+            Some(format!(
+                "the column {:?} {filled}, and this file lacks it. Cells do not follow a new name, so the rules would read the defaults, and open \
+                 alarms may clear. Repair: to rename it, first add the new column and apply a sheet that fills it, and then change the rules",
+                column.name
+            ))
+        };
+        lost.into_iter().filter_map(describe).collect()
+    }
+
+    /// Whether a partition with other settings also has an older rules version.
+    #[must_use]
+    pub fn has_older_rules(&self, wanted: &Semantics) -> bool {
+        self.other.values().any(|settings| settings.rules_version() < wanted.rules_version())
+    }
+
     /// The settings that `config apply` would replace, one for each topic that differs.
     pub fn outdated(self) -> Result<Vec<Arc<Semantics>>, MaintenanceError> {
         if self.partitions.contains_key(&Comparison::Unrecorded) {

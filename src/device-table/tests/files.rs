@@ -1,21 +1,31 @@
 //! Files as people save them, and what they change.
 
 use hotspare_types::device_table::ChangeResult;
+use hotspare_windows::settings::Semantics;
 use proptest::prelude::*;
 
 use super::schema;
 use crate::change::Draft;
-use crate::{Edit, table_of_file, to_csv};
+use crate::file::TableFile;
+use crate::{FileTable, to_csv};
 
 const PLAIN: &str = "serial,limit,off,site\n007,-18.5,true,Köln\nb,,false,\"Hall 1, left\"\n";
 
 fn exported(file: impl Into<Vec<u8>>) -> Result<String, String> {
-    Ok(to_csv(&table_of_file(file.into(), &schema())?, &schema()))
+    Ok(to_csv(&FileTable::read(file.into(), &schema())?.table, &schema()))
 }
 
 fn applied(base: &str, file: &[u8], remove: Option<u64>) -> Result<ChangeResult, String> {
-    let base = table_of_file(base.into(), &schema())?;
-    Ok(Draft::new(&base, base.rows().count() as u64, &schema(), Edit::File { bytes: file.to_vec(), remove })?.result)
+    let schema = schema();
+    let base = FileTable::read(base.into(), &schema)?.table;
+    let mut draft = Draft::new(&base, base.rows().count() as u64);
+    draft.apply_file(&TableFile::open(file.to_vec(), &schema)?, &schema, remove, None)?;
+    Ok(draft.result)
+}
+
+/// As Excel saves it in western Europe.
+fn windows_1252(text: &str) -> Vec<u8> {
+    text.chars().map(|char| u8::try_from(char).unwrap()).collect()
 }
 
 #[test]
@@ -42,6 +52,7 @@ fn the_dialects_of_spreadsheets_give_the_same_table() {
 #[test]
 fn one_fault_refuses_the_file_and_names_its_line() {
     let long = format!("c,,,{}", "x".repeat(256));
+    let tall = format!("c,,,\"{}\"", "x\n".repeat(1 << 20));
     for (row, cause) in [
         ("007,,,", "duplicate of line 2"),
         ("c,cold,,", "\"cold\" in the column limit is not a number"),
@@ -52,6 +63,8 @@ fn one_fault_refuses_the_file_and_names_its_line() {
         ("c,-18,5,true,Bonn", "5 cells, but the header has 4"),
         ("c,-18", "2 cells"),
         ("c,,,\"Bonn\nd,,,", "never closed"),
+        ("c,,,\"old door\nd,,,\ne,,,19\" rack", "closed in the middle of a cell"),
+        (&tall, "more than 1048576 bytes"),
         (&long, "256 bytes; the limit is 255"),
     ] {
         let error = exported(format!("{PLAIN}{row}\n")).unwrap_err();
@@ -59,6 +72,43 @@ fn one_fault_refuses_the_file_and_names_its_line() {
     }
     assert!(exported("serial;limit\na;1.250\n").unwrap_err().contains("ambiguous"));
     assert!(exported("serial;limit\na;1.250\nb;0,5\n").unwrap().contains("a,1250,"));
+}
+
+#[test]
+fn quotes_that_swallow_no_row_are_text() {
+    let file = "serial,site,\"a\nnote\"\na,19\" rack,\"two\nlines\" \nb,\"Hall\" 1,\"\"\"\"\n";
+    assert_eq!(exported(file).unwrap(), "serial,limit,off,site\na,,,\"19\"\" rack\"\nb,,,Hall 1\n");
+    assert!(exported("serial,\"site\na,north\n").unwrap_err().starts_with("line 1: a quote is never closed"));
+}
+
+#[test]
+fn another_encoding_is_read_if_all_that_counts_is_ascii() {
+    let file = "Kühlräume\nserial;limit;Größe\na;-18;Kühlraum\n";
+    assert_eq!(exported(windows_1252(file)).unwrap(), "serial,limit,off,site\na,-18,,\n");
+    for (file, line) in [("serial;site\na;Bonn\nb;Köln\n", 3), ("serial\nä\n", 2), ("serial;Limité\na;1\n", 1)] {
+        let error = exported(windows_1252(file)).unwrap_err();
+        assert!(error.starts_with(&format!("line {line}: ")) && error.contains("CSV UTF-8"), "{error}");
+    }
+}
+
+#[test]
+fn a_column_can_name_any_header() {
+    let settings = |headers: &str| {
+        Semantics::from_toml(&format!(
+            "input.topic = 't'\n[devices]\nkey = 'serial'\ncolumns = {{ limit = 0, low = 0, price = 0 }}\nheaders = {{ {headers} }}"
+        ))
+    };
+    let named = settings("limit = 'Température (+)', low = 'Température (-)', price = '€'").unwrap();
+    let schema = named.devices().unwrap();
+    let exported = |file: Vec<u8>| FileTable::read(file, schema).map(|file| to_csv(&file.table, schema));
+    let expected = "serial,limit,low,price\na,1,2,3\n";
+    for file in ["€;TEMPÉRATURE（-）;Limit;\"Température\n(+)\";Serial\n3;2;9;1;a\n", expected] {
+        assert_eq!(exported(file.into()).unwrap(), expected);
+    }
+    assert!(exported(windows_1252("serial;Température (+)\na;1\n")).unwrap_err().contains("CSV UTF-8"));
+    for wrong in ["limit = 'Low'", "limit = 'a', low = 'A'", "limit = 'serial'", "limt = 'a'", "limit = ' '"] {
+        assert!(settings(wrong).err().unwrap()[0].to_string().contains("devices.headers"), "{wrong}");
+    }
 }
 
 #[test]
@@ -78,7 +128,7 @@ fn rows_go_only_if_their_number_is_given_and_absent_columns_stay() {
     assert_eq!((kept.kept, kept.change.rows), (1, 2));
     assert_eq!(kept.change.examples, ["changed \"007\": limit -18.5 → -20"]);
     assert_eq!(applied(PLAIN, file, Some(1)).unwrap().change.removed, 1);
-    assert!(applied(PLAIN, file, Some(2)).unwrap_err().contains("--remove 1"));
+    assert!(applied(PLAIN, file, Some(2)).unwrap_err().contains("lacks 1 rows of the table, not 2"));
     assert!(applied(PLAIN, b"", Some(2)).unwrap_err().contains("empty"));
 }
 

@@ -13,16 +13,16 @@ use crate::follower::Follower;
 use crate::{ChangeError, ChangeRequest, Demand, Edit, TableReader, TableTopic, to_csv};
 
 const DAY_MS: i64 = 86_400_000;
-const DEMAND: Demand = Demand { in_force: Vec::new(), restores_first: true };
+pub(super) const DEMAND: Demand = Demand { in_force: Vec::new(), restores_first: true };
 
-struct Plant {
+pub(super) struct Plant {
     kafka: Arc<Mutex<Kafka>>,
     log: Arc<ModelLog>,
     disks: TempDir,
 }
 
 impl Plant {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let kafka = Arc::new(Mutex::new(Kafka::default()));
         let config =
             TopicConfig { compact: true, log_append_time: true, segment_records_max: 1, ..TopicConfig::default() };
@@ -32,18 +32,18 @@ impl Plant {
         Self { kafka, log: Arc::new(log), disks: TempDir::new().unwrap() }
     }
 
-    fn node(&self, name: &str) -> Follower {
+    pub(super) fn node(&self, name: &str) -> Follower {
         Follower::new(self.log.clone(), self.disks.path().join(name))
     }
 
     /// The rows of a version in the topic, or of the newest.
-    fn rows(&self, version: Option<u64>) -> Option<String> {
+    pub(super) fn rows(&self, version: Option<u64>) -> Option<String> {
         let table = TableReader::new(&*self.log).version(version).unwrap()?;
         Some(to_csv(&table, &schema()).split_once('\n')?.1.replace(",,\n", " "))
     }
 }
 
-fn request() -> ChangeRequest {
+pub(super) fn request() -> ChangeRequest {
     ChangeRequest {
         schema: schema(),
         by: "alice".to_owned(),
@@ -52,6 +52,9 @@ fn request() -> ChangeRequest {
         is_immediate: false,
         in_force: Vec::new(),
         newest_copy: 0,
+        rules: None,
+        fleet: None,
+        is_strict: false,
     }
 }
 
@@ -59,7 +62,7 @@ fn file(rows: &str) -> Edit {
     Edit::File { bytes: format!("serial,limit\n{rows}\n").into(), remove: None }
 }
 
-fn apply(node: &mut Follower, rows: &str) -> u64 {
+pub(super) fn apply(node: &mut Follower, rows: &str) -> u64 {
     node.change(&request(), file(rows), &DEMAND).unwrap().change.version
 }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use futures_util::{StreamExt as _, stream};
 use hotspare_api::status::outdated_partitions;
 use hotspare_cluster::{Cluster, PeerQuery, TokenHash, View};
+use hotspare_device_table::Fleet;
 use hotspare_types::device_table::DeviceCounts;
 use hotspare_types::{PartitionId, Role};
 use hotspare_windows::devices::{DeviceTable, device_hash};
@@ -81,6 +82,11 @@ impl Census {
         tidy(&mut self.unknown);
         self.excluded.values_mut().for_each(tidy);
         self
+    }
+
+    /// `None` while a partition is unknown.
+    pub(crate) fn into_fleet(self) -> Option<Fleet> {
+        self.unknown.is_empty().then_some(Fleet { hashes: self.hashes, unlisted: self.unlisted })
     }
 
     /// Finds none while a partition is unknown.

@@ -9,13 +9,14 @@ use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt as _;
-use hotspare_api::devices::{DeviceList, ROLE, RowDoc, SetCells, newest_copy, versions_in_force};
+use hotspare_api::devices::{DeviceList, ROLE, RemoveRow, RowDoc, SetCells, newest_copy, versions_in_force};
 use hotspare_api::openapi;
 use hotspare_api::operations::TokenRole;
 use hotspare_cluster::View;
-use hotspare_device_table::{ChangeError, ChangeRequest, Edit, TableReader, to_csv};
+use hotspare_device_table::{ChangeError, ChangeRequest, Edit, TableReader, to_csv, to_csv_for_edit};
 use hotspare_types::device_table::{ChangeResult, TABLE_BYTES_MAX, TableChange};
 use hotspare_windows::devices::{DeviceTable, Schema};
+use hotspare_windows::settings::Semantics;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::task::spawn_blocking;
@@ -27,11 +28,15 @@ use super::error::HttpError;
 use super::operations::parse_json;
 use super::query::Parameters;
 use crate::device_table::NodeTable;
-use crate::device_table::census::Detail;
+use crate::device_table::census::{Census, Detail};
 
 /// How long a request waits for this node to load a version that others have.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(3);
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// A file does not wait longer than this for the list of the reporting devices.
+const CENSUS_TIMEOUT: Duration = Duration::from_secs(20);
+/// Older nodes would apply all cells of an export for editing.
+const EDITS_FORMAT_LEVEL: u32 = 9;
 const REASON_BYTES_MAX: usize = 1024;
 
 #[derive(Default)]
@@ -44,7 +49,8 @@ fn unavailable(detail: impl ToString) -> HttpError {
     HttpError::unavailable("unavailable", detail.to_string())
 }
 
-async fn table_of(shared: &Shared) -> Result<(&NodeTable, Arc<Schema>), HttpError> {
+/// The settings are `None` if only a replica knows the columns.
+async fn table_of(shared: &Shared) -> Result<(&NodeTable, Arc<Schema>, Option<Arc<Semantics>>), HttpError> {
     let absent = || {
         HttpError::refused(
             "the cluster has no device table. Repair: add [devices] to the configuration, and run hotspare config apply",
@@ -52,11 +58,12 @@ async fn table_of(shared: &Shared) -> Result<(&NodeTable, Arc<Schema>), HttpErro
     };
     let table = shared.source.device_table().ok_or_else(absent)?;
     // The changelog is never behind a `config apply` that has ended, but a standby can be.
-    let schema = match shared.source.settings().await {
+    let settings = shared.source.settings().await;
+    let schema = match &settings {
         Some(settings) => settings.devices().cloned().ok_or_else(absent)?,
         None => table.schema().ok_or_else(|| unavailable("this node cannot read the cluster's settings"))?,
     };
-    Ok((table, schema))
+    Ok((table, schema, settings))
 }
 
 /// Fails instead of returning a table that is known to be replaced.
@@ -97,8 +104,16 @@ pub(super) async fn changes(shared: &Shared, view: &View, limit: usize) -> Vec<T
 }
 
 pub(super) async fn export(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, HttpError> {
-    let version: Option<u64> = Parameters::of(&uri)?.only(openapi::EXPORT)?.parse("version", "its number")?;
-    let (table, schema) = table_of(&shared).await?;
+    let parameters = Parameters::of(&uri)?.only(openapi::EXPORT)?;
+    let version: Option<u64> = parameters.parse("version", "its number")?;
+    let is_for_edit = parameters.flag("for_edit");
+    if is_for_edit && shared.source.view().format_level < EDITS_FORMAT_LEVEL {
+        return Err(HttpError::refused(format!(
+            "an export for editing needs format level {EDITS_FORMAT_LEVEL}. Repair: upgrade all nodes, and run hotspare upgrade finalize"
+        )));
+    }
+    let to_csv = if is_for_edit { to_csv_for_edit } else { to_csv };
+    let (table, schema, _) = table_of(&shared).await?;
     let newest = newest(table, &shared.source.view()).await?;
     let log = shared.source.log();
     let write = move || {
@@ -121,7 +136,7 @@ pub(super) async fn export(State(shared): State<Arc<Shared>>, uri: Uri) -> Resul
 pub(super) async fn row(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Json<RowDoc>, HttpError> {
     let parameters = Parameters::of(&uri)?.only(openapi::ROW)?;
     let device = parameters.text("device").ok_or_else(|| HttpError::bad_request("parameter \"device\" is required"))?;
-    let (table, schema) = table_of(&shared).await?;
+    let (table, schema, _) = table_of(&shared).await?;
     let table = newest(table, &shared.source.view()).await?;
     let row = table.row(device);
     Ok(Json(RowDoc {
@@ -190,9 +205,10 @@ async fn authorize<'a>(
             reason.len()
         )));
     }
-    let (table, schema) = table_of(shared).await?;
+    let (table, schema, settings) = table_of(shared).await?;
+    let rules = settings.map(|settings| settings.table_use());
     let request = table.request(&shared.source.view(), schema, by);
-    Ok((table, ChangeRequest { reason, is_dry_run, is_immediate: parameters.flag("now"), ..request }))
+    Ok((table, ChangeRequest { reason, rules, is_dry_run, is_immediate: parameters.flag("now"), ..request }))
 }
 
 async fn change(table: &NodeTable, request: ChangeRequest, edit: Edit) -> Result<Json<ChangeResult>, HttpError> {
@@ -214,7 +230,15 @@ pub(super) async fn apply(
     let remove = parameters.parse("remove", "the number of rows")?;
     let (table, request) = authorize(&shared, &caller, &headers, &parameters).await?;
     let _turn = shared.turns.upload.lock().await;
-    change(table, request, Edit::File { bytes: read_file(body).await?, remove }).await
+    let bytes = read_file(body).await?;
+    let census = tokio::time::timeout(CENSUS_TIMEOUT, shared.source.census(Detail::Names(token_hash(&headers)))).await;
+    let fleet = census.ok().flatten().and_then(Census::into_fleet);
+    change(
+        table,
+        ChangeRequest { fleet, is_strict: parameters.flag("strict"), ..request },
+        Edit::File { bytes, remove },
+    )
+    .await
 }
 
 async fn read_file(body: Body) -> Result<Vec<u8>, HttpError> {
@@ -243,7 +267,7 @@ pub(super) async fn set(
     body: Bytes,
 ) -> Result<Json<ChangeResult>, HttpError> {
     let (table, request) =
-        authorize(&shared, &caller, &headers, &Parameters::of(&uri)?.only(openapi::SET_CELLS)?).await?;
+        authorize(&shared, &caller, &headers, &Parameters::of(&uri)?.only(openapi::CHANGE_ROW)?).await?;
     let SetCells { device, cells } = parse_json(&headers, &body)?;
     let text = |value| match value {
         Value::Null => String::new(),
@@ -256,4 +280,17 @@ pub(super) async fn set(
         Edit::Cells { device, cells: cells.into_iter().map(|(column, value)| (column, text(value))).collect() },
     )
     .await
+}
+
+pub(super) async fn remove(
+    State(shared): State<Arc<Shared>>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    headers: HeaderMap,
+    uri: Uri,
+    body: Bytes,
+) -> Result<Json<ChangeResult>, HttpError> {
+    let (table, request) =
+        authorize(&shared, &caller, &headers, &Parameters::of(&uri)?.only(openapi::CHANGE_ROW)?).await?;
+    let RemoveRow { device } = parse_json(&headers, &body)?;
+    change(table, request, Edit::Removal { device }).await
 }

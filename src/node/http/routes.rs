@@ -7,7 +7,7 @@ use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router, middleware};
-use hotspare_api::devices::{MISSING_PATH, ROW_PATH, TABLE_PATH, UNLISTED_PATH};
+use hotspare_api::devices::{MISSING_PATH, REMOVE_PATH, ROW_PATH, TABLE_PATH, UNLISTED_PATH};
 use hotspare_api::document::{PartitionDoc, StatusDoc};
 use hotspare_api::operations::{Inject, Join, ROUTES, SendTest};
 use hotspare_api::responses::{NodeList, PartitionList};
@@ -54,6 +54,7 @@ pub(super) fn all(with_page: bool) -> Routes {
         ("/v1/alarm-events", get(records::alarm_events)),
         (TABLE_PATH, get(devices::export).post(devices::apply)),
         (ROW_PATH, get(devices::row).post(devices::set)),
+        (REMOVE_PATH, post(devices::remove)),
         (MISSING_PATH, get(devices::missing)),
         (UNLISTED_PATH, get(devices::unlisted)),
         ("/v1/operations", get(operations::list)),

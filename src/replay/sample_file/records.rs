@@ -27,6 +27,7 @@ struct Line {
     hold: Option<(i64, Option<i64>)>,
     settings: Option<String>,
     devices: Option<String>,
+    written: Option<i64>,
     offset: Option<i64>,
     #[serde(alias = "ts")]
     timestamp: Option<i64>,
@@ -61,6 +62,7 @@ pub enum Entry {
     Devices {
         partition: PartitionId,
         csv: String,
+        written_ms: Option<i64>,
         line: u64,
     },
     Record(PartitionId, Offset, SampleRecord),
@@ -93,7 +95,7 @@ impl Entry {
             return Ok(Some(Self::Fact(partition, fact)));
         }
         if let Some(csv) = line.devices {
-            return Ok(Some(Self::Devices { partition, csv, line: number }));
+            return Ok(Some(Self::Devices { partition, csv, written_ms: line.written, line: number }));
         }
         if let Some(toml) = line.settings {
             return Ok(Some(Self::Settings { partition, toml, line: number }));

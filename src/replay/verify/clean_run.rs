@@ -94,7 +94,7 @@ impl CleanRun {
     ) -> Result<bool, VerifyError> {
         tables::supply(tables, &mut self.store)?;
         self.apply_due_releases(offset, sink);
-        while let Some(&(TableSwitch { point, table, time_ms, .. }, now_ms)) = self.switches.front()
+        while let Some(&(TableSwitch { point, table, time_ms, written_ms, .. }, now_ms)) = self.switches.front()
             && self.is_due(point, offset)
         {
             self.switches.pop_front();
@@ -103,6 +103,7 @@ impl CleanRun {
                 tables::load(tables, self.store.partition(), table)?,
                 point.before,
                 time_ms,
+                written_ms,
                 now_ms,
             );
             sink(&self.commit(point.before));

@@ -1,13 +1,16 @@
 //! The records of the alarm topic.
 
+use std::collections::BTreeMap;
 use std::io::Write as _;
+use std::sync::Arc;
 
-use hotspare_readings::text::{write_double, write_string};
+use hotspare_readings::text::{as_string, write_double, write_string};
 use hotspare_types::PartitionId;
 use sha2::{Digest as _, Sha256};
 
-use super::condition::label_values;
+use super::condition::{Variable, label_values};
 use super::rules::{Alarms, Rule};
+use crate::devices::{Cell, Row};
 
 /// The length of an id before it is written in hexadecimal.
 const ID_BYTES: usize = 16;
@@ -28,6 +31,8 @@ pub(crate) struct Event<'a> {
     pub(super) labels: &'a [u8],
     /// The JSON object of the labels in the `raised` event, if it is known.
     pub(super) raised_labels: Option<&'a str>,
+    /// The JSON object of the cells that the rule read when it raised the alarm.
+    pub(super) cells: Option<&'a str>,
 }
 
 /// The labels of the input, and then those of the rule.
@@ -50,6 +55,25 @@ pub(super) fn write_labels(text: &mut Vec<u8>, alarms: &Alarms, rule: Option<&Ru
         write_optional(text, value);
     }
     text.push(b'}');
+}
+
+/// The JSON object of the cells that the rule's conditions name, or `None` if they name none.
+#[cold]
+pub(super) fn cells_of(rule: &Rule, row: Row<'_>) -> Option<Arc<str>> {
+    let mut cells = BTreeMap::new();
+    for variable in rule.conditions().flat_map(|(_, condition)| condition.variables()) {
+        match variable {
+            Variable::Cell(column) => cells.insert(column.name.as_str(), row.value(column)),
+            Variable::Listed => cells.insert("listed", Cell::Flag(row.is_listed())),
+            _ => None,
+        };
+    }
+    let member = |(name, cell)| match cell {
+        Cell::Text(text) => format!("\"{name}\":{}", as_string(|out| write_string(out, text))),
+        Cell::Number(_) | Cell::Flag(_) => format!("\"{name}\":{cell}"),
+    };
+    let members = Vec::from_iter(cells.into_iter().map(member));
+    if members.is_empty() { None } else { Some(format!("{{{}}}", members.join(",")).into()) }
 }
 
 fn write_optional(text: &mut Vec<u8>, content: Option<&str>) {
@@ -103,6 +127,9 @@ impl Event<'_> {
         write_labels(text, alarms, rule, self.labels);
         if let Some(labels) = self.raised_labels.filter(|labels| *labels.as_bytes() != text[labels_from..]) {
             _ = write!(text, r#","raised_labels":{labels}"#);
+        }
+        if let Some(cells) = self.cells.filter(|_| self.is_raised) {
+            _ = write!(text, r#","row":{cells}"#);
         }
         if let Some(summary) = rule.and_then(|rule| rule.summary.as_ref()) {
             text.extend_from_slice(b",\"summary\":");

@@ -192,7 +192,7 @@ impl Context<'_> {
     fn is_in_table(&self, variable: &Variable) -> bool {
         match variable {
             Variable::Cell(_) | Variable::Listed => true,
-            Variable::Label(index) => self.column_labels.has_column(*index),
+            Variable::Label(index) => self.column_labels.has(*index),
             _ => false,
         }
     }

@@ -85,6 +85,8 @@ pub(crate) struct Raised {
     pub(crate) value: Option<f64>,
     /// The JSON object of the event's labels. Rules version 3 does not keep it.
     pub(crate) labels: Option<Arc<str>>,
+    /// The JSON object of the cells that the rule has read.
+    pub(crate) cells: Option<Arc<str>>,
     /// The start of the running `clear_for`.
     pub(crate) clearing_ms: Option<i64>,
 }
@@ -223,7 +225,7 @@ impl Subject {
 
     /// The `raised` event of an open alarm.
     pub(crate) fn event<'a>(&'a self, key: SubjectKey<'a>, alarm: &'a Alarm) -> Option<Event<'a>> {
-        let Raised { time_ms, number, value, ref labels, .. } = *alarm.raised.as_ref()?;
+        let Raised { time_ms, number, value, ref labels, ref cells, .. } = *alarm.raised.as_ref()?;
         Some(Event {
             rule: &alarm.rule,
             is_raised: true,
@@ -237,6 +239,7 @@ impl Subject {
             value,
             labels: &self.labels,
             raised_labels: labels.as_deref(),
+            cells: cells.as_deref(),
         })
     }
 

@@ -12,7 +12,7 @@ use hotspare_readings::text::as_string;
 use hotspare_readings::{Reading, Switch};
 
 use super::condition::{Evaluation, Inputs, Verdict};
-use super::event::{Event, write_labels};
+use super::event::{Event, cells_of, write_labels};
 use super::order::{Heard, Order};
 use super::rules::{Alarms, Kind, Rule, SignOfLife};
 use super::subject::{Alarm, Raised, Signs, Subject, SubjectKey};
@@ -257,7 +257,10 @@ impl<O: Observer> Watch<'_, O> {
         let raised = cause.map(|Cause { time_ms, value, labels }| {
             let write = |text: &mut _| write_labels(text, self.alarms, Some(rule), labels.unwrap_or(&subject.labels));
             let labels = self.alarms.dialect.has(Switch::RaisedLabels).then(|| as_string(write).into());
-            Raised { time_ms, number: subject.raises, value, labels, clearing_ms: None }
+            let has_cells =
+                (rule.reads_table || rule.is_selected_by_table) && self.alarms.dialect.has(Switch::RaisedCells);
+            let cells = if has_cells { cells_of(rule, self.table.row(self.key.device)) } else { None };
+            Raised { time_ms, number: subject.raises, value, labels, cells, clearing_ms: None }
         });
         let alarm = Alarm { rule: Arc::clone(&rule.name), kind: rule.kind, since_ms, raised };
         match subject.event(self.key, &alarm).zip(cause) {

@@ -58,12 +58,14 @@ pub struct TableSwitch {
     pub table: TableId,
     /// The time from which the waits count that the switch starts.
     pub time_ms: i64,
+    /// When the version was written, which a replay cannot change. From rules version 6 on, it dates the events of the switch.
+    pub written_ms: Option<i64>,
 }
 
 impl TableSwitch {
     /// Writes all but the offset.
     fn write(self, out: &mut Vec<u8>) {
-        let Self { number, point, table, time_ms } = self;
+        let Self { number, point, table, time_ms, written_ms } = self;
         let numbers = [
             number,
             point.changes,
@@ -73,10 +75,18 @@ impl TableSwitch {
             time_ms.cast_unsigned(),
         ];
         out.extend(numbers.into_iter().flat_map(u64::to_be_bytes));
+        out.extend(written_ms.into_iter().flat_map(i64::to_be_bytes));
     }
 
     fn read(before: Offset, bytes: &[u8]) -> Option<Self> {
-        let (&[number, changes, log_time, version, digest, time], []) = bytes.as_chunks() else { return None };
+        let (&[number, changes, log_time, version, digest, time, ref rest @ ..], []) = bytes.as_chunks() else {
+            return None;
+        };
+        let written_ms = match rest {
+            [] => None,
+            [written] => Some(i64::from_be_bytes(*written)),
+            _ => return None,
+        };
         Some(Self {
             number: u64::from_be_bytes(number),
             point: ReplayPoint {
@@ -86,6 +96,7 @@ impl TableSwitch {
             },
             table: TableId { version: u64::from_be_bytes(version), digest: u64::from_be_bytes(digest) },
             time_ms: i64::from_be_bytes(time),
+            written_ms,
         })
     }
 }

@@ -22,6 +22,8 @@ const DEAD: u8 = 5;
 const SIGNS: u8 = 6;
 const SETTINGS_CHANGES: u8 = 7;
 const ROW: u8 = 8;
+/// From format level 9 on.
+const RAISED_CELLS: u8 = 9;
 
 /// Writes the kind, the device and, for a series, the metric.
 pub(super) fn write_key(out: &mut Vec<u8>, SubjectKey { device, metric }: SubjectKey<'_>) {
@@ -165,14 +167,19 @@ pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
         write_bytes(out, rule.as_bytes());
         out.push(kind.code());
         write_signed(out, *since_ms);
-        write_option(out, raised.as_ref(), |out, Raised { time_ms, number, value, labels, clearing_ms }| {
+        write_option(out, raised.as_ref(), |out, Raised { time_ms, number, value, labels, cells, clearing_ms }| {
             write_signed(out, *time_ms);
             write_varint(out, *number);
             write_tagged(out, RAISED_LABELS, labels.as_deref().map(str::as_bytes), write_bytes);
             write_tagged(out, CLEARING, *clearing_ms, write_signed);
+            write_tagged(out, RAISED_CELLS, cells.as_deref().map(str::as_bytes), write_bytes);
             write_option(out, *value, write_f64);
         });
     }
+}
+
+fn read_text(reader: &mut Reader<'_>) -> Option<Arc<str>> {
+    str::from_utf8(reader.bytes()?).ok().map(Into::into)
 }
 
 fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> {
@@ -197,10 +204,9 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
             Some(Raised {
                 time_ms: reader.signed()?,
                 number: reader.varint()?,
-                labels: read_tagged(reader, RAISED_LABELS, |reader| {
-                    str::from_utf8(reader.bytes()?).ok().map(Into::into)
-                })?,
+                labels: read_tagged(reader, RAISED_LABELS, read_text)?,
                 clearing_ms: read_tagged(reader, CLEARING, Reader::signed)?,
+                cells: read_tagged(reader, RAISED_CELLS, read_text)?,
                 value: read_option(reader, Reader::double)?,
             })
         })?;
@@ -240,7 +246,7 @@ mod tests {
     }
 
     fn sample() -> Subject {
-        let raised = Some(Raised { time_ms: 3, number: 1, value: None, labels: None, clearing_ms: None });
+        let raised = Some(Raised { time_ms: 3, number: 1, value: None, labels: None, cells: None, clearing_ms: None });
         Subject {
             active_ms: 10,
             heard_ms: None,
@@ -287,7 +293,8 @@ mod tests {
     fn tagged() -> Subject {
         let mut subject = Subject { heard_ms: Some(5), followed: None, ..sample() };
         let labels = Some("{}".into());
-        subject.alarms[0].raised = Some(Raised { time_ms: 3, number: 1, value: None, labels, clearing_ms: Some(7) });
+        subject.alarms[0].raised =
+            Some(Raised { time_ms: 3, number: 1, value: None, labels, cells: None, clearing_ms: Some(7) });
         subject
     }
 

@@ -17,7 +17,7 @@ pub(crate) struct ColumnLabels(Vec<Option<Column>>);
 impl ColumnLabels {
     /// Whether the label with this index comes from the table.
     pub(crate) fn has(&self, index: usize) -> bool {
-        self.0.get(index).is_some_and(Option::is_some)
+        self.column(index).is_some()
     }
 
     pub(crate) fn compile(labels: &[LabelSection], schema: Option<&Schema>, errors: &mut Errors) -> Self {
@@ -38,8 +38,12 @@ impl ColumnLabels {
         self.0.is_empty()
     }
 
-    pub(crate) fn has_column(&self, index: usize) -> bool {
-        self.0.get(index).is_some_and(Option::is_some)
+    pub(crate) fn column(&self, index: usize) -> Option<&Column> {
+        self.0.get(index)?.as_ref()
+    }
+
+    pub(crate) fn columns(&self) -> impl Iterator<Item = &Column> {
+        self.0.iter().flatten()
     }
 
     /// Returns encoded labels with the cells of a row.

@@ -95,7 +95,7 @@ impl Layer {
     }
 
     /// Includes the removed rows.
-    pub(super) fn rows(&self) -> impl Iterator<Item = (&str, Row<'_>)> {
+    pub fn rows(&self) -> impl Iterator<Item = (&str, Row<'_>)> {
         rows_of(&self.bytes)
     }
 

@@ -24,6 +24,9 @@ pub struct DevicesSection {
     pub key: Option<String>,
     /// The other columns, such as `{ site = "", limit = -15.0, maintenance = false }`. Each default also gives the type.
     pub columns: BTreeMap<String, Literal>,
+    /// The headers that do not match their column's name, such as `{ limit = "Limit (°C)" }`. Only case and spaces may differ.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
 }
 
 /// The compiled `[devices]` table.
@@ -31,6 +34,24 @@ pub struct DevicesSection {
 pub struct Schema {
     pub key: String,
     pub columns: Vec<Column>,
+    /// By the name of the column.
+    pub headers: BTreeMap<String, String>,
+}
+
+/// Whether a cell is a header that the settings name. Its punctuation counts, because it may be all that tells two headers apart.
+#[must_use]
+pub fn is_same_header(cell: &str, header: &str) -> bool {
+    let letters =
+        |text: &str| String::from_iter(text.chars().filter(|char| !char.is_whitespace()).map(narrow)).to_lowercase();
+    letters(cell) == letters(header)
+}
+
+/// East Asian keyboards type the full-width forms of ASCII.
+fn narrow(char: char) -> char {
+    match char {
+        '！'..='～' => char::from_u32(u32::from(char) - 0xFEE0).unwrap_or(char),
+        _ => char,
+    }
 }
 
 /// Headers match columns without regard to case, spaces and punctuation.
@@ -68,7 +89,8 @@ impl DevicesSection {
         if self.is_empty() {
             return None;
         }
-        let mut schema = Schema { key: self.key.clone().unwrap_or_default(), columns: Vec::new() };
+        let mut schema =
+            Schema { key: self.key.clone().unwrap_or_default(), columns: Vec::new(), headers: self.headers.clone() };
         if simplified_name(&schema.key).is_empty() {
             errors.add(
                 "devices.key",
@@ -85,6 +107,11 @@ impl DevicesSection {
             }
             schema.columns.push(column);
         }
+        for (name, header) in &self.headers {
+            if let Err(message) = schema.check_header(name, header) {
+                errors.add(&format!("devices.headers.{name}"), message);
+            }
+        }
         Some(Arc::new(schema))
     }
 }
@@ -93,7 +120,7 @@ impl Schema {
     fn check(&self, column: &Column) -> Result<(), String> {
         if !is_identifier(&column.name) {
             return Err(
-                "must be a letter followed by letters, digits or '_'. The name max_temp matches a header \"Max. temp\""
+                "must be a letter followed by letters, digits or '_'. The name max_temp matches a header \"Max. temp\"; name other headers in devices.headers"
                     .to_owned(),
             );
         }
@@ -118,6 +145,18 @@ impl Schema {
         }
     }
 
+    fn check_header(&self, name: &str, header: &str) -> Result<(), String> {
+        Self::column(Some(self), name)?;
+        if header.trim().is_empty() {
+            return Err("is empty; write the header as the sheet has it".to_owned());
+        }
+        let names = self.columns.iter().map(|column| &column.name).chain([&self.key]).map(|name| (name, name));
+        match names.chain(&self.headers).find(|(other, text)| *other != name && is_same_header(text, header)) {
+            Some((other, _)) => Err(format!("{header:?} also stands for the column {other:?}; rename one of them")),
+            None => Ok(()),
+        }
+    }
+
     /// Finds a column by its exact name. The error is for the user.
     pub fn column<'a>(schema: Option<&'a Self>, name: &str) -> Result<&'a Column, String> {
         let columns = schema.map_or(&[][..], |schema| &schema.columns);
@@ -132,5 +171,6 @@ impl Schema {
         for column in &self.columns {
             canonical.text("devices.column", &json!([column.name, column.default_cell()]).to_string());
         }
+        self.headers.iter().for_each(|header| canonical.text("devices.header", &json!(header).to_string()));
     }
 }

@@ -63,7 +63,8 @@ impl DeviceTable {
 
     /// The layers after a change. Only the last one is new.
     #[must_use]
-    pub fn layers_with(&self, change: Layer) -> Vec<Arc<Layer>> {
+    pub fn layers_with(&self, change: impl Into<Arc<Layer>>) -> Vec<Arc<Layer>> {
+        let change = change.into();
         let mut kept = self.layers.len();
         let mut rows = change.len();
         while kept > 0 && self.layers[kept - 1].len() <= FANOUT * rows {
@@ -71,7 +72,7 @@ impl DeviceTable {
             rows += self.layers[kept].len();
         }
         let mut layers = self.layers.clone();
-        layers.push(Arc::new(change));
+        layers.push(change);
         if layers.len() > kept + 1 {
             let mut merged = LayerBuilder::default();
             for (device, row) in topmost(&layers.split_off(kept)) {

@@ -136,7 +136,14 @@ impl Semantics {
     pub fn changed(self: &Arc<Self>, wanted: &Self, change: Change) -> Result<Self, ReconfigureError> {
         self.check_change(wanted)?;
         let wanted = wanted.clone().with_rules(self.rules.with_new_zones(&wanted.rules));
-        wanted.and_then(|wanted| self.followed_by(wanted, change)?.folded()).ok_or(ReconfigureError::Rules)
+        let next =
+            wanted.and_then(|wanted| self.followed_by(wanted, change)?.folded()).ok_or(ReconfigureError::Rules)?;
+        if next.eras.has_lost_column && !self.has(Switch::Level9Settings) {
+            return Err(ReconfigureError::RulesVersion(vec![
+                "the removal of a column that a label has shown".to_owned(),
+            ]));
+        }
+        Ok(next)
     }
 }
 
@@ -195,6 +202,20 @@ mod tests {
                 && !first.descends_from(read.hash())
         );
         assert_eq!(read.settings_hash(), semantics(&format!("{MINUTES}{added}")).settings_hash());
+    }
+
+    #[test]
+    fn the_column_of_a_label_can_be_renamed_from_rules_version_6_on() {
+        let with = |column: &str| {
+            semantics(&format!(
+                "{MINUTES}[[input.label]]\nname = 'site'\ncolumn = '{column}'\n[devices]\nkey = 'serial'\ncolumns.{column} = ''"
+            ))
+        };
+        let renamed = with("site").changed(&with("store"), change(90_000)).unwrap();
+        assert_eq!(Semantics::from_serialized(&renamed.serialized()).unwrap().hash(), renamed.hash());
+        let old = Arc::new(Arc::unwrap_or_clone(with("site")).with_rules_version(5).unwrap());
+        let error = old.changed(&with("store"), change(90_000)).unwrap_err().to_string();
+        assert!(error.contains("a column that a label has shown") && error.contains("upgrade finalize"), "{error}");
     }
 
     #[test]

@@ -31,6 +31,8 @@ pub(super) struct Eras {
     aggregates: Vec<(i64, Aggregates)>,
     /// The event times at which a metric changes its source or its scale. `None` stands for metrics that the data names.
     breaks: Vec<(i64, Option<String>)>,
+    /// Whether a label of a replaced mapping names a column that the device table no longer has.
+    pub(super) has_lost_column: bool,
 }
 
 /// Returns `base` with the settings of `mapping` that say where device, time and values are.
@@ -151,7 +153,13 @@ impl Semantics {
         let (current, mut eras) = (Tables { alarm: Vec::new(), ..self.own_tables() }, Eras::default());
         let successors = tables.mappings.iter().skip(1).map(|(_, mapping)| mapping).chain([&current.input]);
         for ((until_ms, mapping), successor) in tables.mappings.iter().zip(successors) {
-            let earlier = Tables { input: with_mapping(&current.input, mapping), ..current.clone() };
+            let mut earlier = Tables { input: with_mapping(&current.input, mapping), ..current.clone() };
+            for (label, successor) in earlier.input.label.iter_mut().zip(&current.input.label) {
+                if label.column.as_ref().is_some_and(|column| !current.devices.columns.contains_key(column)) {
+                    label.clone_from(successor);
+                    eras.has_lost_column = true;
+                }
+            }
             let mut input = earlier.compile().ok()?.with_rules(self.rules.clone())?.input;
             let known = self.input.value_start_times();
             for (name, since_ms) in input.value_start_times() {

@@ -173,7 +173,11 @@ impl Semantics {
     }
 
     fn level_9_settings(&self) -> BTreeSet<String> {
-        self.aggregates().counter_kinds.iter().map(|(_, kind)| kind.key()).collect()
+        let mut found: BTreeSet<_> = self.aggregates().counter_kinds.iter().map(|(_, kind)| kind.key()).collect();
+        if self.devices().is_some_and(|schema| !schema.headers.is_empty()) {
+            found.insert("devices.headers".to_owned());
+        }
+        found
     }
 
     /// The full name of an optional key of `[input]`, if it is set for any topic.

@@ -13,6 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::compile::compile_topic;
 use super::tables::{self, Tables};
 use super::{Difference, InputSection, Semantics, SemanticsError};
+use crate::alarms::TableUse;
 
 impl Tables {
     /// The tables of a cluster that reads this topic alone. A retired topic has no alarms.
@@ -117,6 +118,11 @@ impl Semantics {
         // A retired topic may stand for others with the same mapping, which have the alarms.
         let of_topic = |topic| Some(Tables { alarm: tables.alarm.clone(), ..tables.for_topic(topic).ok()? });
         tables.input.sample_topics().into_iter().filter_map(of_topic).collect()
+    }
+
+    #[must_use]
+    pub fn table_use(&self) -> TableUse {
+        TableUse(self.settings_of_topics().iter().map(|own| own.alarms().clone()).collect())
     }
 
     pub(super) fn settings_of_topics(&self) -> Vec<Self> {

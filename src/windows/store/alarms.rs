@@ -303,7 +303,7 @@ impl AlarmRunner<'_> {
         self.watch(id, |watch| {
             watch.subject.active_ms = now_ms;
             watch.subject.labels = labels.into();
-            watch.follow_row(now_ms);
+            watch.follow_row(now_ms, None);
         });
     }
 

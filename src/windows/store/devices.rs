@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{SeriesId, Store};
 use crate::changelog::{ReplayPoint, TableSwitch};
 use crate::devices::{DeviceTable, TableId, device_hash};
+use crate::settings::Switch;
 
 /// A page covers this many series and subjects, so that it occupies the replica only briefly.
 const PAGE_SLOTS: u32 = 20_000;
@@ -52,13 +53,21 @@ impl Store {
     }
 
     /// Switches to another version just before an input offset. No timer may be overdue. Waits count from `time_ms` or log time,
-    /// whichever is later, and `now_ms` is the real time.
-    pub fn switch_table(&mut self, table: DeviceTable, before: Offset, time_ms: i64, now_ms: i64) {
+    /// whichever is later, and `now_ms` is the real time. `written_ms` is `None` unless the input is read up to the time of the change.
+    pub fn switch_table(
+        &mut self,
+        table: DeviceTable,
+        before: Offset,
+        time_ms: i64,
+        written_ms: Option<i64>,
+        now_ms: i64,
+    ) {
         let switch = TableSwitch {
             number: self.switch_count().saturating_add(1),
             point: self.point_at(before),
             table: table.id,
             time_ms: time_ms.max(self.log_time_ms()),
+            written_ms: written_ms.filter(|_| self.semantics.has(Switch::TableEventsAtWriteTime)),
         };
         self.engine.switch_table(&self.semantics, switch, table, now_ms);
     }

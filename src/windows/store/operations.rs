@@ -50,7 +50,7 @@ impl MachineOperation<Store> for Operation {
             Self::Release(request) => release(store, request, context)?,
             Self::SwitchTable { table, written_ms } => {
                 let time_ms = written_ms.unwrap_or(i64::MIN).min(now_ms).max(store.clock().waited_until_ms);
-                store.switch_table(table.clone(), next_input, time_ms, now_ms);
+                store.switch_table(table.clone(), next_input, time_ms, *written_ms, now_ms);
                 let result = format!(
                     "version {} of the device table applies from input offset {next_input} on",
                     table.id.version

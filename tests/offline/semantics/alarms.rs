@@ -207,7 +207,8 @@ fn scenario(seed: u64, has_table: bool) -> (String, String) {
             entries.push(json!({ "partition": 0, "settings": settings }));
         }
         if has_table && random.random_bool(0.08) {
-            entries.push(json!({ "partition": 0, "devices": table(random) }));
+            let written_ms = (offset % 3 > 0).then(|| now_ms + [-2_000, 0, 500, 3_000][offset % 4]);
+            entries.push(json!({ "partition": 0, "devices": table(random), "written": written_ms }));
         }
         let lead_ms = if offset > producers_from && random.random_bool(0.08) { pick(random, &LEADS_MS) } else { 0 };
         // Otherwise the last payload is sent again.

@@ -246,5 +246,26 @@ fn a_table_is_added_to_a_running_cluster_and_used_through_a_node_without_replica
     ask(&["devices", "set", "a", "maintenance=false"]);
     let raised = wait_for_events(&mut cluster, 2).into_iter().find(|event| event["device"] == "a").unwrap();
     assert_eq!(raised["labels"]["site"], "=1+1");
+    assert_eq!(raised["row"], json!({ "limit": -15, "maintenance": false }));
+
+    let ask = |arguments: &[&str]| tokens.ok(&cluster, 0, arguments);
+    let for_edit = ask(&["devices", "export", "--for-edit"]);
+    let (_, _, err) = tokens.run(&cluster, "alice", &["devices", "set", "a", "maintenance=true"]);
+    assert!(err.contains("devices that the change mutes: \"a\""), "{err}");
+    let edited = write(&cluster, "edited.csv", &for_edit.replace("never,,", "never,-20,"));
+    assert!(ask(&["devices", "apply", &edited, "--strict"]).contains("1 changed (limit 1)"));
+    assert!(ask(&["devices", "remove", "never"]).contains("1 rows; 0 added, 0 changed, 1 removed"));
+    let blind = write(&cluster, "blind.csv", "serial,limit\nA,-18\n");
+    let (code, out, err) = tokens.run(&cluster, "bob", &["devices", "apply", &blind, "--dry-run"]);
+    assert!(code == 0 && !out.contains("--remove") && err.contains("warning: none of the file's 1 rows"), "{out}{err}");
+    assert_eq!(tokens.run(&cluster, "alice", &["devices", "apply", &blind, "--strict"]).0, 3);
+
+    let renamed = std::fs::read_to_string(&settings)
+        .unwrap()
+        .replace("site = ''", "store = ''")
+        .replace("column = 'site'", "column = 'store'");
+    let renamed = write(&cluster, "renamed.toml", &renamed);
+    let (code, out, err) = tokens.run(&cluster, "root", &["config", "apply", "--config", &renamed, "--wait", "90s"]);
+    assert!(code == 0 && err.contains("warning: the column \"site\" is filled in 1 rows"), "{out}{err}");
     cluster.wait_clean();
 }

@@ -18,24 +18,34 @@ enum AbsentLabel {
 }
 
 impl<O: Observer> Watch<'_, O> {
+    /// The time of the events that a change of the table causes at once. It is the same in a replay, because it uses no arrival.
+    fn time_of_change(&self, written_ms: i64) -> i64 {
+        let is_untimed = self.subject.disorder.as_ref().is_some_and(|disorder| disorder.is_untimed);
+        match self.subject.followed {
+            Some(held) if !is_untimed => held.time_ms.max(written_ms),
+            _ => written_ms,
+        }
+    }
+
     /// Takes the labels from the device's row, and decides which rules exclude the subject.
     #[cold]
-    pub(crate) fn follow_row(&mut self, now_ms: i64) {
+    pub(crate) fn follow_row(&mut self, now_ms: i64, written_ms: Option<i64>) {
         let row = if self.alarms.schema.is_some() { self.table.row(self.key.device) } else { Row::default() };
         let labels = self.alarms.column_labels.filled(&self.subject.labels, row);
         self.subject.row_hash = row.hash();
         self.subject.labels = labels.as_slice().into();
-        self.select(Inputs { row, ..self.key.inputs(&labels) }, AbsentLabel::Excludes, now_ms);
+        self.select(Inputs { row, ..self.key.inputs(&labels) }, AbsentLabel::Excludes, now_ms, written_ms);
     }
 
     /// An `only` may combine the table with the labels of readings.
     #[cold]
     pub(super) fn follow_labels(&mut self, labels: &[u8], now_ms: i64) {
         let inputs = Inputs { row: self.table.row(self.key.device), ..self.key.inputs(labels) };
-        self.select(inputs, AbsentLabel::ChangesNothing, now_ms);
+        self.select(inputs, AbsentLabel::ChangesNothing, now_ms, None);
     }
 
-    fn select(&mut self, inputs: Inputs<'_>, absent: AbsentLabel, now_ms: i64) {
+    fn select(&mut self, inputs: Inputs<'_>, absent: AbsentLabel, now_ms: i64, written_ms: Option<i64>) {
+        let cleared_ms = written_ms.map_or(now_ms.max(self.subject.active_ms), |ms| self.time_of_change(ms));
         let mut exclusions = Vec::new();
         for rule in self.alarms.watching(self.key.metric).filter(|rule| rule.is_selected_by_table) {
             let old = self.subject.exclusion(rule).cloned();
@@ -45,7 +55,7 @@ impl<O: Observer> Watch<'_, O> {
                 }
                 None if absent == AbsentLabel::ChangesNothing => exclusions.extend(old),
                 Some(false) | None => {
-                    self.clear(&rule.name, "excluded", Cause::at(now_ms.max(self.subject.active_ms)));
+                    self.clear(&rule.name, "excluded", Cause::at(cleared_ms));
                     exclusions.push(Exclusion { rule: Arc::clone(&rule.name), ended_ms: None });
                 }
             }
@@ -78,14 +88,18 @@ impl<O: Observer> Watch<'_, O> {
 
     /// Judges the held value by the rules that depend on the table. A verdict that confirms a running duration leaves it alone.
     #[cold]
-    pub(crate) fn judge_by_row(&mut self, now_ms: i64) {
+    pub(crate) fn judge_by_row(&mut self, now_ms: i64, written_ms: Option<i64>) {
         let labels = self.subject.labels.clone();
         for rule in self.alarms.watching(self.key.metric).filter(|rule| rule.reads_table || rule.is_selected_by_table) {
             let mut variables = rule.conditions.iter().flat_map(Conditions::variables);
             if variables.any(Variable::is_previous) {
                 continue;
             }
-            let Some((verdict, cause)) = self.judge_held(rule, now_ms) else { continue };
+            let Some((verdict, mut cause)) = self.judge_held(rule, now_ms) else { continue };
+            let wait_ms = if self.subject.is_open(rule) { rule.clear_wait_ms } else { rule.wait_ms };
+            if let (Some(written_ms), 0) = (written_ms, wait_ms) {
+                cause.time_ms = self.time_of_change(written_ms);
+            }
             let changes = if self.subject.is_open(rule) { verdict.clears } else { verdict.raises };
             let is_confirmed = changes == Some(true) && self.subject.duration_end_ms(rule).is_some();
             if !self.skips(rule, &labels) && !is_confirmed {

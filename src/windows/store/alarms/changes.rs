@@ -134,8 +134,8 @@ impl<'a> AlarmRunner<'a> {
         let Some(&switch) = self.time.facts().last_switch() else { return };
         if subject.row_hash != self.state.table.row(key.device).hash() {
             self.watch(id, |watch| {
-                watch.follow_row(switch.time_ms);
-                watch.judge_by_row(switch.time_ms);
+                watch.follow_row(switch.time_ms, switch.written_ms);
+                watch.judge_by_row(switch.time_ms, switch.written_ms);
             });
             self.schedule_subject(id);
         }
@@ -176,11 +176,11 @@ impl<'a> AlarmRunner<'a> {
                 && !is_gone
             {
                 if has_row {
-                    watch.follow_row(now_ms);
+                    watch.follow_row(now_ms, None);
                 }
                 watch.judge_again(before, now_ms);
                 if has_row {
-                    watch.judge_by_row(now_ms);
+                    watch.judge_by_row(now_ms, None);
                 }
             }
         });

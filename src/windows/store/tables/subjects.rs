@@ -59,7 +59,8 @@ impl Slot {
         let names: usize = names.map(CompactString::capacity).sum();
         subject.map_or(0, |subject| {
             let disorder = subject.disorder.as_ref().map_or(0, |disorder| disorder.heap_bytes());
-            let raised = subject.alarms.iter().filter_map(|alarm| Some(alarm.raised.as_ref()?.labels.as_ref()?.len()));
+            let raised = subject.alarms.iter().filter_map(|alarm| alarm.raised.as_ref());
+            let raised = raised.flat_map(|raised| raised.labels.iter().chain(&raised.cells)).map(|text| text.len());
             let signs = subject.signs.as_deref().map_or(0, size_of_val);
             names
                 + disorder

@@ -100,7 +100,7 @@ impl Partition {
         self.table.layers = self.table.layers_with(layer.finish());
         self.table.id.version += 1;
         self.catch_up();
-        self.pair.active.switch_table(self.table.clone(), self.next(), i64::MIN, 0);
+        self.pair.active.switch_table(self.table.clone(), self.next(), i64::MIN, None, 0);
         self.commit();
         self.pair.standby.supply_table(self.table.clone());
     }

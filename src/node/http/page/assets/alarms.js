@@ -4,7 +4,7 @@ import { FRESH_MS, Problem, query } from "./api.js";
 import { inputDelay, sign } from "./banner.js";
 import { h, row, table } from "./dom.js";
 import { place, placeWith, view } from "./place.js";
-import { clock, listed, shown, span, value, whole } from "./text.js";
+import { cellsOf, clock, listed, shown, span, value, whole } from "./text.js";
 
 /**
  * @typedef {import("hotspare-api").StatusDoc} Status
@@ -146,7 +146,7 @@ function alarmRow(alarm) {
   const state = alarm.reason === "silence" ? `last heard ${clock(alarm.since_ms)}` : value(alarm.value);
   return row(alarm.id, HEADS, [
     h("a", { href: placeWith({ view: "devices", device: alarm.device, metric: "" }) }, shown(alarm.device)),
-    `${shown(alarm.metric)} ${state}`,
+    `${shown(alarm.metric)} ${state}${cellsOf(alarm)}`,
     clock(alarm.raised_ms),
     h("span", { class: "chips" }, links),
   ]);

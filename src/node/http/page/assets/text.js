@@ -116,3 +116,12 @@ export function value(number) {
   if (number === null || number === undefined) return "–";
   return String(Number(Math.abs(number) >= 1e5 ? number.toFixed(2) : number.toPrecision(7)));
 }
+
+/**
+ * The cells of the device table that a rule has read, to follow the value of its alarm.
+ * @param {import("hotspare-api").AlarmDoc} alarm
+ */
+export function cellsOf(alarm) {
+  const cells = Object.entries(alarm.row ?? {}).map(([column, cell]) => `${column} ${shown(String(cell))}`);
+  return cells.length > 0 ? ` (${cells.join(", ")})` : "";
+}
