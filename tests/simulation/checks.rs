@@ -275,7 +275,8 @@ impl Checks {
             self.failures.push(format!("a checkpoint on {slot} does not hold the state that it names"));
         }
         for kind in counted(&INCIDENTS) {
-            let is_expected = self.scenario.is_some() || kind == IncidentKind::DeviceReset.name();
+            let is_restored = self.shape.trial == Trial::Restore && kind == IncidentKind::OutputsAhead.name();
+            let is_expected = self.scenario.is_some() || is_restored || kind == IncidentKind::DeviceReset.name();
             if !is_expected || kind == IncidentKind::OutputsLost.name() {
                 self.failures.push(format!("{slot} has reported the incident {kind}"));
             }

@@ -117,7 +117,7 @@ impl Tables {
     }
 }
 
-fn committed<'a>(kafka: &'a Kafka, topic: &str, partition: u32) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
+pub fn committed<'a>(kafka: &'a Kafka, topic: &str, partition: u32) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
     let start = kafka.bounds(topic, partition).map_or(0, |bounds| bounds.start);
     let entries = kafka
         .fetch(topic, partition, start, Isolation::Committed, usize::MAX)

@@ -55,6 +55,7 @@ fn main() -> ExitCode {
         Some("routine") => (Shape { trial: world::Trial::Routine, ..Shape::EVEN }, None),
         Some("requests") => (Shape { trial: world::Trial::Sweep, ..Shape::EVEN }, None),
         Some("absence") => (Absence::of_seed(arguments.seed.unwrap_or(0)).shape, None),
+        Some("restore") => (Shape { trial: world::Trial::Restore, ..Shape::USUAL }, None),
         Some("medium") => (Shape::MEDIUM, None),
         Some("large") => (Shape::LARGE, None),
         Some("failpoints") => return sweep_failpoints(&arguments),
@@ -64,7 +65,7 @@ fn main() -> ExitCode {
                 let known = Scenario::value_variants().iter().filter_map(Scenario::to_possible_value);
                 let known: Vec<_> = known.map(|value| value.get_name().to_owned()).collect();
                 seeds::say(&format!(
-                    "there is no scenario {name}; there are: absence, availability, medium, large, failpoints, pacing, requests, routine, {}",
+                    "there is no scenario {name}; there are: absence, availability, medium, large, failpoints, pacing, requests, restore, routine, {}",
                     known.join(", ")
                 ));
                 return ExitCode::FAILURE;

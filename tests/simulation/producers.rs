@@ -22,6 +22,8 @@ pub struct Producers {
     /// If the seed has a ledger, its devices send instead of `input`.
     pub oracle: Option<Oracle>,
     pub inputs: Inputs,
+    /// Whether the input has `message.timestamp.type=LogAppendTime`.
+    pub is_append_time: bool,
     partitions: u32,
     sent: usize,
     /// The open transaction that blocks the input, if any.
@@ -39,6 +41,7 @@ impl Producers {
             _ => FEED_EVERY,
         };
         Self {
+            is_append_time: oracle.as_ref().is_some_and(|oracle| oracle.is_append_time),
             input,
             oracle,
             inputs,
@@ -53,8 +56,7 @@ impl Producers {
 
     /// Sends the records that are due.
     pub fn feed(&mut self, kafka: &mut Kafka, now: Duration) {
-        let is_append_time = self.oracle.as_ref().is_some_and(|oracle| oracle.is_append_time);
-        self.inputs.create(kafka, self.partitions, &topic_config(false, is_append_time), now);
+        self.inputs.create(kafka, self.partitions, &topic_config(false, self.is_append_time), now);
         if now < self.next_at || now > self.end_at {
             return;
         }

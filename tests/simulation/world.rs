@@ -3,6 +3,7 @@
 mod availability;
 mod events;
 mod placement;
+mod restore;
 mod routine;
 mod sweep;
 
@@ -71,6 +72,8 @@ pub enum Trial {
     LostNode,
     /// A node stays away for a long time, with the default timeouts.
     Absence,
+    /// The device table changes, and then the state returns to a backup.
+    Restore,
 }
 
 /// How large the cluster is, and what happens to it.
@@ -147,6 +150,7 @@ impl World {
         let oracle = Oracle::of_seed(seed, shape.partitions).filter(|_| shape.trial == Trial::Storm);
         let semantics = match &oracle {
             Some(oracle) => oracle.semantics(),
+            None if shape.trial == Trial::Restore => restore::SETTINGS.to_owned(),
             None if input::has_default_windows(shape, seed) => input::DEFAULT_WINDOWS.to_owned(),
             None => input.semantics(seed),
         };
@@ -185,13 +189,14 @@ impl World {
             kafka.hide_offsets();
         }
         let mut producers = Producers::new(input, oracle, inputs.clone(), shape);
+        producers.is_append_time |= shape.trial == Trial::Restore && seed.is_multiple_of(2);
         producers.feed(&mut kafka, Duration::ZERO);
         let kafka = Arc::new(Mutex::new(kafka));
         let nodes: Nodes = names.iter().map(|_| Arc::default()).collect();
         let has_receivers = shape.trial == Trial::Storm && mistake.is_none() && Dice::new(seed, 95).chance(700);
         tracing::info!(has_receivers);
         Self {
-            tables: has_table.then(Tables::default),
+            tables: (has_table || shape.trial == Trial::Restore).then(Tables::default),
             receivers: has_receivers.then(|| Receivers::new(seed, &nodes)),
             seed,
             shape,
@@ -225,6 +230,7 @@ impl World {
             Trial::Sweep => self.check_request_fault(),
             Trial::LostNode => self.lose_a_node(),
             Trial::Absence => self.check_absence(),
+            Trial::Restore => return self.check_restore(),
         }
         self.calm(self.simulation.now() + BACK_WITHIN);
         if let Some(host) = self.copied {
