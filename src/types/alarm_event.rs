@@ -36,7 +36,12 @@ impl AlarmEvent {
     /// The deduplication key. A replay can trigger the event by a reading instead of a timer, which changes the other fields.
     #[must_use]
     pub fn identity(&self) -> u128 {
-        xxh3_128([&*self.id, &*self.state].concat().as_bytes())
+        Self::identity_of(&self.id, &self.state)
+    }
+
+    #[must_use]
+    pub fn identity_of(id: &str, state: &str) -> u128 {
+        xxh3_128([id, state].concat().as_bytes())
     }
 
     /// Builds the `cleared` event from the JSON of this `raised` event: replaces `state` and `reason`, and drops `history`.

@@ -144,7 +144,14 @@ class Alarms:
         self._judge(subject, rule, (reading.time_ms, reading.time_ms), reading.value, reading.labels, variables)
 
     def _judge(
-        self, subject: Subject, rule: AlarmRule, span: tuple[int, int], value: float | None, labels: Labels, numbers: Variables
+        self,
+        subject: Subject,
+        rule: AlarmRule,
+        span: tuple[int, int],
+        value: float | None,
+        labels: Labels,
+        numbers: Variables,
+        written_ms: int | None = None,
     ) -> None:
         start, end = span
         raises, clears = _verdict(rule, self._variables(subject, labels) | dict(numbers))
@@ -155,7 +162,7 @@ class Alarms:
             if is_open and max(end - since_ms, 0) >= rule.clear_for_ms:
                 self._clear(subject, rule.name, "condition", end, value, labels)
             elif not is_open and since_ms + rule.for_ms <= end:
-                self._raise(subject, rule, since_ms, end, value, labels)
+                self._raise(subject, rule, since_ms, end, value, labels, written_ms)
         elif changes is False:
             subject.durations.pop(rule.name, None)
 
@@ -261,7 +268,7 @@ class Alarms:
                 if held and written_ms is not None and not held.is_untimed:
                     dated_ms = max(written_ms, held.time_ms)
                 self._follow_row(subject, now_ms, dated_ms)
-                self._judge_by_row(subject, now_ms, dated_ms)
+                self._judge_by_row(subject, now_ms, dated_ms, written_ms)
 
     def _reads_table(self, *conditions: Condition | None) -> bool:
         return not self.config.devices.names().isdisjoint(_names(*conditions))
@@ -280,7 +287,8 @@ class Alarms:
                 subject.admitted[name] = now_ms
             elif selects is False or (selects is None and absent_excludes):
                 subject.excluded.add(name)
-                self._clear(subject, name, "excluded", max(now_ms, subject.active_ms) if dated_ms is None else dated_ms, None, subject.labels)
+                cleared_ms = max(now_ms, subject.active_ms) if dated_ms is None else dated_ms
+                self._clear(subject, name, "excluded", cleared_ms, None, subject.labels)
         self._drop_admissions(subject)
 
     def _drop_admissions(self, subject: Subject) -> None:
@@ -288,7 +296,7 @@ class Alarms:
         signs = {rule.name: subject.last_sign(rule.sign_of_life) for rule in rules if rule.silent_ms}
         subject.admitted = {name: subject.admitted[name] for name, sign_ms in signs.items() if subject.admitted[name] > sign_ms}
 
-    def _judge_by_row(self, subject: Subject, now_ms: int, dated_ms: int | None = None) -> None:
+    def _judge_by_row(self, subject: Subject, now_ms: int, dated_ms: int | None = None, written_ms: int | None = None) -> None:
         for rule in self._rules(subject.metric):
             if rule.kind() != "readings" or not subject.followed or not self._reads_table(rule.raises, rule.clears, rule.only):
                 continue
@@ -300,9 +308,10 @@ class Alarms:
             changes = clears if rule.name in subject.open else raises and self._selects(rule, subject, subject.labels)
             if not (changes and rule.name in subject.durations):
                 time_ms = held.time_ms + max(now_ms - held.arrival_ms, 0)
+                number = None
                 if dated_ms is not None and not (rule.clear_for_ms if rule.name in subject.open else rule.for_ms):
-                    time_ms = dated_ms
-                self._judge(subject, rule, (time_ms, time_ms), held.value, subject.labels, numbers)
+                    time_ms, number = dated_ms, written_ms
+                self._judge(subject, rule, (time_ms, time_ms), held.value, subject.labels, numbers, number)
 
     def _variables(self, subject: Subject, labels: Labels) -> dict[str, Value]:
         names: dict[str, Value] = {"device": subject.device.decode(), "metric": subject.metric or ""}
@@ -322,10 +331,20 @@ class Alarms:
     def _rules(self, metric: str | None) -> list[AlarmRule]:
         return [rule for rule in self.config.alarms if rule.watches(metric)]
 
-    def _raise(self, subject: Subject, rule: AlarmRule, since_ms: int, time_ms: int, value: float | None, labels: Labels) -> None:
+    def _raise(
+        self,
+        subject: Subject,
+        rule: AlarmRule,
+        since_ms: int,
+        time_ms: int,
+        value: float | None,
+        labels: Labels,
+        written_ms: int | None = None,
+    ) -> None:
         subject.raised += 1
         subject.durations.pop(rule.name, None)
-        identity = json_text.write([rule.name, subject.device.decode(), subject.metric, self.partition, time_ms, subject.raised])
+        number = subject.raised if written_ms is None else max(written_ms, 0)
+        identity = json_text.write([rule.name, subject.device.decode(), subject.metric, self.partition, time_ms, number])
         subject.open[rule.name] = Open(sha256(identity.encode()).hexdigest()[:32], since_ms, time_ms, self._all_labels(rule.name, labels))
         self._publish(subject, rule.name, "raised", "silence" if rule.silent_ms else "condition", time_ms, value, labels)
 
@@ -350,7 +369,7 @@ class Alarms:
     def _publish(self, subject: Subject, name: str, state: str, reason: str, time_ms: int, value: float | None, labels: Labels) -> None:
         alarm = subject.open[name]
         labels = self._all_labels(name, labels)
-        event = {
+        event: dict[str, object] = {
             "id": alarm.id,
             "alarm": name,
             "state": state,

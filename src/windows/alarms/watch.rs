@@ -35,11 +35,13 @@ struct Cause<'a> {
     time_ms: i64,
     value: Option<f64>,
     labels: Option<&'a [u8]>,
+    /// Replaces the subject's count of alarms in the id.
+    number: Option<u64>,
 }
 
 impl Cause<'_> {
     fn at(time_ms: i64) -> Self {
-        Self { time_ms, value: None, labels: None }
+        Self { time_ms, value: None, labels: None, number: None }
     }
 }
 
@@ -73,7 +75,11 @@ impl<O: Observer> Watch<'_, O> {
         let previous = previous.filter(|_| order != Order::Stepped || !has_same_time);
         let is_followed = order.is_followed();
         let has_labels = (is_followed || has_same_time) && !heard.is_missing && !heard.is_duplicate;
-        let cause = Cause { time_ms, value: self.key.metric.and(Some(value)), labels: has_labels.then_some(labels) };
+        let cause = Cause {
+            value: self.key.metric.and(Some(value)),
+            labels: has_labels.then_some(labels),
+            ..Cause::at(time_ms)
+        };
         let has_new_labels = has_labels && !is_equal(&self.subject.labels, labels);
         if has_new_labels && self.alarms.schema.is_some() {
             self.follow_labels(labels, heard.arrival_ms);
@@ -254,13 +260,13 @@ impl<O: Observer> Watch<'_, O> {
     fn set(&mut self, rule: &Rule, since_ms: i64, cause: Option<Cause<'_>>) {
         let subject = &mut *self.subject;
         subject.raises += u64::from(cause.is_some());
-        let raised = cause.map(|Cause { time_ms, value, labels }| {
+        let raised = cause.map(|Cause { time_ms, value, labels, number }| {
             let write = |text: &mut _| write_labels(text, self.alarms, Some(rule), labels.unwrap_or(&subject.labels));
             let labels = self.alarms.dialect.has(Switch::RaisedLabels).then(|| as_string(write).into());
             let has_cells =
                 (rule.reads_table || rule.is_selected_by_table) && self.alarms.dialect.has(Switch::RaisedCells);
             let cells = if has_cells { cells_of(rule, self.table.row(self.key.device)) } else { None };
-            Raised { time_ms, number: subject.raises, value, labels, cells, clearing_ms: None }
+            Raised { time_ms, number: number.unwrap_or(subject.raises), value, labels, cells, clearing_ms: None }
         });
         let alarm = Alarm { rule: Arc::clone(&rule.name), kind: rule.kind, since_ms, raised };
         match subject.event(self.key, &alarm).zip(cause) {
@@ -282,7 +288,7 @@ impl<O: Observer> Watch<'_, O> {
     /// Clears the open alarms and ends the durations for which `cause` returns one.
     fn clear_where<'c>(&mut self, reason: &'static str, cause: impl Fn(&Alarm) -> Option<Cause<'c>>) {
         for alarm in &self.subject.alarms {
-            if let Some((raised, Cause { time_ms, value, labels })) =
+            if let Some((raised, Cause { time_ms, value, labels, .. })) =
                 self.subject.event(self.key, alarm).zip(cause(alarm))
             {
                 let (time_ms, labels) = (time_ms.max(raised.raised_ms), labels.unwrap_or(raised.labels));

@@ -99,6 +99,8 @@ impl<O: Observer> Watch<'_, O> {
             let wait_ms = if self.subject.is_open(rule) { rule.clear_wait_ms } else { rule.wait_ms };
             if let (Some(written_ms), 0) = (written_ms, wait_ms) {
                 cause.time_ms = self.time_of_change(written_ms);
+                // The count depends on timers, which a replay need not fire between two switches.
+                cause.number = Some(written_ms.max(0).cast_unsigned());
             }
             let changes = if self.subject.is_open(rule) { verdict.clears } else { verdict.raises };
             let is_confirmed = changes == Some(true) && self.subject.duration_end_ms(rule).is_some();

@@ -67,7 +67,7 @@ impl<O: Observer> Watch<'_, O> {
             let field = conditions.raise.variables().iter().find_map(Variable::window_field);
             let value = field.and_then(|field| inputs.window_value(field));
             if !self.skips(rule, labels) {
-                let cause = Cause { time_ms: window.bounds.end_ms, value, labels: Some(labels) };
+                let cause = Cause { value, labels: Some(labels), ..Cause::at(window.bounds.end_ms) };
                 self.apply(rule, &verdict, window.bounds.start_ms, cause);
             }
         }

@@ -7,6 +7,7 @@ use hotspare_types::state_machine::StateMachine;
 use super::pair::Pair;
 use super::*;
 use crate::changelog::kind;
+use crate::devices::{Cell, DeviceTable, LayerBuilder, Row};
 
 const DAY: i64 = 24 * 60;
 const OFFLINE: &str = "[[alarm]]\nname = 'offline'\nsilent = '2h'\n";
@@ -113,5 +114,43 @@ fn alarms_that_the_state_never_raises_are_cleared_once_and_in_slices() {
             assert_eq!(commit(&mut pair, stage).len(), count);
         }
         assert_eq!(notes(&pair), 0);
+    }
+}
+
+/// A device whose clock is a day ahead sends once, and then its limit changes every ten minutes.
+fn change_limits(pair: &mut Pair, fires_timers: bool) -> Published {
+    let semantics = Arc::clone(pair.active.semantics());
+    let column = &semantics.devices().expect("a table").columns[0];
+    pair.active.apply(&Record { timestamp_ms: BASE_MS, ..reading("a", DAY, "5") }.borrowed(0));
+    let mut published = commit(pair, ReplayStage::Timers);
+    let mut table = DeviceTable::default();
+    for (minute, limit) in [(10, 1.0), (20, 9.0), (30, 1.0), (40, 9.0), (50, 1.0)] {
+        if fires_timers {
+            published.extend(wait_until(pair, minute));
+        }
+        let mut layer = LayerBuilder::default();
+        layer.push("a", Row::default().with(&mut [(column, Some(Cell::Number(limit)))], &mut Vec::new()));
+        table.layers = table.layers_with(layer.finish());
+        table.id.version += 1;
+        let written_ms = BASE_MS + minute * MINUTE_MS;
+        pair.active.switch_table(table.clone(), Offset(1), written_ms, Some(written_ms), written_ms);
+        pair.active.raise_log_time(i64::MIN, usize::MAX);
+        published.extend(commit(pair, ReplayStage::Timers));
+        pair.standby.supply_table(table.clone());
+    }
+    published.extend(commit(pair, ReplayStage::Done));
+    published.retain(|(_, value)| AlarmEvent::parse(value).is_some_and(|event| event.alarm == "high"));
+    published
+}
+
+#[test]
+fn alarms_that_changes_of_the_table_raised_with_one_time_are_neither_repeated_nor_cleared() {
+    let rule = |name| format!("[[alarm]]\nname = '{name}'\nmetrics = ['a']\nraise = 'value > row.limit'\n");
+    let table = "[devices]\nkey = 'serial'\ncolumns = { limit = 9.0 }\n";
+    let settings = semantics(&format!("{table}{}{}for = '1m'\n", rule("high"), rule("slow")));
+    let published = change_limits(&mut Pair::new(&settings), true);
+    assert_eq!(published.len(), 5);
+    for fires_timers in [true, false] {
+        assert_eq!(change_limits(&mut restored(&settings, &published), fires_timers), []);
     }
 }

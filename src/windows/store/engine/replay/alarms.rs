@@ -7,7 +7,7 @@ use hotspare_types::replay::{Destination, ReplayStage};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Engine, SLICE_MAX, single};
-use crate::alarms::{Kind, SubjectKey};
+use crate::alarms::{Event, Kind, SubjectKey};
 use crate::changelog::AlarmKey;
 use crate::settings::Semantics;
 
@@ -115,6 +115,11 @@ impl Engine {
         self.notes.alarms.put(key, None, &mut self.open);
     }
 
+    fn is_noted_as_cleared(&self, alarm: &Event<'_>) -> bool {
+        let id = format!("{:032x}", alarm.id(self.partition()));
+        self.notes.contains(single(Destination::Alarms, AlarmEvent::identity_of(&id, "cleared")))
+    }
+
     pub(crate) fn match_alarm(&self, semantics: &Semantics, raised: &AlarmEvent, stage: ReplayStage) -> AlarmMatch {
         let key = SubjectKey { device: &raised.device, metric: raised.metric.as_deref() };
         let subjects = self.alarms().subjects();
@@ -123,7 +128,11 @@ impl Engine {
         if open.is_some_and(|event| u128::from_str_radix(&raised.id, 16) == Ok(event.id(self.partition()))) {
             return AlarmMatch::Open;
         }
-        let has_successor = open.is_some_and(|event| event.raised_ms >= raised.raised_ms);
+        // Changes of the table can raise several alarms with the same time. One whose `cleared` event is published came first.
+        let has_successor = open.is_some_and(|event| {
+            event.raised_ms > raised.raised_ms
+                || event.raised_ms == raised.raised_ms && !self.is_noted_as_cleared(&event)
+        });
         // A replayed reading can arrive long after it was sent, so its own time must be later too.
         let is_heard = subject.and_then(|it| Some(it.followed?.time_ms.min(it.active_ms))) > Some(raised.raised_ms);
         let is_orphaned = match (semantics.alarms().rule(&raised.alarm).map(|rule| rule.kind), stage) {
