@@ -277,7 +277,11 @@ fn render_change(result: &ChangeResult, is_dry_run: bool) -> String {
         writeln!(text, "  and {more} more").ok();
     }
     if *kept > 0 {
-        let is_suspect = summary.as_ref().is_some_and(|summary| !summary.warnings.is_empty());
+        // New rows without a device may be the absent rows under damaged keys.
+        let is_suspect = summary.as_ref().is_some_and(|summary| {
+            let has_unmatched = summary.unmatched_rows.as_ref().is_some_and(|rows| rows.count > 0);
+            !summary.warnings.is_empty() || has_unmatched && change.added > 0
+        });
         let advice = if is_suspect { String::new() } else { format!("; --remove {kept} removes them") };
         writeln!(text, "rows that are not in the file and stay: {kept}{advice}").ok();
     }
