@@ -11,6 +11,8 @@ pub struct Sample {
     pub records: Vec<SampleRecord>,
     /// The partition of each record. Empty if it is not known.
     pub partitions: Vec<PartitionId>,
+    /// Says so if these are only some of the user's records.
+    pub omission: Option<String>,
     /// A description of the detected file layout.
     pub how: &'static str,
     /// Whether the file has timestamps, keys and headers, not payloads only.

@@ -115,14 +115,14 @@ impl Source<'_> {
         let mut excerpt = Excerpt::default();
         let mut layout = self.read(settings, None, |entry| {
             if let Entry::Record(partition, _, record) = entry {
-                excerpt.offer(partition, record);
+                excerpt.offer((partition, record));
             }
             Ok(())
         })?;
-        let (records, note) = excerpt.finish();
-        layout.notes.extend(note);
+        let (records, omission) = excerpt.finish();
+        layout.notes.extend(omission.clone());
         let (partitions, records) = records.into_iter().unzip();
-        let mut sample = Sample { records, partitions, ..Sample::default() };
+        let mut sample = Sample { records, partitions, omission, ..Sample::default() };
         (sample.how, sample.has_metadata) = (layout.name, layout.has_metadata);
         if !layout.has_metadata {
             sample.file_time_ms = sample.records.first().map_or(-1, |record| record.timestamp_ms);
