@@ -39,7 +39,7 @@ impl DeviceTroubles {
         self.low_counters.iter().map(|(metric, devices)| {
             format!(
                 "metric {metric:?} is in never_restarts, and has counted nothing for a day for {devices}; the first has been {}. Repair: if \
-                 the meter was replaced, run hotspare forget-device DEVICE. That also clears the device's alarms, and publishes its open \
+                 the meter was replaced, run hotspare forget-device DEVICE. That also clears the device's alarms, costs its other counters one step, and publishes its open \
                  windows now, so each can be published a second time",
                 devices.error
             )

@@ -62,7 +62,7 @@ pub(super) fn header(sample: &Sample, outcomes: &Outcomes, warnings: &str) -> St
     if !sample.has_metadata {
         head += "# The sample has no keys, headers or Kafka timestamps, so times were checked against the time of the file.\n";
     }
-    for warning in &outcomes.warnings {
+    for warning in sample.omission.iter().chain(&outcomes.warnings) {
         head += &format!("# UNSURE: {}.\n", warning.replace(char::is_control, " "));
     }
     if outcomes.count("no_value") > 0 {

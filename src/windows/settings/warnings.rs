@@ -44,10 +44,15 @@ impl Semantics {
     fn notes_on_own_rules(&self) -> impl Iterator<Item = String> {
         self.alarms.rules().iter().filter_map(|rule| match rule.kind {
             Kind::Readings => alarms::note_previous(rule),
-            Kind::Windows(index) if self.windows[usize::from(index)].fill_ms.is_none() => {
-                alarms::note_without_fill(rule)
+            Kind::Windows(index) => {
+                let window = &self.windows[usize::from(index)];
+                if window.fill_ms.is_none() && !window.shape.is_session() {
+                    alarms::note_without_fill(rule)
+                } else {
+                    None
+                }
             }
-            _ => None,
+            Kind::Silence => None,
         })
     }
 

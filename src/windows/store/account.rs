@@ -59,7 +59,7 @@ impl Account {
         self.review.advise(&mut advice);
         counters::advise(&self.review, &self.semantics, &mut advice);
         let mut troubles = DeviceTroubles::default();
-        stores.iter().for_each(|store| troubles.merge(&store.engine.device_troubles()));
+        stores.iter().for_each(|store| troubles.merge(&store.engine.device_troubles(&store.semantics)));
         advice.notes.extend(troubles.describe_low_counters());
         for rule in self.semantics.alarms().rules() {
             silence::advise(&self.review, rule, raised(rule, stores), &mut advice);

@@ -112,7 +112,7 @@ impl StateMachine for Store {
     fn stats(&self) -> Stats {
         Stats {
             alarms: self.alarm_counts(),
-            device_troubles: self.engine.device_troubles(),
+            device_troubles: self.engine.device_troubles(&self.semantics),
             table: self.table_in_force(),
             schema: self.semantics.devices().cloned(),
         }

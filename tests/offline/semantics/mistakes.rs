@@ -50,7 +50,7 @@ fn the_table_accounts_for_the_whole_sample() {
             "label    site         set in 1 of 1499 readings, such as \"north\"",
             "metric   value        1499 of 1500 valid, from 1 to 1000",
             "counter  value        1 restarts and 0 dropped steps in 1 series",
-            "guess    value        the increase of 1499 rests on guesses about its falls. If it is a lifetime total, they add 500: list it in output.increase.never_restarts",
+            "guess    value        the increase of 1499 rests on guesses about its falls. If each fall is a restart, they are right: list it in output.increase.restarts_on_fall. If it is a lifetime total, they add 500: list it in output.increase.never_restarts",
             "rule     high         1 raised; matches 10 of 1499 readings, fails on 0",
         ]
     );

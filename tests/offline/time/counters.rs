@@ -1,6 +1,8 @@
 //! Totals that are too low for a few readings, counters that really restart, and counters whose kind is declared.
 
 use hotspare_devices::ledger::settings::pick;
+use hotspare_types::Offset;
+use hotspare_types::release::ReleaseRequest;
 use hotspare_types::state_machine::StateMachine as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -174,6 +176,29 @@ fn a_kind_that_is_declared_during_a_fall_decides_that_fall() {
             let sum: f64 = partition.outputs.iter().map(|output| output["increase"].as_f64().unwrap()).sum();
             assert_eq!(sum, expected, "{window} {key}");
         }
+    }
+}
+
+#[test]
+fn the_note_on_a_low_total_ends_with_its_repair_or_with_the_key() {
+    for forgets in [true, false] {
+        let settings = "[window]\nsize = '1h'\n[output.increase]\n";
+        let mut partition = Partition::new(&format!("{settings}{LIFETIME}"), RULES_VERSION);
+        for hour in 0..40 {
+            partition.now_ms = ms(60 * hour);
+            partition.send("a", ms(60 * hour), if hour < 5 { 9_000 + hour } else { hour } as f64);
+        }
+        assert_eq!(partition.active.stats().device_troubles.low_counters.len(), 1);
+        if forgets {
+            partition
+                .active
+                .release(&ReleaseRequest::Device("a".to_owned()), Offset(40), partition.now_ms, 100)
+                .unwrap();
+            partition.prove();
+        } else {
+            partition.configure(settings).unwrap();
+        }
+        assert!(partition.active.stats().device_troubles.is_empty(), "{forgets}");
     }
 }
 

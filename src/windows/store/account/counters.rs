@@ -145,21 +145,26 @@ fn check_moves(metric: &str, tally: &Tally, settings: OrderedSettings, advice: &
 
 /// Says what the guesses about falls have added or left out, compared with each kind that the user can declare.
 fn describe_guesses(tally: &Tally, settings: OrderedSettings) -> Option<String> {
-    let compare = |declared: &Totals, condition: &str, kind: CounterKind| {
+    let mut kinds = vec![(&tally.if_restarting, "If each fall is a restart", CounterKind::RestartsOnFall)];
+    if settings.restart_schedule().is_none() {
+        kinds.push((&tally.if_lifetime, "If it is a lifetime total", CounterKind::NeverRestarts));
+    }
+    let excess_over = |declared: &Totals| {
         let mut excess = tally.totals.clone();
         excess.subtract(declared);
-        let amount = excess.increase();
-        let verb = if amount > 0.0 { "add" } else { "leave out" };
-        let text = format!("{condition}, they {verb} {}: list it in {}", rounded(amount.abs()), kind.key());
-        if amount == 0.0 { None } else { Some(text) }
+        rounded(excess.increase())
     };
-    let mut cases =
-        Vec::from_iter(compare(&tally.if_restarting, "If each fall is a restart", CounterKind::RestartsOnFall));
-    if settings.restart_schedule().is_none() {
-        cases.extend(compare(&tally.if_lifetime, "If it is a lifetime total", CounterKind::NeverRestarts));
-    }
-    if cases.is_empty() || !settings.guesses_falls() {
+    if !settings.guesses_falls() || kinds.iter().all(|(declared, ..)| excess_over(declared) == 0.0) {
         return None;
+    }
+    let mut cases = Vec::new();
+    for (declared, condition, kind) in kinds {
+        let effect = match excess_over(declared) {
+            0.0 => "are right".to_owned(),
+            excess @ 0.0.. => format!("add {excess}"),
+            excess => format!("leave out {}", -excess),
+        };
+        cases.push(format!("{condition}, they {effect}: list it in {}", kind.key()));
     }
     let increase = rounded(tally.totals.increase());
     Some(format!("the increase of {increase} rests on guesses about its falls. {}", cases.join(". ")))

@@ -8,9 +8,10 @@ use hotspare_readings::{Candidate, Outcome, Reading};
 use hotspare_types::{AffectedDevices, DeviceTroubles, WallTime};
 
 use super::Engine;
+use crate::aggregates::CounterKind;
 use crate::alarms::SubjectKey;
 use crate::settings::Semantics;
-use crate::store::streaks::{STREAK_MIN, Streaks};
+use crate::store::streaks::{STREAK_MIN, Streak, Streaks};
 
 /// A lifetime total that is too low for this long will probably not return.
 const LOW_NOTED_AFTER_MS: i64 = 86_400_000;
@@ -82,22 +83,28 @@ impl Engine {
         }
     }
 
-    pub(crate) fn device_troubles(&self) -> DeviceTroubles {
+    pub(crate) fn device_troubles(&self, semantics: &Semantics) -> DeviceTroubles {
         let now_ms = self.time.arrival_ms();
         let mut troubles = DeviceTroubles::default();
         for streak in self.troubles.refused.ongoing(STREAK_MIN, now_ms) {
             troubles.refused.entry(streak.cause.label().to_owned()).or_default().add(&streak.device);
         }
-        troubles.failing_labels = by_name(&self.troubles.labels, now_ms);
-        troubles.low_counters = by_name(&self.troubles.low_counters, now_ms);
+        troubles.failing_labels = by_name(self.troubles.labels.ongoing(1, now_ms));
+        // The repair or a change of the settings may come long before the next reading.
+        let is_still_declared = |streak: &&Streak<(String, String)>| {
+            let (metric, _) = &streak.cause;
+            let kind = semantics.aggregates().ordered(metric).and_then(|settings| settings.counter_kind());
+            kind == Some(CounterKind::NeverRestarts) && self.series.find(&streak.device, metric).is_some()
+        };
+        troubles.low_counters = by_name(self.troubles.low_counters.ongoing(1, now_ms).filter(is_still_declared));
         troubles
     }
 }
 
 /// Groups the devices by the name in the cause of their streaks.
-fn by_name(streaks: &Streaks<(String, String)>, now_ms: i64) -> BTreeMap<String, AffectedDevices> {
+fn by_name<'a>(streaks: impl Iterator<Item = &'a Streak<(String, String)>>) -> BTreeMap<String, AffectedDevices> {
     let mut devices = BTreeMap::new();
-    for streak in streaks.ongoing(1, now_ms) {
+    for streak in streaks {
         let (name, error) = &streak.cause;
         let first = || AffectedDevices { error: error.clone(), ..AffectedDevices::default() };
         devices.entry(name.clone()).or_insert_with(first).add(&streak.device);
