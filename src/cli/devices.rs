@@ -11,7 +11,7 @@ use hotspare_api::devices::{
     DeviceList, MISSING_PATH, REMOVE_PATH, ROW_PATH, RemoveRow, RowDoc, SetCells, TABLE_PATH, TIMEOUT, UNLISTED_PATH,
 };
 use hotspare_api::document::StatusDoc;
-use hotspare_types::device_table::ChangeResult;
+use hotspare_types::device_table::{ChangeResult, ChangeSummary};
 use hotspare_types::printable;
 use hotspare_types::units::Timespan;
 use serde_json::{Value, json};
@@ -277,12 +277,8 @@ fn render_change(result: &ChangeResult, is_dry_run: bool) -> String {
         writeln!(text, "  and {more} more").ok();
     }
     if *kept > 0 {
-        // New rows without a device may be the absent rows under damaged keys.
-        let is_suspect = summary.as_ref().is_some_and(|summary| {
-            let has_unmatched = summary.unmatched_rows.as_ref().is_some_and(|rows| rows.count > 0);
-            !summary.warnings.is_empty() || has_unmatched && change.added > 0
-        });
-        let advice = if is_suspect { String::new() } else { format!("; --remove {kept} removes them") };
+        let is_advised = summary.as_ref().is_none_or(ChangeSummary::advises_removal);
+        let advice = if is_advised { format!("; --remove {kept} removes them") } else { String::new() };
         writeln!(text, "rows that are not in the file and stay: {kept}{advice}").ok();
     }
     for (what, columns) in

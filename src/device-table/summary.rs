@@ -77,7 +77,7 @@ impl Change<'_> {
         let Some(sheet) = self.sheet else { return summary };
         let mut table = self.base.clone();
         table.layers.push(Arc::clone(self.layer));
-        for column in rules.columns(true) {
+        for column in rules.columns() {
             if table.rows().all(|(_, row)| row.cell(column).is_none()) {
                 summary.empty_columns.push(column.name.clone());
             }
@@ -85,7 +85,7 @@ impl Change<'_> {
         if let Some(fleet) = fleet {
             self.compare(&table, sheet, fleet, &mut summary);
         }
-        let needed = Vec::from_iter(rules.columns(false).into_iter().map(|column| column.name.as_str()));
+        let needed = Vec::from_iter(rules.raise_and_clear_columns().into_iter().map(|column| column.name.as_str()));
         if !needed.is_empty() && !needed.iter().any(|name| sheet.filled_columns.contains(*name)) {
             summary.warnings.push(format!(
                 "the file fills none of the columns that raise and clear read: {}. Repair: rename its headers, or name them in devices.headers",
@@ -98,10 +98,14 @@ impl Change<'_> {
     /// Compares the table after the change with the devices.
     fn compare(&self, table: &DeviceTable, sheet: &Sheet, fleet: &Fleet, summary: &mut ChangeSummary) {
         let mut unmatched = NamedDevices::default();
+        let mut omitted = NamedDevices::default();
         let mut listed = 0;
         for (device, _) in table.rows() {
             if fleet.has(device) {
                 listed += 1;
+                if !sheet.has(device) {
+                    omitted.add(device, EXAMPLES_MAX);
+                }
             } else if sheet.has(device) {
                 unmatched.add(device, EXAMPLES_MAX);
             }
@@ -123,5 +127,6 @@ impl Change<'_> {
         }
         summary.unmatched_rows = Some(unmatched);
         summary.unlisted_devices = Some(unlisted);
+        summary.omitted_devices = Some(omitted);
     }
 }

@@ -93,6 +93,8 @@ pub struct ChangeSummary {
     pub unmatched_rows: Option<NamedDevices>,
     /// The reporting devices without a row after the change. Null like `unmatched_rows`.
     pub unlisted_devices: Option<NamedDevices>,
+    /// The reporting devices whose row stays, although the file lacks it. Null like `unmatched_rows`.
+    pub omitted_devices: Option<NamedDevices>,
     /// The columns that a rule reads, and that no row fills after a file.
     pub empty_columns: Vec<String>,
     /// The devices for which a rule can no longer raise an alarm.
@@ -134,12 +136,19 @@ impl fmt::Display for NamedDevices {
 }
 
 impl ChangeSummary {
+    /// Whether the file looks sound, and no reporting device needs a row that it lacks.
+    #[must_use]
+    pub fn advises_removal(&self) -> bool {
+        self.warnings.is_empty() && self.omitted_devices.as_ref().is_some_and(|devices| devices.count == 0)
+    }
+
     /// All but the warnings, in sentences.
     #[must_use]
     pub fn notes(&self) -> Vec<String> {
         let lists = [
             ("rows that match no reporting device", self.unmatched_rows.as_ref(), ""),
             ("reporting devices without a row", self.unlisted_devices.as_ref(), "; they have the defaults"),
+            ("reporting devices that are not in the file", self.omitted_devices.as_ref(), "; they keep their rows"),
             ("devices that the change mutes", Some(&self.muted), ""),
             (
                 "devices that get another label",

@@ -75,6 +75,11 @@ impl Rule {
         }
     }
 
+    /// Whether any condition reads the device table.
+    pub(super) fn uses_table(&self) -> bool {
+        self.reads_table || self.is_selected_by_table
+    }
+
     pub(super) fn conditions(&self) -> impl Iterator<Item = (&'static str, &Expression<Variable>)> {
         self.conditions.iter().flat_map(Conditions::iter).chain(self.only.iter().map(|only| ("only", only)))
     }

@@ -39,12 +39,21 @@ impl TableUse {
         self.0.iter().flat_map(|alarms| alarms.rules().iter().map(move |rule| (alarms, rule)))
     }
 
-    /// The columns that the rules read, also through a label. With `has_only` false, that leaves `raise` and `clear`.
+    /// The columns that the rules read, also through a label.
     #[must_use]
-    pub fn columns(&self, has_only: bool) -> Vec<&Column> {
+    pub fn columns(&self) -> Vec<&Column> {
+        self.columns_read_by(|_| true)
+    }
+
+    #[must_use]
+    pub fn raise_and_clear_columns(&self) -> Vec<&Column> {
+        self.columns_read_by(|key| key != "only")
+    }
+
+    fn columns_read_by(&self, is_wanted: fn(&str) -> bool) -> Vec<&Column> {
         let mut columns = BTreeMap::new();
         for (alarms, rule) in self.rules() {
-            let conditions = rule.conditions().filter(|(key, _)| has_only || *key != "only");
+            let conditions = rule.conditions().filter(|(key, _)| is_wanted(key));
             for variable in conditions.flat_map(|(_, condition)| condition.variables()) {
                 let column = match variable {
                     Variable::Cell(column) => Some(&**column),
@@ -60,7 +69,7 @@ impl TableUse {
     /// Whether a rule that could raise an alarm for the device with its old row cannot do so with the new one, whatever it sends.
     #[must_use]
     pub fn mutes(&self, device: &str, old: Row<'_>, new: Row<'_>) -> bool {
-        let mut rules = self.rules().filter(|(_, rule)| rule.reads_table || rule.is_selected_by_table);
+        let mut rules = self.rules().filter(|(_, rule)| rule.uses_table());
         rules.any(|(alarms, rule)| is_muted(alarms, rule, device, new) && !is_muted(alarms, rule, device, old))
     }
 

@@ -263,8 +263,7 @@ impl<O: Observer> Watch<'_, O> {
         let raised = cause.map(|Cause { time_ms, value, labels, number }| {
             let write = |text: &mut _| write_labels(text, self.alarms, Some(rule), labels.unwrap_or(&subject.labels));
             let labels = self.alarms.dialect.has(Switch::RaisedLabels).then(|| as_string(write).into());
-            let has_cells =
-                (rule.reads_table || rule.is_selected_by_table) && self.alarms.dialect.has(Switch::RaisedCells);
+            let has_cells = rule.uses_table() && self.alarms.dialect.has(Switch::RaisedCells);
             let cells = if has_cells { cells_of(rule, self.table.row(self.key.device)) } else { None };
             Raised { time_ms, number: number.unwrap_or(subject.raises), value, labels, cells, clearing_ms: None }
         });

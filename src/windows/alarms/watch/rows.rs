@@ -90,7 +90,7 @@ impl<O: Observer> Watch<'_, O> {
     #[cold]
     pub(crate) fn judge_by_row(&mut self, now_ms: i64, written_ms: Option<i64>) {
         let labels = self.subject.labels.clone();
-        for rule in self.alarms.watching(self.key.metric).filter(|rule| rule.reads_table || rule.is_selected_by_table) {
+        for rule in self.alarms.watching(self.key.metric).filter(|rule| rule.uses_table()) {
             let mut variables = rule.conditions.iter().flat_map(Conditions::variables);
             if variables.any(Variable::is_previous) {
                 continue;
