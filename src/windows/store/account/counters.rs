@@ -93,8 +93,10 @@ fn tallies<'a>(review: &'a Review, semantics: &Semantics) -> BTreeMap<&'a str, T
             dropped
         };
         tally.dropped += count(settings, &mut tally.totals);
-        count(settings.with_counter_kind(CounterKind::RestartsOnFall), &mut tally.if_restarting);
-        count(settings.with_counter_kind(CounterKind::NeverRestarts), &mut tally.if_lifetime);
+        if settings.guesses_falls() {
+            count(settings.with_counter_kind(CounterKind::RestartsOnFall), &mut tally.if_restarting);
+            count(settings.with_counter_kind(CounterKind::NeverRestarts), &mut tally.if_lifetime);
+        }
         tally.series += 1;
         tally.count_moves(&points);
         if let Some(last_restart) = last_restart {
