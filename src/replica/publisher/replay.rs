@@ -29,7 +29,8 @@ impl Publisher {
 
     /// Whether the input or only the timers are being replayed at this input offset, if the topic is ahead of the state.
     pub(crate) fn replay_stage(&self, topic: Topic, next_input: Offset) -> Option<ReplayStage> {
-        self.topics.iter().find(|own| own.topic == topic)?.stage?;
+        // A few notes can outlast the replay.
+        self.topics.iter().find(|own| own.topic == topic)?.stage.filter(|stage| *stage != ReplayStage::Done)?;
         Some(if next_input < self.replay_end { ReplayStage::Input } else { ReplayStage::Timers })
     }
 

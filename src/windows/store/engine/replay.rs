@@ -169,7 +169,9 @@ impl Engine {
                     self.open.dead_letters = letters;
                 }
             }
-            if matches!(stage, ReplayStage::Done | ReplayStage::Void) {
+            // The review of the alarms reads their runs.
+            let is_reviewing = destination == Destination::Alarms && self.next_to_review(semantics, stage).is_some();
+            if matches!(stage, ReplayStage::Done | ReplayStage::Void) && !is_reviewing {
                 for run in Vec::from_iter(self.notes.runs_of(destination).take(SLICE_MAX)) {
                     self.notes.runs.put(run, None, &mut self.open);
                 }

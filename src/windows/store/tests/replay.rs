@@ -103,7 +103,7 @@ fn alarms_that_the_state_never_raises_are_cleared_once_and_in_slices() {
     let mut lost = Pair::new(&settings);
     (0..2_500).for_each(|device| lost.active.apply(&reading(&format!("d{device}"), 0, "1").borrowed(0)));
     let published = wait_until(&mut lost, 180);
-    for (stage, wanted) in [(ReplayStage::Done, [1_000, 1_000, 499, 0]), (ReplayStage::Void, [0; 4])] {
+    for (stage, wanted) in [(ReplayStage::Done, [1_000, 1_000, 499, 0, 0]), (ReplayStage::Void, [0; 5])] {
         let mut pair = restored(&settings, &published);
         assert_eq!(commit(&mut pair, ReplayStage::Timers), []);
         pair.active.apply(&reading("d7", 200, "1").borrowed(0));
@@ -117,11 +117,11 @@ fn alarms_that_the_state_never_raises_are_cleared_once_and_in_slices() {
     }
 }
 
-/// A device whose clock is a day ahead sends once, and then its limit changes every ten minutes.
-fn change_limits(pair: &mut Pair, fires_timers: bool) -> Published {
+/// A device sends 5 once, dated at this minute, and then its limit changes every ten minutes. Returns the events of the rule `high`.
+fn change_limits(pair: &mut Pair, reading_minute: i64, fires_timers: bool) -> Published {
     let semantics = Arc::clone(pair.active.semantics());
     let column = &semantics.devices().expect("a table").columns[0];
-    pair.active.apply(&Record { timestamp_ms: BASE_MS, ..reading("a", DAY, "5") }.borrowed(0));
+    pair.active.apply(&Record { timestamp_ms: BASE_MS, ..reading("a", reading_minute, "5") }.borrowed(0));
     let mut published = commit(pair, ReplayStage::Timers);
     let mut table = DeviceTable::default();
     for (minute, limit) in [(10, 1.0), (20, 9.0), (30, 1.0), (40, 9.0), (50, 1.0)] {
@@ -133,14 +133,19 @@ fn change_limits(pair: &mut Pair, fires_timers: bool) -> Published {
         table.layers = table.layers_with(layer.finish());
         table.id.version += 1;
         let written_ms = BASE_MS + minute * MINUTE_MS;
-        pair.active.switch_table(table.clone(), Offset(1), written_ms, Some(written_ms), written_ms);
+        // A replay makes all switches at once.
+        let now_ms = if fires_timers { written_ms } else { BASE_MS + 60 * MINUTE_MS };
+        pair.active.switch_table(table.clone(), Offset(1), now_ms, Some(written_ms), now_ms);
         pair.active.raise_log_time(i64::MIN, usize::MAX);
         published.extend(commit(pair, ReplayStage::Timers));
         pair.standby.supply_table(table.clone());
     }
-    published.extend(commit(pair, ReplayStage::Done));
-    published.retain(|(_, value)| AlarmEvent::parse(value).is_some_and(|event| event.alarm == "high"));
+    published.retain(|(_, event)| is_of_high(event));
     published
+}
+
+fn is_of_high(event: &[u8]) -> bool {
+    AlarmEvent::parse(event).is_some_and(|event| event.alarm == "high")
 }
 
 #[test]
@@ -148,9 +153,37 @@ fn alarms_that_changes_of_the_table_raised_with_one_time_are_neither_repeated_no
     let rule = |name| format!("[[alarm]]\nname = '{name}'\nmetrics = ['a']\nraise = 'value > row.limit'\n");
     let table = "[devices]\nkey = 'serial'\ncolumns = { limit = 9.0 }\n";
     let settings = semantics(&format!("{table}{}{}for = '1m'\n", rule("high"), rule("slow")));
-    let published = change_limits(&mut Pair::new(&settings), true);
+    let published = change_limits(&mut Pair::new(&settings), DAY, true);
     assert_eq!(published.len(), 5);
     for fires_timers in [true, false] {
-        assert_eq!(change_limits(&mut restored(&settings, &published), fires_timers), []);
+        let mut pair = restored(&settings, &published);
+        assert_eq!(change_limits(&mut pair, DAY, fires_timers), []);
+        assert!(!commit(&mut pair, ReplayStage::Done).iter().any(|(_, event)| is_of_high(event)));
+    }
+}
+
+#[test]
+fn an_alarm_stays_open_in_the_topic_while_the_replay_has_kept_its_predecessor_open() {
+    let rule = "[[alarm]]\nname = 'high'\nraise = 'value > row.limit'\nclear_for = '1m'\n";
+    let settings = semantics(&format!("[devices]\nkey = 'serial'\ncolumns = {{ limit = 9.0 }}\n{rule}"));
+    let published = change_limits(&mut Pair::new(&settings), 0, true);
+    let [_, _, _, _, (_, last)] = &published[..] else { panic!("three alarms") };
+    let last = AlarmEvent::parse(last).unwrap();
+    let hear = |pair: &mut Pair, minute, value, stage| {
+        pair.active.apply(&reading("a", minute, value).borrowed(1));
+        let mut published = commit(pair, stage);
+        published.retain(|(_, event)| is_of_high(event));
+        published
+    };
+    for stage in [ReplayStage::Timers, ReplayStage::Done] {
+        let mut pair = restored(&settings, &published);
+        assert_eq!(change_limits(&mut pair, 0, false), []);
+        for (minute, value, stage) in [(70, "7", stage), (80, "7", ReplayStage::Done), (90, "0", ReplayStage::Done)] {
+            assert_eq!(hear(&mut pair, minute, value, stage), []);
+            fail_over(&mut pair);
+        }
+        let [(_, cleared)] = &hear(&mut pair, 92, "0", ReplayStage::Done)[..] else { panic!("one event") };
+        assert!(AlarmEvent::parse(cleared).is_some_and(|event| !event.is_raised() && event.id == last.id));
+        assert_eq!(notes(&pair), 0);
     }
 }

@@ -1,4 +1,7 @@
 //! Clears the alarms that lost commits have raised, unless the replay raises them again. SEMANTICS 11.
+//!
+//! A replay whose timers differ can keep an alarm open that the topic has cleared and raised again. The later alarm then *stands in*:
+//! its note moves to the key of the state's alarm, and it is cleared in that one's place.
 
 use std::collections::BTreeSet;
 
@@ -7,8 +10,8 @@ use hotspare_types::replay::{Destination, ReplayStage};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Engine, SLICE_MAX, single};
-use crate::alarms::{Event, Kind, SubjectKey};
-use crate::changelog::AlarmKey;
+use crate::alarms::{Kind, SubjectKey};
+use crate::changelog::{AlarmKey, RunKey};
 use crate::settings::Semantics;
 
 /// What a restored state knows of an alarm that is open in the topic.
@@ -18,6 +21,8 @@ pub(crate) enum AlarmMatch {
     Open,
     /// The state may yet raise it, or its cause may still hold.
     Undecided,
+    /// The state has an earlier alarm open instead, which the topic has cleared.
+    StandsIn(AlarmKey),
     /// The state will neither raise nor clear it.
     Orphaned,
 }
@@ -38,7 +43,15 @@ pub(super) struct Review {
 }
 
 fn key_of(event: &AlarmEvent) -> AlarmKey {
-    AlarmKey { device: xxh3_64(event.device.as_bytes()), id: xxh3_64(event.id.as_bytes()) }
+    key_by_names(&event.device, &event.id)
+}
+
+fn key_by_names(device: &str, id: &str) -> AlarmKey {
+    AlarmKey { device: xxh3_64(device.as_bytes()), id: xxh3_64(id.as_bytes()) }
+}
+
+fn cleared_position(id: &str) -> RunKey {
+    single(Destination::Alarms, AlarmEvent::identity_of(id, "cleared"))
 }
 
 impl Engine {
@@ -76,10 +89,24 @@ impl Engine {
     /// Whether this event is published. Its alarm is no longer undecided, because the state has it.
     fn take_event(&mut self, text: &[u8]) -> bool {
         let Some(event) = AlarmEvent::parse(text) else { return false };
-        let is_open_in_topic = self.notes.alarms.get(&key_of(&event)).is_some();
+        let open_in_topic = self.notes.alarms.get(&key_of(&event)).cloned();
         self.notes.alarms.put(key_of(&event), None, &mut self.open);
         let is_noted = self.notes.take(single(Destination::Alarms, event.identity()), &mut self.open);
-        is_noted || (is_open_in_topic && event.is_raised())
+        let Some(raised_text) = open_in_topic else { return is_noted };
+        match AlarmEvent::parse(&raised_text) {
+            Some(stand_in) if stand_in.id != event.id => {
+                self.clear_by_restore(&stand_in, &raised_text);
+                true
+            }
+            _ => is_noted || event.is_raised(),
+        }
+    }
+
+    fn clear_by_restore(&mut self, raised: &AlarmEvent, text: &[u8]) {
+        // Another restore may have come between.
+        if !self.notes.take(cleared_position(&raised.id), &mut self.open) {
+            self.open.alarms.put(raised.device.as_bytes(), |cleared| cleared.extend(raised.cleared_by_restore(text)));
+        }
     }
 
     /// The undecided alarms of the devices in the batch, and the next slice of the review.
@@ -99,25 +126,21 @@ impl Engine {
 
     fn judge_alarm(&mut self, semantics: &Semantics, key: AlarmKey, stage: ReplayStage) {
         if stage != ReplayStage::Void
-            && let Some(text) = self.notes.alarms.get(&key)
-            && let Some(raised) = AlarmEvent::parse(text)
+            && let Some(text) = self.notes.alarms.get(&key).cloned()
+            && let Some(raised) = AlarmEvent::parse(&text)
         {
+            let is_standing_in = key != key_of(&raised);
+            if is_standing_in {
+                return;
+            }
             match self.match_alarm(semantics, &raised, stage) {
                 AlarmMatch::Undecided => return,
                 AlarmMatch::Open => {}
-                AlarmMatch::Orphaned => {
-                    self.open
-                        .alarms
-                        .put(raised.device.as_bytes(), |cleared| cleared.extend(raised.cleared_by_restore(text)));
-                }
+                AlarmMatch::StandsIn(earlier) => self.notes.alarms.put(earlier, Some(text), &mut self.open),
+                AlarmMatch::Orphaned => self.clear_by_restore(&raised, &text),
             }
         }
         self.notes.alarms.put(key, None, &mut self.open);
-    }
-
-    fn is_noted_as_cleared(&self, alarm: &Event<'_>) -> bool {
-        let id = format!("{:032x}", alarm.id(self.partition()));
-        self.notes.contains(single(Destination::Alarms, AlarmEvent::identity_of(&id, "cleared")))
     }
 
     pub(crate) fn match_alarm(&self, semantics: &Semantics, raised: &AlarmEvent, stage: ReplayStage) -> AlarmMatch {
@@ -125,13 +148,14 @@ impl Engine {
         let subjects = self.alarms().subjects();
         let subject = subjects.look_up(key).and_then(|id| subjects.get(id)).map(|(_, subject)| subject);
         let open = subject.and_then(|it| it.event(key, it.open_alarms().find(|alarm| *alarm.rule == raised.alarm)?));
-        if open.is_some_and(|event| u128::from_str_radix(&raised.id, 16) == Ok(event.id(self.partition()))) {
+        let open_id = open.map(|event| format!("{:032x}", event.id(self.partition())));
+        if open_id.as_ref() == Some(&raised.id) {
             return AlarmMatch::Open;
         }
+        let cleared_id = open_id.filter(|id| self.notes.contains(cleared_position(id)));
         // Changes of the table can raise several alarms with the same time. One whose `cleared` event is published came first.
         let has_successor = open.is_some_and(|event| {
-            event.raised_ms > raised.raised_ms
-                || event.raised_ms == raised.raised_ms && !self.is_noted_as_cleared(&event)
+            event.raised_ms > raised.raised_ms || event.raised_ms == raised.raised_ms && cleared_id.is_none()
         });
         // A replayed reading can arrive long after it was sent, so its own time must be later too.
         let is_heard = subject.and_then(|it| Some(it.followed?.time_ms.min(it.active_ms))) > Some(raised.raised_ms);
@@ -144,6 +168,12 @@ impl Engine {
             // Event time can go backwards, so the remaining input may still raise this alarm.
             _ => false,
         };
-        if is_orphaned { AlarmMatch::Orphaned } else { AlarmMatch::Undecided }
+        if !is_orphaned {
+            return AlarmMatch::Undecided;
+        }
+        match cleared_id.map(|id| key_by_names(&raised.device, &id)) {
+            Some(key) if self.notes.alarms.get(&key).is_none() => AlarmMatch::StandsIn(key),
+            _ => AlarmMatch::Orphaned,
+        }
     }
 }
