@@ -4,7 +4,7 @@ mod cluster;
 mod late;
 mod losses;
 mod model;
-mod real;
+pub mod real;
 mod scenarios;
 mod wire;
 

@@ -30,6 +30,8 @@ pub(super) struct ClientFactory {
     pub(super) reading: Arc<Brokers>,
     pub(super) writing: Arc<Brokers>,
     pub(super) refusals: Refusals,
+    /// Held while the coordinators of failed probes are looked up.
+    pub(super) coordinator_lookups: tokio::sync::Mutex<()>,
     sessions: Mutex<BTreeMap<Topic, Arc<Session>>>,
     progress: ConsumedOffsets,
 }
@@ -44,6 +46,7 @@ impl ClientFactory {
             reading,
             writing,
             refusals: Refusals::default(),
+            coordinator_lookups: tokio::sync::Mutex::default(),
             sessions: Mutex::default(),
             progress: ConsumedOffsets::default(),
         })

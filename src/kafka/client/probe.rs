@@ -223,6 +223,8 @@ async fn refresh(clients: Arc<ClientFactory>, failed: Vec<ProbeTarget>) -> Resul
     let ClientFactory { options, reading, writing, .. } = &*clients;
     let inputs: BTreeSet<_> = failed.iter().map(|it| options.topics.locate(Topic::Input, it.partition).0).collect();
     reading.metadata(&Vec::from_iter(inputs.iter().map(AsRef::as_ref))).await?;
+    // Rounds can fail faster than their lookups end. What is still wrong after those fails the next round too.
+    let Ok(_looking_up) = clients.coordinator_lookups.try_lock() else { return Ok(()) };
     for target in &failed {
         let id = options.transactional_id(target.partition);
         let _loading = writing.coordinator(CoordinatorType::Transactions, &id, COORDINATOR_AGE_MAX).await?;

@@ -1,6 +1,7 @@
 //! What nodes cost a broker, and what a slow network costs them, seen from a relay between them.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_harness::broker::Broker;
@@ -9,6 +10,9 @@ use hotspare_harness::ports::Port;
 use hotspare_harness::records::{Rec, send};
 use hotspare_harness::relay::{Relay, Request};
 use hotspare_harness::workload::{MESSY, Workload};
+use hotspare_kafka::{KafkaLog, Log, ProbeTarget, Properties};
+use hotspare_system::task::block_on;
+use hotspare_types::PartitionId;
 use kafka_protocol::messages::ApiKey;
 use rdkafka::producer::Producer as _;
 
@@ -38,6 +42,18 @@ impl RelayedBroker {
         let [own, relay] = &self.ports;
         let servers = format!("[kafka.properties]\n\"bootstrap.servers\" = \"127.0.0.1:{}\"", relay.number);
         (servers, Relay::start(relay.number, own.number))
+    }
+
+    /// Starts the relay, and returns a client that uses it. Each of its topics has one partition.
+    fn client(&self) -> (KafkaLog, Relay) {
+        let mut options = crate::log::real::options_for(&self.broker, "plant");
+        let topics = &options.topics;
+        for topic in [&topics.input, &topics.changelog, &topics.output, &topics.dead_letters] {
+            self.broker.create_topic(topic, 1, &[]);
+        }
+        let servers = ("bootstrap.servers".to_owned(), format!("127.0.0.1:{}", self.ports[1].number));
+        options.clients = Arc::new(move |_| Ok(Properties::from([servers.clone()])));
+        (KafkaLog::new(options).expect("a log"), self.relay().1)
     }
 }
 
@@ -159,6 +175,28 @@ fn many_partitions_share_connections_and_commits_wait_for_outputs_and_actives_sp
     send_to_all(&cluster);
     wait_spread(&mut cluster);
     assert!(cluster.wait_consumed().is_clean());
+}
+
+#[test]
+fn the_lookups_after_a_start_are_linear_in_the_partitions() {
+    const PARTITIONS: u32 = 100;
+    let relayed = RelayedBroker::start();
+    let (log, relay) = relayed.client();
+    // The first use creates the coordinator.
+    block_on(log.fence(PartitionId(0))).unwrap_or_else(|error| panic!("fencing: {error}"));
+    let target = |number| ProbeTarget { partition: PartitionId(number), has_input: false, has_alarms: false };
+    let targets: Vec<_> = (0..PARTITIONS).map(target).collect();
+    relay.traffic().delay = Duration::from_millis(10);
+    // The changelog lacks all partitions but one, so every round fails.
+    let (begin, rounds) = (Instant::now(), 30);
+    for _ in 0..rounds {
+        assert!(!block_on(log.probe(&targets, WITHIN)).failures.is_empty());
+    }
+    let is_lookup = |request: &&Request| request.sent_at >= begin && is(request, ApiKey::FindCoordinator);
+    let lookups = relay.traffic().requests.iter().filter(is_lookup).count();
+    // Each round looks one up to test its permissions, and the others may be looked up again each second.
+    let allowed = rounds + u64::from(PARTITIONS) * (1 + begin.elapsed().as_secs());
+    assert!(lookups as u64 <= allowed, "{lookups} lookups, {allowed} allowed");
 }
 
 #[test]
