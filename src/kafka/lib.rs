@@ -22,6 +22,7 @@ pub use auth::oauth::token;
 pub use auth::tls::client_certificates;
 pub use client::KafkaLog;
 pub use client::options::KafkaOptions;
+pub use consumer::linger::Linger;
 pub use error::{CommitError, LOGIN, LogError, forbidden};
 pub use log::{
     BrokerResponse, BrokerTime, Chunk, CommitResult, Event, FenceResult, FetchStatus, FirstReads, Log, LogEntry,

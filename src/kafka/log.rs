@@ -14,6 +14,7 @@ pub use probes::{BrokerResponse, ProbeFault, ProbeRound, ProbeTarget};
 pub use readers::NoInput;
 pub(crate) use readers::Renumbered;
 
+use crate::Linger;
 use crate::error::{CommitError, LogError};
 use crate::record::{InputMap, Message, OwnedRecord, Record, Topic};
 use crate::refusals::Refusal;
@@ -104,8 +105,8 @@ pub trait Reader: Send {
         None
     }
 
-    /// Lets the reader pause for this long after records have arrived at the end of a partition, to fetch more with one request.
-    fn set_linger(&mut self, _linger: Duration) {}
+    /// Lets the reader pause after records have arrived at the end of a partition, to fetch more with one request.
+    fn set_linger(&mut self, _linger: Linger) {}
 
     /// The log start offset and the last stable offset. Blocks.
     fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError>;

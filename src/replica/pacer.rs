@@ -10,6 +10,7 @@ mod queueing;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use hotspare_kafka::Linger;
 use hotspare_types::PartitionId;
 use hotspare_types::batch::{BatchSize, Urgency};
 
@@ -77,7 +78,7 @@ pub enum Rule {
     Quota,
     /// Batches of overdue timers stay small, because an urgent record waits for them.
     TimerBatch,
-    /// The input reader pauses to fetch more with one request, unless the next record may make the batch urgent.
+    /// The input reader pauses to fetch more with one request. It pauses less if the next record may make the batch urgent.
     Linger,
 }
 
@@ -129,7 +130,7 @@ pub(crate) struct Pace {
     pub(crate) early_cost: Option<Duration>,
     pub(crate) limits: Limits,
     /// How long the input reader may pause.
-    pub(crate) linger: Duration,
+    pub(crate) linger: Linger,
     /// How long the active may wait for input.
     pub(crate) poll: Duration,
 }
@@ -227,12 +228,14 @@ impl Pacer {
         if has_due_timers && !has_unread_input && self.has(Rule::TimerBatch) {
             limits.entries = limits.entries.min(TIMER_BATCH_ENTRIES);
         }
-        let linger = if uses_urgent_topic || !self.has(Rule::Linger) {
-            Duration::ZERO
+        let linger = if !self.has(Rule::Linger) {
+            Linger::Never
+        } else if uses_urgent_topic {
+            Linger::Urgent
         } else if is_quiet && !situation.batch.is_empty() {
-            options.commit_interval
+            Linger::AtLeast(options.commit_interval)
         } else {
-            (options.commit_interval / LINGER_DIVISOR).min(LINGER_MAX)
+            Linger::AtLeast((options.commit_interval / LINGER_DIVISOR).min(LINGER_MAX))
         };
         let cost = if self.has(Rule::UrgentCredit) { interval.length } else { Duration::ZERO };
         let poll = (POLL * self.actives().div_ceil(ACTIVES_PER_POLL)).min(POLL_MAX);

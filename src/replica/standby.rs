@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use fail::fail_point;
-use hotspare_kafka::{Event, FetchStatus, LogError, Reader, Record, Topic};
+use hotspare_kafka::{Event, FetchStatus, Linger, LogError, Reader, Record, Topic};
 use hotspare_types::changelog::{Origin, RESEED_KEY};
 use hotspare_types::metrics::catalogue::{KAFKA_ERRORS, RESTORE_SECONDS};
 use hotspare_types::state_machine::StateMachine;
@@ -21,7 +21,7 @@ use crate::status::Published;
 use crate::status::offset_watch::{CHECK_INTERVAL, Wanted, Watched};
 
 /// The pause between fetches, which lets one response carry the commits of many partitions.
-const LINGER: Duration = Duration::from_millis(5);
+const LINGER: Linger = Linger::AtLeast(Duration::from_millis(5));
 
 pub(crate) struct Standby<M: StateMachine> {
     owned: OwnedReplica<M>,
@@ -99,7 +99,7 @@ impl<M: StateMachine> Standby<M> {
 
     /// Fetches without pauses until the promotion ends. This is expensive, because the node's other standbys share those fetches.
     pub(crate) fn stop_lingering(&mut self) {
-        self.reader.set_linger(Duration::ZERO);
+        self.reader.set_linger(Linger::Never);
     }
 
     fn published_role(&self) -> Role {

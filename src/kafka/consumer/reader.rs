@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -14,6 +14,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use uuid::Uuid;
 
 use super::leader_epochs::LeaderEpochs;
+use super::linger::Linger;
 use super::request::Records;
 use super::session::{Input, Session};
 use super::subscription::{AssignmentId, Delivery, Fetched, Inbox, Subscription};
@@ -86,7 +87,7 @@ impl SessionReader {
                 (Arc::clone(&session.queued_bytes), session.options.queued_bytes_max),
             ],
             partition_bytes_max: limits.partition_bytes,
-            linger_us: AtomicU64::new(0),
+            linger: Mutex::default(),
         });
         let (positions, current, next_topic_id) = Default::default();
         Self { session, inbox, deliveries, progress, positions, current, topic_id, next_topic_id }
@@ -255,9 +256,9 @@ impl Reader for SessionReader {
         *self.positions.get(&partition)?.status.lock()
     }
 
-    fn set_linger(&mut self, linger: Duration) {
-        let linger_us = u64::try_from(linger.as_micros()).unwrap_or(u64::MAX);
-        if self.inbox.linger_us.swap(linger_us, Ordering::Relaxed) > linger_us {
+    fn set_linger(&mut self, linger: Linger) {
+        let before = std::mem::replace(&mut *self.inbox.linger.lock(), linger);
+        if before > linger {
             self.session.send(Input::Wake);
         }
     }

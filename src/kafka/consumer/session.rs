@@ -27,8 +27,6 @@ use crate::wire::pool::Lane;
 
 /// The pause between requests for a partition at its end, while the long poll in flight does not cover it.
 const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// A broker visits every partition of a fetch, so a reader that lingers at all does so for at least this long for each of them.
-const LINGER_PER_PARTITION: Duration = Duration::from_micros(500);
 /// Metadata is refreshed when a response is this late, because the partitions may have new leaders.
 const LATE_AFTER: Duration = Duration::from_millis(500);
 /// A connection is closed when a response is this late and no bytes arrive.
@@ -229,12 +227,11 @@ impl Worker {
         let (mut at_end, mut urgent): (Vec<_>, Vec<_>) =
             ready.iter().partition(|id| self.subscriptions[id].is_at_end());
         let long_poll = (address.to_owned(), Lane::LongPoll(self.options.kind));
-        let linger_min = (LINGER_PER_PARTITION * u32::try_from(at_end.len()).unwrap_or(u32::MAX)).min(CHECK_INTERVAL);
-        let stretch = |linger: Duration| if linger.is_zero() { linger } else { linger.max(linger_min) };
-        if let Some(linger) = at_end.iter().map(|id| self.subscriptions[id].linger()).min().map(stretch)
+        let count = at_end.len();
+        if let Some(linger) = at_end.iter().map(|id| self.subscriptions[id].linger()).min()
             && let Some(connection) = self.free_connection(&long_poll, now)
         {
-            let at = self.delivered_at.get(address).map_or(now, |at| *at + linger);
+            let at = self.delivered_at.get(address).map_or(now, |at| *at + linger.pause(count));
             if self.is_due(at, now) {
                 self.send(long_poll.clone(), connection, self.options.wait, &at_end);
             }
@@ -242,7 +239,7 @@ impl Worker {
         }
         for id in at_end {
             let subscription = &self.subscriptions[&id];
-            let pause = stretch(subscription.linger()).max(SHORT_POLL_INTERVAL);
+            let pause = subscription.linger().pause(count).max(SHORT_POLL_INTERVAL);
             if self.is_due(subscription.responded_at.map_or(now, |at| at + pause), now) {
                 // Connect only now, because many readers stop at the end.
                 self.connect(&long_poll);

@@ -1,7 +1,7 @@
 //! One partition that the session fetches for one reader.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use kafka_protocol::messages::fetch_request::FetchPartition;
 use tokio::sync::mpsc::UnboundedSender;
 use uuid::Uuid;
 
+use super::linger::Linger;
 use super::request::{PartitionResponse, Records};
 use crate::error::{LogError, RequestError, is_stale_metadata};
 use crate::log::{FetchStatus, ObservedEnd};
@@ -52,8 +53,7 @@ pub(super) struct Inbox {
     /// The bytes in this queue, and those in all queues of the session. Each has the limit at which fetching pauses.
     pub(super) queued_bytes: [(Arc<AtomicUsize>, usize); 2],
     pub(super) partition_bytes_max: i32,
-    /// See `Reader::set_linger`.
-    pub(super) linger_us: AtomicU64,
+    pub(super) linger: Mutex<Linger>,
 }
 
 impl Inbox {
@@ -147,8 +147,8 @@ impl Subscription {
         self.inbox.queued_bytes.iter().all(|(queued, max)| queued.load(Ordering::Acquire) < *max)
     }
 
-    pub(super) fn linger(&self) -> Duration {
-        Duration::from_micros(self.inbox.linger_us.load(Ordering::Relaxed))
+    pub(super) fn linger(&self) -> Linger {
+        *self.inbox.linger.lock()
     }
 
     pub(super) fn may_use_follower(&self, now: Instant) -> bool {
@@ -218,7 +218,7 @@ impl Subscription {
         let is_leader = self.follower.as_ref().is_none_or(|(follower, ..)| follower != address);
         let mut status = self.status.lock();
         let observed = if is_leader { Some(observed) } else { status.and_then(|status| status.observed) };
-        *status = Some(FetchStatus { next_due_at: Instant::now() + self.linger() + wait, observed });
+        *status = Some(FetchStatus { next_due_at: Instant::now() + self.linger().pause(1) + wait, observed });
     }
 
     fn on_records(&mut self, topic_id: Uuid, records: Records) {
@@ -297,7 +297,7 @@ mod tests {
             deliveries,
             queued_bytes: Default::default(),
             partition_bytes_max: 1,
-            linger_us: AtomicU64::new(0),
+            linger: Mutex::default(),
         };
         let mut subscription = Subscription::new(1, Arc::new(inbox), Uuid::nil(), 0, (10, None));
         for &stable in responses {

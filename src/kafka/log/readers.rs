@@ -8,6 +8,7 @@ use hotspare_system::task::{block_on, sleep};
 use hotspare_types::{Offset, PartitionId};
 
 use super::{Event, FetchStatus, Reader, Sink};
+use crate::Linger;
 use crate::error::LogError;
 
 /// Reads one partition of a topic under the cluster's number for it.
@@ -64,7 +65,7 @@ impl Reader for Renumbered {
         self.reader.fetch_status(self.theirs)
     }
 
-    fn set_linger(&mut self, linger: Duration) {
+    fn set_linger(&mut self, linger: Linger) {
         self.reader.set_linger(linger);
     }
 

@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::failure::Failure;
 use super::link::Link;
 use super::{Access, Bounds, Choice, Code, Entry, Isolation, Kafka, Request, RequestKind};
+use crate::Linger;
 use crate::consumer::leader_epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::log::{Event, FetchStatus, ObservedEnd, Reader, Sink};
@@ -303,8 +304,8 @@ impl Reader for ModelReader {
         self.receive(timeout, sink).await;
     }
 
-    fn set_linger(&mut self, linger: Duration) {
-        self.linger = linger;
+    fn set_linger(&mut self, linger: Linger) {
+        self.linger = linger.pause(self.positions.len());
     }
 
     fn fetch_status(&self, partition: PartitionId) -> Option<FetchStatus> {

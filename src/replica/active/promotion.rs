@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fail::fail_point;
-use hotspare_kafka::{FenceResult, FirstReads, LogError, NoInput, OffsetSpec, Reader, Topic};
+use hotspare_kafka::{FenceResult, FirstReads, Linger, LogError, NoInput, OffsetSpec, Reader, Topic};
 use hotspare_system::task;
 use hotspare_types::changelog::Origin;
 use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
@@ -124,7 +124,7 @@ impl<M: StateMachine> Tenure<M> {
             standby.stop_lingering();
         } else {
             // Otherwise the node would fetch all its input without pauses while promotions wait for their turn.
-            input.set_linger(LINGER_MAX);
+            input.set_linger(Linger::AtLeast(LINGER_MAX));
         }
         self.read_ahead(standby.newest(), &mut *input)?;
         let offsets = if has_input { last_commit_offsets(standby.newest()) } else { None };
