@@ -107,7 +107,8 @@ impl<M: StateMachine> Partition<M> {
             }
             (Command::Wait(time), None) => _ = task::timeout(time.unwrap_or(IDLE_MAX), self.directives.changed()).await,
             (Command::Wait(time), Some(mut standby)) => {
-                standby.follow(time.map_or(IDLE_MAX, |time| time.min(IDLE_MAX)), &mut self.directives).await?;
+                let idle = self.context.scheduler.until_tick(IDLE_MAX);
+                standby.follow(time.map_or(idle, |time| time.min(idle)), &mut self.directives).await?;
                 self.standby = Some(standby);
             }
             (Command::Lead { order, is_renewed }, Some(standby)) => {

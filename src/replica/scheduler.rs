@@ -1,7 +1,7 @@
 //! What the partitions of a node share in order to take turns: threads, and the pace of commits.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use hotspare_system::sync::{Mutex, MutexGuard};
 use hotspare_system::task;
@@ -31,6 +31,7 @@ pub struct Scheduler {
     /// Partitions without waiting input queue for a promotion one at a time, so that the others pass them.
     idle_promotions: Semaphore,
     pacer: Mutex<Pacer>,
+    started_at: Instant,
 }
 
 impl Default for Scheduler {
@@ -50,11 +51,18 @@ impl Scheduler {
             promotions: Arc::new(Semaphore::new(pacer.promotions_max())),
             idle_promotions: Semaphore::new(1),
             pacer: Mutex::new(pacer),
+            started_at: Instant::now(),
         }
     }
 
     pub(crate) fn pacer(&self) -> MutexGuard<'_, Pacer> {
         self.pacer.lock()
+    }
+
+    /// The time until the next multiple of the period. Idle replicas wait for that, so that one wake-up of a thread serves them all.
+    pub(crate) fn until_tick(&self, period: Duration) -> Duration {
+        let passed = self.started_at.elapsed().as_nanos().checked_rem(period.as_nanos());
+        period - Duration::from_nanos_u128(passed.unwrap_or(0))
     }
 
     /// Lets other partitions run.

@@ -30,7 +30,8 @@ impl<M: StateMachine> ActiveLoop<M> {
 
     /// How long to wait for input.
     pub(super) fn poll_timeout(&self) -> Duration {
-        let poll = if self.in_flight.is_some() { self.pace.poll.min(POLL_WHILE_COMMITTING) } else { self.pace.poll };
+        let poll = self.tenure.context.scheduler.until_tick(self.pace.poll);
+        let poll = if self.in_flight.is_some() { poll.min(POLL_WHILE_COMMITTING) } else { poll };
         self.commit_due_in().map_or(poll, |due_in| poll.min(due_in))
     }
 
