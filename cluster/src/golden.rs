@@ -339,7 +339,7 @@ fn requests() -> Vec<Request> {
     let message =
         ChunkRequest { partition: P, file: Some("00000000000000000007-9.ckpt".into()), at: 262_144, bytes_max: 9 };
     vec![
-        Request::Propose(Batch { commands: vec![Command::CreatePartitions { count: 12, inputs: Vec::new() }] }),
+        Request::Propose(Batch { commands: [Command::CreatePartitions { count: 12, inputs: Vec::new() }].into() }),
         Request::Outcome(outcome()),
         Request::Reports(vec![AgedReport { report: Report::Outcome(outcome()), age_ms: 12.5 }]),
         Request::Reports(vec![

@@ -95,7 +95,7 @@ impl Handler for Server {
         let node = &self.0;
         match request {
             Request::Propose(batch) if batch.commands.iter().all(Command::is_node_report) => {
-                to_response(node.propose(batch.commands).await.map(drop))
+                to_response(node.propose(batch.commands.to_vec()).await.map(drop))
             }
             Request::Reports(reports) if reports.iter().all(|it| it.report.is_allowed()) => {
                 to_response(commit_reports(node, reports).await)
@@ -299,7 +299,7 @@ async fn join(node: &Node, from: &Hello, new: NewNode) -> Response {
         None => None,
     };
     fail::fail_point!("leader_before_allot");
-    let allotted = group.propose(Batch { commands: vec![Command::Allot { node: new, replaces }] }).await;
+    let allotted = group.propose(Batch { commands: [Command::Allot { node: new, replaces }].into() }).await;
     fail::fail_point!("leader_after_allot");
     match allotted {
         Ok(applied) => match applied.allotted {

@@ -151,7 +151,7 @@ impl Node {
 
     /// Commits the commands in one Raft entry. Leader only.
     pub(crate) async fn propose(&self, commands: Vec<Command>) -> Result<ApplyResult, ProposeError> {
-        self.group().ok_or(ProposeError::NotLeader(None))?.propose(Batch { commands }).await
+        self.group().ok_or(ProposeError::NotLeader(None))?.propose(Batch { commands: commands.into() }).await
     }
 
     /// Looks up a node's slot in the replicated state, or else in the heartbeats.

@@ -112,7 +112,7 @@ async fn send(node: &Node, reports: Vec<AgedReport>) -> bool {
             match &reports[..] {
                 [AgedReport { report: Report::Outcome(outcome), .. }] => Request::Outcome(outcome.clone()),
                 [AgedReport { report: Report::Command(command), .. }] => {
-                    Request::Propose(Batch { commands: vec![command.clone()] })
+                    Request::Propose(Batch { commands: [command.clone()].into() })
                 }
                 _ => return false,
             }

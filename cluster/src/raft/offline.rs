@@ -47,7 +47,7 @@ pub(crate) fn read(folder: &Path, events_max: usize) -> io::Result<OfflineState>
             EntryPayload::Blank => {}
             EntryPayload::Membership(newer) => membership = newer,
             EntryPayload::Normal(batch) => {
-                for command in batch.commands {
+                for command in batch.commands.iter().cloned() {
                     drop(state.apply(entry.log_id.index, command, events_max));
                 }
             }

@@ -66,7 +66,7 @@ impl SharedState {
         let mut assigned: Vec<PartitionId> = Vec::new();
         let updates = {
             let mut state = self.state.write();
-            for command in batch.commands {
+            for command in batch.commands.iter().cloned() {
                 for event in state.apply(index, command, self.history_events_max) {
                     match event {
                         Effect::Assigned(partition) => assigned.push(partition),

@@ -1,6 +1,7 @@
 //! The commands of the replicated log.
 
 use std::fmt;
+use std::sync::Arc;
 
 use hotspare_types::{Epoch, InputPartition, NodeId, OperationId, PartitionId, Slot, WallTime};
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,8 @@ use crate::report::PromotionOutcome;
 /// Commands that are committed together, in one log entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Batch {
-    pub(crate) commands: Vec<Command>,
+    /// Shared, because Raft copies all entries that a dead peer lacks for each attempt to reach it.
+    pub(crate) commands: Arc<[Command]>,
 }
 
 /// The approximate encoded size of a command, excluding its lists.

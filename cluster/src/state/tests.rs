@@ -221,7 +221,8 @@ fn state_and_commands_survive_their_encoding() {
     state.apply(4, outcome(1, PromotionResult::Ok), 10);
     let bytes = serde_json::to_vec(&state).unwrap();
     assert_eq!(serde_json::from_slice::<State>(&bytes).unwrap(), state);
-    let batch = Batch { commands: vec![Command::Order(Box::new(order(1, 0, 1, 2))), outcome(3, PromotionResult::Ok)] };
+    let batch =
+        Batch { commands: [Command::Order(Box::new(order(1, 0, 1, 2))), outcome(3, PromotionResult::Ok)].into() };
     let bytes = serde_json::to_vec(&batch).unwrap();
     assert_eq!(serde_json::from_slice::<Batch>(&bytes).unwrap(), batch);
 }
