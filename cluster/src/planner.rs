@@ -56,6 +56,8 @@ pub(crate) struct Plan {
     pub(crate) timeouts_suspended: Vec<PartitionId>,
     /// The standbys that cannot take over because of a fault of their own. They get substitutes if it lasts.
     pub(crate) faulty_standbys: Vec<(PartitionId, NodeId)>,
+    /// Whether nodes have failovers to work through, and no command is left for the next round.
+    pub(crate) is_failing_over: bool,
 }
 
 impl Plan {
@@ -198,8 +200,8 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
     }
     operations::finish_drains(facts, state, &mut plan);
     operations::expire_drill(facts, state, &mut plan);
-    let busy = plan.commands.iter().any(|c| matches!(c, Command::Order(_)))
-        || promotions::is_failing_over(facts, state, &plan);
+    let is_failing_over = promotions::is_failing_over(facts, state, &plan);
+    let busy = is_failing_over || plan.commands.iter().any(|c| matches!(c, Command::Order(_)));
     let paused = settings.observe_only || state.blocking_pause(None, facts.wall).is_some();
     if !busy && !paused {
         placement::reconcile(facts, state, settings, &mut plan);
@@ -209,6 +211,7 @@ pub(crate) fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Pla
         // It goes first, because it does not cover a switchover in the same plan.
         plan.commands.insert(0, Command::Protected { at: facts.wall });
     }
+    plan.is_failing_over = is_failing_over && plan.commands.len() <= COMMANDS_MAX;
     plan.commands.truncate(COMMANDS_MAX);
     plan
 }

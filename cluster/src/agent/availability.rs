@@ -26,12 +26,16 @@ const REFRESH_EVERY_MS: u64 = 10_000;
 pub(super) async fn watch(node: Arc<Node>) -> Infallible {
     let mut tracker = Tracker::default();
     let mut computed_for = None;
+    let mut last_index = None;
     loop {
         let view = status::view(&node);
         let now = node.now();
-        let version = Some((view.applied_index, ms(now) / REFRESH_EVERY_MS));
-        if computed_for != version {
-            computed_for = version;
+        let period = ms(now) / REFRESH_EVERY_MS;
+        // The promotions of a failover change the history again and again.
+        let has_changed = std::mem::replace(&mut last_index, view.applied_index) != view.applied_index;
+        let is_in_flux = has_changed && view.partitions.iter().any(|partition| !partition.confirmed);
+        if computed_for.is_none_or(|(index, at)| at != period || (index != view.applied_index && !is_in_flux)) {
+            computed_for = Some((view.applied_index, period));
             let statistics = {
                 let history = &node.replicated.read().history;
                 Statistics::of(&history.events, &history.standstills, Node::wall())

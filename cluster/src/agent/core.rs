@@ -212,6 +212,7 @@ impl Core {
         let heartbeat = heartbeat(&self.known, cx);
         self.reports_to_skip = (heartbeat.report.replicas.len() / REPLICAS_PER_HEARTBEAT).min(REPORTS_SKIPPED_MAX);
         self.reported = urgent;
+        self.leader.on_report(&heartbeat.report, cx);
         let audience = if cx.format_level() >= RARE_REPORTS_SINCE && cx.now >= self.settled_at {
             let is_troubled = shows_trouble(&heartbeat.report, &cx.options.settings) || self.has_troubled_peer(cx);
             self.reporting.audience(&heartbeat, is_troubled, cx.now)
@@ -238,6 +239,7 @@ impl Core {
         self.known.last_heard.insert(heartbeat.node_id, at);
         self.dial(&heartbeat.address, cx);
         self.check_log_regression(slot, incarnation, &heartbeat, cx);
+        self.leader.on_report(&heartbeat.report, cx);
         // Ignore late heartbeats from a process that has been replaced.
         if self.known.detector.incarnation(slot).is_none_or(|known| known == incarnation) {
             self.known.peers.insert(slot.clone(), Arc::new(Peer { incarnation, heartbeat, received_at: at }));

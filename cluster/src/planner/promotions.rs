@@ -7,7 +7,7 @@ use hotspare_types::{NodeId, PartitionId, Role};
 
 use super::{Facts, Plan};
 use crate::history::EventKind;
-use crate::state::{Partition, Stage, State};
+use crate::state::{Command, Partition, Stage, State};
 
 /// New standbys stop waiting for the promotions of a node that has completed none for this long.
 const STANDBY_DELAY_MAX: Duration = Duration::from_secs(2);
@@ -43,12 +43,16 @@ pub(super) fn is_starting(
             || (!entry.standbys.is_empty() && entry.standbys.iter().all(|node| busy.contains(node))))
 }
 
-/// Whether a failover is making progress. The restores of new standbys would slow it down.
+/// Whether a failover is about to begin, or is making progress. The restores of new standbys would slow it down.
 pub(super) fn is_failing_over(facts: &Facts<'_>, state: &State, plan: &Plan) -> bool {
     let is_recent = |partition| {
         facts.ordered_at.get(partition).is_some_and(|(_, at)| facts.now.saturating_sub(*at) < STANDBY_DELAY_MAX)
     };
-    state.partitions.iter().any(|(partition, entry)| {
-        is_ordered(entry, EventKind::Failover) && is_recent(partition) && !plan.timeouts_suspended.contains(partition)
-    })
+    let is_failover = |command: &Command| matches!(command, Command::Order(order) if order.kind == EventKind::Failover);
+    plan.commands.iter().any(is_failover)
+        || state.partitions.iter().any(|(partition, entry)| {
+            is_ordered(entry, EventKind::Failover)
+                && is_recent(partition)
+                && !plan.timeouts_suspended.contains(partition)
+        })
 }

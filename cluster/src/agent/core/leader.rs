@@ -6,22 +6,22 @@ use std::time::Duration;
 
 use hotspare_types::{Epoch, EventId, PartitionId};
 
+use self::schedule::{Schedule, Situation};
+use super::reporting::needs_planner;
 use crate::agent::heartbeat::heartbeat;
 use crate::agent::messages::Action;
 use crate::agent::snapshot::{Context, Findings, OrderTiming, Snapshot};
 use crate::compat;
 use crate::detector::Moment;
-use crate::planner::{Plan, next_change, plan, shortfall};
+use crate::planner::{Facts, NodeFacts, Plan, next_change, plan, shortfall};
+use crate::report::NodeReport;
 use crate::state::{Command, NewNode, Partition, Stage, State};
+use crate::view::Liveness;
 
 mod facts;
 mod operations;
+mod schedule;
 
-const RETRY_AFTER: Duration = Duration::from_millis(5);
-/// The time between planning rounds while only heartbeats arrive.
-const REST: Duration = Duration::from_millis(50);
-/// Planning takes time in proportion to the partitions. After a change of the state, rounds start this far apart for each of them.
-const REST_PER_PARTITION: Duration = Duration::from_micros(100);
 /// A leader reports a missing quorum only after this delay.
 const NO_QUORUM_AFTER: Duration = Duration::from_millis(500);
 /// A learner may become a voter if it lags by at most this many log entries.
@@ -41,9 +41,7 @@ pub(super) struct Leader {
     is_changing_members: bool,
     members_at: Moment,
     forecast_at: Moment,
-    /// When the next planning round is due, and how far a change of the state may bring it forward.
-    plan_at: Moment,
-    plan_at_earliest: Moment,
+    schedule: Schedule,
     /// The partitions whose promotion was unfinished in the last round.
     unconfirmed: BTreeSet<PartitionId>,
 }
@@ -52,20 +50,26 @@ impl Leader {
     /// Restarts the `planner.rebalance_after` timer, because a node appeared or failed.
     pub(super) fn on_liveness_change(&mut self, now: Moment) {
         self.calm_since = now;
-        self.plan_at = now;
+        self.schedule.on_liveness_change(now);
     }
 
     pub(super) fn on_state_change(&mut self) {
-        self.plan_at = self.plan_at.min(self.plan_at_earliest);
+        self.schedule.on_state_change();
+    }
+
+    /// Call it with each new report of any node.
+    pub(super) fn on_report(&mut self, report: &NodeReport, cx: &Context<'_>) {
+        if self.since.is_some() && needs_planner(report, &cx.options.settings) {
+            self.schedule.on_trouble();
+        }
     }
 
     pub(super) fn on_proposal_done(&mut self, known: &mut Snapshot, is_committed: bool, at: Moment) {
         let ordered = self.proposing.take().unwrap_or_default();
+        self.schedule.on_proposal_done(is_committed, at);
         if !is_committed {
-            self.plan_at = at + RETRY_AFTER;
             return;
         }
-        self.plan_at = at;
         for partition in ordered {
             Arc::make_mut(&mut known.order_timings).entry(partition).and_modify(|timing| timing.committed = Some(at));
         }
@@ -78,7 +82,7 @@ impl Leader {
     /// Runs a planning round if this node is the Raft leader and one is due.
     pub(super) fn step(&mut self, known: &mut Snapshot, cx: &Context<'_>, actions: &mut Vec<Action>) {
         let Some(since) = self.track_leadership(known, cx) else { return };
-        if self.proposing.is_some() || cx.now < self.plan_at {
+        if self.proposing.is_some() || !self.schedule.is_due(cx.now) {
             return;
         }
         // Raft accepts proposals only while a quorum has acknowledged the leader recently.
@@ -144,12 +148,13 @@ impl Leader {
 
     /// Runs the planner, and publishes its findings.
     fn plan(&mut self, known: &mut Snapshot, cx: &Context<'_>, amend: fn(Plan) -> Plan) -> Plan {
-        self.plan_at = cx.now + REST;
-        self.plan_at_earliest = cx.now + REST_PER_PARTITION * u32::try_from(cx.state.partitions.len()).unwrap_or(0);
-        let (plan, counted) = self.with_facts(known, cx, |facts| {
+        let (plan, counted, situation) = self.with_facts(known, cx, |facts| {
             let counted = facts::counted(facts, cx.state, &known.findings.counted);
-            (amend(plan(facts, cx.state, &cx.options.settings)), counted)
+            let plan = amend(plan(facts, cx.state, &cx.options.settings));
+            let situation = situation(&plan, facts, cx);
+            (plan, counted, situation)
         });
+        self.schedule.on_round(situation, cx.state.partitions.len(), cx.now);
         let shortfall = if plan.commands.is_empty() && cx.now >= self.forecast_at {
             self.forecast_at = cx.now + FORECAST_INTERVAL;
             self.with_facts(known, cx, |facts| shortfall(facts, cx.state, &cx.options.settings))
@@ -210,6 +215,21 @@ impl Leader {
         let change = next_change(cx.state, &cx.raft, cx.me(), cx.options.settings.voters, is_fit)?;
         self.is_changing_members = true;
         Some(Action::ChangeMembers(change))
+    }
+}
+
+fn situation(plan: &Plan, facts: &Facts<'_>, cx: &Context<'_>) -> Situation {
+    let is_troubled = |node: &NodeFacts<'_>| match node.report() {
+        Some(report) => needs_planner(report, &cx.options.settings),
+        None => !matches!(node.liveness, Liveness::Dead | Liveness::Stopped),
+    };
+    let has_operation = cx.state.operations.running().next().is_some();
+    if !plan.withheld.is_empty() || has_operation || facts.nodes.values().any(is_troubled) {
+        Situation::Waiting
+    } else if plan.is_failing_over {
+        Situation::FailingOver
+    } else {
+        Situation::Calm
     }
 }
 

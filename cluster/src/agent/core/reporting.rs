@@ -104,6 +104,11 @@ pub(super) fn shows_trouble(report: &NodeReport, settings: &Settings) -> bool {
         || report.replicas.iter().any(is_late)
 }
 
+/// Whether the planner may soon have to replace an active because of this report.
+pub(super) fn needs_planner(report: &NodeReport, settings: &Settings) -> bool {
+    report.stopping || shows_trouble(report, settings)
+}
+
 /// Clears what changes in an idle node, and the texts that quote it.
 fn without_times(mut heartbeat: Heartbeat) -> Heartbeat {
     heartbeat.wall_ms = 0;
