@@ -4,9 +4,10 @@ import select
 import socket
 import struct
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from enum import IntEnum
 from io import BytesIO
+from itertools import zip_longest
 from typing import Any
 
 from pauses import now_ms
@@ -245,20 +246,36 @@ class Successor:
         self.coordinator.ask(Api.ApiVersions, 0, b"")
         return (time.monotonic() - began) * 1000
 
-    def fence_and_commit(self, watcher: Watcher) -> float:
-        """Milliseconds for four requests in a row, until the watcher has the record."""
+    def steps(self) -> Iterator[None]:
+        """Four requests in a row. Yields after each has been sent."""
         began, code = time.monotonic(), CONCURRENT_TRANSACTIONS
         while code == CONCURRENT_TRANSACTIONS and time.monotonic() < began + TIMEOUT_S:
-            _, code, producer, epoch = self.coordinator.ask(Api.InitProducerId, 1, string(self.id) + pack("i", 10_000)).take("ihqh")
+            self.coordinator.request(Api.InitProducerId, 1, string(self.id) + pack("i", 10_000))
+            yield
+            _, code, producer, epoch = self.coordinator.answer().take("ihqh")
         check(Api.InitProducerId, code)
         who = string(self.id) + pack("qh", producer, epoch)
-        answer = self.coordinator.ask(Api.AddPartitionsToTxn, 1, who + one_topic(self.topic, [pack("i", self.partition)]))
-        check(Api.AddPartitionsToTxn, int.from_bytes(answer.read()[-2:]))
+        self.coordinator.request(Api.AddPartitionsToTxn, 1, who + one_topic(self.topic, [pack("i", self.partition)]))
+        yield
+        check(Api.AddPartitionsToTxn, int.from_bytes(self.coordinator.answer().read()[-2:]))
         self.leader.request(Api.Produce, 3, produce(self.topic, {self.partition: batch(b"bare", producer, epoch)}, self.id))
+        yield
         self.leader.produced()
         self.coordinator.request(Api.EndTxn, 1, who + b"\x01")
-        seen = watcher.wait(0, TIMEOUT_S)
-        check(Api.EndTxn, self.coordinator.answer().take("ih")[1])
-        if not seen:
-            raise RuntimeError(f"the commit of the bare client is not visible after {TIMEOUT_S} s")
-        return (seen[self.partition] - began) * 1000
+
+    def close(self) -> None:
+        self.leader.close()
+        self.coordinator.close()
+
+
+def fence_and_commit(successors: list[Successor], watcher: Watcher) -> float:
+    """All at once. Milliseconds until the watcher has the last record."""
+    began = time.monotonic()
+    for _ in zip_longest(*(successor.steps() for successor in successors)):
+        pass
+    seen = watcher.wait(0, TIMEOUT_S)
+    for successor in successors:
+        check(Api.EndTxn, successor.coordinator.answer().take("ih")[1])
+    if len(seen) < len(successors):
+        raise RuntimeError(f"a commit of the bare client is not visible after {TIMEOUT_S} s")
+    return (max(seen.values()) - began) * 1000

@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import math
 import os
 import shutil
 import signal
@@ -10,15 +11,15 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from itertools import product
 from pathlib import Path
 from typing import Any
 
-from bare_client import Api, Successor, Watcher, batch, connect, create_topic, metadata, produce
+from bare_client import Api, Successor, Watcher, batch, connect, create_topic, fence_and_commit, metadata, produce
 from hotspare import cpu_seconds
 from nodes import Cluster, Load, free_ports, toml_value
 from pauses import now_ms, say, wait_for
@@ -189,6 +190,18 @@ class Turn:
         actives = Counter(self.cluster.actives().values())
         return "/".join(str(actives[node.slot]) for node in self.cluster.nodes)
 
+    def switch_towards_even(self) -> bool:
+        """Returns whether the actives were even already. The planner would make one move at a time."""
+        counts, targets = Counter(self.cluster.actives().values()), defaultdict(list)
+        for entry in self.cluster.get("/v1/status")["partitions"]:
+            active, standby = entry["active"]["slot"], min((it["slot"] for it in entry["standbys"]), key=lambda slot: counts[slot])
+            if counts[active] > counts[standby] + 1:
+                counts.update({active: -1, standby: 1})
+                targets[standby].append(str(entry["partition"]))
+        for slot, partitions in targets.items():
+            self.cluster.act("switchover", *partitions, "--to", slot)
+        return not targets
+
     def kill(self, fault: signal.Signals) -> list[dict[str, Any]]:
         """Kills or freezes the node with most actives, and restarts it when they are back. Gives the failovers."""
         assert self.load
@@ -221,6 +234,7 @@ class Turn:
         victim.end()
         victim.start()
         self.whole()
+        wait_for("even actives", self.options.whole_within, self.switch_towards_even)
         time.sleep(self.options.rest)
         self.whole()
         failovers = self.failovers(before)
@@ -240,6 +254,15 @@ class Turn:
                     phases.setdefault(phase, []).append(ms)
         say("median phases in ms: " + ", ".join(f"{phase} {statistics.median(found):.1f}" for phase, found in phases.items()))
         self.row["actives at the end"] = self.spread()
+
+    def loaded_floor(self, rate: int, count: int, port: int) -> None:
+        """Lets a bare client take this many partitions over, under the load and without the nodes."""
+        self.cluster.stop()
+        self.start_load(rate)
+        time.sleep(self.options.rest)
+        floor_ms = measure_floor(self.brokers, f"{self.cluster.name}-bare", count, port)
+        self.row["loaded floor"] = f"{floor_ms:.1f} ms"
+        self.row["SIGKILL: times the floor"] = f"{self.median_kill_ms() / floor_ms:.1f}"
 
     def verify(self) -> None:
         self.end_load()
@@ -267,6 +290,7 @@ def case_partitions(options: argparse.Namespace, ends: ExitStack, work: Path) ->
                 elif number in medians_ms:
                     turn.row["times the first size"] = f"{turn.median_kill_ms() / medians_ms[number]:.1f}"
                 turn.verify()
+                turn.loaded_floor(options.rate or 2000, math.ceil(partitions / 3), brokers.direct)
     return rows
 
 
@@ -339,23 +363,25 @@ def case_many(options: argparse.Namespace, ends: ExitStack, work: Path) -> list[
                 turn.warm_up(options.rate or 2000)
                 turn.kills(2)
                 turn.verify()
+                turn.loaded_floor(options.rate or 2000, math.ceil(partitions / 5), brokers.for_nodes)
     return rows
 
 
-def measure_floor(brokers: Brokers, successors: list[Successor]) -> float:
-    """The median, in milliseconds."""
+def measure_floor(brokers: Brokers, topic: str, count: int, port: int) -> float:
+    """The median, in milliseconds. The bare client knows no TLS, so `port` is one in plaintext."""
+    brokers.create_topic(topic, count, {"min.insync.replicas": str(max(1, brokers.count - 1)), "message.timestamp.type": "LogAppendTime"})
     found = []
-    for number in range(FLOOR_TIMES):
-        successor = successors[number % len(successors)]
-        watcher = Watcher(brokers.direct, successor.topic, [successor.partition])
-        time.sleep(0.1)
-        found.append(successor.fence_and_commit(watcher))
+    with ExitStack() as ends:
+        successors = [ends.enter_context(closing(Successor(port, topic, partition))) for partition in range(count)]
+        for _ in range(FLOOR_TIMES):
+            watcher = Watcher(brokers.direct, topic, range(count))
+            time.sleep(0.1)
+            found.append(fence_and_commit(successors, watcher))
     return statistics.median(found)
 
 
 def case_floor(options: argparse.Namespace, ends: ExitStack, work: Path) -> list[Row]:
     brokers = Brokers(ends, work, count=3, rtt_ms=2 if options.rtt_ms is None else options.rtt_ms)
-    brokers.create_topic("bare", 4, {"min.insync.replicas": "2", "message.timestamp.type": "LogAppendTime"})
     rows: list[Row] = []
     for partitions in options.partitions or [4]:
         for program in options.program:
@@ -365,17 +391,13 @@ def case_floor(options: argparse.Namespace, ends: ExitStack, work: Path) -> list
                 turn.whole()
                 turn.warm_up(options.rate or 2000)
                 turn.kills(5)
-                successors = [Successor(brokers.for_nodes, "bare", partition) for partition in range(4)]
-                turn.row["floor beside the nodes"] = f"{measure_floor(brokers, successors):.1f} ms"
+                moved = math.ceil(partitions / 3)
+                beside_ms = measure_floor(brokers, f"{turn.cluster.name}-beside", moved, brokers.for_nodes)
+                turn.row["floor beside the nodes"] = f"{beside_ms:.1f} ms"
                 turn.verify()
-                # The floor that counts has the load, and nothing that the program causes.
-                turn.cluster.stop()
-                turn.start_load(options.rate or 2000)
-                time.sleep(options.rest)
-                floor_ms = measure_floor(brokers, successors)
-                turn.row["floor"] = f"{floor_ms:.1f} ms"
-                turn.row["times the floor"] = f"{turn.median_kill_ms() / floor_ms:.1f}"
-                turn.row["round trip"] = f"{statistics.median(successors[0].round_trip_ms() for _ in range(FLOOR_TIMES)):.1f} ms"
+                turn.loaded_floor(options.rate or 2000, moved, brokers.for_nodes)
+                with closing(Successor(brokers.for_nodes, f"{turn.cluster.name}-beside", 0)) as client:
+                    turn.row["round trip"] = f"{statistics.median(client.round_trip_ms() for _ in range(FLOOR_TIMES)):.1f} ms"
     return rows
 
 
