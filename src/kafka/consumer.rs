@@ -1,7 +1,6 @@
 //! The `read_committed` consumer. All readers of a kind of topic, such as all inputs, share one session, which fetches for them.
 
 pub(crate) mod leader_epochs;
-pub(crate) mod linger;
 mod pace;
 pub(crate) mod read_back;
 pub(crate) mod reader;

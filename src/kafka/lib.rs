@@ -22,11 +22,11 @@ pub use auth::oauth::token;
 pub use auth::tls::client_certificates;
 pub use client::KafkaLog;
 pub use client::options::KafkaOptions;
-pub use consumer::linger::Linger;
 pub use error::{CommitError, LOGIN, LogError, forbidden};
 pub use log::{
-    BrokerResponse, BrokerTime, Chunk, CommitResult, Event, FenceResult, FetchStatus, FirstReads, Log, LogEntry,
-    LogIdentity, NoInput, ObservedEnd, OffsetSpec, ProbeFault, ProbeRound, ProbeTarget, Reader, Sink, Topics, Writer,
+    BrokerResponse, BrokerTime, Chunk, CommitResult, Event, FenceResult, FetchStatus, FirstReads, Linger, Log,
+    LogEntry, LogIdentity, NoInput, ObservedEnd, OffsetSpec, ProbeFault, ProbeRound, ProbeTarget, Reader, Sink, Topics,
+    Writer,
 };
 pub use properties::{ClientKind, Properties, PropertySource};
 pub use record::{InputMap, Message, OwnedRecord, Producer, Record, Topic, TopicNames};

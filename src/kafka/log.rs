@@ -1,5 +1,6 @@
 //! The traits through which replicas use Kafka.
 
+mod linger;
 mod probes;
 mod readers;
 
@@ -10,11 +11,11 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use hotspare_system::task::block_on;
 use hotspare_types::{Offset, PartitionId};
+pub use linger::Linger;
 pub use probes::{BrokerResponse, ProbeFault, ProbeRound, ProbeTarget};
 pub use readers::NoInput;
 pub(crate) use readers::Renumbered;
 
-use crate::Linger;
 use crate::error::{CommitError, LogError};
 use crate::record::{InputMap, Message, OwnedRecord, Record, Topic};
 use crate::refusals::Refusal;

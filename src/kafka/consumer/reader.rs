@@ -14,12 +14,11 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use uuid::Uuid;
 
 use super::leader_epochs::LeaderEpochs;
-use super::linger::Linger;
 use super::request::Records;
 use super::session::{Input, Session};
 use super::subscription::{AssignmentId, Delivery, Fetched, Inbox, Subscription};
 use crate::error::LogError;
-use crate::log::{Event, FetchStatus, OffsetSpec, Reader, Sink};
+use crate::log::{Event, FetchStatus, Linger, OffsetSpec, Reader, Sink};
 use crate::wire::groups::{GroupOffset, GroupOffsets};
 use crate::wire::offsets::bounds;
 use crate::wire::partition_index;

@@ -11,10 +11,9 @@ use kafka_protocol::messages::fetch_request::FetchPartition;
 use tokio::sync::mpsc::UnboundedSender;
 use uuid::Uuid;
 
-use super::linger::Linger;
 use super::request::{PartitionResponse, Records};
 use crate::error::{LogError, RequestError, is_stale_metadata};
-use crate::log::{FetchStatus, ObservedEnd};
+use crate::log::{FetchStatus, Linger, ObservedEnd};
 use crate::record::Topic;
 use crate::wire::batch_reader::Batches;
 use crate::wire::brokers::Brokers;

@@ -7,8 +7,7 @@ use async_trait::async_trait;
 use hotspare_system::task::{block_on, sleep};
 use hotspare_types::{Offset, PartitionId};
 
-use super::{Event, FetchStatus, Reader, Sink};
-use crate::Linger;
+use super::{Event, FetchStatus, Linger, Reader, Sink};
 use crate::error::LogError;
 
 /// Reads one partition of a topic under the cluster's number for it.

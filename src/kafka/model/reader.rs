@@ -12,10 +12,9 @@ use uuid::Uuid;
 use super::failure::Failure;
 use super::link::Link;
 use super::{Access, Bounds, Choice, Code, Entry, Isolation, Kafka, Request, RequestKind};
-use crate::Linger;
 use crate::consumer::leader_epochs::LeaderEpochs;
 use crate::error::LogError;
-use crate::log::{Event, FetchStatus, ObservedEnd, Reader, Sink};
+use crate::log::{Event, FetchStatus, Linger, ObservedEnd, Reader, Sink};
 use crate::record::{Headers, Producer, Record};
 
 /// The model has no long poll. It fetches again after this time at the latest.
