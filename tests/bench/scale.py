@@ -370,6 +370,7 @@ def case_many(options: argparse.Namespace, ends: ExitStack, work: Path) -> list[
 def measure_floor(brokers: Brokers, topic: str, count: int, port: int) -> float:
     """The median, in milliseconds. The bare client knows no TLS, so `port` is one in plaintext."""
     brokers.create_topic(topic, count, {"min.insync.replicas": str(max(1, brokers.count - 1)), "message.timestamp.type": "LogAppendTime"})
+    wait_for(f"the logs of {topic}", 60, lambda: Watcher(brokers.direct, topic, range(count)).wait(0, 0) == {})
     found = []
     with ExitStack() as ends:
         successors = [ends.enter_context(closing(Successor(port, topic, partition))) for partition in range(count)]
