@@ -34,6 +34,7 @@ class Subject:
     raised: int = 0  # how many alarms it has raised
     open: dict[str, Open] = field(default_factory=dict)  # by the name of the rule
     durations: dict[str, int] = field(default_factory=dict)  # the start of each running `for`, or `clear_for` if the alarm is open
+    clearing_changes: dict[str, int] = field(default_factory=dict)  # the first change of the table within each running `clear_for`
     heard_ms: int | None = None
     is_dead: bool = False
     signs: dict[str, int] = field(default_factory=dict)  # the arrival of the last "any_record" and "counted_reading"
@@ -165,6 +166,7 @@ class Alarms:
                 self._raise(subject, rule, since_ms, end, value, labels, written_ms)
         elif changes is False:
             subject.durations.pop(rule.name, None)
+            subject.clearing_changes.pop(rule.name, None)
 
     def _complete_duration(self, subject: Subject, rule: AlarmRule) -> None:
         assert subject.followed
@@ -267,6 +269,10 @@ class Alarms:
                 held, dated_ms = subject.followed, written_ms
                 if held and written_ms is not None and not held.is_untimed:
                     dated_ms = max(written_ms, held.time_ms)
+                for rule in self._rules(subject.metric):
+                    earlier_ms = subject.clearing_changes.get(rule.name)
+                    if earlier_ms is not None and written_ms is not None and earlier_ms + rule.clear_for_ms <= written_ms:
+                        self._complete_duration(subject, rule)
                 self._follow_row(subject, now_ms, dated_ms)
                 self._judge_by_row(subject, now_ms, dated_ms, written_ms)
 
@@ -312,6 +318,8 @@ class Alarms:
                 if dated_ms is not None and not (rule.clear_for_ms if rule.name in subject.open else rule.for_ms):
                     time_ms, number = dated_ms, written_ms
                 self._judge(subject, rule, (time_ms, time_ms), held.value, subject.labels, numbers, number)
+            if written_ms is not None and rule.name in subject.open and rule.name in subject.durations:
+                subject.clearing_changes.setdefault(rule.name, written_ms)
 
     def _variables(self, subject: Subject, labels: Labels) -> dict[str, Value]:
         names: dict[str, Value] = {"device": subject.device.decode(), "metric": subject.metric or ""}
@@ -351,6 +359,7 @@ class Alarms:
     def _clear(self, subject: Subject, name: str, reason: str, time_ms: int, value: float | None, labels: Labels) -> None:
         """Ends a duration, and clears an open alarm."""
         subject.durations.pop(name, None)
+        subject.clearing_changes.pop(name, None)
         if name in subject.open:
             self._publish(subject, name, "cleared", reason, time_ms, value, labels)
             del subject.open[name]

@@ -78,7 +78,7 @@ impl Alarm {
     }
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Raised {
     pub(crate) time_ms: i64,
     pub(crate) number: u64,
@@ -89,6 +89,8 @@ pub(crate) struct Raised {
     pub(crate) cells: Option<Arc<str>>,
     /// The start of the running `clear_for`.
     pub(crate) clearing_ms: Option<i64>,
+    /// The time of the first change of the device table after which that duration was running.
+    pub(crate) clearing_change_ms: Option<i64>,
 }
 
 impl<'a> SubjectKey<'a> {

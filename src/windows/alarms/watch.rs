@@ -207,6 +207,7 @@ impl<O: Observer> Watch<'_, O> {
     fn stop_clearing(&mut self, rule: &Rule) {
         if let Some(raised) = self.subject.raised_mut(rule) {
             raised.clearing_ms = None;
+            raised.clearing_change_ms = None;
         }
     }
 
@@ -265,7 +266,8 @@ impl<O: Observer> Watch<'_, O> {
             let labels = self.alarms.dialect.has(Switch::RaisedLabels).then(|| as_string(write).into());
             let has_cells = rule.uses_table() && self.alarms.dialect.has(Switch::RaisedCells);
             let cells = if has_cells { cells_of(rule, self.table.row(self.key.device)) } else { None };
-            Raised { time_ms, number: number.unwrap_or(subject.raises), value, labels, cells, clearing_ms: None }
+            let number = number.unwrap_or(subject.raises);
+            Raised { time_ms, number, value, labels, cells, ..Raised::default() }
         });
         let alarm = Alarm { rule: Arc::clone(&rule.name), kind: rule.kind, since_ms, raised };
         match subject.event(self.key, &alarm).zip(cause) {

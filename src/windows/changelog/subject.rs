@@ -24,6 +24,7 @@ const SETTINGS_CHANGES: u8 = 7;
 const ROW: u8 = 8;
 /// From format level 9 on.
 const RAISED_CELLS: u8 = 9;
+const CLEARING_CHANGE: u8 = 10;
 
 /// Writes the kind, the device and, for a series, the metric.
 pub(super) fn write_key(out: &mut Vec<u8>, SubjectKey { device, metric }: SubjectKey<'_>) {
@@ -167,12 +168,14 @@ pub(crate) fn write_subject(out: &mut Vec<u8>, subject: &Subject) {
         write_bytes(out, rule.as_bytes());
         out.push(kind.code());
         write_signed(out, *since_ms);
-        write_option(out, raised.as_ref(), |out, Raised { time_ms, number, value, labels, cells, clearing_ms }| {
+        write_option(out, raised.as_ref(), |out, raised| {
+            let Raised { time_ms, number, value, labels, cells, clearing_ms, clearing_change_ms } = raised;
             write_signed(out, *time_ms);
             write_varint(out, *number);
             write_tagged(out, RAISED_LABELS, labels.as_deref().map(str::as_bytes), write_bytes);
             write_tagged(out, CLEARING, *clearing_ms, write_signed);
             write_tagged(out, RAISED_CELLS, cells.as_deref().map(str::as_bytes), write_bytes);
+            write_tagged(out, CLEARING_CHANGE, *clearing_change_ms, write_signed);
             write_option(out, *value, write_f64);
         });
     }
@@ -207,6 +210,7 @@ fn read_subject(reader: &mut Reader<'_>, has_disorder: bool) -> Option<Subject> 
                 labels: read_tagged(reader, RAISED_LABELS, read_text)?,
                 clearing_ms: read_tagged(reader, CLEARING, Reader::signed)?,
                 cells: read_tagged(reader, RAISED_CELLS, read_text)?,
+                clearing_change_ms: read_tagged(reader, CLEARING_CHANGE, Reader::signed)?,
                 value: read_option(reader, Reader::double)?,
             })
         })?;
@@ -246,7 +250,7 @@ mod tests {
     }
 
     fn sample() -> Subject {
-        let raised = Some(Raised { time_ms: 3, number: 1, value: None, labels: None, cells: None, clearing_ms: None });
+        let raised = Some(Raised { time_ms: 3, number: 1, ..Raised::default() });
         Subject {
             active_ms: 10,
             heard_ms: None,
@@ -294,7 +298,7 @@ mod tests {
         let mut subject = Subject { heard_ms: Some(5), followed: None, ..sample() };
         let labels = Some("{}".into());
         subject.alarms[0].raised =
-            Some(Raised { time_ms: 3, number: 1, value: None, labels, cells: None, clearing_ms: Some(7) });
+            Some(Raised { time_ms: 3, number: 1, labels, clearing_ms: Some(7), ..Raised::default() });
         subject
     }
 
@@ -310,6 +314,16 @@ mod tests {
         let subject =
             Subject { is_dead: true, signs: Some(Box::new(Signs { record_ms: 11, counted_ms: 4 })), ..sample() };
         let bytes = [&[1, 20, 5, 6, 22, 8], &encoded(&sample())[2..]].concat();
+        assert_eq!(encoded(&subject), bytes);
+        assert_eq!(decode_subject(&[kind::SUBJECT], &bytes), Ok(subject));
+    }
+
+    #[test]
+    fn the_bytes_of_format_level_9_stay() {
+        let mut subject = sample();
+        let raised = subject.alarms[0].raised.as_mut().unwrap();
+        (raised.cells, raised.clearing_ms, raised.clearing_change_ms) = (Some("{}".into()), Some(7), Some(8));
+        let bytes = [&encoded(&sample())[..23], &[4, 14, 9, 2, b'{', b'}', 10, 16, 0]].concat();
         assert_eq!(encoded(&subject), bytes);
         assert_eq!(decode_subject(&[kind::SUBJECT], &bytes), Ok(subject));
     }

@@ -27,6 +27,18 @@ impl<O: Observer> Watch<'_, O> {
         }
     }
 
+    /// Clears the alarms whose `clear_for` has lasted from an earlier change of the table to this one. A replay makes its
+    /// switches at once, so no timer fires between them.
+    #[cold]
+    pub(crate) fn finish_clearing(&mut self, written_ms: i64) {
+        for rule in self.alarms.watching(self.key.metric) {
+            let earlier_ms = self.subject.raised_mut(rule).and_then(|raised| raised.clearing_change_ms);
+            if earlier_ms.is_some_and(|ms| ms.saturating_add(rule.clear_wait_ms) <= written_ms) {
+                self.end_duration(rule);
+            }
+        }
+    }
+
     /// Takes the labels from the device's row, and decides which rules exclude the subject.
     #[cold]
     pub(crate) fn follow_row(&mut self, now_ms: i64, written_ms: Option<i64>) {
@@ -106,6 +118,9 @@ impl<O: Observer> Watch<'_, O> {
             let is_confirmed = changes == Some(true) && self.subject.duration_end_ms(rule).is_some();
             if !self.skips(rule, &labels) && !is_confirmed {
                 self.apply(rule, &verdict, cause.time_ms, cause);
+            }
+            if let Some(raised) = self.subject.raised_mut(rule).filter(|raised| raised.clearing_ms.is_some()) {
+                raised.clearing_change_ms = raised.clearing_change_ms.or(written_ms);
             }
         }
     }

@@ -134,6 +134,9 @@ impl<'a> AlarmRunner<'a> {
         let Some(&switch) = self.time.facts().last_switch() else { return };
         if subject.row_hash != self.state.table.row(key.device).hash() {
             self.watch(id, |watch| {
+                if let Some(written_ms) = switch.written_ms {
+                    watch.finish_clearing(written_ms);
+                }
                 watch.follow_row(switch.time_ms, switch.written_ms);
                 watch.judge_by_row(switch.time_ms, switch.written_ms);
             });

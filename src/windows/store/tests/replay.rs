@@ -117,14 +117,16 @@ fn alarms_that_the_state_never_raises_are_cleared_once_and_in_slices() {
     }
 }
 
+const LIMITS: &[f64] = &[1.0, 9.0, 1.0, 9.0, 1.0];
+
 /// A device sends 5 once, dated at this minute, and then its limit changes every ten minutes. Returns the events of the rule `high`.
-fn change_limits(pair: &mut Pair, reading_minute: i64, fires_timers: bool) -> Published {
+fn change_limits(pair: &mut Pair, reading_minute: i64, limits: &[f64], fires_timers: bool) -> Published {
     let semantics = Arc::clone(pair.active.semantics());
     let column = &semantics.devices().expect("a table").columns[0];
     pair.active.apply(&Record { timestamp_ms: BASE_MS, ..reading("a", reading_minute, "5") }.borrowed(0));
     let mut published = commit(pair, ReplayStage::Timers);
     let mut table = DeviceTable::default();
-    for (minute, limit) in [(10, 1.0), (20, 9.0), (30, 1.0), (40, 9.0), (50, 1.0)] {
+    for (minute, &limit) in (10..).step_by(10).zip(limits) {
         if fires_timers {
             published.extend(wait_until(pair, minute));
         }
@@ -153,12 +155,31 @@ fn alarms_that_changes_of_the_table_raised_with_one_time_are_neither_repeated_no
     let rule = |name| format!("[[alarm]]\nname = '{name}'\nmetrics = ['a']\nraise = 'value > row.limit'\n");
     let table = "[devices]\nkey = 'serial'\ncolumns = { limit = 9.0 }\n";
     let settings = semantics(&format!("{table}{}{}for = '1m'\n", rule("high"), rule("slow")));
-    let published = change_limits(&mut Pair::new(&settings), DAY, true);
+    let published = change_limits(&mut Pair::new(&settings), DAY, LIMITS, true);
     assert_eq!(published.len(), 5);
     for fires_timers in [true, false] {
         let mut pair = restored(&settings, &published);
-        assert_eq!(change_limits(&mut pair, DAY, fires_timers), []);
+        assert_eq!(change_limits(&mut pair, DAY, LIMITS, fires_timers), []);
         assert!(!commit(&mut pair, ReplayStage::Done).iter().any(|(_, event)| is_of_high(event)));
+    }
+}
+
+#[test]
+fn a_clear_for_that_passes_between_changes_of_the_table_also_passes_in_a_replay() {
+    let rule =
+        "[[alarm]]\nname = 'high'\nraise = 'value > row.limit'\nclear = 'value < row.limit - 1'\nclear_for = '15m'\n";
+    let settings = semantics(&format!("[devices]\nkey = 'serial'\ncolumns = {{ limit = 9.0 }}\n{rule}"));
+    // Under the last limit, neither `raise` nor `clear` is true.
+    for (limits, is_cleared) in [(&[1.0, 9.0, 8.0, 5.5][..], true), (&[1.0, 9.0, 5.5, 9.0, 5.5], false)] {
+        for reading_minute in [-DAY, 0, DAY] {
+            let published = change_limits(&mut Pair::new(&settings), reading_minute, limits, true);
+            assert_eq!(published.len(), 1 + usize::from(is_cleared));
+            let mut pair = restored(&settings, &published);
+            assert_eq!(change_limits(&mut pair, reading_minute, limits, false), []);
+            pair.active.apply(&reading("a", reading_minute + 70, "7").borrowed(1));
+            let is_raised = commit(&mut pair, ReplayStage::Done).iter().any(|(_, event)| is_of_high(event));
+            assert_eq!(is_raised, is_cleared);
+        }
     }
 }
 
@@ -166,7 +187,7 @@ fn alarms_that_changes_of_the_table_raised_with_one_time_are_neither_repeated_no
 fn an_alarm_stays_open_in_the_topic_while_the_replay_has_kept_its_predecessor_open() {
     let rule = "[[alarm]]\nname = 'high'\nraise = 'value > row.limit'\nclear_for = '1m'\n";
     let settings = semantics(&format!("[devices]\nkey = 'serial'\ncolumns = {{ limit = 9.0 }}\n{rule}"));
-    let published = change_limits(&mut Pair::new(&settings), 0, true);
+    let published = change_limits(&mut Pair::new(&settings), 0, LIMITS, true);
     let [_, _, _, _, (_, last)] = &published[..] else { panic!("three alarms") };
     let last = AlarmEvent::parse(last).unwrap();
     let hear = |pair: &mut Pair, minute, value, stage| {
@@ -177,7 +198,8 @@ fn an_alarm_stays_open_in_the_topic_while_the_replay_has_kept_its_predecessor_op
     };
     for stage in [ReplayStage::Timers, ReplayStage::Done] {
         let mut pair = restored(&settings, &published);
-        assert_eq!(change_limits(&mut pair, 0, false), []);
+        // The replay misses the later changes, and so keeps the first alarm open.
+        assert_eq!(change_limits(&mut pair, 0, &LIMITS[..1], false), []);
         for (minute, value, stage) in [(70, "7", stage), (80, "7", ReplayStage::Done), (90, "0", ReplayStage::Done)] {
             assert_eq!(hear(&mut pair, minute, value, stage), []);
             fail_over(&mut pair);
