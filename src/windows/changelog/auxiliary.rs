@@ -23,6 +23,23 @@ pub(crate) struct PendingPoint {
     pub(crate) definitions: u16,
 }
 
+impl PendingPoint {
+    /// Passes the points of a chunk to `each`. Returns `None` if the chunk is invalid.
+    #[inline]
+    pub(crate) fn read_chunk(reader: &mut Reader<'_>, mut time_ms: i64, mut each: impl FnMut(Self)) -> Option<()> {
+        loop {
+            time_ms = time_ms.checked_add_unsigned(reader.varint()?)?;
+            let flags = reader.varint()?;
+            let definitions = u16::try_from(flags >> 1).ok().filter(|bits| *bits != 0)?;
+            let value = if flags & 1 == 1 { Some(reader.double()?) } else { None };
+            each(Self { time_ms, value, definitions });
+            if reader.is_at_end() {
+                return Some(());
+            }
+        }
+    }
+}
+
 /// A chunk of points in order of time. None of them is before the time in the key.
 impl Codec for Vec<PendingPoint> {
     fn encode(&self, out: &mut Vec<u8>, mut previous_ms: i64) {
@@ -34,16 +51,10 @@ impl Codec for Vec<PendingPoint> {
         }
     }
 
-    fn decode(reader: &mut Reader<'_>, mut time_ms: i64) -> Option<Self> {
+    fn decode(reader: &mut Reader<'_>, key_ms: i64) -> Option<Self> {
         // A point usually takes more than ten bytes, and the next reading adds one.
         let mut points = Vec::with_capacity(reader.rest().len() / 10 + 2);
-        while points.is_empty() || !reader.is_at_end() {
-            time_ms = time_ms.checked_add_unsigned(reader.varint()?)?;
-            let flags = reader.varint()?;
-            let definitions = u16::try_from(flags >> 1).ok().filter(|bits| *bits != 0)?;
-            let value = if flags & 1 == 1 { Some(reader.double()?) } else { None };
-            points.push(PendingPoint { time_ms, value, definitions });
-        }
+        PendingPoint::read_chunk(reader, key_ms, |point| points.push(point))?;
         Some(points)
     }
 }
@@ -61,6 +72,13 @@ pub(crate) struct Subtotal {
 impl Default for Subtotal {
     fn default() -> Self {
         Self { time_ms: i64::MIN, held: None, totals: Totals::default() }
+    }
+}
+
+impl Subtotal {
+    /// Decodes a validated value, which starts with its version.
+    pub(crate) fn read(value: &[u8], key_ms: i64) -> Option<Self> {
+        Self::decode(&mut Reader::new(value.get(1..)?), key_ms)
     }
 }
 

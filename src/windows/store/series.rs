@@ -255,14 +255,20 @@ impl Series {
         self.put(id, value, true, open);
     }
 
+    /// Does not decode the value that it replaces.
     fn put(&mut self, id: EntryId, value: Value, is_marked: bool, open: &mut OpenBatch) {
-        if let Some(existing) = self.change(id, is_marked, open) {
+        if self.decoded.get(id).is_some()
+            && let Some(existing) = self.change(id, is_marked, open)
+        {
             *existing = value;
             return;
         }
-        open.count_entry(self.names_bytes());
-        (open.growth, self.growth) = (open.growth + 1, self.growth + 1);
-        self.decoded.insert(id, DecodedEntry { value, stored_bytes: 0, is_changed: true, is_marked });
+        let stored_bytes = self.remaining(id).map_or(0, length);
+        open.count_entry(self.names_bytes() + (stored_bytes as usize).saturating_sub(PLAIN_VALUE_BYTES));
+        if stored_bytes == 0 {
+            (open.growth, self.growth) = (open.growth + 1, self.growth + 1);
+        }
+        self.decoded.insert(id, DecodedEntry { value, stored_bytes, is_changed: true, is_marked });
     }
 
     pub(crate) fn remove(&mut self, id: EntryId, open: &mut OpenBatch) -> Option<Value> {
@@ -396,12 +402,11 @@ impl Series {
         allocator: &mut ChunkAllocator,
         scratch: &mut Vec<u8>,
     ) {
+        let mut rewrite = self.stored.rewrite(allocator, scratch);
         for (id, value) in changes.clone() {
-            match id {
-                Some(id) => self.stored.put(id, value, allocator, scratch, |_| {}),
-                None => self.stored.put_metadata(value, scratch),
-            }
+            rewrite.put(id, value, |_| {});
         }
+        drop(rewrite);
         let (mut written, mut optional_bytes) = (changes.filter(|(id, value)| id.is_some() && !value.is_empty()), 0);
         let keeps_windows = self.decoded.len() <= KEPT_WINDOWS_MAX;
         self.decoded.retain(|entry| {

@@ -10,13 +10,37 @@ use super::pages::{Entries, PAGE_BYTES, Pages};
 use crate::store::ids::{EntryId, FIRST_ID};
 use crate::store::work;
 
+/// Lookups skip the entries of earlier kinds. Kinds from this number on share one start.
+const INDEXED_KINDS: usize = 4;
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoredSeries {
     /// A copy of the arena cell, without padding.
     pub(crate) cell: Vec<u8>,
     metadata_at: usize,
     entries_at: usize,
+    /// Where the entries of each kind of lane start among the inline entries.
+    kinds_at: [u16; INDEXED_KINDS],
     pub(crate) pages: Option<Box<Pages>>,
+}
+
+fn kind_of((lane, _): EntryId) -> usize {
+    usize::from(lane.kind).min(INDEXED_KINDS - 1)
+}
+
+/// Returns where each kind starts, and the length of the entries without padding.
+#[inline]
+fn index(entries: &[u8]) -> ([u16; INDEXED_KINDS], usize) {
+    let (mut reader, mut ends) = (EntryReader(entries), [0; INDEXED_KINDS]);
+    while let Some((id, _)) = reader.next() {
+        ends[kind_of(id)] = u16::try_from(entries.len() - reader.0.len()).unwrap_or(0);
+    }
+    let mut start = 0;
+    let starts = ends.map(|end| {
+        let next = end.max(start);
+        std::mem::replace(&mut start, next)
+    });
+    (starts, entries.len() - reader.0.len())
 }
 
 impl StoredSeries {
@@ -31,10 +55,10 @@ impl StoredSeries {
         let encoded = EncodedSeries::read(cell)?;
         (self.metadata_at, self.entries_at) = (encoded.metadata_at, cell.len() - encoded.entries.len());
         self.pages = if encoded.is_paged() { pages() } else { None };
-        let mut reader = EntryReader(encoded.entries);
-        reader.by_ref().for_each(drop);
+        let entries_bytes;
+        (self.kinds_at, entries_bytes) = index(encoded.entries);
         self.cell.clear();
-        self.cell.extend_from_slice(&cell[..cell.len() - reader.0.len() + usize::from(encoded.is_paged())]);
+        self.cell.extend_from_slice(&cell[..self.entries_at + entries_bytes + usize::from(encoded.is_paged())]);
         Some(encoded)
     }
 
@@ -68,9 +92,16 @@ impl StoredSeries {
         &self.cell[self.entries_at..]
     }
 
+    /// Where in the cell the search for an inline entry starts.
+    #[inline]
+    fn search_from(&self, id: EntryId) -> usize {
+        self.entries_at + usize::from(self.kinds_at[kind_of(id)])
+    }
+
+    /// Consecutive entries that include the first one at or after `id`, if there is any.
     #[inline]
     fn page_of(&self, id: EntryId) -> &[u8] {
-        self.pages.as_ref().map_or_else(|| self.inline(), |pages| pages.page_of(id))
+        self.pages.as_ref().map_or_else(|| &self.cell[self.search_from(id)..], |pages| pages.page_of(id))
     }
 
     #[inline]
@@ -87,63 +118,138 @@ impl StoredSeries {
 
     pub(crate) fn last_before(&self, id: EntryId) -> Option<EntryId> {
         work::step(0);
-        let in_page = EntryReader(self.page_of(id)).map(|(found, _)| found).take_while(|found| *found < id).last();
-        in_page.or_else(|| self.pages.as_ref()?.page_end_before(id))
+        let last_in = |entries| EntryReader(entries).map(|(found, _)| found).take_while(|found| *found < id).last();
+        last_in(self.page_of(id)).or_else(|| match &self.pages {
+            Some(pages) => pages.page_end_before(id),
+            None => last_in(self.inline()),
+        })
     }
 
     pub(crate) fn entries_from(&self, id: EntryId) -> Entries<'_> {
         match &self.pages {
             Some(pages) => pages.entries_from(id),
-            None => Entries::inline(&self.inline()[locate(self.inline(), id).0.start..]),
+            None => Entries::inline(&self.page_of(id)[locate(self.page_of(id), id).0.start..]),
         }
     }
 
-    /// Replaces the metadata. Empty metadata means none.
-    pub(crate) fn put_metadata(&mut self, metadata: &[u8], scratch: &mut Vec<u8>) {
-        let tail = self.inline().len();
-        self.splice(self.metadata_at..self.entries_at, scratch, |cell| write_bytes(cell, metadata));
-        self.entries_at = self.cell.len() - tail;
-    }
-
-    /// Inserts or replaces an entry, or deletes it if `value` is empty. Passes the old value to `replaced`.
+    /// Begins to change the series. `scratch` may hold anything.
     #[inline]
-    pub(crate) fn put(
-        &mut self,
-        id: EntryId,
-        value: &[u8],
-        allocator: &mut ChunkAllocator,
-        scratch: &mut Vec<u8>,
-        replaced: impl FnOnce(&[u8]),
-    ) {
-        let at = self.entries_at;
-        if let Some(pages) = &mut self.pages {
-            pages.put(id, value, allocator, scratch, replaced);
-            if let Some(pages) = self.pages.take_if(|pages| pages.is_small()) {
-                self.cell.truncate(at);
-                pages.entries_from(FIRST_ID).for_each(|(id, value)| write_entry(&mut self.cell, id, value));
-            }
-            return;
+    pub(crate) fn rewrite<'a>(
+        &'a mut self,
+        allocator: &'a mut ChunkAllocator,
+        scratch: &'a mut Vec<u8>,
+    ) -> Rewrite<'a> {
+        scratch.clear();
+        Rewrite { series: self, allocator, tail: scratch, read: 0, last: None }
+    }
+}
+
+/// Changes the entries of a series. If the changes come in order of id, its cell is rebuilt in one pass.
+///
+/// The first change of a length moves the rest of the cell to `tail`. Later changes take back what precedes them, and a drop takes the rest.
+pub(crate) struct Rewrite<'a> {
+    series: &'a mut StoredSeries,
+    allocator: &'a mut ChunkAllocator,
+    tail: &'a mut Vec<u8>,
+    /// This much of `tail` has been taken back or replaced.
+    read: usize,
+    last: Option<EntryId>,
+}
+
+impl Rewrite<'_> {
+    /// Inserts or replaces an entry, or deletes it if `value` is empty. Without an id, it is the metadata. Passes the old value to `replaced`.
+    #[inline]
+    pub(crate) fn put(&mut self, id: Option<EntryId>, value: &[u8], replaced: impl FnMut(&[u8])) {
+        if id <= std::mem::replace(&mut self.last, id) {
+            self.join();
         }
-        let (range, old) = locate(self.inline(), id);
-        if let Some(old) = old {
-            replaced(old);
-            if old.len() == value.len() {
-                return self.cell[at + range.end - value.len()..at + range.end].copy_from_slice(value);
-            }
-        }
-        self.splice(at + range.start..at + range.end, scratch, |cell| write_entry(cell, id, value));
-        if self.inline().len() > PAGE_BYTES {
-            self.pages = Some(Box::new(Pages::new(self.inline(), allocator)));
-            self.cell = [&self.cell[..at], &[PAGED]].concat();
+        match id {
+            None => self.put_metadata(value, replaced),
+            Some(id) if self.series.pages.is_some() => self.put_paged(id, value, replaced),
+            Some(id) => self.put_inline(id, value, replaced),
         }
     }
 
     #[inline]
-    fn splice(&mut self, range: Range<usize>, tail: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
-        tail.clear();
-        tail.extend_from_slice(&self.cell[range.end..]);
-        self.cell.truncate(range.start);
-        write(&mut self.cell);
-        self.cell.extend_from_slice(tail);
+    fn join(&mut self) {
+        if self.read < self.tail.len() {
+            self.series.cell.extend_from_slice(&self.tail[self.read..]);
+            self.read = self.tail.len();
+        }
+    }
+
+    /// Removes a range from the cell, and moves what follows to the tail.
+    #[inline]
+    fn split(&mut self, Range { start, end }: Range<usize>) {
+        self.tail.clear();
+        self.tail.extend_from_slice(&self.series.cell[end..]);
+        self.series.cell.truncate(start);
+        self.read = 0;
+    }
+
+    fn put_metadata(&mut self, metadata: &[u8], mut replaced: impl FnMut(&[u8])) {
+        self.series.metadata().into_iter().for_each(&mut replaced);
+        self.split(self.series.metadata_at..self.series.entries_at);
+        write_bytes(&mut self.series.cell, metadata);
+        self.series.entries_at = self.series.cell.len();
+    }
+
+    #[inline]
+    fn put_inline(&mut self, id: EntryId, value: &[u8], mut replaced: impl FnMut(&[u8])) {
+        let old_bytes = if self.read < self.tail.len() {
+            let unread = &self.tail[self.read..];
+            let (range, old) = locate(unread, id);
+            old.into_iter().for_each(&mut replaced);
+            self.series.cell.extend_from_slice(&unread[..range.start]);
+            self.read += range.end;
+            range.len()
+        } else {
+            let at = self.series.search_from(id);
+            let (range, old) = locate(&self.series.cell[at..], id);
+            old.into_iter().for_each(&mut replaced);
+            let Range { start, end } = at + range.start..at + range.end;
+            if old.is_some_and(|old| old.len() == value.len()) {
+                return self.series.cell[end - value.len()..end].copy_from_slice(value);
+            }
+            self.split(start..end);
+            range.len()
+        };
+        let from = self.series.cell.len();
+        write_entry(&mut self.series.cell, id, value);
+        let new_bytes = self.series.cell.len() - from;
+        if self.series.inline().len() + self.tail.len() - self.read > PAGE_BYTES {
+            return self.move_to_pages();
+        }
+        for at in &mut self.series.kinds_at[kind_of(id) + 1..] {
+            *at = u16::try_from(usize::from(*at) + new_bytes - old_bytes).unwrap_or(0);
+        }
+    }
+
+    #[cold]
+    fn move_to_pages(&mut self) {
+        self.join();
+        let series = &mut *self.series;
+        series.pages = Some(Box::new(Pages::new(series.inline(), self.allocator)));
+        series.cell = [&series.cell[..series.entries_at], &[PAGED]].concat();
+    }
+
+    fn put_paged(&mut self, id: EntryId, value: &[u8], replaced: impl FnMut(&[u8])) {
+        self.join();
+        let series = &mut *self.series;
+        let Some(pages) = &mut series.pages else { return };
+        pages.put(id, value, self.allocator, self.tail, replaced);
+        self.read = self.tail.len();
+        if let Some(pages) = series.pages.take_if(|pages| pages.is_small()) {
+            series.cell.truncate(series.entries_at);
+            pages.entries_from(FIRST_ID).for_each(|(id, value)| write_entry(&mut series.cell, id, value));
+            (series.kinds_at, _) = index(series.inline());
+        }
+    }
+}
+
+impl Drop for Rewrite<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        self.join();
     }
 }

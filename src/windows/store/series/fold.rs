@@ -203,13 +203,21 @@ impl<'a> Fold<'a> {
         self.advance(series, is_settled, None, open, counters);
     }
 
+    /// The first baseline at or after a time.
+    fn baseline_from(self, series: &Series, from_ms: i64) -> Option<Subtotal> {
+        let lane = self.definition.lane(lane::BASELINES);
+        let start_ms = series.first_from(lane, from_ms)?;
+        match series.peek((lane, start_ms))? {
+            Peeked::Decoded(Value::Baseline(subtotal)) => Some(Subtotal::clone(subtotal)),
+            Peeked::Decoded(_) => None,
+            Peeked::Encoded(value) => Subtotal::read(value, start_ms),
+        }
+    }
+
     /// The running totals at a window edge. The fold must have passed all points before the edge.
     pub(crate) fn totals_at(self, series: &Series, state: &FoldState, edge_ms: i64, is_passed: bool) -> Totals {
-        let mut baselines = series.range(self.definition.lane(lane::BASELINES), edge_ms..=i64::MAX);
-        let mut subtotal = match is_passed.then(|| baselines.next()).flatten().map(|(_, value)| value.into_owned()) {
-            Some(Value::Baseline(subtotal)) => *subtotal,
-            _ => state.subtotal.clone(),
-        };
+        let baseline = if is_passed { self.baseline_from(series, edge_ms) } else { None };
+        let mut subtotal = baseline.unwrap_or_else(|| state.subtotal.clone());
         self.hold(series, &mut subtotal, edge_ms);
         subtotal.totals
     }

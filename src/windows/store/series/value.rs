@@ -48,6 +48,17 @@ impl Value {
         reader.is_at_end().then_some(value)
     }
 
+    /// Whether [`Self::decode_auxiliary`] accepts a value. A standby checks each record, so this allocates nothing for the common kinds.
+    fn is_valid_auxiliary(kind: u8, time_ms: i64, reader: &mut Reader<'_>) -> bool {
+        let is_read = match (kind, time_ms) {
+            (lane::POINTS, _) => PendingPoint::read_chunk(reader, time_ms, drop).is_some(),
+            (lane::FOLD, 0) => FoldState::decode(reader, time_ms).is_some(),
+            (lane::BASELINES, _) => Subtotal::decode(reader, time_ms).is_some(),
+            _ => Self::decode_auxiliary(kind, time_ms, reader).is_some(),
+        };
+        is_read && reader.is_at_end()
+    }
+
     #[inline]
     pub(crate) fn encode(&self, (_, time_ms): EntryId, out: &mut Vec<u8>) {
         if !matches!(self, Self::Window(_)) {
@@ -126,8 +137,10 @@ pub(crate) fn check_entry<'a>(
             Some(decode_window(key, value, start_ms, &definition.rules.shape, parts)?.last_ms())
         }
         (_, Some(value)) => {
-            hotspare_types::changelog::strip_version(key, value, VERSION)?;
-            Value::decode(id, value).ok_or_else(|| ChangelogError::corrupt(key, Some(value), "invalid value"))?;
+            let content = hotspare_types::changelog::strip_version(key, value, VERSION)?;
+            if !Value::is_valid_auxiliary(kind, start_ms, &mut Reader::new(content)) {
+                return Err(ChangelogError::corrupt(key, Some(value), "invalid value"));
+            }
             None
         }
     };

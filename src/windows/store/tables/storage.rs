@@ -203,14 +203,11 @@ impl SeriesStorage {
         let stored = &mut self.transient;
         stored.load(self.arena.get(location), || self.pages.remove(&id));
         self.page_bytes -= stored.page_bytes();
+        let mut rewrite = stored.rewrite(&mut self.arena.allocator, &mut self.scratch);
         for entry in entries {
-            if let Some(id) = entry.id {
-                stored.put(id, entry.value, &mut self.arena.allocator, &mut self.scratch, |old| replaced(entry, old));
-            } else {
-                stored.metadata().into_iter().for_each(|old| replaced(entry, old));
-                stored.put_metadata(entry.value, &mut self.scratch);
-            }
+            rewrite.put(entry.id, entry.value, |old| replaced(entry, old));
         }
+        drop(rewrite);
         self.page_bytes += stored.page_bytes();
         self.slots[id.index()] = self.arena.replace(location, &stored.cell, PADDING).into();
         self.pages.extend(stored.pages.take().map(|pages| (id, pages)));
