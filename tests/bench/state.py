@@ -22,7 +22,7 @@ from pauses import say, wait_for
 from report import result_fields
 from workloads import WORKLOADS, create_topic
 
-# As in src/replica/fetch.rs: a node replays a shorter changelog instead of fetching a checkpoint from a peer.
+# As in src/replication/replica/fetch.rs: a node replays a shorter changelog instead of fetching a checkpoint from a peer.
 FETCH_RECORDS_MIN = 10_000
 
 

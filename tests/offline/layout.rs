@@ -10,6 +10,16 @@ use std::process::Command;
 use hotspare_types::testing::repository_root;
 use serde_json::Value;
 
+/// Each group, and the groups or single crates that it may import.
+const GROUPS: [(&str, &str); 6] = [
+    ("base", ""),
+    ("cluster", "base"),
+    ("replication", "base"),
+    ("sensors", "types"),
+    ("node", "base cluster replication sensors"),
+    ("tools", "base cluster replication sensors node"),
+];
+
 /// Each crate, and the crates that it may import. The rule also covers its tests.
 const IMPORTS: [(&str, &str); 17] = [
     ("types", ""),
@@ -53,28 +63,69 @@ fn stem(path: &Path) -> String {
     path.file_stem().unwrap().to_str().unwrap().to_owned()
 }
 
-/// The source folder of each crate.
-fn crates() -> BTreeMap<String, PathBuf> {
-    let folders = children(&repository_root().join("src")).filter(|path| path.is_dir());
-    folders.map(|path| (stem(&path), path)).chain([("cluster".into(), repository_root().join("cluster/src"))]).collect()
+struct Crate {
+    /// Without `hotspare-`.
+    name: String,
+    group: String,
+    folder: PathBuf,
+    /// Also those of its tests.
+    dependencies: Vec<String>,
+}
+
+/// The crates under `src/` and `cluster/`.
+fn crates() -> Vec<Crate> {
+    let metadata: Value = serde_json::from_str(&cargo("metadata --format-version 1 --no-deps")).unwrap();
+    let name_of = |value: &Value| value["name"].as_str().unwrap().to_owned();
+    let mut crates = Vec::new();
+    for package in metadata["packages"].as_array().unwrap() {
+        let folder = Path::new(package["manifest_path"].as_str().unwrap()).parent().unwrap();
+        let path = folder.strip_prefix(metadata["workspace_root"].as_str().unwrap()).unwrap();
+        let group = match Vec::from_iter(path.iter().map(|part| part.to_str().unwrap()))[..] {
+            ["src", group, _] | [group @ "cluster", ..] => group.to_owned(),
+            _ => continue,
+        };
+        let name = name_of(package).replace("hotspare-", "");
+        let dependencies = package["dependencies"].as_array().unwrap().iter().map(name_of).collect();
+        let source = folder.join("src");
+        crates.push(Crate {
+            name,
+            group,
+            folder: if source.is_dir() { source } else { folder.to_owned() },
+            dependencies,
+        });
+    }
+    crates
 }
 
 #[test]
-fn each_folder_is_a_crate_that_imports_only_what_the_table_allows() {
-    let table = BTreeMap::from(IMPORTS);
-    assert_eq!(Vec::from_iter(crates().into_keys()), Vec::from_iter(table.keys().copied()));
-    let metadata: Value = serde_json::from_str(&cargo("metadata --format-version 1 --no-deps")).unwrap();
-    for (name, allowed) in table {
-        let mut packages = metadata["packages"].as_array().unwrap().iter();
-        let package = packages.find(|package| package["name"] == format!("hotspare-{name}")).expect(name);
-        for dependency in package["dependencies"].as_array().unwrap() {
-            let dependency = dependency["name"].as_str().unwrap();
+fn each_crate_imports_only_what_the_table_allows() {
+    let (table, crates) = (BTreeMap::from(IMPORTS), crates());
+    assert_eq!(BTreeSet::from_iter(crates.iter().map(|it| it.name.as_str())), table.keys().copied().collect());
+    for Crate { name, dependencies, .. } in &crates {
+        for dependency in dependencies {
             let is_allowed = match dependency.strip_prefix("hotspare-") {
-                Some(ours) => allowed.split(' ').any(|allowed| allowed == ours),
+                Some(ours) => table[name.as_str()].split(' ').any(|allowed| allowed == ours),
                 None if dependency == "rdkafka" => name == "replay",
                 None => dependency != "openraft" || name == "cluster",
             };
             assert!(is_allowed, "hotspare-{name} must not import {dependency}");
+        }
+    }
+}
+
+#[test]
+fn imports_between_groups_run_one_way() {
+    let (table, crates) = (BTreeMap::from(GROUPS), crates());
+    for Crate { name, group, dependencies, .. } in &crates {
+        let imported = crates.iter().filter(|other| dependencies.contains(&format!("hotspare-{}", other.name)));
+        for other in imported.filter(|other| other.group != *group) {
+            let is_allowed =
+                table[group.as_str()].split(' ').any(|allowed| allowed == other.group || allowed == other.name);
+            assert!(
+                is_allowed,
+                "hotspare-{name} in {group} must not import hotspare-{} in {}",
+                other.name, other.group
+            );
         }
     }
 }
@@ -98,7 +149,7 @@ fn an_installed_program_has_neither_the_simulation_nor_its_deliberate_bugs() {
 
 #[test]
 fn no_folder_has_an_import_cycle() {
-    for (name, source) in crates() {
+    for Crate { name, folder: source, .. } in crates() {
         let module = |file: &PathBuf| {
             let path = file.strip_prefix(&source).ok()?.to_str()?.strip_suffix(".rs")?;
             let name = if path == "lib" { "" } else { path };
@@ -112,10 +163,10 @@ fn no_folder_has_an_import_cycle() {
 /// A task that starts elsewhere could die unnoticed.
 #[test]
 fn a_node_starts_its_tasks_and_threads_only_as_services() {
+    let names = ["kafka", "replica", "cluster", "registry", "delivery", "admin", "node"];
     let crates = crates();
-    let all = ["kafka", "replica", "cluster", "registry", "delivery", "admin", "node"]
-        .into_iter()
-        .flat_map(|name| files(crates[name].clone()));
+    let all =
+        names.iter().flat_map(|name| files(crates.iter().find(|it| it.name == *name).expect(name).folder.clone()));
     let is_test = |file: &Path| file.ancestors().take(2).any(|part| stem(part) == "tests");
     for file in all.filter(|file| file.extension() == Some("rs".as_ref()) && !is_test(file)) {
         let source = fs::read_to_string(&file).unwrap();
@@ -129,7 +180,7 @@ fn a_node_starts_its_tasks_and_threads_only_as_services() {
 /// proptest silently ignores seeds whose test file was moved or renamed.
 #[test]
 fn regression_seeds_lie_beside_their_property_tests() {
-    let all = crates().into_values().flat_map(files);
+    let all = crates().into_iter().flat_map(|it| files(it.folder));
     let seeds: Vec<_> = all.filter(|file| file.extension() == Some("regressions".as_ref())).collect();
     assert!(!seeds.is_empty());
     for file in seeds {

@@ -37,7 +37,7 @@ and checked topic setting, and `process_*`. Each alarm rule adds two per replica
 
 const HEAD: &str = "# Metrics
 
-Generated from `src/types/metrics/catalogue.rs`; `HOTSPARE_WRITE_DOCS=1 tests/run up_to_date` regenerates this page.
+Generated from `src/base/types/metrics/catalogue.rs`; `HOTSPARE_WRITE_DOCS=1 tests/run up_to_date` regenerates this page.
 
 `/metrics` at `http.metrics_listen` in the Prometheus text format. All names begin with `hotspare_`; each series has the labels
 `cluster` and `slot`. Series whose labels are known beforehand are there as 0 from the start, so that `increase()` sees the

@@ -8,7 +8,7 @@
 
 import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
-import { took } from "../../src/node/http/page/assets/text.js";
+import { took } from "../../src/node/server/http/page/assets/text.js";
 import { accessible, browser, close, open } from "./browser.js";
 import { NASTY, serve, withNastyNames, withPartitions } from "./documents.js";
 

@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn every_supported_property_is_documented() {
-        let manual = include_str!("../../docs/operate/kafka.md");
+        let manual = include_str!("../../../docs/operate/kafka.md");
         let is_named = |name: &str| ['`', '"'].iter().any(|quote| manual.contains(&format!("{quote}{name}{quote}")));
         let missing: Vec<_> = SUPPORTED.iter().filter(|name| !is_named(name)).collect();
         assert!(missing.is_empty(), "docs/operate/kafka.md does not name {missing:?}");

@@ -7,7 +7,7 @@ use std::{fs, io};
 use super::node::LocalNode;
 use super::port::Port;
 
-const ALERT_RULES: &str = include_str!("../../../deploy/prometheus/hotspare.yml");
+const ALERT_RULES: &str = include_str!("../../../../deploy/prometheus/hotspare.yml");
 const SCRAPE_INTERVAL_S: u32 = 2;
 
 /// Starts Prometheus for the nodes, in a folder below `dir`, and prints its address. Dropping the result stops it.

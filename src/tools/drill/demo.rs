@@ -28,7 +28,7 @@ use crate::outage::OutageReader;
 use hotspare_replay::feed::spawn_feed;
 use hotspare_replay::verify;
 
-const SAMPLE: &str = include_str!("../../tests/data/iot-telemetry/raw_data_large.json");
+const SAMPLE: &str = include_str!("../../../tests/data/iot-telemetry/raw_data_large.json");
 const KAFKA_TIMEOUT: Duration = Duration::from_secs(5);
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);

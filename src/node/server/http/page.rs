@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn every_file_is_served_and_all_are_small() {
-        let folder = hotspare_types::testing::repository_root().join("src/node/http/page/assets");
+        let folder = hotspare_types::testing::repository_root().join("src/node/server/http/page/assets");
         let files = fs::read_dir(folder).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
         let served = ASSETS.iter().map(|(name, _)| (*name).to_owned()).chain(["index.html".to_owned()]);
         assert_eq!(files.collect::<BTreeSet<_>>(), served.collect::<BTreeSet<_>>());

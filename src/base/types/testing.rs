@@ -7,7 +7,7 @@ use proptest::test_runner::{Config, FileFailurePersistence, RngSeed};
 
 #[must_use]
 pub fn repository_root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate is in src/types")
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(3).expect("this crate is in src/base/types")
 }
 
 /// Fails unless a generated file has this content. If `HOTSPARE_WRITE_DOCS` is set, writes the file first.

@@ -8,7 +8,7 @@ use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 pub(super) const PATH: &str = "/runbooks";
 
-const MARKDOWN: &str = include_str!("../../../docs/operate/runbooks.md");
+const MARKDOWN: &str = include_str!("../../../../docs/operate/runbooks.md");
 
 /// The style is inline because `/assets/` is not served with `http.page = false`.
 const HEAD: &str = r#"<!doctype html>
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn every_alert_has_a_section() {
-        let rules = include_str!("../../../deploy/prometheus/hotspare.yml");
+        let rules = include_str!("../../../../deploy/prometheus/hotspare.yml");
         let alerts: Vec<_> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
         assert!(!alerts.is_empty());
         for alert in alerts {
