@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use hotspare_system::atomic_file;
-use hotspare_system::sync::Mutex;
+use hotspare_os::atomic_file;
+use hotspare_os::sync::Mutex;
 use hotspare_types::NodeId;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
@@ -196,7 +196,7 @@ impl Group {
 
     /// Starts a write that proves the disk, if it has been idle. The status shows the result.
     pub(crate) fn probe_disk(&self) {
-        hotspare_system::deliberate_bug!("disk_not_probed", return);
+        hotspare_os::deliberate_bug!("disk_not_probed", return);
         if let Some(file) = self.file.upgrade() {
             file.probe();
         }

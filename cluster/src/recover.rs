@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use hotspare_system::atomic_file;
+use hotspare_os::atomic_file;
 use hotspare_types::{Epoch, NodeId, PartitionId, Slot, WallTime};
 
 use crate::history::NodeRef;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_os::sync::{Mutex, MutexGuard};
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::PEER_RTT;
 use hotspare_types::{NodeId, Slot};

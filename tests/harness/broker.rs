@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_os::sync::{Mutex, MutexGuard};
 use rdkafka::producer::BaseProducer;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;

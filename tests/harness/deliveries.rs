@@ -1,6 +1,6 @@
 //! An rdkafka producer context that records failed deliveries.
 
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use rdkafka::ClientContext;
 use rdkafka::error::KafkaError;
 use rdkafka::message::{DeliveryResult, Message};

@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 use hotspare_cluster::HistoryEvent;
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
-use hotspare_replay::verify;
-use hotspare_replay::verify::{Options, Report};
+use hotspare_os::task::block_on;
 use hotspare_replica::last_commit::last_commit;
-use hotspare_system::task::block_on;
 use hotspare_types::invariants::CommitGap;
 use hotspare_types::{PartitionId, invariants};
+use hotspare_verify::verify;
+use hotspare_verify::verify::{Options, Report};
 use hotspare_windows::changelog::{Counters, Progress};
 use serde_json::Value;
 

@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Weak};
 
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use serde_json::Value;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -23,24 +23,24 @@ const GROUPS: [(&str, &str); 6] = [
 /// Each crate, and the crates that it may import. The rule also covers its tests.
 const IMPORTS: [(&str, &str); 17] = [
     ("types", ""),
-    ("system", ""),
+    ("os", ""),
     ("readings", "types"),
     ("windows", "types readings"),
-    ("kafka", "types system"),
-    ("replica", "types system kafka"),
-    ("cluster", "types system"),
-    ("config", "types system windows kafka"),
-    ("registry", "types system readings windows replica config"),
-    ("device-table", "types system windows kafka replica"),
+    ("kafka", "types os"),
+    ("replica", "types os kafka"),
+    ("cluster", "types os"),
+    ("config", "types os windows kafka"),
+    ("registry", "types os readings windows replica config"),
+    ("device-table", "types os windows kafka replica"),
     ("api", "types cluster"),
-    ("delivery", "types system windows kafka config api"),
-    ("admin", "types system readings windows kafka replica cluster config registry device-table api"),
-    ("node", "types system readings windows kafka replica cluster config registry device-table api delivery admin"),
-    ("replay", "types system readings windows kafka replica config registry device-table"),
-    ("drill", "types system readings windows kafka replica cluster config registry device-table api replay"),
+    ("delivery", "types os windows kafka config api"),
+    ("maintenance", "types os readings windows kafka replica cluster config registry device-table api"),
+    ("server", "types os readings windows kafka replica cluster config registry device-table api delivery maintenance"),
+    ("verify", "types os readings windows kafka replica config registry device-table"),
+    ("drill", "types os readings windows kafka replica cluster config registry device-table api verify"),
     (
         "cli",
-        "types system readings windows kafka replica cluster config registry device-table api delivery admin node replay drill",
+        "types os readings windows kafka replica cluster config registry device-table api delivery maintenance server verify drill",
     ),
 ];
 
@@ -105,7 +105,7 @@ fn each_crate_imports_only_what_the_table_allows() {
         for dependency in dependencies {
             let is_allowed = match dependency.strip_prefix("hotspare-") {
                 Some(ours) => table[name.as_str()].split(' ').any(|allowed| allowed == ours),
-                None if dependency == "rdkafka" => name == "replay",
+                None if dependency == "rdkafka" => name == "verify",
                 None => dependency != "openraft" || name == "cluster",
             };
             assert!(is_allowed, "hotspare-{name} must not import {dependency}");
@@ -163,7 +163,7 @@ fn no_folder_has_an_import_cycle() {
 /// A task that starts elsewhere could die unnoticed.
 #[test]
 fn a_node_starts_its_tasks_and_threads_only_as_services() {
-    let names = ["kafka", "replica", "cluster", "registry", "delivery", "admin", "node"];
+    let names = ["kafka", "replica", "cluster", "registry", "delivery", "maintenance", "server"];
     let crates = crates();
     let all =
         names.iter().flat_map(|name| files(crates.iter().find(|it| it.name == *name).expect(name).folder.clone()));
@@ -172,7 +172,7 @@ fn a_node_starts_its_tasks_and_threads_only_as_services() {
         let source = fs::read_to_string(&file).unwrap();
         let product = source.split("mod tests {").next().unwrap();
         for call in ["tokio::spawn", "io().spawn(", "thread::spawn", "thread::Builder", "JoinSet", ".detach()"] {
-            assert!(!product.contains(call), "{} uses {call} instead of hotspare_system::services", file.display());
+            assert!(!product.contains(call), "{} uses {call} instead of hotspare_os::services", file.display());
         }
     }
 }

@@ -10,11 +10,11 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::model::{Access, Code, Kafka, NewRecord, TopicConfig};
+use hotspare_os::sync::Mutex;
+use hotspare_os::task::block_on;
 use hotspare_replica::amendment::amend;
 use hotspare_replica::control::TenureEnd;
 use hotspare_replica::testing::{BEGIN_MS, P0, Running, WITHIN, broker, committed, finish, wait_known};
-use hotspare_system::sync::Mutex;
-use hotspare_system::task::block_on;
 use hotspare_types::Offset;
 use hotspare_windows::changelog::{Counters, Progress};
 use hotspare_windows::settings::Semantics;

@@ -242,7 +242,7 @@ fn a_drill_on_busy_short_windows_passes_and_counts_only_when_finished() {
 
     // A duplicate from before a drill is not that drill's fault.
     let outputs = cluster.broker.read_committed(&cluster.output_topic());
-    let copy = Rec { timestamp: hotspare_system::wall_clock_ms(), ..outputs.last().expect("an output").clone() };
+    let copy = Rec { timestamp: hotspare_os::wall_clock_ms(), ..outputs.last().expect("an output").clone() };
     cluster.broker.produce(&cluster.output_topic(), &[copy.clone(), copy]);
     let (code, printed) = Drill::start(&cluster, &["switchover"]).end(&mut cluster);
     assert_eq!(code, 0, "{printed}");

@@ -10,8 +10,8 @@ use hotspare_harness::records::{Isolation, Rec, send};
 use hotspare_harness::wait_until;
 use hotspare_harness::workload::{MESSY, Workload};
 use hotspare_kafka::{Event, Topic, Topics as _};
-use hotspare_replay::observer::Observer;
 use hotspare_types::{Offset, PartitionId};
+use hotspare_verify::observer::Observer;
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::producer::Producer;
 

@@ -19,7 +19,7 @@ use hotspare_kafka::{
     CommitError, CommitResult, Event, KafkaLog, KafkaOptions, Log, Message, OffsetSpec, Properties, Topic, Topics,
     Writer,
 };
-use hotspare_system::task::block_on;
+use hotspare_os::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 use model::Model;
 use rdkafka::mocking::MockCluster;

@@ -12,8 +12,8 @@ use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
 use hotspare_harness::records::{Isolation, Rec};
 use hotspare_harness::workload::{MESSY, Workload};
-use hotspare_replay::verify;
-use hotspare_replay::verify::Options;
+use hotspare_verify::verify;
+use hotspare_verify::verify::Options;
 use serde_json::Value;
 
 fn plan<'b>(broker: &'b Broker, partitions: i32, config: &str) -> ClusterBuilder<'b> {

@@ -229,7 +229,7 @@ fn a_log_time_that_an_older_release_let_run_ahead_is_reported_and_set_back() {
     );
     let mut cluster = TestCluster::of(Broker::shared(), 1, 1).config(&config).prepare();
     let send = |cluster: &mut TestCluster<'_>, device: &str, ahead_ms: i64| {
-        let timestamp = hotspare_system::wall_clock_ms() + ahead_ms;
+        let timestamp = hotspare_os::wall_clock_ms() + ahead_ms;
         let value = serde_json::json!({"device": device, "ts": timestamp, "value": 1}).to_string();
         cluster.broker.produce(&cluster.topic, &[Rec { timestamp, ..Rec::new(0, device, value) }]);
     };

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use hotspare_system::simulation::HostId;
-use hotspare_system::simulation::faults::Dice;
+use hotspare_os::simulation::HostId;
+use hotspare_os::simulation::faults::Dice;
 
 use crate::heartbeats::Heartbeats;
 use crate::world::{Shape, Trial};

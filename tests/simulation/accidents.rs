@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use hotspare_kafka::model::Kafka;
 use hotspare_kafka::{Topic, TopicNames};
-use hotspare_system::simulation::faults::Dice;
+use hotspare_os::simulation::faults::Dice;
 
 use crate::world::{STORM_BEGIN, STORM_END};
 

@@ -9,10 +9,10 @@ use hotspare_cluster::{Cluster, EventResult};
 use hotspare_config::Config;
 use hotspare_kafka::Log;
 use hotspare_kafka::model::{Isolation, Kafka};
-use hotspare_replay::verify;
-use hotspare_system::simulation::faults::Fault;
+use hotspare_os::simulation::faults::Fault;
 use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, INCIDENTS};
 use hotspare_types::{Epoch, IncidentKind, NodeId, PartitionId, Role};
+use hotspare_verify::verify;
 use hotspare_windows::changelog::Progress;
 
 use crate::accidents::Scenario;

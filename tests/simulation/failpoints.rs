@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hotspare_cluster::OperationKind;
-use hotspare_system::simulation::faults::{Dice, Fault};
-use hotspare_system::simulation::{self, Crash, HostId};
+use hotspare_os::simulation::faults::{Dice, Fault};
+use hotspare_os::simulation::{self, Crash, HostId};
 use hotspare_types::Slot;
 
 use crate::accidents::Scenario;

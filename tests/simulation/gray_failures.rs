@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use hotspare_system::simulation::faults::{Dice, Fault, PathFault, TopicFault};
-use hotspare_system::simulation::{Crash, Cut, HostId};
+use hotspare_os::simulation::faults::{Dice, Fault, PathFault, TopicFault};
+use hotspare_os::simulation::{Crash, Cut, HostId};
 
 use crate::world::Shape;
 

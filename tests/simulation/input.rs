@@ -5,8 +5,8 @@ use std::path::Path;
 use base64::Engine as _;
 use hotspare_config::Config;
 use hotspare_kafka::model::NewRecord;
-use hotspare_system::simulation::HostId;
-use hotspare_system::simulation::faults::Dice;
+use hotspare_os::simulation::HostId;
+use hotspare_os::simulation::faults::Dice;
 
 use crate::absences::Absence;
 use crate::heartbeats::Heartbeats;

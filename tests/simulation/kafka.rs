@@ -14,9 +14,9 @@ use hotspare_kafka::{
     Chunk, FenceResult, Log, LogError, LogIdentity, OffsetSpec, OwnedRecord, ProbeRound, ProbeTarget, Reader, Refusal,
     Topic, TopicNames, Topics,
 };
-use hotspare_system::simulation::HostId;
-use hotspare_system::simulation::faults::{BrokerFault, Dice, PathFault, TopicFault};
-use hotspare_system::sync::Mutex;
+use hotspare_os::simulation::HostId;
+use hotspare_os::simulation::faults::{BrokerFault, Dice, PathFault, TopicFault};
+use hotspare_os::sync::Mutex;
 use hotspare_types::{Offset, PartitionId};
 
 use crate::request_faults::RequestFault;

@@ -29,7 +29,7 @@ use std::process::ExitCode;
 use absences::Absence;
 use accidents::Scenario;
 use clap::{Parser as _, ValueEnum as _};
-use hotspare_system::simulation::seeds::{self, Arguments};
+use hotspare_os::simulation::seeds::{self, Arguments};
 use mistakes::Mistake;
 use request_faults::RequestFault;
 use world::{Shape, World};

@@ -8,8 +8,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use hotspare_cluster::{Cluster, Outage};
-use hotspare_system::simulation::HostId;
-use hotspare_system::simulation::faults::{Fault, TopicFault};
+use hotspare_os::simulation::HostId;
+use hotspare_os::simulation::faults::{Fault, TopicFault};
 use hotspare_types::{Epoch, PartitionId, Wait};
 
 use self::kills::Kills;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use hotspare_cluster::{OperationKind, OperationRequest, PartitionSelector, TokenHash, View};
-use hotspare_system::simulation::HostId;
-use hotspare_system::simulation::faults::Dice;
+use hotspare_os::simulation::HostId;
+use hotspare_os::simulation::faults::Dice;
 use hotspare_types::{PartitionId, Slot, WallTime};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};

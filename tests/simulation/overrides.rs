@@ -3,7 +3,7 @@
 
 use std::ffi::{c_int, c_uint, c_void};
 
-use hotspare_system::simulation::interpose;
+use hotspare_os::simulation::interpose;
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn clock_gettime(clock: c_int, to: *mut libc::timespec) -> c_int {

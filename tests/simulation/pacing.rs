@@ -6,8 +6,8 @@ mod node;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use hotspare_os::simulation::seeds::{self, Arguments, SeedResult};
 use hotspare_replica::pacer::Rule;
-use hotspare_system::simulation::seeds::{self, Arguments, SeedResult};
 use strum::IntoEnumIterator as _;
 
 use self::broker::BrokerLoad;

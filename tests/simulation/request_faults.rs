@@ -3,7 +3,7 @@
 //! The client sends further requests, for consumer groups and for the administration of topics. No commit waits for them.
 
 use hotspare_kafka::model::{Code, Failure, Request};
-use hotspare_system::simulation::HostId;
+use hotspare_os::simulation::HostId;
 
 /// The requests that fail together. Fetches of the input fail with the probes, and also where no probe notices it.
 const REQUESTS: [&[Request]; 12] = [

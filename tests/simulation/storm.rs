@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use hotspare_system::simulation::HostId;
-use hotspare_system::simulation::faults::{BrokerFault, Dice, Fault, FaultSchedule, TopicFault};
+use hotspare_os::simulation::HostId;
+use hotspare_os::simulation::faults::{BrokerFault, Dice, Fault, FaultSchedule, TopicFault};
 
 use crate::accidents::{Accident, Scenario};
 use crate::operators::{self, Deed};

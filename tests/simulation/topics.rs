@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hotspare_cluster::OperationKind;
 use hotspare_kafka::model::{Isolation, Kafka, TopicConfig};
-use hotspare_system::simulation::faults::Dice;
+use hotspare_os::simulation::faults::Dice;
 use hotspare_types::PartitionId;
 use hotspare_types::changelog::{SETTINGS_KEY, SettingsRecord};
 use hotspare_windows::settings::Semantics;

@@ -151,7 +151,7 @@ impl Handler for Server {
 
 async fn checkpoint_chunk(node: &Node, request: ChunkRequest) -> Response {
     let replicas = node.replicas.clone();
-    match hotspare_system::spawn_blocking(move || replicas.checkpoint_chunk(&request)).await {
+    match hotspare_os::spawn_blocking(move || replicas.checkpoint_chunk(&request)).await {
         Ok(chunk) => Response::Chunk(chunk),
         Err(error) => Response::Failed(error.to_string()),
     }

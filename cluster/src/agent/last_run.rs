@@ -47,7 +47,7 @@ pub(super) async fn note(node: Arc<Node>, stop: Stop) {
         File::options().create(true).write(true).truncate(false).open(path)?.write_all(text.as_bytes())
     };
     // Raft and the checkpoints report a failing disk.
-    let _ = hotspare_system::spawn_blocking(write).await;
+    let _ = hotspare_os::spawn_blocking(write).await;
 }
 
 /// The end of a process by this node's clock, unless this node has seen that end itself.

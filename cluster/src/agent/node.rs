@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_system::services::TaskGroup;
+use hotspare_os::services::TaskGroup;
 use hotspare_types::{NodeId, Slot, WallTime};
 use tokio::sync::{Semaphore, broadcast, mpsc, watch};
 
@@ -91,7 +91,7 @@ impl Node {
     }
 
     pub(crate) fn wall() -> WallTime {
-        WallTime(hotspare_system::wall_clock_ms())
+        WallTime(hotspare_os::wall_clock_ms())
     }
 
     /// Sends an event to the core, unless the agent has stopped.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hotspare_system::{atomic_file, services};
+use hotspare_os::{atomic_file, services};
 use hotspare_types::NodeId;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval, timeout};
@@ -201,7 +201,7 @@ impl Storage {
         work: impl FnOnce(&Path) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
         let folder = self.options.data_dir.clone();
-        hotspare_system::spawn_blocking(move || work(&folder)).await.map_err(|error| error.to_string())?
+        hotspare_os::spawn_blocking(move || work(&folder)).await.map_err(|error| error.to_string())?
     }
 
     async fn save(&self, identity: Identity) -> Result<(), String> {

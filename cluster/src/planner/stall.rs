@@ -153,7 +153,7 @@ impl Active<'_> {
 
     /// The active's wait for Kafka or the device table, and its own part of that wait, if it is longer than a leader change.
     fn long_wait(&self) -> Option<(Wait, Duration)> {
-        hotspare_system::deliberate_bug!("stall_ignored", return None);
+        hotspare_os::deliberate_bug!("stall_ignored", return None);
         let replica = self.report.replica(self.partition)?;
         let wait = replica.wait()?;
         let waited = self.without_pause(wait.own_ms);

@@ -184,7 +184,7 @@ fn antiflap(
 }
 
 fn is_proved(trigger: &Trigger) -> bool {
-    hotspare_system::deliberate_bug!("proof_ignored", return false);
+    hotspare_os::deliberate_bug!("proof_ignored", return false);
     trigger.proved
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::RAFT_FSYNC;
 

@@ -11,8 +11,8 @@ use std::sync::mpsc::SendError;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use hotspare_system::mpsc::{Receiver, SyncSender, sync_channel};
-use hotspare_system::{atomic_file, disk, services};
+use hotspare_os::mpsc::{Receiver, SyncSender, sync_channel};
+use hotspare_os::{atomic_file, disk, services};
 use serde::{Deserialize, Serialize};
 
 use super::StorageGuard;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
-use hotspare_system::atomic_file;
+use hotspare_os::atomic_file;
 use hotspare_types::NodeId;
 use openraft::type_config::alias::LeaderIdOf;
 use openraft::{EntryPayload, Membership};

@@ -6,8 +6,8 @@ use std::sync::{Arc, Weak};
 use std::{fs, io};
 
 use futures_util::{Stream, StreamExt};
-use hotspare_system::atomic_file;
-use hotspare_system::sync::{RwLock, RwLockReadGuard};
+use hotspare_os::atomic_file;
+use hotspare_os::sync::{RwLock, RwLockReadGuard};
 use hotspare_types::{FORMAT_LEVEL, PartitionId};
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
 use openraft::{EntryPayload, LogIdOptionExt, OptionalSend, RaftSnapshotBuilder};
@@ -203,7 +203,7 @@ fn write(path: &Path, payload: &[u8]) -> io::Result<()> {
 
 /// Runs disk IO on the blocking thread pool.
 async fn blocking<T: Send + 'static>(action: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    hotspare_system::spawn_blocking(action).await.map_err(io::Error::other)?
+    hotspare_os::spawn_blocking(action).await.map_err(io::Error::other)?
 }
 
 /// Builds one snapshot from a copy of the state.

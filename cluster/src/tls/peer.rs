@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::{fmt, io};
 
-use hotspare_system::sync::Mutex;
-use hotspare_system::tls::provider;
+use hotspare_os::sync::Mutex;
+use hotspare_os::tls::provider;
 use hotspare_types::Slot;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};

@@ -1,4 +1,4 @@
-//! Socket and TLS setup. A simulation replaces the sockets through hotspare-system.
+//! Socket and TLS setup. A simulation replaces the sockets through hotspare-os.
 
 use std::io::{self, Cursor};
 use std::time::Duration;
@@ -18,10 +18,10 @@ const LINGER_TIMEOUT: Duration = Duration::from_millis(200);
 /// A resolver waits 5 s for each name server that does not respond.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(crate) type Stream = hotspare_system::net::TcpStream;
+pub(crate) type Stream = hotspare_os::net::TcpStream;
 pub(crate) type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
 pub(crate) type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
-pub(crate) type Listener = hotspare_system::net::TcpListener;
+pub(crate) type Listener = hotspare_os::net::TcpListener;
 
 /// Listens at `host:port`.
 pub(crate) async fn listen(address: &str) -> io::Result<Listener> {

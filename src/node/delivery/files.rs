@@ -3,8 +3,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use hotspare_system::sync::Mutex;
-use hotspare_system::wall_clock_ms;
+use hotspare_os::sync::Mutex;
+use hotspare_os::wall_clock_ms;
 use tokio::time::{sleep, timeout};
 
 use crate::ports::Transport;

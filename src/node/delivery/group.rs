@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use hotspare_config::Sections;
 use hotspare_kafka::{GroupOffset, KafkaLog, KafkaOptions, LogError, Topic};
-use hotspare_system::{atomic_file, wall_clock_ms};
+use hotspare_os::{atomic_file, wall_clock_ms};
 use hotspare_types::PartitionId;
 use tokio::sync::Mutex;
 

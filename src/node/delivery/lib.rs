@@ -39,7 +39,7 @@ pub use failure::Failure;
 use group::Group;
 use hotspare_config::Sections;
 use hotspare_kafka::{Log, LogError};
-use hotspare_system::{services, wall_clock_ms};
+use hotspare_os::{services, wall_clock_ms};
 use hotspare_types::delivery::DeliveryReport;
 use hotspare_types::metrics::Meters;
 use monitor::Monitor;

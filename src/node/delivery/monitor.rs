@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use hotspare_types::PartitionId;
 use hotspare_types::delivery::DeliveryReport;
 use hotspare_types::metrics::Meters;

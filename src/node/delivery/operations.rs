@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use hotspare_config::Sections;
 use hotspare_kafka::{LogError, Topic};
-use hotspare_system::task::block_on;
-use hotspare_system::wall_clock_ms;
+use hotspare_os::task::block_on;
+use hotspare_os::wall_clock_ms;
 use jiff::Timestamp;
 use serde_json::json;
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use hotspare_kafka::{Event as Fetched, Log, LogError, OffsetSpec, Reader, Topic};
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 use hotspare_types::{Offset, PartitionId};
 
 use crate::event::{Event, Record, after};

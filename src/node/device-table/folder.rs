@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
-use hotspare_system::atomic_file;
+use hotspare_os::atomic_file;
 use hotspare_windows::devices::TableId;
 use serde::{Deserialize, Serialize};
 

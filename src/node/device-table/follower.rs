@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Log, LogError, OffsetSpec, Topic};
-use hotspare_system::task::block_on;
-use hotspare_system::wall_clock_ms;
+use hotspare_os::task::block_on;
+use hotspare_os::wall_clock_ms;
 use hotspare_types::device_table::{ChangeResult, ChangeSummary, TABLE_BYTES_MAX};
 use hotspare_types::{Offset, PartitionId, WallTime};
 use hotspare_windows::alarms::TableUse;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use hotspare_os::task::sleep;
 use hotspare_replica::context::{GateState, InputGate};
-use hotspare_system::task::sleep;
 use hotspare_types::record::InputRecord;
 use hotspare_types::replay::{Deduplication as _, Destination};
 use hotspare_types::{Offset, PartitionId, Problem};

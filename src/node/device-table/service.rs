@@ -6,9 +6,9 @@ use std::sync::{Arc, Once, Weak};
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Log, Topic};
-use hotspare_system::services;
-use hotspare_system::sync::Mutex;
-use hotspare_system::task::{block_on, timeout};
+use hotspare_os::services;
+use hotspare_os::sync::Mutex;
+use hotspare_os::task::{block_on, timeout};
 use hotspare_types::device_table::ChangeResult;
 use hotspare_windows::devices::TableId;
 use tokio::sync::{Notify, oneshot};

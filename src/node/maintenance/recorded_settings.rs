@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use hotspare_config::Config;
 use hotspare_kafka::{Log, LogError, Topic};
+use hotspare_os::task::block_on;
 use hotspare_replica::last_commit::effective_settings;
-use hotspare_system::task::block_on;
 use hotspare_types::PartitionId;
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;

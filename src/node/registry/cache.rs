@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_config::sections::EndpointSection;
+use hotspare_os::sync::Mutex;
+use hotspare_os::thread;
+use hotspare_os::workers::Workers;
 use hotspare_readings::{SchemaBundle, SchemaId};
-use hotspare_system::sync::Mutex;
-use hotspare_system::thread;
-use hotspare_system::workers::Workers;
 
 use crate::api;
 use crate::http::RegistryError;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_config::sections::EndpointSection;
+use hotspare_os::sync::Mutex;
+use hotspare_os::task::block_on;
+use hotspare_os::tls::provider;
 use hotspare_readings::SchemaId::{Guid, Number};
 use hotspare_replica::context::{GateState, InputGate as _};
-use hotspare_system::sync::Mutex;
-use hotspare_system::task::block_on;
-use hotspare_system::tls::provider;
 use hotspare_types::record::InputRecord;
 use hotspare_types::state_machine::StateMachine as _;
 use hotspare_types::{Epoch, Offset, PartitionId};

@@ -6,10 +6,10 @@ use std::{fs, io, thread};
 
 use hotspare_cluster::{Capacity, Limit};
 use hotspare_config::Config;
+use hotspare_os::services;
+use hotspare_os::sync::Mutex;
 use hotspare_replica::scheduler::CHECKPOINTS_MAX;
 use hotspare_replica::status::SIZE_PERIOD;
-use hotspare_system::services;
-use hotspare_system::sync::Mutex;
 use hotspare_types::state_machine::LimitUsage;
 use hotspare_types::{PartitionId, Problem, ProblemReport, RecentMax, Role};
 use rustix::process::{Resource, getrlimit};

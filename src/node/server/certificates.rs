@@ -9,7 +9,7 @@ use std::time::Duration;
 use hotspare_cluster::tls::{NamedFile, PeerTls, TlsError};
 use hotspare_config::Config;
 use hotspare_kafka::{PropertySource, client_certificates};
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::{CERTIFICATE_EXPIRY, CERTIFICATE_PROBLEMS};
 use hotspare_types::{Problem, WallTime};

@@ -10,7 +10,7 @@ use hotspare_cluster::View;
 use hotspare_config::Config;
 use hotspare_device_table::{ChangeRequest, Demand, Host, TableService, folder};
 use hotspare_kafka::Log;
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use hotspare_types::device_table::{DeviceCounts, TableReport};
 use hotspare_types::{PartitionId, Problem, ProblemReport, ReplicaReport, Role};
 use hotspare_windows::devices::Schema;
@@ -58,7 +58,7 @@ impl Host for Replicas {
 
     fn create_topic(&self) {
         if self.config.topics.create
-            && let Err(error) = hotspare_admin::topics::create_device_topic(&self.config)
+            && let Err(error) = hotspare_maintenance::topics::create_device_topic(&self.config)
         {
             tracing::debug!(%error, "cannot create the device topic");
         }

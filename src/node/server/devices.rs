@@ -5,8 +5,8 @@ use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
+use hotspare_os::sync::Mutex;
 use hotspare_replica::machine::StateObserver;
-use hotspare_system::sync::Mutex;
 use hotspare_types::PartitionId;
 use hotspare_types::table::{Entry, Table};
 use hotspare_windows::store::{SeriesEvent, Store};
@@ -94,7 +94,7 @@ impl Default for DeviceIndex {
 }
 
 impl Devices {
-    fn lock(&self) -> hotspare_system::sync::MutexGuard<'_, DeviceIndex> {
+    fn lock(&self) -> hotspare_os::sync::MutexGuard<'_, DeviceIndex> {
         self.0.lock()
     }
 

@@ -7,8 +7,8 @@ use std::{fs, io};
 
 use hotspare_cluster::Fault;
 use hotspare_config::sections::DrillSection;
-use hotspare_system::services;
-use hotspare_system::sync::Mutex;
+use hotspare_os::services;
+use hotspare_os::sync::Mutex;
 use hotspare_types::{Epoch, PartitionId, PromotionPoint};
 use rustix::process::Signal;
 

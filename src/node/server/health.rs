@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::health::ProbeFacts;
 use hotspare_cluster::{ConfigState, Contact, View, kafka_obstacle};
-use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_os::sync::{Mutex, MutexGuard};
 use hotspare_types::{PartitionId, Problem, ProblemReport};
 
 use self::kafka_contact::KafkaContact;

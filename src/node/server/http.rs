@@ -62,7 +62,7 @@ use crate::device_table::census::{Census, Detail};
 use crate::devices::{Devices, SplitDevice};
 use crate::health::Health;
 use crate::replication::{QueryResponse, ReplicaStatus, Statuses};
-use hotspare_admin::recorded_settings::recorded_settings;
+use hotspare_maintenance::recorded_settings::recorded_settings;
 
 /// The Git commit of this build, for the metric `build_info`. The binary sets it at startup.
 pub static COMMIT: std::sync::OnceLock<&str> = std::sync::OnceLock::new();

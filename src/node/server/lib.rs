@@ -31,11 +31,11 @@ use hotspare_cluster::{Cluster, Fault, NodeReport, RecentReadings, Replicas, Sta
 use hotspare_config::Config;
 use hotspare_delivery::{Delivery, Routes};
 use hotspare_kafka::{KafkaLog, Log, LogError};
+use hotspare_os::failpoints;
+use hotspare_os::failpoints::VersionOverride;
+use hotspare_os::services;
+use hotspare_os::sync::Mutex;
 use hotspare_replica::checkpoint::CheckpointServer;
-use hotspare_system::failpoints;
-use hotspare_system::failpoints::VersionOverride;
-use hotspare_system::services;
-use hotspare_system::sync::Mutex;
 use hotspare_types::{CheckpointChunk, ChunkRequest, IncidentReport, Problem, ReplicaReport, Role};
 pub use process::run_process;
 use supervisor::{Supervisor, SupervisorOptions};
@@ -196,7 +196,7 @@ async fn run(config: Config, queries: &tokio::runtime::Handle) -> Result<(), Nod
         tokio::select! { _ = term.recv() => {}, _ = interrupt.recv() => {} }
     };
     let hangup = signal(SignalKind::hangup())?;
-    let (tls, http_tls) = (hotspare_admin::peer_tls::load(&config)?, certificates::http(&config)?);
+    let (tls, http_tls) = (hotspare_maintenance::peer_tls::load(&config)?, certificates::http(&config)?);
     if tls.is_some() && config.peers.plaintext {
         tracing::warn!("peers without TLS are accepted: remove peers.plaintext when all nodes have certificates");
     }
@@ -246,7 +246,7 @@ async fn run(config: Config, queries: &tokio::runtime::Handle) -> Result<(), Nod
 
 /// Loads the certificates and secrets without which [`run`] fails.
 fn check_files(config: &Config) -> Result<(), NodeError> {
-    hotspare_admin::peer_tls::load(config)?;
+    hotspare_maintenance::peer_tls::load(config)?;
     certificates::http(config)?;
     Ok(config.kafka_options().check()?)
 }

@@ -5,8 +5,8 @@ use std::io::{self, IsTerminal as _};
 
 use hotspare_config::Config;
 use hotspare_config::sections::LogFormat;
-use hotspare_system::log_sink::LogSink;
-use hotspare_system::{services, task};
+use hotspare_os::log_sink::LogSink;
+use hotspare_os::{services, task};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing_subscriber::EnvFilter;
 
@@ -117,6 +117,11 @@ fn translate_targets(level: &str) -> String {
         ("hotspare::", "hotspare_"),
         ("hotspare_node::topics", "hotspare_admin::topics"),
         ("hotspare_node::maintenance", "hotspare_admin::maintenance"),
+        ("hotspare_node", "hotspare_server"),
+        ("hotspare_admin::maintenance", "hotspare_admin::repairs"),
+        ("hotspare_admin", "hotspare_maintenance"),
+        ("hotspare_replay", "hotspare_verify"),
+        ("hotspare_system", "hotspare_os"),
     ];
     moved.iter().fold(level.to_owned(), |level, (old, new)| level.replace(old, new))
 }
@@ -129,6 +134,18 @@ mod tests {
             super::translate_targets("info,hotspare::kafka=debug,hotspare::partition::active=trace"),
             "info,hotspare_kafka=debug,hotspare_replica::active=trace"
         );
-        assert_eq!(super::translate_targets("hotspare::http=debug"), "hotspare_node::http=debug");
+        assert_eq!(super::translate_targets("hotspare::http=debug"), "hotspare_server::http=debug");
+    }
+
+    #[test]
+    fn log_targets_of_version_0_5_still_select_their_modules() {
+        for (old, new) in [
+            ("hotspare_node", env!("CARGO_CRATE_NAME")),
+            ("hotspare_node::process::tests", module_path!()),
+            ("hotspare_replica::active", "hotspare_replica::active"),
+            ("hotspare_server::http", "hotspare_server::http"),
+        ] {
+            assert_eq!(super::translate_targets(&format!("warn,{old}=debug")), format!("warn,{new}=debug"));
+        }
     }
 }

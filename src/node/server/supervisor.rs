@@ -232,7 +232,7 @@ impl Supervisor {
 
 /// What the wall clocks of the live nodes show now. `None` while a node that has peers hears none of them.
 fn wall_clocks_ms(view: &View, me: NodeId) -> Option<Vec<i64>> {
-    let median_ms = hotspare_system::wall_clock_ms().saturating_sub(view.node(me)?.clock_ahead_ms?);
+    let median_ms = hotspare_os::wall_clock_ms().saturating_sub(view.node(me)?.clock_ahead_ms?);
     let offsets_ms = view.live_nodes().filter_map(|node| node.clock_ahead_ms);
     let clocks_ms: Vec<_> = offsets_ms.map(|ahead_ms| median_ms.saturating_add(ahead_ms)).collect();
     if clocks_ms.len() < 2 && view.nodes.len() > 1 { None } else { Some(clocks_ms) }
@@ -262,7 +262,7 @@ fn replica_task(hotspare_cluster::Task { operation, by, kind }: hotspare_cluster
             return Some(Task { operation, by, kind: TaskKind::RestartInput(from) });
         }
         OperationKind::ResetDevice { device, time } => {
-            let to_ms = time.map_or_else(hotspare_system::wall_clock_ms, |time| time.0);
+            let to_ms = time.map_or_else(hotspare_os::wall_clock_ms, |time| time.0);
             Operation::ResetDevice(DeviceReset { operation, device, to_ms })
         }
         OperationKind::ResetLogTime => Operation::ResetLogTime,

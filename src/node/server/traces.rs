@@ -62,7 +62,7 @@ impl Traces {
                 ])
                 .build(),
         );
-        Ok(Self { processor, started_at: WallTime(hotspare_system::wall_clock_ms()), exported: None })
+        Ok(Self { processor, started_at: WallTime(hotspare_os::wall_clock_ms()), exported: None })
     }
 
     /// Polls the history until `ended` is set, then flushes the remaining spans.

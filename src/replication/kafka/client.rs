@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use factory::ClientFactory;
-use hotspare_system::services::spawn_io;
-use hotspare_system::sync::Mutex;
-use hotspare_system::task::{block_on, sleep};
+use hotspare_os::services::spawn_io;
+use hotspare_os::sync::Mutex;
+use hotspare_os::task::{block_on, sleep};
 use hotspare_types::{Offset, PartitionId};
 use kafka_protocol::ResponseError;
 use uuid::Uuid;

@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use hotspare_system::task::block_on;
+use hotspare_os::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 pub use linger::Linger;
 pub use probes::{BrokerResponse, ProbeFault, ProbeRound, ProbeTarget};

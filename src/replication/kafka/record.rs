@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use hotspare_types::bytes::Reader;
 use hotspare_types::replay::Destination;
 use hotspare_types::{InputPartition, Offset, PartitionId};

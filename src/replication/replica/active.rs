@@ -22,7 +22,7 @@ use committing::CommitOutcome;
 use contact::Contact;
 use fail::fail_point;
 use hotspare_kafka::{LogError, Reader, Writer};
-use hotspare_system::workers::Task;
+use hotspare_os::workers::Task;
 use hotspare_types::state_machine::{MachineSettings as _, StateMachine};
 use hotspare_types::{Epoch, EventId, Offset, OperationId, PartitionId, PromotionPoint};
 use promotion::{Promotion, millis};
@@ -251,7 +251,7 @@ impl<M: StateMachine> ActiveLoop<M> {
 
     /// The first records need an arrival time. If the node knows nothing of the broker's clock, an empty commit shows it.
     async fn find_real_time(&mut self) -> Result<(), TenureEnd> {
-        let source = self.tenure.status.node.broker_clock().source(hotspare_system::wall_clock_ms(), Instant::now());
+        let source = self.tenure.status.node.broker_clock().source(hotspare_os::wall_clock_ms(), Instant::now());
         match source {
             TimeSource::Commit(time) => self.clock.assume(time),
             TimeSource::Unknown if self.owned.replica.state().clock().is_used => self.commit(true).await?,

@@ -211,7 +211,7 @@ pub(super) fn is_replaced(receipt: &Receipt, chunk: &Chunk) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use hotspare_system::task::block_on;
+    use hotspare_os::task::block_on;
 
     use super::*;
     use crate::counter::{Counter, NoSettings};

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use hotspare_kafka::LogIdentity;
-use hotspare_system::wall_clock_ms;
-use hotspare_system::workers::Task;
+use hotspare_os::wall_clock_ms;
+use hotspare_os::workers::Task;
 use hotspare_types::Offset;
 use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINT_SECONDS};
 use hotspare_types::state_machine::StateMachine;

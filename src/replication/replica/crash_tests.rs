@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use hotspare_kafka::model::{Kafka, NewRecord};
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 
 use crate::control::TenureEnd;
 use crate::counter::{Counter, NoSettings};

@@ -6,8 +6,8 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use hotspare_system::atomic_file::AtomicFile;
-use hotspare_system::thread;
+use hotspare_os::atomic_file::AtomicFile;
+use hotspare_os::thread;
 use hotspare_types::{CHUNK_BYTES_MAX, CheckpointChunk, ChunkRequest, PartitionId};
 
 use crate::checkpoint::parse_name;
@@ -117,7 +117,7 @@ fn download(
 mod tests {
     use std::collections::BTreeMap;
 
-    use hotspare_system::sync::Mutex;
+    use hotspare_os::sync::Mutex;
 
     use super::*;
     use crate::checkpoint::CheckpointServer;

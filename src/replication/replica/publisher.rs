@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use hotspare_kafka::{Chunk, LogError, Message, OwnedRecord, Topic, Writer};
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 use hotspare_types::changelog::{Receipt, Receipts};
 use hotspare_types::replay::ReplayStage;
 use hotspare_types::state_machine::{Clock, StateMachine};

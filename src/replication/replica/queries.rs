@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Event, Log, LogError, Topic};
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use hotspare_types::invariants::Commit;
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Offset, PartitionId, Role};

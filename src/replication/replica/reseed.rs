@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use fail::fail_point;
 use hotspare_kafka::{CommitError, CommitResult, FenceResult, Log, LogError, OwnedRecord, Record, Topic, Writer};
-use hotspare_system::task::block_on;
+use hotspare_os::task::block_on;
 use hotspare_types::changelog::{
     Origin, PROGRESS_KEY, Progress, RESEED_KEY, Receipt, Receipts, SETTINGS_KEY, SettingsPointer, SettingsRecord,
     VERSION,

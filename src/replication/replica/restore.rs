@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{LogEntry, LogError, Topic};
-use hotspare_system::task::{self, block_on};
-use hotspare_system::wall_clock_ms;
+use hotspare_os::task::{self, block_on};
+use hotspare_os::wall_clock_ms;
 use hotspare_types::changelog::{PROGRESS_KEY, Progress, ProgressCounters};
 use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, KAFKA_ERRORS};
 use hotspare_types::state_machine::{MachineSettings, StateMachine};
@@ -296,7 +296,7 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use hotspare_kafka::model::{Kafka, NewRecord};
-    use hotspare_system::sync::Mutex;
+    use hotspare_os::sync::Mutex;
     use hotspare_types::{CheckpointChunk, ChunkRequest};
 
     use super::*;

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Event, LogError, Reader, Record, Topic, Topics};
-use hotspare_system::task::block_on;
+use hotspare_os::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 
 const POLL: Duration = Duration::from_millis(100);

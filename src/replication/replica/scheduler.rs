@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_system::sync::{Mutex, MutexGuard};
-use hotspare_system::task;
-use hotspare_system::workers::Workers;
+use hotspare_os::sync::{Mutex, MutexGuard};
+use hotspare_os::task;
+use hotspare_os::workers::Workers;
 use hotspare_types::RecentMax;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

@@ -317,7 +317,7 @@ fn apply<M: StateMachine>(
         return Ok(());
     }
     if record.is_append_time {
-        status.node.broker_clock().followed(record.timestamp_ms, hotspare_system::wall_clock_ms(), Instant::now());
+        status.node.broker_clock().followed(record.timestamp_ms, hotspare_os::wall_clock_ms(), Instant::now());
     }
     if next_input(replica) != next_input_before {
         // A reseed is no sign that the partition worked.

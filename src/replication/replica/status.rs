@@ -16,7 +16,7 @@ pub use backlog::Backlog;
 use broker_clock::BrokerClock;
 use cluster_clock::ClusterClock;
 use hotspare_kafka::{BrokerTime, Log};
-use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_os::sync::{Mutex, MutexGuard};
 use hotspare_types::changelog::Progress;
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::INCIDENTS;

@@ -8,7 +8,7 @@ use hotspare_kafka::Log;
 use hotspare_kafka::model::{
     Choice, Isolation, Kafka, ModelLog, ModelOptions, NewRecord, SeededWorld, TopicConfig, World,
 };
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset, PartitionId};
 

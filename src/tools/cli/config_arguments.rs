@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use hotspare_api::Exit;
 use hotspare_config::Config;
-use hotspare_replay::librdkafka;
+use hotspare_verify::librdkafka;
 
 use crate::failure::Failure;
 

@@ -4,7 +4,6 @@ use std::fmt::Write as _;
 use std::io::Write;
 use std::path::PathBuf;
 
-use hotspare_admin::maintenance::failover_time::{Estimate, phases};
 use hotspare_api::client::{Client, ClientArgs, ClientError, Format};
 use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::HistoryDoc;
@@ -12,6 +11,7 @@ use hotspare_api::status::prediction::{BUILT_IN_FROM, PROMOTION_MS, queueing_ms}
 use hotspare_cluster::{HistoryEvent, Outage};
 use hotspare_config::Config;
 use hotspare_drill::outage::percentile;
+use hotspare_maintenance::repairs::failover_time::{Estimate, phases};
 use hotspare_types::units::Timespan;
 
 use crate::failure::{CommandResult, fail_if_strict};

@@ -3,15 +3,15 @@
 use std::io::{self, IsTerminal as _, Write};
 use std::time::{Duration, Instant};
 
-use hotspare_admin::maintenance::settings::{
-    ClusterSettings, Comparison, create_optional_topics, differences, in_effect, plan_apply, read_settings,
-};
 use hotspare_api::Exit;
 use hotspare_api::client::Client;
 use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::OperationList;
 use hotspare_cluster::Operation;
 use hotspare_config::Config;
+use hotspare_maintenance::repairs::settings::{
+    ClusterSettings, Comparison, create_optional_topics, differences, in_effect, plan_apply, read_settings,
+};
 use hotspare_windows::settings::{InputSection, RULES_FORMAT_LEVEL};
 
 use crate::failure::{CommandResult, Failure};

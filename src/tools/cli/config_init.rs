@@ -8,8 +8,8 @@ use hotspare_api::Exit;
 use hotspare_config::Sections;
 use hotspare_kafka::{Admin, ClusterDescription};
 use hotspare_readings::{Format, SchemaSection};
-use hotspare_replay::sample::Source;
 use hotspare_types::text_file;
+use hotspare_verify::sample::Source;
 use hotspare_windows::proposal::{combine, propose};
 use serde_json::Value;
 

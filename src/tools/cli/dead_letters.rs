@@ -6,9 +6,9 @@ use clap::builder::PossibleValuesParser;
 use hotspare_api::{Exit, time};
 use hotspare_config::Config;
 use hotspare_readings::{Outcome, Reason};
-use hotspare_replay::dead_letters::{self, Letter, Query, ReasonSummary, Summary};
 use hotspare_types::WallTime;
 use hotspare_types::printable;
+use hotspare_verify::dead_letters::{self, Letter, Query, ReasonSummary, Summary};
 
 use crate::failure::{CommandResult, Failure};
 use crate::table::Align::{Left, Right};

@@ -10,8 +10,8 @@ use hotspare_config::KafkaSection;
 use hotspare_drill::demo;
 use hotspare_drill::demo::{DemoError, Options};
 use hotspare_drill::local::unique_name;
-use hotspare_replay::librdkafka::load_config;
 use hotspare_types::units::Timespan;
+use hotspare_verify::librdkafka::load_config;
 
 use crate::kafka::KafkaArgs;
 use crate::printable::Printable;

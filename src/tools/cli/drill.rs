@@ -14,7 +14,7 @@ use hotspare_config::Config;
 use hotspare_drill::drill;
 use hotspare_drill::drill::{Baseline, DrillError, Options, Report, Scenario};
 use hotspare_drill::outage::OutageReader;
-use hotspare_system::atomic_file;
+use hotspare_os::atomic_file;
 use hotspare_types::PartitionId;
 use hotspare_types::units::Timespan;
 use serde_json::json;

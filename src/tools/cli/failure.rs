@@ -3,13 +3,13 @@
 use std::fmt::Display;
 use std::io::{self, Write};
 
-use hotspare_admin::backup::BackupError;
-use hotspare_admin::maintenance::MaintenanceError;
-use hotspare_admin::topics::TopicsError;
 use hotspare_api::Exit;
 use hotspare_api::client::ClientError;
 use hotspare_cluster::RecoverError;
 use hotspare_kafka::LogError;
+use hotspare_maintenance::backup::BackupError;
+use hotspare_maintenance::repairs::MaintenanceError;
+use hotspare_maintenance::topics::TopicsError;
 
 pub(crate) type CommandResult = Result<Exit, Failure>;
 

@@ -10,11 +10,11 @@ use hotspare_api::Exit;
 use hotspare_config::Config;
 use hotspare_drill::generate::fleet::{Fleet, FleetOptions};
 use hotspare_drill::generate::replay::{Mapping, Pace, Readings, Replay};
-use hotspare_replay::feed::Source;
-use hotspare_replay::feed::{FeedError, FeedOptions, FeedReport, feed};
-use hotspare_replay::shape::Shape;
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 use hotspare_types::units::Timespan;
+use hotspare_verify::feed::Source;
+use hotspare_verify::feed::{FeedError, FeedOptions, FeedReport, feed};
+use hotspare_verify::shape::Shape;
 
 use crate::kafka::KafkaArgs;
 
@@ -145,7 +145,7 @@ fn job(args: &GenerateArgs) -> Result<Job, String> {
     }
     let config = match args.config.as_ref().filter(|_| !args.kafka.is_given()) {
         None => None,
-        Some(path) => Some(hotspare_replay::librdkafka::load_config(path, &[]).map_err(|errors| errors.to_string())?),
+        Some(path) => Some(hotspare_verify::librdkafka::load_config(path, &[]).map_err(|errors| errors.to_string())?),
     };
     let of_topic = |config: Config| match &args.topic {
         _ if !config.input.has_several_topics() => Ok(config),

@@ -53,7 +53,7 @@ use crate::state::StateCommand;
 /// Runs the program. The binary passes in the Git commit hash, so that a new hash does not rebuild any library.
 #[must_use]
 pub fn main(commit: &'static str) -> ExitCode {
-    hotspare_node::http::COMMIT.get_or_init(|| commit);
+    hotspare_server::http::COMMIT.get_or_init(|| commit);
     let version = format!("{} (commit {commit}, format level {FORMAT_LEVEL})", env!("CARGO_PKG_VERSION"));
     let parser = parser::parser().version(&*version.leak());
     let (out, err) = (&mut Printable(io::stdout()), &mut Printable(io::stderr()));
@@ -65,7 +65,7 @@ pub fn main(commit: &'static str) -> ExitCode {
 fn run(arguments: Arguments, mut parser: clap::Command, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
     match arguments.command {
         // Return only an exit code, because the node has already logged any error.
-        Command::Node(config) => Ok(hotspare_node::run_process(config.load()?).map_or(Exit::Error, |()| Exit::Done)),
+        Command::Node(config) => Ok(hotspare_server::run_process(config.load()?).map_or(Exit::Error, |()| Exit::Done)),
         Command::Local { config, command } => block_on(local::run(command, &config, out)),
         Command::Try(args) => try_sample::run(&args, err),
         Command::Config { command } => match command {

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::{Exit, time};
 use hotspare_config::Config;
-use hotspare_replay::recompute::{self, Options, RecomputeError, Report};
 use hotspare_types::WallTime;
+use hotspare_verify::recompute::{self, Options, RecomputeError, Report};
 
 use crate::failure::{CommandResult, Failure};
 
@@ -53,7 +53,7 @@ pub(crate) fn run(args: RecomputeArgs, config: &Config, err: &mut dyn Write) -> 
         return Err(Failure::new(Exit::Refused, why));
     }
     let table = table
-        .map(|path| hotspare_replay::device_table::read(&path, config.semantics()).map(|file| file.table))
+        .map(|path| hotspare_verify::device_table::read(&path, config.semantics()).map(|file| file.table))
         .transpose()
         .map_err(Failure::other)?;
     let mut shown_at = None::<Instant>;

@@ -3,10 +3,10 @@
 use std::io::Write;
 use std::path::PathBuf;
 
-use hotspare_admin::maintenance::recover::Recovery;
 use hotspare_api::Exit;
 use hotspare_cluster::{NodeRef, Survivor};
 use hotspare_config::Config;
+use hotspare_maintenance::repairs::recover::Recovery;
 use hotspare_types::{NodeId, Slot};
 
 use crate::failure::{CommandResult, Failure};

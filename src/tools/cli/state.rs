@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use hotspare_admin::backup;
-use hotspare_admin::backup::{BackupError, Manifest, Plan, ResumeAt};
 use hotspare_api::Exit;
 use hotspare_api::operations::{InputEdge, parse_partition};
 use hotspare_config::Config;
 use hotspare_kafka::KafkaLog;
+use hotspare_maintenance::backup;
+use hotspare_maintenance::backup::{BackupError, Manifest, Plan, ResumeAt};
+use hotspare_os::failpoints;
 use hotspare_replica::checkpoint::CheckpointFile;
-use hotspare_system::failpoints;
 use hotspare_types::{Offset, PartitionId, WallTime};
 use hotspare_windows::changelog::Counters;
 

@@ -2,17 +2,17 @@
 
 use std::io::{self, Write};
 
-use hotspare_admin::maintenance::amend::{self, Goal};
-use hotspare_admin::maintenance::{self, MaintenanceError};
-use hotspare_admin::topics::{
-    ClusterDescription, RepairPlan, Severity, TopicProblem, TopicSpec, create, ensure, repair,
-};
 use hotspare_api::Exit;
 use hotspare_api::client::Client;
 use hotspare_api::document::StatusDoc;
 use hotspare_api::operations::{AdoptPartitions, parse_partition};
 use hotspare_config::Config;
 use hotspare_kafka::KafkaLog;
+use hotspare_maintenance::repairs::amend::{self, Goal};
+use hotspare_maintenance::repairs::{self, MaintenanceError};
+use hotspare_maintenance::topics::{
+    ClusterDescription, RepairPlan, Severity, TopicProblem, TopicSpec, create, ensure, repair,
+};
 use hotspare_types::{InputPosition, PartitionId};
 
 use crate::failure::{CommandResult, Failure};
@@ -89,7 +89,7 @@ pub(crate) fn run(
     match command {
         TopicsCommand::Check => {
             let mut ready = ensure(config, false)?;
-            match maintenance::owner::check(config) {
+            match repairs::owner::check(config) {
                 Ok(problem) => ready.problems.extend(problem),
                 Err(error) => writeln!(out, "warning: cannot tell which cluster the changelog belongs to: {error}")?,
             }
@@ -167,7 +167,7 @@ fn run_create(config: &Config, dry_run: bool, out: &mut dyn Write) -> CommandRes
 
 fn run_repair(config: &Config, name: &str, out: &mut dyn Write, confirm: Confirm<'_>) -> CommandResult {
     let mut ready = ensure(config, false)?;
-    let (role, plan) = maintenance::repair::plan(config, &ready, name)?;
+    let (role, plan) = repairs::repair::plan(config, &ready, name)?;
     if plan.settings.is_empty() && plan.partitions.is_none() {
         ready.problems.retain(|problem| problem.topic == name);
         writeln!(out, "this command has nothing to repair")?;
@@ -190,7 +190,7 @@ pub(crate) fn adopt(config: &Config, args: &OperationArgs, out: &mut dyn Write, 
         Ok(status.partitions.into_iter().map(|partition| partition.input).collect())
     };
     let log = KafkaLog::new(config.kafka_options())?;
-    let plan = maintenance::adoption::plan(&log, config, assigned).map_err(|error| match error {
+    let plan = repairs::adoption::plan(&log, config, assigned).map_err(|error| match error {
         MaintenanceError::Topics(error) => Failure::new(Exit::Unreachable, error),
         other => other.into(),
     })?;

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use hotspare_api::Exit;
 use hotspare_config::DEFAULT_PATH;
-use hotspare_replay::verify;
-use hotspare_replay::verify::{ComparedTopics, Options, VerifyError, show};
 use hotspare_types::WallTime;
 use hotspare_types::{Offset, PartitionId};
+use hotspare_verify::verify;
+use hotspare_verify::verify::{ComparedTopics, Options, VerifyError, show};
 
 /// How long to wait for the cluster to consume the input that existed when verification started.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -112,7 +112,7 @@ impl VerifyArgs {
 
 /// Prints the result to `out` and errors to `err`.
 pub(crate) async fn run(args: &VerifyArgs, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<Exit> {
-    let config = match hotspare_replay::librdkafka::load_config(&args.config, &args.sets) {
+    let config = match hotspare_verify::librdkafka::load_config(&args.config, &args.sets) {
         Ok(config) => config,
         Err(errors) => {
             writeln!(err, "{errors}")?;

@@ -25,8 +25,8 @@ use crate::generate::replay::{Mapping, Pace, Readings, Replay, ReplayError};
 use crate::local::supervisor::{Tokens, client_args, shut_down, supervise};
 use crate::local::{LocalNode, start_with_shipped_rules};
 use crate::outage::OutageReader;
-use hotspare_replay::feed::spawn_feed;
-use hotspare_replay::verify;
+use hotspare_verify::feed::spawn_feed;
+use hotspare_verify::verify;
 
 const SAMPLE: &str = include_str!("../../../tests/data/iot-telemetry/raw_data_large.json");
 const KAFKA_TIMEOUT: Duration = Duration::from_secs(5);

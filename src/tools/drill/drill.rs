@@ -29,7 +29,7 @@ pub use report::{Baseline, Report, Sample, ScenarioReport};
 pub use run::{dry_run, run};
 pub use scenario::{Measure, Scenario};
 
-use hotspare_replay::verify::VerifyError;
+use hotspare_verify::verify::VerifyError;
 
 #[derive(Clone, Debug)]
 pub struct Options {

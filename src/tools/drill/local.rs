@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::{fs, io};
 
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 pub use node::{LocalNode, tail_of};
 pub use port::Port;
 pub use prometheus::start_prometheus;

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
+use hotspare_os::task::block_on;
 use hotspare_readings::InputRecord;
 use hotspare_registry::SchemaSource;
 use hotspare_replica::last_commit::effective_settings;
 use hotspare_replica::scan::scan;
-use hotspare_system::task::block_on;
 use hotspare_types::rejection::IdleLosses;
 use hotspare_types::{InputPartition, PartitionId, WallTime, rejection};
 use hotspare_windows::store::{Store, StoredSchemas};

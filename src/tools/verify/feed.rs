@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 
 use hotspare_config::{Config, KafkaSection};
 use hotspare_kafka::{Admin, LogError, NewTopic};
+use hotspare_os::sync::Mutex;
+use hotspare_os::wall_clock_ms;
 use hotspare_readings::infer::SampleRecord;
-use hotspare_system::sync::Mutex;
-use hotspare_system::wall_clock_ms;
 use rdkafka::Message;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::Header;

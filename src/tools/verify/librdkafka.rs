@@ -5,7 +5,7 @@ use std::path::Path;
 
 use hotspare_config::{Config, ConfigErrors, Property};
 use hotspare_kafka::Properties;
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use rdkafka::client::OAuthToken;
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::consumer::ConsumerContext;

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Event, KafkaLog, Topic, Topics};
-use hotspare_replay::observer::Observer;
 use hotspare_types::{Offset, PartitionId};
+use hotspare_verify::observer::Observer;
 
 fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();

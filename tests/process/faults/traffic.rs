@@ -11,7 +11,7 @@ use hotspare_harness::records::{Rec, send};
 use hotspare_harness::relay::{Relay, Request};
 use hotspare_harness::workload::{MESSY, Workload};
 use hotspare_kafka::{KafkaLog, Log, ProbeTarget, Properties};
-use hotspare_system::task::block_on;
+use hotspare_os::task::block_on;
 use hotspare_types::PartitionId;
 use kafka_protocol::messages::ApiKey;
 use rdkafka::producer::Producer as _;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_harness::records::{Isolation, Rec};
 use hotspare_kafka::{CommitError, Event, Log, LogError, Message, Reader, Topic, Writer};
-use hotspare_system::task::block_on;
+use hotspare_os::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 
 /// A timeout that is generous enough for a busy machine.

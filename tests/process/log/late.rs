@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hotspare_kafka::{CommitError, KafkaLog, KafkaOptions, Log as _, Properties, Topic};
-use hotspare_system::task::block_on;
+use hotspare_os::task::block_on;
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 

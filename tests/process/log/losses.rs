@@ -1,7 +1,7 @@
 //! Scenarios in which clients find out what Kafka has kept.
 
 use hotspare_kafka::{Chunk, CommitError, Log, LogEntry, Topic};
-use hotspare_system::task::block_on;
+use hotspare_os::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 
 use super::cluster::{Settings, Trace, message};

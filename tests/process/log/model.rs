@@ -9,7 +9,7 @@ use hotspare_kafka::model::{
     Code, Isolation as Seen, Kafka, ModelLog, ModelOptions, NewRecord, Producer, SeededWorld, TopicConfig, World,
 };
 use hotspare_kafka::{Log, TopicNames};
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 
 use super::cluster::{Cluster, Ends, Owner, Settings, TRANSACTION_TIMEOUT_MS};
 

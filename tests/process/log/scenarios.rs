@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hotspare_harness::records::Rec;
 use hotspare_kafka::Topic;
-use hotspare_system::task::block_on;
+use hotspare_os::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 
 use super::cluster::{HOUR_MS, OURS, Owner, Pair, Settings, Trace, WITHIN, message};

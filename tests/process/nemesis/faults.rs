@@ -7,7 +7,7 @@ use hotspare_harness::brokers::Brokers;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::Node;
 use hotspare_harness::records::{Rec, send};
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 use rdkafka::producer::Producer as _;
 
 use super::schedule::{Kind, Step, Victim};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use hotspare_harness::broker::Broker;
 use hotspare_harness::records::Isolation;
 use hotspare_harness::workload::Workload;
-use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_os::sync::{Mutex, MutexGuard};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::{Message, Offset, TopicPartitionList};
 

@@ -2,7 +2,7 @@
 
 use hotspare_harness::broker::Broker;
 use hotspare_harness::records::Rec;
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 

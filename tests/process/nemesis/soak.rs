@@ -21,8 +21,8 @@ use fleet::{FREEZERS, Fleet, METERS, Series};
 use hotspare_harness::broker::Broker;
 use hotspare_harness::node::node_program;
 use hotspare_harness::{release, verdict};
-use hotspare_system::sync::Mutex;
-use hotspare_system::wall_clock_ms;
+use hotspare_os::sync::Mutex;
+use hotspare_os::wall_clock_ms;
 use troubles::Trouble;
 
 use super::site::{NODES, PARTITIONS, start_brokers};

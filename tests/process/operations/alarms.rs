@@ -8,7 +8,7 @@ use hotspare_devices::ledger::{Ledger, Sent, Stage, alarms};
 use hotspare_harness::alertmanager::Alertmanager;
 use hotspare_harness::budget;
 use hotspare_harness::webhook::{Reply, Webhook};
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 
 use super::*;
 

@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader};
 
 use hotspare_harness::node::Node;
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 
 use super::alarms::{HIGH, events};
 use super::*;

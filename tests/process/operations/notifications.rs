@@ -6,7 +6,7 @@ use std::time::Instant;
 use hotspare_harness::alertmanager::Alertmanager;
 use hotspare_harness::release;
 use hotspare_harness::webhook::{Reply, Webhook};
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 use serde_json::json;
 
 use super::alarms::{HIGH, events, send, wait_for_events};

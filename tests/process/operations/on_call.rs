@@ -1,7 +1,7 @@
 //! What a person on call and an auditor ask of a cluster that has run for a while.
 
 use hotspare_harness::webhook::{Reply, Webhook};
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 
 use super::*;
 

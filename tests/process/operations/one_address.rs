@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Stdio};
 
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 
 use super::*;
 

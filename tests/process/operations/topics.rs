@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use hotspare_harness::node::Node;
 use hotspare_harness::records::Isolation;
 use hotspare_harness::unique_name;
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 use serde_json::json;
 
 use super::*;

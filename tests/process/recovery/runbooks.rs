@@ -4,8 +4,8 @@ use hotspare_harness::broker::Broker;
 use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::Node;
 use hotspare_harness::records::Rec;
+use hotspare_os::wall_clock_ms;
 use hotspare_replica::checkpoint::{CheckpointFile, Directory};
-use hotspare_system::wall_clock_ms;
 use hotspare_types::WallTime;
 use hotspare_windows::changelog::Counters;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::model::{Choice, Kafka, RequestKind, Route, World};
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 
 use crate::kafka::BEGIN_MS;
 

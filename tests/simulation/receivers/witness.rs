@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_kafka::Topic;
 use hotspare_kafka::model::{Isolation, Kafka};
-use hotspare_system::simulation::HostId;
+use hotspare_os::simulation::HostId;
 use hotspare_types::Epoch;
 use serde_json::Value;
 

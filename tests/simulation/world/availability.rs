@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::health::{Probe, checks};
 use hotspare_cluster::{EventKind, EventResult, HistoryEvent};
-use hotspare_node::health::ReadyLimits;
+use hotspare_os::simulation::faults::Fault;
+use hotspare_os::simulation::{Crash, HostId};
 use hotspare_replica::pacer::QUIET_INTERVAL;
-use hotspare_system::simulation::faults::Fault;
-use hotspare_system::simulation::{Crash, HostId};
+use hotspare_server::health::ReadyLimits;
 use hotspare_types::{PartitionId, Role};
 
 use super::{NAMES, STORM_BEGIN, TIDY_EVERY, World, is_time};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use hotspare_cluster::OperationKind;
 use hotspare_kafka::TopicNames;
-use hotspare_system::simulation::faults::Fault;
-use hotspare_system::simulation::{Crash, HostId};
+use hotspare_os::simulation::faults::Fault;
+use hotspare_os::simulation::{Crash, HostId};
 
 use super::{Seen, World};
 use crate::operators::{self, Deed};

@@ -8,9 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use hotspare_node::replication::ReplicaStatus;
-use hotspare_system::simulation::faults::Fault;
-use hotspare_system::simulation::{Crash, Cut, HostId};
+use hotspare_os::simulation::faults::Fault;
+use hotspare_os::simulation::{Crash, Cut, HostId};
+use hotspare_server::replication::ReplicaStatus;
 use hotspare_types::{PartitionId, Role};
 
 use super::{NAMES, World};
@@ -66,7 +66,7 @@ impl World {
         let absence = Absence::of_seed(self.seed);
         tracing::info!(?absence);
         if let Some(bytes) = absence.memory_bytes {
-            hotspare_node::simulate_memory_limit(bytes);
+            hotspare_server::simulate_memory_limit(bytes);
         }
         self.producers.end_at = Duration::MAX;
         let mut watch = Watch {
@@ -126,7 +126,7 @@ impl World {
     fn lower_memory(&mut self, watch: &mut Watch) -> Result<(), String> {
         let Some(bytes) = &mut watch.absence.memory_bytes else { return Ok(()) };
         *bytes = *bytes * 2 / 3;
-        hotspare_node::simulate_memory_limit(*bytes);
+        hotspare_server::simulate_memory_limit(*bytes);
         watch.changed_at = self.simulation.now();
         self.check_no_harm(watch)?;
         self.rest_until(self.simulation.now() + self.settling_time() + MOVES_WITHIN, watch)?;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use hotspare_kafka::model::{Isolation, NewRecord};
-use hotspare_system::simulation::faults::{Dice, Fault};
-use hotspare_system::simulation::seeds::SeedResult;
-use hotspare_system::simulation::{Crash, HostId};
+use hotspare_os::simulation::faults::{Dice, Fault};
+use hotspare_os::simulation::seeds::SeedResult;
+use hotspare_os::simulation::{Crash, HostId};
 
 use super::{BACK_WITHIN, World};
 use crate::accidents::Accident;

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hotspare_system::simulation::faults::{BrokerFault, Dice, Fault, PathFault};
-use hotspare_system::simulation::{Crash, HostId};
+use hotspare_os::simulation::faults::{BrokerFault, Dice, Fault, PathFault};
+use hotspare_os::simulation::{Crash, HostId};
 use hotspare_types::{PartitionId, Role};
 
 use super::{STORM_BEGIN, TIDY_EVERY, World, is_time};

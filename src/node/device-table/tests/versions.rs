@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_kafka::model::{Kafka, ModelLog, ModelOptions, SeededWorld, TopicConfig};
-use hotspare_system::sync::Mutex;
-use hotspare_system::wall_clock_ms;
+use hotspare_os::sync::Mutex;
+use hotspare_os::wall_clock_ms;
 use tempfile::TempDir;
 
 use super::schema;

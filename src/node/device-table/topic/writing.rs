@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use hotspare_kafka::{Log, LogError, OwnedRecord, Topic};
-use hotspare_system::task::block_on;
+use hotspare_os::task::block_on;
 use hotspare_windows::devices::TableId;
 use serde_json::json;
 use uuid::Uuid;

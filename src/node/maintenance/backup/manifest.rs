@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use hotspare_os::atomic_file;
 use hotspare_replica::checkpoint::{CheckpointFile, Header};
-use hotspare_system::atomic_file;
 use hotspare_types::PartitionId;
 use hotspare_windows::devices::TableId;
 use serde::{Deserialize, Serialize};

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use axum::http::{HeaderMap, StatusCode, header};
 use hotspare_api::operations::{self, Inject, TokenRole};
 use hotspare_cluster::TokenHash;
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use hotspare_types::text_file;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;

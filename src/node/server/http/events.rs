@@ -18,7 +18,7 @@ use hotspare_api::document::StatusDoc;
 use hotspare_api::openapi;
 use hotspare_api::responses::HistoryEntry;
 use hotspare_cluster::{EventResult, HistoryEvent, Operation, Phases, phases_by_name};
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use hotspare_types::{Epoch, OperationId, PartitionId};
 use serde::Serialize;
 use tokio::sync::{broadcast, watch};

@@ -12,10 +12,10 @@ use hotspare_cluster::{
     TokenHash, View,
 };
 use hotspare_kafka::Log;
+use hotspare_os::sync::Mutex;
 use hotspare_readings::InputRecord;
 use hotspare_replica::machine::DigestChecks;
 use hotspare_replica::queries::QueryError;
-use hotspare_system::sync::Mutex;
 use hotspare_types::invariants::Commit;
 use hotspare_types::metrics::Meters;
 use hotspare_types::{Epoch, Offset, OperationId, PartitionId, Role, Slot};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_config::sections::HttpSection;
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use serde_json::Value;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;

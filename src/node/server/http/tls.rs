@@ -6,8 +6,8 @@ use std::task::{Context, Poll, ready};
 use std::{fmt, io};
 
 use hotspare_cluster::tls::{NamedFile, TlsError, certified_key, digest};
-use hotspare_system::sync::Mutex;
-use hotspare_system::tls::provider;
+use hotspare_os::sync::Mutex;
+use hotspare_os::tls::provider;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::SingleCertAndKey;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_config::Config;
-use hotspare_system::{services, thread};
+use hotspare_os::{services, thread};
 
 use crate::NodeError;
 use crate::health::{Health, LoadedConfig};

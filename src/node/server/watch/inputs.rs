@@ -7,16 +7,16 @@ use std::time::{Duration, Instant};
 use hotspare_cluster::{Cluster, OperationKind, OperationRequest, View};
 use hotspare_config::Config;
 use hotspare_kafka::{Log, LogError, Topic};
-use hotspare_system::services;
-use hotspare_system::sync::Mutex;
-use hotspare_system::thread;
+use hotspare_os::services;
+use hotspare_os::sync::Mutex;
+use hotspare_os::thread;
 use hotspare_types::{InputPartition, PartitionId, Problem, ProblemReport};
 use hotspare_windows::settings::Semantics;
 
 use crate::replication::Statuses;
-use hotspare_admin::maintenance::MaintenanceError;
-use hotspare_admin::maintenance::adoption::{self, known_inputs};
-use hotspare_admin::recorded_settings::recorded_settings;
+use hotspare_maintenance::recorded_settings::recorded_settings;
+use hotspare_maintenance::repairs::MaintenanceError;
+use hotspare_maintenance::repairs::adoption::{self, known_inputs};
 
 const TICK: Duration = Duration::from_millis(250);
 const LIST_EVERY: Duration = Duration::from_secs(2);
@@ -95,7 +95,7 @@ impl InputWatch {
     fn adopt(&self, view: &View) -> Result<(), MaintenanceError> {
         let assigned: Vec<_> = view.partitions.iter().map(|partition| partition.input.clone()).collect();
         let plan = adoption::plan(&*self.log, &self.config, || Ok(assigned))?;
-        plan.repairs.iter().try_for_each(|repair| hotspare_admin::topics::repair(&self.config, repair))?;
+        plan.repairs.iter().try_for_each(|repair| hotspare_maintenance::topics::repair(&self.config, repair))?;
         let kind = OperationKind::AdoptPartitions { count: plan.count, inputs: plan.inputs };
         let (by, reason) = (view.slot.clone(), "input.adopt_automatically".to_owned());
         let (cluster, request) = (

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use hotspare_cluster::NodeReport;
 use hotspare_kafka::{Log, LogError, ProbeTarget, Topic};
-use hotspare_system::sync::Mutex;
-use hotspare_system::{services, thread};
+use hotspare_os::sync::Mutex;
+use hotspare_os::{services, thread};
 use hotspare_types::metrics::catalogue::{KAFKA_ERRORS, KAFKA_RTT};
 use hotspare_types::{Problem, ProblemReport, ReplicaReport, Wait, WaitingOn};
 

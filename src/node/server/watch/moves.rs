@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use hotspare_cluster::{Cluster, NodeView, OperationKind, OperationRequest, PeerQuery, View};
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 use hotspare_types::{PartitionId, ReplicaReport};
 use hotspare_windows::settings::{Switch, rules_version_at};
 use hotspare_windows::store::{HoldingsPage, Store};

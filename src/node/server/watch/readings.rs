@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_cluster::{READINGS_SAMPLE_MIN, ReadingCounts, RecentReadings, RefusingPartitions};
+use hotspare_os::services;
+use hotspare_os::sync::Mutex;
 use hotspare_readings::{Outcome, Reason};
-use hotspare_system::services;
-use hotspare_system::sync::Mutex;
 use hotspare_types::rejection::repair;
 use hotspare_types::{Epoch, PartitionId, Role};
 use hotspare_windows::changelog::Counters;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_admin::topics;
-use hotspare_admin::topics::{Role, Severity, TopicProblem, TopicsReport};
 use hotspare_config::Config;
 use hotspare_kafka::{Log, Topic};
-use hotspare_system::sync::Mutex;
+use hotspare_maintenance::topics;
+use hotspare_maintenance::topics::{Role, Severity, TopicProblem, TopicsReport};
+use hotspare_os::sync::Mutex;
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::TOPIC_SETTING_WRONG;
 use tokio::sync::watch;

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use kafka_protocol::error::ResponseError;
 use rustls::ClientConfig;
 use tokio::sync::Notify;

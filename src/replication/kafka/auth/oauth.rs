@@ -5,7 +5,7 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 use serde_json::Value;
 
 use crate::properties::{Properties, SettingError, flag, read_file, required, text};

@@ -5,8 +5,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 use std::sync::Arc;
 
-use hotspare_system::sync::Mutex;
-use hotspare_system::tls::provider;
+use hotspare_os::sync::Mutex;
+use hotspare_os::tls::provider;
 use identity::ClientIdentity;
 use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::pem::PemObject;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use hotspare_system::sync::Mutex;
-use hotspare_system::task;
+use hotspare_os::sync::Mutex;
+use hotspare_os::task;
 use hotspare_types::PartitionId;
 use uuid::Uuid;
 

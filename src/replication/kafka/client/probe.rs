@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hotspare_system::services::spawn_io;
-use hotspare_system::task;
+use hotspare_os::services::spawn_io;
+use hotspare_os::task;
 use hotspare_types::PartitionId;
 use kafka_protocol::messages::fetch_request::FetchPartition;
 use tokio::sync::oneshot;

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use hotspare_system::sync::Mutex;
-use hotspare_system::task;
+use hotspare_os::sync::Mutex;
+use hotspare_os::task;
 use hotspare_types::{Offset, PartitionId};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use uuid::Uuid;

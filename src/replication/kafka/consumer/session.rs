@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use hotspare_system::services::spawn_io;
-use hotspare_system::task;
+use hotspare_os::services::spawn_io;
+use hotspare_os::task;
 use hotspare_types::Offset;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use uuid::Uuid;

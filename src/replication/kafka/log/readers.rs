@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use hotspare_system::task::{block_on, sleep};
+use hotspare_os::task::{block_on, sleep};
 use hotspare_types::{Offset, PartitionId};
 
 use super::{Event, FetchStatus, Linger, Reader, Sink};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use hotspare_system::sync::Mutex;
-use hotspare_system::task::sleep;
+use hotspare_os::sync::Mutex;
+use hotspare_os::task::sleep;
 use hotspare_types::PartitionId;
 
 use super::broker::late::LateRequest;

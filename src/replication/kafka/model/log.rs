@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use hotspare_system::sync::Mutex;
-use hotspare_system::task::{block_on, sleep};
+use hotspare_os::sync::Mutex;
+use hotspare_os::task::{block_on, sleep};
 use hotspare_types::{Offset, PartitionId};
 
 use super::failure::Failure;
@@ -188,7 +188,7 @@ impl Log for ModelLog {
 
     async fn append(&self, topic: Topic, records: &[OwnedRecord]) -> Result<(), LogError> {
         let name = self.options.topics.of(topic);
-        let timestamp_ms = hotspare_system::wall_clock_ms();
+        let timestamp_ms = hotspare_os::wall_clock_ms();
         let new = |OwnedRecord { key, value, headers }| NewRecord {
             timestamp_ms,
             key: key.map(Into::into),

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use hotspare_system::services::spawn_io;
-use hotspare_system::task;
+use hotspare_os::services::spawn_io;
+use hotspare_os::task;
 use hotspare_types::PartitionId;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;

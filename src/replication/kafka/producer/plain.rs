@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 

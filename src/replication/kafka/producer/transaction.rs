@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use bytes::Bytes;
 use fail::fail_point;
-use hotspare_system::{task, wall_clock_ms};
+use hotspare_os::{task, wall_clock_ms};
 use hotspare_types::{Offset, PartitionId};
 use kafka_protocol::error::ResponseError;
 

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_system::services::spawn_io;
-use hotspare_system::sync::Mutex;
-use hotspare_system::task;
+use hotspare_os::services::spawn_io;
+use hotspare_os::sync::Mutex;
+use hotspare_os::task;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;

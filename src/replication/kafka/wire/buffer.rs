@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut, Range};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 
 /// The capacities that are worth keeping.
 const REUSED_BYTES: Range<usize> = 64 << 10..17 << 20;

@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use hotspare_system::services::spawn_io;
-use hotspare_system::sync::Mutex;
-use hotspare_system::task;
+use hotspare_os::services::spawn_io;
+use hotspare_os::sync::Mutex;
+use hotspare_os::task;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use kafka_protocol::protocol::{StrBytes, VersionRange};
 use tokio::sync::{Notify, oneshot};

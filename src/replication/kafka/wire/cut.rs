@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use hotspare_system::sync::Mutex;
-use hotspare_system::task;
+use hotspare_os::sync::Mutex;
+use hotspare_os::task;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hotspare_system::services::spawn_io;
-use hotspare_system::sync::Mutex;
-use hotspare_system::task;
+use hotspare_os::services::spawn_io;
+use hotspare_os::sync::Mutex;
+use hotspare_os::task;
 use tokio::sync::oneshot;
 
 /// How long a request collects items while the one before it is in flight. The time doubles whenever it runs out, so that

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use hotspare_system::services::spawn_io;
-use hotspare_system::sync::Mutex;
-use hotspare_system::task;
+use hotspare_os::services::spawn_io;
+use hotspare_os::sync::Mutex;
+use hotspare_os::task;
 
 use super::connection::{Connection, ping_request};
 use crate::auth::access::Access;

@@ -22,7 +22,7 @@ pub(super) struct Now {
 
 impl Now {
     pub(super) fn read() -> Self {
-        Self { instant: Instant::now(), wall_ms: hotspare_system::wall_clock_ms() }
+        Self { instant: Instant::now(), wall_ms: hotspare_os::wall_clock_ms() }
     }
 }
 
@@ -111,7 +111,7 @@ impl InputClock {
     /// An upper bound of the time since a changelog record got this timestamp. Only without `LogAppendTime` does it depend on the
     /// nodes' wall clocks.
     pub(super) fn at_most_since(&self, timestamp_ms: i64, now: Instant) -> Option<Duration> {
-        let now_ms = self.broker.map_or_else(hotspare_system::wall_clock_ms, |broker| broker.at(now));
+        let now_ms = self.broker.map_or_else(hotspare_os::wall_clock_ms, |broker| broker.at(now));
         let since_ms = now_ms.saturating_sub(timestamp_ms);
         Some(Duration::from_millis(u64::try_from(since_ms).ok()? + BROKER_SKEW_MS))
     }

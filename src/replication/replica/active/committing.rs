@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{CommitError, CommitResult, Topic, Writer};
-use hotspare_system::{task, wall_clock_ms};
+use hotspare_os::{task, wall_clock_ms};
 use hotspare_types::batch::BatchSize;
 use hotspare_types::metrics::catalogue::{COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END, KAFKA_ERRORS};
 use hotspare_types::state_machine::StateMachine;
@@ -122,7 +122,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.await_commit().await?;
         // Commit synchronously if a checkpoint is due, because a checkpoint must not include the next batch.
         let takes_checkpoint = self.tenure.takes_checkpoints() && self.owned.checkpoints.is_due(&self.owned.replica);
-        hotspare_system::deliberate_bug!(
+        hotspare_os::deliberate_bug!(
             "checkpoint_before_commit",
             self.owned.checkpoints.take_if_due(&self.owned.replica, || false)
         );

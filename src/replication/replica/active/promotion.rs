@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use fail::fail_point;
 use hotspare_kafka::{FenceResult, FirstReads, Linger, LogError, NoInput, OffsetSpec, Reader, Topic};
-use hotspare_system::task;
+use hotspare_os::task;
 use hotspare_types::changelog::Origin;
 use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
 use hotspare_types::state_machine::{MachineSettings as _, StateMachine};

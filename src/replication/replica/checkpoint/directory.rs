@@ -5,8 +5,8 @@ mod set_aside;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use hotspare_system::atomic_file::{self, AtomicFile};
-use hotspare_system::sync::{Mutex, MutexGuard};
+use hotspare_os::atomic_file::{self, AtomicFile};
+use hotspare_os::sync::{Mutex, MutexGuard};
 use hotspare_types::Offset;
 use hotspare_types::changelog::{Progress, ProgressCounters};
 
@@ -190,7 +190,7 @@ impl Directory {
         loop {
             match self.changing.try_lock() {
                 Some(guard) => return guard,
-                None => hotspare_system::thread::sleep(std::time::Duration::from_millis(1)),
+                None => hotspare_os::thread::sleep(std::time::Duration::from_millis(1)),
             }
         }
     }

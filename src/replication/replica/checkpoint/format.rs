@@ -81,7 +81,7 @@ impl Header {
             progress: progress.encode(),
             entries: progress.entries,
             digest: progress.digest,
-            created_at_ms: hotspare_system::wall_clock_ms(),
+            created_at_ms: hotspare_os::wall_clock_ms(),
             origin: None,
         }
     }

@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use hotspare_types::{CHUNK_BYTES_MAX, CheckpointChunk, ChunkRequest, PartitionId};
 
 use super::directory::{Directory, parse_name};
@@ -86,7 +86,7 @@ impl CheckpointServer {
         }
         *free_at = now + wait + Duration::from_secs_f64(bytes as f64 / self.bytes_per_s_max as f64);
         drop(free_at);
-        hotspare_system::thread::sleep(wait);
+        hotspare_os::thread::sleep(wait);
         true
     }
 }

@@ -4,8 +4,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use hotspare_system::atomic_file::AtomicFile;
-use hotspare_system::thread;
+use hotspare_os::atomic_file::AtomicFile;
+use hotspare_os::thread;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::format::{

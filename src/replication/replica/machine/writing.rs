@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use hotspare_kafka::{CommitResult, Topic};
-use hotspare_system::failpoints;
+use hotspare_os::failpoints;
 use hotspare_types::batch::{Batch, BatchSize};
 use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress, SettingsPointer, SettingsRecord};
 use hotspare_types::invariants::{self, CommitGap};
@@ -158,9 +158,9 @@ impl<M: StateMachine> Replica<M> {
     pub fn stand_by(&mut self) {
         self.is_digest_equal = true;
         let phase = std::mem::replace(&mut self.phase, Phase::CatchingUp);
-        hotspare_system::deliberate_bug!("stand_by_without_undo", return);
+        hotspare_os::deliberate_bug!("stand_by_without_undo", return);
         if phase == Phase::InFlight {
-            hotspare_system::deliberate_bug!("stand_by_without_taking_back", return self.state.roll_back());
+            hotspare_os::deliberate_bug!("stand_by_without_taking_back", return self.state.roll_back());
             self.state.unseal();
         } else {
             self.state.roll_back();

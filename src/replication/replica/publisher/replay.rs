@@ -1,7 +1,7 @@
 //! Leads the state through the stages of a replay, for each topic that is ahead of it.
 
 use hotspare_kafka::Topic;
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 use hotspare_types::Offset;
 use hotspare_types::changelog::Unnoted;
 use hotspare_types::replay::ReplayStage;

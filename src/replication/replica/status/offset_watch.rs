@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Log, OffsetSpec, Topic};
-use hotspare_system::task;
+use hotspare_os::task;
 use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Offset, PartitionId};
 

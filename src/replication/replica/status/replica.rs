@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::Topic;
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use hotspare_types::changelog::{Origin, Progress, ProgressCounters};
 use hotspare_types::replay::ReplayStage;
 use hotspare_types::state_machine::{LimitUsage, StateMachine};

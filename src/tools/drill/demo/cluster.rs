@@ -15,8 +15,8 @@ use crate::drill::engine::Target;
 use crate::drill::preflight::live_slots;
 use crate::local::supervisor::client_args;
 use crate::local::{ClusterOptions, LocalCluster, merge};
-use hotspare_replay::feed::{FeedError, FeedReport};
-use hotspare_replay::worker::Worker;
+use hotspare_verify::feed::{FeedError, FeedReport};
+use hotspare_verify::worker::Worker;
 
 pub(super) struct DemoCluster<'a> {
     pub(super) options: &'a Options,

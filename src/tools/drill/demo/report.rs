@@ -14,8 +14,8 @@ use super::webhook::Received;
 use crate::drill::engine::Times;
 use crate::drill::report::Sample;
 use crate::outage::Summary;
-use hotspare_replay::feed::FeedReport;
-use hotspare_replay::verify;
+use hotspare_verify::feed::FeedReport;
+use hotspare_verify::verify;
 
 #[derive(Default, Serialize)]
 pub(super) struct Kill {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue};
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use serde::Serialize;
 use tokio::runtime::{Builder, Runtime};
 

@@ -10,7 +10,7 @@ use hotspare_types::units::Timespan;
 
 use super::client::{ClusterClient, new_request_id};
 use super::{DrillError, Options};
-use hotspare_replay::worker::Worker;
+use hotspare_verify::worker::Worker;
 
 /// The cluster ends a drill whose lease was not renewed for this long.
 const LEASE_MS: u64 = 60_000;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::results::{Outcome, compared, rank};
 use super::{Measure, Scenario, ms};
 use crate::outage::Summary;
-use hotspare_replay::verify;
+use hotspare_verify::verify;
 
 /// The measurements of one fault or operation.
 #[derive(Clone, Debug, Serialize)]

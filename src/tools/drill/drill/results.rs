@@ -1,7 +1,7 @@
 //! The separate results of a drill, each with what it rests on.
 
 use hotspare_cluster::Verdict;
-use hotspare_replay::verify;
+use hotspare_verify::verify;
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]

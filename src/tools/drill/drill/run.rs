@@ -10,8 +10,8 @@ use hotspare_api::operations::{FinishDrill, SendTest, TargetDrill};
 use hotspare_cluster::{Fault, Operation, Verdict};
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, Topic, Topics as _};
+use hotspare_os::task::block_on;
 use hotspare_replica::last_commit::last_commit;
-use hotspare_system::task::block_on;
 use hotspare_types::{PartitionId, Slot};
 use hotspare_windows::changelog::Counters;
 
@@ -26,7 +26,7 @@ use super::results::Outcome;
 use super::settings::ClusterSettings;
 use super::{DrillError, Options, Scenario};
 use crate::outage::OutageReader;
-use hotspare_replay::verify;
+use hotspare_verify::verify;
 
 /// How much later a commit may become visible in the output topic than in the changelog.
 const MARKER_DELAY: Duration = Duration::from_millis(500);

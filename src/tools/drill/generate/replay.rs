@@ -14,7 +14,7 @@ use hotspare_windows::settings::{Format, InputSection, Semantics};
 use super::locate::locate;
 use super::replay_time::FileTime;
 use super::{Envelope, Kind, Record, Source};
-use hotspare_replay::sample_file::{self, Entry, FileError, SampleFile, Target};
+use hotspare_verify::sample_file::{self, Entry, FileError, SampleFile, Target};
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {

@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 use hotspare_api::document::PartitionDoc;
 use hotspare_config::Config;
 use hotspare_kafka::{Event, KafkaLog, LogError, Reader, Record, Topic, Topics as _};
+use hotspare_os::sync::{Mutex, MutexGuard};
+use hotspare_os::task::block_on;
 use hotspare_replica::last_commit::last_commit;
-use hotspare_system::sync::{Mutex, MutexGuard};
-use hotspare_system::task::block_on;
 use hotspare_types::PartitionId;
 use hotspare_windows::changelog::{Counters, Progress};
 
 use super::OutageTracker;
-use hotspare_replay::worker::Worker;
+use hotspare_verify::worker::Worker;
 
 const POLL: Duration = Duration::from_millis(5);
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use hotspare_config::Config;
 use hotspare_kafka::Topic;
+use hotspare_os::task::block_on;
 use hotspare_replica::last_commit::{LastCommit, last_commit_with_settings};
-use hotspare_system::task::block_on;
 use hotspare_types::Offset;
 use hotspare_windows::changelog::{Counters, EntryKey, Fact, TableSwitch};
 use hotspare_windows::settings::{Semantics, Switch};

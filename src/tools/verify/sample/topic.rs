@@ -8,9 +8,9 @@ use hotspare_config::Sections;
 use hotspare_kafka::{
     Event, KafkaLog, KafkaOptions, Log as _, LogError, OffsetSpec, Reader, Record, Topic, Topics as _,
 };
+use hotspare_os::task::block_on;
+use hotspare_os::wall_clock_ms;
 use hotspare_readings::infer::SampleRecord;
-use hotspare_system::task::block_on;
-use hotspare_system::wall_clock_ms;
 use hotspare_types::{Offset, PartitionId, WallTime};
 
 use crate::replay::TimeFact;

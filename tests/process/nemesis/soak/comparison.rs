@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use hotspare_harness::records::Rec;
 use hotspare_harness::webhook::Reply;
-use hotspare_system::sync::Mutex;
-use hotspare_system::wall_clock_ms;
+use hotspare_os::sync::Mutex;
+use hotspare_os::wall_clock_ms;
 use serde_json::Value;
 
 use super::deliveries::RULES;

@@ -9,7 +9,7 @@ use hotspare_harness::cluster::TestCluster;
 use hotspare_harness::node::{Node, node_program};
 use hotspare_harness::records::Rec;
 use hotspare_harness::webhook::Webhook;
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 use hotspare_types::FORMAT_LEVEL;
 
 use super::downtime::Downtime;

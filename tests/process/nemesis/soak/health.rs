@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use hotspare_harness::node::Node;
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 use serde_json::Value;
 
 use super::deployment::Deployment;

@@ -3,7 +3,7 @@
 use hotspare_devices::ledger::settings::pick;
 use hotspare_harness::node::revive;
 use hotspare_harness::wait_until;
-use hotspare_system::wall_clock_ms;
+use hotspare_os::wall_clock_ms;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;

@@ -1,7 +1,7 @@
 //! Metrics of this process, its configuration and its Kafka clients.
 
 use hotspare_cluster::{ConfigState, Liveness};
-use hotspare_system::log_sink::LogSink;
+use hotspare_os::log_sink::LogSink;
 use hotspare_types::invariants;
 use hotspare_types::metrics::catalogue as all;
 use prometheus::proto::MetricFamily;

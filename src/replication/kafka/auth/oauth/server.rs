@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hotspare_system::services::spawn_thread;
-use hotspare_system::sync::Mutex;
-use hotspare_system::tls::provider;
+use hotspare_os::services::spawn_thread;
+use hotspare_os::sync::Mutex;
+use hotspare_os::tls::provider;
 use serde_json::Value;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 

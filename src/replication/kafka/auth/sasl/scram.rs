@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use aws_lc_rs::{constant_time, digest, hmac, pbkdf2};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hotspare_system::sync::Mutex;
+use hotspare_os::sync::Mutex;
 
 use super::LoginError;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hotspare_system::sync::Mutex;
-use hotspare_system::task::block_on;
+use hotspare_os::sync::Mutex;
+use hotspare_os::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 use proptest::prelude::*;
 

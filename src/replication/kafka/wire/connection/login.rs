@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use hotspare_system::task;
+use hotspare_os::task;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::StrBytes;
 

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::fs;
 use std::path::Path;
 
-use hotspare_system::atomic_file;
+use hotspare_os::atomic_file;
 
 use super::{
     CheckpointError, Directory, DirectoryOptions, EntrySink, Header, ListedFile, RefusedCheckpoint, WrittenFile,

@@ -1,6 +1,6 @@
 //! Tests with truncated, corrupt and unfinished files.
 
-use hotspare_system::atomic_file::disk;
+use hotspare_os::atomic_file::disk;
 
 use super::*;
 

@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use hotspare_cluster::{NodeRef, RecoveryResult, Survivor};
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, Topic, Topics as _};
+use hotspare_os::task::block_on;
 use hotspare_replica::amendment::amend;
 use hotspare_replica::last_commit::highest_epoch;
-use hotspare_system::task::block_on;
 use hotspare_types::{Epoch, PartitionId, Slot, WallTime};
 use hotspare_windows::changelog::Counters;
 

@@ -3,8 +3,8 @@
 use hotspare_cluster::Identity;
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
+use hotspare_os::task::block_on;
 use hotspare_replica::last_commit::last_commit;
-use hotspare_system::task::block_on;
 use hotspare_types::PartitionId;
 use hotspare_windows::changelog::{Counters, Origin};
 

@@ -2,10 +2,10 @@
 
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, Log, Topic, Topics as _};
+use hotspare_os::task::block_on;
 use hotspare_replica::amendment::{InputRestart, MIRROR_WARNING, amend};
 use hotspare_replica::last_commit::{LastCommit, last_commit, read_inputs};
 use hotspare_replica::reseed::RewriteError;
-use hotspare_system::task::block_on;
 use hotspare_types::{InputPosition, PartitionId};
 use hotspare_windows::changelog::{Counters, Origin};
 use hotspare_windows::store::Store;
