@@ -11,7 +11,7 @@ use hotspare_types::{Slot, Wait};
 
 use self::timeout::SilenceTimeout;
 use crate::history::{Evidence, Symptom};
-use crate::options::Settings;
+use crate::settings::Settings;
 use crate::view::Liveness;
 
 #[cfg(test)]

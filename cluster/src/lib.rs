@@ -26,12 +26,15 @@ mod options;
 mod paths;
 mod planner;
 mod probation;
+mod publisher;
 mod query;
 mod quorum;
 mod raft;
+mod raft_status;
 mod readings;
 mod recover;
 mod report;
+mod settings;
 mod state;
 pub mod tls;
 
@@ -60,7 +63,7 @@ pub use operation::{
     Candidate, Drain, Operation, OperationError, OperationKind, OperationRequest, OperationResponse, OperationState,
     PAUSE_MS_MAX, PartitionPreflight, PartitionSelector, Pause, Preflight, Step, StepState, Task, TokenHash,
 };
-pub use options::{Options, Settings};
+pub use options::Options;
 pub use paths::{BrokenPath, Paths};
 pub use query::{IncomingQuery, PeerQuery, PeerQueryResult};
 pub use quorum::{Contact, are_cut_off, has_quorum, is_majority_stopped, judge_voters};
@@ -68,4 +71,5 @@ pub use raft::is_raft_panic;
 pub use readings::{READINGS_SAMPLE_MIN, ReadingCounts, RecentReadings, RefusingPartitions};
 pub use recover::{RecoverError, RecoveryResult, Survivor};
 pub use report::{ConfigState, HandoverMessage, HandoverStep, NodeReport, PromotionOutcome, PromotionResult, Replicas};
+pub use settings::Settings;
 pub use view::{Liveness, NodeView, PartitionView, View, WithheldView};

@@ -11,7 +11,7 @@ use strum::AsRefStr;
 
 use crate::detector::{Cause, Moment, Verdict, ms_between};
 use crate::history::{EventKind, Evidence, Phases, Reason, RejectedCandidate};
-use crate::options::Settings;
+use crate::settings::Settings;
 use crate::state::{Command, OrderCommand, Partition, Stage, State};
 use crate::view::Liveness;
 

@@ -6,7 +6,7 @@ use hotspare_types::WallTime;
 
 use crate::detector::ms;
 use crate::history::{EventResult, History, HistoryEvent, Reason};
-use crate::options::Settings;
+use crate::settings::Settings;
 
 /// Probation lasts `failover.antiflap_max`, and doubles with each further fault, up to this many times.
 const DOUBLINGS_MAX: u32 = 5;

@@ -17,7 +17,9 @@ use openraft::storage::Snapshot;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{ChangeMembers, Instant, Raft, ServerState, SnapshotPolicy};
 
-use crate::options::{Options, Settings};
+use crate::options::Options;
+use crate::raft_status::{Member, RaftStatus};
+use crate::settings::Settings;
 use crate::state::Batch;
 
 mod backoff;
@@ -32,14 +34,14 @@ mod tests;
 mod types;
 
 use backoff::ElectionBackoff;
-use disk::{DiskHealth, DiskWatch};
+use disk::DiskWatch;
 use log::Log;
 use log_file::LogFile;
 use network::{Network, RaftRequest, RaftResponse, SNAPSHOT_BYTES_MAX};
 pub(crate) use network::{RaftTransport, RequestError};
 pub(crate) use state_machine::SharedState;
 use state_machine::StateMachine;
-pub(crate) use types::{ApplyResult, Member};
+pub(crate) use types::ApplyResult;
 use types::{LogId, Types, Vote, WireVote, wire_log_id};
 
 /// The free disk space that Raft needs to restart after a storage error, in addition to room for a copy of its log.
@@ -64,40 +66,6 @@ pub(crate) enum ProposeError {
     /// Raft itself failed, or lost its leadership: the proposal may or may not be committed.
     #[error("raft: {0}")]
     Failed(String),
-}
-
-/// The local node's Raft status.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RaftStatus {
-    pub(crate) leader: Option<NodeId>,
-    pub(crate) is_leader: bool,
-    pub(crate) term: u64,
-    /// Whether this node's vote in this term is for itself.
-    pub(crate) voted_for_me: bool,
-    pub(crate) last_log_index: Option<u64>,
-    pub(crate) applied_index: Option<u64>,
-    pub(crate) committed_index: Option<u64>,
-    /// The commit index, if this node leads and has committed in its own term. It then has all entries of earlier
-    /// terms.
-    pub(crate) led_index: Option<u64>,
-    pub(crate) voters: BTreeSet<NodeId>,
-    pub(crate) members: BTreeSet<NodeId>,
-    /// Leader only: time since a quorum last acknowledged it.
-    pub(crate) quorum_age_ms: Option<u64>,
-    /// The error that stopped Raft.
-    pub(crate) failed: Option<String>,
-    pub(crate) disk: DiskHealth,
-    /// Leader only: how many log entries each member lacks.
-    pub(crate) missing_entries: BTreeMap<NodeId, u64>,
-    /// If this node has campaigned in this term, why: `timeout`, `proof` or `transfer`.
-    pub(crate) election_cause: &'static str,
-}
-
-impl RaftStatus {
-    /// Why this node cannot write its log, if it cannot.
-    pub(crate) fn storage_problem(&self) -> Option<&String> {
-        self.failed.as_ref().or(self.disk.problem.as_ref())
-    }
 }
 
 /// What the agent lets Raft do.
@@ -196,7 +164,7 @@ impl Group {
 
     /// Starts a write that proves the disk, if it has been idle. The status shows the result.
     pub(crate) fn probe_disk(&self) {
-        hotspare_os::deliberate_bug!("disk_not_probed", return);
+        hotspare_types::deliberate_bug!("disk_not_probed", return);
         if let Some(file) = self.file.upgrade() {
             file.probe();
         }

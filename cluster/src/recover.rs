@@ -12,8 +12,8 @@ use hotspare_types::{Epoch, NodeId, PartitionId, Slot, WallTime};
 
 use crate::history::NodeRef;
 use crate::identity::{self, Identity, IdentityError, Lock};
-use crate::raft::Member;
 use crate::raft::offline::{self, OfflineState};
+use crate::raft_status::Member;
 use crate::state::Recovery;
 use crate::tls::PeerTls;
 use crate::transport::{self, ProbeResult};

@@ -12,7 +12,7 @@ use hotspare_types::{NodeId, Slot};
 
 use super::node::Node;
 use super::snapshot::Peer;
-use crate::raft::Member;
+use crate::raft_status::Member;
 use crate::state::NewNode;
 use crate::transport::{Request, Response};
 

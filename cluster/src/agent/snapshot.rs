@@ -14,7 +14,7 @@ use crate::history::{Incidents, Phases, Statistics};
 use crate::identity::Identity;
 use crate::options::Options;
 use crate::planner::Withheld;
-use crate::raft::RaftStatus;
+use crate::raft_status::RaftStatus;
 use crate::report::NodeReport;
 use crate::state::State;
 use crate::transport::{Heartbeat, Restart};

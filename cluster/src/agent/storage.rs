@@ -10,10 +10,10 @@ use hotspare_types::NodeId;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use crate::assignment::AssignmentPublisher;
 use crate::identity::{self, Identity, Lock};
 use crate::operation::Operation;
 use crate::options::Options;
+use crate::publisher::AssignmentPublisher;
 use crate::raft::{self, Group, SharedState};
 use crate::state::State;
 use crate::transport::{Links, Refusal, RefusalReason};

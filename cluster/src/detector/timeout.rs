@@ -5,7 +5,7 @@ use std::time::Duration;
 use hotspare_types::RecentMax;
 
 use super::Moment;
-use crate::options::Settings;
+use crate::settings::Settings;
 
 /// Heartbeats needed before their regularity shortens the timeout.
 const SAMPLES_MIN: u32 = 200;

@@ -40,7 +40,7 @@ impl CountedPeriods {
     }
 
     pub(super) fn count(&mut self, period: Period) -> Uncounted {
-        hotspare_os::deliberate_bug!(
+        hotspare_types::deliberate_bug!(
             "downtime_counted_twice",
             return Uncounted { at: period.at, ms: period.shared_ms(period) }
         );

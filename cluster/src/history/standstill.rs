@@ -111,7 +111,7 @@ impl Standstills {
 
     /// Returns the partition-milliseconds that were not counted before.
     pub(super) fn record(&mut self, report: &StandstillReport) -> u64 {
-        hotspare_os::deliberate_bug!("standstill_unrecorded", return 0);
+        hotspare_types::deliberate_bug!("standstill_unrecorded", return 0);
         let StandstillReport { at: until, cause, stop, .. } = *report;
         let mut at = until;
         let mut partitions = BTreeSet::new();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use hotspare_types::NodeId;
 
-use crate::raft::{Member, RaftStatus};
+use crate::raft_status::{Member, RaftStatus};
 use crate::state::State;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

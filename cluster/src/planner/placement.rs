@@ -11,7 +11,7 @@ use self::layout::Layout;
 use super::{Choice, Facts, Loads, Plan, Trigger, order};
 use crate::capacity::{Need, Shortfall};
 use crate::history::{EventKind, Reason};
-use crate::options::Settings;
+use crate::settings::Settings;
 use crate::state::{Partition, Stage, State};
 
 mod balance;

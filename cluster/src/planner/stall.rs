@@ -10,8 +10,8 @@ use crate::blame::{has_shared_refusal, own_broken_path, succeeds_where};
 use crate::detector::{Moment, ms, ms_between};
 use crate::health::check_ready;
 use crate::history::{EventKind, Evidence, HistoryEvent, Reason, Symptom};
-use crate::options::Settings;
 use crate::report::{AgedReport, NodeReport};
+use crate::settings::Settings;
 use crate::state::{Partition, Stage, State};
 
 /// A wait is a stall at this many times what is usual, and this many times `stalled_after`. A Kafka leader change blocks a partition
@@ -153,7 +153,7 @@ impl Active<'_> {
 
     /// The active's wait for Kafka or the device table, and its own part of that wait, if it is longer than a leader change.
     fn long_wait(&self) -> Option<(Wait, Duration)> {
-        hotspare_os::deliberate_bug!("stall_ignored", return None);
+        hotspare_types::deliberate_bug!("stall_ignored", return None);
         let replica = self.report.replica(self.partition)?;
         let wait = replica.wait()?;
         let waited = self.without_pause(wait.own_ms);

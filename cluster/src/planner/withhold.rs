@@ -8,7 +8,7 @@ use hotspare_types::{Epoch, Offset, PartitionId, WallTime};
 use super::candidates::Choice;
 use super::{Facts, Plan, Trigger, Withheld, WithheldReason, millis, timing};
 use crate::history::{EventKind, EventResult, HistoryEvent, Reason, is_automatic};
-use crate::options::Settings;
+use crate::settings::Settings;
 use crate::state::{Command, Partition, State, WithheldCommand};
 
 /// Returns the reason to withhold a change, or `None` if it can proceed.
@@ -184,7 +184,7 @@ fn antiflap(
 }
 
 fn is_proved(trigger: &Trigger) -> bool {
-    hotspare_os::deliberate_bug!("proof_ignored", return false);
+    hotspare_types::deliberate_bug!("proof_ignored", return false);
     trigger.proved
 }
 

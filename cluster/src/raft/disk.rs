@@ -6,16 +6,10 @@ use hotspare_os::sync::Mutex;
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::RAFT_FSYNC;
 
+use crate::raft_status::DiskHealth;
+
 /// An idle disk gets a probe after this time.
 const PROBE_AFTER: Duration = Duration::from_millis(1_500);
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct DiskHealth {
-    /// Why the disk has not shown that it can write.
-    pub(crate) problem: Option<String>,
-    /// The fastest of the last three fsyncs.
-    pub(crate) usual_fsync: Duration,
-}
 
 /// The writer's thread updates this.
 #[derive(Debug, Default)]

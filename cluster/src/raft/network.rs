@@ -19,7 +19,8 @@ use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::{Deserialize, Serialize};
 
 use super::backoff::ElectionBackoff;
-use super::types::{Entry, LogId, Member, Types, Vote, WireEntry, WireLogId, WireVote, wire_log_id};
+use super::types::{Entry, LogId, Types, Vote, WireEntry, WireLogId, WireVote, wire_log_id};
+use crate::raft_status::Member;
 
 /// The format version, which is the first byte of each Raft message.
 const FORMAT: u8 = 1;

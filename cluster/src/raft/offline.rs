@@ -13,7 +13,8 @@ use openraft::{EntryPayload, Membership};
 use super::log::Log;
 use super::log_file::{self, Record};
 use super::state_machine;
-use super::types::{LogId, Member, SnapshotMeta, StoredMembership, Types, Vote, WireLogId, WireVote, wire_log_id};
+use super::types::{LogId, SnapshotMeta, StoredMembership, Types, Vote, WireLogId, WireVote, wire_log_id};
+use crate::raft_status::Member;
 use crate::state::State;
 
 /// `unsafe-recover` skips this many Raft log indexes, because the lost disks may have held later entries. Node ids are log

@@ -16,10 +16,10 @@ use tokio::sync::Notify;
 
 use super::StorageGuard;
 use super::types::{ApplyResult, LogId, SnapshotMeta, StoredMembership, Types, WireSnapshotMeta};
-use crate::assignment::AssignmentPublisher;
 use crate::compat::HAD_STATE_SINCE;
 use crate::framing;
 use crate::framing::ReadResult;
+use crate::publisher::AssignmentPublisher;
 use crate::state::{Batch, Effect, State};
 
 /// The format version, which is the first byte of a snapshot.

@@ -6,7 +6,7 @@ use super::log::Log;
 use super::state_machine::{SharedState, StateMachine};
 use super::types::Types;
 use super::*;
-use crate::assignment::AssignmentPublisher;
+use crate::publisher::AssignmentPublisher;
 
 struct OnDisk;
 

@@ -4,7 +4,6 @@
 //! variants.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use hotspare_types::{NodeId, OperationId};
 use openraft::entry::RaftEntry;
@@ -12,20 +11,8 @@ use openraft::type_config::alias::{EntryOf, LeaderIdOf, LogIdOf, SnapshotMetaOf,
 use openraft::{EntryPayload, Membership};
 use serde::{Deserialize, Serialize};
 
+use crate::raft_status::Member;
 use crate::state::Batch;
-
-/// A member of the Raft group: its name and where peers reach it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Member {
-    pub(crate) slot: String,
-    pub(crate) address: String,
-}
-
-impl fmt::Display for Member {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at {}", self.slot, self.address)
-    }
-}
 
 /// The result of applying a log entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

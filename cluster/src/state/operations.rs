@@ -519,7 +519,7 @@ impl State {
 
     /// Like [`State::paused`], for the planner.
     pub(crate) fn blocking_pause(&self, partition: Option<PartitionId>, now: WallTime) -> Option<&Pause> {
-        hotspare_os::deliberate_bug!("pause_forgotten", return None);
+        hotspare_types::deliberate_bug!("pause_forgotten", return None);
         self.paused(partition, now)
     }
 

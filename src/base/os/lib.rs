@@ -8,7 +8,6 @@
 compile_error!("hotspare needs Linux. On other systems, use a Linux virtual machine or container.");
 
 pub mod atomic_file;
-mod bugs;
 pub mod failpoints;
 pub mod log_sink;
 pub mod services;

@@ -2,6 +2,7 @@
 
 pub mod alarm_event;
 pub mod batch;
+mod bugs;
 pub mod bytes;
 pub mod changelog;
 mod chunk;

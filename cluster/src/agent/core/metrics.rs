@@ -5,7 +5,7 @@ use hotspare_types::metrics::catalogue::{FAILOVERS_BLOCKED_NO_QUORUM, RAFT_ELECT
 use hotspare_types::{NodeId, Slot};
 
 use crate::agent::snapshot::{Context, Snapshot};
-use crate::raft::RaftStatus;
+use crate::raft_status::RaftStatus;
 
 /// Derives election and leader change counts from successive Raft statuses.
 #[derive(Debug, Default)]

@@ -9,8 +9,8 @@ use hotspare_types::{Offset, ReplicaReport, Role};
 use crate::agent::messages::Audience;
 use crate::detector::{Moment, ms};
 use crate::health::{STANDSTILL_MS, WARM_LAG_MS_MAX, has_stopped_following};
-use crate::options::Settings;
 use crate::report::NodeReport;
+use crate::settings::Settings;
 use crate::transport::Heartbeat;
 
 /// A shorter wait is part of normal work. Neither the planner nor the history counts it.

@@ -3,8 +3,9 @@ use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId, Wa
 use super::*;
 use crate::agent::snapshot::Local;
 use crate::identity::Identity;
-use crate::options::{Options, Settings};
-use crate::raft::RaftStatus;
+use crate::options::Options;
+use crate::raft_status::RaftStatus;
+use crate::settings::Settings;
 use crate::state::{NewNode, State};
 
 fn slot(id: u64) -> Slot {

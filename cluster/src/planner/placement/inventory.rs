@@ -9,9 +9,9 @@ use super::faults::{SUBSTITUTE_AFTER, is_given_up};
 use crate::blame::own_broken_path;
 use crate::capacity::{Capacity, Need};
 use crate::detector::ms;
-use crate::options::Settings;
 use crate::planner::{Facts, NodeFacts};
 use crate::report::NodeReport;
+use crate::settings::Settings;
 use crate::state::{Node, Partition, Stage, State};
 use crate::view::Liveness;
 

@@ -1,5 +1,5 @@
 use super::*;
-use crate::raft::RaftStatus;
+use crate::raft_status::RaftStatus;
 
 fn ids(ids: &[u64]) -> BTreeSet<NodeId> {
     ids.iter().copied().map(NodeId).collect()

@@ -122,7 +122,7 @@ impl<M: StateMachine> ActiveLoop<M> {
         self.await_commit().await?;
         // Commit synchronously if a checkpoint is due, because a checkpoint must not include the next batch.
         let takes_checkpoint = self.tenure.takes_checkpoints() && self.owned.checkpoints.is_due(&self.owned.replica);
-        hotspare_os::deliberate_bug!(
+        hotspare_types::deliberate_bug!(
             "checkpoint_before_commit",
             self.owned.checkpoints.take_if_due(&self.owned.replica, || false)
         );

@@ -158,9 +158,9 @@ impl<M: StateMachine> Replica<M> {
     pub fn stand_by(&mut self) {
         self.is_digest_equal = true;
         let phase = std::mem::replace(&mut self.phase, Phase::CatchingUp);
-        hotspare_os::deliberate_bug!("stand_by_without_undo", return);
+        hotspare_types::deliberate_bug!("stand_by_without_undo", return);
         if phase == Phase::InFlight {
-            hotspare_os::deliberate_bug!("stand_by_without_taking_back", return self.state.roll_back());
+            hotspare_types::deliberate_bug!("stand_by_without_taking_back", return self.state.roll_back());
             self.state.unseal();
         } else {
             self.state.roll_back();
