@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use hotspare_cluster::HistoryEvent;
+use hotspare_cluster_core::history::HistoryEvent;
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
 use hotspare_os::task::block_on;

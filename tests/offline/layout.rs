@@ -21,26 +21,36 @@ const GROUPS: [(&str, &str); 6] = [
 ];
 
 /// Each crate, and the crates that it may import. The rule also covers its tests.
-const IMPORTS: [(&str, &str); 17] = [
+const IMPORTS: [(&str, &str); 18] = [
     ("types", ""),
     ("os", ""),
     ("readings", "types"),
     ("windows", "types readings"),
     ("kafka", "types os"),
     ("replica", "types os kafka"),
-    ("cluster", "types os"),
+    ("cluster-core", "types"),
+    ("cluster-agent", "types os cluster-core"),
     ("config", "types os windows kafka"),
     ("registry", "types os readings windows replica config"),
     ("device-table", "types os windows kafka replica"),
-    ("api", "types cluster"),
+    ("api", "types cluster-core"),
     ("delivery", "types os windows kafka config api"),
-    ("maintenance", "types os readings windows kafka replica cluster config registry device-table api"),
-    ("server", "types os readings windows kafka replica cluster config registry device-table api delivery maintenance"),
+    (
+        "maintenance",
+        "types os readings windows kafka replica cluster-core cluster-agent config registry device-table api",
+    ),
+    (
+        "server",
+        "types os readings windows kafka replica cluster-core cluster-agent config registry device-table api delivery maintenance",
+    ),
     ("verify", "types os readings windows kafka replica config registry device-table"),
-    ("drill", "types os readings windows kafka replica cluster config registry device-table api verify"),
+    (
+        "drill",
+        "types os readings windows kafka replica cluster-core cluster-agent config registry device-table api verify",
+    ),
     (
         "cli",
-        "types os readings windows kafka replica cluster config registry device-table api delivery maintenance server verify drill",
+        "types os readings windows kafka replica cluster-core cluster-agent config registry device-table api delivery maintenance server verify drill",
     ),
 ];
 
@@ -81,18 +91,12 @@ fn crates() -> Vec<Crate> {
         let folder = Path::new(package["manifest_path"].as_str().unwrap()).parent().unwrap();
         let path = folder.strip_prefix(metadata["workspace_root"].as_str().unwrap()).unwrap();
         let group = match Vec::from_iter(path.iter().map(|part| part.to_str().unwrap()))[..] {
-            ["src", group, _] | [group @ "cluster", ..] => group.to_owned(),
+            ["src", group, _] | [group @ "cluster", _] => group.to_owned(),
             _ => continue,
         };
         let name = name_of(package).replace("hotspare-", "");
         let dependencies = package["dependencies"].as_array().unwrap().iter().map(name_of).collect();
-        let source = folder.join("src");
-        crates.push(Crate {
-            name,
-            group,
-            folder: if source.is_dir() { source } else { folder.to_owned() },
-            dependencies,
-        });
+        crates.push(Crate { name, group, folder: folder.to_owned(), dependencies });
     }
     crates
 }
@@ -106,7 +110,7 @@ fn each_crate_imports_only_what_the_table_allows() {
             let is_allowed = match dependency.strip_prefix("hotspare-") {
                 Some(ours) => table[name.as_str()].split(' ').any(|allowed| allowed == ours),
                 None if dependency == "rdkafka" => name == "verify",
-                None => dependency != "openraft" || name == "cluster",
+                None => dependency != "openraft" || name == "cluster-agent",
             };
             assert!(is_allowed, "hotspare-{name} must not import {dependency}");
         }
@@ -131,11 +135,13 @@ fn imports_between_groups_run_one_way() {
 }
 
 #[test]
-fn the_windows_crate_and_its_tests_need_neither_tokio_nor_a_c_library() {
-    let tree = cargo("tree --package hotspare-windows --prefix none --edges normal,build,dev");
-    let names: BTreeSet<_> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
-    assert!(names.contains("proptest"), "{tree}");
-    assert!(names.is_disjoint(&["tokio", "cc", "cmake", "pkg-config"].into()), "{tree}");
+fn the_pure_crates_and_their_tests_need_neither_tokio_nor_openraft_nor_a_c_library() {
+    for name in ["readings", "windows", "cluster-core"] {
+        let tree = cargo(&format!("tree --package hotspare-{name} --prefix none --edges normal,build,dev"));
+        let names: BTreeSet<_> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
+        assert!(names.contains("proptest"), "{tree}");
+        assert!(names.is_disjoint(&["tokio", "openraft", "cc", "cmake", "pkg-config"].into()), "{tree}");
+    }
 }
 
 #[test]
@@ -153,7 +159,8 @@ fn no_folder_has_an_import_cycle() {
         let module = |file: &PathBuf| {
             let path = file.strip_prefix(&source).ok()?.to_str()?.strip_suffix(".rs")?;
             let name = if path == "lib" { "" } else { path };
-            (!path.split('/').any(|part| part == "tests")).then(|| (name.to_owned(), fs::read_to_string(file).unwrap()))
+            (!path.split('/').any(|part| part == "tests" || part == "benches"))
+                .then(|| (name.to_owned(), fs::read_to_string(file).unwrap()))
         };
         let cycles = cycles::find(&files(source.clone()).iter().filter_map(module).collect());
         assert!(cycles.is_empty(), "hotspare-{name} has an import cycle: {cycles:?}");
@@ -163,11 +170,12 @@ fn no_folder_has_an_import_cycle() {
 /// A task that starts elsewhere could die unnoticed.
 #[test]
 fn a_node_starts_its_tasks_and_threads_only_as_services() {
-    let names = ["kafka", "replica", "cluster", "registry", "delivery", "maintenance", "server"];
+    let names = ["kafka", "replica", "cluster-agent", "registry", "delivery", "maintenance", "server"];
     let crates = crates();
     let all =
         names.iter().flat_map(|name| files(crates.iter().find(|it| it.name == *name).expect(name).folder.clone()));
-    let is_test = |file: &Path| file.ancestors().take(2).any(|part| stem(part) == "tests");
+    let is_test =
+        |file: &Path| file.ancestors().take(2).any(|part| ["tests", "benches"].contains(&stem(part).as_str()));
     for file in all.filter(|file| file.extension() == Some("rs".as_ref()) && !is_test(file)) {
         let source = fs::read_to_string(&file).unwrap();
         let product = source.split("mod tests {").next().unwrap();

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use hotspare_api::document::{HealthState, StatusDoc};
 use hotspare_api::status::{Snapshot, status};
-use hotspare_cluster::{Cluster, EventResult};
+use hotspare_cluster_agent::Cluster;
+use hotspare_cluster_core::history::EventResult;
 use hotspare_config::Config;
 use hotspare_kafka::Log;
 use hotspare_kafka::model::{Isolation, Kafka};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use hotspare_cluster::OperationKind;
+use hotspare_cluster_core::operation::OperationKind;
 use hotspare_os::simulation::faults::{Dice, Fault};
 use hotspare_os::simulation::{self, Crash, HostId};
 use hotspare_types::Slot;

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use hotspare_cluster::{Cluster, Outage};
+use hotspare_cluster_agent::Cluster;
+use hotspare_cluster_core::history::Outage;
 use hotspare_os::simulation::HostId;
 use hotspare_os::simulation::faults::{Fault, TopicFault};
 use hotspare_types::{Epoch, PartitionId, Wait};

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use hotspare_cluster::{OperationKind, OperationRequest, PartitionSelector, TokenHash, View};
+use hotspare_cluster_core::operation::{OperationKind, OperationRequest, PartitionSelector, TokenHash};
+use hotspare_cluster_core::view::View;
 use hotspare_os::simulation::HostId;
 use hotspare_os::simulation::faults::Dice;
 use hotspare_types::{PartitionId, Slot, WallTime};
@@ -182,7 +183,7 @@ pub fn request(kind: OperationKind) -> OperationRequest {
 
 /// The operations that end all remaining pauses and drains.
 pub fn tidy(view: &View) -> Vec<OperationKind> {
-    let of_partition = |partition: &hotspare_cluster::PartitionView| {
+    let of_partition = |partition: &hotspare_cluster_core::view::PartitionView| {
         partition.pause.as_ref().map(|_| OperationKind::Resume { partition: Some(partition.partition) })
     };
     let all = view.pause.as_ref().map(|_| OperationKind::Resume { partition: None });

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hotspare_cluster::OperationKind;
+use hotspare_cluster_core::operation::OperationKind;
 use hotspare_kafka::model::{Isolation, Kafka, TopicConfig};
 use hotspare_os::simulation::faults::Dice;
 use hotspare_types::PartitionId;

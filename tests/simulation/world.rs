@@ -12,9 +12,10 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_cluster::Cluster;
+use hotspare_cluster_agent::Cluster;
 use hotspare_config::Config;
 use hotspare_delivery::Routes;
+use hotspare_devices::ledger::Stage;
 use hotspare_kafka::Log;
 use hotspare_kafka::model::Kafka;
 use hotspare_os::simulation::faults::{Dice, Fault};
@@ -42,7 +43,6 @@ use crate::producers::{FEED_END, Producers};
 use crate::receivers::Receivers;
 use crate::storm::{self, Event};
 use crate::topics::Inputs;
-use hotspare_devices::ledger::Stage;
 
 pub const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
 pub const STORM_BEGIN: Duration = Duration::from_secs(3);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hotspare_cluster::View;
+use hotspare_cluster_core::view::View;
 use hotspare_types::PartitionId;
 use hotspare_types::device_table::TableReport;
 use schemars::JsonSchema;

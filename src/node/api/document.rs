@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 
-pub use hotspare_cluster::PartitionState;
-use hotspare_cluster::{ConfigState, NodeView, Operation, Outage, Pause, WithheldView};
+pub use hotspare_cluster_core::health::PartitionState;
+use hotspare_cluster_core::history::Outage;
+use hotspare_cluster_core::operation::{Operation, Pause};
+use hotspare_cluster_core::report::ConfigState;
+use hotspare_cluster_core::view::{NodeView, WithheldView};
 use hotspare_types::delivery::DeliveryReport;
 use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Problem, Role, Severity, Slot, Wait, WallTime};
 use schemars::JsonSchema;

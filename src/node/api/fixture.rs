@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hotspare_cluster::{
-    EventKind, EventResult, HistoryEvent, Incident, LastChange, Liveness, NodeRef, NodeReport, NodeView, PartitionView,
-    Phases, Reason, Totals, View,
+use hotspare_cluster_core::history::{
+    EventKind, EventResult, HistoryEvent, Incident, LastChange, NodeRef, Phases, Reason, Totals,
 };
+use hotspare_cluster_core::report::NodeReport;
+use hotspare_cluster_core::view::{Liveness, NodeView, PartitionView, View};
 use hotspare_types::metrics::{PHASE_BOUNDS_S, TOTAL_BOUNDS_S};
 use hotspare_types::{Epoch, IncidentKind, NodeId, Offset, PartitionId, ReplicaReport, Role, Slot, WallTime};
 

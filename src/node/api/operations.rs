@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::num::ParseIntError;
 
-use hotspare_cluster::{Fault, OperationKind, PartitionSelector, Verdict, View};
+use hotspare_cluster_core::drill::{Fault, Verdict};
+use hotspare_cluster_core::operation::{OperationKind, PartitionSelector};
+use hotspare_cluster_core::view::View;
 use hotspare_types::units::Timespan;
 use hotspare_types::{InputPosition, OperationId, PartitionId, Slot, WallTime};
 use schemars::JsonSchema;

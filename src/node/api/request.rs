@@ -1,6 +1,7 @@
 //! What all operation requests have in common: the trait, the encoding and the server's checks.
 
-use hotspare_cluster::{OperationKind, View};
+use hotspare_cluster_core::operation::OperationKind;
+use hotspare_cluster_core::view::View;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde::de::DeserializeOwned;

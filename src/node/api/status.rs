@@ -13,10 +13,13 @@ mod tests;
 
 use std::time::Duration;
 
-use hotspare_cluster::{
-    CandidateReason, KafkaOutage, Liveness, NodeView, PartitionView, View, can_stop, has_quorum, is_majority_stopped,
-    partition_state, takeover_obstacle, unavailable_for_ms,
-};
+use hotspare_cluster_core::can_stop::can_stop;
+use hotspare_cluster_core::downtime::ongoing::unavailable_for_ms;
+use hotspare_cluster_core::health::{partition_state, takeover_obstacle};
+use hotspare_cluster_core::history::CandidateReason;
+use hotspare_cluster_core::kafka_outage::KafkaOutage;
+use hotspare_cluster_core::quorum::{has_quorum, is_majority_stopped};
+use hotspare_cluster_core::view::{Liveness, NodeView, PartitionView, View};
 use hotspare_types::{NodeId, PartitionId, ReplicaReport, Role, Slot, WallTime};
 pub use verdict::{LOSSES_SHOWN_MAX, recent_losses};
 

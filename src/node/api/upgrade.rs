@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use hotspare_cluster::Liveness;
+use hotspare_cluster_core::view::Liveness;
 
 use crate::document::{NodeDoc, StatusDoc};
 

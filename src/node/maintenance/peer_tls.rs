@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hotspare_cluster::tls::{NamedFile, PeerFiles, PeerTls, TlsError};
+use hotspare_cluster_agent::tls::{NamedFile, PeerFiles, PeerTls, TlsError};
 use hotspare_config::Config;
 use hotspare_types::Slot;
 

@@ -8,8 +8,8 @@ pub mod recover;
 pub mod repair;
 pub mod settings;
 
-use hotspare_cluster::RecoverError;
-use hotspare_cluster::tls::TlsError;
+use hotspare_cluster_agent::RecoverError;
+use hotspare_cluster_agent::tls::TlsError;
 use hotspare_kafka::LogError;
 
 use crate::topics::TopicsError;

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-use hotspare_cluster::{Capacity, Limit};
+use hotspare_cluster_core::capacity::{Capacity, Limit};
 use hotspare_config::Config;
 use hotspare_os::services;
 use hotspare_os::sync::Mutex;

@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hotspare_cluster::tls::{NamedFile, PeerTls, TlsError};
+use hotspare_cluster_agent::tls::{NamedFile, PeerTls, TlsError};
 use hotspare_config::Config;
 use hotspare_kafka::{PropertySource, client_certificates};
 use hotspare_os::wall_clock_ms;

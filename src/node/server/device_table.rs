@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_api::devices::{newest_copy, versions_in_force};
-use hotspare_cluster::View;
+use hotspare_cluster_core::view::View;
 use hotspare_config::Config;
 use hotspare_device_table::{ChangeRequest, Demand, Host, TableService, folder};
 use hotspare_kafka::Log;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use std::{fs, io};
 
-use hotspare_cluster::Fault;
+use hotspare_cluster_core::drill::Fault;
 use hotspare_config::sections::DrillSection;
 use hotspare_os::services;
 use hotspare_os::sync::Mutex;

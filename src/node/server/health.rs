@@ -7,7 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use hotspare_api::health::ProbeFacts;
-use hotspare_cluster::{ConfigState, Contact, View, kafka_obstacle};
+use hotspare_cluster_core::health::kafka_obstacle;
+use hotspare_cluster_core::quorum::Contact;
+use hotspare_cluster_core::report::ConfigState;
+use hotspare_cluster_core::view::View;
 use hotspare_os::sync::{Mutex, MutexGuard};
 use hotspare_types::{PartitionId, Problem, ProblemReport};
 

@@ -38,10 +38,11 @@ use std::time::{Duration, Instant};
 
 pub(crate) use auth::Auth;
 use futures_util::future::BoxFuture;
-use hotspare_cluster::{
-    Cluster, Fault, HistoryEvent, Incident, IncomingQuery, JoinError, Operation, OperationError, OperationRequest,
-    OperationResponse, PeerQuery, PeerQueryResult, Standstill, TokenHash, View,
-};
+use hotspare_cluster_agent::{Cluster, IncomingQuery, JoinError, PeerQuery, PeerQueryResult};
+use hotspare_cluster_core::drill::Fault;
+use hotspare_cluster_core::history::{HistoryEvent, Incident, Standstill};
+use hotspare_cluster_core::operation::{Operation, OperationError, OperationRequest, OperationResponse, TokenHash};
+use hotspare_cluster_core::view::View;
 use hotspare_config::Config;
 use hotspare_config::sections::HttpSection;
 use hotspare_kafka::Log;

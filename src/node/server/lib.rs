@@ -26,8 +26,12 @@ use std::time::{Duration, Instant};
 
 #[cfg(feature = "simulation")]
 pub use capacity::simulate_memory_limit;
-use hotspare_cluster::tls::{PeerTls, TlsError};
-use hotspare_cluster::{Cluster, Fault, NodeReport, RecentReadings, Replicas, StartError, TokenHash};
+use hotspare_cluster_agent::tls::{PeerTls, TlsError};
+use hotspare_cluster_agent::{Cluster, StartError};
+use hotspare_cluster_core::drill::Fault;
+use hotspare_cluster_core::operation::TokenHash;
+use hotspare_cluster_core::readings::RecentReadings;
+use hotspare_cluster_core::report::{NodeReport, Replicas};
 use hotspare_config::Config;
 use hotspare_delivery::{Delivery, Routes};
 use hotspare_kafka::{KafkaLog, Log, LogError};

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use hotspare_cluster::tls::PeerTls;
-use hotspare_cluster::{Options, Settings};
+use hotspare_cluster_agent::Options;
+use hotspare_cluster_agent::tls::PeerTls;
+use hotspare_cluster_core::settings::Settings;
 use hotspare_config::Config;
 use hotspare_device_table::{TableGate, TableService};
 use hotspare_kafka::{Log, OffsetSpec, Topic};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hotspare_cluster::Cluster;
+use hotspare_cluster_agent::Cluster;
 use hotspare_replica::fetch::Peers;
 use hotspare_types::{CheckpointChunk, ChunkRequest, PartitionId, Slot};
 use tokio::runtime::Handle;

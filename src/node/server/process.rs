@@ -63,7 +63,7 @@ fn log_panics() {
         let thread = std::thread::current();
         tracing::error!(thread = thread.name(), backtrace = backtrace.map(tracing::field::display), "{panic}");
         // All other tasks and threads are services, which end the process themselves.
-        if thread.name() == Some("main") || hotspare_cluster::is_raft_panic(panic) {
+        if thread.name() == Some("main") || hotspare_cluster_agent::is_raft_panic(panic) {
             exit(&format!("internal error: {panic}"));
         }
     }));
@@ -121,6 +121,7 @@ fn translate_targets(level: &str) -> String {
         ("hotspare_admin::maintenance", "hotspare_admin::repairs"),
         ("hotspare_admin", "hotspare_maintenance"),
         ("hotspare_replay", "hotspare_verify"),
+        ("hotspare_cluster::", "hotspare_cluster_agent::"),
         ("hotspare_system", "hotspare_os"),
     ];
     moved.iter().fold(level.to_owned(), |level, (old, new)| level.replace(old, new))
@@ -142,6 +143,9 @@ mod tests {
         for (old, new) in [
             ("hotspare_node", env!("CARGO_CRATE_NAME")),
             ("hotspare_node::process::tests", module_path!()),
+            ("hotspare_cluster::raft", "hotspare_cluster_agent::raft"),
+            // A target selects all that begin with it.
+            ("hotspare_cluster", "hotspare_cluster"),
             ("hotspare_replica::active", "hotspare_replica::active"),
             ("hotspare_server::http", "hotspare_server::http"),
         ] {

@@ -8,8 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use handover::OutgoingHandover;
-use hotspare_cluster::{Assignment, Assignments, Cluster, EventKind, Liveness, OperationKind, View};
+use hotspare_cluster_agent::Cluster;
+use hotspare_cluster_core::assignment::{Assignment, Assignments};
+use hotspare_cluster_core::history::EventKind;
+use hotspare_cluster_core::operation::OperationKind;
+use hotspare_cluster_core::view::{Liveness, View};
 use hotspare_replica::context::Context;
 use hotspare_replica::control::{Duty, Order, PartitionEvent, StartPosition, Task, TaskKind};
 use hotspare_replica::partition::PartitionHandle;
@@ -21,6 +24,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::device_table::NodeTable;
 use crate::devices::Devices;
+use handover::OutgoingHandover;
 
 /// How often to retry opening the Kafka connections that standbys keep ready for a fast promotion.
 const WARM_EVERY: Duration = Duration::from_secs(5);
@@ -253,7 +257,9 @@ fn all_nodes_know_rules(view: &View) -> bool {
         })
 }
 
-fn replica_task(hotspare_cluster::Task { operation, by, kind }: hotspare_cluster::Task) -> Option<Task<Operation>> {
+fn replica_task(
+    hotspare_cluster_core::operation::Task { operation, by, kind }: hotspare_cluster_core::operation::Task,
+) -> Option<Task<Operation>> {
     let request = match kind {
         OperationKind::Configure { settings, before } => {
             Operation::Configure(SettingsRequest { settings, expected_hash: before })

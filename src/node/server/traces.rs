@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
-use hotspare_cluster::{Cluster, EventKind, EventResult, HistoryEvent};
+use hotspare_cluster_agent::Cluster;
+use hotspare_cluster_core::history::{EventKind, EventResult, HistoryEvent};
 use hotspare_types::{EventId, WallTime};
 use opentelemetry::trace::{SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceId, TraceState};
 use opentelemetry::{InstrumentationScope, KeyValue};

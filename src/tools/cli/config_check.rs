@@ -8,7 +8,7 @@ use hotspare_api::client::{Client, ClientArgs, ClientError, Format};
 use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::HistoryDoc;
 use hotspare_api::status::prediction::{BUILT_IN_FROM, PROMOTION_MS, queueing_ms};
-use hotspare_cluster::{HistoryEvent, Outage};
+use hotspare_cluster_core::history::{HistoryEvent, Outage};
 use hotspare_config::Config;
 use hotspare_drill::outage::percentile;
 use hotspare_maintenance::repairs::failover_time::{Estimate, phases};

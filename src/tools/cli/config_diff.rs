@@ -7,7 +7,7 @@ use hotspare_api::Exit;
 use hotspare_api::client::Client;
 use hotspare_api::document::StatusDoc;
 use hotspare_api::responses::OperationList;
-use hotspare_cluster::Operation;
+use hotspare_cluster_core::operation::Operation;
 use hotspare_config::Config;
 use hotspare_maintenance::repairs::settings::{
     ClusterSettings, Comparison, create_optional_topics, differences, in_effect, plan_apply, read_settings,

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 
 use hotspare_api::Exit;
 use hotspare_api::client::ClientError;
-use hotspare_cluster::RecoverError;
+use hotspare_cluster_agent::RecoverError;
 use hotspare_kafka::LogError;
 use hotspare_maintenance::backup::BackupError;
 use hotspare_maintenance::repairs::MaintenanceError;

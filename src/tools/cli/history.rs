@@ -10,9 +10,8 @@ use hotspare_api::client::{Client, ClientArgs, Reply};
 use hotspare_api::document::{OngoingOutage, StatusDoc};
 use hotspare_api::responses::{HistoryDoc, OperationList};
 use hotspare_api::{Exit, time};
-use hotspare_cluster::{
-    CandidateReason, HistoryEvent, Incident, Operation, OperationKind, Outage, OutageKind, Phases, Standstill,
-};
+use hotspare_cluster_core::history::{CandidateReason, HistoryEvent, Incident, Outage, OutageKind, Phases, Standstill};
+use hotspare_cluster_core::operation::{Operation, OperationKind};
 use hotspare_drill::html;
 use hotspare_drill::period::{Class, History, Period, Totals, duration};
 use hotspare_types::device_table::TableChange;
@@ -322,7 +321,9 @@ fn details(text: &mut String, event: &HistoryEvent) {
         detail("cause", event.cause().to_owned());
     }
     if !event.evidence.is_empty() {
-        let one = |e: &hotspare_cluster::Evidence| format!("{} seen by {} at {:.1}ms", e.what, e.seen_by, e.at_ms);
+        let one = |e: &hotspare_cluster_core::history::Evidence| {
+            format!("{} seen by {} at {:.1}ms", e.what, e.seen_by, e.at_ms)
+        };
         detail("evidence", event.evidence.iter().map(one).collect::<Vec<_>>().join(", "));
     }
     detail("phases", phases(&event.phases_ms));
@@ -334,7 +335,8 @@ fn details(text: &mut String, event: &HistoryEvent) {
         detail("input caught up", format!("{ms}ms after the first commit"));
     }
     if !event.passed_over.is_empty() {
-        let one = |p: &hotspare_cluster::RejectedCandidate| format!("{} {}", p.slot, candidate(&p.reason));
+        let one =
+            |p: &hotspare_cluster_core::history::RejectedCandidate| format!("{} {}", p.slot, candidate(&p.reason));
         detail("passed over", event.passed_over.iter().map(one).collect::<Vec<_>>().join(", "));
     }
     if let Some(error) = &event.error {
@@ -437,8 +439,12 @@ mod tests {
 
     #[test]
     fn an_unknown_duration_is_a_question_mark() {
-        let event =
-            HistoryEvent { total_ms: None, result: hotspare_cluster::EventResult::Pending, from: None, ..event() };
+        let event = HistoryEvent {
+            total_ms: None,
+            result: hotspare_cluster_core::history::EventResult::Pending,
+            from: None,
+            ..event()
+        };
         let line = render(&[event], false);
         assert!(line.contains("none → hotspare-0  process_dead  pending  ?"), "{line}");
     }

@@ -8,7 +8,7 @@ use hotspare_api::Exit;
 use hotspare_api::client::{Client, ClientArgs, ClientError, Format, RETRY_DELAY, error_doc};
 use hotspare_api::document::StatusDoc;
 use hotspare_api::operations::{AcceptedResponse, Command, Join, JoinResponse, Request};
-use hotspare_cluster::{
+use hotspare_cluster_core::operation::{
     Candidate, Operation, OperationKind, OperationState, PartitionPreflight, Preflight, Step, StepState,
 };
 use hotspare_types::OperationId;
@@ -138,8 +138,9 @@ pub(crate) fn print_refusal(label: &str, error: ClientError, format: Format, out
 fn candidates(partitions: &[PartitionPreflight]) -> String {
     let mut text = String::new();
     for part in partitions {
-        let name =
-            |node: &Option<hotspare_cluster::NodeRef>| node.as_ref().map_or("none", |node| &node.slot.0).to_owned();
+        let name = |node: &Option<hotspare_cluster_core::history::NodeRef>| {
+            node.as_ref().map_or("none", |node| &node.slot.0).to_owned()
+        };
         let predicted = part.predicted_ms.map_or_else(|| "?".to_owned(), |ms| format!("{ms:.0} ms"));
         let (from, to) = (name(&part.from), name(&part.to));
         writeln!(text, "  partition {}  {from} → {to}  predicted pause {predicted}", part.partition).ok();
@@ -215,7 +216,9 @@ fn render(operation: &Operation) -> String {
         return format!("{}  nothing was forgotten\n", operation.id);
     }
     let mut text = String::new();
-    let name = |node: &Option<hotspare_cluster::NodeRef>| node.as_ref().map_or("?", |node| &node.slot.0).to_owned();
+    let name = |node: &Option<hotspare_cluster_core::history::NodeRef>| {
+        node.as_ref().map_or("?", |node| &node.slot.0).to_owned()
+    };
     for Step { partition, from, to, epoch_before, epoch, state, phases_ms, pause_ms, detail } in steps {
         if operation.kind.runs_on_actives() {
             let (what, detail) = (if *state == StepState::Done { "" } else { "not done: " }, detail.as_deref());

@@ -4,7 +4,8 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use hotspare_api::Exit;
-use hotspare_cluster::{NodeRef, Survivor};
+use hotspare_cluster_agent::Survivor;
+use hotspare_cluster_core::history::NodeRef;
 use hotspare_config::Config;
 use hotspare_maintenance::repairs::recover::Recovery;
 use hotspare_types::{NodeId, Slot};

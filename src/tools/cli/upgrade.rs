@@ -66,7 +66,7 @@ pub(crate) fn render(status: &StatusDoc) -> String {
 mod tests {
     use hotspare_api::fixture::{snapshot, view};
     use hotspare_api::status::status;
-    use hotspare_cluster::Liveness;
+    use hotspare_cluster_core::view::Liveness;
 
     use super::*;
 

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use hotspare_api::document::OngoingOutage;
-use hotspare_cluster::{EventKind, HistoryEvent, Operation, Outage, OutageKind, STANDSTILLS_MAX, Standstill, Verdict};
+use hotspare_cluster_core::drill::Verdict;
+use hotspare_cluster_core::history::{EventKind, HistoryEvent, Outage, OutageKind, STANDSTILLS_MAX, Standstill};
+use hotspare_cluster_core::operation::Operation;
 use hotspare_types::WallTime;
 
 /// All that a cluster remembers, in any order.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_cluster::{EventResult, HistoryEvent};
+use hotspare_cluster_core::history::{EventResult, HistoryEvent};
 use hotspare_types::{Epoch, PartitionId};
 
 use super::{Period, TOLERANCE_MS};

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use hotspare_api::health::{Probe, checks};
-use hotspare_cluster::{EventKind, EventResult, HistoryEvent};
+use hotspare_cluster_core::history::{EventKind, EventResult, HistoryEvent};
 use hotspare_os::simulation::faults::Fault;
 use hotspare_os::simulation::{Crash, HostId};
 use hotspare_replica::pacer::QUIET_INTERVAL;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hotspare_cluster::OperationKind;
+use hotspare_cluster_core::operation::OperationKind;
 use hotspare_kafka::TopicNames;
 use hotspare_os::simulation::faults::Fault;
 use hotspare_os::simulation::{Crash, HostId};
@@ -57,7 +57,8 @@ impl World {
                     self.checks.observer.note_kill(host, seen.cluster.incarnation(), now_ms);
                 }
                 let mut survivors = self.shape.hosts().filter_map(|host| self.seen(host)).map(|it| it.cluster.view());
-                let has_leader = survivors.any(|view| view.is_leader && hotspare_cluster::has_quorum(&view));
+                let has_leader =
+                    survivors.any(|view| view.is_leader && hotspare_cluster_core::quorum::has_quorum(&view));
                 self.checks.observer.forget_waits(has_leader);
                 self.simulation.crash(host, how);
                 // Killed simulated threads keep their files open, so release the lock as a real kernel would.

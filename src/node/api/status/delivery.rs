@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_cluster::View;
+use hotspare_cluster_core::view::View;
 use hotspare_types::delivery::DeliveryReport;
 use hotspare_types::{Problem, ProblemReport};
 

@@ -1,6 +1,6 @@
 //! What the status says about the device table.
 
-use hotspare_cluster::View;
+use hotspare_cluster_core::view::View;
 use hotspare_types::{PartitionId, Problem};
 
 use crate::devices::{DevicesDoc, newest_copy, versions_in_force};

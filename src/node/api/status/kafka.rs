@@ -1,6 +1,9 @@
 //! Reports trouble with Kafka once: for each affected node, or for the whole cluster.
 
-use hotspare_cluster::{KafkaOutage, NodeView, View, kafka_obstacle, unavailable_for_ms};
+use hotspare_cluster_core::downtime::ongoing::unavailable_for_ms;
+use hotspare_cluster_core::health::kafka_obstacle;
+use hotspare_cluster_core::kafka_outage::KafkaOutage;
+use hotspare_cluster_core::view::{NodeView, View};
 use hotspare_types::Problem;
 
 use crate::document::{Finding, HealthState};

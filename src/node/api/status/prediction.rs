@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_cluster::{TypicalFailover, View};
+use hotspare_cluster_core::history::TypicalFailover;
+use hotspare_cluster_core::view::View;
 
 use crate::document::{PartitionDoc, PredictedDoc, SettingsDoc};
 
@@ -109,7 +110,7 @@ fn catch_up_ms(partition: &PartitionDoc, takes_cold: bool) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
-    use hotspare_cluster::{HistoryEvent, Phases, Reason, Statistics};
+    use hotspare_cluster_core::history::{HistoryEvent, Phases, Reason, Statistics};
     use hotspare_types::{NodeId, PartitionId};
 
     use super::*;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_cluster::{ReadingCounts, RecentReadings, View};
+use hotspare_cluster_core::readings::{ReadingCounts, RecentReadings};
+use hotspare_cluster_core::view::View;
 use hotspare_types::rejection::repair;
 use hotspare_types::{InputSilence, Problem, WallTime};
 

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hotspare_cluster::{NodeView, Shortfall, View, judge_voters};
+use hotspare_cluster_core::capacity::Shortfall;
+use hotspare_cluster_core::quorum::judge_voters;
+use hotspare_cluster_core::view::{NodeView, View};
 use hotspare_types::{NodeId, Problem};
 
 use super::is_kafka_down;

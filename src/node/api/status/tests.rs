@@ -1,4 +1,5 @@
-use hotspare_cluster::{Liveness, ReadingCounts, RecentReadings, RefusingPartitions};
+use hotspare_cluster_core::readings::{ReadingCounts, RecentReadings, RefusingPartitions};
+use hotspare_cluster_core::view::Liveness;
 use hotspare_types::{NodeId, Offset, OpenTransaction, PartitionId, Problem, ReplicaReport, Role};
 use serde_json::Value;
 
@@ -476,8 +477,11 @@ fn nodes_on_one_machine_fail_together() {
 fn a_lack_of_memory_is_a_note_before_the_failure_and_a_problem_after_it() {
     let lacking = |without| {
         let mut view = healthy_view();
-        view.shortfall =
-            Some(hotspare_cluster::Shortfall { without, partitions: vec![PartitionId(1)], bytes: 40 << 20 });
+        view.shortfall = Some(hotspare_cluster_core::capacity::Shortfall {
+            without,
+            partitions: vec![PartitionId(1)],
+            bytes: 40 << 20,
+        });
         status(&snapshot(view))
     };
     let before = lacking(vec![healthy_view().nodes[0].node_id]);

@@ -2,10 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_cluster::{
-    ConfigState, Incident, InputStall, Liveness, PartitionView, Pause, View, active_wait, are_cut_off, has_quorum,
-    input_stall, is_majority_stopped, network_advice, partition_problem, partition_state, reseeding_node,
+use hotspare_cluster_core::health::{
+    InputStall, active_wait, input_stall, network_advice, partition_problem, partition_state, reseeding_node,
 };
+use hotspare_cluster_core::history::Incident;
+use hotspare_cluster_core::operation::Pause;
+use hotspare_cluster_core::quorum::{are_cut_off, has_quorum, is_majority_stopped};
+use hotspare_cluster_core::report::ConfigState;
+use hotspare_cluster_core::view::{Liveness, PartitionView, View};
 use hotspare_types::{IncidentKind, PartitionId, Problem, ProblemReport, Wait};
 
 use super::{Snapshot, is_kafka_down, kafka, readings, redundancy};

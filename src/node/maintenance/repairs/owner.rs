@@ -1,6 +1,6 @@
 //! Finds out whether the changelog belongs to another cluster, for `hotspare topics check`.
 
-use hotspare_cluster::Identity;
+use hotspare_cluster_agent::Identity;
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, LogError, Topic, Topics as _};
 use hotspare_os::task::block_on;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{self};
 use std::path::PathBuf;
 
-use hotspare_cluster::{NodeRef, RecoveryResult, Survivor};
+use hotspare_cluster_agent::{RecoveryResult, Survivor};
+use hotspare_cluster_core::history::NodeRef;
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, Topic, Topics as _};
 use hotspare_os::task::block_on;

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
 use hotspare_api::status::outdated_partitions;
-use hotspare_cluster::{Cluster, PeerQuery, TokenHash, View};
+use hotspare_cluster_agent::{Cluster, PeerQuery};
+use hotspare_cluster_core::operation::TokenHash;
+use hotspare_cluster_core::view::View;
 use hotspare_device_table::Fleet;
 use hotspare_types::device_table::DeviceCounts;
 use hotspare_types::{PartitionId, Role};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use hotspare_cluster::View;
+use hotspare_cluster_core::view::View;
 use hotspare_config::Config;
 use hotspare_types::{PartitionId, Role};
 

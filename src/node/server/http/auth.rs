@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::{HeaderMap, StatusCode, header};
 use hotspare_api::operations::{self, Inject, TokenRole};
-use hotspare_cluster::TokenHash;
+use hotspare_cluster_core::operation::TokenHash;
 use hotspare_os::sync::Mutex;
 use hotspare_types::text_file;
 use jiff::civil::Date;

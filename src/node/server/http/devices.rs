@@ -12,7 +12,7 @@ use futures_util::StreamExt as _;
 use hotspare_api::devices::{DeviceList, ROLE, RemoveRow, RowDoc, SetCells, newest_copy, versions_in_force};
 use hotspare_api::openapi;
 use hotspare_api::operations::TokenRole;
-use hotspare_cluster::View;
+use hotspare_cluster_core::view::View;
 use hotspare_device_table::{ChangeError, ChangeRequest, Edit, TableReader, to_csv, to_csv_for_edit};
 use hotspare_types::device_table::{ChangeResult, TABLE_BYTES_MAX, TableChange};
 use hotspare_windows::devices::{DeviceTable, Schema};

@@ -3,7 +3,7 @@
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use hotspare_api::responses::ErrorDoc;
-use hotspare_cluster::OperationError;
+use hotspare_cluster_core::operation::OperationError;
 
 #[derive(Debug)]
 pub(super) struct HttpError(pub(super) Box<ErrorDoc>);

@@ -6,11 +6,14 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 pub(crate) use hotspare_api::fixture::*;
-use hotspare_cluster::{
-    Fault, HistoryEvent, Incident, IncomingQuery, JoinError, Operation, OperationError, OperationKind,
-    OperationRequest, OperationResponse, PartitionSelector, PeerQuery, PeerQueryResult, Preflight, Standstill,
-    TokenHash, View,
+use hotspare_cluster_agent::{IncomingQuery, JoinError, PeerQuery, PeerQueryResult};
+use hotspare_cluster_core::drill::Fault;
+use hotspare_cluster_core::history::{HistoryEvent, Incident, Standstill};
+use hotspare_cluster_core::operation::{
+    Operation, OperationError, OperationKind, OperationRequest, OperationResponse, PartitionSelector, Preflight,
+    TokenHash,
 };
+use hotspare_cluster_core::view::View;
 use hotspare_kafka::Log;
 use hotspare_os::sync::Mutex;
 use hotspare_readings::InputRecord;

@@ -8,7 +8,9 @@ use axum::http::Uri;
 use hotspare_api::openapi;
 use hotspare_api::responses::{HistoryDoc, HistoryEntry};
 use hotspare_api::status::ongoing_outage;
-use hotspare_cluster::{EventKind, OperationKind, Outage, has_quorum};
+use hotspare_cluster_core::history::{EventKind, Outage};
+use hotspare_cluster_core::operation::OperationKind;
+use hotspare_cluster_core::quorum::has_quorum;
 use hotspare_types::{PartitionId, WallTime};
 
 use super::Shared;

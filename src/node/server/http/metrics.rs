@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use hotspare_api::document::StatusDoc;
-use hotspare_cluster::View;
+use hotspare_cluster_core::view::View;
 use hotspare_types::PartitionId;
 use hotspare_types::metrics::Meters;
 use prometheus::TextEncoder;

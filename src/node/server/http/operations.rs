@@ -13,7 +13,8 @@ use hotspare_api::operations::{
     self, AcceptedResponse, Body, Inject, InjectResponse, Join, JoinResponse, Route, TokenRole,
 };
 use hotspare_api::responses::{CanStopDoc, OperationList};
-use hotspare_cluster::{JoinError, Operation, OperationKind, OperationRequest, OperationResponse, TokenHash};
+use hotspare_cluster_agent::JoinError;
+use hotspare_cluster_core::operation::{Operation, OperationKind, OperationRequest, OperationResponse, TokenHash};
 use hotspare_types::units::Timespan;
 use hotspare_types::{OperationId, Slot};
 use hotspare_windows::settings::Semantics;
@@ -146,7 +147,7 @@ pub(super) async fn join(
 }
 
 pub(super) async fn list(State(shared): State<Arc<Shared>>) -> Json<OperationList> {
-    let has_quorum = Some(hotspare_cluster::has_quorum(&shared.source.view()));
+    let has_quorum = Some(hotspare_cluster_core::quorum::has_quorum(&shared.source.view()));
     Json(OperationList { has_quorum, operations: shared.source.operations().into_iter().rev().collect() })
 }
 
@@ -173,7 +174,8 @@ pub(super) async fn can_stop(
     Path(slots): Path<String>,
 ) -> Result<Json<CanStopDoc>, HttpError> {
     let slots: Vec<Slot> = slots.split(',').map(|slot| Slot(slot.to_owned())).collect();
-    let objections = hotspare_cluster::can_stop(&shared.observe().0, &slots).map_err(HttpError::not_found)?;
+    let objections =
+        hotspare_cluster_core::can_stop::can_stop(&shared.observe().0, &slots).map_err(HttpError::not_found)?;
     if !objections.is_empty() {
         return Err(HttpError::refused(objections.join("; ")));
     }

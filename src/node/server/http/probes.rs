@@ -9,7 +9,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use hotspare_api::document::Check;
 use hotspare_api::health::{Probe, checks};
-use hotspare_cluster::View;
+use hotspare_cluster_core::view::View;
 use hotspare_types::units::Timespan;
 use hotspare_types::{PartitionId, Role};
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::document::{CountersDoc, LocalReplica, ProgressDoc};
 use hotspare_api::status::Snapshot;
-use hotspare_cluster::View;
+use hotspare_cluster_core::view::View;
 use hotspare_types::{PartitionId, Problem, WallTime};
 use hotspare_windows::changelog::{Counters, Progress};
 

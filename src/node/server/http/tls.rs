@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::{fmt, io};
 
-use hotspare_cluster::tls::{NamedFile, TlsError, certified_key, digest};
+use hotspare_cluster_agent::tls::{NamedFile, TlsError, certified_key, digest};
 use hotspare_os::sync::Mutex;
 use hotspare_os::tls::provider;
 use rustls::ServerConfig;

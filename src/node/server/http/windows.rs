@@ -12,11 +12,13 @@ use std::time::{Duration, Instant};
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
-use cluster::{Search, holders};
 use hotspare_api::responses::{AlarmsDoc, WindowsDoc};
-use hotspare_cluster::{PeerQuery, View};
+use hotspare_cluster_agent::PeerQuery;
+use hotspare_cluster_core::view::View;
 use hotspare_replica::queries::QueryError;
 use hotspare_types::PartitionId;
+
+use cluster::{Search, holders};
 pub(super) use local::serve_peers;
 use local::{PartitionPage, page_end};
 use newest::{Counts, add_counts, keep_newest};

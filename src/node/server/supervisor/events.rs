@@ -1,6 +1,8 @@
 //! Reports to the cluster what the tasks of the partitions have done.
 
-use hotspare_cluster::{KafkaOutage, PromotionOutcome, PromotionResult, is_kafka_at_fault};
+use hotspare_cluster_core::blame::is_kafka_at_fault;
+use hotspare_cluster_core::kafka_outage::KafkaOutage;
+use hotspare_cluster_core::report::{PromotionOutcome, PromotionResult};
 use hotspare_replica::control::{PartitionEvent, TenureEnd, TenureEvent};
 use hotspare_types::metrics::catalogue::FENCED;
 use hotspare_types::{Epoch, EventId, PartitionId};

@@ -2,7 +2,8 @@
 
 use std::time::Instant;
 
-use hotspare_cluster::{HandoverMessage, HandoverStep, Liveness};
+use hotspare_cluster_core::report::{HandoverMessage, HandoverStep};
+use hotspare_cluster_core::view::Liveness;
 use hotspare_replica::control::HandoverResult;
 use hotspare_types::{Epoch, NodeId, PartitionId};
 

@@ -1,4 +1,4 @@
-use hotspare_cluster::{EventKind, EventResult, HistoryEvent, NodeRef, Phases, Reason};
+use hotspare_cluster_core::history::{EventKind, EventResult, HistoryEvent, NodeRef, Phases, Reason};
 use hotspare_types::{Epoch, NodeId, PartitionId, Slot, WallTime};
 use opentelemetry::trace::SpanId;
 use opentelemetry_sdk::trace::SpanData;

@@ -4,9 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Cluster, OperationKind, OperationRequest, View};
+use hotspare_cluster_agent::Cluster;
+use hotspare_cluster_core::operation::{OperationKind, OperationRequest};
+use hotspare_cluster_core::view::View;
 use hotspare_config::Config;
 use hotspare_kafka::{Log, LogError, Topic};
+use hotspare_maintenance::recorded_settings::recorded_settings;
+use hotspare_maintenance::repairs::MaintenanceError;
+use hotspare_maintenance::repairs::adoption::{self, known_inputs};
 use hotspare_os::services;
 use hotspare_os::sync::Mutex;
 use hotspare_os::thread;
@@ -14,9 +19,6 @@ use hotspare_types::{InputPartition, PartitionId, Problem, ProblemReport};
 use hotspare_windows::settings::Semantics;
 
 use crate::replication::Statuses;
-use hotspare_maintenance::recorded_settings::recorded_settings;
-use hotspare_maintenance::repairs::MaintenanceError;
-use hotspare_maintenance::repairs::adoption::{self, known_inputs};
 
 const TICK: Duration = Duration::from_millis(250);
 const LIST_EVERY: Duration = Duration::from_secs(2);

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use hotspare_cluster::NodeReport;
+use hotspare_cluster_core::report::NodeReport;
 use hotspare_kafka::{Log, LogError, ProbeTarget, Topic};
 use hotspare_os::sync::Mutex;
 use hotspare_os::{services, thread};

@@ -8,15 +8,17 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use hotspare_cluster::{Cluster, NodeView, OperationKind, OperationRequest, PeerQuery, View};
+use hotspare_cluster_agent::{Cluster, PeerQuery};
+use hotspare_cluster_core::operation::{OperationKind, OperationRequest};
+use hotspare_cluster_core::view::{NodeView, View};
 use hotspare_os::wall_clock_ms;
 use hotspare_types::{PartitionId, ReplicaReport};
 use hotspare_windows::settings::{Switch, rules_version_at};
 use hotspare_windows::store::{HoldingsPage, Store};
-use plan::{Held, KeyVersions, Planner};
 use tokio::time::{sleep, timeout};
 
 use crate::replication::Statuses;
+use plan::{Held, KeyVersions, Planner};
 
 const SCAN_INTERVAL_MIN: Duration = Duration::from_secs(2);
 const SCAN_INTERVAL_MAX: Duration = Duration::from_mins(2);

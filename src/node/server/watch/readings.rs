@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hotspare_cluster::{READINGS_SAMPLE_MIN, ReadingCounts, RecentReadings, RefusingPartitions};
+use hotspare_cluster_core::readings::{READINGS_SAMPLE_MIN, ReadingCounts, RecentReadings, RefusingPartitions};
 use hotspare_os::services;
 use hotspare_os::sync::Mutex;
 use hotspare_readings::{Outcome, Reason};

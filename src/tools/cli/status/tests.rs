@@ -6,7 +6,7 @@ use hotspare_api::client::{ClientArgs, Format};
 use hotspare_api::document::StatusDoc;
 use hotspare_api::fixture::{healthy_view, snapshot, view};
 use hotspare_api::status::{Snapshot, status};
-use hotspare_cluster::Liveness;
+use hotspare_cluster_core::view::Liveness;
 use hotspare_types::units::Timespan;
 
 use super::{StatusArgs, render, run};

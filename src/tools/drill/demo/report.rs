@@ -5,7 +5,9 @@ use std::fmt;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use hotspare_cluster::{EventKind, HistoryEvent, phases_by_name};
+use hotspare_cluster_core::history::{EventKind, HistoryEvent, phases_by_name};
+use hotspare_verify::feed::FeedReport;
+use hotspare_verify::verify;
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
@@ -14,8 +16,6 @@ use super::webhook::Received;
 use crate::drill::engine::Times;
 use crate::drill::report::Sample;
 use crate::outage::Summary;
-use hotspare_verify::feed::FeedReport;
-use hotspare_verify::verify;
 
 #[derive(Default, Serialize)]
 pub(super) struct Kill {

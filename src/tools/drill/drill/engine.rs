@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::document::{PartitionDoc, StatusDoc};
 use hotspare_api::responses::HistoryDoc;
-use hotspare_cluster::{Outage, Reason};
+use hotspare_cluster_core::history::{Outage, Reason};
 use hotspare_os::wall_clock_ms;
 use hotspare_types::{Epoch, PartitionId, Slot, WallTime};
 

@@ -1,6 +1,6 @@
 //! Renders a drill report as a self-contained HTML page and as JUnit XML.
 
-use hotspare_cluster::Verdict;
+use hotspare_cluster_core::drill::Verdict;
 use maud::{Markup, PreEscaped, html};
 
 use super::report::{Baseline, Report, Sample, ScenarioReport};

@@ -1,7 +1,8 @@
 //! Decides from a status document whether a drill may start, and whether the cluster has recovered.
 
 use hotspare_api::document::{HealthState, StatusDoc};
-use hotspare_cluster::{Liveness, Operation};
+use hotspare_cluster_core::operation::Operation;
+use hotspare_cluster_core::view::Liveness;
 use hotspare_types::{PartitionId, Problem};
 
 use super::Scenario;
@@ -167,7 +168,12 @@ mod tests {
             (
                 |status| {
                     let (by, reason) = ("alice".to_owned(), String::new());
-                    status.pause = Some(hotspare_cluster::Pause { by, reason, at: WallTime(0), until: WallTime(1) });
+                    status.pause = Some(hotspare_cluster_core::operation::Pause {
+                        by,
+                        reason,
+                        at: WallTime(0),
+                        until: WallTime(1),
+                    });
                 },
                 "alice has paused automatic failovers until 1970-01-01T00:00:00.001Z",
             ),

@@ -4,7 +4,10 @@ use std::time::{Duration, Instant};
 
 use hotspare_api::document::StatusDoc;
 use hotspare_api::operations::{Drain, Inject, InjectResponse, Request, Selection, Switchover, TargetDrill, Undrain};
-use hotspare_cluster::{EventKind, EventResult, Fault, HistoryEvent, Liveness, Operation};
+use hotspare_cluster_core::drill::Fault;
+use hotspare_cluster_core::history::{EventKind, EventResult, HistoryEvent};
+use hotspare_cluster_core::operation::Operation;
+use hotspare_cluster_core::view::Liveness;
 use hotspare_replica::status::RECENT_PERIOD;
 use hotspare_types::{Epoch, PartitionId, PromotionPoint, Slot};
 

@@ -5,14 +5,15 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use hotspare_api::document::StatusDoc;
-use hotspare_cluster::{HistoryEvent, Verdict};
+use hotspare_cluster_core::drill::Verdict;
+use hotspare_cluster_core::history::HistoryEvent;
 use hotspare_types::{OperationId, PartitionId, WallTime};
+use hotspare_verify::verify;
 use serde::{Deserialize, Serialize};
 
 use super::results::{Outcome, compared, rank};
 use super::{Measure, Scenario, ms};
 use crate::outage::Summary;
-use hotspare_verify::verify;
 
 /// The measurements of one fault or operation.
 #[derive(Clone, Debug, Serialize)]

@@ -1,6 +1,6 @@
 //! The separate results of a drill, each with what it rests on.
 
-use hotspare_cluster::Verdict;
+use hotspare_cluster_core::drill::Verdict;
 use hotspare_verify::verify;
 use serde::Serialize;
 

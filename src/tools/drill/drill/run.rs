@@ -7,12 +7,14 @@ use std::time::{Duration, Instant};
 use hotspare_api::client::{ClientArgs, ClientError};
 use hotspare_api::document::StatusDoc;
 use hotspare_api::operations::{FinishDrill, SendTest, TargetDrill};
-use hotspare_cluster::{Fault, Operation, Verdict};
+use hotspare_cluster_core::drill::{Fault, Verdict};
+use hotspare_cluster_core::operation::Operation;
 use hotspare_config::Config;
 use hotspare_kafka::{KafkaLog, Topic, Topics as _};
 use hotspare_os::task::block_on;
 use hotspare_replica::last_commit::last_commit;
 use hotspare_types::{PartitionId, Slot};
+use hotspare_verify::verify;
 use hotspare_windows::changelog::Counters;
 
 use super::client::{ClusterClient, new_request_id, with_all_nodes};
@@ -26,7 +28,6 @@ use super::results::Outcome;
 use super::settings::ClusterSettings;
 use super::{DrillError, Options, Scenario};
 use crate::outage::OutageReader;
-use hotspare_verify::verify;
 
 /// How much later a commit may become visible in the output topic than in the changelog.
 const MARKER_DELAY: Duration = Duration::from_millis(500);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::iter::once;
 
-use hotspare_cluster::{HistoryEvent, Outage, Phases, phases_by_name};
+use hotspare_cluster_core::history::{HistoryEvent, Outage, Phases, phases_by_name};
 use maud::{Markup, html};
 
 use super::{BLUE, CHART_WIDTH, GREEN, LABEL_WIDTH, RED, bar, bar_row, chart, document, header_cells, label};

@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use hotspare_api::document::{PartitionState, PredictedDoc};
 use hotspare_api::status::{LOSSES_SHOWN_MAX, is_kafka_down, recent_losses};
-use hotspare_cluster::{
-    LastChange, Liveness, Operation, Outage, OutageKind, View, can_stop, has_quorum, unavailable_for_ms,
-};
+use hotspare_cluster_core::can_stop::can_stop;
+use hotspare_cluster_core::downtime::ongoing::unavailable_for_ms;
+use hotspare_cluster_core::history::{LastChange, Outage, OutageKind};
+use hotspare_cluster_core::operation::Operation;
+use hotspare_cluster_core::quorum::has_quorum;
+use hotspare_cluster_core::view::{Liveness, View};
 use hotspare_types::metrics::catalogue::{FAILOVER_REASONS, SWITCHOVER_REASONS};
 use hotspare_types::metrics::{Histogram, Metric, catalogue as all};
 use hotspare_types::{Problem, WaitingOn};

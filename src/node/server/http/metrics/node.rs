@@ -1,6 +1,7 @@
 //! Metrics of this process, its configuration and its Kafka clients.
 
-use hotspare_cluster::{ConfigState, Liveness};
+use hotspare_cluster_core::report::ConfigState;
+use hotspare_cluster_core::view::Liveness;
 use hotspare_os::log_sink::LogSink;
 use hotspare_types::invariants;
 use hotspare_types::metrics::catalogue as all;
@@ -34,7 +35,7 @@ fn identity(page: &mut Page, facts: &ScrapeInput<'_>) {
     page.fill(&all::CONFIG_INFO, |series| {
         series.add(&[&hex(settings.config_hash), &hex(facts.configured_hash)], 1.0);
     });
-    let differs = |node: &hotspare_cluster::NodeView| {
+    let differs = |node: &hotspare_cluster_core::view::NodeView| {
         let reported = node.report.as_ref().map_or(0, |report| report.config_hash);
         let has_other_rules = node
             .report

@@ -2,7 +2,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use hotspare_api::status::status;
-use hotspare_cluster::{Incident, NodeView, PartitionView, Pause, Statistics, Totals, View};
+use hotspare_cluster_core::history::{Incident, Statistics, Totals};
+use hotspare_cluster_core::operation::Pause;
+use hotspare_cluster_core::view::{NodeView, PartitionView, View};
 use hotspare_replica::pacer::{Interval, Rule};
 use hotspare_types::device_table::{DeviceCounts, TableReport};
 use hotspare_types::invariants::Invariant;

@@ -2,7 +2,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use hotspare_cluster::Liveness;
+use hotspare_cluster_core::view::Liveness;
 use serde_json::{Value, json};
 
 use super::super::fixture;

@@ -1,7 +1,7 @@
 use std::path::Path;
 
 use hotspare_api::client::{Client, ClientArgs, Format};
-use hotspare_cluster::tls::NamedFile;
+use hotspare_cluster_agent::tls::NamedFile;
 use hotspare_types::units::Timespan;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 

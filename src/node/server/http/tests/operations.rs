@@ -1,6 +1,8 @@
 use std::io::Write as _;
 
-use hotspare_cluster::{Liveness, OperationKind, OperationState, PartitionSelector, Verdict};
+use hotspare_cluster_core::drill::Verdict;
+use hotspare_cluster_core::operation::{OperationKind, OperationState, PartitionSelector};
+use hotspare_cluster_core::view::Liveness;
 use hotspare_config::sections::DrillSection;
 use hotspare_types::{OperationId, PartitionId, Role, Slot};
 
@@ -182,7 +184,7 @@ fn can_stop_names_what_would_break() {
     assert_eq!(server.get("/v1/can-stop/hotspare-1").status, 200);
     assert_eq!(server.get("/v1/can-stop/hotspare-9").status, 404);
     // The heartbeats still say "promoting", but the replicated state has already confirmed the promotions.
-    let promoting = |report: &mut hotspare_cluster::NodeReport| {
+    let promoting = |report: &mut hotspare_cluster_core::report::NodeReport| {
         report.replicas.iter_mut().filter(|r| r.role == Role::Active).for_each(|r| r.role = Role::Promoting);
     };
     server.source.view.lock().nodes.iter_mut().filter_map(|n| n.report.as_mut()).for_each(promoting);

@@ -47,7 +47,7 @@ fn long_polls_block_only_other_long_polls() {
         assert_eq!(server.get(path).status, 200, "{path}");
     }
     assert_eq!(server.post("/v1/switchover", &alice(), r#"{"all":true}"#).status, 202);
-    server.source.operations.lock()[0].state = hotspare_cluster::OperationState::Done;
+    server.source.operations.lock()[0].state = hotspare_cluster_core::operation::OperationState::Done;
     let mut responses = waits.map(|mut wait| {
         let mut response = String::new();
         wait.read_to_string(&mut response).unwrap();

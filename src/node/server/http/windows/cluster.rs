@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use hotspare_cluster::{Liveness, NodeView, PeerQuery, View};
+use hotspare_cluster_agent::PeerQuery;
+use hotspare_cluster_core::view::{Liveness, NodeView, View};
 use hotspare_replica::queries::QueryError;
 use hotspare_types::{NodeId, PartitionId};
 use tokio::time::{Instant, sleep, timeout_at};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::{StreamExt as _, stream};
 use hotspare_api::operations::TokenRole;
 use hotspare_api::responses::{AsOf, PartitionWindows};
-use hotspare_cluster::{IncomingQuery, PeerQuery, PeerQueryResult};
+use hotspare_cluster_agent::{IncomingQuery, PeerQuery, PeerQueryResult};
 use hotspare_replica::queries::QueryError;
 use hotspare_types::{PartitionId, Role, Slot};
 use hotspare_windows::store::QueryKind;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use hotspare_cluster::{BrokenPath, Paths};
+use hotspare_cluster_core::paths::{BrokenPath, Paths};
 use hotspare_kafka::{BrokerResponse, ProbeFault, ProbeRound};
 use hotspare_types::{PartitionId, Wait};
 

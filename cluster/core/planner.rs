@@ -1,0 +1,424 @@
+//! The planner: a pure function from facts, replicated state and time to commands.
+//!
+//! Only the Raft leader runs it. All failovers for one dead node go into one plan and are committed together. Lag never
+//! disqualifies a replica from an automatic failover, because a promotion applies the whole changelog first.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hotspare_types::{Epoch, NodeId, Offset, OperationId, PartitionId, Problem, ProblemReport, Role};
+use strum::AsRefStr;
+
+use crate::detector::{Cause, Moment, Verdict, ms_between};
+use crate::history::{EventKind, Evidence, Phases, Reason, RejectedCandidate};
+use crate::settings::Settings;
+use crate::state::{Command, OrderCommand, Partition, Stage, State};
+use crate::view::Liveness;
+
+mod candidates;
+mod facts;
+mod loads;
+mod membership;
+mod operations;
+mod placement;
+mod preflight;
+mod promotions;
+mod stall;
+#[cfg(test)]
+mod tests;
+mod withhold;
+
+use candidates::{Choice, choose};
+pub use facts::{Facts, LastReport, NodeFacts};
+use loads::Loads;
+pub use membership::{MembershipChange, next_change};
+pub use placement::shortfall;
+pub use preflight::preflight;
+pub use withhold::failover_backoff;
+
+/// The maximum number of commands in a plan. The rest go into the next plan.
+const COMMANDS_MAX: usize = 2_000;
+
+/// The result of one planning round.
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct Plan {
+    /// Commands to commit in one log entry.
+    pub commands: Vec<Command>,
+    /// For each planned promotion, the moment from which the failover's duration is measured.
+    pub last_signs: BTreeMap<(PartitionId, Epoch), Moment>,
+    /// Changes of active that are needed but blocked.
+    pub withheld: Vec<Withheld>,
+    /// Problems that need an operator's attention.
+    pub problems: Vec<ProblemReport>,
+    /// Partitions whose promotion timeout is suspended because Kafka is down, any other node would wait too, or no replica
+    /// exists yet.
+    pub timeouts_suspended: Vec<PartitionId>,
+    /// The standbys that cannot take over because of a fault of their own. They get substitutes if it lasts.
+    pub faulty_standbys: Vec<(PartitionId, NodeId)>,
+    /// Whether nodes have failovers to work through, and no command is left for the next round.
+    pub is_failing_over: bool,
+}
+
+impl Plan {
+    /// The next value of [`Facts::faulty_since`].
+    pub fn faulty_since(
+        &self,
+        before: &BTreeMap<(PartitionId, NodeId), Moment>,
+        now: Moment,
+    ) -> BTreeMap<(PartitionId, NodeId), Moment> {
+        self.faulty_standbys.iter().map(|standby| (*standby, before.get(standby).copied().unwrap_or(now))).collect()
+    }
+
+    /// Marks every planned promotion as withheld, because nothing can be committed without a Raft quorum.
+    pub fn without_quorum(mut self) -> Self {
+        for command in std::mem::take(&mut self.commands) {
+            if let Command::Order(order) = command {
+                let partition = order.partition;
+                let candidates = order.passed_over;
+                self.withheld.push(Withheld {
+                    partition,
+                    reason: WithheldReason::NoQuorum,
+                    remaining: None,
+                    input_offset: None,
+                    candidates,
+                });
+            }
+        }
+        self
+    }
+}
+
+/// A change of active that is needed but blocked.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Withheld {
+    pub partition: PartitionId,
+    pub reason: WithheldReason,
+    pub remaining: Option<Duration>,
+    /// The input offset at which successive actives died before their first commit, if that is what blocks the failover.
+    pub input_offset: Option<Offset>,
+    pub candidates: Vec<RejectedCandidate>,
+}
+
+/// Why a change of active is blocked. The variant names are stored in the history and shown in the status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, AsRefStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum WithheldReason {
+    NoCandidate,
+    Antiflap,
+    /// Successive actives died before their first commit.
+    SameOffset,
+    Paused,
+    ObserveOnly,
+    NoQuorum,
+    /// No node reaches Kafka, so no promotion could succeed.
+    KafkaUnreachable,
+}
+
+/// Why a partition needs a new active or a new epoch.
+#[derive(Clone, Debug)]
+pub(crate) struct Trigger {
+    pub(crate) kind: EventKind,
+    pub(crate) reason: Reason,
+    /// The failure detector's verdict, if the active's process is gone.
+    verdict: Option<Verdict>,
+    /// Whether the active's death is proven rather than inferred from silence.
+    proved: bool,
+    /// Observations that support the change, in addition to those of the failure detector.
+    evidence: Vec<Evidence>,
+    last_sign: Option<Moment>,
+    /// For a stall, the standbys that can do better than the active.
+    successors: Vec<NodeId>,
+    pub(crate) intent: OperatorIntent,
+}
+
+/// An operator's constraints on the choice of a new active. Automatic changes use the default.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OperatorIntent {
+    pub(crate) operation: Option<OperationId>,
+    pub(crate) by: Option<String>,
+    /// The required successor.
+    pub(crate) to: Option<NodeId>,
+    pub(crate) allow_cold: bool,
+    pub(crate) allow_nofailover: bool,
+}
+
+impl Trigger {
+    fn new(kind: EventKind, reason: Reason) -> Self {
+        Self {
+            kind,
+            reason,
+            verdict: None,
+            proved: false,
+            evidence: Vec::new(),
+            last_sign: None,
+            successors: Vec::new(),
+            intent: OperatorIntent::default(),
+        }
+    }
+}
+
+/// Computes the next commands. The result is deterministic.
+pub fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Plan {
+    let mut plan = Plan { faulty_standbys: placement::faulty_standbys(facts, state), ..Plan::default() };
+    register_nodes(facts, state, &mut plan);
+    place_new_partitions(facts, state, settings, &mut plan);
+    let mut moves = switchovers_in_progress(state);
+    let mut loads = Loads::of(state);
+    let is_kafka_down = facts.is_kafka_down();
+    let busy_nodes = promotions::busy_nodes(facts);
+    let trouble = facts.kafka_trouble();
+    for (partition, entry) in state.partitions.iter().filter(|(_, entry)| !entry.is_new()) {
+        let is_wait_shared = trouble.affects(*partition) || stall::is_shared(facts, state, *partition, entry);
+        if is_kafka_down || is_wait_shared || promotions::is_starting(facts, *partition, entry, &busy_nodes) {
+            plan.timeouts_suspended.push(*partition);
+        }
+        let Some(trigger) = find_trigger(facts, state, *partition, entry, is_wait_shared, settings) else {
+            withhold::clear(*partition, entry, &mut plan);
+            continue;
+        };
+        if trigger.kind == EventKind::Switchover && matches!(trigger.reason, Reason::Drain | Reason::Operator) {
+            if moves >= settings.moves_max {
+                continue;
+            }
+            moves += 1;
+        }
+        let choice = choose(facts, state, *partition, entry, &trigger, &loads);
+        match withhold::check(facts, state, *partition, &trigger, &choice, settings) {
+            Some(withheld) => {
+                operations::expire_step(facts, state, &trigger, &withheld, &mut plan);
+                withhold::record(facts, state, &trigger, &choice, &withheld, settings, &mut plan);
+                plan.withheld.push(withheld);
+            }
+            None => {
+                if let Some(target) = choice.target {
+                    loads.move_active(entry.active, target);
+                }
+                order(facts, *partition, entry, trigger, choice, settings, &mut plan);
+            }
+        }
+    }
+    operations::finish_drains(facts, state, &mut plan);
+    operations::expire_drill(facts, state, &mut plan);
+    let is_failing_over = promotions::is_failing_over(facts, state, &plan);
+    let busy = is_failing_over || plan.commands.iter().any(|c| matches!(c, Command::Order(_)));
+    let paused = settings.observe_only || state.blocking_pause(None, facts.wall).is_some();
+    if !busy && !paused {
+        placement::reconcile(facts, state, settings, &mut plan);
+    }
+    let awaits_protection = state.history.unprotected_from.is_some() && facts.standbys > 0;
+    if awaits_protection && !busy && placement::is_protected(facts, state, settings) {
+        // It goes first, because it does not cover a switchover in the same plan.
+        plan.commands.insert(0, Command::Protected { at: facts.wall });
+    }
+    plan.is_failing_over = is_failing_over && plan.commands.len() <= COMMANDS_MAX;
+    plan.commands.truncate(COMMANDS_MAX);
+    plan
+}
+
+fn switchovers_in_progress(state: &State) -> usize {
+    state.partitions.values().filter(|entry| promotions::is_ordered(entry, EventKind::Switchover)).count()
+}
+
+/// Records changed incarnations, addresses, zones and format levels in the replicated state.
+fn register_nodes(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
+    for (id, node) in &state.nodes {
+        let Some(seen) = facts.nodes.get(id) else {
+            continue;
+        };
+        let (Liveness::Live, Some(incarnation)) = (seen.liveness, seen.incarnation) else {
+            continue;
+        };
+        // Wait for a heartbeat: until then, the connected process may belong to a different disk in the same slot.
+        if seen.report().is_none() {
+            continue;
+        }
+        let level = seen.format_level;
+        let same = node.incarnation == incarnation && node.format_level == level;
+        if !same || node.address != seen.address || node.zone != seen.zone {
+            let address = seen.address.clone();
+            let zone = seen.zone.clone();
+            plan.commands.push(Command::NodeUp { node: *id, incarnation, address, zone, format_level: level });
+        }
+    }
+}
+
+/// Creates and assigns the partitions of a new cluster, and assigns newly adopted partitions.
+fn place_new_partitions(facts: &Facts<'_>, state: &State, settings: &Settings, plan: &mut Plan) {
+    let Some(count) = facts.partitions_of_input else {
+        return;
+    };
+    if !state.partitions.is_empty() {
+        let new = state.partitions.iter().filter(|(_, entry)| entry.is_new()).map(|(partition, _)| *partition);
+        return placement::initial(facts, state, &Vec::from_iter(new), settings, plan);
+    }
+    if count > crate::state::PARTITIONS_MAX {
+        let text = format!("the input topic has {count} partitions, more than {}", crate::state::PARTITIONS_MAX);
+        plan.problems.push(Problem::TopicSettingWrong.report(text));
+        return;
+    }
+    let all_there = state.nodes.keys().all(|id| facts.nodes.get(id).is_some_and(|n| n.liveness == Liveness::Live));
+    let waited = facts.now.saturating_sub(facts.leader_since) >= settings.placement_wait;
+    if count == 0 || !(all_there || waited) {
+        return;
+    }
+    let inputs = facts.proposed_inputs.to_vec();
+    let count = if inputs.is_empty() { count } else { u32::try_from(inputs.len()).unwrap_or(count) };
+    plan.commands.push(Command::CreatePartitions { count, inputs });
+    placement::initial(facts, state, &Vec::from_iter((0..count).map(PartitionId)), settings, plan);
+}
+
+/// Returns the reason why a partition needs a new promotion order, if it does. With `is_wait_shared`, a mere wait is no reason.
+fn find_trigger(
+    facts: &Facts<'_>,
+    state: &State,
+    partition: PartitionId,
+    entry: &Partition,
+    is_wait_shared: bool,
+    settings: &Settings,
+) -> Option<Trigger> {
+    if let Some(intent) = operations::failover(state, partition) {
+        return Some(Trigger { proved: true, intent, ..Trigger::new(EventKind::Failover, Reason::Operator) });
+    }
+    let Some(active) = entry.active else {
+        let trigger = if entry.epoch == Epoch(0) {
+            Trigger::new(EventKind::Initial, Reason::Initial)
+        } else {
+            Trigger::new(EventKind::Failover, Reason::ProcessDead)
+        };
+        return Some(Trigger { proved: true, ..trigger });
+    };
+    let seen = facts.nodes.get(&active)?;
+    let verdict = |incarnation: u64| {
+        let known = seen.verdicts.iter().find(|v| v.incarnation == incarnation || incarnation == 0);
+        known.map(|v| (*v).clone())
+    };
+    let was_shut_down = seen.shut_down.contains(&entry.active_incarnation);
+    let reason = if was_shut_down { Reason::Shutdown } else { Reason::ProcessDead };
+    let ended = Trigger { proved: true, ..Trigger::new(EventKind::Failover, reason) };
+    match seen.liveness {
+        Liveness::Dead | Liveness::Stopped => {
+            let verdict = verdict(entry.active_incarnation).or_else(|| verdict(0));
+            if let Some(silence) = &verdict
+                && silence.cause == Cause::Silent
+            {
+                let reason = if was_shut_down { Reason::Shutdown } else { Reason::Silent };
+                let evidence = stall::still_commits(facts, state, partition, entry, silence.last_sign, settings);
+                return Some(Trigger { verdict, evidence, ..Trigger::new(EventKind::Failover, reason) });
+            }
+            return Some(Trigger { verdict, ..ended });
+        }
+        Liveness::Unknown | Liveness::Suspect => return None,
+        Liveness::Live => {}
+    }
+    if seen.incarnation.is_some_and(|incarnation| incarnation != entry.active_incarnation) {
+        if let Some(verdict) = verdict(entry.active_incarnation) {
+            return Some(Trigger { verdict: Some(verdict), ..ended });
+        }
+        // A leader that has just started, perhaps on that very node, never saw the old process.
+        let restart = Evidence { seen_by: state.slot_of(active), what: "new_incarnation".to_owned(), at_ms: 0.0 };
+        return Some(Trigger { evidence: vec![restart], ..ended });
+    }
+    if entry.floor >= entry.epoch || entry.stage == Stage::Superseded {
+        return Some(Trigger::new(EventKind::Failover, Reason::EpochJump));
+    }
+    let failed = match entry.stage {
+        // The node keeps trying in the same epoch.
+        Stage::Failed { .. } => !stall::has_had_attempt(facts, state, partition, entry),
+        Stage::Ordered => {
+            let since = facts.ordered_at.get(&partition).filter(|(epoch, _)| *epoch == entry.epoch);
+            let over = since.is_some_and(|(_, at)| facts.now.saturating_sub(*at) >= settings.promote_timeout);
+            let replica = seen.report().and_then(|report| report.replica(partition));
+            // The report of the outcome may still be on its way.
+            let has_committed =
+                replica.is_some_and(|it| it.role == Role::Active && it.epoch == entry.epoch && !it.awaits_first_commit);
+            over && !has_committed && !is_wait_shared
+        }
+        Stage::Confirmed | Stage::Superseded => false,
+    };
+    if failed {
+        return Some(Trigger::new(EventKind::Failover, Reason::PromotionFailed));
+    }
+    if let Some(trigger) = stall::find_trigger(facts, state, partition, entry, is_wait_shared) {
+        return Some(trigger);
+    }
+    if entry.stage == Stage::Confirmed
+        && let Some(intent) = operations::switchover(state, partition)
+    {
+        return Some(Trigger { intent, ..Trigger::new(EventKind::Switchover, Reason::Operator) });
+    }
+    let node = state.nodes.get(&active)?;
+    if node.stopping || seen.report().is_some_and(|r| r.stopping) {
+        return Some(Trigger::new(EventKind::Switchover, Reason::Shutdown));
+    }
+    if node.drain.is_some() && entry.stage == Stage::Confirmed {
+        return Some(Trigger::new(EventKind::Switchover, Reason::Drain));
+    }
+    None
+}
+
+fn millis(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// Adds the promotion order for the chosen node to the plan.
+fn order(
+    facts: &Facts<'_>,
+    partition: PartitionId,
+    entry: &Partition,
+    trigger: Trigger,
+    choice: Choice,
+    settings: &Settings,
+    plan: &mut Plan,
+) {
+    let Some(target) = choice.target else { return };
+    let target_incarnation = facts.nodes.get(&target).and_then(|n| n.incarnation).unwrap_or(0);
+    let epoch = Epoch(entry.epoch.max(entry.floor).max(choice.highest_epoch).0 + 1);
+    let mut standbys = entry.standbys.clone();
+    if let Some(active) = entry.active
+        && !standbys.contains(&active)
+    {
+        standbys.push(active);
+    }
+    standbys.retain(|standby| *standby != target);
+    let (evidence, phases_ms, last_sign) = timing(facts, partition, &trigger);
+    let inherited_wait = match trigger.reason {
+        Reason::Stalled | Reason::PromotionFailed => facts.wait(partition, entry),
+        _ => None,
+    };
+    plan.last_signs.insert((partition, epoch), last_sign);
+    plan.commands.push(Command::Order(Box::new(OrderCommand {
+        partition,
+        expected: entry.epoch,
+        epoch,
+        target,
+        target_incarnation,
+        standbys,
+        kind: trigger.kind,
+        reason: trigger.reason,
+        by: trigger.intent.by,
+        at: facts.wall,
+        evidence,
+        phases_ms,
+        passed_over: choice.passed_over,
+        waited_ms: inherited_wait.map(|wait| wait.for_ms),
+        antiflap_window_ms: millis(settings.antiflap_window),
+        operation: trigger.intent.operation,
+    })));
+}
+
+/// Returns the evidence, the phase durations so far and the moment at which the failover started.
+fn timing(facts: &Facts<'_>, partition: PartitionId, trigger: &Trigger) -> (Vec<Evidence>, Phases, Moment) {
+    let held = facts.withheld_since.get(&partition).map_or(0.0, |since| ms_between(*since, facts.now));
+    let Some(verdict) = &trigger.verdict else {
+        let last_sign = trigger.last_sign.unwrap_or(facts.now);
+        let detect = (ms_between(last_sign, facts.now) - held).max(0.0);
+        return (trigger.evidence.clone(), Phases { detect, held, ..Phases::default() }, last_sign);
+    };
+    let detect = ms_between(verdict.last_sign, verdict.at);
+    let elect = ms_between(verdict.at, facts.leader_since);
+    // A leader without a quorum withholds the failover, and is then elected again.
+    let held = held.min(ms_between(verdict.at.max(facts.leader_since), facts.now));
+    let evidence = verdict.evidence.iter().chain(&trigger.evidence).cloned().collect();
+    (evidence, Phases { detect, held, elect, ..Phases::default() }, verdict.last_sign)
+}
