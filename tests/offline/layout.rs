@@ -15,42 +15,43 @@ const GROUPS: [(&str, &str); 6] = [
     ("base", ""),
     ("cluster", "base"),
     ("replication", "base"),
-    ("sensors", "types"),
+    ("sensors", "types machine"),
     ("node", "base cluster replication sensors"),
     ("tools", "base cluster replication sensors node"),
 ];
 
 /// Each crate, and the crates that it may import. The rule also covers its tests.
-const IMPORTS: [(&str, &str); 18] = [
+const IMPORTS: [(&str, &str); 19] = [
     ("types", ""),
     ("os", ""),
-    ("readings", "types"),
-    ("windows", "types readings"),
-    ("kafka", "types os"),
-    ("replica", "types os kafka"),
+    ("machine", "types"),
+    ("readings", "types machine"),
+    ("windows", "types machine readings"),
+    ("kafka", "types os machine"),
+    ("replica", "types os machine kafka"),
     ("cluster-core", "types"),
     ("cluster-agent", "types os cluster-core"),
-    ("config", "types os windows kafka"),
-    ("registry", "types os readings windows replica config"),
-    ("device-table", "types os windows kafka replica"),
+    ("config", "types os machine windows kafka"),
+    ("registry", "types os machine readings windows replica config"),
+    ("device-table", "types os machine windows kafka replica"),
     ("api", "types cluster-core"),
-    ("delivery", "types os windows kafka config api"),
+    ("delivery", "types os machine windows kafka config api"),
     (
         "maintenance",
-        "types os readings windows kafka replica cluster-core cluster-agent config registry device-table api",
+        "types os machine readings windows kafka replica cluster-core cluster-agent config registry device-table api",
     ),
     (
         "server",
-        "types os readings windows kafka replica cluster-core cluster-agent config registry device-table api delivery maintenance",
+        "types os machine readings windows kafka replica cluster-core cluster-agent config registry device-table api delivery maintenance",
     ),
-    ("verify", "types os readings windows kafka replica config registry device-table"),
+    ("verify", "types os machine readings windows kafka replica config registry device-table"),
     (
         "drill",
-        "types os readings windows kafka replica cluster-core cluster-agent config registry device-table api verify",
+        "types os machine readings windows kafka replica cluster-core cluster-agent config registry device-table api verify",
     ),
     (
         "cli",
-        "types os readings windows kafka replica cluster-core cluster-agent config registry device-table api delivery maintenance server verify drill",
+        "types os machine readings windows kafka replica cluster-core cluster-agent config registry device-table api delivery maintenance server verify drill",
     ),
 ];
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use hotspare_cluster_core::operation::OperationKind;
 use hotspare_kafka::model::{Isolation, Kafka, TopicConfig};
+use hotspare_machine::changelog::{SETTINGS_KEY, SettingsRecord};
 use hotspare_os::simulation::faults::Dice;
 use hotspare_types::PartitionId;
-use hotspare_types::changelog::{SETTINGS_KEY, SettingsRecord};
 use hotspare_windows::settings::Semantics;
 use serde_json::{Value, json};
 

@@ -1,10 +1,8 @@
 //! The types that the data plane and the control plane share. This crate imports no other hotspare crate.
 
 pub mod alarm_event;
-pub mod batch;
 mod bugs;
 pub mod bytes;
-pub mod changelog;
 mod chunk;
 pub mod delivery;
 pub mod device_table;
@@ -19,13 +17,10 @@ pub mod prefetch;
 mod printable;
 mod problem;
 mod recent_max;
-pub mod record;
 pub mod rejection;
 pub mod release;
-pub mod replay;
 mod report;
 pub mod spreadsheet;
-pub mod state_machine;
 pub mod table;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use hotspare_machine::record::InputRecord;
+use hotspare_machine::replay::{Deduplication as _, Destination};
 use hotspare_os::task::sleep;
 use hotspare_replica::context::{GateState, InputGate};
-use hotspare_types::record::InputRecord;
-use hotspare_types::replay::{Deduplication as _, Destination};
 use hotspare_types::{Offset, PartitionId, Problem};
 use hotspare_windows::devices::{DeviceTable, TableId};
 use hotspare_windows::store::{Operation, Store};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use hotspare_machine::record::InputRecord;
 use hotspare_os::task;
 use hotspare_os::workers::Task;
 use hotspare_readings::{SchemaBundle, SchemaId};
 use hotspare_replica::context::{GateState, InputGate};
-use hotspare_types::record::InputRecord;
 use hotspare_types::{Offset, Problem};
 use hotspare_windows::store::Store;
 

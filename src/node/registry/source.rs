@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use hotspare_config::sections::EndpointSection;
+use hotspare_machine::record::InputRecord;
 use hotspare_readings::{SchemaBundle, SchemaId};
 use hotspare_types::Offset;
-use hotspare_types::record::InputRecord;
 use hotspare_windows::store::{Store, StoredSchemas};
 
 use crate::api::subject;

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hotspare_config::sections::EndpointSection;
+use hotspare_machine::record::InputRecord;
+use hotspare_machine::state_machine::StateMachine as _;
 use hotspare_os::sync::Mutex;
 use hotspare_os::task::block_on;
 use hotspare_os::tls::provider;
 use hotspare_readings::SchemaId::{Guid, Number};
 use hotspare_replica::context::{GateState, InputGate as _};
-use hotspare_types::record::InputRecord;
-use hotspare_types::state_machine::StateMachine as _;
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;

@@ -8,8 +8,8 @@ use async_trait::async_trait;
 use hotspare_config::Config;
 use hotspare_delivery::ports::{NoPage, OpenAlarms, PageQuery, Replicas, Tenure};
 use hotspare_kafka::{Log, Topic};
+use hotspare_machine::replay::ReplayStage;
 use hotspare_replica::queries::QueryError;
-use hotspare_types::replay::ReplayStage;
 use hotspare_types::{PartitionId, Role};
 use hotspare_windows::store::{Query, QueryKind, Store};
 

@@ -6,11 +6,11 @@ use std::{fs, io, thread};
 
 use hotspare_cluster_core::capacity::{Capacity, Limit};
 use hotspare_config::Config;
+use hotspare_machine::state_machine::LimitUsage;
 use hotspare_os::services;
 use hotspare_os::sync::Mutex;
 use hotspare_replica::scheduler::CHECKPOINTS_MAX;
 use hotspare_replica::status::SIZE_PERIOD;
-use hotspare_types::state_machine::LimitUsage;
 use hotspare_types::{PartitionId, Problem, ProblemReport, RecentMax, Role};
 use rustix::process::{Resource, getrlimit};
 

@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hotspare_machine::replay::Destination;
 use hotspare_os::sync::Mutex;
 use hotspare_types::bytes::Reader;
-use hotspare_types::replay::Destination;
 use hotspare_types::{InputPartition, Offset, PartitionId};
 
 /// Each record also exposes the key of the record this many positions ahead, so that the caller can prefetch that key's state.

@@ -16,18 +16,11 @@ mod tasks;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use catch_up::CatchUp;
-use clock::InputClock;
-use committing::CommitOutcome;
-use contact::Contact;
 use fail::fail_point;
 use hotspare_kafka::{LogError, Reader, Writer};
+use hotspare_machine::state_machine::{MachineSettings as _, StateMachine};
 use hotspare_os::workers::Task;
-use hotspare_types::state_machine::{MachineSettings as _, StateMachine};
 use hotspare_types::{Epoch, EventId, Offset, OperationId, PartitionId, PromotionPoint};
-use promotion::{Promotion, millis};
-use reading::{ReadOutcome, ReadPosition};
-use tasks::WaitingTask;
 
 use crate::checkpointer::OwnedReplica;
 use crate::context::{Context, GateState, InputGate};
@@ -38,6 +31,13 @@ use crate::standby::{Dropped, Standby};
 use crate::status::broker_clock::TimeSource;
 use crate::status::offset_watch::CHECK_INTERVAL;
 use crate::status::{InputStatus, Published};
+use catch_up::CatchUp;
+use clock::InputClock;
+use committing::CommitOutcome;
+use contact::Contact;
+use promotion::{Promotion, millis};
+use reading::{ReadOutcome, ReadPosition};
+use tasks::WaitingTask;
 
 /// How long the first transaction of a tenure waits for input that is known to be there.
 const FIRST_POLL: Duration = Duration::from_millis(25);

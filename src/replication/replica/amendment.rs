@@ -1,9 +1,9 @@
 //! Lets an operator amend a changelog by appending a modified progress record. The state entries do not change.
 
 use hotspare_kafka::{FenceResult, Log, Message, Topic};
+use hotspare_machine::changelog::{Origin, PROGRESS_KEY, Progress, ProgressCounters};
 use hotspare_os::task::block_on;
 use hotspare_os::wall_clock_ms;
-use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress, ProgressCounters};
 use hotspare_types::{InputPosition, Offset, PartitionId, WallTime};
 
 use crate::last_commit::{LastCommit, last_commit};

@@ -7,8 +7,8 @@
 mod transactions;
 
 use hotspare_kafka::{Chunk, Log, LogError, Message, OwnedRecord, Topic, Writer};
-use hotspare_types::changelog::{PROGRESS_KEY, Receipt};
-use hotspare_types::replay::PublishedRecord;
+use hotspare_machine::changelog::{PROGRESS_KEY, Receipt};
+use hotspare_machine::replay::PublishedRecord;
 use hotspare_types::{Offset, PartitionId};
 
 pub(super) use self::transactions::{LoggedTransaction, TransactionScan};

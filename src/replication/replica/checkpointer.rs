@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use hotspare_kafka::LogIdentity;
+use hotspare_machine::state_machine::StateMachine;
 use hotspare_os::wall_clock_ms;
 use hotspare_os::workers::Task;
 use hotspare_types::Offset;
 use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINT_SECONDS};
-use hotspare_types::state_machine::StateMachine;
 
 use crate::checkpoint::{CheckpointError, Directory, Header, ListedFile, Snapshot, WrittenFile};
 use crate::context::Context;
@@ -212,8 +212,8 @@ impl<M: StateMachine> Checkpointer<M> {
 mod tests {
     use std::cell::Cell;
 
+    use hotspare_machine::record::InputRecord;
     use hotspare_types::Epoch;
-    use hotspare_types::record::InputRecord;
 
     use super::*;
     use crate::counter::{Counter, NoSettings};

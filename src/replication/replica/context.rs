@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use hotspare_kafka::Log;
-use hotspare_types::record::InputRecord;
-use hotspare_types::state_machine::StateMachine;
+use hotspare_machine::record::InputRecord;
+use hotspare_machine::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset, PartitionId, ProblemReport, PromotionPoint};
 
 use crate::control::PartitionEvent;

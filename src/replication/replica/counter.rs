@@ -14,11 +14,11 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-use hotspare_types::batch::{Batch, BatchBuffers, BatchSize, Records};
-use hotspare_types::changelog::{ChangelogError, PROGRESS_KEY, Progress, RestoreOutcome};
-use hotspare_types::record::InputRecord;
-use hotspare_types::replay::Deduplication;
-use hotspare_types::state_machine::{StateMachine, Summary, Timers};
+use hotspare_machine::batch::{Batch, BatchBuffers, BatchSize, Records};
+use hotspare_machine::changelog::{ChangelogError, PROGRESS_KEY, Progress, RestoreOutcome};
+use hotspare_machine::record::InputRecord;
+use hotspare_machine::replay::Deduplication;
+use hotspare_machine::state_machine::{StateMachine, Summary, Timers};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hotspare_kafka::{LogError, Record, Topic, Topics};
-use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress, ProgressCounters, SETTINGS_KEY, SettingsRecord};
-use hotspare_types::state_machine::{MachineSettings, StateMachine};
+use hotspare_machine::changelog::{Origin, PROGRESS_KEY, Progress, ProgressCounters, SETTINGS_KEY, SettingsRecord};
+use hotspare_machine::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{Epoch, Offset, PartitionId};
 
 use crate::scan::{STALL_TIMEOUT, read_through};

@@ -1,4 +1,4 @@
-//! Hot-standby replication of a [`StateMachine`](hotspare_types::state_machine::StateMachine) through a Kafka changelog.
+//! Hot-standby replication of a [`StateMachine`](hotspare_machine::state_machine::StateMachine) through a Kafka changelog.
 //!
 //! Each replica is one task ([`partition`]), which restores it, follows the changelog and runs its tenures. That task is the only
 //! owner of the state. A node tells it what to do ([`control`]) and reads what it publishes ([`status`]). A few threads run the tasks

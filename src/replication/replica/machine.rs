@@ -7,9 +7,9 @@ mod writing;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hotspare_types::changelog::{Origin, Progress, SettingsRecord, UnreadableRecords};
+use hotspare_machine::changelog::{Origin, Progress, SettingsRecord, UnreadableRecords};
+use hotspare_machine::state_machine::{MachineSettings as _, StateMachine, committed_settings};
 use hotspare_types::invariants::{Commit, CommitGap};
-use hotspare_types::state_machine::{MachineSettings as _, StateMachine, committed_settings};
 use hotspare_types::{Epoch, Offset, PartitionId, invariants};
 
 pub use self::following::{FollowError, SyncState};

@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::Linger;
+use hotspare_machine::batch::{BatchSize, Urgency};
 use hotspare_types::PartitionId;
-use hotspare_types::batch::{BatchSize, Urgency};
 
 use self::budget::Budget;
 pub(crate) use self::early_commits::EarlyCommits;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
+use hotspare_machine::state_machine::StateMachine;
 use hotspare_os::{services, task};
-use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{EventId, PartitionId, Problem, Role};
 use tokio::sync::watch;
 

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use hotspare_kafka::{Chunk, LogError, Message, OwnedRecord, Topic, Writer};
+use hotspare_machine::changelog::{Receipt, Receipts};
+use hotspare_machine::replay::ReplayStage;
+use hotspare_machine::state_machine::{Clock, StateMachine};
 use hotspare_os::wall_clock_ms;
-use hotspare_types::changelog::{Receipt, Receipts};
-use hotspare_types::replay::ReplayStage;
-use hotspare_types::state_machine::{Clock, StateMachine};
 use hotspare_types::{IncidentKind, Offset, WallTime};
 
 use crate::audit::{Audit, Auditor, Extent, Outcome, hash, is_replaced};

@@ -5,9 +5,9 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Event, Log, LogError, Topic};
+use hotspare_machine::state_machine::StateMachine;
 use hotspare_os::sync::Mutex;
 use hotspare_types::invariants::Commit;
-use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Offset, PartitionId, Role};
 use tokio::sync::{Notify, oneshot};
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use fail::fail_point;
 use hotspare_kafka::{CommitError, CommitResult, FenceResult, Log, LogError, OwnedRecord, Record, Topic, Writer};
-use hotspare_os::task::block_on;
-use hotspare_types::changelog::{
+use hotspare_machine::changelog::{
     Origin, PROGRESS_KEY, Progress, RESEED_KEY, Receipt, Receipts, SETTINGS_KEY, SettingsPointer, SettingsRecord,
     VERSION,
 };
-use hotspare_types::state_machine::{MachineSettings as _, StateMachine, committed_settings, recompute_digest};
+use hotspare_machine::state_machine::{MachineSettings as _, StateMachine, committed_settings, recompute_digest};
+use hotspare_os::task::block_on;
 use hotspare_types::{Epoch, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
 

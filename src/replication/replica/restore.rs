@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{LogEntry, LogError, Topic};
+use hotspare_machine::changelog::{PROGRESS_KEY, Progress, ProgressCounters};
+use hotspare_machine::state_machine::{MachineSettings, StateMachine};
 use hotspare_os::task::{self, block_on};
 use hotspare_os::wall_clock_ms;
-use hotspare_types::changelog::{PROGRESS_KEY, Progress, ProgressCounters};
 use hotspare_types::metrics::catalogue::{CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, KAFKA_ERRORS};
-use hotspare_types::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{Offset, PartitionId, Problem};
 
 use crate::checkpoint::{
@@ -344,7 +344,7 @@ mod tests {
         let progress = |commit, digest| Progress { commit, digest, ..empty_progress(0) };
         let problem = |newest: Option<(u64, u128, u64)>, is_aborted| {
             let newest = newest.map(|(commit, digest, reseeded_at)| {
-                let origin = Some(hotspare_types::changelog::Origin { reseeded_at, ..Default::default() });
+                let origin = Some(hotspare_machine::changelog::Origin { reseeded_at, ..Default::default() });
                 LastCommit { progress: progress(commit, digest), origin, at_ms: 0, is_last: true }
             });
             check_commit(&progress(7, 1), newest.as_ref(), || is_aborted).err().map(|reason| reason.text)

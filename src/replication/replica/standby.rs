@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use fail::fail_point;
 use hotspare_kafka::{Event, FetchStatus, Linger, LogError, Reader, Record, Topic};
-use hotspare_types::changelog::{Origin, RESEED_KEY};
+use hotspare_machine::changelog::{Origin, RESEED_KEY};
+use hotspare_machine::state_machine::StateMachine;
 use hotspare_types::metrics::catalogue::{KAFKA_ERRORS, RESTORE_SECONDS};
-use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Offset, Problem, Role, invariants};
 
 use crate::checkpointer::OwnedReplica;

@@ -8,8 +8,8 @@ use hotspare_kafka::Log;
 use hotspare_kafka::model::{
     Choice, Isolation, Kafka, ModelLog, ModelOptions, NewRecord, SeededWorld, TopicConfig, World,
 };
+use hotspare_machine::state_machine::StateMachine;
 use hotspare_os::sync::Mutex;
-use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset, PartitionId};
 
 use crate::checkpoint::DirectoryOptions;

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hotspare_kafka::{Message, OwnedRecord, Topic, Writer};
-use hotspare_types::batch::{Batch, BatchBuffers};
-use hotspare_types::changelog::{Headers, Origin, PROGRESS_KEY, ProgressCounters, SETTINGS_KEY};
+use hotspare_machine::batch::{Batch, BatchBuffers};
+use hotspare_machine::changelog::{Headers, Origin, PROGRESS_KEY, ProgressCounters, SETTINGS_KEY};
+use hotspare_machine::record::DeadLetter;
 use hotspare_types::invariants::Commit;
-use hotspare_types::record::DeadLetter;
 
 use crate::audit::hash;
 

@@ -35,7 +35,7 @@ pub use decode::codec::{CsvSection, Framing, SchemaBundle, SchemaKind, SchemaSec
 pub(crate) use decode::codec::{binary_formats, csv_lines, looks_like_protobuf};
 pub(crate) use decode::document::from_base64;
 pub use decode::fault::{Fault, RecordPart};
-pub use hotspare_types::record::InputRecord;
+pub use hotspare_machine::record::InputRecord;
 pub use inspect::InspectedValue;
 pub use mapping::evidence::{Candidate, Reading};
 pub use mapping::identity::Identity;

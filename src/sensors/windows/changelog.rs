@@ -48,7 +48,7 @@ pub use counters::{Counters, RejectionCounts};
 pub use entry::{EntryKey, WindowKey};
 pub(crate) use entry::{decode_window, last_ms_of, read_window_value, write_window_value};
 pub use fact::{Fact, OutageKind, Release, ReplayPoint, TableSwitch, Timestamps};
-pub use hotspare_types::changelog::{ChangelogError, Headers, Origin, Receipt, Receipts, VERSION};
+pub use hotspare_machine::changelog::{ChangelogError, Headers, Origin, Receipt, Receipts, VERSION};
 pub use note::{AlarmKey, NoteKey, RunKey};
 pub use progress::Progress;
 pub(crate) use series::{
@@ -59,7 +59,7 @@ pub(crate) use unfinished::{Revision, UnfinishedRecord};
 
 /// The first byte of each kind of key.
 pub mod kind {
-    pub const PROGRESS: u8 = hotspare_types::changelog::PROGRESS_KEY[0];
+    pub const PROGRESS: u8 = hotspare_machine::changelog::PROGRESS_KEY[0];
     pub const WINDOW: u8 = 1;
     pub const SERIES: u8 = 2;
     pub const LOG_TIME: u8 = 3;
@@ -68,7 +68,7 @@ pub mod kind {
     /// What a series keeps beside its windows and metadata.
     pub const AUXILIARY: u8 = 7;
     /// Marks an unfinished reseed.
-    pub const RESEED: u8 = hotspare_types::changelog::RESEED_KEY[0];
+    pub const RESEED: u8 = hotspare_machine::changelog::RESEED_KEY[0];
     pub const SCHEMA: u8 = 16;
     pub const UNFINISHED_RECORD: u8 = 17;
     pub const ARRIVAL: u8 = 18;
@@ -94,5 +94,5 @@ pub(crate) fn strip_version<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8],
     } else {
         VERSION
     };
-    hotspare_types::changelog::strip_version(key, value, newest)
+    hotspare_machine::changelog::strip_version(key, value, newest)
 }

@@ -39,9 +39,9 @@ use std::sync::Arc;
 pub use account::Account;
 pub use devices::DevicesPage;
 use engine::Engine;
-pub use hotspare_types::batch::{BatchSize, ChangelogRecord, Output};
-pub use hotspare_types::record::DeadLetter;
-use hotspare_types::state_machine::{LimitUsage, StateMachine};
+pub use hotspare_machine::batch::{BatchSize, ChangelogRecord, Output};
+pub use hotspare_machine::record::DeadLetter;
+use hotspare_machine::state_machine::{LimitUsage, StateMachine};
 use hotspare_types::{Epoch, Offset, PartitionId};
 pub use ids::SeriesId;
 pub use memory::allocator::Backing;
@@ -59,8 +59,8 @@ use crate::changelog::{ChangelogError, Counters, EntryKey, Progress};
 use crate::settings::{Change, ReconfigureError, Semantics};
 use hotspare_readings::Reader;
 
-pub type RestoreOutcome = hotspare_types::changelog::RestoreOutcome<Counters>;
-pub type Batch = hotspare_types::batch::Batch<Counters>;
+pub type RestoreOutcome = hotspare_machine::changelog::RestoreOutcome<Counters>;
+pub type Batch = hotspare_machine::batch::Batch<Counters>;
 
 /// The complete state of one partition.
 #[derive(Debug)]
@@ -293,7 +293,7 @@ impl Store {
     /// Computes the digest from scratch, including the open batch.
     #[must_use]
     pub fn recompute_digest(&self) -> u128 {
-        hotspare_types::state_machine::recompute_digest(self)
+        hotspare_machine::state_machine::recompute_digest(self)
     }
 
     /// The number of entries as of the last commit.

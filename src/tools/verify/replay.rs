@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
+use hotspare_machine::state_machine::Timers;
 use hotspare_types::Offset;
-use hotspare_types::state_machine::Timers;
 use hotspare_windows::changelog::{Fact, OutageKind, Timestamps};
 use hotspare_windows::store::Store;
 

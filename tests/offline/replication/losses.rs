@@ -6,11 +6,11 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::model::Kafka;
+use hotspare_machine::changelog::RESEED_KEY;
 use hotspare_os::sync::{Mutex, MutexGuard};
 use hotspare_replica::control::TenureEnd;
 use hotspare_replica::options::ActiveOptions;
 use hotspare_replica::testing::OPTIONS;
-use hotspare_types::changelog::RESEED_KEY;
 use hotspare_types::{IncidentKind, Offset};
 
 use super::{

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use hotspare_kafka::model::Kafka;
+use hotspare_machine::changelog::Receipt;
 use hotspare_os::sync::Mutex;
-use hotspare_types::changelog::Receipt;
 
 use super::{Node, P0, broker, calm_run, committed, feed, finish, start_node, wait_known};
 

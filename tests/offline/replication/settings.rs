@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use hotspare_kafka::{CommitResult, Message, Topic};
+use hotspare_machine::changelog::{Origin, SETTINGS_KEY};
+use hotspare_machine::record::InputRecord;
 use hotspare_replica::machine::{FollowError, Replica};
 use hotspare_replica::transaction::Transaction;
-use hotspare_types::changelog::{Origin, SETTINGS_KEY};
-use hotspare_types::record::InputRecord;
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::EntryKey;
 use hotspare_windows::settings::Semantics;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use hotspare_kafka::{CommitResult, Topic};
+use hotspare_machine::changelog::SETTINGS_KEY;
 use hotspare_readings::InputRecord;
 use hotspare_replica::machine::{FollowError, Replica, SyncState};
-use hotspare_types::changelog::SETTINGS_KEY;
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::Progress;
 use hotspare_windows::settings::Semantics;

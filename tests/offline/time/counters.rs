@@ -1,9 +1,9 @@
 //! Totals that are too low for a few readings, counters that really restart, and counters whose kind is declared.
 
 use hotspare_devices::ledger::settings::pick;
+use hotspare_machine::state_machine::StateMachine as _;
 use hotspare_types::Offset;
 use hotspare_types::release::ReleaseRequest;
-use hotspare_types::state_machine::StateMachine as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 

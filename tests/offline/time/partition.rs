@@ -3,9 +3,9 @@
 use std::process::Command;
 use std::sync::Arc;
 
+use hotspare_machine::state_machine::{Arrival, InputObservation, StateMachine, Timers};
 use hotspare_readings::InputRecord;
 pub use hotspare_readings::RULES_VERSION;
-use hotspare_types::state_machine::{Arrival, InputObservation, StateMachine, Timers};
 use hotspare_types::{Epoch, InputSilence, Offset, PartitionId};
 use hotspare_verify::replay::{TimeFact, recorded_facts};
 use hotspare_windows::changelog::{EntryKey, Fact, OutageKind, Progress, Timestamps};

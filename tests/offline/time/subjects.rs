@@ -1,6 +1,6 @@
 //! How long alarms remember a device, and what keeps it online.
 
-use hotspare_types::state_machine::StateMachine as _;
+use hotspare_machine::state_machine::StateMachine as _;
 use serde_json::json;
 
 use super::partition::{Partition, RULES_VERSION, ms};

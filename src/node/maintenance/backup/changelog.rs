@@ -2,10 +2,10 @@
 
 use hotspare_config::Config;
 use hotspare_kafka::{LogError, Topic, Topics};
+use hotspare_machine::changelog::RESEED_KEY;
 use hotspare_os::task::block_on;
 use hotspare_replica::last_commit::last_commit_with_settings;
 use hotspare_replica::scan::scan;
-use hotspare_types::changelog::RESEED_KEY;
 use hotspare_types::{Offset, PartitionId};
 use hotspare_windows::changelog::{ChangelogError, Counters, Origin, Progress};
 use hotspare_windows::store::{RestoreOutcome, Store};

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use hotspare_config::Config;
 use hotspare_kafka::{Log, Topic};
+use hotspare_machine::state_machine::MachineSettings as _;
 use hotspare_os::task::block_on;
 use hotspare_os::wall_clock_ms;
 use hotspare_replica::checkpoint::{Directory, DirectoryOptions, Header};
-use hotspare_types::state_machine::MachineSettings as _;
 use hotspare_types::{InputPartition, PartitionId};
 use hotspare_windows::changelog::Counters;
 

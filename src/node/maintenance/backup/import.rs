@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use hotspare_config::Config;
 use hotspare_kafka::{ClusterDescription, Log};
+use hotspare_machine::state_machine::MachineSettings as _;
 use hotspare_replica::checkpoint::CheckpointFile;
-use hotspare_types::state_machine::MachineSettings as _;
 use hotspare_types::{Epoch, PartitionId};
 use hotspare_windows::changelog::{Counters, Origin, Progress, Receipt, Receipts};
 use hotspare_windows::settings::Semantics;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use hotspare_config::Config;
 use hotspare_kafka::{Log, LogError, Topic};
+use hotspare_machine::state_machine::MachineSettings as _;
 use hotspare_os::task::block_on;
 use hotspare_replica::checkpoint::{CheckpointFile, Directory, RefusalReason, Requirements};
 use hotspare_replica::last_commit::{effective_settings, read_inputs};
 use hotspare_replica::reseed::receipts_since;
-use hotspare_types::state_machine::MachineSettings as _;
 use hotspare_types::{Epoch, InputPosition, Offset, PartitionId, WallTime};
 use hotspare_windows::changelog::{Counters, Origin, Progress, Receipts};
 use hotspare_windows::store::Store;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use hotspare_config::Config;
 use hotspare_kafka::{Log, LogError};
+use hotspare_machine::state_machine::MachineSettings as _;
 use hotspare_os::task::block_on;
 use hotspare_replica::last_commit::read_inputs;
-use hotspare_types::state_machine::MachineSettings as _;
 use hotspare_types::{InputPartition, PartitionId};
 use hotspare_windows::store::Store;
 

@@ -90,7 +90,7 @@ fn replica(role: Role, applied: i64, lso: i64, now: Instant) -> ReplicaStatus {
         keys: 4,
         state_bytes: 1_024,
         snapshot_bytes: 1_024,
-        limit: Some(hotspare_types::state_machine::LimitUsage { key: "input.limits.max_series", used: 4, max: 16 }),
+        limit: Some(hotspare_machine::state_machine::LimitUsage { key: "input.limits.max_series", used: 4, max: 16 }),
         input_lag_records: (role == Role::Active).then_some(3),
         digest_equal: Some(true),
         checks: DigestChecks { equal: 7, different: 0 },

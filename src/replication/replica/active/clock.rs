@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{BrokerTime, ObservedEnd};
+use hotspare_machine::state_machine::Clock;
 use hotspare_types::Offset;
-use hotspare_types::state_machine::Clock;
 
 /// A record has its timestamp before the followers have it and the high watermark covers it.
 const REPLICATION_MS: i64 = 250;

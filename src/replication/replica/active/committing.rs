@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{CommitError, CommitResult, Topic, Writer};
+use hotspare_machine::batch::BatchSize;
+use hotspare_machine::state_machine::StateMachine;
 use hotspare_os::{task, wall_clock_ms};
-use hotspare_types::batch::BatchSize;
 use hotspare_types::metrics::catalogue::{COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS, END_TO_END, KAFKA_ERRORS};
-use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Problem};
 
 use super::recovery::check;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::FetchStatus;
-use hotspare_types::state_machine::InputObservation;
+use hotspare_machine::state_machine::InputObservation;
 
 /// A response that is this late has been interrupted.
 const OVERDUE: Duration = Duration::from_secs(4);

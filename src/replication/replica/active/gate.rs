@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use hotspare_types::state_machine::StateMachine;
+use hotspare_machine::state_machine::StateMachine;
 
 use super::{ActiveLoop, GateState, TenureEnd};
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use fail::fail_point;
 use hotspare_kafka::Reader;
-use hotspare_types::state_machine::StateMachine;
+use hotspare_machine::state_machine::StateMachine;
 
 use super::{Interruption, Tenure};
 use crate::control::{HandoverResult, TenureEvent};

@@ -1,8 +1,8 @@
 //! Shows the state what its lost commits have published, before the input is replayed. A successor continues at the last commit.
 
 use hotspare_kafka::Topic;
-use hotspare_types::changelog::Unnoted;
-use hotspare_types::state_machine::StateMachine;
+use hotspare_machine::changelog::Unnoted;
+use hotspare_machine::state_machine::StateMachine;
 
 use super::{ActiveLoop, TenureEnd};
 use crate::audit::{LoggedTransaction, TransactionScan, hash, published};

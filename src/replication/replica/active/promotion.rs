@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use fail::fail_point;
 use hotspare_kafka::{FenceResult, FirstReads, Linger, LogError, NoInput, OffsetSpec, Reader, Topic};
+use hotspare_machine::changelog::Origin;
+use hotspare_machine::state_machine::{MachineSettings as _, StateMachine};
 use hotspare_os::task;
-use hotspare_types::changelog::Origin;
 use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
-use hotspare_types::state_machine::{MachineSettings as _, StateMachine};
 use hotspare_types::{EventId, Offset, OperationId, Problem, PromotionPoint, Role, invariants};
 
 use super::clock::InputClock;

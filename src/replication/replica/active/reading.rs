@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Event, LogError, Record};
+use hotspare_machine::record::InputRecord;
+use hotspare_machine::state_machine::{Arrival, MachineSettings as _, StateMachine};
 use hotspare_types::metrics::catalogue::KAFKA_ERRORS;
-use hotspare_types::record::InputRecord;
-use hotspare_types::state_machine::{Arrival, MachineSettings as _, StateMachine};
 use hotspare_types::{Offset, WallTime};
 
 use super::clock::Now;

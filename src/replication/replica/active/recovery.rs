@@ -8,9 +8,9 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Chunk, Event, LogError, Topic, Writer};
+use hotspare_machine::changelog::Origin;
+use hotspare_machine::state_machine::{MachineSettings, StateMachine};
 use hotspare_os::task;
-use hotspare_types::changelog::Origin;
-use hotspare_types::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{IncidentKind, Offset, Problem};
 
 use self::plan::{Facts, Repair, plan};

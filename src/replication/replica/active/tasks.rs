@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{LogError, NoInput, Topic};
-use hotspare_types::OperationId;
-use hotspare_types::state_machine::{
+use hotspare_machine::state_machine::{
     InputWait, MachineOperation, MachineSettings, OperationContext, OperationStep, SettingsChange, StateMachine,
 };
+use hotspare_types::OperationId;
 
 use super::clock::Now;
 use super::{ActiveLoop, GateState, ReadPosition, Tenure, TenureEnd, fire_timers};

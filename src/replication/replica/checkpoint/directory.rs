@@ -5,10 +5,10 @@ mod set_aside;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use hotspare_machine::changelog::{Progress, ProgressCounters};
 use hotspare_os::atomic_file::{self, AtomicFile};
 use hotspare_os::sync::{Mutex, MutexGuard};
 use hotspare_types::Offset;
-use hotspare_types::changelog::{Progress, ProgressCounters};
 
 use super::format::Header;
 use super::read::CheckpointFile;

@@ -1,7 +1,7 @@
 //! The bytes of a checkpoint file: header, blocks, trailer.
 
 use hotspare_kafka::LogIdentity;
-use hotspare_types::changelog::{Origin, Progress, ProgressCounters};
+use hotspare_machine::changelog::{Origin, Progress, ProgressCounters};
 use hotspare_types::{Offset, PartitionId};
 use serde::{Deserialize, Serialize};
 

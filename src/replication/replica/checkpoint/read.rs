@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufReader, Read, Seek};
 use std::path::{Path, PathBuf};
 
-use hotspare_types::changelog::{Progress, ProgressCounters};
+use hotspare_machine::changelog::{Progress, ProgressCounters};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::format::{

@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use hotspare_kafka::LogIdentity;
-use hotspare_types::changelog::ChangelogError;
+use hotspare_machine::changelog::ChangelogError;
 use hotspare_types::units::age;
 use hotspare_types::{Offset, PartitionId};
 

@@ -188,7 +188,7 @@ fn golden_bytes_of_format_1_are_written_and_read() {
 
 #[test]
 fn a_checkpoint_with_an_origin_has_format_2() {
-    let origin = hotspare_types::changelog::Origin { input_topic_id: "4d2a".to_owned(), ..Default::default() };
+    let origin = hotspare_machine::changelog::Origin { input_topic_id: "4d2a".to_owned(), ..Default::default() };
     let (folder, header) = (Folder::new(), Header { origin: Some(origin), ..header_of(&small(), 10) });
     let path = folder.write(&header, &small()).unwrap().path;
     assert_eq!(fs::read(path).unwrap()[8..12], [2, 0, 0, 0]);

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use hotspare_machine::changelog::{Progress, ProgressCounters, VERSION};
+use hotspare_machine::state_machine::MachineSettings;
 use hotspare_types::bytes::{Reader, write_varint};
-use hotspare_types::changelog::{Progress, ProgressCounters, VERSION};
-use hotspare_types::state_machine::MachineSettings;
 use hotspare_types::{Epoch, Offset};
 
 pub(crate) fn empty_progress(commit: u64) -> Progress<RecordCount> {

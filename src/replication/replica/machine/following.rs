@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use hotspare_types::Offset;
-use hotspare_types::changelog::{
+use hotspare_machine::changelog::{
     Origin, PROGRESS_KEY, Progress, RESEED_KEY, RestoreOutcome, SETTINGS_KEY, SettingsRecord,
 };
+use hotspare_machine::state_machine::{MachineSettings, StateMachine, recompute_digest};
+use hotspare_types::Offset;
 use hotspare_types::invariants::{self, CommitGap};
-use hotspare_types::state_machine::{MachineSettings, StateMachine, recompute_digest};
 
 use super::{Phase, Position, Replica, check_succession};
 use crate::publisher::Publisher;

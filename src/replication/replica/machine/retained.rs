@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use hotspare_machine::changelog::{Origin, PROGRESS_KEY};
+use hotspare_machine::state_machine::StateMachine;
 use hotspare_types::Offset;
-use hotspare_types::changelog::{Origin, PROGRESS_KEY};
-use hotspare_types::state_machine::StateMachine;
 
 use super::{DigestChecks, Position, Replica};
 use crate::reseed::ReseedCommit;

@@ -1,4 +1,4 @@
-use hotspare_types::changelog::PROGRESS_KEY;
+use hotspare_machine::changelog::PROGRESS_KEY;
 
 use super::*;
 use crate::counter::{Counter, empty_progress};

@@ -6,12 +6,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use hotspare_kafka::{CommitResult, Topic};
+use hotspare_machine::batch::{Batch, BatchSize};
+use hotspare_machine::changelog::{Origin, PROGRESS_KEY, Progress, SettingsPointer, SettingsRecord};
+use hotspare_machine::record::InputRecord;
+use hotspare_machine::state_machine::{MachineSettings, StateMachine};
 use hotspare_os::failpoints;
-use hotspare_types::batch::{Batch, BatchSize};
-use hotspare_types::changelog::{Origin, PROGRESS_KEY, Progress, SettingsPointer, SettingsRecord};
 use hotspare_types::invariants::{self, CommitGap};
-use hotspare_types::record::InputRecord;
-use hotspare_types::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{Epoch, Offset};
 
 use super::{Phase, Position, Replica, check_succession};

@@ -1,11 +1,11 @@
 //! Leads the state through the stages of a replay, for each topic that is ahead of it.
 
 use hotspare_kafka::Topic;
+use hotspare_machine::changelog::Unnoted;
+use hotspare_machine::replay::ReplayStage;
+use hotspare_machine::state_machine::{Clock, StateMachine};
 use hotspare_os::wall_clock_ms;
 use hotspare_types::Offset;
-use hotspare_types::changelog::Unnoted;
-use hotspare_types::replay::ReplayStage;
-use hotspare_types::state_machine::{Clock, StateMachine};
 
 use super::{Publisher, TopicPublisher};
 

@@ -5,7 +5,7 @@
 //! new. Until then a promotion gets the retained replica, and reseeds.
 
 use hotspare_kafka::Topic;
-use hotspare_types::state_machine::{MachineSettings, StateMachine};
+use hotspare_machine::state_machine::{MachineSettings, StateMachine};
 use hotspare_types::{Offset, Role};
 
 use super::Standby;

@@ -6,8 +6,8 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{Log, OffsetSpec, Topic};
+use hotspare_machine::state_machine::StateMachine;
 use hotspare_os::task;
-use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Offset, PartitionId};
 
 use super::{Published, Statuses};

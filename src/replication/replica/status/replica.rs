@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::Topic;
+use hotspare_machine::changelog::{Origin, Progress, ProgressCounters};
+use hotspare_machine::replay::ReplayStage;
+use hotspare_machine::state_machine::{LimitUsage, StateMachine};
 use hotspare_os::sync::Mutex;
-use hotspare_types::changelog::{Origin, Progress, ProgressCounters};
-use hotspare_types::replay::ReplayStage;
-use hotspare_types::state_machine::{LimitUsage, StateMachine};
 use hotspare_types::{
     Epoch, Offset, OpenTransaction, PartitionId, Problem, ProblemReport, RecentMax, ReplicaReport, Role, WaitingOn,
 };

@@ -1,7 +1,7 @@
 //! Exact counters of a partition.
 
+use hotspare_machine::changelog::COUNTER_MAX;
 use hotspare_readings::{Outcome, Reason};
-use hotspare_types::changelog::COUNTER_MAX;
 use hotspare_types::rejection::IdleLosses;
 
 /// The counters of a partition since its first record. They are stored in the progress record, so they survive

@@ -1,6 +1,6 @@
 //! The entries that note what lost commits have published. They exist only after a restore.
 
-use hotspare_types::replay::Destination;
+use hotspare_machine::replay::Destination;
 
 use super::kind;
 

@@ -1,12 +1,12 @@
 //! The encoding of the counters at the end of a progress record.
 
+use hotspare_machine::changelog::{COUNTER_MAX, ProgressCounters};
+use hotspare_readings::Reason;
 use hotspare_types::bytes::{Reader, write_varint};
-use hotspare_types::changelog::{COUNTER_MAX, ProgressCounters};
 
 use super::Counters;
-use hotspare_readings::Reason;
 
-pub type Progress = hotspare_types::changelog::Progress<Counters>;
+pub type Progress = hotspare_machine::changelog::Progress<Counters>;
 
 impl ProgressCounters for Counters {
     /// Writes the counters as varints: the fixed fields, a (reason code, count) pair per rejection reason that occurred, and

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use hotspare_machine::changelog::COUNTER_MAX;
 use hotspare_readings::scan::short_text;
 use hotspare_types::bytes::{Reader, write_bytes, write_f64, write_signed, write_varint};
-use hotspare_types::changelog::COUNTER_MAX;
 
 use super::{ChangelogError, EXTENDED_VERSION, VERSION, kind, strip_version};
 use crate::aggregates::Point;

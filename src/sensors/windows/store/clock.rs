@@ -1,7 +1,7 @@
 //! What a store shows of its time, and the facts about time that an active or a replay gives it. SEMANTICS 7.
 
+use hotspare_machine::state_machine::Clock;
 use hotspare_types::Offset;
-use hotspare_types::state_machine::Clock;
 
 use super::Store;
 use crate::changelog::{Fact, OutageKind, Timestamps};

@@ -17,9 +17,9 @@ mod restore;
 mod silence;
 mod troubles;
 
+use hotspare_machine::batch::BatchSize;
 use hotspare_readings::Outcome;
 use hotspare_types::PartitionId;
-use hotspare_types::batch::BatchSize;
 use hotspare_types::rejection::IdleLosses;
 
 use self::overdue::Overdue;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-use hotspare_types::batch::{BatchBuffers, Records};
+use hotspare_machine::batch::{BatchBuffers, Records};
 
 use super::DeadLetter;
 use super::ids::{EntryId, SeriesId};

@@ -1,8 +1,8 @@
 //! What operators can ask of the active's store.
 
+use hotspare_machine::state_machine::{InputWait, MachineOperation, OperationContext, OperationStep};
 use hotspare_types::IncidentKind;
 use hotspare_types::release::{ReleaseRequest, UnknownDevice};
-use hotspare_types::state_machine::{InputWait, MachineOperation, OperationContext, OperationStep};
 
 use super::{SettingsRequest, Store};
 use crate::devices::DeviceTable;

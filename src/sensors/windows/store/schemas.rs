@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use hotspare_machine::changelog::{VERSION, strip_version};
+use hotspare_readings::{InputRecord, SchemaBundle, SchemaId, SchemaKind, Schemas};
 use hotspare_types::Offset;
 use hotspare_types::bytes::{Reader, write_bytes};
-use hotspare_types::changelog::{VERSION, strip_version};
 
 use super::Store;
 use super::tables::Table as _;
 use crate::changelog::ChangelogError;
-use hotspare_readings::{InputRecord, SchemaBundle, SchemaId, SchemaKind, Schemas};
 
 /// A partition accepts no further schema once its schemas have this size.
 const SCHEMAS_BYTES_MAX: usize = 32 << 20;

@@ -3,13 +3,14 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use hotspare_types::alarm_event::AlarmEvent;
-use hotspare_types::batch::Urgency;
-use hotspare_types::release::ReleaseKind;
-use hotspare_types::replay::{Deduplication, Destination, PublishedRecord, ReplayStage};
-use hotspare_types::state_machine::{
+use hotspare_machine::batch::Urgency;
+use hotspare_machine::replay::{Deduplication, Destination, PublishedRecord, ReplayStage};
+use hotspare_machine::state_machine::{
     Arrival, Clock, InputObservation, MachineSettings, SettingsChange, SettingsPlan, StateMachine, Summary, Timers,
 };
+use hotspare_readings::InputRecord;
+use hotspare_types::alarm_event::AlarmEvent;
+use hotspare_types::release::ReleaseKind;
 use hotspare_types::{Epoch, InputPartition, InputSilence, Offset, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -18,7 +19,6 @@ use super::{Backing, Batch, BatchSize, Operation, RestoreOutcome, Stats, Store};
 use crate::changelog::{ChangelogError, Counters, EntryKey, Fact, Origin, Progress};
 use crate::settings::{Emit, Semantics, Switch};
 use crate::window::OutputKey;
-use hotspare_readings::InputRecord;
 
 impl StateMachine for Store {
     type Settings = Semantics;

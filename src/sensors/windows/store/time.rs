@@ -5,8 +5,8 @@ pub(crate) mod input_watch;
 
 use std::ops::Range;
 
+use hotspare_machine::state_machine::{Arrival, InputObservation};
 use hotspare_types::Offset;
-use hotspare_types::state_machine::{Arrival, InputObservation};
 
 use super::open_batch::OpenBatch;
 use super::tables::facts::Facts;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hotspare_config::Config;
 use hotspare_kafka::Topic;
-use hotspare_types::batch::Output;
+use hotspare_machine::batch::Output;
 use hotspare_types::{Offset, WallTime};
 use hotspare_windows::store::Store;
 use hotspare_windows::window::OutputKey;

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use hotspare_kafka::{Event as LogEvent, LogError, Reader, Record};
-use hotspare_types::changelog::{Headers, Origin, PROGRESS_KEY};
+use hotspare_machine::changelog::{Headers, Origin, PROGRESS_KEY};
 use hotspare_types::{Epoch, Offset};
 use hotspare_windows::changelog::Timestamps;
 use hotspare_windows::settings::Semantics;

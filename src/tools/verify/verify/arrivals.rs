@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use hotspare_kafka::Record;
-use hotspare_types::state_machine::Clock;
+use hotspare_machine::state_machine::Clock;
 use hotspare_types::{Offset, PartitionId, WallTime};
 use hotspare_windows::changelog::Progress;
 

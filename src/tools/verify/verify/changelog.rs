@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use hotspare_types::changelog::{RESEED_KEY, UnreadableRecords};
-use hotspare_types::state_machine::StateMachine;
+use hotspare_machine::changelog::{RESEED_KEY, UnreadableRecords};
+use hotspare_machine::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset};
 use hotspare_windows::changelog::{Origin, Progress};
 use hotspare_windows::settings::Semantics;

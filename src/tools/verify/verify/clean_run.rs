@@ -5,8 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use hotspare_device_table::TableReader;
+use hotspare_machine::state_machine::StateMachine;
 use hotspare_readings::InputRecord;
-use hotspare_types::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset};
 use hotspare_windows::changelog::{Release, ReplayPoint, TableSwitch};
 use hotspare_windows::settings::{Change, Emit, Semantics};

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use hotspare_config::Config;
 use hotspare_device_table::TableReader;
 use hotspare_kafka::{Topic, Topics};
-use hotspare_types::state_machine::StateMachine as _;
+use hotspare_machine::state_machine::StateMachine as _;
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::{Counters, Origin, Progress, Receipts};
 use hotspare_windows::settings::Emit;

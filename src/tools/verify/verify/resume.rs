@@ -1,9 +1,9 @@
 //! Finds where the outputs and alarm events of a resumed run begin.
 
 use hotspare_kafka::Message;
+use hotspare_machine::changelog::Receipt;
 use hotspare_replica::receipt_hash;
 use hotspare_types::Offset;
-use hotspare_types::changelog::Receipt;
 
 use super::VerifyError;
 use super::reader::RangeReader;

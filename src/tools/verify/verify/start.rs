@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use hotspare_config::Config;
 use hotspare_kafka::LogIdentity;
+use hotspare_machine::changelog::Receipts;
 use hotspare_replica::checkpoint::{Directory, DirectoryOptions, Header, Requirements};
 use hotspare_replica::restore;
-use hotspare_types::changelog::Receipts;
 use hotspare_types::{Offset, PartitionId, WallTime};
 use hotspare_windows::changelog::Counters;
 use hotspare_windows::settings::Semantics;

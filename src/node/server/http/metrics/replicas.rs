@@ -1,9 +1,9 @@
 //! Metrics of this node's replicas.
 
+use hotspare_machine::state_machine::LimitUsage;
 use hotspare_replica::pacer::Interval;
 use hotspare_types::Role;
 use hotspare_types::metrics::{Metric, catalogue as all};
-use hotspare_types::state_machine::LimitUsage;
 use hotspare_windows::changelog::Progress;
 
 use super::family::Page;

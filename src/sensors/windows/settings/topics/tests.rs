@@ -1,5 +1,5 @@
+use hotspare_machine::state_machine::{StateMachine, Timers};
 use hotspare_readings::InputRecord;
-use hotspare_types::state_machine::{StateMachine, Timers};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use serde_json::{Value, json};
 

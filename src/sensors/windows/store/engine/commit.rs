@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hotspare_types::batch::Records;
+use hotspare_machine::batch::Records;
 use hotspare_types::{Epoch, Offset, invariants};
 
 use super::{Engine, Totals};

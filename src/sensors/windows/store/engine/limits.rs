@@ -2,14 +2,14 @@
 //!
 //! The decision uses only counts that include the open batch, so it does not depend on where batches are cut.
 
-use hotspare_types::state_machine::LimitUsage;
+use hotspare_machine::state_machine::LimitUsage;
+use hotspare_readings::Reason;
 
 use super::Engine;
 use crate::alarms::Kind;
 use crate::settings::{Emit, Semantics};
 use crate::store::ids::SeriesId;
 use crate::store::series::definition::Definition;
-use hotspare_readings::Reason;
 
 /// Known series may take the state to this multiple of `max_entries`, so that a flood of new names does not affect them.
 const HEADROOM: u64 = 2;

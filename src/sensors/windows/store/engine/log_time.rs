@@ -3,8 +3,8 @@
 //! With [`Switch::OverdueTimers`], log time rises at once and may leave timers [overdue](super::overdue). Otherwise it stops
 //! short of the first timer that has not fired, because the releases with those rules rely on that.
 
+use hotspare_machine::state_machine::Arrival;
 use hotspare_types::Offset;
-use hotspare_types::state_machine::Arrival;
 
 use super::Engine;
 use crate::changelog::Fact;

@@ -6,9 +6,9 @@ mod alarms;
 
 use std::sync::Arc;
 
-use hotspare_types::batch::Records;
-use hotspare_types::record::DeadLetter;
-use hotspare_types::replay::{Destination, PublishedRecord, ReplayStage};
+use hotspare_machine::batch::Records;
+use hotspare_machine::record::DeadLetter;
+use hotspare_machine::replay::{Destination, PublishedRecord, ReplayStage};
 use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 
 #[cfg(test)]

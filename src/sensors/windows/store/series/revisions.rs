@@ -1,7 +1,7 @@
 //! The non-final outputs of `emit = "changes"` and `emit = "on_time"`. SEMANTICS 8.
 
+use hotspare_machine::batch::Records;
 use hotspare_types::PartitionId;
-use hotspare_types::batch::Records;
 
 use super::definition::{Definition, lane};
 use super::fold::Fold;

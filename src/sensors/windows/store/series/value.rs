@@ -137,7 +137,7 @@ pub(crate) fn check_entry<'a>(
             Some(decode_window(key, value, start_ms, &definition.rules.shape, parts)?.last_ms())
         }
         (_, Some(value)) => {
-            let content = hotspare_types::changelog::strip_version(key, value, VERSION)?;
+            let content = hotspare_machine::changelog::strip_version(key, value, VERSION)?;
             if !Value::is_valid_auxiliary(kind, start_ms, &mut Reader::new(content)) {
                 return Err(ChangelogError::corrupt(key, Some(value), "invalid value"));
             }

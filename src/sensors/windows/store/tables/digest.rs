@@ -1,6 +1,6 @@
 //! The digest of the committed entries, and the writer that every change of a batch passes through.
 
-use hotspare_types::batch::Records;
+use hotspare_machine::batch::Records;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::changelog::{EntryKey, Progress, log_time_value};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use hotspare_types::replay::Destination;
+use hotspare_machine::replay::Destination;
 
 use super::digest::EntryWriter;
 use super::{EntryVisitor, Table};

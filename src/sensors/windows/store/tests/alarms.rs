@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use hotspare_machine::batch::Urgency;
+use hotspare_machine::replay::ReplayStage;
+use hotspare_machine::state_machine::{Arrival, StateMachine, Timers};
 use hotspare_types::alarm_event::AlarmEvent;
-use hotspare_types::batch::Urgency;
 use hotspare_types::release::{DeviceMove, NameHash, ReleaseKind, ReleaseRequest};
-use hotspare_types::replay::ReplayStage;
-use hotspare_types::state_machine::{Arrival, StateMachine, Timers};
 use hotspare_types::{Epoch, Offset, OperationId, PartitionId};
 use proptest::prelude::*;
 use serde_json::Value;

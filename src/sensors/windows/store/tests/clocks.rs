@@ -1,6 +1,6 @@
 //! Producers' clocks, and a log time that is ahead.
 
-use hotspare_types::state_machine::{Arrival, InputObservation, StateMachine, Timers};
+use hotspare_machine::state_machine::{Arrival, InputObservation, StateMachine, Timers};
 use serde_json::Value;
 
 use super::pair::Pair;

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use hotspare_types::state_machine::StateMachine as _;
+use hotspare_machine::state_machine::StateMachine as _;
+use hotspare_readings::InputRecord;
 use hotspare_types::{Epoch, Offset, OperationId, PartitionId};
 use serde_json::{Value, json};
 
 use crate::changelog::Progress;
 use crate::settings::{DeviceReset, Semantics};
 use crate::store::{RestoreOutcome, Store};
-use hotspare_readings::InputRecord;
 
 /// 2024-01-01T00:00Z.
 const BEGIN_MS: i64 = 1_704_067_200_000;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use hotspare_types::record::InputRecord;
-use hotspare_types::state_machine::{Arrival, StateMachine, Timers};
+use hotspare_machine::record::InputRecord;
+use hotspare_machine::state_machine::{Arrival, StateMachine, Timers};
 use hotspare_types::{Epoch, Offset, PartitionId};
 
 use crate::changelog::Fact;

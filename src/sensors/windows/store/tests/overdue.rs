@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_types::state_machine::{Arrival, InputObservation, StateMachine, Timers};
+use hotspare_machine::state_machine::{Arrival, InputObservation, StateMachine, Timers};
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 use serde_json::Value;

@@ -1,8 +1,8 @@
 //! A state that is a day old publishes nothing twice, and its notes stay small.
 
+use hotspare_machine::replay::{Deduplication, Destination, PublishedRecord, ReplayStage};
+use hotspare_machine::state_machine::StateMachine;
 use hotspare_types::alarm_event::AlarmEvent;
-use hotspare_types::replay::{Deduplication, Destination, PublishedRecord, ReplayStage};
-use hotspare_types::state_machine::StateMachine;
 
 use super::pair::Pair;
 use super::*;

@@ -1,6 +1,6 @@
 //! Decides when the active must record the arrival of records. SEMANTICS 7.
 
-use hotspare_types::state_machine::Arrival;
+use hotspare_machine::state_machine::Arrival;
 
 use super::ARRIVAL_TOLERANCE_MS;
 use crate::changelog::Timestamps;

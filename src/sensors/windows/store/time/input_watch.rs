@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use hotspare_types::state_machine::InputObservation;
+use hotspare_machine::state_machine::InputObservation;
 use hotspare_types::{InputSilence, Offset};
 
 use super::Time;

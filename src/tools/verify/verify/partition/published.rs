@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use hotspare_kafka::Topic;
+use hotspare_machine::changelog::{Receipt, Receipts};
 use hotspare_types::Offset;
-use hotspare_types::changelog::{Receipt, Receipts};
 use hotspare_windows::window::OutputKey;
 
 use super::Check;

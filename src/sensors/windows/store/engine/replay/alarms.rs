@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use hotspare_machine::replay::{Destination, ReplayStage};
 use hotspare_types::alarm_event::AlarmEvent;
-use hotspare_types::replay::{Destination, ReplayStage};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Engine, SLICE_MAX, single};

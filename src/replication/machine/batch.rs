@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use hotspare_types::prefetch::prefetch_spare;
+
 use crate::changelog::Progress;
-use crate::prefetch::prefetch_spare;
 use crate::record::DeadLetter;
 use crate::replay::Destination;
 

@@ -4,13 +4,13 @@ use std::fmt::Debug;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use hotspare_types::{Epoch, InputPartition, Offset, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::batch::{Batch, BatchSize, Urgency};
 use crate::changelog::{ChangelogError, Origin, Progress, ProgressCounters, RestoreOutcome};
 use crate::record::InputRecord;
 use crate::replay::{Deduplication, PublishedRecord};
-use crate::{Epoch, InputPartition, Offset, PartitionId};
 
 mod operation;
 mod timers;

@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
+use hotspare_types::Offset;
 use serde::{Deserialize, Serialize};
 
-use crate::Offset;
 use crate::replay::Destination;
 
 /// One receipt for each published topic. A topic without a receipt is not checked.

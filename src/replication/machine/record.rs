@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::Offset;
+use hotspare_types::Offset;
 
 /// One record of the input topic, borrowed from the Kafka client.
 #[derive(Clone, Debug)]

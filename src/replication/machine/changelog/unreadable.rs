@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use hotspare_types::Offset;
+
 use super::error::ChangelogError;
 use super::progress::PROGRESS_KEY;
-use crate::Offset;
 
 /// The maximum number of tracked keys. Beyond it, the whole changelog counts as unreadable.
 const KEYS_MAX: usize = 1000;

@@ -3,8 +3,9 @@
 use std::convert::Infallible;
 use std::fmt::Debug;
 
+use hotspare_types::{IncidentKind, Offset};
+
 use super::{SettingsChange, StateMachine};
-use crate::{IncidentKind, Offset};
 
 /// A request that runs between two input records. A successor may run it again.
 pub trait MachineOperation<M: StateMachine>: Clone + Debug + PartialEq + Send + Sync {

@@ -1,6 +1,6 @@
 //! How an active tells a state what time it is.
 
-use crate::{InputSilence, Offset};
+use hotspare_types::{InputSilence, Offset};
 
 /// A state whose results do not depend on time keeps the defaults.
 pub trait Timers {

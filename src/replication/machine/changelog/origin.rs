@@ -6,11 +6,11 @@
 
 use std::borrow::Cow;
 
+use hotspare_types::{Offset, OperationId};
 use serde::{Deserialize, Serialize};
 
 use super::receipts::{Receipts, is_default};
 use super::settings::SettingsPointer;
-use crate::{Offset, OperationId};
 
 const HEADER: &str = "hotspare.origin";
 

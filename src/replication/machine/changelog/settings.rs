@@ -1,9 +1,9 @@
 //! The changelog record of the settings. It is written when they change, and commits name it by its hash and its offset.
 
+use hotspare_types::Offset;
 use serde::{Deserialize, Serialize};
 
 use super::error::VERSION;
-use crate::Offset;
 
 /// Compaction keeps the newest settings, which include their recent history. The record is not an entry of the state.
 pub const SETTINGS_KEY: &[u8] = &[8];

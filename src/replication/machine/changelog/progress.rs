@@ -1,9 +1,10 @@
 //! The progress record, which ends each commit with the input position and a summary of the state.
 
+use hotspare_types::bytes::Reader;
+use hotspare_types::invariants::Commit;
+use hotspare_types::{Epoch, Offset};
+
 use super::error::{ChangelogError, VERSION, strip_version};
-use crate::bytes::Reader;
-use crate::invariants::Commit;
-use crate::{Epoch, Offset};
 
 /// The key that all progress records share.
 pub const PROGRESS_KEY: &[u8] = &[0];
