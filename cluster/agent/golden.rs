@@ -11,7 +11,7 @@ use hotspare_cluster_core::operation::{
 };
 use hotspare_cluster_core::report::{HandoverMessage, HandoverStep, PromotionOutcome, PromotionResult};
 use hotspare_cluster_core::state::{Batch, Command, NewNode, OrderCommand, Timing, WithheldCommand};
-use hotspare_types::release::{DeviceMove, NameHash, ReleaseKind};
+use hotspare_types::sensors::release::{DeviceMove, NameHash, ReleaseKind};
 use hotspare_types::{
     CheckpointChunk, ChunkRequest, Epoch, FORMAT_LEVEL, IncidentKind, InputPosition, NodeId, Offset, OperationId,
     PartitionId, PromotionPhases, Slot, WallTime,

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use hotspare_types::release::DeviceMove;
+use hotspare_types::sensors::release::DeviceMove;
 use hotspare_types::{Epoch, InputPartition, InputPosition, NodeId, OperationId, PartitionId, Slot, WallTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

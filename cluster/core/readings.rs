@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hotspare_types::rejection::IdleLosses;
-use hotspare_types::{DeviceTroubles, FailingRule, PartitionId};
+use hotspare_types::PartitionId;
+use hotspare_types::sensors::rejection::IdleLosses;
+use hotspare_types::sensors::{DeviceTroubles, FailingRule};
 use serde::{Deserialize, Serialize};
 
 /// Fewer readings say too little about the share of refused ones.

@@ -1,7 +1,7 @@
 //! Reports from the data plane to the control plane.
 
-use hotspare_types::delivery::DeliveryReport;
-use hotspare_types::device_table::TableReport;
+use hotspare_types::sensors::delivery::DeliveryReport;
+use hotspare_types::sensors::device_table::TableReport;
 use hotspare_types::{
     CheckpointChunk, ChunkRequest, Epoch, IncidentReport, InputPartition, NodeId, Offset, PartitionId, Problem,
     ProblemReport, PromotionPhases, ReplicaReport,

@@ -1,12 +1,8 @@
 //! The types that the data plane and the control plane share. This crate imports no other hotspare crate.
 
-pub mod alarm_event;
 mod bugs;
 pub mod bytes;
 mod chunk;
-pub mod delivery;
-pub mod device_table;
-mod device_troubles;
 mod huge_pages;
 mod ids;
 mod input;
@@ -17,10 +13,8 @@ pub mod prefetch;
 mod printable;
 mod problem;
 mod recent_max;
-pub mod rejection;
-pub mod release;
 mod report;
-pub mod spreadsheet;
+pub mod sensors;
 pub mod table;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -29,7 +23,6 @@ pub mod units;
 mod wall_time;
 
 pub use chunk::{CHUNK_BYTES_MAX, CheckpointChunk, ChunkRequest};
-pub use device_troubles::{AffectedDevices, DeviceTroubles};
 pub use ids::{Epoch, EventId, NodeId, Offset, PartitionId, Slot};
 pub use input::InputPartition;
 pub use operation::{InputPosition, OperationId};
@@ -37,8 +30,8 @@ pub use printable::printable;
 pub use problem::{Problem, ProblemReport, Severity};
 pub use recent_max::RecentMax;
 pub use report::{
-    FailingRule, IncidentKind, IncidentReport, InputSilence, OpenTransaction, PromotionPhases, PromotionPoint,
-    ReplicaReport, Role, Wait, WaitingOn,
+    IncidentKind, IncidentReport, InputSilence, OpenTransaction, PromotionPhases, PromotionPoint, ReplicaReport, Role,
+    Wait, WaitingOn,
 };
 pub use wall_time::WallTime;
 

@@ -16,7 +16,7 @@ use crate::responses::{ErrorDoc, WindowsDoc};
 
 pub const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The largest response is an export of the device table.
-const RESPONSE_BYTES_MAX: u64 = 2 * hotspare_types::device_table::TABLE_BYTES_MAX as u64;
+const RESPONSE_BYTES_MAX: u64 = 2 * hotspare_types::sensors::device_table::TABLE_BYTES_MAX as u64;
 /// The maximum length quoted from an error response whose body is not `application/problem+json`.
 const SHOWN_CHARS_MAX: usize = 200;
 

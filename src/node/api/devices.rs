@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hotspare_cluster_core::view::View;
 use hotspare_types::PartitionId;
-use hotspare_types::device_table::TableReport;
+use hotspare_types::sensors::device_table::TableReport;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -10,7 +10,7 @@ use hotspare_cluster_core::history::Outage;
 use hotspare_cluster_core::operation::{Operation, Pause};
 use hotspare_cluster_core::report::ConfigState;
 use hotspare_cluster_core::view::{NodeView, WithheldView};
-use hotspare_types::delivery::DeliveryReport;
+use hotspare_types::sensors::delivery::DeliveryReport;
 use hotspare_types::{Epoch, NodeId, Offset, PartitionId, Problem, Role, Severity, Slot, Wait, WallTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

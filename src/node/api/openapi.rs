@@ -1,7 +1,7 @@
 //! The OpenAPI 3.1 document. Its schemas and POST routes are generated from the Rust types.
 
 use hotspare_cluster_core::operation::{Operation, Preflight};
-use hotspare_types::device_table::ChangeResult;
+use hotspare_types::sensors::device_table::ChangeResult;
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};

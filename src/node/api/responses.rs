@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hotspare_cluster_core::history::{HistoryEvent, Incident, Outage, Standstill};
 use hotspare_cluster_core::operation::{Operation, PartitionPreflight};
-use hotspare_types::device_table::TableChange;
+use hotspare_types::sensors::device_table::TableChange;
 use hotspare_types::{Epoch, Offset, PartitionId, Role, Slot};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

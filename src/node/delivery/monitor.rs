@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use hotspare_os::sync::Mutex;
 use hotspare_types::PartitionId;
-use hotspare_types::delivery::DeliveryReport;
 use hotspare_types::metrics::Meters;
 use hotspare_types::metrics::catalogue::{DELIVERY_EVENTS, DELIVERY_FAILING, DELIVERY_FAILURES, DELIVERY_LAG};
+use hotspare_types::sensors::delivery::DeliveryReport;
 
 use crate::courier::Health;
 use crate::lag::{Commits, Lag, Obstacle};

@@ -1,7 +1,8 @@
 //! Converts the text of keys and cells. An error completes a sentence about the text.
 
-use hotspare_types::spreadsheet::{is_digits, number};
 use hotspare_windows::devices::{CELL_BYTES_MAX, Cell, Column, KEY_BYTES_MAX};
+
+use crate::spreadsheet::{is_digits, number};
 
 /// A spreadsheet runs a cell that begins with one of the first four. An export puts an apostrophe before each.
 pub(crate) const ESCAPED: [char; 5] = ['=', '+', '-', '@', '\''];

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use hotspare_kafka::LogError;
-use hotspare_types::device_table::{ChangeResult, TABLE_BYTES_MAX};
+use hotspare_types::sensors::device_table::{ChangeResult, TABLE_BYTES_MAX};
 use hotspare_windows::devices::{Cell, Column, DeviceTable, LayerBuilder, Row, Schema, device_hash};
 
 use crate::cells::{self, describe, shown};

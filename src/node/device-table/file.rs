@@ -3,14 +3,15 @@
 use std::cell::OnceCell;
 
 use csv::StringRecord;
-use hotspare_types::device_table::TABLE_BYTES_MAX;
-use hotspare_types::{spreadsheet, text_file};
+use hotspare_types::sensors::device_table::TABLE_BYTES_MAX;
+use hotspare_types::text_file;
 use hotspare_windows::devices::{Cell, Column, Schema};
 
 use crate::cells::{self, ESCAPED, shown};
 use crate::export::ExportMark;
 use crate::header::{Header, LINE_BYTES_MAX, UNKNOWN, reader};
 use crate::quotes;
+use crate::spreadsheet;
 
 const SAVE_AS_UTF_8: &str = "Repair: save the sheet as \"CSV UTF-8\"";
 

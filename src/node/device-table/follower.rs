@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use hotspare_kafka::{Log, LogError, OffsetSpec, Topic};
 use hotspare_os::task::block_on;
 use hotspare_os::wall_clock_ms;
-use hotspare_types::device_table::{ChangeResult, ChangeSummary, TABLE_BYTES_MAX};
+use hotspare_types::sensors::device_table::{ChangeResult, ChangeSummary, TABLE_BYTES_MAX};
 use hotspare_types::{Offset, PartitionId, WallTime};
 use hotspare_windows::alarms::TableUse;
 use hotspare_windows::devices::{DeviceTable, Schema, TableId};

@@ -15,6 +15,7 @@ mod offline;
 mod quotes;
 mod seal;
 mod service;
+pub mod spreadsheet;
 mod summary;
 mod topic;
 

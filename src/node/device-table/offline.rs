@@ -1,6 +1,6 @@
 //! The table of a run without a cluster.
 
-use hotspare_types::device_table::ChangeSummary;
+use hotspare_types::sensors::device_table::ChangeSummary;
 use hotspare_windows::alarms::TableUse;
 use hotspare_windows::devices::{DeviceTable, Schema, TableId};
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use hotspare_types::device_table::TableChange;
+use hotspare_types::sensors::device_table::TableChange;
 use hotspare_types::{Offset, PartitionId};
 use hotspare_windows::devices::{Layer, TableId};
 use serde::{Deserialize, Serialize};

@@ -9,7 +9,7 @@ use hotspare_kafka::{Log, Topic};
 use hotspare_os::services;
 use hotspare_os::sync::Mutex;
 use hotspare_os::task::{block_on, timeout};
-use hotspare_types::device_table::ChangeResult;
+use hotspare_types::sensors::device_table::ChangeResult;
 use hotspare_windows::devices::TableId;
 use tokio::sync::{Notify, oneshot};
 

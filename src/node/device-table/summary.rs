@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hotspare_types::device_table::{ChangeSummary, NamedDevices};
+use hotspare_types::sensors::device_table::{ChangeSummary, NamedDevices};
 use hotspare_windows::alarms::TableUse;
 use hotspare_windows::devices::{DeviceTable, Layer, device_hash};
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use hotspare_kafka::{LogError, Record, Topic, Topics};
 use hotspare_replica::scan::scan;
-use hotspare_types::device_table::TABLE_BYTES_MAX;
+use hotspare_types::sensors::device_table::TABLE_BYTES_MAX;
 use hotspare_types::{Offset, PartitionId};
 use hotspare_windows::devices::{DeviceTable, Layer, TableId};
 use serde::{Deserialize, Serialize};

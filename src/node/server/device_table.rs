@@ -11,7 +11,7 @@ use hotspare_config::Config;
 use hotspare_device_table::{ChangeRequest, Demand, Host, TableService, folder};
 use hotspare_kafka::Log;
 use hotspare_os::sync::Mutex;
-use hotspare_types::device_table::{DeviceCounts, TableReport};
+use hotspare_types::sensors::device_table::{DeviceCounts, TableReport};
 use hotspare_types::{PartitionId, Problem, ProblemReport, ReplicaReport, Role};
 use hotspare_windows::devices::Schema;
 

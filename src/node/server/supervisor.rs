@@ -16,7 +16,7 @@ use hotspare_cluster_core::view::{Liveness, View};
 use hotspare_replica::context::Context;
 use hotspare_replica::control::{Duty, Order, PartitionEvent, StartPosition, Task, TaskKind};
 use hotspare_replica::partition::PartitionHandle;
-use hotspare_types::release::ReleaseRequest;
+use hotspare_types::sensors::release::ReleaseRequest;
 use hotspare_types::{Epoch, NodeId, PartitionId};
 use hotspare_windows::settings::{DeviceReset, RULES_FORMAT_LEVEL, program_rules};
 use hotspare_windows::store::{Operation, SettingsRequest, Store};

@@ -3,6 +3,7 @@
 mod condition;
 mod event;
 mod order;
+mod published;
 mod rules;
 mod section;
 mod subject;
@@ -13,6 +14,7 @@ mod watch;
 pub(crate) use condition::Verdict;
 pub(crate) use event::Event;
 pub(crate) use order::{Behind, Disorder, Followed, Heard, Order};
+pub use published::AlarmEvent;
 pub use rules::Alarms;
 pub(crate) use rules::{Kind, Rule, SignOfLife};
 pub use section::AlarmSection;

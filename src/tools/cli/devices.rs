@@ -11,8 +11,8 @@ use hotspare_api::devices::{
     DeviceList, MISSING_PATH, REMOVE_PATH, ROW_PATH, RemoveRow, RowDoc, SetCells, TABLE_PATH, TIMEOUT, UNLISTED_PATH,
 };
 use hotspare_api::document::StatusDoc;
-use hotspare_types::device_table::{ChangeResult, ChangeSummary};
 use hotspare_types::printable;
+use hotspare_types::sensors::device_table::{ChangeResult, ChangeSummary};
 use hotspare_types::units::Timespan;
 use serde_json::{Value, json};
 

@@ -14,8 +14,8 @@ use hotspare_cluster_core::history::{CandidateReason, HistoryEvent, Incident, Ou
 use hotspare_cluster_core::operation::{Operation, OperationKind};
 use hotspare_drill::html;
 use hotspare_drill::period::{Class, History, Period, Totals, duration};
-use hotspare_types::device_table::TableChange;
 use hotspare_types::printable;
+use hotspare_types::sensors::device_table::TableChange;
 use hotspare_types::units::age;
 use hotspare_types::{PartitionId, WallTime};
 use serde_json::Value;

@@ -12,7 +12,7 @@ use hotspare_cluster_core::operation::{
     Candidate, Operation, OperationKind, OperationState, PartitionPreflight, Preflight, Step, StepState,
 };
 use hotspare_types::OperationId;
-use hotspare_types::release::UnknownDevice;
+use hotspare_types::sensors::release::UnknownDevice;
 use hotspare_types::units::Timespan;
 use serde_json::{Value, json};
 

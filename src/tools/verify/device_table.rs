@@ -8,7 +8,7 @@ use hotspare_config::Sections;
 use hotspare_device_table::{FileTable, Fleet, TableReader};
 use hotspare_kafka::{KafkaLog, LogError};
 use hotspare_readings::Advice;
-use hotspare_types::device_table::TABLE_BYTES_MAX;
+use hotspare_types::sensors::device_table::TABLE_BYTES_MAX;
 use hotspare_windows::devices::DeviceTable;
 use hotspare_windows::settings::Semantics;
 use hotspare_windows::store::Store;

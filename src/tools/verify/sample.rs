@@ -16,7 +16,7 @@ use hotspare_device_table::FileTable;
 use hotspare_readings::text::{as_string, write_string};
 use hotspare_readings::{Advice, InputRecord};
 use hotspare_registry::SchemaSource;
-use hotspare_types::rejection::IdleLosses;
+use hotspare_types::sensors::rejection::IdleLosses;
 use hotspare_types::{Epoch, InputPartition, Offset, PartitionId, printable, text_file};
 use hotspare_windows::devices::DeviceTable;
 use hotspare_windows::settings::{Emit, OutputFormat, Semantics};

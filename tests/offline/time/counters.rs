@@ -3,7 +3,7 @@
 use hotspare_devices::ledger::settings::pick;
 use hotspare_machine::state_machine::StateMachine as _;
 use hotspare_types::Offset;
-use hotspare_types::release::ReleaseRequest;
+use hotspare_types::sensors::release::ReleaseRequest;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 

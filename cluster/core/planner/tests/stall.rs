@@ -1,5 +1,5 @@
 use hotspare_types::WaitingOn;
-use hotspare_types::device_table::TableReport;
+use hotspare_types::sensors::device_table::TableReport;
 
 use super::*;
 use crate::paths::{BrokenPath, Paths};

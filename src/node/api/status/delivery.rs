@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hotspare_cluster_core::view::View;
-use hotspare_types::delivery::DeliveryReport;
+use hotspare_types::sensors::delivery::DeliveryReport;
 use hotspare_types::{Problem, ProblemReport};
 
 pub(super) fn receivers(view: &View) -> Vec<DeliveryReport> {

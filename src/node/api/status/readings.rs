@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hotspare_cluster_core::readings::{ReadingCounts, RecentReadings};
 use hotspare_cluster_core::view::View;
-use hotspare_types::rejection::repair;
+use hotspare_types::sensors::rejection::repair;
 use hotspare_types::{InputSilence, Problem, WallTime};
 
 use crate::document::{Finding, IdleLossesDoc, ReadingsDoc, RefusalsDoc, RefusingDoc};

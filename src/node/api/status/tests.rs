@@ -439,7 +439,7 @@ fn a_partition_that_refuses_most_of_its_input_degrades_the_cluster() {
 fn losses_to_idle_close_are_always_named_and_degrade_from_one_in_a_hundred() {
     for (readings, health) in [(9, HealthState::Ok), (10, HealthState::Degraded)] {
         let status = status_after(|s| {
-            let idle_losses = hotspare_types::rejection::IdleLosses { readings, idle_close_ms: 1_891_000 };
+            let idle_losses = hotspare_types::sensors::rejection::IdleLosses { readings, idle_close_ms: 1_891_000 };
             let current = ReadingCounts { counted: 1_000, idle_losses, ..ReadingCounts::default() };
             s.view.nodes[0].report.as_mut().unwrap().readings =
                 Some(RecentReadings { current, ..RecentReadings::default() });

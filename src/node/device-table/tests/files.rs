@@ -1,6 +1,6 @@
 //! Files as people save them, and what they change.
 
-use hotspare_types::device_table::ChangeResult;
+use hotspare_types::sensors::device_table::ChangeResult;
 use hotspare_windows::settings::Semantics;
 use proptest::prelude::*;
 

@@ -1,6 +1,6 @@
 //! What a change means for the alarms.
 
-use hotspare_types::device_table::ChangeSummary;
+use hotspare_types::sensors::device_table::ChangeSummary;
 use hotspare_windows::devices::device_hash;
 use hotspare_windows::settings::Semantics;
 

@@ -11,7 +11,7 @@ use hotspare_cluster_agent::{Cluster, PeerQuery};
 use hotspare_cluster_core::operation::TokenHash;
 use hotspare_cluster_core::view::View;
 use hotspare_device_table::Fleet;
-use hotspare_types::device_table::DeviceCounts;
+use hotspare_types::sensors::device_table::DeviceCounts;
 use hotspare_types::{PartitionId, Role};
 use hotspare_windows::devices::{DeviceTable, device_hash};
 use hotspare_windows::store::{DevicesPage, Store};

@@ -14,7 +14,7 @@ use hotspare_api::openapi;
 use hotspare_api::operations::TokenRole;
 use hotspare_cluster_core::view::View;
 use hotspare_device_table::{ChangeError, ChangeRequest, Edit, TableReader, to_csv, to_csv_for_edit};
-use hotspare_types::device_table::{ChangeResult, TABLE_BYTES_MAX, TableChange};
+use hotspare_types::sensors::device_table::{ChangeResult, TABLE_BYTES_MAX, TableChange};
 use hotspare_windows::devices::{DeviceTable, Schema};
 use hotspare_windows::settings::Semantics;
 use serde_json::{Value, json};

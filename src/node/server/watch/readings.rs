@@ -8,7 +8,7 @@ use hotspare_cluster_core::readings::{READINGS_SAMPLE_MIN, ReadingCounts, Recent
 use hotspare_os::services;
 use hotspare_os::sync::Mutex;
 use hotspare_readings::{Outcome, Reason};
-use hotspare_types::rejection::repair;
+use hotspare_types::sensors::rejection::repair;
 use hotspare_types::{Epoch, PartitionId, Role};
 use hotspare_windows::changelog::Counters;
 
@@ -138,7 +138,7 @@ fn increase(from: &Counters, to: &Counters) -> ReadingCounts {
 #[cfg(test)]
 mod tests {
     use hotspare_types::Offset;
-    use hotspare_types::rejection::GENERIC_REPAIR;
+    use hotspare_types::sensors::rejection::GENERIC_REPAIR;
     use hotspare_windows::changelog::Progress;
 
     use super::*;

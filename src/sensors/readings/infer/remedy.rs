@@ -1,6 +1,6 @@
 //! Proposes settings for a sample in which most readings do not count.
 
-use hotspare_types::rejection::repair;
+use hotspare_types::sensors::rejection::repair;
 
 use super::ProposeError;
 use super::trial::Outcomes;

@@ -2,7 +2,7 @@
 
 use hotspare_machine::changelog::COUNTER_MAX;
 use hotspare_readings::{Outcome, Reason};
-use hotspare_types::rejection::IdleLosses;
+use hotspare_types::sensors::rejection::IdleLosses;
 
 /// The counters of a partition since its first record. They are stored in the progress record, so they survive
 /// failovers.

@@ -1,7 +1,7 @@
 //! The entries that record what the active knew about time. Each value is one number. SEMANTICS 7.
 
 use hotspare_types::Offset;
-use hotspare_types::release::{NameHash, ReleaseKind};
+use hotspare_types::sensors::release::{NameHash, ReleaseKind};
 
 use super::kind;
 use crate::devices::TableId;

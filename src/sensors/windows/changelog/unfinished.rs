@@ -1,7 +1,7 @@
 //! The changelog entry of an input record that takes several commits.
 
 use hotspare_types::bytes::{Reader, write_bytes, write_signed, write_varint};
-use hotspare_types::rejection::IdleLosses;
+use hotspare_types::sensors::rejection::IdleLosses;
 
 use super::{ChangelogError, VERSION, strip_version};
 use hotspare_readings::{Outcome, Reason};

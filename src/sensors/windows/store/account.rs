@@ -6,7 +6,8 @@ mod silence;
 use std::sync::Arc;
 
 use hotspare_readings::{Advice, InputRecord, Review, Row};
-use hotspare_types::{DeviceTroubles, PartitionId, printable};
+use hotspare_types::sensors::DeviceTroubles;
+use hotspare_types::{PartitionId, printable};
 
 use super::Store;
 use crate::alarms::{Kind, Rule};

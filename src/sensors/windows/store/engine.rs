@@ -20,7 +20,7 @@ mod troubles;
 use hotspare_machine::batch::BatchSize;
 use hotspare_readings::Outcome;
 use hotspare_types::PartitionId;
-use hotspare_types::rejection::IdleLosses;
+use hotspare_types::sensors::rejection::IdleLosses;
 
 use self::overdue::Overdue;
 use self::replay::Replay;

@@ -2,7 +2,7 @@
 
 use hotspare_machine::state_machine::{InputWait, MachineOperation, OperationContext, OperationStep};
 use hotspare_types::IncidentKind;
-use hotspare_types::release::{ReleaseRequest, UnknownDevice};
+use hotspare_types::sensors::release::{ReleaseRequest, UnknownDevice};
 
 use super::{SettingsRequest, Store};
 use crate::devices::DeviceTable;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hotspare_machine::state_machine::{MachineSettings as _, SettingsChange, SettingsPlan};
-use hotspare_types::release::UnknownDevice;
+use hotspare_types::sensors::release::UnknownDevice;
 use hotspare_types::{Offset, WallTime};
 
 use super::Store;

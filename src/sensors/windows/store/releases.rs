@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hotspare_types::Offset;
-use hotspare_types::release::{NameHash, ReleaseKind, ReleaseRequest, Released};
+use hotspare_types::sensors::release::{NameHash, ReleaseKind, ReleaseRequest, Released};
 use serde::{Deserialize, Serialize};
 
 use super::series::definition::Definition;

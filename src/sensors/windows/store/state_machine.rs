@@ -9,13 +9,13 @@ use hotspare_machine::state_machine::{
     Arrival, Clock, InputObservation, MachineSettings, SettingsChange, SettingsPlan, StateMachine, Summary, Timers,
 };
 use hotspare_readings::InputRecord;
-use hotspare_types::alarm_event::AlarmEvent;
-use hotspare_types::release::ReleaseKind;
+use hotspare_types::sensors::release::ReleaseKind;
 use hotspare_types::{Epoch, InputPartition, InputSilence, Offset, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::records::WINDOWS_PER_PART;
 use super::{Backing, Batch, BatchSize, Operation, RestoreOutcome, Stats, Store};
+use crate::alarms::AlarmEvent;
 use crate::changelog::{ChangelogError, Counters, EntryKey, Fact, Origin, Progress};
 use crate::settings::{Emit, Semantics, Switch};
 use crate::window::OutputKey;

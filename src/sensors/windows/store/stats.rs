@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hotspare_types::{DeviceTroubles, FailingRule};
+use hotspare_types::sensors::{DeviceTroubles, FailingRule};
 
 use crate::devices::{Schema, TableId};
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use hotspare_kafka::Record;
 use hotspare_machine::record::{IDLE_LOSS_HEADERS, TOPIC_HEADER};
 use hotspare_readings::{InputRecord, InspectedValue};
-use hotspare_types::rejection::IdleLosses;
+use hotspare_types::sensors::rejection::IdleLosses;
 use hotspare_types::{Offset, PartitionId, WallTime};
 use serde::Serialize;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_types::rejection::repair;
+use hotspare_types::sensors::rejection::repair;
 use hotspare_windows::changelog::Counters;
 use hotspare_windows::store::Store;
 

@@ -1,6 +1,6 @@
 //! Dates as spreadsheets write them.
 
-use hotspare_types::spreadsheet::is_digits;
+use hotspare_device_table::spreadsheet::is_digits;
 use jiff::civil::{Date, Time};
 
 /// Whether the cell may be a Unix time in seconds or in a smaller unit.

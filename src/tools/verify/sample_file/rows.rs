@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_types::spreadsheet::is_number;
+use hotspare_device_table::spreadsheet::is_number;
 use hotspare_windows::settings::{Format, InputSection};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;

@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use hotspare_types::spreadsheet::{self, is_number, trimmed};
+use hotspare_device_table::spreadsheet::{self, is_number, trimmed};
 use hotspare_windows::devices::simplified_name;
 
 use super::cells::{DateCell, is_epoch};

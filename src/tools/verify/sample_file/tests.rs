@@ -34,7 +34,7 @@ fn a_table_gives_the_same_record_however_it_is_saved() {
 #[test]
 fn negative_numbers_keep_their_sign() {
     for cell in ["-2,5", "−2,5", "(2,5)", "2,5-"] {
-        assert_eq!(hotspare_types::spreadsheet::number(cell, ',').as_deref(), Some("-2.5"), "{cell}");
+        assert_eq!(hotspare_device_table::spreadsheet::number(cell, ',').as_deref(), Some("-2.5"), "{cell}");
     }
 }
 

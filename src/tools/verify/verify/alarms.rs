@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 
 use hotspare_types::PartitionId;
-use hotspare_types::alarm_event::AlarmEvent;
+use hotspare_windows::alarms::AlarmEvent;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::findings::{Example, Findings, lossy_text};

@@ -72,7 +72,7 @@ fn counted(page: &mut Page, metric: &Metric, counts: &BTreeMap<String, u64>) {
     });
 }
 
-fn device_table(page: &mut Page, table: &hotspare_types::device_table::TableReport) {
+fn device_table(page: &mut Page, table: &hotspare_types::sensors::device_table::TableReport) {
     page.one(&all::DEVICE_TABLE_VERSION, Some(number(table.version)));
     page.one(&all::DEVICES_LISTED, Some(number(table.rows)));
     if let Some(counts) = &table.counts {

@@ -6,7 +6,6 @@ use hotspare_cluster_core::history::{Incident, Statistics, Totals};
 use hotspare_cluster_core::operation::Pause;
 use hotspare_cluster_core::view::{NodeView, PartitionView, View};
 use hotspare_replica::pacer::{Interval, Rule};
-use hotspare_types::device_table::{DeviceCounts, TableReport};
 use hotspare_types::invariants::Invariant;
 use hotspare_types::metrics::catalogue::{
     ALL, CERTIFICATE_EXPIRY, CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS,
@@ -17,6 +16,7 @@ use hotspare_types::metrics::catalogue::{
 use hotspare_types::metrics::{
     Kind, Meters, SERIES_FIXED, SERIES_OF_PARTITION, SERIES_OF_PEER, SERIES_OF_ROUTE_AND_CODE,
 };
+use hotspare_types::sensors::device_table::{DeviceCounts, TableReport};
 use hotspare_types::{IncidentKind, NodeId, OperationId, PartitionId, Role, Slot, WaitingOn, WallTime};
 
 use super::{ScrapeInput, text};
@@ -158,8 +158,11 @@ fn every_metric_of_the_catalogue_is_exported_and_no_other_with_its_labels_and_va
             report.devices = Some(TableReport { version: 1, rows: 2, counts: Some(counts) });
             report.replicas.iter_mut().for_each(|replica| replica.devices_version = Some(1));
         }
-        let failing =
-            Some(hotspare_types::FailingRule { series: 1, summary: "division by zero".into(), ..Default::default() });
+        let failing = Some(hotspare_types::sensors::FailingRule {
+            series: 1,
+            summary: "division by zero".into(),
+            ..Default::default()
+        });
         let alarms = hotspare_windows::store::AlarmCount { rule: "high".into(), open: 2, failures: 1, failing };
         scene.replicas.values_mut().for_each(|replica| replica.stats.alarms = vec![alarms.clone()]);
         let interval = Interval { length: Duration::from_secs(3), reason: Some(Rule::Quiet) };

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use hotspare_types::release::{DeviceMove, NameHash, ReleaseKind};
+use hotspare_types::sensors::release::{DeviceMove, NameHash, ReleaseKind};
 use hotspare_types::{Epoch, PartitionId};
 use hotspare_windows::store::Holding;
 

@@ -1,7 +1,7 @@
 //! Tells a rule that keeps failing from one that has failed on an odd reading.
 
 use hotspare_readings::expression::Failure;
-use hotspare_types::FailingRule;
+use hotspare_types::sensors::FailingRule;
 
 use crate::alarms::SubjectKey;
 use crate::store::streaks::{STREAK_MIN, Streak, Streaks};

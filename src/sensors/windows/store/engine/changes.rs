@@ -1,6 +1,6 @@
 //! Carries out changes of settings, resets and releases of devices, and set-backs of log time. SEMANTICS 10.
 
-use hotspare_types::release::ReleaseKind;
+use hotspare_types::sensors::release::ReleaseKind;
 
 use super::Engine;
 use crate::changelog::{Fact, Release};

@@ -6,7 +6,7 @@ use hotspare_machine::record::{DeadLetter, IDLE_LOSS_HEADERS, TOPIC_HEADER};
 use hotspare_readings::text::{write_integer, write_string};
 use hotspare_readings::{InputRecord, Outcome};
 use hotspare_types::PartitionId;
-use hotspare_types::rejection::IdleLosses;
+use hotspare_types::sensors::rejection::IdleLosses;
 
 /// The maximum number of readings that one dead letter lists.
 const LISTED_MAX: u64 = 100;

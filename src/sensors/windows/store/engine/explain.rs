@@ -72,7 +72,10 @@ impl AppliedCandidate<'_> {
         match self.outcome {
             Outcome::Duplicate => self.why_duplicate(reading),
             Outcome::Rejected(reason) => {
-                format!("the partition has reached a limit: {}", hotspare_types::rejection::repair(reason.name()))
+                format!(
+                    "the partition has reached a limit: {}",
+                    hotspare_types::sensors::rejection::repair(reason.name())
+                )
             }
             Outcome::Late => self.why_late(reading),
             Outcome::Missing => "its windows started before these settings took effect".to_owned(),

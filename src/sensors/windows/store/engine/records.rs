@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hotspare_readings::{Candidate, Fault, InputRecord, Outcome, Reader};
 use hotspare_types::PartitionId;
-use hotspare_types::rejection::IdleLosses;
+use hotspare_types::sensors::rejection::IdleLosses;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Engine;

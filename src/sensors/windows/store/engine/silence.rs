@@ -1,7 +1,7 @@
 //! Ends the silence of a series, and counts the readings that the silence has cost. SEMANTICS 7.
 
 use hotspare_readings::{Candidate, Reading};
-use hotspare_types::rejection::IdleLosses;
+use hotspare_types::sensors::rejection::IdleLosses;
 
 use super::Engine;
 use crate::settings::{Semantics, Switch};

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use compact_str::CompactString;
 use hotspare_readings::{Candidate, Outcome, Reading};
-use hotspare_types::{AffectedDevices, DeviceTroubles, WallTime};
+use hotspare_types::WallTime;
+use hotspare_types::sensors::{AffectedDevices, DeviceTroubles};
 
 use super::Engine;
 use crate::aggregates::CounterKind;

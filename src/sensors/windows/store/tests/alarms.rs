@@ -5,14 +5,14 @@ use std::sync::Arc;
 use hotspare_machine::batch::Urgency;
 use hotspare_machine::replay::ReplayStage;
 use hotspare_machine::state_machine::{Arrival, StateMachine, Timers};
-use hotspare_types::alarm_event::AlarmEvent;
-use hotspare_types::release::{DeviceMove, NameHash, ReleaseKind, ReleaseRequest};
+use hotspare_types::sensors::release::{DeviceMove, NameHash, ReleaseKind, ReleaseRequest};
 use hotspare_types::{Epoch, Offset, OperationId, PartitionId};
 use proptest::prelude::*;
 use serde_json::Value;
 
 use super::pair::Pair;
 use super::{BASE_MS, MINUTE_MS, Record, reading, semantics, store};
+use crate::alarms::AlarmEvent;
 use crate::changelog::Progress;
 use crate::settings::{DeviceReset, Semantics};
 use crate::store::engine::replay::AlarmMatch::{Open, Orphaned, Undecided};

@@ -2,10 +2,10 @@
 
 use hotspare_machine::replay::{Deduplication, Destination, PublishedRecord, ReplayStage};
 use hotspare_machine::state_machine::StateMachine;
-use hotspare_types::alarm_event::AlarmEvent;
 
 use super::pair::Pair;
 use super::*;
+use crate::alarms::AlarmEvent;
 use crate::changelog::kind;
 use crate::devices::{Cell, DeviceTable, LayerBuilder, Row};
 

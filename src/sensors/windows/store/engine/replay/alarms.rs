@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 
 use hotspare_machine::replay::{Destination, ReplayStage};
-use hotspare_types::alarm_event::AlarmEvent;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Engine, SLICE_MAX, single};
+use crate::alarms::AlarmEvent;
 use crate::alarms::{Kind, SubjectKey};
 use crate::changelog::{AlarmKey, RunKey};
 use crate::settings::Semantics;

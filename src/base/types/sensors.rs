@@ -1,0 +1,11 @@
+//! What heartbeats and operations say about devices, readings and alarms. The control plane carries these values without knowing `src/sensors/`.
+
+pub mod delivery;
+pub mod device_table;
+mod device_troubles;
+mod failing_rule;
+pub mod rejection;
+pub mod release;
+
+pub use device_troubles::{AffectedDevices, DeviceTroubles};
+pub use failing_rule::FailingRule;
