@@ -21,7 +21,7 @@ const GROUPS: [(&str, &str); 6] = [
 ];
 
 /// Each crate, and the crates that it may import. The rule also covers its tests.
-const IMPORTS: [(&str, &str); 19] = [
+const IMPORTS: [(&str, &str); 20] = [
     ("types", ""),
     ("os", ""),
     ("machine", "types"),
@@ -44,14 +44,15 @@ const IMPORTS: [(&str, &str); 19] = [
         "server",
         "types os machine readings windows kafka replica cluster-core cluster-agent config registry device-table api delivery maintenance",
     ),
-    ("verify", "types os machine readings windows kafka replica config registry device-table"),
+    ("advice", "types os machine readings windows kafka config registry device-table"),
+    ("verify", "types os machine readings windows kafka replica config registry device-table advice"),
     (
         "drill",
-        "types os machine readings windows kafka replica cluster-core cluster-agent config registry device-table api verify",
+        "types os machine readings windows kafka replica cluster-core cluster-agent config registry device-table api advice verify",
     ),
     (
         "cli",
-        "types os machine readings windows kafka replica cluster-core cluster-agent config registry device-table api delivery maintenance server verify drill",
+        "types os machine readings windows kafka replica cluster-core cluster-agent config registry device-table api delivery maintenance server advice verify drill",
     ),
 ];
 

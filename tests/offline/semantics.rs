@@ -14,7 +14,7 @@ mod payloads;
 mod propose;
 mod reference;
 
-use hotspare_verify::sample::{Options, Report, Source, TryError};
+use hotspare_advice::sample::{Options, Report, Source, TryError};
 use std::path::{Path, PathBuf};
 
 /// A path under `tests/`.
@@ -24,12 +24,12 @@ fn beside(name: &str) -> PathBuf {
 
 /// What `hotspare try` prints for a configuration and a file of records.
 fn tried(config: &str, records: &str) -> String {
-    with_files(config, records, hotspare_verify::sample::run).0
+    with_files(config, records, hotspare_advice::sample::run).0
 }
 
 /// What `hotspare try --explain` prints.
 fn explained(config: &str, records: &str) -> String {
-    with_files(config, records, hotspare_verify::sample::explain).0
+    with_files(config, records, hotspare_advice::sample::explain).0
 }
 
 fn with_files(

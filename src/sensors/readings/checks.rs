@@ -60,3 +60,12 @@ impl Errors {
         zone
     }
 }
+
+/// What a sample says about the settings.
+#[derive(Debug, Default)]
+pub struct Advice {
+    /// Mistakes that the settings or the results prove.
+    pub warnings: Vec<String>,
+    /// Guesses. Correct settings can get them too.
+    pub notes: Vec<String>,
+}

@@ -3,5 +3,5 @@
 pub(crate) mod codec;
 pub(crate) mod document;
 pub(crate) mod fault;
-pub(crate) mod gzip;
+pub mod gzip;
 pub(crate) mod value;

@@ -77,7 +77,7 @@ fn parse_exponent(bytes: &[u8]) -> Option<i64> {
 }
 
 /// Whether the text matches the grammar of [`Decimal`].
-pub(crate) fn is_number_text(text: &str) -> bool {
+pub fn is_number_text(text: &str) -> bool {
     Decimal::parse(text).is_some()
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn is_non_finite_text(text: &str) -> bool {
 
 /// Parses a decimal number to the nearest double, ties to even. Overflow gives infinity, and -0.0 becomes 0.0.
 #[inline]
-pub(crate) fn to_double(text: &str) -> Option<f64> {
+pub fn to_double(text: &str) -> Option<f64> {
     Some(short_to_double(text).or_else(|| any_to_double(text))? + 0.0)
 }
 

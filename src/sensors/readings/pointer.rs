@@ -29,7 +29,7 @@ impl Pointer {
     }
 
     /// The pointer through these member names and indices.
-    pub(crate) fn of_path(path: &[String]) -> Self {
+    pub fn of_path(path: &[String]) -> Self {
         let escaped: Vec<_> = path.iter().map(|name| name.replace('~', "~0").replace('/', "~1")).collect();
         let text = escaped.iter().flat_map(|name| ["/", name]).collect();
         Self { text, tokens: escaped.iter().map(|name| Token::parse(name)).collect() }

@@ -43,7 +43,7 @@ impl Scalar {
 }
 
 /// Decodes standard or URL-safe base64, with or without padding.
-pub(crate) fn base64_bytes(text: &str) -> Option<Vec<u8>> {
+pub fn base64_bytes(text: &str) -> Option<Vec<u8>> {
     let padding =
         if text.ends_with('=') { DecodePaddingMode::RequireCanonical } else { DecodePaddingMode::RequireNone };
     let config = GeneralPurposeConfig::new().with_decode_padding_mode(padding);
@@ -87,7 +87,7 @@ pub(crate) fn decimal(unscaled: &[u8], scale: i64) -> Option<Decimal> {
 }
 
 /// Reads a decimal as Kafka Connect writes it in JSON.
-pub(crate) fn base64_decimal(text: &str, scale: i64) -> Option<f64> {
+pub fn base64_decimal(text: &str, scale: i64) -> Option<f64> {
     let unscaled = base64::engine::general_purpose::STANDARD.decode(text).ok().filter(|bytes| !bytes.is_empty())?;
     match decimal(&unscaled, scale)? {
         Decimal::Short(value) => Some(value),

@@ -87,7 +87,7 @@ pub fn as_string(write: impl FnOnce(&mut Vec<u8>)) -> String {
 }
 
 /// Whether two names differ at most in case, or by a typing error.
-pub(crate) fn is_similar(wanted: &str, found: &str) -> bool {
+pub fn is_similar(wanted: &str, found: &str) -> bool {
     let is_typo = wanted.len() > 3 && strsim::osa_distance(wanted, found) <= 1 + wanted.len() / 10;
     let has_same_digits = wanted.matches(char::is_numeric).eq(found.matches(char::is_numeric));
     wanted.eq_ignore_ascii_case(found) || is_typo && has_same_digits

@@ -9,7 +9,7 @@ use crate::number;
 /// The earliest supported time, 0001-01-01T00:00:00Z.
 pub(crate) const TIME_MIN_MS: i64 = -62_135_596_800_000;
 /// The latest supported time, 9998-12-31T23:59:59.999Z.
-pub(crate) const TIME_MAX_MS: i64 = 253_370_764_799_999;
+pub const TIME_MAX_MS: i64 = 253_370_764_799_999;
 
 /// The unit of numeric times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +37,7 @@ pub(crate) struct WrittenTime {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TimeError {
+pub enum TimeError {
     /// The text is not a time, or the time is out of range.
     BadTime,
     /// The time has no offset, and no zone is configured.
@@ -51,7 +51,7 @@ pub(crate) fn in_range(time_ms: i64) -> Result<i64, TimeError> {
 
 /// Converts a decimal number in the given unit exactly, and rounds down to milliseconds.
 #[inline]
-pub(crate) fn from_number(text: &str, unit: TimeUnit) -> Result<i64, TimeError> {
+pub fn from_number(text: &str, unit: TimeUnit) -> Result<i64, TimeError> {
     match parse_short_integer(text) {
         Some(number) => in_range(integer_to_ms(number, unit)),
         None => from_decimal(text, unit),
@@ -110,7 +110,7 @@ fn unit_by_size(size: i128) -> TimeUnit {
 
 /// Parses `YYYY-MM-DD`, then `T`, `t` or a space, then `hh:mm[:ss[.digits]]`, then an optional `Z`, `z` or offset. RFC
 /// 9557 suffixes such as `[Europe/Berlin]` may follow an offset.
-pub(crate) fn from_iso(text: &str, zone: Option<&TimeZone>) -> Result<i64, TimeError> {
+pub fn from_iso(text: &str, zone: Option<&TimeZone>) -> Result<i64, TimeError> {
     meanings(parse_iso(text).ok_or(TimeError::BadTime)?, zone).map(|(earlier_ms, _)| earlier_ms)
 }
 

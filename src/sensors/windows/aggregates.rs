@@ -22,25 +22,25 @@ pub(crate) use basic::{Basic, EncodedBasic};
 use circular_mean::AngleUnit;
 use fields::{FieldSink, OwnedName, Value, name};
 use hotspare_types::bytes::Reader;
-pub(crate) use increase::CounterKind;
+pub use increase::CounterKind;
 pub(crate) use labels::{Labels, with_known_labels};
-pub(crate) use meter::{Meter, SCHEDULE_TOLERANCE_MS, StepEvent};
-pub(crate) use ordered::{OrderedSettings, OrderedTotals, Totals};
+pub use meter::{Meter, SCHEDULE_TOLERANCE_MS, StepEvent};
+pub use ordered::{OrderedSettings, OrderedTotals, Totals};
 use part::Part;
 pub(crate) use part::Sample;
 use per_metric::PerMetric;
-pub(crate) use timeline::{Bounds, Point};
+pub use timeline::{Bounds, Point};
 
 /// The compiled settings of the optional aggregates.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Aggregates {
+pub struct Aggregates {
     pub(crate) variance: variance::Variance,
     pub(crate) time_weighted_mean: Option<PerMetric<time_weighted_mean::Settings>>,
     pub(crate) increase: Option<PerMetric<increase::Settings>>,
     pub(crate) counter_kinds: Vec<(String, CounterKind)>,
     pub(crate) percentiles: Option<PerMetric<percentiles::Settings>>,
     pub(crate) circular_mean: Option<PerMetric<AngleUnit>>,
-    pub(crate) labels: Vec<OwnedName>,
+    pub labels: Vec<OwnedName>,
 }
 
 impl Aggregates {
@@ -49,7 +49,7 @@ impl Aggregates {
         self.time_weighted_mean.is_some() || self.increase.is_some()
     }
 
-    pub(crate) fn has_increase(&self, metric: &str) -> bool {
+    pub fn has_increase(&self, metric: &str) -> bool {
         PerMetric::get(&self.increase, metric).is_some()
     }
 
@@ -59,7 +59,7 @@ impl Aggregates {
     }
 
     /// Returns the settings of a metric's time-ordered aggregates, or `None` if it has none.
-    pub(crate) fn ordered(&self, metric: &str) -> Option<OrderedSettings> {
+    pub fn ordered(&self, metric: &str) -> Option<OrderedSettings> {
         let mean = PerMetric::get(&self.time_weighted_mean, metric).copied();
         let mut increase = PerMetric::get(&self.increase, metric).copied();
         if let Some((_, kind)) = self.counter_kinds.iter().find(|(name, _)| name == metric) {

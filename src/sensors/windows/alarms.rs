@@ -16,7 +16,7 @@ pub(crate) use event::Event;
 pub(crate) use order::{Behind, Disorder, Followed, Heard, Order};
 pub use published::AlarmEvent;
 pub use rules::Alarms;
-pub(crate) use rules::{Kind, Rule, SignOfLife};
+pub use rules::{Kind, Rule, SignOfLife};
 pub use section::AlarmSection;
 pub(crate) use section::{Context, compile};
 pub use subject::SubjectKey;

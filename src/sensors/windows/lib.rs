@@ -1,11 +1,10 @@
 //! Aggregates readings into event-time windows, and raises alarms. Results depend on the input alone: this crate uses no Kafka,
 //! no clock and no async runtime.
 
-mod aggregates;
+pub mod aggregates;
 pub mod alarms;
 pub mod changelog;
 pub mod devices;
-pub mod proposal;
 pub mod settings;
 pub mod store;
 pub mod window;

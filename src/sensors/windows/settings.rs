@@ -237,7 +237,7 @@ impl Semantics {
         &self.input
     }
 
-    pub(crate) fn aggregates(&self) -> &Aggregates {
+    pub fn aggregates(&self) -> &Aggregates {
         &self.output.aggregates
     }
 

@@ -7,7 +7,6 @@
 //! batch, `time` and `alarms` keep their own rules, and `engine` applies records to them. The other modules are the methods of
 //! [`Store`].
 
-mod account;
 mod alarms;
 mod clock;
 mod compat;
@@ -30,13 +29,14 @@ mod stats;
 mod streaks;
 mod tables;
 mod time;
+mod time_facts;
+mod trial;
 mod work;
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-pub use account::Account;
 pub use devices::DevicesPage;
 use engine::Engine;
 pub use hotspare_machine::batch::{BatchSize, ChangelogRecord, Output};
@@ -53,6 +53,8 @@ pub use schemas::StoredSchemas;
 pub use sizing::SeriesCost;
 pub use stats::{AlarmCount, Stats};
 pub use tables::series::SeriesEvent;
+pub use time_facts::{TimeFact, recorded_facts};
+pub use trial::RuleCounts;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::changelog::{ChangelogError, Counters, EntryKey, Progress};

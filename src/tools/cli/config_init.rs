@@ -4,13 +4,13 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use hotspare_advice::proposal::{combine, propose};
+use hotspare_advice::sample::Source;
 use hotspare_api::Exit;
 use hotspare_config::Sections;
 use hotspare_kafka::{Admin, ClusterDescription};
 use hotspare_readings::{Format, SchemaSection};
 use hotspare_types::text_file;
-use hotspare_verify::sample::Source;
-use hotspare_windows::proposal::{combine, propose};
 use serde_json::Value;
 
 use crate::failure::{CommandResult, Failure};

@@ -138,7 +138,7 @@ fn patient_client(args: &ClientArgs) -> Client {
 pub(crate) fn run(command: &DevicesCommand, out: &mut dyn Write, err: &mut dyn Write) -> CommandResult {
     match command {
         DevicesCommand::Apply { file, remove, strict, change } => {
-            let bytes = hotspare_verify::device_table::read_bytes(file)
+            let bytes = hotspare_advice::device_table::read_bytes(file)
                 .map_err(|error| Failure::new(Exit::Usage, format!("cannot read {}: {error}", file.display())))?;
             let url = change.url(TABLE_PATH, json!({ "remove": remove, "strict": strict.then_some(true) }));
             change.send(|args| patient_client(args).post_csv(&url, &bytes), out, err)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use hotspare_advice::shape::Shape;
 use hotspare_api::Exit;
 use hotspare_config::Config;
 use hotspare_drill::generate::fleet::{Fleet, FleetOptions};
@@ -14,7 +15,6 @@ use hotspare_os::wall_clock_ms;
 use hotspare_types::units::Timespan;
 use hotspare_verify::feed::Source;
 use hotspare_verify::feed::{FeedError, FeedOptions, FeedReport, feed};
-use hotspare_verify::shape::Shape;
 
 use crate::kafka::KafkaArgs;
 

@@ -3,8 +3,8 @@
 use std::io::{self, Write};
 use std::path::PathBuf;
 
+use hotspare_advice::sample::{self, Options, Source};
 use hotspare_types::{WallTime, printable};
-use hotspare_verify::sample::{self, Options, Source};
 
 use crate::failure::{CommandResult, Failure, fail_if_strict};
 use crate::printable::results;

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use hotspare_advice::infer::SampleRecord;
 use hotspare_config::{Config, KafkaSection};
 use hotspare_kafka::{Admin, LogError, NewTopic};
 use hotspare_os::sync::Mutex;
 use hotspare_os::wall_clock_ms;
-use hotspare_readings::infer::SampleRecord;
 use rdkafka::Message;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::Header;
@@ -24,8 +24,8 @@ use serde::Serialize;
 
 pub use self::record::{Envelope, Kind, Record, Source};
 use crate::librdkafka::{Context, client_config};
-use crate::sample_file::content_to_json;
 use crate::worker::Worker;
+use hotspare_advice::sample_file::content_to_json;
 
 /// The sleep between send rounds. It lets batches form and keeps CPU use low.
 const TICK: Duration = Duration::from_millis(2);

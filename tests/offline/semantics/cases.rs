@@ -92,7 +92,7 @@ fn is_accepted(config: &str) -> bool {
     std::fs::write(&config_path, config).expect("written");
     std::fs::write(&records_path, "{\"partition\":0,\"offset\":0,\"timestamp\":0,\"value\":null}\n").expect("written");
     let mut out = Vec::<u8>::new();
-    hotspare_verify::sample::run(&config_path, super::Options::default(), super::Source::File(&records_path), &mut out)
+    hotspare_advice::sample::run(&config_path, super::Options::default(), super::Source::File(&records_path), &mut out)
         .is_ok()
 }
 

@@ -59,7 +59,7 @@ fn every_line_of_the_page_has_the_outcome_that_it_says() {
     for Section { config, rows } in sections() {
         assert!(!rows.is_empty(), "{config}");
         let records: String = rows.iter().enumerate().map(|(offset, (value, ..))| record(offset, value)).collect();
-        let (text, report) = with_files(&config, &records, hotspare_verify::sample::explain);
+        let (text, report) = with_files(&config, &records, hotspare_advice::sample::explain);
         // The rows of a table share their time, and some show a failure.
         let is_shown = |warning: &String| {
             warning.starts_with("different values") || warning.starts_with("an expression has rejected")
@@ -120,7 +120,7 @@ fn the_examples_of_windows_give_what_the_page_shows() {
         // Two days later, so that no time is in the future.
         let of_payload = |(offset, payload)| record(offset, payload).replace("1704067200000", "1704240000000");
         let records = payloads.lines().enumerate().map(of_payload);
-        let (text, report) = with_files(config, &records.collect::<String>(), hotspare_verify::sample::run);
+        let (text, report) = with_files(config, &records.collect::<String>(), hotspare_advice::sample::run);
         assert_eq!([report.advice.warnings, report.advice.notes].concat(), [""; 0], "{config}");
         let outputs: Vec<_> = text.lines().filter(|line| line.starts_with("{\"output\"")).collect();
         for fields in wanted.lines() {

@@ -35,7 +35,7 @@ fn the_table_accounts_for_the_whole_sample() {
         1499 => r#""value":500,"site":"north","temp\n":"4.5""#.to_owned(),
         _ => format!(r#""value":{}"#, n % 1000 + 1),
     });
-    let (_, report) = with_files(config, &records, hotspare_verify::sample::run);
+    let (_, report) = with_files(config, &records, hotspare_advice::sample::run);
     assert_eq!(
         report.table,
         [
@@ -302,7 +302,7 @@ fn the_amount_that_rests_on_guesses_is_shown_with_the_key_that_settles_it() {
     let jobs = members(9, |n| format!(r#""value":{}"#, [0, 10, 20, 30, 40, 0, 40, 0, 40][n as usize]));
     let guesses = |settings: &str| {
         let config = format!("[input]\ntopic = 't'\n[output.increase]\n{settings}");
-        let (_, report) = with_files(&config, &jobs, hotspare_verify::sample::run);
+        let (_, report) = with_files(&config, &jobs, hotspare_advice::sample::run);
         report.table.into_iter().find(|row| row.starts_with("guess"))
     };
     let row = guesses("").unwrap();

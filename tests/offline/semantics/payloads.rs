@@ -41,7 +41,7 @@ pub(super) fn windows(settings: &str, records: &str, field: &str) -> Vec<String>
 
 /// The warnings and notes, as `try` prints them.
 pub(super) fn advice(settings: &str, records: &str) -> String {
-    let (_, report) = with_files(&format!("[input]\ntopic = 't'\n{settings}"), records, hotspare_verify::sample::run);
+    let (_, report) = with_files(&format!("[input]\ntopic = 't'\n{settings}"), records, hotspare_advice::sample::run);
     let warnings = report.advice.warnings.iter().map(|warning| format!("warning: {warning}\n"));
     warnings.chain(report.advice.notes.iter().map(|note| format!("note: {note}\n"))).collect()
 }
@@ -240,7 +240,7 @@ fn avro_containers_are_recognized() {
 #[test]
 fn the_summary_names_each_outcome_with_its_repair() {
     let records = records([(0, r#"{"device_id":"m","ts":TS,"value":1}"#), (1, "{")], 1);
-    let (_, report) = with_files("[input]\ntopic = 't'", &records, hotspare_verify::sample::run);
+    let (_, report) = with_files("[input]\ntopic = 't'", &records, hotspare_advice::sample::run);
     assert_eq!(report.summary[0], "Records: 2. Readings counted: 1 of 2, in 1 series. Final windows: 0.");
     assert!(report.summary[1].starts_with("  1 bad_json: send valid JSON"), "{report:?}");
 }

@@ -1,6 +1,6 @@
 //! `hotspare config init`: what it proposes for samples whose meaning is known.
 
-use hotspare_readings::infer::ProposeError;
+use hotspare_advice::infer::ProposeError;
 use hotspare_windows::settings::Semantics;
 
 use super::{beside, cases};
@@ -10,7 +10,7 @@ fn propose(file: &[u8], topic: &str) -> Result<String, ProposeError> {
     std::fs::write(&saved, file).expect("written");
     saved.as_file().set_modified("2027-01-01T00:00Z".parse::<jiff::Timestamp>().expect("a time").into()).expect("set");
     let (sample, _) = super::Source::File(saved.path()).collect(&Default::default()).expect("a sample");
-    hotspare_windows::proposal::propose(&sample, topic)
+    hotspare_advice::proposal::propose(&sample, topic)
 }
 
 pub fn proposed(sample: &str) -> String {

@@ -7,10 +7,10 @@ use hotspare_machine::state_machine::{Arrival, InputObservation, StateMachine, T
 use hotspare_readings::InputRecord;
 pub use hotspare_readings::RULES_VERSION;
 use hotspare_types::{Epoch, InputSilence, Offset, PartitionId};
-use hotspare_verify::replay::{TimeFact, recorded_facts};
 use hotspare_windows::changelog::{EntryKey, Fact, OutageKind, Progress, Timestamps};
 use hotspare_windows::settings::{Semantics, Switch};
 use hotspare_windows::store::{SettingsRequest, Store};
+use hotspare_windows::store::{TimeFact, recorded_facts};
 use serde_json::{Value, json};
 
 /// A full hour.

@@ -14,14 +14,14 @@ mod schemas;
 use container::Container;
 use cursor::Cursor;
 pub use framing::{Framing, possible_schema_ids};
-pub(crate) use protobuf::looks_like_protobuf;
+pub use protobuf::looks_like_protobuf;
 use schema_files::SchemaFiles;
 pub use schema_files::SchemaSection;
 use schemas::Schema;
 pub use schemas::{SchemaBundle, SchemaKind, Schemas};
 
 pub use self::csv::CsvSection;
-pub(crate) use self::csv::lines as csv_lines;
+pub use self::csv::lines as csv_lines;
 use crate::InputRecord;
 use crate::canonical::Canonical;
 use crate::checks::Errors;
@@ -302,7 +302,7 @@ impl Codec {
 }
 
 /// The binary formats without a schema in which the bytes are valid. Text matches none.
-pub(crate) fn binary_formats(bytes: &[u8]) -> impl Iterator<Item = Format> {
+pub fn binary_formats(bytes: &[u8]) -> impl Iterator<Item = Format> {
     [Format::Cbor, Format::Msgpack].into_iter().filter(|format| {
         let decode = if *format == Format::Cbor { cbor::decode } else { msgpack::decode };
         let mut builder = Builder::default();

@@ -21,7 +21,7 @@ use std::collections::HashSet;
 use std::ops::Range;
 
 pub(crate) use builder::{Builder, DecodeError, Name, Names};
-pub(crate) use non_finite::quote_non_finite;
+pub use non_finite::quote_non_finite;
 pub(crate) use parser::document_end;
 use parser::parse_text;
 pub(crate) use pattern::Lookups;
@@ -389,14 +389,14 @@ impl<'d> Document<'d> {
 }
 
 /// A value such as `ON`: one line of text that does not begin like a JSON object, array or string.
-pub(crate) fn bare_text(value: &[u8]) -> Option<&str> {
+pub fn bare_text(value: &[u8]) -> Option<&str> {
     let text = trim(str::from_utf8(value.strip_prefix(b"\xef\xbb\xbf").unwrap_or(value)).ok()?);
     let is_bare = !text.is_empty() && !text.starts_with(['{', '[', '"']) && text.bytes().all(|byte| byte >= b' ');
     is_bare.then_some(text)
 }
 
 /// Decodes base64 to a UTF-8 string.
-pub(crate) fn from_base64(text: &str) -> Option<String> {
+pub fn from_base64(text: &str) -> Option<String> {
     let text = String::from_utf8(scalar::base64_bytes(text)?).ok()?;
     Some(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
 }

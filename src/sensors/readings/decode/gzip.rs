@@ -7,7 +7,7 @@ use flate2::bufread::MultiGzDecoder;
 use crate::decode::fault::{Fault, Position};
 use crate::outcome::Reason;
 
-pub(crate) fn is_gzip(value: &[u8]) -> bool {
+pub fn is_gzip(value: &[u8]) -> bool {
     value.starts_with(&[0x1F, 0x8B, 0x08])
 }
 
@@ -19,7 +19,7 @@ pub(crate) fn read_start(value: &[u8], bytes_max: u64, buffer: &mut Vec<u8>) -> 
 
 /// Decompresses a value. A value that is not gzip is returned as it is, because producers often compress only large ones.
 #[inline(never)]
-pub(crate) fn decompress<'a>(value: &'a [u8], bytes_max: u32, buffer: &'a mut Vec<u8>) -> Result<&'a [u8], Fault> {
+pub fn decompress<'a>(value: &'a [u8], bytes_max: u32, buffer: &'a mut Vec<u8>) -> Result<&'a [u8], Fault> {
     if !is_gzip(value) {
         return Ok(value);
     }

@@ -224,7 +224,7 @@ impl Type {
     }
 
     /// A typical one of the known strings.
-    pub(crate) fn example(&self) -> Option<&str> {
+    pub fn example(&self) -> Option<&str> {
         self.number_text().or(self.texts.first().map(String::as_str))
     }
 

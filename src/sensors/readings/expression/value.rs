@@ -105,7 +105,7 @@ impl<'a> Value<'a> {
     }
 
     /// What CEL's `string` returns.
-    pub(crate) fn to_text(&self) -> Option<Cow<'_, str>> {
+    pub fn to_text(&self) -> Option<Cow<'_, str>> {
         Some(match self {
             Self::Text(text) => Cow::Borrowed(text),
             Self::Bool(flag) => flag.to_string().into(),

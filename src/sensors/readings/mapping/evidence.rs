@@ -120,13 +120,13 @@ pub enum Evidence<'a> {
 /// The device, time and value found for a candidate reading in syntactically valid input.
 #[derive(Clone, Copy)]
 pub struct BodyEvidence<'a> {
-    pub(crate) sources: &'a dyn Sources,
+    pub sources: &'a dyn Sources,
     pub(crate) device: Result<&'a str, Reason>,
-    pub(crate) time_ms: Result<i64, Reason>,
+    pub time_ms: Result<i64, Reason>,
     /// `None` if the body has no value.
     pub(crate) value: Option<ValueEvidence<'a>>,
     /// The index of the `keep` or `drop` filter that excludes the reading.
-    pub(crate) excluded_by: Option<usize>,
+    pub excluded_by: Option<usize>,
     /// The index of the first label whose expression has failed.
     pub(crate) failed_label: Option<u16>,
 }
@@ -189,13 +189,13 @@ pub(crate) enum ValueLocation<'a> {
 }
 
 /// The content and location of a field, key or header, formatted for `hotspare try --explain`.
-pub(crate) struct SourceDescription {
+pub struct SourceDescription {
     pub(crate) what: String,
     pub(crate) location: String,
 }
 
 /// Describes where a reading's device, time and other fields came from. Called on demand, so that decoding never formats text.
-pub(crate) trait Sources {
+pub trait Sources {
     fn rules(&self) -> &InputRules;
 
     fn record(&self) -> &InputRecord<'_>;

@@ -337,7 +337,7 @@ impl<'d> Body<'d> for Line<'d> {
 }
 
 /// Converts the valid lines to JSON objects and counts the malformed ones. `None` if the value is not UTF-8.
-pub(crate) fn to_json(value: &[u8]) -> Option<(Vec<serde_json::Value>, usize)> {
+pub fn to_json(value: &[u8]) -> Option<(Vec<serde_json::Value>, usize)> {
     let mut scratch = Scratch::default();
     let (lines, _) = scratch.parse(value).ok()?;
     let object = |line: &Line<'_>, pairs: &[Pair]| -> serde_json::Map<String, serde_json::Value> {

@@ -47,7 +47,7 @@ impl InputRules {
     }
 
     /// Where the device, the time, metric names, filters and labels are read from.
-    pub(crate) fn sources(&self) -> impl Iterator<Item = &Source> {
+    pub fn sources(&self) -> impl Iterator<Item = &Source> {
         let time = if let TimeSource::From(source) = &self.time.source { Some(source) } else { None };
         let names = self.values.iter().filter_map(|value| match &value.selector {
             Selector::NamedField { name, .. } => Some(&name.source),
@@ -75,7 +75,7 @@ impl InputRules {
     }
 
     /// The name of each filter, such as `drop[0]`.
-    pub(crate) fn filter_names(&self) -> impl Iterator<Item = String> {
+    pub fn filter_names(&self) -> impl Iterator<Item = String> {
         let kept = self.filters.iter().filter(|filter| filter.keeps).count();
         let dropped = (0..self.filters.len() - kept).map(|index| format!("drop[{index}]"));
         (0..kept).map(|index| format!("keep[{index}]")).chain(dropped)
@@ -113,7 +113,7 @@ impl InputRules {
     }
 
     /// Every field that the mapping reads. The parser may skip all others.
-    pub(crate) fn fields(&self) -> Vec<(Root, Pointer, Extent)> {
+    pub fn fields(&self) -> Vec<(Root, Pointer, Extent)> {
         let own_times = self.values.iter().filter_map(|value| value.computation.as_ref()?.time_source());
         let sources = self.sources().chain(own_times).filter_map(|source| match source {
             Source::Body(pointer) => Some((Root::Body, pointer)),
@@ -139,7 +139,7 @@ impl InputRules {
 
 /// What the mapping reads at a pointer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Extent {
+pub enum Extent {
     Scalar,
     /// The numeric members of an object.
     Numbers {
@@ -188,7 +188,7 @@ pub enum Source {
 }
 
 impl Source {
-    pub(crate) fn column(&self) -> Option<&str> {
+    pub fn column(&self) -> Option<&str> {
         if let Self::Column(name) = self { Some(name) } else { None }
     }
 
@@ -290,7 +290,7 @@ impl Selector {
     }
 
     /// The fields that hold the value, or that it is computed from.
-    pub(crate) fn fields(&self) -> &[Pointer] {
+    pub fn fields(&self) -> &[Pointer] {
         match self {
             Self::Computed { fields, .. } => fields,
             _ => self.pointer().map_or(&[], std::slice::from_ref),

@@ -43,8 +43,8 @@ pub(crate) use name;
 
 /// A field name that comes from the configuration.
 #[derive(Clone, Debug)]
-pub(crate) struct OwnedName {
-    pub(crate) plain: String,
+pub struct OwnedName {
+    pub plain: String,
     json: String,
 }
 

@@ -58,13 +58,13 @@ pub struct IncreaseSection {
 
 /// What the user has declared that a fall of a counter means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CounterKind {
+pub enum CounterKind {
     RestartsOnFall,
     NeverRestarts,
 }
 
 impl CounterKind {
-    pub(crate) fn key(self) -> String {
+    pub fn key(self) -> String {
         match self {
             Self::RestartsOnFall => "output.increase.restarts_on_fall".to_owned(),
             Self::NeverRestarts => "output.increase.never_restarts".to_owned(),

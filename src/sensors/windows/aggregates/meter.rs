@@ -9,7 +9,7 @@ mod state;
 use std::fmt;
 
 use hotspare_readings::Switch;
-pub(crate) use state::Meter;
+pub use state::Meter;
 use state::{Jump, JumpKind, Level, MeterState};
 
 use super::increase::{CounterKind, Settings};
@@ -25,11 +25,11 @@ const WAITS_MAX: u32 = 3;
 /// A jump can be taken back until the counter has moved this many times.
 const MOVES_MAX: u8 = 5;
 /// A counter that restarts on a schedule may do so this much earlier or later.
-pub(crate) const SCHEDULE_TOLERANCE_MS: i64 = 300_000;
+pub const SCHEDULE_TOLERANCE_MS: i64 = 300_000;
 
 /// What was unusual about a reading of a counter.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct StepEvent {
+pub struct StepEvent {
     verdict: Verdict,
     from: f64,
     to: f64,
@@ -55,7 +55,7 @@ impl StepEvent {
         self.verdict == Verdict::Restart
     }
 
-    pub(crate) fn is_dropped(&self) -> bool {
+    pub fn is_dropped(&self) -> bool {
         matches!(self.verdict, Verdict::Dropped | Verdict::OutOfRange)
     }
 }
@@ -82,7 +82,7 @@ impl fmt::Display for StepEvent {
 impl Meter {
     /// Judges one reading, in order of time, and books its step. `next` is the following reading, if it is known.
     /// `last_restart` gives the latest scheduled restart at or before a time.
-    pub(crate) fn step(
+    pub fn step(
         &mut self,
         point: Point,
         next: Option<Point>,

@@ -9,7 +9,7 @@ use super::timeline::{Bounds, Fold, Point};
 
 /// The time-ordered aggregates that are enabled for one metric.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct OrderedSettings {
+pub struct OrderedSettings {
     pub(super) mean: Option<time_weighted_mean::Settings>,
     pub(super) increase: Option<increase::Settings>,
 }
@@ -20,26 +20,26 @@ impl OrderedSettings {
     }
 
     /// The index of the window definition at whose starts the counter restarts.
-    pub(crate) fn restart_schedule(&self) -> Option<u8> {
+    pub fn restart_schedule(&self) -> Option<u8> {
         self.increase?.schedule
     }
 
     /// Whether the settings explain a fall that leaves much of the value.
-    pub(crate) fn expects_falls(&self) -> bool {
+    pub fn expects_falls(&self) -> bool {
         self.increase
             .is_some_and(|increase| increase.both_ways || increase.wrap_at.is_some() || increase.kind.is_some())
     }
 
     /// Whether no setting says what a fall between scheduled restarts means.
-    pub(crate) fn guesses_falls(&self) -> bool {
+    pub fn guesses_falls(&self) -> bool {
         !self.expects_falls() && self.increase.is_some_and(|increase| !increase.falls_back)
     }
 
-    pub(crate) fn counter_kind(&self) -> Option<CounterKind> {
+    pub fn counter_kind(&self) -> Option<CounterKind> {
         self.increase?.kind
     }
 
-    pub(crate) fn with_counter_kind(self, kind: CounterKind) -> Self {
+    pub fn with_counter_kind(self, kind: CounterKind) -> Self {
         Self { increase: self.increase.map(|increase| increase.of_kind(kind)), ..self }
     }
 
@@ -50,10 +50,10 @@ impl OrderedSettings {
 
 /// The totals of a stretch of time. They add and subtract exactly.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Totals {
+pub struct Totals {
     sums: OrderedTotals,
     /// Below 0 if a restart of an earlier stretch was taken back.
-    pub(crate) restarts: i64,
+    pub restarts: i64,
 }
 
 impl From<OrderedTotals> for Totals {
@@ -71,14 +71,14 @@ impl Totals {
         self.restarts = self.restarts.wrapping_add(other.restarts);
     }
 
-    pub(crate) fn subtract(&mut self, other: &Self) {
+    pub fn subtract(&mut self, other: &Self) {
         let OrderedTotals { mean, increase } = &other.sums;
         let mean = Integral { weighted: mean.weighted.negated(), held_ms: mean.held_ms.wrapping_neg() };
         let sums = OrderedTotals { mean, increase: Increase(increase.0.negated()) };
         self.add(&Self { sums, restarts: other.restarts.wrapping_neg() });
     }
 
-    pub(crate) fn increase(&self) -> f64 {
+    pub fn increase(&self) -> f64 {
         self.sums.increase.0.rounded(1).unwrap_or(f64::INFINITY)
     }
 
@@ -119,7 +119,7 @@ impl Totals {
 
 /// The sums of one window, which [`Fold::step`] computes by rules version 1. A disabled aggregate stays at zero.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct OrderedTotals {
+pub struct OrderedTotals {
     mean: Integral,
     increase: Increase,
 }

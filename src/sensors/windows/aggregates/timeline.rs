@@ -10,9 +10,9 @@ use super::part::{Part, Sample};
 use hotspare_readings::Reading;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Point {
-    pub(crate) time_ms: i64,
-    pub(crate) value: f64,
+pub struct Point {
+    pub time_ms: i64,
+    pub value: f64,
 }
 
 impl Point {
@@ -23,7 +23,7 @@ impl Point {
 
 /// The half-open time range of a window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Bounds {
+pub struct Bounds {
     pub(crate) start_ms: i64,
     pub(crate) end_ms: i64,
 }

@@ -21,7 +21,7 @@ const OUTAGE_MIN_MS: i64 = 5_000;
 const OUTAGE_DIVISOR: i64 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     Silence,
     Readings,
     /// Holds the index of the `[[window]]`.
@@ -40,17 +40,17 @@ pub enum SignOfLife {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Rule {
-    pub(crate) name: Arc<str>,
-    pub(crate) kind: Kind,
+pub struct Rule {
+    pub name: Arc<str>,
+    pub kind: Kind,
     pub(super) metrics: Option<Vec<String>>,
     /// `None` for a rule on silence.
     pub(crate) conditions: Option<Conditions>,
     /// The value of `silent` or `for`, or 0.
-    pub(crate) wait_ms: i64,
+    pub wait_ms: i64,
     /// The value of `clear_for`, or 0.
     pub(super) clear_wait_ms: i64,
-    pub(crate) sign_of_life: SignOfLife,
+    pub sign_of_life: SignOfLife,
     pub(super) only: Option<Expression<Variable>>,
     /// Whether `only` reads the device table, directly or through a label. Subjects then store its result.
     pub(super) is_selected_by_table: bool,
@@ -68,7 +68,7 @@ fn contains(names: &[String], name: &str) -> bool {
 impl Rule {
     /// Whether the rule watches a series with this metric, or else a device.
     #[inline]
-    pub(crate) fn watches(&self, metric: Option<&str>) -> bool {
+    pub fn watches(&self, metric: Option<&str>) -> bool {
         match &self.metrics {
             Some(names) => metric.is_some_and(|metric| contains(names, metric)),
             None => metric.is_none() == (self.kind == Kind::Silence),
@@ -111,7 +111,7 @@ impl Rule {
         [self.wait_ms, self.clear_wait_ms].into_iter().filter(|wait_ms| *wait_ms > 0)
     }
 
-    pub(crate) fn has_filter(&self) -> bool {
+    pub fn has_filter(&self) -> bool {
         self.only.is_some()
     }
 
@@ -219,7 +219,7 @@ impl Alarms {
         self.rules.is_empty()
     }
 
-    pub(crate) fn rules(&self) -> &[Rule] {
+    pub fn rules(&self) -> &[Rule] {
         &self.rules
     }
 

@@ -1,14 +1,13 @@
 //! Finds rules that are valid, but probably mistakes.
 
-use hotspare_readings::Review;
 use hotspare_readings::expression::{Budget, Kind, Names, Purpose, RecordBudget, Type, Value};
 
 use super::condition::{Dialect, Evaluation, Inputs, Variable};
 use super::rules::Rule;
 use crate::devices::Cell;
 
-/// `metrics` is `None` if they are unknown.
-pub(crate) fn check(rule: &Rule, topics: &Names, metrics: Option<&Names>, sample: Option<&Review>) -> Vec<String> {
+/// `metrics` is `None` if they are unknown. `labels` has the types that a sample has shown, if any.
+pub(crate) fn check(rule: &Rule, topics: &Names, metrics: Option<&Names>, labels: &[Type]) -> Vec<String> {
     let mut warnings = Vec::new();
     let name = &rule.name;
     if let Some(metrics) = metrics {
@@ -35,7 +34,7 @@ pub(crate) fn check(rule: &Rule, topics: &Names, metrics: Option<&Names>, sample
         Variable::Device => Kind::Text.into(),
         Variable::Metric => metrics.clone().map_or(Kind::Text.into(), Type::from),
         Variable::Topic(_) => topics.clone().into(),
-        Variable::Label(index) => sample.and_then(|it| it.label_type(*index)).unwrap_or(Kind::Text.into()),
+        Variable::Label(index) => labels.get(*index).cloned().unwrap_or(Kind::Text.into()),
         Variable::Cell(column) => match column.default_cell() {
             Cell::Text(_) => Kind::Text.into(),
             Cell::Number(_) => Kind::Double.into(),

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use hotspare_readings::expression::Names;
-use hotspare_readings::{Advice, Review, check_expressions};
+use hotspare_readings::checks::Advice;
+use hotspare_readings::expression::{Names, Type};
+use hotspare_readings::type_check::{SampledTypes, check_expressions};
 
 use super::{Emit, OutputFormat, Semantics};
 use crate::alarms::{self, Kind};
@@ -24,7 +25,7 @@ impl Semantics {
             let found = check_expressions(&own.input.rules, &input.topic_names());
             warnings.extend(found.into_iter().map(|warning| input.attribute(&own.topic, warning).to_string()));
             warnings.extend(own.input_section().warnings());
-            warnings.extend(self.result_warnings(&own, self.metric_names(seen.clone(), false), None));
+            warnings.extend(self.result_warnings(&own, self.metric_names(seen.clone(), false), &[]));
         }
         let mut known = BTreeSet::new();
         warnings.retain(|warning| known.insert(warning.clone()));
@@ -57,14 +58,15 @@ impl Semantics {
     }
 
     /// Checks the topic of a sample, with the types and the metrics that the sample has.
-    pub(crate) fn sample_advice(&self, sample: &Review) -> Advice {
+    #[must_use]
+    pub fn sample_advice(&self, fields: &SampledTypes, labels: &[Type], metrics: Option<BTreeSet<String>>) -> Advice {
         let input = self.input_section();
-        let found = sample.check_expressions(&input.topic_names()).into_iter();
+        let found = fields.check(&input.topic_names()).into_iter();
         let mut warnings: Vec<_> = found.map(|warning| input.attribute(&self.topic, warning).to_string()).collect();
         warnings.extend(self.own_tables().input.warnings());
-        warnings.extend(self.result_warnings(self, self.metric_names(sample.metrics(), true), Some(sample)));
+        warnings.extend(self.result_warnings(self, self.metric_names(metrics.clone(), true), labels));
         // These hold only if the sample has all metrics.
-        let mut notes = self.result_warnings(self, self.metric_names(sample.metrics(), false), Some(sample));
+        let mut notes = self.result_warnings(self, self.metric_names(metrics, false), labels);
         notes.retain(|note| !warnings.contains(note));
         notes.extend(self.notes_on_own_rules());
         Advice { warnings, notes }
@@ -80,7 +82,7 @@ impl Semantics {
     }
 
     /// Checks `[output]`, and the rules of one topic's settings.
-    fn result_warnings(&self, own: &Self, metrics: Option<Names>, sample: Option<&Review>) -> Vec<String> {
+    fn result_warnings(&self, own: &Self, metrics: Option<Names>, labels: &[Type]) -> Vec<String> {
         let mut warnings = Vec::new();
         for (aggregate, table) in self.settings_json()["output"].as_object().into_iter().flatten() {
             for name in table["metrics"].as_array().into_iter().flatten().filter_map(|name| name.as_str()) {
@@ -105,7 +107,7 @@ impl Semantics {
         }
         let topics = self.input_section().topic_names();
         for rule in own.alarms.rules() {
-            warnings.extend(alarms::check(rule, &topics, metrics.as_ref(), sample));
+            warnings.extend(alarms::check(rule, &topics, metrics.as_ref(), labels));
             if let Kind::Windows(index) = rule.kind
                 && own.windows[usize::from(index)].fill_ms.is_none()
             {

@@ -8,7 +8,7 @@ pub(super) use compile::compile;
 pub use section::{WindowKind, WindowSection, WindowsSection};
 use serde::{Deserialize, Serialize};
 
-use crate::window::Shape;
+use crate::window::{Hops, Shape};
 use hotspare_readings::zones;
 
 /// One window definition: a compiled `[[window]]` table. Changelog keys refer to it by index.
@@ -54,6 +54,16 @@ pub(super) struct ZoneEra {
 }
 
 impl WindowRules {
+    /// The starts of the first and the last window that contain the time.
+    pub fn starts_around(&self, time_ms: i64) -> (i64, i64) {
+        if let Some(hops) = Hops::of(&self.shape) {
+            return (hops.oldest_start(time_ms), hops.newest_start(time_ms));
+        }
+        let mut found_ms = time_ms;
+        self.shape.windows_of(time_ms, &mut |start_ms, _| found_ms = start_ms);
+        (found_ms, found_ms)
+    }
+
     /// Inherits the history of the previous definition, so that windows that have already started keep their grace.
     pub(super) fn inherit(&mut self, before: &Self, newest_ms: i64) {
         self.since_ms = before.since_ms;

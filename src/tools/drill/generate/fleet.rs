@@ -7,7 +7,7 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::{Kind, Record, Source};
-use hotspare_verify::shape::Shape;
+use hotspare_advice::shape::Shape;
 
 /// The largest step of the random walk. Values are integer hundredths, which are exact and fast to format.
 const STEP_MAX: i32 = 50;

@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use hotspare_advice::infer::SampleRecord;
 use hotspare_config::Config;
-use hotspare_readings::infer::SampleRecord;
 use hotspare_readings::{Probe, TimeFallback};
 use hotspare_windows::settings::{Format, InputSection, Semantics};
 
 use super::locate::locate;
 use super::replay_time::FileTime;
 use super::{Envelope, Kind, Record, Source};
-use hotspare_verify::sample_file::{self, Entry, FileError, SampleFile, Target};
+use hotspare_advice::sample_file::{self, Entry, FileError, SampleFile, Target};
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {

@@ -12,9 +12,9 @@ use hotspare_windows::changelog::{Counters, EntryKey, Fact, TableSwitch};
 use hotspare_windows::settings::{Semantics, Switch};
 use hotspare_windows::store::{Store, StoredSchemas};
 
-use crate::replay::{TimeFact, recorded_facts};
 use crate::verify::VerifyError;
 use crate::verify::reader::RangeReader;
+use hotspare_windows::store::{TimeFact, recorded_facts};
 
 /// The cluster's last commit for an input partition.
 pub(super) struct Cluster {

@@ -16,9 +16,9 @@ use hotspare_windows::store::Store;
 use hotspare_windows::window::final_bounds;
 
 use super::{Options, RecomputeError, cluster};
-use crate::replay::TimeFact;
 use crate::verify::reader::{RangeReader, input_record};
 use crate::verify::tables;
+use hotspare_windows::store::TimeFact;
 
 const BATCH_RECORDS_MAX: u64 = 1000;
 const BATCH_BYTES_MAX: usize = 1 << 20;

@@ -8,8 +8,8 @@ use hotspare_windows::changelog::Timestamps;
 use hotspare_windows::settings::Semantics;
 
 use super::*;
-use crate::replay::TimeFact;
 use crate::verify::reader::input_record;
+use hotspare_windows::store::TimeFact;
 
 /// 2024-01-01T00:00Z.
 const BEGIN_MS: i64 = 1_704_067_200_000;

@@ -13,7 +13,7 @@ use hotspare_windows::settings::{Change, Emit, Semantics};
 use hotspare_windows::store::{Batch, Store, StoredSchemas};
 
 use super::{VerifyError, tables};
-use crate::replay::{TimeFact, recorded_facts};
+use hotspare_windows::store::{TimeFact, recorded_facts};
 
 /// Bounds the size of a batch when many timers are due at once.
 pub(super) const TIMERS_MAX: usize = 10_000;

@@ -96,7 +96,7 @@ impl Scratch {
 }
 
 /// The cells of each line. `None` if the payload is not UTF-8.
-pub(crate) fn lines(payload: &[u8], delimiter: u8) -> Option<Vec<Vec<String>>> {
+pub fn lines(payload: &[u8], delimiter: u8) -> Option<Vec<Vec<String>>> {
     let mut lines = Vec::new();
     let keep = |cells: &[&str]| {
         lines.push(cells.iter().map(ToString::to_string).collect());

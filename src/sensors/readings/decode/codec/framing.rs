@@ -48,7 +48,7 @@ pub struct Frame<'a> {
 
 impl Framing {
     /// The framing of Avro's own specification that the bytes begin with.
-    pub(crate) fn of_avro(bytes: &[u8]) -> Option<Self> {
+    pub fn of_avro(bytes: &[u8]) -> Option<Self> {
         let magics = [(CONTAINER_MAGIC, Self::Container), (SINGLE_OBJECT_MAGIC, Self::SingleObject)];
         magics.into_iter().find(|(magic, _)| bytes.starts_with(magic)).map(|(_, framing)| framing)
     }

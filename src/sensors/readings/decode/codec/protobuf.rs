@@ -77,7 +77,7 @@ pub(super) fn decode(
 }
 
 /// Whether the bytes are well-formed fields, after a path of message indexes if `has_path` is set.
-pub(crate) fn looks_like_protobuf(bytes: &[u8], has_path: bool) -> bool {
+pub fn looks_like_protobuf(bytes: &[u8], has_path: bool) -> bool {
     let skip_all = |mut input: Cursor<'_>| {
         for _ in 0..if has_path { input.signed().ok()? } else { 0 } {
             input.signed().ok().filter(|index| *index >= 0)?;

@@ -4,7 +4,7 @@ use crate::number;
 
 /// Puts quotes around each bare `nan`, `inf` and `infinity` outside strings. `None` if there is none.
 #[cold]
-pub(crate) fn quote_non_finite(mut rest: &[u8]) -> Option<Vec<u8>> {
+pub fn quote_non_finite(mut rest: &[u8]) -> Option<Vec<u8>> {
     let is_in_word = |byte: &&u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
     let (mut quoted, length) = (Vec::new(), rest.len());
     while let Some(first) = rest.first() {

@@ -7,7 +7,7 @@ use crate::aggregates::timeline::Point;
 
 /// The state of one counter. It is empty until the first reading.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Meter(pub(super) Option<MeterState>);
+pub struct Meter(pub(super) Option<MeterState>);
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct MeterState {

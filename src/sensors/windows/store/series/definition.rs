@@ -75,12 +75,7 @@ impl<'a> Definition<'a> {
 
     /// The starts of the first and the last window that contain the time.
     pub(crate) fn starts_around(self, time_ms: i64) -> (i64, i64) {
-        if let Some(hops) = Hops::of(&self.rules.shape) {
-            return (hops.oldest_start(time_ms), hops.newest_start(time_ms));
-        }
-        let mut found_ms = time_ms;
-        self.rules.shape.windows_of(time_ms, &mut |start_ms, _| found_ms = start_ms);
-        (found_ms, found_ms)
+        self.rules.starts_around(time_ms)
     }
 
     /// The watermark at which a window closes.

@@ -1,0 +1,89 @@
+//! Gives the type pass the types of a mapping's variables.
+
+use crate::checks::SemanticsError;
+use crate::expression::{Kind, Names, Purpose, Type, Value};
+use crate::mapping::evidence::BodyEvidence;
+use crate::number;
+use crate::settings::rules::{ExpressionSetting, InputRules, Selector};
+use crate::settings::variable::{Root, Variable};
+
+/// What the bodies of a record share is observed for only this many of them.
+const SHARING_BODIES_MAX: u32 = 16;
+
+/// Each expression, with what the sample has in each of its variables.
+pub struct SampledTypes(Vec<(ExpressionSetting, Vec<Type>)>);
+
+/// The likely mistakes in the expressions of a mapping, as far as they show without a sample.
+pub fn check_expressions(rules: &InputRules, topics: &Names) -> Vec<SemanticsError> {
+    SampledTypes::new(rules).check(topics)
+}
+
+impl SampledTypes {
+    pub fn new(rules: &InputRules) -> Self {
+        let declared = |variable: &Variable| match variable {
+            Variable::Field(..) | Variable::Value | Variable::Name(_) => Type::default(),
+            Variable::Timestamp => Kind::Int.into(),
+            _ => Kind::Text.into(),
+        };
+        let typed = |setting: ExpressionSetting| {
+            let types = setting.expression.variables().iter().map(declared).collect();
+            (setting, types)
+        };
+        Self(rules.expressions().into_iter().map(typed).collect())
+    }
+
+    pub fn observe(&mut self, body: &BodyEvidence<'_>, index: u32) {
+        let sources = body.sources;
+        let applies = |setting: &ExpressionSetting| body.excluded_by.is_none() || setting.purpose == Purpose::Condition;
+        for (setting, types) in self.0.iter_mut().filter(|(setting, _)| applies(setting)) {
+            let rule = setting.value.map(|index| &sources.rules().values[index]);
+            let numbers = rule.map(|rule| &rule.numbers);
+            for (variable, sampled) in setting.expression.variables().iter().zip(types) {
+                match (variable, rule.map(|rule| &rule.selector)) {
+                    (Variable::Value, Some(selector)) if let Some(pointer) = selector.pointer() => {
+                        let is_value = |member: &&Value<'_>| match member {
+                            Value::Text(text) => {
+                                numbers.is_some_and(|it| it.numeric_strings) && number::is_number_text(text)
+                            }
+                            Value::Bool(_) => numbers.is_some_and(|it| it.booleans),
+                            other => other.to_double().is_some(),
+                        };
+                        sources.read(&Variable::Field(Root::Body, pointer.clone()), numbers, &mut |value| match (
+                            selector, value,
+                        ) {
+                            (Selector::Members(_), Value::Map(members)) => {
+                                members.iter().map(|(_, it)| it).filter(is_value).for_each(|it| sampled.observe(it));
+                            }
+                            (Selector::Members(_), _) | (_, Value::List(_) | Value::Map(_)) => {}
+                            _ => sampled.observe(value),
+                        });
+                    }
+                    (Variable::ValueName, _) => {}
+                    (Variable::Field(Root::Document | Root::Key, _), _) if index >= SHARING_BODIES_MAX => {}
+                    _ => {
+                        let numbers = numbers.filter(|_| setting.purpose == Purpose::Number);
+                        sources.read(variable, numbers, &mut |value| sampled.observe(value));
+                    }
+                }
+            }
+        }
+    }
+
+    pub fn check(&self, topics: &Names) -> Vec<SemanticsError> {
+        let mut warnings = Vec::new();
+        for (ExpressionSetting { key, expression, purpose, .. }, types) in &self.0 {
+            let type_of = |variable: &Variable| match variable {
+                Variable::Topic(_) => topics.clone().into(),
+                _ => expression
+                    .variables()
+                    .iter()
+                    .position(|it| it == variable)
+                    .map(|it| types[it].clone())
+                    .unwrap_or_default(),
+            };
+            let messages = expression.check(*purpose, type_of).into_iter();
+            warnings.extend(messages.map(|message| SemanticsError { key: key.clone(), message }));
+        }
+        warnings
+    }
+}

@@ -1,0 +1,104 @@
+//! Says what the settings make of a sample, for `hotspare try` and `config init`.
+
+mod counters;
+mod silence;
+
+use std::sync::Arc;
+
+use hotspare_readings::InputRecord;
+use hotspare_readings::checks::Advice;
+use hotspare_types::sensors::DeviceTroubles;
+use hotspare_types::{PartitionId, printable};
+use hotspare_windows::alarms::{Kind, Rule};
+use hotspare_windows::settings::Semantics;
+use hotspare_windows::store::{RuleCounts, Store};
+
+use crate::review::{Review, Row};
+
+/// A longer name does not widen its column.
+const NAME_WIDTH_MAX: usize = 48;
+
+pub(crate) struct Account {
+    semantics: Arc<Semantics>,
+    review: Review,
+}
+
+impl Account {
+    #[must_use]
+    pub(crate) fn new(semantics: &Arc<Semantics>) -> Self {
+        let labels = semantics.aggregates().labels.iter().map(|label| label.plain.clone());
+        Self { semantics: Arc::clone(semantics), review: Review::new(semantics.input(), labels) }
+    }
+
+    /// Call this before the store applies the record. Records after a change of the settings are left out.
+    pub(crate) fn add(&mut self, store: &mut Store, partition: PartitionId, record: &InputRecord<'_>) {
+        store.count_matches();
+        if store.semantics().settings_hash() == self.semantics.settings_hash() {
+            self.review.add(store.reader(), partition, record);
+        }
+    }
+
+    pub(crate) fn review(&self) -> &Review {
+        &self.review
+    }
+
+    /// The lines of a table with each field, filter, label, metric, counter and rule.
+    #[must_use]
+    pub(crate) fn table(&self, stores: &[&Store]) -> Vec<String> {
+        let mut rows = vec![Row { kind: "KIND", name: "NAME".to_owned(), result: "IN THE SAMPLE".to_owned() }];
+        rows.extend(self.review.rows());
+        rows.extend(counters::rows(&self.review, &self.semantics));
+        rows.extend(self.semantics.alarms().rules().iter().map(|rule| rule_row(rule, stores)));
+        let widths = rows.iter().map(|row| printable(&row.name).chars().count());
+        let width = widths.filter(|width| *width <= NAME_WIDTH_MAX).max().unwrap_or(0);
+        rows.iter()
+            .map(|Row { kind, name, result }| format!("{kind:7}  {:width$}  {result}", printable(name)))
+            .collect()
+    }
+
+    #[must_use]
+    pub(crate) fn advice(&self, stores: &[&Store]) -> Advice {
+        let mut advice =
+            self.semantics.sample_advice(self.review.types(), &self.review.label_types(), self.review.metrics());
+        self.review.advise(&mut advice);
+        counters::advise(&self.review, &self.semantics, &mut advice);
+        let mut troubles = DeviceTroubles::default();
+        stores.iter().for_each(|store| troubles.merge(&store.device_troubles()));
+        advice.notes.extend(troubles.describe_low_counters());
+        for rule in self.semantics.alarms().rules() {
+            let counts = counts(rule, stores);
+            silence::advise(&self.review, rule, counts.raised, &mut advice);
+            if let Some(first) = counts.first_failure {
+                advice.warnings.push(format!(
+                    "alarm {} could not be evaluated {} times; the first error was: {first}. Such readings neither raise nor \
+                     clear the alarm",
+                    rule.name,
+                    counts.failed
+                ));
+            }
+        }
+        advice
+    }
+}
+
+fn counts(rule: &Rule, stores: &[&Store]) -> RuleCounts {
+    let mut sum = RuleCounts::default();
+    for counts in stores.iter().map(|store| store.rule_counts(&rule.name)) {
+        sum.evaluated += counts.evaluated;
+        sum.matched += counts.matched;
+        sum.raised += counts.raised;
+        sum.failed += counts.failed;
+        sum.first_failure = sum.first_failure.or(counts.first_failure);
+    }
+    sum
+}
+
+fn rule_row(rule: &Rule, stores: &[&Store]) -> Row {
+    let RuleCounts { evaluated, matched, raised, failed, .. } = counts(rule, stores);
+    let mut result = format!("{raised} raised");
+    if rule.kind != Kind::Silence {
+        let unit = if rule.kind == Kind::Readings { "readings" } else { "windows" };
+        result += &format!("; matches {matched} of {evaluated} {unit}, fails on {failed}");
+    }
+    Row { kind: "rule", name: rule.name.to_string(), result }
+}
