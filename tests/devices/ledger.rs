@@ -12,7 +12,7 @@ use std::ops::RangeInclusive;
 use expected::{Expected, Rules, Window, aggregates};
 use fleet::{METER, Reading};
 use serde_json::Value;
-use settings::Settings;
+use settings::DrawnSettings;
 
 /// The longest step between two facts. An arrival fact keeps series active for its step, also across a change of the settings.
 const LONG_STEP_MS: i64 = 30_000;
@@ -40,7 +40,7 @@ pub enum Stage {
 #[derive(Debug, Clone)]
 pub struct Ledger {
     /// The first settings, and all to which an operator may have changed.
-    settings: Vec<Settings>,
+    settings: Vec<DrawnSettings>,
     rules: BTreeMap<&'static str, Rules>,
     sent: BTreeMap<String, Vec<Sent>>,
     /// The latest output, by device and definition, and then by the start of the window.
@@ -50,7 +50,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    pub fn new(settings: Vec<Settings>) -> Self {
+    pub fn new(settings: Vec<DrawnSettings>) -> Self {
         let names = settings.iter().flat_map(|settings| &settings.windows).map(|window| window.name);
         let rules = names.filter_map(|name| Some((name, Rules::of(name, &settings)?))).collect();
         Self { settings, rules, sent: BTreeMap::new(), outputs: BTreeMap::new(), alarms: None }
@@ -98,7 +98,7 @@ impl Ledger {
                 window.size_ms + window.fill_ms.unwrap_or(0) + wait_ms
             })
         });
-        let step_ms = self.settings.iter().any(Settings::has_long_steps).then_some(LONG_STEP_MS);
+        let step_ms = self.settings.iter().any(DrawnSettings::has_long_steps).then_some(LONG_STEP_MS);
         let hold_ms = self.settings.iter().filter_map(|settings| settings.outage_max_ms).max();
         let wait_ms = waits.chain(self.alarms.is_some().then_some(alarms::SILENT_MS)).max();
         [wait_ms, step_ms, hold_ms].into_iter().flatten().sum()

@@ -17,7 +17,7 @@ use hotspare_replica::control::TenureEnd;
 use hotspare_replica::testing::{BEGIN_MS, P0, Running, WITHIN, broker, committed, finish, wait_known};
 use hotspare_types::Offset;
 use hotspare_windows::changelog::{Counters, Progress};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::Store;
 
 const RECORDS: i64 = 3000;
@@ -29,8 +29,8 @@ fn start_node(kafka: &Arc<Mutex<Kafka>>, seed: u64, trouble_permille: u32) -> No
     Node::start(kafka, defaults(), seed, trouble_permille)
 }
 
-fn defaults() -> Semantics {
-    Semantics::from_toml("[input]\ntopic = \"readings\"\n").expect("the defaults")
+fn defaults() -> Settings {
+    Settings::from_toml("[input]\ntopic = \"readings\"\n").expect("the defaults")
 }
 
 /// Appends readings of five devices, each reporting every ten minutes. Some readings are late.
@@ -279,7 +279,7 @@ fn a_forged_offset_beyond_the_input_is_refused_with_both_numbers() {
 fn commit_limits_hold_after_each_record_and_within_a_large_one() {
     let kafka = broker();
     let settings = "[input]\ntopic = 'readings'\n[window]\nsize = '1s'\ngrace = '3h'";
-    let node = Node::start(&kafka, Semantics::from_toml(settings).unwrap(), 0, 0);
+    let node = Node::start(&kafka, Settings::from_toml(settings).unwrap(), 0, 0);
     let record = |second: i64| {
         let ts = BEGIN_MS - 86_400_000 + second * 1000;
         let value = format!(r#"{{"device_id":"d","ts":{ts},"value":1}}"#);

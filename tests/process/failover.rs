@@ -351,7 +351,7 @@ fn state_equals_the_golden_values() {
     cluster.wait_clean();
 
     let mut lines: Vec<String> = cluster.broker.read_committed(&cluster.output_topic()).iter().map(Rec::text).collect();
-    let mut store = Store::new(Arc::clone(cluster.loaded_config().semantics()), PartitionId(0));
+    let mut store = Store::new(Arc::clone(cluster.loaded_config().settings()), PartitionId(0));
     for record in cluster.broker.read_committed(&cluster.changelog_topic()) {
         store.apply_changelog(&record.key.expect("a key"), record.value.as_deref()).expect("a record of the changelog");
     }

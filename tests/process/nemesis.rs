@@ -210,8 +210,8 @@ fn whatever_fails_the_result_is_that_of_a_clean_run() {
     assert!(brokers == 1 || brokers == 3, "HOTSPARE_NEMESIS_BROKERS={brokers}: it must be 1 or 3");
     let Some((network, places)) = network(brokers) else { return };
     let running = start_brokers(&places);
-    let semantics = meters::settings(seed).toml();
-    let (cluster, disks) = start_nodes(&running, &places, &semantics);
+    let settings = meters::settings(seed).toml();
+    let (cluster, disks) = start_nodes(&running, &places, &settings);
     let mut scene = Scene { brokers: &running, cluster, places, disks };
     for partition in 0..PARTITIONS.unsigned_abs() {
         scene.cluster.wait_active(partition, WITHIN);
@@ -230,7 +230,7 @@ fn whatever_fails_the_result_is_that_of_a_clean_run() {
         readings: 0,
     };
     tally.say(&format!("seed {seed}, {brokers} brokers; packets are delayed {}", network.delay()));
-    tally.say(&format!("settings: {}", semantics.replace('\n', "; ")));
+    tally.say(&format!("settings: {}", settings.replace('\n', "; ")));
     let (topic, changelog) = (scene.cluster.topic.clone(), scene.cluster.changelog_topic());
     std::thread::scope(|scope| {
         struct End<'l>(&'l Load);

@@ -11,7 +11,7 @@ use hotspare_os::simulation::HostId;
 use hotspare_os::simulation::faults::Dice;
 use hotspare_os::sync::Mutex;
 use hotspare_windows::changelog::{EntryKey, Fact};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use serde_json::{Value, json};
 
 use crate::operators::Deed;
@@ -44,8 +44,8 @@ pub fn extend(mut settings: Value) -> Value {
 }
 
 pub fn extend_toml(text: &str) -> String {
-    let settings = extend(Semantics::from_toml(text).expect("a configuration").settings_json());
-    Semantics::from_json(settings).expect("a configuration").to_toml().expect("plain tables")
+    let settings = extend(Settings::from_toml(text).expect("a configuration").settings_json());
+    Settings::from_json(settings).expect("a configuration").to_toml().expect("plain tables")
 }
 
 /// The operators' changes, some of them at the same moment through two nodes.

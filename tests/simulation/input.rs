@@ -91,7 +91,7 @@ impl Input {
     }
 
     /// The tables that determine the results.
-    pub fn semantics(&mut self, seed: u64) -> String {
+    pub fn settings(&mut self, seed: u64) -> String {
         match self {
             Self::Messy(messy) => messy.config() + if seed % 3 == 1 { ALARMS[0] } else { "" },
             Self::Plain(dice, _) => {
@@ -189,10 +189,10 @@ fn read(line: &str) -> Option<(u32, NewRecord)> {
 }
 
 /// The configuration of a node.
-pub fn config(shape: Shape, slot: &str, folder: &Path, semantics: &str, seed: u64, standbys: u32) -> Config {
+pub fn config(shape: Shape, slot: &str, folder: &Path, settings: &str, seed: u64, standbys: u32) -> Config {
     let names = &NAMES[..shape.nodes];
     let file = folder.join(format!("{slot}.toml"));
-    let text = format!("{semantics}\n[kafka.properties]\n\"bootstrap.servers\" = \"modelled:9092\"\n");
+    let text = format!("{settings}\n[kafka.properties]\n\"bootstrap.servers\" = \"modelled:9092\"\n");
     let tokens = folder.join("tokens");
     for (file, text) in [(&file, text), (&tokens, format!("alice admin {TOKEN}\n"))] {
         std::fs::write(file, text).expect("the folder can be written");
@@ -227,7 +227,7 @@ pub fn config(shape: Shape, slot: &str, folder: &Path, semantics: &str, seed: u6
         sets.extend(short_timers(shape, seed));
     }
     hotspare_config::load(Some(&file), std::iter::empty(), &sets)
-        .unwrap_or_else(|errors| panic!("{errors}\n{semantics}"))
+        .unwrap_or_else(|errors| panic!("{errors}\n{settings}"))
 }
 
 /// The settings of a trial that lasts for seconds. Every fourth seed leaves the commit interval to the nodes.

@@ -324,7 +324,7 @@ pub fn broker(config: &Config, partitions: u32, has_append_time: bool) -> Kafka 
             .create_topic(topic, partitions, topic_config(*topic == names.changelog, has_append_time))
             .expect("it is new");
     }
-    if config.semantics().devices().is_some() {
+    if config.settings().devices().is_some() {
         kafka.create_topic(&names.devices, 1, topic_config(true, has_append_time)).expect("it is new");
     }
     kafka

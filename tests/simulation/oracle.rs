@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use hotspare_kafka::TopicNames;
 use hotspare_kafka::model::{Isolation, Kafka};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use crate::kafka::BEGIN_MS;
 use crate::topics::Inputs;
 use hotspare_devices::ledger::fleet::Fleet;
-use hotspare_devices::ledger::settings::{Settings, pick};
+use hotspare_devices::ledger::settings::{DrawnSettings, pick};
 use hotspare_devices::ledger::{Ledger, Stage, alarms};
 
 /// How late a timer may fire.
@@ -36,7 +36,7 @@ impl Oracle {
         if random.random_bool(0.5) {
             return None;
         }
-        let mut settings = vec![Settings::draw(&mut random)];
+        let mut settings = vec![DrawnSettings::draw(&mut random)];
         for last in 0..pick(&mut random, &[0, 0, 1, 2]) {
             settings.push(settings[last].changed(&mut random));
         }
@@ -57,7 +57,7 @@ impl Oracle {
         self.ledger.alarms.is_some() || self.configs.iter().any(|config| config.contains("fill"))
     }
 
-    pub fn semantics(&self) -> String {
+    pub fn settings(&self) -> String {
         self.configs[0].clone()
     }
 
@@ -65,7 +65,7 @@ impl Oracle {
     pub fn other_settings(&self, number: u64) -> Option<String> {
         let others = &self.configs[1..];
         let config = &others[usize::try_from(number).expect("small").checked_rem(others.len())?];
-        Some(Semantics::from_toml(config).expect("a configuration").settings_json().to_string())
+        Some(Settings::from_toml(config).expect("a configuration").settings_json().to_string())
     }
 
     /// The time within which a working cluster closes the windows of silent devices.

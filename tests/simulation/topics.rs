@@ -7,7 +7,7 @@ use hotspare_kafka::model::{Isolation, Kafka, TopicConfig};
 use hotspare_machine::changelog::{SETTINGS_KEY, SettingsRecord};
 use hotspare_os::simulation::faults::Dice;
 use hotspare_types::PartitionId;
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use serde_json::{Value, json};
 
 use crate::world::{STORM_BEGIN, STORM_END, Seen};
@@ -33,9 +33,9 @@ const SECOND: &str = "u";
 
 impl Inputs {
     /// A third of the seeds have several topics, if they may. With a ledger, a topic is retired only after its last reading.
-    pub fn of_seed(seed: u64, semantics: &str, may_have_several: bool, retired_at: Option<Duration>) -> Self {
+    pub fn of_seed(seed: u64, settings: &str, may_have_several: bool, retired_at: Option<Duration>) -> Self {
         let (first, dice) =
-            (Semantics::from_toml(semantics).expect("a configuration").topic().to_owned(), &mut Dice::new(seed, 54));
+            (Settings::from_toml(settings).expect("a configuration").topic().to_owned(), &mut Dice::new(seed, 54));
         let change = dice.pick(&[Change::Nothing, Change::TopicAdded, Change::PartitionAdded, Change::Retired]);
         let at = retired_at.filter(|_| change == Change::Retired).unwrap_or(dice.time(STORM_BEGIN, STORM_END / 2));
         Self { first, change: (may_have_several && seed % 3 == 1).then_some((change, at)) }
@@ -78,8 +78,8 @@ impl Inputs {
             return text.to_owned();
         }
         let settings =
-            self.settings(Semantics::from_toml(text).expect("a configuration").settings_json(), Duration::ZERO);
-        Semantics::from_json(settings).expect("a configuration").to_toml().expect("plain tables")
+            self.settings(Settings::from_toml(text).expect("a configuration").settings_json(), Duration::ZERO);
+        Settings::from_json(settings).expect("a configuration").to_toml().expect("plain tables")
     }
 
     /// Creates the topics and partitions that are due.
@@ -135,10 +135,10 @@ impl Inputs {
 }
 
 /// The settings of the node's replica of partition 1.
-fn settings_of(node: &Seen, kafka: &Kafka, changelog: &str) -> Option<Semantics> {
+fn settings_of(node: &Seen, kafka: &Kafka, changelog: &str) -> Option<Settings> {
     let pointer = node.statuses.get(PartitionId(1))?.origin?.settings_record?;
     let (entries, _) = kafka.fetch(changelog, 1, pointer.from.0, Isolation::Committed, 100).ok()?;
     let record =
         entries.iter().filter_map(|entry| entry.data()).find(|data| data.key.as_deref() == Some(SETTINGS_KEY))?;
-    Semantics::from_serialized(&SettingsRecord::decode(record.value.as_deref()?)?.text)
+    Settings::from_serialized(&SettingsRecord::decode(record.value.as_deref()?)?.text)
 }

@@ -27,7 +27,7 @@ use hotspare_server::device_table::NodeTable;
 use hotspare_server::health::Health;
 use hotspare_server::replication::Statuses;
 use hotspare_types::Role;
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use tokio::sync::oneshot;
 
 use crate::absences::Absence;
@@ -148,23 +148,23 @@ impl World {
         mistake.inspect(|mistake| mistake.arm());
         let mut input = Input::new(seed, shape);
         let oracle = Oracle::of_seed(seed, shape.partitions).filter(|_| shape.trial == Trial::Storm);
-        let semantics = match &oracle {
-            Some(oracle) => oracle.semantics(),
+        let settings = match &oracle {
+            Some(oracle) => oracle.settings(),
             None if shape.trial == Trial::Restore => restore::SETTINGS.to_owned(),
             None if input::has_default_windows(shape, seed) => input::DEFAULT_WINDOWS.to_owned(),
-            None => input.semantics(seed),
+            None => input.settings(seed),
         };
         let has_table = shape.trial == Trial::Storm && mistake.is_none() && Dice::new(seed, 97).chance(400);
-        let semantics = if has_table { device_table::extend_toml(&semantics) } else { semantics };
+        let settings = if has_table { device_table::extend_toml(&settings) } else { settings };
         // After a retirement, no device goes offline and no empty window is published, as the ledger would expect.
         let needs_silence = oracle.as_ref().is_some_and(Oracle::needs_silence);
         let retired_at = oracle.as_ref().map(|_| FEED_END + Duration::from_millis(200));
         let mut inputs =
-            Inputs::of_seed(seed, &semantics, shape.trial == Trial::Storm && scenario.is_none(), retired_at);
+            Inputs::of_seed(seed, &settings, shape.trial == Trial::Storm && scenario.is_none(), retired_at);
         if needs_silence && inputs.retires(1) {
-            inputs = Inputs::of_seed(seed, &semantics, false, None);
+            inputs = Inputs::of_seed(seed, &settings, false, None);
         }
-        let semantics = inputs.toml(&semantics);
+        let settings = inputs.toml(&settings);
         // If replicas hold the only copies of the state, two faults must not destroy all of them.
         let needs_two = shape.nodes > shape.voters || scenario.is_some_and(Scenario::destroys_records);
         let choices = if matches!(shape.trial, Trial::GrayFailure | Trial::Routine | Trial::Sweep) {
@@ -177,9 +177,9 @@ impl World {
             _ if needs_two => 2,
             _ => Dice::new(seed, 10).pick(&choices),
         };
-        tracing::info!(semantics, standbys, ?inputs);
+        tracing::info!(settings, standbys, ?inputs);
         let names = &NAMES[..shape.nodes];
-        let config = |name: &&str| Arc::new(input::config(shape, name, folder.path(), &semantics, seed, standbys));
+        let config = |name: &&str| Arc::new(input::config(shape, name, folder.path(), &settings, seed, standbys));
         let configs: Vec<_> = names.iter().map(config).collect();
         let has_plain_topics = shape.trial == Trial::Storm && Dice::new(seed, 92).chance(200);
         tracing::info!(has_plain_topics);
@@ -504,8 +504,8 @@ impl World {
         if is_again && self.seed % 5 == 4 {
             // Simulate an edit of the node's configuration file while it was down.
             let other = format!("[input]\ntopic = \"{}\"\n[window]\nsize = \"7s\"\n", self.producers.inputs.of(0).0);
-            let other = Semantics::from_toml(&other).expect("a configuration");
-            config = Arc::new(config.with_semantics(Arc::new(other)));
+            let other = Settings::from_toml(&other).expect("a configuration");
+            config = Arc::new(config.with_settings(Arc::new(other)));
         }
         let log = self.log(host);
         let routes = Vec::from_iter(self.receivers.iter().flat_map(|receivers| receivers.routes(host, &log)));

@@ -24,7 +24,7 @@ use std::sync::Arc;
 pub use error::{ConfigError, ConfigErrors, Origin};
 pub use hotspare_types::units::{ByteSize, Timespan, UnitError};
 use hotspare_types::{InputPartition, PartitionId, text_file};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 pub use http_client::{FileError, HttpClient, read_setting_file};
 pub use rules::PropertyValidator;
 pub use sections::{KafkaSection, Properties, Property, SecretError, Sections};
@@ -58,7 +58,7 @@ pub struct Config {
     sets: Vec<String>,
     validator: PropertyValidator,
     sections: Sections,
-    semantics: Arc<Semantics>,
+    settings: Arc<Settings>,
     effective_settings: Vec<EffectiveSetting>,
 }
 
@@ -83,8 +83,8 @@ impl Deref for Config {
 impl Config {
     /// The compiled `[input]`, `[window]` and `[output]` settings.
     #[must_use]
-    pub fn semantics(&self) -> &Arc<Semantics> {
-        &self.semantics
+    pub fn settings(&self) -> &Arc<Settings> {
+        &self.settings
     }
 
     /// The configuration file, if there is one.
@@ -100,20 +100,20 @@ impl Config {
 
     /// A copy with different compiled `[input]`, `[window]` and `[output]` settings.
     #[must_use]
-    pub fn with_semantics(&self, semantics: Arc<Semantics>) -> Self {
-        Self { semantics, ..self.clone() }
+    pub fn with_settings(&self, settings: Arc<Settings>) -> Self {
+        Self { settings, ..self.clone() }
     }
 
     /// A copy with the settings of one partition, whose `[input]` has that partition's topic alone.
     #[must_use]
-    pub fn for_partition(&self, semantics: Arc<Semantics>) -> Self {
-        let input = semantics.input_section().for_topic(semantics.topic()).unwrap_or_else(|_| self.input.clone());
-        Self { sections: Sections { input, ..self.sections.clone() }, ..self.with_semantics(semantics) }
+    pub fn for_partition(&self, settings: Arc<Settings>) -> Self {
+        let input = settings.input_section().for_topic(settings.topic()).unwrap_or_else(|_| self.input.clone());
+        Self { sections: Sections { input, ..self.sections.clone() }, ..self.with_settings(settings) }
     }
 
     /// Like [`Self::for_partition`], with the configured settings. An error says why they do not apply to this input.
     pub fn for_input(&self, input: &InputPartition) -> Result<Self, String> {
-        self.semantics.for_input(input).map(|semantics| self.for_partition(semantics))
+        self.settings.for_input(input).map(|settings| self.for_partition(settings))
     }
 
     /// What a command in a message must end with to use the same file: ` --config FILE`, quoted for a shell, or nothing.
@@ -283,8 +283,8 @@ fn load_text(
     fill_derived_defaults(&mut sections, env);
 
     let loaded = sections.input.load_schemas(path);
-    let semantics = loaded.and_then(|()| {
-        Semantics::compile(&sections.input, &sections.window, &sections.output, &sections.alarm, &sections.devices)
+    let settings = loaded.and_then(|()| {
+        Settings::compile(&sections.input, &sections.window, &sections.output, &sections.alarm, &sections.devices)
     });
     let mut found = Vec::new();
     for rule in rules::check(&sections, validator) {
@@ -292,42 +292,42 @@ fn load_text(
         let origin = keys.map(|key| sources.origin_of(key)).find(|origin| *origin != Origin::Default);
         found.push(ConfigError { origin: origin.unwrap_or(Origin::Default), key: rule.key, message: rule.message });
     }
-    if semantics.as_ref().is_ok_and(uses_registry) && sections.schema_registry.url.is_empty() {
+    if settings.as_ref().is_ok_and(uses_registry) && sections.schema_registry.url.is_empty() {
         let message = "is required for this input, unless [input.schema] names schema files".to_owned();
         found.push(ConfigError { origin: Origin::Default, key: "schema_registry.url".to_owned(), message });
     }
-    for rejected in semantics.as_ref().err().into_iter().flatten() {
+    for rejected in settings.as_ref().err().into_iter().flatten() {
         let origin = sources.origin_of(&rejected.key);
         found.push(ConfigError { origin, key: rejected.key.clone(), message: rejected.message.clone() });
     }
     // Drop rule violations for keys that already have an error: the rules saw the default instead of the invalid value.
     found.retain(|violations| !errors.iter().any(|invalid| invalid.key == violations.key));
     errors.extend(found);
-    match semantics {
-        Ok(semantics) if errors.is_empty() => {
-            let settings = list_settings(&sections, &sources);
+    match settings {
+        Ok(settings) if errors.is_empty() => {
+            let effective_settings = list_settings(&sections, &sources);
             let path = path.map(Path::to_owned);
             Ok(Config {
                 path,
                 sets: sets.to_vec(),
                 validator,
                 sections,
-                semantics: Arc::new(semantics),
-                effective_settings: settings,
+                settings: Arc::new(settings),
+                effective_settings,
             })
         }
         _ => Err(errors),
     }
 }
 
-fn uses_registry(semantics: &Semantics) -> bool {
-    let (all, input) = (Arc::new(semantics.clone()), semantics.input_section());
+fn uses_registry(settings: &Settings) -> bool {
+    let (all, input) = (Arc::new(settings.clone()), settings.input_section());
     let mut each = input
         .topics
         .iter()
         .chain(input.overrides.keys())
         .filter_map(|it| all.for_input(&InputPartition::new(it, 0)).ok());
-    semantics.input().uses_registry() || each.any(|settings| settings.input().uses_registry())
+    settings.input().uses_registry() || each.any(|own| own.input().uses_registry())
 }
 
 fn set_from_env<'a>(sources: &mut Sources<'a>, env: &'a [(String, String)]) {

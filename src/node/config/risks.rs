@@ -21,7 +21,7 @@ impl Config {
             let path = path.display();
             format!("{key}: every user of this machine can read {path}. Repair: chmod o= {path}")
         });
-        on_disk.chain(plain_tokens(self)).chain(self.semantics().warnings(None)).collect()
+        on_disk.chain(plain_tokens(self)).chain(self.settings().warnings(None)).collect()
     }
 }
 

@@ -55,7 +55,7 @@ fn a_minimal_configuration_has_the_documented_defaults_and_derived_names() {
     assert_eq!(config.failover.suspect_after, Timespan::from_ms(300));
     assert_eq!(config.failover.fencing, Fencing::Auto);
     assert_eq!(config.checkpoint.bytes_per_s_max, ByteSize::from_mib(50));
-    assert_eq!(config.semantics().topic(), "iot");
+    assert_eq!(config.settings().topic(), "iot");
 }
 
 #[test]
@@ -336,7 +336,7 @@ fn the_configuration_in_the_compose_file_is_accepted() {
 #[test]
 fn a_variable_or_flag_never_replaces_a_list_of_tables() {
     let text = format!("{MINIMAL}[[window]]\nname = \"m\"\nsize = \"1m\"\n[[window]]\nname = \"h\"\n");
-    assert_eq!(load_with(&text, &[], &[]).unwrap().semantics().windows().len(), 2);
+    assert_eq!(load_with(&text, &[], &[]).unwrap().settings().windows().len(), 2);
     let errors = load_with(&text, &[("HOTSPARE_WINDOW__SIZE", "5m")], &["window.grace=1m"]).unwrap_err().to_string();
     for index in ["HOTSPARE_WINDOW__SIZE", "--set window.grace"] {
         assert!(errors.contains(index) && errors.contains("set it in the configuration file"), "{errors}");

@@ -6,9 +6,9 @@ mod versions;
 use std::sync::Arc;
 
 use hotspare_windows::devices::Schema;
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 
 fn schema() -> Arc<Schema> {
     let text = "input.topic = 't'\nwindow.size = '1h'\n[devices]\nkey = 'serial'\ncolumns = { site = '', limit = -15.0, off = false }";
-    Arc::clone(Semantics::from_toml(text).unwrap().devices().unwrap())
+    Arc::clone(Settings::from_toml(text).unwrap().devices().unwrap())
 }

@@ -24,7 +24,7 @@ use hotspare_replica::checkpoint::{CheckpointError, RefusedCheckpoint};
 use hotspare_replica::reseed::RewriteError;
 use hotspare_types::PartitionId;
 use hotspare_windows::changelog::Origin;
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 pub use import::plan_import;
 pub use manifest::Manifest;
 pub use plan::Plan;
@@ -56,8 +56,8 @@ pub enum BackupError {
 }
 
 /// Finds the settings whose hash is `hash`, first in the commit's origin header, then in the configuration.
-fn settings_of(config: &Config, hash: u64, origin: Option<&Origin>) -> Option<Arc<Semantics>> {
+fn settings_of(config: &Config, hash: u64, origin: Option<&Origin>) -> Option<Arc<Settings>> {
     let named =
-        origin.and_then(|origin| Semantics::from_serialized(&origin.semantics)).filter(|named| named.hash() == hash);
-    named.map(Arc::new).or_else(|| config.semantics().with_hash(hash))
+        origin.and_then(|origin| Settings::from_serialized(&origin.settings)).filter(|named| named.hash() == hash);
+    named.map(Arc::new).or_else(|| config.settings().with_hash(hash))
 }

@@ -158,7 +158,7 @@ fn wanted_with(
     found: impl IntoIterator<Item = String>,
     input_partitions: Option<u32>,
 ) -> Vec<TopicSpec> {
-    let (input, settings) = (config.semantics().input_section(), config.semantics());
+    let (input, settings) = (config.settings().input_section(), config.settings());
     let named = input.topics.iter().chain([&input.topic]).filter(|name| !name.is_empty() && !input.is_retired(name));
     let inputs: BTreeSet<_> = named.cloned().chain(found).collect();
     let topics = &config.topics;
@@ -250,7 +250,7 @@ pub fn problems(config: &Config, wanted: &[TopicSpec], found: &ClusterDescriptio
 }
 
 fn missing(config: &Config, wanted: &TopicSpec) -> TopicProblem {
-    let is_one_of_several = wanted.role == Role::Input && config.semantics().has_several_topics();
+    let is_one_of_several = wanted.role == Role::Input && config.settings().has_several_topics();
     let repair = match wanted.role {
         Role::Input => {
             format!(

@@ -100,7 +100,7 @@ impl InputGate<Store> for SchemaGate {
             |id| self.fetched.contains_key(&id) || self.unknown.covers(id, record.offset, store.schema_ids());
         if let Some(id) = missing.iter().copied().find(|id| !is_answered(*id)) {
             self.error = None;
-            let settings = store.semantics();
+            let settings = store.settings();
             self.start_request(id, subject(settings.topic(), id, settings.input().schema_ids(record)), record.offset);
             return false;
         }

@@ -52,7 +52,7 @@ impl SchemaSource {
         for id in store.missing_schemas(record) {
             if store.accepts_schemas()
                 && let Some(bundle) =
-                    self.get(id, store.semantics().topic(), store.semantics().input().schema_ids(record))?
+                    self.get(id, store.settings().topic(), store.settings().input().schema_ids(record))?
             {
                 store.add_schema(id, record.offset, &bundle);
             }

@@ -15,7 +15,7 @@ use hotspare_os::tls::provider;
 use hotspare_readings::SchemaId::{Guid, Number};
 use hotspare_replica::context::{GateState, InputGate as _};
 use hotspare_types::{Epoch, Offset, PartitionId};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::Store;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig, ServerConnection, StreamOwned};
@@ -67,7 +67,7 @@ impl Mock {
 
 fn store() -> Store {
     let settings = "[input]\ntopic = 't'\nformat = 'avro'\ndevice.from = 'key'\ntime.from = 'record'";
-    Store::new(Arc::new(Semantics::from_toml(settings).unwrap()), PartitionId(0))
+    Store::new(Arc::new(Settings::from_toml(settings).unwrap()), PartitionId(0))
 }
 
 /// A reading with the schema id 7.

@@ -69,7 +69,7 @@ impl NodeTable {
     pub(crate) fn new(config: &Config, log: Arc<dyn Log>, statuses: Statuses) -> Arc<Self> {
         let host = Replicas { config: config.clone(), statuses: statuses.clone() };
         let service = TableService::new(Arc::clone(&log), config.node.data_dir.join(folder::NAME), Box::new(host));
-        if config.semantics().devices().is_some() && config.node.replicas {
+        if config.settings().devices().is_some() && config.node.replicas {
             service.start();
         }
         Arc::new(Self { service, log, statuses, counts: Mutex::default(), complete_at: Mutex::default() })

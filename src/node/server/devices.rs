@@ -281,7 +281,7 @@ mod tests {
 
     use hotspare_readings::InputRecord;
     use hotspare_types::{Epoch, Offset, PartitionId};
-    use hotspare_windows::settings::Semantics;
+    use hotspare_windows::settings::Settings;
     use hotspare_windows::store::Store;
 
     use super::{Devices, SplitDevice};
@@ -289,7 +289,7 @@ mod tests {
     fn store(partition: u32) -> Store {
         let text = "[input]\ntopic = \"t\"\n[input.time]\nfrom = \"record\"\n[window]\nretention = \"1h\"\n";
         let mut store =
-            Store::new(Arc::new(Semantics::from_toml(text).expect("a configuration")), PartitionId(partition));
+            Store::new(Arc::new(Settings::from_toml(text).expect("a configuration")), PartitionId(partition));
         store.watch_devices();
         store
     }

@@ -49,7 +49,7 @@ use hotspare_kafka::Log;
 use hotspare_replica::queries::QueryError;
 use hotspare_types::metrics::Meters;
 use hotspare_types::{OperationId, PartitionId, Slot};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::{HoldingsPage, Query, Store};
 pub use options::ServerOptions;
 pub(crate) use options::advertised_url;
@@ -116,7 +116,7 @@ pub trait Source: Send + Sync + 'static {
     /// Access to the topics, unless Kafka is known to be unreachable.
     fn log(&self) -> Option<Arc<dyn Log>>;
     /// The cluster's settings, if the changelog can be read.
-    fn settings(&self) -> BoxFuture<'_, Option<Arc<Semantics>>>;
+    fn settings(&self) -> BoxFuture<'_, Option<Arc<Settings>>>;
     /// The last `count` closed windows of each series of a device. Empty if the output topic cannot be read.
     fn closed(&self, query: ClosedQuery) -> ClosedFuture<'_>;
     /// The configuration with which the node has started.
@@ -213,7 +213,7 @@ impl Source for App {
         (!self.health.is_kafka_silent()).then(|| Arc::clone(&self.log))
     }
 
-    fn settings(&self) -> BoxFuture<'_, Option<Arc<Semantics>>> {
+    fn settings(&self) -> BoxFuture<'_, Option<Arc<Settings>>> {
         let (log, config) = (self.log(), Arc::clone(&self.config));
         let read = tokio::task::spawn_blocking(move || recorded_settings(&*log?, &config, PartitionId(0)).ok());
         Box::pin(async { tokio::time::timeout(SETTINGS_TIMEOUT, read).await.ok()?.ok()? })

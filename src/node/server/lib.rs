@@ -266,8 +266,8 @@ async fn start_control_plane(
 ) -> Result<(SupervisorOptions, Arc<InputWatch>), NodeError> {
     let (statuses, devices) = (Statuses::default(), devices::Devices::default());
     let findings: SharedFindings =
-        Arc::new(Mutex::new(config.semantics().has_several_topics().then(InputFindings::default)));
-    health.set_config(LoadedConfig { settings_hash: config.semantics().settings_hash(), ..LoadedConfig::default() });
+        Arc::new(Mutex::new(config.settings().has_several_topics().then(InputFindings::default)));
+    health.set_config(LoadedConfig { settings_hash: config.settings().settings_hash(), ..LoadedConfig::default() });
     let alarms = Arc::new(alarm_source::AlarmSource { statuses: statuses.clone(), log: Arc::clone(&log) });
     let table = NodeTable::new(config, Arc::clone(&log), statuses.clone());
     let reporter = Reporter {

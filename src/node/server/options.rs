@@ -142,7 +142,7 @@ pub(super) fn replicas(
         log,
         options: active(config),
         node_name: format!("{} at {}", config.node.slot, config.peers.advertise),
-        semantics: Arc::clone(config.semantics()),
+        settings: Arc::clone(config.settings()),
         checkpoints,
         statuses,
         observer: Some(Arc::new(devices.clone())),

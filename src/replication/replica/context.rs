@@ -21,7 +21,7 @@ pub type GateFactory<M> = Box<dyn Fn(PartitionId) -> Box<dyn InputGate<M>> + Sen
 pub struct Context<M: StateMachine> {
     pub log: Arc<dyn Log>,
     /// The settings in this node's configuration.
-    pub semantics: Arc<M::Settings>,
+    pub settings: Arc<M::Settings>,
     pub options: ActiveOptions,
     pub checkpoints: CheckpointOptions,
     pub storage: M::Storage,

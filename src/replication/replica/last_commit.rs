@@ -27,7 +27,7 @@ pub struct LastCommit<C> {
 impl<C> LastCommit<C> {
     /// Whether [`last_commit_with_settings`] has not found the record that the commit names.
     pub fn lacks_settings(&self) -> bool {
-        self.origin.as_ref().is_some_and(|origin| origin.settings_record.is_some() && origin.semantics.is_empty())
+        self.origin.as_ref().is_some_and(|origin| origin.settings_record.is_some() && origin.settings.is_empty())
     }
 }
 
@@ -44,7 +44,7 @@ pub async fn effective_settings<M: StateMachine>(
 ) -> Result<EffectiveSettings<M>, LogError> {
     let recorded = |newest: &LastCommit<M::Counters>| {
         let hash = newest.progress.semantics_hash;
-        own.version(hash).or_else(|| own.decode(&newest.origin.as_ref()?.semantics, hash).map(Arc::new))
+        own.version(hash).or_else(|| own.decode(&newest.origin.as_ref()?.settings, hash).map(Arc::new))
     };
     let found = last_commit_with_settings(log, partition).await?;
     let settings = match &found {
@@ -98,7 +98,7 @@ pub async fn last_commit_with_settings<C: ProgressCounters>(
     if let Some(LastCommit { progress, origin: Some(origin), .. }) = &mut newest
         && let Some(pointer) = origin.settings_record
     {
-        origin.semantics = read_settings(log, partition, pointer.from, progress.semantics_hash).await?;
+        origin.settings = read_settings(log, partition, pointer.from, progress.semantics_hash).await?;
     }
     Ok(newest)
 }

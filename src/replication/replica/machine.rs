@@ -197,7 +197,7 @@ impl<M: StateMachine> Replica<M> {
     pub(crate) fn origin_with_settings(&self) -> Option<Origin> {
         let mut origin = Origin::clone(self.origin()?);
         if origin.settings_record.is_some() {
-            origin.semantics = committed_settings(&self.state).encode();
+            origin.settings = committed_settings(&self.state).encode();
         }
         Some(origin)
     }

@@ -114,9 +114,9 @@ pub(super) fn reseed<M: StateMachine>(
     let settings = committed_settings(state);
     let from = batch.writer.end(Topic::Changelog);
     origin.settings_record = settings.record_number().map(|number| SettingsPointer { from, number });
-    origin.semantics = settings.encode();
+    origin.settings = settings.encode();
     if origin.settings_record.is_some() {
-        let value = SettingsRecord { hash: settings.hash(), text: std::mem::take(&mut origin.semantics) }.encode();
+        let value = SettingsRecord { hash: settings.hash(), text: std::mem::take(&mut origin.settings) }.encode();
         batch.pending.insert(0, record(SETTINGS_KEY, Some(&value)));
     }
     if had_marker || batch.has_marker {

@@ -98,7 +98,7 @@ impl<M: StateMachine> Context<M> {
         let identity = self.log.identity().await?;
         let (start, end) = self.log.range(Topic::Changelog, partition).await?;
         // The settings in the changelog take precedence over this node's configuration.
-        let (newest, mut settings) = effective_settings::<M>(&*self.log, &self.semantics, partition).await?;
+        let (newest, mut settings) = effective_settings::<M>(&*self.log, &self.settings, partition).await?;
         if newest.is_none() {
             settings = self.for_empty(partition, &settings).map_err(RestoreError::Settings)?;
         }
@@ -125,7 +125,7 @@ impl<M: StateMachine> Context<M> {
     fn settings_in_checkpoints(&self, partition: PartitionId, hash: u64) -> Result<Arc<M::Settings>, RestoreError> {
         let directory = Directory::open_to_read(self.checkpoints.folder.join(partition.to_string()));
         let files = directory.list_with_set_aside();
-        let found = files.iter().find_map(|file| self.semantics.decode(&file.header()?.origin?.semantics, hash));
+        let found = files.iter().find_map(|file| self.settings.decode(&file.header()?.origin?.settings, hash));
         found.map(Arc::new).ok_or_else(|| RestoreError::Settings(format!("the changelog has lost the record of its settings (hash {hash:016x}). Repair: none is needed while a running \
                  node holds the state; otherwise, run hotspare state reseed on a node with a checkpoint")))
     }
@@ -153,7 +153,7 @@ impl<M: StateMachine> Context<M> {
                      use the changelog topic with which this cluster was formed"
                 ));
             }
-            None if settings.has_several_topics() || self.semantics.has_several_topics() => {
+            None if settings.has_several_topics() || self.settings.has_several_topics() => {
                 self.log.inputs().set(partition, recorded)
             }
             _ => {}
@@ -171,7 +171,7 @@ impl<M: StateMachine> Context<M> {
     ) -> Result<(OwnedReplica<M>, &'static str), RestoreError> {
         let partition = status.partition;
         let (start, end) = changelog.requirements.bounds.unwrap_or_default();
-        let differences = changelog.settings.differing_keys(&self.semantics);
+        let differences = changelog.settings.differing_keys(&self.settings);
         if !differences.is_empty() {
             tracing::warn!(%partition, settings = differences.join(", "), "this node's configuration differs from the \
                 settings in the changelog, which take precedence; hotspare config diff shows the values");
@@ -208,13 +208,13 @@ impl<M: StateMachine> Context<M> {
     /// Restores a replica from the newest valid local checkpoint.
     fn newest_checkpoint(&self, directory: &Directory, changelog: &Changelog<M>) -> Option<Box<Replica<M>>> {
         let expect = &changelog.requirements;
-        let semantics = &changelog.settings;
+        let settings = &changelog.settings;
         let newest = changelog.newest.as_ref();
         let partition = expect.partition;
         let load = |mut loaded: CheckpointFile| {
             let is_aborted = || self.is_aborted(&loaded.header);
             check_commit(&loaded.progress()?, newest, is_aborted).map_err(|reason| loaded.refused(reason))?;
-            let mut state = M::empty(Arc::clone(semantics), partition, &self.storage);
+            let mut state = M::empty(Arc::clone(settings), partition, &self.storage);
             if let Some(observer) = &self.observer {
                 observer.attach(&mut state);
             }

@@ -101,13 +101,13 @@ pub struct Node<M: StateMachine> {
 pub(crate) fn context<M: StateMachine>(
     kafka: &Arc<Mutex<Kafka>>,
     world: &Arc<RealTimeWorld>,
-    semantics: M::Settings,
+    settings: M::Settings,
     folder: &tempfile::TempDir,
 ) -> Context<M> {
     let options = ModelOptions::sample(Duration::from_secs(2), Duration::from_millis(500));
     Context {
         log: Arc::new(ModelLog::new(Arc::clone(kafka), world.clone(), options)),
-        semantics: Arc::new(semantics),
+        settings: Arc::new(settings),
         checkpoints: CheckpointOptions {
             folder: folder.path().to_owned(),
             cluster: "plant".to_owned(),
@@ -154,13 +154,13 @@ pub const OPTIONS: ActiveOptions = ActiveOptions {
 };
 
 impl<M: StateMachine> Node<M> {
-    pub fn start(kafka: &Arc<Mutex<Kafka>>, semantics: M::Settings, seed: u64, trouble_permille: u32) -> Self {
-        Self::start_with(kafka, semantics, (seed, trouble_permille), OPTIONS)
+    pub fn start(kafka: &Arc<Mutex<Kafka>>, settings: M::Settings, seed: u64, trouble_permille: u32) -> Self {
+        Self::start_with(kafka, settings, (seed, trouble_permille), OPTIONS)
     }
 
     pub fn start_with(
         kafka: &Arc<Mutex<Kafka>>,
-        semantics: M::Settings,
+        settings: M::Settings,
         faults: (u64, u32),
         options: ActiveOptions,
     ) -> Self {
@@ -181,7 +181,7 @@ impl<M: StateMachine> Node<M> {
             }
             PartitionEvent::Tenure(..) | PartitionEvent::Ended => {}
         });
-        let context = Context { options, report, ..context(kafka, &world, semantics, &folder) }.start();
+        let context = Context { options, report, ..context(kafka, &world, settings, &folder) }.start();
         let log = Arc::clone(&context.log);
         let statuses = context.statuses.clone();
         let partition = Arc::new(PartitionHandle::start(&context, P0));

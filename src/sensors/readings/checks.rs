@@ -9,7 +9,7 @@ const DURATION_MAX: Timespan = Timespan::from_secs(3_652_500 * 86_400);
 /// An invalid setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}{}{message}", key, if key.is_empty() { "" } else { ": " })]
-pub struct SemanticsError {
+pub struct SettingsError {
     /// The full key, such as `input.time.zone`. Empty if the text could not be parsed.
     pub key: String,
     /// Describes the problem and how to fix it.
@@ -18,11 +18,11 @@ pub struct SemanticsError {
 
 /// Collects validation errors. The parsing methods record an error and return `None` if a setting is invalid.
 #[derive(Default)]
-pub struct Errors(pub Vec<SemanticsError>);
+pub struct Errors(pub Vec<SettingsError>);
 
 impl Errors {
     pub fn add(&mut self, key: &str, message: impl Into<String>) {
-        self.0.push(SemanticsError { key: key.to_owned(), message: message.into() });
+        self.0.push(SettingsError { key: key.to_owned(), message: message.into() });
     }
 
     pub fn out_of_place(&mut self, key: &str, is_set: bool, belongs_to: &str) {

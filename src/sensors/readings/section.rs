@@ -11,7 +11,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::checks::{Errors, SemanticsError};
+use crate::checks::{Errors, SettingsError};
 use crate::decode::codec::{CsvSection, Framing, SchemaSection};
 use crate::settings::format::Format;
 use crate::settings::start::InputStart;
@@ -270,7 +270,7 @@ impl InputSection {
     }
 
     /// Reads the schema files into the settings. Relative paths start at the directory of the configuration file.
-    pub fn load_schemas(&mut self, config_file: Option<&Path>) -> Result<(), Vec<SemanticsError>> {
+    pub fn load_schemas(&mut self, config_file: Option<&Path>) -> Result<(), Vec<SettingsError>> {
         let (directory, mut errors) = (config_file.and_then(Path::parent).unwrap_or(Path::new("")), Errors::default());
         let key = self.key.as_mut().and_then(|key| key.schema.as_mut());
         for (table, section) in [("input.schema", self.schema.as_mut()), ("input.key.schema", key)] {

@@ -1,6 +1,6 @@
 //! Gives the type pass the types of a mapping's variables.
 
-use crate::checks::SemanticsError;
+use crate::checks::SettingsError;
 use crate::expression::{Kind, Names, Purpose, Type, Value};
 use crate::mapping::evidence::BodyEvidence;
 use crate::number;
@@ -14,7 +14,7 @@ const SHARING_BODIES_MAX: u32 = 16;
 pub struct SampledTypes(Vec<(ExpressionSetting, Vec<Type>)>);
 
 /// The likely mistakes in the expressions of a mapping, as far as they show without a sample.
-pub fn check_expressions(rules: &InputRules, topics: &Names) -> Vec<SemanticsError> {
+pub fn check_expressions(rules: &InputRules, topics: &Names) -> Vec<SettingsError> {
     SampledTypes::new(rules).check(topics)
 }
 
@@ -69,7 +69,7 @@ impl SampledTypes {
         }
     }
 
-    pub fn check(&self, topics: &Names) -> Vec<SemanticsError> {
+    pub fn check(&self, topics: &Names) -> Vec<SettingsError> {
         let mut warnings = Vec::new();
         for (ExpressionSetting { key, expression, purpose, .. }, types) in &self.0 {
             let type_of = |variable: &Variable| match variable {
@@ -82,7 +82,7 @@ impl SampledTypes {
                     .unwrap_or_default(),
             };
             let messages = expression.check(*purpose, type_of).into_iter();
-            warnings.extend(messages.map(|message| SemanticsError { key: key.clone(), message }));
+            warnings.extend(messages.map(|message| SettingsError { key: key.clone(), message }));
         }
         warnings
     }

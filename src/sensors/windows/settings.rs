@@ -41,7 +41,7 @@ pub use crate::devices::DevicesSection;
 use crate::devices::Schema;
 use crate::window::Hops;
 pub use crate::window::{CalendarUnit, OutputFormat};
-pub use hotspare_readings::checks::SemanticsError;
+pub use hotspare_readings::checks::SettingsError;
 pub use hotspare_readings::{
     DedupSection, DeviceSection, Documents, Encoding, FilterSection, Format, InputSection, InputStart, LabelSection,
     LimitsSection, Literal, RULES_FORMAT_LEVEL, SenmlSection, Switch, TimeFallback, TimeSection, TimeUnit,
@@ -51,7 +51,7 @@ use hotspare_readings::{Input, Outcome, zones};
 
 /// The compiled, immutable `[input]`, `[window]`, `[output]` and `[[alarm]]` settings.
 #[derive(Clone, Debug)]
-pub struct Semantics {
+pub struct Settings {
     topic: String,
     has_several_topics: bool,
     source: Option<InputPartition>,
@@ -86,7 +86,7 @@ pub struct Semantics {
     given_up: Option<GivenUp>,
 }
 
-impl Semantics {
+impl Settings {
     /// Validates and compiles the settings. Reports all invalid settings at once.
     pub fn compile(
         input: &InputSection,
@@ -94,14 +94,14 @@ impl Semantics {
         output: &OutputSection,
         alarm: &[AlarmSection],
         devices: &DevicesSection,
-    ) -> Result<Self, Vec<SemanticsError>> {
+    ) -> Result<Self, Vec<SettingsError>> {
         let (input, window, output, alarm) = (input.clone(), window.clone(), output.clone(), alarm.to_vec());
         tables::Tables { input, window, output, alarm, devices: devices.clone(), source: None }.compile()
     }
 
     /// Compiles the tables of a TOML text that determine results, and ignores other tables. A syntax
     /// error or an unknown setting yields one error with an empty key.
-    pub fn from_toml(text: &str) -> Result<Self, Vec<SemanticsError>> {
+    pub fn from_toml(text: &str) -> Result<Self, Vec<SettingsError>> {
         #[derive(Default, Deserialize)]
         #[serde(default)]
         struct Sections {
@@ -113,7 +113,7 @@ impl Semantics {
         }
         let sections: Sections = toml::from_str(text).map_err(|error| {
             let hint = error.span().map_or("", |span| quotes_hint(text, span.start));
-            vec![SemanticsError { key: String::new(), message: format!("{}{hint}", error.to_string().trim_end()) }]
+            vec![SettingsError { key: String::new(), message: format!("{}{hint}", error.to_string().trim_end()) }]
         })?;
         Self::compile(&sections.input, &sections.window, &sections.output, &sections.alarm, &sections.devices)
     }

@@ -58,7 +58,7 @@ pub use trial::RuleCounts;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::changelog::{ChangelogError, Counters, EntryKey, Progress};
-use crate::settings::{Change, ReconfigureError, Semantics};
+use crate::settings::{Change, ReconfigureError, Settings};
 use hotspare_readings::Reader;
 
 pub type RestoreOutcome = hotspare_machine::changelog::RestoreOutcome<Counters>;
@@ -69,12 +69,12 @@ pub type Batch = hotspare_machine::batch::Batch<Counters>;
 pub struct Store {
     /// A random id that ties query cursors to this store, because series ids differ between stores.
     id: u64,
-    semantics: Arc<Semantics>,
+    settings: Arc<Settings>,
     reader: Reader,
     engine: Engine,
     progress: Option<Progress>,
     /// The previous settings, if the open batch changes the settings.
-    previous_settings: Option<Arc<Semantics>>,
+    previous_settings: Option<Arc<Settings>>,
     previous_commit: Option<PreviousCommit>,
     /// The time of the latest complete tick in this process. It is not part of the state.
     ticked_ms: Option<i64>,
@@ -85,23 +85,23 @@ pub struct Store {
 struct PreviousCommit {
     progress: Option<Progress>,
     /// The previous settings, if the last commit changed the settings.
-    rules: Option<Arc<Semantics>>,
+    rules: Option<Arc<Settings>>,
 }
 
 impl Store {
     /// Creates an empty store in memory.
     #[must_use]
-    pub fn new(semantics: Arc<Semantics>, partition: PartitionId) -> Self {
-        Self::with_backing(semantics, partition, &Backing::Memory)
+    pub fn new(settings: Arc<Settings>, partition: PartitionId) -> Self {
+        Self::with_backing(settings, partition, &Backing::Memory)
     }
 
     /// Creates an empty store that keeps its series in memory or in files.
     #[must_use]
-    pub fn with_backing(semantics: Arc<Semantics>, partition: PartitionId, backing: &Backing) -> Self {
+    pub fn with_backing(settings: Arc<Settings>, partition: PartitionId, backing: &Backing) -> Self {
         Self {
             id: RandomState::new().hash_one(0),
-            engine: Engine::new(&semantics, partition, backing),
-            semantics,
+            engine: Engine::new(&settings, partition, backing),
+            settings,
             reader: Reader::default(),
             progress: None,
             previous_settings: None,
@@ -111,27 +111,27 @@ impl Store {
     }
 
     /// Switches to compatible new settings and returns the old ones. Call it only between batches.
-    pub fn reconfigure(&mut self, semantics: Arc<Semantics>) -> Arc<Semantics> {
+    pub fn reconfigure(&mut self, settings: Arc<Settings>) -> Arc<Settings> {
         debug_assert!(!self.has_changes(), "settings changed during a batch");
-        self.engine.reconfigure(&semantics);
-        std::mem::replace(&mut self.semantics, semantics)
+        self.engine.reconfigure(&settings);
+        std::mem::replace(&mut self.settings, settings)
     }
 
     /// Switches settings as part of the next batch, so that reverting the batch restores the old settings. Active only.
-    pub fn reconfigure_in_batch(&mut self, semantics: Arc<Semantics>) {
-        self.previous_settings = Some(self.reconfigure(semantics));
+    pub fn reconfigure_in_batch(&mut self, settings: Arc<Settings>) {
+        self.previous_settings = Some(self.reconfigure(settings));
     }
 
     /// Switches to the successor of the current settings as part of the next batch, and carries out the reset or set-back that it may record.
-    pub fn apply_change(&mut self, semantics: Arc<Semantics>) {
-        self.reconfigure_in_batch(semantics);
-        self.engine.apply_change(&self.semantics);
+    pub fn apply_change(&mut self, settings: Arc<Settings>) {
+        self.reconfigure_in_batch(settings);
+        self.engine.apply_change(&self.settings);
     }
 
     /// Returns the settings that result from switching to `wanted` at this input offset, or the reason why the state
     /// cannot switch.
-    pub fn plan_reconfiguration(&self, wanted: &Semantics, offset: Offset) -> Result<Arc<Semantics>, ReconfigureError> {
-        self.semantics.changed(wanted, self.change_at(offset)).map(Arc::new)
+    pub fn plan_reconfiguration(&self, wanted: &Settings, offset: Offset) -> Result<Arc<Settings>, ReconfigureError> {
+        self.settings.changed(wanted, self.change_at(offset)).map(Arc::new)
     }
 
     /// Returns the `Change` (offset, log time and newest event time) for new settings that take effect at this input offset.
@@ -185,7 +185,7 @@ impl Store {
     fn build_batch(&mut self, epoch: Epoch, next_input_offset: Offset, takes_outputs: bool) -> Batch {
         self.previous_commit = None;
         let commit = self.progress.as_ref().map_or(0, |progress| progress.commit).saturating_add(1);
-        self.engine.batch(&self.semantics, epoch, commit, next_input_offset, takes_outputs)
+        self.engine.batch(&self.settings, epoch, commit, next_input_offset, takes_outputs)
     }
 
     /// Marks the batch last returned by [`Store::batch`] as committed. If the transaction fails later, call
@@ -216,7 +216,7 @@ impl Store {
         if let Some(rules) = rules {
             self.reconfigure(rules);
         }
-        self.engine.restore_progress(&self.semantics, progress.as_ref());
+        self.engine.restore_progress(&self.settings, progress.as_ref());
         self.progress = progress;
     }
 
@@ -237,7 +237,7 @@ impl Store {
             EntryKey::Progress => {
                 let value = value.ok_or_else(|| ChangelogError::corrupt(key, None, "progress without a value"))?;
                 let progress = Progress::decode(value)?;
-                self.engine.restore_progress(&self.semantics, Some(&progress));
+                self.engine.restore_progress(&self.settings, Some(&progress));
                 self.progress = Some(progress.clone());
                 self.previous_commit = None;
                 Ok(RestoreOutcome::Progress(Box::new(progress)))
@@ -246,7 +246,7 @@ impl Store {
                 if let EntryKey::Schema(id) = entry {
                     self.compile_schema(id, key, value)?;
                 }
-                self.engine.restore_entry(&self.semantics, entry, key, value)
+                self.engine.restore_entry(&self.settings, entry, key, value)
             }
         }
     }
@@ -257,8 +257,8 @@ impl Store {
     }
 
     #[must_use]
-    pub fn semantics(&self) -> &Arc<Semantics> {
-        &self.semantics
+    pub fn settings(&self) -> &Arc<Settings> {
+        &self.settings
     }
 
     /// The progress record of the last commit, if any.
@@ -331,7 +331,7 @@ impl Store {
     /// The limit of the state that is nearest to being reached, if any is set.
     #[must_use]
     pub fn nearest_limit(&self) -> Option<LimitUsage> {
-        self.engine.nearest_limit(&self.semantics)
+        self.engine.nearest_limit(&self.settings)
     }
 
     /// Adds the names of the metrics that have a series to `names`, until it holds `max` names.

@@ -10,7 +10,7 @@ use hotspare_readings::checks::Advice;
 use hotspare_types::sensors::DeviceTroubles;
 use hotspare_types::{PartitionId, printable};
 use hotspare_windows::alarms::{Kind, Rule};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::{RuleCounts, Store};
 
 use crate::review::{Review, Row};
@@ -19,21 +19,21 @@ use crate::review::{Review, Row};
 const NAME_WIDTH_MAX: usize = 48;
 
 pub(crate) struct Account {
-    semantics: Arc<Semantics>,
+    settings: Arc<Settings>,
     review: Review,
 }
 
 impl Account {
     #[must_use]
-    pub(crate) fn new(semantics: &Arc<Semantics>) -> Self {
-        let labels = semantics.aggregates().labels.iter().map(|label| label.plain.clone());
-        Self { semantics: Arc::clone(semantics), review: Review::new(semantics.input(), labels) }
+    pub(crate) fn new(settings: &Arc<Settings>) -> Self {
+        let labels = settings.aggregates().labels.iter().map(|label| label.plain.clone());
+        Self { settings: Arc::clone(settings), review: Review::new(settings.input(), labels) }
     }
 
     /// Call this before the store applies the record. Records after a change of the settings are left out.
     pub(crate) fn add(&mut self, store: &mut Store, partition: PartitionId, record: &InputRecord<'_>) {
         store.count_matches();
-        if store.semantics().settings_hash() == self.semantics.settings_hash() {
+        if store.settings().settings_hash() == self.settings.settings_hash() {
             self.review.add(store.reader(), partition, record);
         }
     }
@@ -47,8 +47,8 @@ impl Account {
     pub(crate) fn table(&self, stores: &[&Store]) -> Vec<String> {
         let mut rows = vec![Row { kind: "KIND", name: "NAME".to_owned(), result: "IN THE SAMPLE".to_owned() }];
         rows.extend(self.review.rows());
-        rows.extend(counters::rows(&self.review, &self.semantics));
-        rows.extend(self.semantics.alarms().rules().iter().map(|rule| rule_row(rule, stores)));
+        rows.extend(counters::rows(&self.review, &self.settings));
+        rows.extend(self.settings.alarms().rules().iter().map(|rule| rule_row(rule, stores)));
         let widths = rows.iter().map(|row| printable(&row.name).chars().count());
         let width = widths.filter(|width| *width <= NAME_WIDTH_MAX).max().unwrap_or(0);
         rows.iter()
@@ -59,13 +59,13 @@ impl Account {
     #[must_use]
     pub(crate) fn advice(&self, stores: &[&Store]) -> Advice {
         let mut advice =
-            self.semantics.sample_advice(self.review.types(), &self.review.label_types(), self.review.metrics());
+            self.settings.sample_advice(self.review.types(), &self.review.label_types(), self.review.metrics());
         self.review.advise(&mut advice);
-        counters::advise(&self.review, &self.semantics, &mut advice);
+        counters::advise(&self.review, &self.settings, &mut advice);
         let mut troubles = DeviceTroubles::default();
         stores.iter().for_each(|store| troubles.merge(&store.device_troubles()));
         advice.notes.extend(troubles.describe_low_counters());
-        for rule in self.semantics.alarms().rules() {
+        for rule in self.settings.alarms().rules() {
             let counts = counts(rule, stores);
             silence::advise(&self.review, rule, counts.raised, &mut advice);
             if let Some(first) = counts.first_failure {

@@ -10,7 +10,7 @@ use hotspare_kafka::{KafkaLog, LogError};
 use hotspare_readings::checks::Advice;
 use hotspare_types::sensors::device_table::TABLE_BYTES_MAX;
 use hotspare_windows::devices::DeviceTable;
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::Store;
 
 /// Reads a file, or for `-` the standard input.
@@ -30,20 +30,20 @@ pub fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     if bytes.len() > TABLE_BYTES_MAX { Err(too_large()) } else { Ok(bytes) }
 }
 
-pub(crate) fn parse(bytes: Vec<u8>, settings: &Semantics) -> Result<FileTable, String> {
+pub(crate) fn parse(bytes: Vec<u8>, settings: &Settings) -> Result<FileTable, String> {
     FileTable::read(
         bytes,
         settings.devices().ok_or("the configuration has no [devices]. Repair: add its key and columns")?,
     )
 }
 
-pub fn read(path: &Path, settings: &Semantics) -> Result<FileTable, String> {
+pub fn read(path: &Path, settings: &Settings) -> Result<FileTable, String> {
     let bytes = read_bytes(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
     parse(bytes, settings).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Adds what a file means for the devices of a run.
-pub(crate) fn advise(file: &FileTable, settings: &Semantics, stores: &[&Store], advice: &mut Advice) {
+pub(crate) fn advise(file: &FileTable, settings: &Settings, stores: &[&Store], advice: &mut Advice) {
     let mut fleet = Fleet::default();
     for store in stores {
         let mut next = Some(0);

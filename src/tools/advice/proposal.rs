@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hotspare_types::{Epoch, Offset, PartitionId};
-use hotspare_windows::settings::{Semantics, SemanticsError};
+use hotspare_windows::settings::{Settings, SettingsError};
 use hotspare_windows::store::Store;
 
 use crate::account::Account;
@@ -51,15 +51,15 @@ pub fn combine(proposals: &[(String, String)]) -> String {
 
 /// Runs the proposed settings on the first `records_max` records.
 fn outcomes(toml: &str, sample: &Sample, records_max: usize) -> Result<Outcomes, ProposeError> {
-    let refused = |errors: Vec<SemanticsError>| {
+    let refused = |errors: Vec<SettingsError>| {
         let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
         ProposeError::Refused(errors.join("; "))
     };
     let contents = sample.schema_files.as_ref().and_then(|(_, files)| toml::to_string(&files.contents).ok());
     let contents = contents.map_or_else(String::new, |contents| format!("[input.schema.contents]\n{contents}"));
-    let semantics = Arc::new(Semantics::from_toml(&format!("{toml}{contents}")).map_err(refused)?);
-    let mut account = Account::new(&semantics);
-    let mut store = Store::new(semantics, PartitionId(0));
+    let settings = Arc::new(Settings::from_toml(&format!("{toml}{contents}")).map_err(refused)?);
+    let mut account = Account::new(&settings);
+    let mut store = Store::new(settings, PartitionId(0));
     sample.schemas.iter().for_each(|(id, bundle)| store.add_schema(*id, Offset(0), bundle));
     for (offset, record) in (0..).zip(sample.records.iter().take(records_max)) {
         let mut record = record.at(offset);

@@ -20,7 +20,7 @@ use hotspare_registry::SchemaSource;
 use hotspare_types::sensors::rejection::IdleLosses;
 use hotspare_types::{Epoch, InputPartition, Offset, PartitionId, printable, text_file};
 use hotspare_windows::devices::DeviceTable;
-use hotspare_windows::settings::{Emit, OutputFormat, Semantics};
+use hotspare_windows::settings::{Emit, OutputFormat, Settings};
 use hotspare_windows::store::{Store, StoredSchemas};
 use hotspare_windows::window::is_final;
 
@@ -100,7 +100,7 @@ pub fn explain(
 struct Run {
     /// The configuration file, which may be a pipe that cannot be read again.
     config_text: String,
-    semantics: Arc<Semantics>,
+    settings: Arc<Settings>,
     table: Option<DeviceTable>,
     /// The file of `--devices`.
     file: Option<FileTable>,
@@ -137,9 +137,9 @@ enum Kind {
 impl Run {
     fn new(config: &Path, options: Options<'_>) -> Result<Self, TryError> {
         let text = text_file::read(config).map_err(|source| FileError::Read { path: config.to_owned(), source })?;
-        let semantics = Semantics::from_toml_file(&text, Some(config))
+        let settings = Settings::from_toml_file(&text, Some(config))
             .map_err(|errors| TryError::Config { path: config.to_path_buf(), errors })?;
-        let semantics = match (Arc::new(semantics), options.topic) {
+        let settings = match (Arc::new(settings), options.topic) {
             (all, Some(topic)) => all.for_input(&InputPartition::new(topic, 0)).map_err(TryError::Topic)?,
             (all, None) if all.has_several_topics() => {
                 return Err(TryError::Topic(
@@ -149,12 +149,12 @@ impl Run {
             (only, None) => only,
         };
         let file =
-            options.devices.map(|path| device_table::read(path, &semantics)).transpose().map_err(TryError::Devices)?;
+            options.devices.map(|path| device_table::read(path, &settings)).transpose().map_err(TryError::Devices)?;
         Ok(Self {
             table: file.as_ref().map(|file| file.table.clone()),
             file,
             config_text: text,
-            semantics,
+            settings,
             partitions: BTreeMap::new(),
             collected: Collected { only_alarms: options.only_alarms, ..Collected::default() },
             skips_review: options.skips_review,
@@ -173,16 +173,16 @@ impl Run {
         } else {
             &["schema_registry", "kafka"]
         };
-        let mut settings =
+        let mut sections =
             hotspare_config::parse_tables(Some(config), &self.config_text, std::env::vars(), &[], tables)?;
-        if let Some(source) = self.semantics.source() {
-            settings.input =
-                settings.input.for_topic(&source.topic).map_err(|error| TryError::Topic(error.to_string()))?;
+        if let Some(source) = self.settings.source() {
+            sections.input =
+                sections.input.for_topic(&source.topic).map_err(|error| TryError::Topic(error.to_string()))?;
         }
-        let table_note = self.find_table(&settings)?;
-        let mut schemas = SchemaSource::new(&settings.schema_registry, StoredSchemas::default());
-        let semantics = Arc::clone(&self.semantics);
-        let mut account = (!self.skips_review).then(|| Account::new(&semantics));
+        let table_note = self.find_table(&sections)?;
+        let mut schemas = SchemaSource::new(&sections.schema_registry, StoredSchemas::default());
+        let settings = Arc::clone(&self.settings);
+        let mut account = (!self.skips_review).then(|| Account::new(&settings));
         let mut take = |run: &mut Self, entry, lookahead: Option<&mut Lookahead>| -> Result<(), TryError> {
             match entry {
                 Entry::Fact(id, fact) => {
@@ -197,7 +197,7 @@ impl Run {
                 }
                 Entry::Devices { partition, csv, written_ms, line } => {
                     let Partition { store, next_offset } = run.partition(partition);
-                    let table = device_table::parse(csv.into_bytes(), store.semantics())
+                    let table = device_table::parse(csv.into_bytes(), store.settings())
                         .map_err(|message| TryError::Change { line, message })?
                         .table;
                     store.switch_table(table, *next_offset, written_ms.unwrap_or(i64::MIN), written_ms, 0);
@@ -215,9 +215,9 @@ impl Run {
             }
             Ok(())
         };
-        let mut lookahead = semantics.uses_log_time().then(Lookahead::default);
-        let target = Target { input: &settings.input, semantics: &semantics };
-        let layout = source.read(&settings, Some(target), |entry| {
+        let mut lookahead = settings.uses_log_time().then(Lookahead::default);
+        let target = Target { input: &sections.input, settings: &settings };
+        let layout = source.read(&sections, Some(target), |entry| {
             if lookahead.is_none() && !matches!(entry, Entry::Settings { .. }) {
                 return take(self, entry, None);
             }
@@ -241,10 +241,10 @@ impl Run {
         summary.extend(summary::alarms(&stores, self.collected.alarm_events));
         let mut advice = match &account {
             Some(account) => account.advice(&stores),
-            None => Advice { warnings: semantics.warnings(None), notes: semantics.notes() },
+            None => Advice { warnings: settings.warnings(None), notes: settings.notes() },
         };
         if let Some(file) = &self.file {
-            device_table::advise(file, &semantics, &stores, &mut advice);
+            device_table::advise(file, &settings, &stores, &mut advice);
         }
         advice.warnings.extend(summary::nothing_counted(&stores));
         let table = account.map(|account| account.table(&stores)).unwrap_or_default();
@@ -252,11 +252,11 @@ impl Run {
     }
 
     /// Takes the cluster's device table, unless the run has one or needs none. Returns a note for the user.
-    fn find_table(&mut self, settings: &hotspare_config::Sections) -> Result<Option<String>, TryError> {
-        if self.table.is_some() || self.semantics.devices().is_none() {
+    fn find_table(&mut self, sections: &hotspare_config::Sections) -> Result<Option<String>, TryError> {
+        if self.table.is_some() || self.settings.devices().is_none() {
             return Ok(None);
         }
-        self.table = device_table::newest(settings).map_err(TryError::DeviceTopic)?;
+        self.table = device_table::newest(sections).map_err(TryError::DeviceTopic)?;
         Ok(Some(match &self.table {
             Some(table) => format!("The device table is version {} of the cluster", table.id.version),
             None => "There is no device table, so all devices have the defaults. Name a file with --devices".to_owned(),
@@ -268,9 +268,9 @@ impl Run {
     }
 
     fn with_collected(&mut self, id: PartitionId) -> (&mut Partition, &mut Collected) {
-        let own = || self.semantics.for_input(&InputPartition::new(self.semantics.topic(), id.0));
+        let own = || self.settings.for_input(&InputPartition::new(self.settings.topic(), id.0));
         let new = || {
-            let mut store = Store::new(own().unwrap_or_else(|_| Arc::clone(&self.semantics)), id);
+            let mut store = Store::new(own().unwrap_or_else(|_| Arc::clone(&self.settings)), id);
             store.supply_table(self.table.clone().unwrap_or_default());
             Partition { store, next_offset: Offset(0) }
         };
@@ -279,7 +279,7 @@ impl Run {
 
     /// Switches a partition to new settings. The inner error says why they were refused.
     fn change(&mut self, id: PartitionId, text: &str) -> io::Result<Result<(), String>> {
-        let wanted = match Semantics::from_toml(text) {
+        let wanted = match Settings::from_toml(text) {
             Ok(wanted) => wanted,
             Err(errors) => return Ok(Err(format!("these settings are refused:{}", list(&errors)))),
         };
@@ -312,7 +312,7 @@ impl Run {
     /// On-time outputs need a commit after every step, because a commit publishes only the last version of a window.
     fn commit_if_due(&mut self, id: PartitionId) -> io::Result<()> {
         let (Partition { store, next_offset }, collected) = self.with_collected(id);
-        if store.semantics().emit() == Emit::OnTime {
+        if store.settings().emit() == Emit::OnTime {
             return collected.commit(store, *next_offset);
         }
         collected.commit_if_full(store, *next_offset)
@@ -334,7 +334,7 @@ impl Run {
         for partition in self.partitions.values() {
             partition.store.for_each_open_window(|window| {
                 if written.is_ok() {
-                    written = write_window(out, "open", &self.semantics, window.as_bytes());
+                    written = write_window(out, "open", &self.settings, window.as_bytes());
                 }
             });
         }
@@ -353,7 +353,7 @@ impl Collected {
         let (id, batch) = (store.partition(), store.batch(Epoch(0), next_offset));
         store.committed();
         self.alarm_events += batch.alarms().count();
-        let is_on_time = store.semantics().emit() == Emit::OnTime;
+        let is_on_time = store.settings().emit() == Emit::OnTime;
         let Some(results) = &mut self.results else { return Ok(()) };
         let alarms = batch.alarms().flat_map(|event| [b"{\"alarm\":", event.value, b"}\n"]);
         results.append((Kind::Alarm, id), &alarms.collect::<Vec<&[u8]>>().concat())?;
@@ -363,7 +363,7 @@ impl Collected {
 
         let (mut outputs, mut dead_letters) = (Vec::new(), Vec::new());
         for output in batch.outputs().filter(|output| is_on_time || is_final(output.value) == Some(true)) {
-            write_window(&mut outputs, "output", store.semantics(), output.value)?;
+            write_window(&mut outputs, "output", store.settings(), output.value)?;
         }
         for letter in &batch.dead_letters {
             let (offset, reasons, readings) = (letter.offset, &letter.reasons, &letter.readings);
@@ -379,9 +379,9 @@ impl Collected {
 }
 
 /// Writes a window as one JSON line. Line protocol is wrapped in a JSON string.
-fn write_window(out: &mut impl Write, name: &str, semantics: &Semantics, window: &[u8]) -> io::Result<()> {
+fn write_window(out: &mut impl Write, name: &str, settings: &Settings, window: &[u8]) -> io::Result<()> {
     write!(out, "{{\"{name}\":")?;
-    match semantics.output().format {
+    match settings.output().format {
         OutputFormat::Influx => {
             out.write_all(as_string(|text| write_string(text, &String::from_utf8_lossy(window))).as_bytes())?;
         }

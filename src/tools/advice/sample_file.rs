@@ -102,7 +102,7 @@ impl<R: BufRead + Seek> SampleFile<'_, R> {
                 return Err(invalid((1, table::NO_TIMES.to_owned())).into());
             }
         }
-        let is_one_record = |length| target.map_or(length <= ARRAY_OF_ONE_RECORD_MAX, |it| it.semantics.takes_arrays());
+        let is_one_record = |length| target.map_or(length <= ARRAY_OF_ONE_RECORD_MAX, |it| it.settings.takes_arrays());
         let name = payloads::read(&mut content, is_one_record, |payload| emit(None, payload.to_vec()));
         Ok(Layout { name: name.map_err(unreadable)??, has_metadata: false, notes: Vec::new() })
     }

@@ -62,7 +62,7 @@ pub(crate) fn run(args: &CheckArgs, config: &Config, out: &mut dyn Write) -> Com
     risks.extend(hotspare_delivery::Receiver::all(config).iter().filter_map(|receiver| receiver.check_files().err()));
     risks.dedup();
     risks.iter().try_for_each(|risk| writeln!(out, "warning: {risk}"))?;
-    config.semantics().notes().iter().try_for_each(|note| writeln!(out, "note: {note}"))?;
+    config.settings().notes().iter().try_for_each(|note| writeln!(out, "note: {note}"))?;
     out.write_all(estimate(&args.fleet, config).unwrap_or_default().as_bytes())?;
     if cluster.voters == 1 || standbys == 0 {
         let why = if standbys == 0 { "replication.standbys is 0" } else { "cluster.voters is 1" };

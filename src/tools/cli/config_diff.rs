@@ -65,7 +65,7 @@ pub(crate) fn apply(
     err: &mut dyn Write,
     confirm: impl Fn(&str) -> bool,
 ) -> CommandResult {
-    config.semantics().warnings(None).iter().try_for_each(|warning| writeln!(err, "warning: {warning}"))?;
+    config.settings().warnings(None).iter().try_for_each(|warning| writeln!(err, "warning: {warning}"))?;
     let settings = settled_settings(config, args)?;
     settings.lost_columns(config).iter().try_for_each(|warning| writeln!(err, "warning: {warning}"))?;
     let outdated = settings.outdated()?;
@@ -74,7 +74,7 @@ pub(crate) fn apply(
         writeln!(out, "nothing to change: the cluster has these settings")?;
         return Ok(Exit::Done);
     };
-    out.write_all(render(&differences(cluster, config.semantics())).as_bytes())?;
+    out.write_all(render(&differences(cluster, config.settings())).as_bytes())?;
     let request = plan_apply(config, &outdated)?;
     let args = &args.for_cluster(err)?;
     if let Some(Operation { id, by, at, .. }) = replacement(config, args) {
@@ -104,7 +104,7 @@ fn settled_settings(config: &Config, args: &OperationArgs) -> Result<ClusterSett
     let deadline = Instant::now() + NEW_RULES_WITHIN;
     loop {
         let settings = read_settings(config)?;
-        let is_switching = settings.has_older_rules(config.semantics())
+        let is_switching = settings.has_older_rules(config.settings())
             && status().is_some_and(|status| status.format_level >= RULES_FORMAT_LEVEL);
         if !is_switching || Instant::now() >= deadline {
             return Ok(settings);
@@ -115,7 +115,7 @@ fn settled_settings(config: &Config, args: &OperationArgs) -> Result<ClusterSett
 
 /// The operation that has replaced the settings of this file, if any. The submission reports an unreachable cluster.
 fn replacement(config: &Config, args: &OperationArgs) -> Option<Operation> {
-    let hash = format!("{:016x}", config.semantics().settings_hash());
+    let hash = format!("{:016x}", config.settings().settings_hash());
     let list: OperationList = Client::new(&args.client).get("/v1/operations").ok()?.document().ok()?;
     list.operations.into_iter().find(|operation| operation.replaced_settings() == Some(&hash))
 }
@@ -126,17 +126,17 @@ fn render(differences: &[Vec<String>]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use hotspare_windows::settings::Semantics;
+    use hotspare_windows::settings::Settings;
 
     use super::*;
 
     #[test]
     fn each_difference_shows_both_values_and_its_effect() {
-        let semantics =
-            |window: &str| Semantics::from_toml(&format!("[input]\ntopic = \"t\"\n[window]\n{window}")).unwrap();
-        let cluster = semantics("grace = \"5m\"\n");
+        let settings =
+            |window: &str| Settings::from_toml(&format!("[input]\ntopic = \"t\"\n[window]\n{window}")).unwrap();
+        let cluster = settings("grace = \"5m\"\n");
         assert_eq!(
-            render(&differences(&cluster, &semantics("grace = \"15m\"\nidle_close = \"1h\"\nsize = \"1d\"\n"))),
+            render(&differences(&cluster, &settings("grace = \"15m\"\nidle_close = \"1h\"\nsize = \"1d\"\n"))),
             "SETTING            CLUSTER  THIS FILE  IF APPLIED\n\
              window.grace       \"5m\"     \"15m\"      for windows that have not begun\n\
              window.idle_close  \"off\"    \"1h\"       at once, for open windows too\n\

@@ -14,7 +14,7 @@ use crate::failure::{CommandResult, Failure};
 fn test_event(args: &AlarmsArgs, config: &Config) -> Result<TestEvent, Failure> {
     let mut labels = Labels::new();
     if let Some(name) = &args.alarm {
-        let mut rules = config.semantics().alarm_labels();
+        let mut rules = config.settings().alarm_labels();
         let Some(own) = rules.remove(name) else {
             let names = Vec::from_iter(rules.into_keys()).join(", ");
             return Err(Failure::other(format!(

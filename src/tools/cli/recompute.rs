@@ -53,7 +53,7 @@ pub(crate) fn run(args: RecomputeArgs, config: &Config, err: &mut dyn Write) -> 
         return Err(Failure::new(Exit::Refused, why));
     }
     let table = table
-        .map(|path| hotspare_advice::device_table::read(&path, config.semantics()).map(|file| file.table))
+        .map(|path| hotspare_advice::device_table::read(&path, config.settings()).map(|file| file.table))
         .transpose()
         .map_err(Failure::other)?;
     let mut shown_at = None::<Instant>;

@@ -53,22 +53,22 @@ fn mean_commit_interval_ms(config: &Config, interval_ms: f64, rate: f64) -> f64 
         return base_ms;
     }
     let quiet_s = QUIET_INTERVAL.as_secs_f64().min(REPLAY_RECORDS_MAX as f64 / rate);
-    let busy = SeriesCost::output_share(config.semantics(), interval_ms);
+    let busy = SeriesCost::output_share(config.settings(), interval_ms);
     1.0 / (busy / base_ms + (1.0 - busy) / (1000.0 * quiet_s).max(base_ms))
 }
 
 /// Describes what the fleet needs, or returns `None` if no fleet is given.
 pub(crate) fn estimate(fleet: &FleetArgs, config: &Config) -> Option<String> {
     let (devices, rate, partitions) = (fleet.devices?, fleet.rate?, f64::from(fleet.partitions.unwrap_or(1)));
-    let metrics = SeriesCost::metrics(config.semantics());
+    let metrics = SeriesCost::metrics(config.settings());
     let series = f64::from(devices) * fleet.metrics.map_or(metrics.len() as f64, f64::from);
     let interval_ms = (1000.0 * series / rate).min(YEAR_MS);
     let commit_ms = mean_commit_interval_ms(config, interval_ms, rate / partitions);
     let costs: Vec<_> =
-        metrics.iter().map(|metric| SeriesCost::estimate(config.semantics(), metric, interval_ms, commit_ms)).collect();
+        metrics.iter().map(|metric| SeriesCost::estimate(config.settings(), metric, interval_ms, commit_ms)).collect();
     let mean = |figure: fn(&SeriesCost) -> f64| costs.iter().map(figure).sum::<f64>() / costs.len() as f64;
 
-    let facts = SeriesCost::of_facts(config.semantics(), 1000.0 * partitions / rate);
+    let facts = SeriesCost::of_facts(config.settings(), 1000.0 * partitions / rate);
     let total = |figure: fn(&SeriesCost) -> f64| series * mean(figure) + partitions * figure(&facts);
     let entries = total(|cost| cost.entries);
     let checkpoint = total(|cost| cost.checkpoint_bytes);

@@ -256,7 +256,7 @@ fn show_files(files: &[CheckpointFile], out: &mut dyn Write) -> CommandResult {
             WallTime(progress.log_time_ms)
         )?;
     }
-    let settings: BTreeSet<_> = files.iter().filter_map(|file| Some(&file.header.origin.as_ref()?.semantics)).collect();
+    let settings: BTreeSet<_> = files.iter().filter_map(|file| Some(&file.header.origin.as_ref()?.settings)).collect();
     settings.iter().try_for_each(|settings| writeln!(out, "settings: {settings}"))?;
     writeln!(out, "all checksums and digests are correct")?;
     Ok(Exit::Done)

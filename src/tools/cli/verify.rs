@@ -154,7 +154,7 @@ fn exit_code(error: &VerifyError) -> Exit {
         VerifyError::NoTopic(_)
         | VerifyError::NoCommit(_)
         | VerifyError::NoPartition { .. }
-        | VerifyError::OtherSemantics { .. }
+        | VerifyError::OtherSettings { .. }
         | VerifyError::State { .. }
         | VerifyError::Scratch(_) => Exit::Usage,
         VerifyError::Deleted { .. }

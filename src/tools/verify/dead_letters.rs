@@ -80,8 +80,8 @@ pub fn read(config: &Config, query: &Query) -> Result<Option<Summary>, LogError>
     let (mut schemas, mut registry_error) =
         (SchemaSource::new(&config.schema_registry, StoredSchemas::default()), None);
     // A user may be allowed to read the dead letters but not the changelog.
-    let settings = block_on(effective_settings::<Store>(&log, config.semantics(), PartitionId(0)));
-    let settings = settings.map_or_else(|_| Arc::clone(config.semantics()), |(_, settings)| settings);
+    let settings = block_on(effective_settings::<Store>(&log, config.settings(), PartitionId(0)));
+    let settings = settings.map_or_else(|_| Arc::clone(config.settings()), |(_, settings)| settings);
     let mut stores = BTreeMap::new();
     let mut inspect = |topic: &str, record: &InputRecord<'_>| {
         let own = || settings.for_input(&InputPartition::new(topic, 0)).unwrap_or_else(|_| Arc::clone(&settings));

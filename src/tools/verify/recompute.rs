@@ -137,7 +137,7 @@ fn partition_configs(config: &Config, log: &Observer) -> Result<Vec<(PartitionId
         return Ok(numbers.zip(vec![config.clone(); verify::input_partitions(config, log)? as usize]).collect());
     }
     let error = |source| VerifyError::Log { what: "the input topics".to_owned(), source };
-    let recorded = block_on(read_inputs::<Store>(log, config.semantics())).map_err(error)?.unwrap_or_default();
+    let recorded = block_on(read_inputs::<Store>(log, config.settings())).map_err(error)?.unwrap_or_default();
     let known = (0..recorded.keys().last().map_or(0, |last| last.0 + 1)).map(|it| log.inputs().get(PartitionId(it)));
     let found = config.find_inputs(&config.input, |names| config.kafka_admin().list_topics(names)).map_err(error)?;
     if let Some(missing) =
@@ -168,7 +168,7 @@ fn run_on(
         let found = Cluster::find(config, &input, &topic.id);
         let cluster = if options.allow_partial { found.unwrap_or(None) } else { found? };
         let known = cluster.as_ref().filter(|_| !options.allow_partial);
-        let coverage = Coverage::find((&input, topic), (config.semantics(), known), options, now_ms)?;
+        let coverage = Coverage::find((&input, topic), (config.settings(), known), options, now_ms)?;
         let needs_check = known.is_some() && coverage.loss.is_some();
         report.offsets_total += (coverage.end.0 - coverage.start.0) * (1 + i64::from(needs_check));
         plans.push((config, input, coverage, cluster, needs_check));
@@ -206,10 +206,10 @@ impl Run<'_> {
         input: &RangeReader<'_>,
         cluster: Option<&Cluster>,
     ) -> Result<(), RecomputeError> {
-        let store = Store::new(Arc::clone(self.config.semantics()), input.partition);
+        let store = Store::new(Arc::clone(self.config.settings()), input.partition);
         let facts = cluster.map(|cluster| cluster.facts(self.config, input)).transpose()?.unwrap_or_default();
         let mut replay = Replay { facts, ..Replay::new(store, self.options) };
-        if self.config.semantics().has_column_labels() {
+        if self.config.settings().has_column_labels() {
             self.choose_tables(&mut replay, coverage, input, cluster)?;
         }
         replay.read(self.config, input, coverage.start..coverage.end, &mut |event| self.note(event, coverage))?;

@@ -187,7 +187,7 @@ pub enum VerifyError {
         "partition {partition} was written with other settings of [input], [window] and [output] (hash {found:016x}, this \
          configuration has {wanted:016x}); verify with the nodes' configuration"
     )]
-    OtherSemantics { partition: PartitionId, found: u64, wanted: u64 },
+    OtherSettings { partition: PartitionId, found: u64, wanted: u64 },
     #[error("changelog of partition {partition} at offset {offset}: {source}")]
     Changelog { partition: PartitionId, offset: i64, source: ChangelogError },
     #[error(
@@ -215,7 +215,7 @@ fn observe(config: &Config, options: &Options) -> Result<(Observer, Options), Ve
     let log = Observer::new(config).map_err(error)?;
     // Fetch the topic ids with our own Kafka client, because the rdkafka crate does not expose them.
     let admin = config.kafka_admin();
-    let all = block_on(read_inputs::<Store>(&log, config.semantics())).map_err(error)?;
+    let all = block_on(read_inputs::<Store>(&log, config.settings())).map_err(error)?;
     let named: BTreeSet<_> = all.iter().flat_map(BTreeMap::values).map(|settings| settings.topic()).collect();
     let found = admin.list_topics(Some(&Vec::from_iter(named))).map_err(error)?;
     let inputs =
@@ -263,7 +263,7 @@ fn for_each_partition<T: Send>(
             let again = || work(&with_changelog_settings(config, log, partition)?, log, options, partition);
             let part = match again() {
                 // An operator changed the settings during the check, so retry once.
-                Err(VerifyError::OtherSemantics { .. }) => again()?,
+                Err(VerifyError::OtherSettings { .. }) => again()?,
                 part => part?,
             };
             done.lock().push(part);
@@ -280,13 +280,13 @@ fn for_each_partition<T: Send>(
 /// Returns `config` with the settings recorded in the changelog. As on a node, they take precedence over the configuration file.
 fn with_changelog_settings(config: &Config, log: &dyn Topics, partition: PartitionId) -> Result<Config, VerifyError> {
     let error = |source| VerifyError::Log { what: format!("the changelog of partition {partition}"), source };
-    let (_, settings) = block_on(effective_settings::<Store>(log, config.semantics(), partition)).map_err(error)?;
+    let (_, settings) = block_on(effective_settings::<Store>(log, config.settings(), partition)).map_err(error)?;
     Ok(config.for_partition(settings))
 }
 
 fn partitions(config: &Config, log: &dyn Topics, options: &Options) -> Result<Vec<PartitionId>, VerifyError> {
     let error = |source| VerifyError::Log { what: "the input topics".to_owned(), source };
-    let all: Vec<_> = match block_on(read_inputs::<Store>(log, config.semantics())).map_err(error)? {
+    let all: Vec<_> = match block_on(read_inputs::<Store>(log, config.settings())).map_err(error)? {
         Some(mut all) => {
             // A retired topic may be deleted, and then nothing is left to compare with.
             let ids = options.input_topic_ids.as_ref();

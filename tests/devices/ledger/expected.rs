@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Sent;
-use super::settings::{Definition, HOLD_MS, Settings};
+use super::settings::{Definition, DrawnSettings, HOLD_MS};
 
 /// The bounds of one `[[window]]` over all settings that the cluster may have had.
 #[derive(Debug, Clone)]
@@ -25,8 +25,8 @@ pub(super) struct Rules {
 }
 
 impl Rules {
-    pub(super) fn of(name: &str, all: &[Settings]) -> Option<Self> {
-        let find = |settings: &Settings| settings.windows.iter().copied().find(|window| window.name == name);
+    pub(super) fn of(name: &str, all: &[DrawnSettings]) -> Option<Self> {
+        let find = |settings: &DrawnSettings| settings.windows.iter().copied().find(|window| window.name == name);
         let versions: Vec<_> = all.iter().filter_map(find).collect();
         let retention_ms = all.iter().filter_map(|settings| settings.retention_ms).min();
         let strictest = Definition {

@@ -21,7 +21,7 @@ pub struct Definition {
 }
 
 #[derive(Debug, Clone)]
-pub struct Settings {
+pub struct DrawnSettings {
     pub windows: Vec<Definition>,
     pub retention_ms: Option<i64>,
     pub outage_max_ms: Option<i64>,
@@ -53,7 +53,7 @@ impl Definition {
     }
 }
 
-impl Settings {
+impl DrawnSettings {
     pub fn draw(random: &mut impl Rng) -> Self {
         let names = pick::<&[_]>(random, &[&["first"], &["first"], &["first", "second"]]);
         Self {

@@ -7,7 +7,7 @@ use base64::Engine;
 use hotspare_readings::InputRecord;
 use hotspare_readings::testing::container;
 use hotspare_types::{Epoch, Offset, PartitionId};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::Store;
 use serde_json::Value;
 
@@ -36,8 +36,8 @@ fn values(case: &Value) -> Vec<Vec<u8>> {
 
 /// The changelog records of a case: the length of the key, key and value.
 fn changelog_of(case: &Value) -> Vec<Vec<u8>> {
-    let Ok(semantics) = Semantics::from_toml(config(case)) else { return Vec::new() };
-    let mut store = Store::new(Arc::new(semantics), PartitionId(0));
+    let Ok(settings) = Settings::from_toml(config(case)) else { return Vec::new() };
+    let mut store = Store::new(Arc::new(settings), PartitionId(0));
     for (offset, value) in (0..).zip(values(case)) {
         let (key, value) = (Some(&b"a"[..]), Some(value.as_slice()));
         store.apply(&InputRecord {

@@ -9,7 +9,7 @@ use hotspare_readings::InputRecord;
 use hotspare_replica::checkpoint::{CheckpointFile, Directory, DirectoryOptions, Header};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::Counters;
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::{RestoreOutcome, Store};
 
 const TIMESTAMP_MS: i64 = 1_704_067_200_000;
@@ -81,24 +81,24 @@ const CODECS: [(&str, &str); 7] = [
     ("json", "compression = 'gzip'\nschema.framing = 'confluent'"),
 ];
 
-fn semantics(format: &str, rest: &str) -> Arc<Semantics> {
+fn settings(format: &str, rest: &str) -> Arc<Settings> {
     let limits = "[input.limits]\nmax_readings_per_record = 50\n";
     let text = format!("[input]\ntopic = \"t\"\nformat = \"{format}\"\n{rest}{limits}");
-    Arc::new(Semantics::from_toml(&text).expect("a configuration"))
+    Arc::new(Settings::from_toml(&text).expect("a configuration"))
 }
 
 pub fn json(bytes: &[u8]) {
-    static RULES: LazyLock<Vec<Arc<Semantics>>> = LazyLock::new(|| JSON.map(|it| semantics("json", it)).into());
+    static RULES: LazyLock<Vec<Arc<Settings>>> = LazyLock::new(|| JSON.map(|it| settings("json", it)).into());
     RULES.iter().for_each(|rules| record(rules, bytes));
 }
 
 pub fn senml(bytes: &[u8]) {
-    static RULES: LazyLock<Vec<Arc<Semantics>>> = LazyLock::new(|| SENML.map(|it| semantics("senml", it)).into());
+    static RULES: LazyLock<Vec<Arc<Settings>>> = LazyLock::new(|| SENML.map(|it| settings("senml", it)).into());
     RULES.iter().for_each(|rules| record(rules, bytes));
 }
 
 pub fn influx(bytes: &[u8]) {
-    static RULES: LazyLock<Vec<Arc<Semantics>>> = LazyLock::new(|| INFLUX.map(|it| semantics("influx", it)).into());
+    static RULES: LazyLock<Vec<Arc<Settings>>> = LazyLock::new(|| INFLUX.map(|it| settings("influx", it)).into());
     RULES.iter().for_each(|rules| record(rules, bytes));
 }
 
@@ -106,14 +106,14 @@ pub fn influx(bytes: &[u8]) {
 pub fn codecs(bytes: &[u8]) {
     const MAPPING: &str =
         "time.on_absent = 'record_time'\nvalue = [{name = 'v', pointer = '/value'}, {pointer = '', members = true}]";
-    static RULES: LazyLock<Vec<Arc<Semantics>>> =
-        LazyLock::new(|| CODECS.map(|(format, rest)| semantics(format, &format!("{rest}\n{MAPPING}\n"))).into());
+    static RULES: LazyLock<Vec<Arc<Settings>>> =
+        LazyLock::new(|| CODECS.map(|(format, rest)| settings(format, &format!("{rest}\n{MAPPING}\n"))).into());
     RULES.iter().for_each(|rules| record(rules, bytes));
 }
 
 /// Applies the bytes twice as a record. Each reading must get an outcome, and all size limits must hold.
-fn record(semantics: &Arc<Semantics>, bytes: &[u8]) {
-    let (mut store, mut lines) = (Store::new(Arc::clone(semantics), PartitionId(0)), 0);
+fn record(settings: &Arc<Settings>, bytes: &[u8]) {
+    let (mut store, mut lines) = (Store::new(Arc::clone(settings), PartitionId(0)), 0);
     for offset in 0..2 {
         let headers = vec![(Cow::Borrowed("t"), Some(&b"2024-01-01T00:00:00Z"[..]))];
         let (key, value) = (Some(&b"site/a/t"[..]), Some(bytes));
@@ -136,8 +136,8 @@ fn record(semantics: &Arc<Semantics>, bytes: &[u8]) {
 
 /// The input is a key length byte, the key and the value. An accepted record must be canonical.
 pub fn changelog(bytes: &[u8]) {
-    static RULES: LazyLock<Arc<Semantics>> = LazyLock::new(|| {
-        semantics("json", "[input.dedup]\nby = \"reading\"\n[window]\nsize = \"1h\"\nretention = \"7d\"\n")
+    static RULES: LazyLock<Arc<Settings>> = LazyLock::new(|| {
+        settings("json", "[input.dedup]\nby = \"reading\"\n[window]\nsize = \"1h\"\nretention = \"7d\"\n")
     });
     let Some((&key_bytes, rest)) = bytes.split_first() else { return };
     let (key, value) = rest.split_at(rest.len().min(usize::from(key_bytes)));
@@ -243,7 +243,7 @@ pub fn config_file(bytes: &[u8]) {
     match (load(), load()) {
         (Ok(one), Ok(two)) => {
             assert_eq!(one.cluster_wide_hash(), two.cluster_wide_hash());
-            assert_eq!(one.semantics().hash(), two.semantics().hash());
+            assert_eq!(one.settings().hash(), two.settings().hash());
         }
         (Err(one), Err(two)) => {
             assert_eq!(one, two);

@@ -9,17 +9,17 @@ use hotspare_replica::machine::{FollowError, Replica};
 use hotspare_replica::transaction::Transaction;
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::EntryKey;
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::Store;
 
 const PLAIN: &str = "[input]\ntopic = \"iot\"\n[window]\nsize = \"10s\"\n";
 
-fn semantics(more: &str) -> Arc<Semantics> {
-    Arc::new(Semantics::from_toml(&format!("{PLAIN}{more}")).unwrap())
+fn settings(more: &str) -> Arc<Settings> {
+    Arc::new(Settings::from_toml(&format!("{PLAIN}{more}")).unwrap())
 }
 
 fn replica() -> Replica<Store> {
-    Replica::new(Store::new(semantics(""), PartitionId(0)), Offset(0))
+    Replica::new(Store::new(settings(""), PartitionId(0)), Offset(0))
 }
 
 fn read(active: &mut Replica<Store>, offset: i64, second: i64) {
@@ -54,7 +54,7 @@ fn commit(active: &mut Replica<Store>, next_input: i64) -> Transaction {
 }
 
 fn change(active: &mut Replica<Store>, more: &str, offset: i64) {
-    let next = active.state().plan_reconfiguration(&semantics(more), Offset(offset)).unwrap();
+    let next = active.state().plan_reconfiguration(&settings(more), Offset(offset)).unwrap();
     active.change_settings(next);
 }
 

@@ -8,14 +8,14 @@ use hotspare_readings::InputRecord;
 use hotspare_replica::machine::{FollowError, Replica, SyncState};
 use hotspare_types::{Epoch, Offset, PartitionId};
 use hotspare_windows::changelog::Progress;
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::Store;
 
 const BASE_MS: i64 = 1_704_067_200_000;
 
 fn replica() -> Replica<Store> {
     let rules = "[input]\ntopic = \"iot\"\n[[input.value]]\nname = \"a\"\npointer = \"/a\"\n";
-    let rules = Arc::new(Semantics::from_toml(rules).expect("a configuration"));
+    let rules = Arc::new(Settings::from_toml(rules).expect("a configuration"));
     Replica::new(Store::new(Arc::clone(&rules), PartitionId(0)), Offset(0))
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use hotspare_readings::InputRecord;
 use hotspare_types::{Epoch, Offset, PartitionId};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::Store;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -23,8 +23,8 @@ struct Run {
 impl Run {
     fn new(config: &str) -> Self {
         let text = std::fs::read_to_string(beside("data/golden").join(config)).expect("a configuration");
-        let semantics = Semantics::from_toml(&text).expect("a configuration");
-        Self { store: Store::new(Arc::new(semantics), PartitionId(0)), next: Offset(0), lines: String::new() }
+        let settings = Settings::from_toml(&text).expect("a configuration");
+        Self { store: Store::new(Arc::new(settings), PartitionId(0)), next: Offset(0), lines: String::new() }
     }
 
     fn apply(&mut self, timestamp_ms: i64, key: &str, value: &str) {

@@ -1,7 +1,7 @@
 //! `hotspare config init`: what it proposes for samples whose meaning is known.
 
 use hotspare_advice::infer::ProposeError;
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 
 use super::{beside, cases};
 
@@ -15,7 +15,7 @@ fn propose(file: &[u8], topic: &str) -> Result<String, ProposeError> {
 
 pub fn proposed(sample: &str) -> String {
     let text = propose(sample.as_bytes(), "iot").unwrap_or_else(|error| panic!("{error}\n{sample}"));
-    Semantics::from_toml(&text).expect("a configuration");
+    Settings::from_toml(&text).expect("a configuration");
     text
 }
 
@@ -51,7 +51,7 @@ fn every_sample_gives_a_configuration_or_an_error_that_says_why_not() {
     for (name, _, records) in cases::inputs() {
         match propose(records.as_bytes(), "iot") {
             Ok(text) => {
-                Semantics::from_toml(&text).unwrap_or_else(|errors| panic!("{name}: {errors:?}\n{text}"));
+                Settings::from_toml(&text).unwrap_or_else(|errors| panic!("{name}: {errors:?}\n{text}"));
                 assert!(text.contains("\n# Tried on them: "), "{text}");
                 proposals += 1;
             }

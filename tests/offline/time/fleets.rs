@@ -1,7 +1,7 @@
 //! Random fleets and faults, judged by the ledger and compared with the releases.
 
 use hotspare_devices::ledger::fleet::{Fleet, Reading};
-use hotspare_devices::ledger::settings::{Settings, pick};
+use hotspare_devices::ledger::settings::{DrawnSettings, pick};
 use hotspare_devices::ledger::{Ledger, Sent, Stage, alarms};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -31,7 +31,7 @@ enum Fault {
 
 struct Scenario {
     seed: u64,
-    settings: Settings,
+    settings: DrawnSettings,
     has_alarms: bool,
     is_append_time: bool,
     fault: Fault,
@@ -56,7 +56,7 @@ impl Scenario {
     fn draw(seed: u64, faults: &[Fault]) -> Self {
         let random = &mut ChaCha8Rng::seed_from_u64(seed);
         random.set_stream(1);
-        let mut settings = Settings::draw(random);
+        let mut settings = DrawnSettings::draw(random);
         let fault = pick(random, faults);
         settings.outage_max_ms = (fault == Fault::BridgeDown).then_some(2 * OUTAGE_MS);
         // The ledger allows no loss, so the old rules get no time to cause one. `days` upgrades at any moment.
@@ -150,7 +150,7 @@ fn delays_outages_and_moves_of_the_state_change_no_window_and_no_alarm() {
 
 #[test]
 fn the_ledger_finds_the_faults_of_rules_version_3() {
-    type Filter = fn(&Settings) -> bool;
+    type Filter = fn(&DrawnSettings) -> bool;
     let cases: [(&str, Fault, Filter, &str); 4] = [
         (
             "a lagging mirror",
@@ -181,7 +181,7 @@ fn refused_by(program: &str, scenario: &Scenario, sample: &[Value]) -> Vec<usize
 }
 
 /// Whether the changelog gives the reason why the reading at `offset` no longer counts. Each reason needs a reading that the release lost.
-fn is_documented_loss(settings: &Settings, readings: &[Outcome], refused: &[usize], offset: usize) -> bool {
+fn is_documented_loss(settings: &DrawnSettings, readings: &[Outcome], refused: &[usize], offset: usize) -> bool {
     let lost = &readings[offset];
     let earlier = || (0..offset).filter(|at| readings[*at].reading.device == lost.reading.device);
     let counted = || earlier().filter(|at| readings[*at].is_counted);
@@ -195,7 +195,7 @@ fn is_documented_loss(settings: &Settings, readings: &[Outcome], refused: &[usiz
 }
 
 /// Whether the reading at `offset` is a duplicate or came after `idle_close`. The changelog says that 0.2.0 could count those.
-fn is_fault_of_rules_version_2(settings: &Settings, readings: &[Outcome], offset: usize) -> bool {
+fn is_fault_of_rules_version_2(settings: &DrawnSettings, readings: &[Outcome], offset: usize) -> bool {
     let lost = &readings[offset];
     let counted = || readings[..offset].iter().filter(|it| it.is_counted && it.reading.device == lost.reading.device);
     let is_duplicate = counted().any(|it| it.reading.time_ms == lost.reading.time_ms);

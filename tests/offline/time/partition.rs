@@ -8,7 +8,7 @@ use hotspare_readings::InputRecord;
 pub use hotspare_readings::RULES_VERSION;
 use hotspare_types::{Epoch, InputSilence, Offset, PartitionId};
 use hotspare_windows::changelog::{EntryKey, Fact, OutageKind, Progress, Timestamps};
-use hotspare_windows::settings::{Semantics, Switch};
+use hotspare_windows::settings::{Settings, Switch};
 use hotspare_windows::store::{SettingsRequest, Store};
 use hotspare_windows::store::{TimeFact, recorded_facts};
 use serde_json::{Value, json};
@@ -55,7 +55,7 @@ fn config(settings: &str) -> String {
 
 impl Partition {
     pub fn new(settings: &str, rules_version: u32) -> Self {
-        let settings = Semantics::from_toml(&config(settings)).unwrap().with_rules_version(rules_version).unwrap();
+        let settings = Settings::from_toml(&config(settings)).unwrap().with_rules_version(rules_version).unwrap();
         let settings = Arc::new(settings);
         Self {
             active: Store::new(Arc::clone(&settings), PartitionId(0)),
@@ -74,7 +74,7 @@ impl Partition {
 
     /// Whether the partition acts as the releases did: they did not observe the input, and an import dropped all arrivals.
     fn is_old(&self) -> bool {
-        !self.active.semantics().has(Switch::TrafficWatch)
+        !self.active.settings().has(Switch::TrafficWatch)
     }
 
     fn commit(&mut self) {
@@ -161,7 +161,7 @@ impl Partition {
         self.commit();
         let drops_facts = has_new_offsets && self.is_old();
         [self.active, self.standby] = [(); 2].map(|()| {
-            let mut store = Store::new(Arc::clone(self.active.semantics()), PartitionId(0));
+            let mut store = Store::new(Arc::clone(self.active.settings()), PartitionId(0));
             self.active.for_each_entry(|key, value| match EntryKey::decode(key) {
                 Some(EntryKey::Fact(Fact::LogTime(_) | Fact::Arrival(_))) if drops_facts => {}
                 _ => drop(store.restore(key, Some(value)).unwrap()),
@@ -178,8 +178,8 @@ impl Partition {
         self.seen = new_tenure(self.now_ms);
     }
 
-    fn switch(&mut self, settings: Arc<Semantics>) {
-        let decoded = Semantics::from_serialized(&settings.serialized()).unwrap();
+    fn switch(&mut self, settings: Arc<Settings>) {
+        let decoded = Settings::from_serialized(&settings.serialized()).unwrap();
         assert_eq!(decoded.hash(), settings.hash());
         self.active.switch_settings(settings, false);
         self.standby.switch_settings(Arc::new(decoded), true);
@@ -192,7 +192,7 @@ impl Partition {
     }
 
     pub fn configure(&mut self, settings: &str) -> Result<(), String> {
-        let settings = Semantics::from_toml(&config(settings)).unwrap().settings_json().to_string();
+        let settings = Settings::from_toml(&config(settings)).unwrap().settings_json().to_string();
         let request = SettingsRequest { settings, expected_hash: None };
         self.switch(self.active.plan_change(&request, self.next, self.now_ms)?.settings.unwrap());
         Ok(())

@@ -96,7 +96,7 @@ fn a_damaged_checkpoint_is_refused_and_the_next_source_is_used() {
 fn forget_an_entry(folder: &Path, cluster: &TestCluster<'_>, device: &[u8]) {
     let newest = files(folder).remove(0);
     let mut loaded = CheckpointFile::open(&newest).unwrap_or_else(|refused| panic!("{}", refused.reason));
-    let mut store = Store::new(std::sync::Arc::clone(cluster.loaded_config().semantics()), PartitionId(0));
+    let mut store = Store::new(std::sync::Arc::clone(cluster.loaded_config().settings()), PartitionId(0));
     let mut kept = Vec::new();
     let mut forgotten = 0;
     loaded

@@ -87,7 +87,7 @@ fn a_record_on_which_our_own_code_panics_goes_to_dead_letters() {
     let place = usize::try_from(poisoned).expect("an offset");
     assert_eq!((&letter.key, &letter.value), (&records[place].key, &records[place].value));
     // The result must equal a clean run in which only that record is rejected.
-    let mut clean = Store::new(Arc::clone(cluster.loaded_config().semantics()), PartitionId(0));
+    let mut clean = Store::new(Arc::clone(cluster.loaded_config().settings()), PartitionId(0));
     for (offset, record) in (0..).zip(&records) {
         let input = InputRecord {
             offset: Offset(offset),

@@ -8,7 +8,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::site::PARTITIONS;
 use hotspare_devices::ledger::fleet::{Fleet, Reading};
-use hotspare_devices::ledger::settings::{Definition, Settings};
+use hotspare_devices::ledger::settings::{Definition, DrawnSettings};
 use hotspare_devices::ledger::{Ledger, Sent, Stage};
 
 /// The window in which most readings of the messy workload count.
@@ -23,18 +23,19 @@ const WIDE: Definition = Definition {
 };
 
 /// Random settings with `idle_close`.
-pub fn settings(seed: u64) -> Settings {
+pub fn settings(seed: u64) -> DrawnSettings {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
-    let mut drawn = std::iter::repeat_with(|| Settings::draw(&mut random));
+    let mut drawn = std::iter::repeat_with(|| DrawnSettings::draw(&mut random));
     // While a broker is down, a delayed reading waits in the producer. The ledger cannot say whether a hopping window with an
     // aggregate in order of time takes it afterwards.
-    let is_predictable =
-        |settings: &Settings| !settings.is_in_order() || settings.windows.iter().all(|it| it.advance_ms == it.size_ms);
+    let is_predictable = |settings: &DrawnSettings| {
+        !settings.is_in_order() || settings.windows.iter().all(|it| it.advance_ms == it.size_ms)
+    };
     let found = drawn.find(|settings| settings.windows[0].idle_close_ms.is_some() && is_predictable(settings));
     let mut settings = found.expect("the draws never end");
     settings.windows.push(WIDE);
     // The times of the messy workload are years old, so `retention` would make all of it late.
-    Settings { retention_ms: None, outage_max_ms: None, ..settings }
+    DrawnSettings { retention_ms: None, outage_max_ms: None, ..settings }
 }
 
 pub fn record(reading: &Reading) -> Rec {

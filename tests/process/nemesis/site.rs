@@ -80,9 +80,9 @@ pub fn start_brokers(places: &Places) -> Brokers {
     Brokers::start_with(places.brokers.iter().map(BrokerAddress::at).collect(), properties)
 }
 
-pub fn start_nodes<'b>(brokers: &'b Brokers, places: &Places, semantics: &str) -> (TestCluster<'b>, Disks) {
+pub fn start_nodes<'b>(brokers: &'b Brokers, places: &Places, settings: &str) -> (TestCluster<'b>, Disks) {
     let plan = TestCluster::of(&brokers.all[0], NODES, PARTITIONS).config(MESSY).config(SETTINGS);
-    let plan = plan.config(semantics).config(&brokers.topics_config());
+    let plan = plan.config(settings).config(&brokers.topics_config());
     let mut cluster = plan.hosts(&places.nodes).production_timeouts().prepare();
     let data = |node: usize| cluster.dir().join(format!("hotspare-{node}/data"));
     let disks = Disks { full: Disk::in_memory(&data(FULL), 16 * 1024), breaks: Disk::breakable(&data(BREAKS), 32) };

@@ -17,7 +17,7 @@ use hotspare_types::{Epoch, Offset, OperationId, PartitionId};
 use hotspare_verify::verify;
 use hotspare_verify::verify::{Options, PartitionReport, VerifyError};
 use hotspare_windows::changelog::{Origin, Progress};
-use hotspare_windows::settings::{DeviceReset, Semantics};
+use hotspare_windows::settings::{DeviceReset, Settings};
 use hotspare_windows::store::Store;
 
 const P0: PartitionId = PartitionId(0);
@@ -69,7 +69,7 @@ impl Partition {
         let config = hotspare_config::load(Some(&file), std::iter::empty(), &[]).unwrap();
         let mut this = Self {
             log: ModelLog::new(Arc::clone(&kafka), world.clone(), options),
-            store: Store::new(Arc::clone(config.semantics()), P0),
+            store: Store::new(Arc::clone(config.settings()), P0),
             options: Options { changelog_topic_id: "first".to_owned(), ..Options::default() },
             origin: Origin::default(),
             epoch: Epoch(1),
@@ -131,7 +131,7 @@ impl Partition {
         self.world.wait(Duration::from_millis(1));
         let batch = self.store.batch(self.epoch, Offset(self.next));
         self.store.committed();
-        self.origin.semantics = self.store.semantics().serialized();
+        self.origin.settings = self.store.settings().serialized();
         if let Some((receipt, last)) = self.origin.receipts.output.as_mut().zip(batch.outputs().last()) {
             let last = Message { topic: Topic::Output, key: Some(last.key), value: Some(last.value), headers: &[] };
             receipt.from = self.log.bounds(Topic::Output, P0).unwrap().1;
@@ -167,7 +167,7 @@ impl Partition {
     }
 
     fn apply(&mut self, config: &str) {
-        let wanted = Semantics::from_toml(config).unwrap();
+        let wanted = Settings::from_toml(config).unwrap();
         self.store.reconfigure_in_batch(self.store.plan_reconfiguration(&wanted, Offset(self.next)).unwrap());
         self.commit();
     }
@@ -182,7 +182,7 @@ impl Partition {
     }
 
     /// A copy of the state with these settings, at the current input offset.
-    fn snapshot(&self, settings: &Arc<Semantics>) -> Store {
+    fn snapshot(&self, settings: &Arc<Settings>) -> Store {
         let mut store = Store::new(Arc::clone(settings), P0);
         self.store.for_each_entry(|key, value| drop(store.apply_changelog(key, Some(value)).unwrap()));
         let mut progress = self.store.progress().unwrap().clone();
@@ -276,7 +276,7 @@ fn a_reseeded_changelog_is_checked_from_the_first_input_record() {
 fn a_replay_from_an_older_checkpoint_finds_its_outputs_before_the_reseed() {
     for first in [0, 25] {
         let mut partition = Partition::new();
-        let checkpoint = partition.snapshot(partition.store.semantics());
+        let checkpoint = partition.snapshot(partition.store.settings());
         partition.feed(60);
         partition.kafka().delete_before("input", 0, first).unwrap();
         partition.store = checkpoint;
@@ -295,9 +295,9 @@ fn an_import_under_another_topic_name_is_checked_from_the_imported_state() {
     partition.configure("grace = \"1s\"\n");
     ["changelog", "output", "letters"].into_iter().for_each(|topic| partition.recreate(topic));
     partition.truncate_input(0);
-    let file = Semantics::from_toml(&CONFIG.replace("\"input\"", "\"moved\"")).unwrap();
-    partition.config = partition.config.with_semantics(Arc::new(file));
-    partition.store = partition.snapshot(&Arc::new(partition.store.semantics().rebased("moved").unwrap()));
+    let file = Settings::from_toml(&CONFIG.replace("\"input\"", "\"moved\"")).unwrap();
+    partition.config = partition.config.with_settings(Arc::new(file));
+    partition.store = partition.snapshot(&Arc::new(partition.store.settings().rebased("moved").unwrap()));
     partition.reseed(true);
     partition.feed(30);
     partition.assert_verified(0..30);
@@ -309,7 +309,7 @@ fn after_a_discard_open_windows_count_from_one_again() {
     let mut partition = Partition::new();
     partition.configure("[[window]]\nname = \"five\"\nsize = \"5m\"\n");
     partition.feed(10);
-    partition.store = Store::new(Arc::clone(partition.config.semantics()), P0);
+    partition.store = Store::new(Arc::clone(partition.config.settings()), P0);
     partition.store.batch(Epoch(1), Offset(35));
     partition.store.committed();
     partition.reseed(true);
@@ -331,7 +331,7 @@ fn a_saved_state_is_checked_across_a_reseed_and_exposes_a_silent_empty_start() {
 
     partition.recreate("changelog");
     partition.kafka().delete_before("input", 0, 35).unwrap();
-    partition.store = Store::new(Arc::clone(partition.config.semantics()), P0);
+    partition.store = Store::new(Arc::clone(partition.config.settings()), P0);
     (partition.origin, partition.epoch) = (Origin { begun_anew_at: 1, ..Origin::default() }, Epoch(2));
     partition.feed(10);
     assert!(partition.verify().unwrap_err().to_string().contains("an earlier changelog topic"));
@@ -348,7 +348,7 @@ fn replicas_and_verify_follow_more_than_a_hundred_changes() {
     }
     partition.assert_verified(29..130);
     // A standby begins with the first settings, a restored replica with the newest.
-    for settings in [partition.config.semantics(), partition.store.semantics()] {
+    for settings in [partition.config.settings(), partition.store.settings()] {
         let mut replica = Replica::new(Store::new(Arc::clone(settings), P0), Offset(0));
         for entry in partition.kafka().entries("changelog", 0).unwrap() {
             let Some(record) = entry.data() else { continue };
@@ -356,7 +356,7 @@ fn replicas_and_verify_follow_more_than_a_hundred_changes() {
             let origin = || Origin::from_headers(&headers);
             replica.follow(Offset(entry.offset), record.key.as_deref(), record.value.as_deref(), origin).unwrap();
         }
-        assert_eq!(replica.settings().hash(), partition.store.semantics().hash());
+        assert_eq!(replica.settings().hash(), partition.store.settings().hash());
         assert_eq!(replica.state().digest(), partition.store.digest());
     }
 }
@@ -420,7 +420,7 @@ fn a_resumed_run_does_not_take_an_earlier_output_for_the_one_that_a_reset_repeat
         let reset =
             DeviceReset { operation: OperationId(1), device: window["device"].as_str().unwrap().to_owned(), to_ms: 0 };
         let settings = partition.store.plan_reset(&reset, Offset(partition.next)).unwrap().settings.unwrap();
-        partition.config = partition.config.with_semantics(Arc::clone(&settings));
+        partition.config = partition.config.with_settings(Arc::clone(&settings));
         partition.store.apply_change(settings);
         partition.commit();
         partition.muted.clone_from(&muted);

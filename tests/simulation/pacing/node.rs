@@ -18,7 +18,7 @@ use hotspare_replica::partition::PartitionHandle;
 use hotspare_replica::scheduler::Scheduler;
 use hotspare_replica::status::Statuses;
 use hotspare_types::{Epoch, PartitionId};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::{Backing, Store};
 
 use super::broker::{Broker, BrokerLoad};
@@ -136,8 +136,8 @@ impl Run {
         let log = ModelLog::new(Arc::clone(&self.kafka), self.broker.clone(), ModelOptions::sample(TIMEOUT, TIMEOUT));
         let context = Context {
             log: Arc::new(log),
-            semantics: Arc::new(
-                Semantics::from_toml(&format!("[input]\ntopic = 'readings'\n{settings}")).expect("valid"),
+            settings: Arc::new(
+                Settings::from_toml(&format!("[input]\ntopic = 'readings'\n{settings}")).expect("valid"),
             ),
             options: ActiveOptions {
                 commit_interval: Duration::from_millis(100),

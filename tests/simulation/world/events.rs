@@ -120,7 +120,7 @@ impl World {
                         .other_settings(number)
                         .map(|text| device_table::extend(text.parse().expect("JSON")).to_string()),
                     Some(oracle) => oracle.other_settings(number),
-                    None => Some(operators::other_settings(self.configs[host.0].semantics().settings_json(), number)),
+                    None => Some(operators::other_settings(self.configs[host.0].settings().settings_json(), number)),
                 };
                 if let Some(settings) = settings {
                     let settings = self

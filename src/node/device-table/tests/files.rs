@@ -1,7 +1,7 @@
 //! Files as people save them, and what they change.
 
 use hotspare_types::sensors::device_table::ChangeResult;
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use proptest::prelude::*;
 
 use super::schema;
@@ -94,7 +94,7 @@ fn another_encoding_is_read_if_all_that_counts_is_ascii() {
 #[test]
 fn a_column_can_name_any_header() {
     let settings = |headers: &str| {
-        Semantics::from_toml(&format!(
+        Settings::from_toml(&format!(
             "input.topic = 't'\n[devices]\nkey = 'serial'\ncolumns = {{ limit = 0, low = 0, price = 0 }}\nheaders = {{ {headers} }}"
         ))
     };

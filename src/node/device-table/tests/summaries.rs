@@ -2,7 +2,7 @@
 
 use hotspare_types::sensors::device_table::ChangeSummary;
 use hotspare_windows::devices::device_hash;
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 
 use super::versions::{DEMAND, Plant, request};
 use crate::{ChangeRequest, Edit, FileTable, Fleet};
@@ -24,7 +24,7 @@ fn applied(files: &[&str], is_strict: bool) -> Result<ChangeSummary, String> {
     let mut node = plant.node("a");
     let mut summary = None;
     for file in files {
-        let rules = Some(Semantics::from_toml(SETTINGS).unwrap().table_use());
+        let rules = Some(Settings::from_toml(SETTINGS).unwrap().table_use());
         let request = ChangeRequest { rules, fleet: Some(fleet()), is_strict, ..request() };
         let edit = Edit::File { bytes: file.as_bytes().to_vec(), remove: None };
         summary = node.change(&request, edit, &DEMAND).map_err(|error| error.to_string())?.summary;
@@ -34,7 +34,7 @@ fn applied(files: &[&str], is_strict: bool) -> Result<ChangeSummary, String> {
 
 #[test]
 fn a_sheet_that_reaches_no_device_or_no_condition_has_a_warning_with_and_without_a_cluster() {
-    let settings = Semantics::from_toml(SETTINGS).unwrap();
+    let settings = Settings::from_toml(SETTINGS).unwrap();
     for (file, warning) in [
         ("serial,limit\n007,-18\n", ""),
         ("serial,limit\n7,-18\n", "none of the file's 1 rows matches one of the 3 reporting devices"),

@@ -71,11 +71,11 @@ pub(super) fn read_state(
         next = end;
         store.flush();
         let Some(progress) = store.progress().cloned() else { continue };
-        if progress.semantics_hash != store.semantics().hash() {
+        if progress.semantics_hash != store.settings().hash() {
             return Err(refused("the settings changed while it was read. Repair: run the command again"));
         }
         if !is_reseeding && (progress.digest, progress.entries) == (store.digest(), store.entries()) {
-            let origin = Origin { semantics: store.semantics().serialized(), ..origin.unwrap_or_default() };
+            let origin = Origin { settings: store.settings().serialized(), ..origin.unwrap_or_default() };
             return Ok(Some(ProvenState { store, progress, origin, end }));
         }
     }

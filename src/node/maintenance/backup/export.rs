@@ -65,7 +65,7 @@ fn export_partition(
     }
     let next = progress.next_input_offset;
     let input =
-        store.semantics().input_of(partition).unwrap_or_else(|| InputPartition::new(&config.input.topic, partition.0));
+        store.settings().input_of(partition).unwrap_or_else(|| InputPartition::new(&config.input.topic, partition.0));
     let found = log.list_topics(Some(&[&input.topic]))?.get(&input.topic).is_some_and(|count| input.partition < *count);
     log.inputs().set(partition, input);
     let has_input = found && origin.topic_mismatch(&block_on(log.input_reader(partition))?.topic_id(), next).is_none();

@@ -10,7 +10,7 @@ use hotspare_machine::state_machine::MachineSettings as _;
 use hotspare_replica::checkpoint::CheckpointFile;
 use hotspare_types::{Epoch, PartitionId};
 use hotspare_windows::changelog::{Counters, Origin, Progress, Receipt, Receipts};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 
 use super::changelog::newest_commit;
 use super::manifest::Manifest;
@@ -94,7 +94,7 @@ pub fn plan_import(log: &dyn Log, config: &Config, folder: &Path, resume: &Resum
 }
 
 /// Checks that the partitions of the input topics match the backup and `--offsets`.
-fn check_inputs(topics: &ClusterDescription, all: &[Arc<Semantics>], resume: &ResumeAt) -> Result<(), BackupError> {
+fn check_inputs(topics: &ClusterDescription, all: &[Arc<Settings>], resume: &ResumeAt) -> Result<(), BackupError> {
     let mut counts = BTreeMap::<&str, usize>::new();
     all.iter().filter(|it| !it.is_retired()).for_each(|settings| *counts.entry(settings.topic()).or_default() += 1);
     for (name, count) in counts {
@@ -120,15 +120,15 @@ fn check_inputs(topics: &ClusterDescription, all: &[Arc<Semantics>], resume: &Re
 
 /// Returns the backup's settings with the input topic replaced by the configured one. Fails if any other setting differs from the
 /// configuration.
-fn rebased_settings(config: &Config, checkpoint: &CheckpointFile) -> Result<Arc<Semantics>, BackupError> {
+fn rebased_settings(config: &Config, checkpoint: &CheckpointFile) -> Result<Arc<Settings>, BackupError> {
     let (header, path) = (&checkpoint.header, checkpoint.path.display());
     let settings = settings_of(config, header.semantics_hash, header.origin.as_ref())
         .and_then(|settings| settings.rebased(&config.input.topic))
         .ok_or_else(|| BackupError::Refused(format!("\"{path}\" has settings that this version does not know")))?;
-    if settings.settings_hash() == config.semantics().settings_hash() {
+    if settings.settings_hash() == config.settings().settings_hash() {
         return Ok(Arc::new(settings));
     }
-    let keys: Vec<_> = settings.differences(config.semantics()).into_iter().map(|difference| difference.key).collect();
+    let keys: Vec<_> = settings.differences(config.settings()).into_iter().map(|difference| difference.key).collect();
     Err(BackupError::Refused(format!(
         "\"{path}\" was computed with other settings: {}. Repair: configure the values that hotspare state inspect shows",
         keys.join(", ")

@@ -14,7 +14,7 @@ use hotspare_replica::reseed::{Limits, reseed_offline};
 use hotspare_replica::restore::load_checkpoint;
 use hotspare_types::PartitionId;
 use hotspare_windows::changelog::{Origin, Progress, VERSION};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::Store;
 
 use super::BackupError;
@@ -45,7 +45,7 @@ pub(super) struct Step {
     pub(super) found: Option<Progress>,
     /// The checkpoint to load the state from; `None` writes an empty state.
     pub(super) checkpoint: Option<CheckpointFile>,
-    pub(super) settings: Arc<Semantics>,
+    pub(super) settings: Arc<Settings>,
     /// The progress record to write. `load` fills in the digest, the entry count and the settings hash.
     pub(super) progress: Progress,
     pub(super) origin: Origin,

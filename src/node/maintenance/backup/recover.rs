@@ -108,7 +108,7 @@ pub fn plan_discard(
                 "  warning: windows will lack the readings before offset {offset}, and late readings can publish a closed window again"
             )
         });
-        let mut settings = Arc::clone(config.semantics());
+        let mut settings = Arc::clone(config.settings());
         if log.partitions(Topic::Changelog)?.is_some() {
             settings = block_on(effective_settings::<Store>(log, &settings, partition))?
                 .1
@@ -154,7 +154,7 @@ fn checkpoint_folder(config: &Config) -> PathBuf {
 
 fn selected(log: &dyn Log, config: &Config, only: &[PartitionId]) -> Result<Vec<PartitionId>, BackupError> {
     let missing = || BackupError::Refused(format!("input topic \"{}\" does not exist", config.input.topic));
-    let of_input = match block_on(read_inputs::<Store>(log, config.semantics()))?.is_some() {
+    let of_input = match block_on(read_inputs::<Store>(log, config.settings()))?.is_some() {
         true => log.partitions(Topic::Output)?.ok_or_else(|| {
             BackupError::Refused(format!("output topic \"{}\" does not exist", config.topics.output()))
         })?,
@@ -212,7 +212,7 @@ fn reseed_step(log: &dyn Log, config: &Config, path: &Path, partition: Partition
     let Some(settings) = settings
         .filter(|it| it.topic() == config.input.topic || it.has_several_topics() || config.input.has_several_topics())
     else {
-        let reason = RefusalReason::other_settings(header.semantics_hash, config.semantics().hash());
+        let reason = RefusalReason::other_settings(header.semantics_hash, config.settings().hash());
         return Err(checkpoint.refused(reason).into());
     };
     settings.input_of(partition).into_iter().for_each(|input| log.inputs().set(partition, input));

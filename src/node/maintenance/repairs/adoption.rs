@@ -41,7 +41,7 @@ pub fn known_inputs(
 ) -> Result<KnownInputs, LogError> {
     let mut known = assigned.to_vec();
     if known.is_empty() || known.contains(&None) {
-        for (partition, settings) in block_on(read_inputs::<Store>(log, config.semantics()))?.unwrap_or_default() {
+        for (partition, settings) in block_on(read_inputs::<Store>(log, config.settings()))?.unwrap_or_default() {
             let index = partition.0 as usize;
             known.resize(known.len().max(index + 1), None);
             known[index] = known[index].take().or_else(|| settings.input_of(partition));
@@ -58,7 +58,7 @@ pub fn plan(
 ) -> Result<Adoption, MaintenanceError> {
     let failed = |error| TopicsError::new(config, error);
     let settings = recorded_settings(log, config, PartitionId(0)).map_err(failed)?;
-    let config = &config.with_semantics(Arc::clone(&settings));
+    let config = &config.with_settings(Arc::clone(&settings));
     let mut report = ensure(config, false)?;
     let mut adoption =
         Adoption { count: 0, inputs: Vec::new(), is_done: false, repairs: Vec::new(), notes: Vec::new() };

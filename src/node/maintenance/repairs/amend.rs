@@ -52,7 +52,7 @@ pub fn plan(
     let partitions = (0..log.partitions(Topic::Changelog)?.unwrap_or(0)).map(PartitionId);
     let reads = matches!(goal, Goal::RestartInput(_));
     let inputs = if reads {
-        block_on(read_inputs::<Store>(log, config.semantics()))?.unwrap_or_default()
+        block_on(read_inputs::<Store>(log, config.settings()))?.unwrap_or_default()
     } else {
         Default::default()
     };

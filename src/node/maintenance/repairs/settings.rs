@@ -11,7 +11,7 @@ use hotspare_os::task::block_on;
 use hotspare_replica::last_commit::effective_settings;
 use hotspare_types::PartitionId;
 use hotspare_windows::devices::{Column, DeviceTable, Schema};
-use hotspare_windows::settings::{Difference, ReconfigureError, Semantics, Switch};
+use hotspare_windows::settings::{Difference, ReconfigureError, Settings, Switch};
 use hotspare_windows::store::Store;
 
 use super::{MaintenanceError, refuse};
@@ -31,7 +31,7 @@ pub enum Comparison {
 pub struct ClusterSettings {
     pub partitions: BTreeMap<Comparison, Vec<PartitionId>>,
     /// For each input topic, the committed settings of one of its partitions that differ from the configuration.
-    other: BTreeMap<String, Arc<Semantics>>,
+    other: BTreeMap<String, Arc<Settings>>,
     /// A message for each partition whose version of the aggregation rules has changed, or is older than this binary's.
     pub rules: Vec<String>,
 }
@@ -41,7 +41,7 @@ impl ClusterSettings {
     #[must_use]
     pub fn lost_columns(&self, config: &Config) -> Vec<String> {
         let Some(schema) = self.other.values().find_map(|settings| settings.devices()) else { return Vec::new() };
-        let wanted = config.semantics().devices().map(|schema| &**schema);
+        let wanted = config.settings().devices().map(|schema| &**schema);
         let lost = Vec::from_iter(schema.columns.iter().filter(|column| Schema::column(wanted, &column.name).is_err()));
         if lost.is_empty() {
             return Vec::new();
@@ -69,12 +69,12 @@ impl ClusterSettings {
 
     /// Whether a partition with other settings also has an older rules version.
     #[must_use]
-    pub fn has_older_rules(&self, wanted: &Semantics) -> bool {
+    pub fn has_older_rules(&self, wanted: &Settings) -> bool {
         self.other.values().any(|settings| settings.rules_version() < wanted.rules_version())
     }
 
     /// The settings that `config apply` would replace, one for each topic that differs.
-    pub fn outdated(self) -> Result<Vec<Arc<Semantics>>, MaintenanceError> {
+    pub fn outdated(self) -> Result<Vec<Arc<Settings>>, MaintenanceError> {
         if self.partitions.contains_key(&Comparison::Unrecorded) {
             return refuse(
                 "input.topic differs, or an older version wrote the last commit without its settings. Repair: keep the topic, \
@@ -91,13 +91,13 @@ impl ClusterSettings {
 }
 
 /// Settings, and the partitions that have them.
-pub type SettingsInEffect = (Arc<Semantics>, Vec<PartitionId>);
+pub type SettingsInEffect = (Arc<Settings>, Vec<PartitionId>);
 
 /// The settings in the newest commits. They differ only while a change is under way.
 pub fn in_effect(config: &Config) -> Result<Vec<SettingsInEffect>, LogError> {
     let (log, mut found) = (KafkaLog::new(config.kafka_options())?, BTreeMap::new());
     for partition in (0..log.partitions(Topic::Changelog)?.unwrap_or(0)).map(PartitionId) {
-        let (newest, settings) = block_on(effective_settings::<Store>(&log, config.semantics(), partition))?;
+        let (newest, settings) = block_on(effective_settings::<Store>(&log, config.settings(), partition))?;
         if newest.is_some_and(|newest| newest.progress.semantics_hash == settings.hash()) {
             found.entry(settings.settings_hash()).or_insert((settings, Vec::new())).1.push(partition);
         }
@@ -106,12 +106,12 @@ pub fn in_effect(config: &Config) -> Result<Vec<SettingsInEffect>, LogError> {
 }
 
 /// Builds the request that replaces the cluster's current settings with the configured ones, if they are compatible.
-pub fn plan_apply(config: &Config, outdated: &[Arc<Semantics>]) -> Result<Configure, MaintenanceError> {
+pub fn plan_apply(config: &Config, outdated: &[Arc<Settings>]) -> Result<Configure, MaintenanceError> {
     for cluster in outdated {
-        match cluster.check_change(config.semantics()) {
+        match cluster.check_change(config.settings()) {
             Err(ReconfigureError::Settings(refused)) => {
                 let keys = Vec::from_iter(refused.into_iter().map(|it| it.key)).join(", ");
-                let of = if config.semantics().has_several_topics() {
+                let of = if config.settings().has_several_topics() {
                     format!(" for \"{}\" ({keys})", cluster.topic())
                 } else {
                     String::new()
@@ -128,12 +128,12 @@ pub fn plan_apply(config: &Config, outdated: &[Arc<Semantics>]) -> Result<Config
         return refuse(why);
     }
     let before = outdated.first().map(|cluster| format!("{:016x}", cluster.settings_hash()));
-    Ok(Configure { settings: config.semantics().settings_json(), before })
+    Ok(Configure { settings: config.settings().settings_json(), before })
 }
 
 /// Creates the topics for alarms and the device table, if the configuration needs them and allows that.
 pub fn create_optional_topics(config: &Config) -> Result<(), MaintenanceError> {
-    if !config.semantics().has_alarm_rules() && config.semantics().devices().is_none() {
+    if !config.settings().has_alarm_rules() && config.settings().devices().is_none() {
         return Ok(());
     }
     let report = ensure(config, config.topics.create)?;
@@ -147,21 +147,17 @@ pub fn create_optional_topics(config: &Config) -> Result<(), MaintenanceError> {
 
 /// Why the input topic is unsuitable for these settings. Ignores Kafka errors, because the caller has just reached
 /// Kafka.
-fn input_topic_problem(config: &Config, outdated: &[Arc<Semantics>]) -> Option<String> {
+fn input_topic_problem(config: &Config, outdated: &[Arc<Settings>]) -> Option<String> {
     let ready = ensure(config, false).ok()?;
     let is_fatal = |problem: &&TopicProblem| problem.role == Role::Input && problem.severity == Severity::Fatal;
-    let of_timestamps = |cluster: &Arc<Semantics>| {
-        timestamp_problem(cluster, config.semantics(), &ready.found.topics.get(cluster.topic())?.settings)
+    let of_timestamps = |cluster: &Arc<Settings>| {
+        timestamp_problem(cluster, config.settings(), &ready.found.topics.get(cluster.topic())?.settings)
     };
     ready.problems.iter().find(is_fatal).map(ToString::to_string).or_else(|| outdated.iter().find_map(of_timestamps))
 }
 
 /// Before rules version 3, one record with a timestamp far in the future fires all timeouts, unless the broker refuses it.
-fn timestamp_problem(
-    cluster: &Semantics,
-    new: &Semantics,
-    topic_settings: &BTreeMap<String, String>,
-) -> Option<String> {
+fn timestamp_problem(cluster: &Settings, new: &Settings, topic_settings: &BTreeMap<String, String>) -> Option<String> {
     const AHEAD_MAX_MS: u64 = 86_400_000;
     let get = |name: &str| topic_settings.get(name).map(String::as_str);
     let is_bounded = get("message.timestamp.type") == Some("LogAppendTime")
@@ -179,7 +175,7 @@ fn timestamp_problem(
 
 pub fn read_settings(config: &Config) -> Result<ClusterSettings, LogError> {
     let log = KafkaLog::new(config.kafka_options())?;
-    let own = config.semantics();
+    let own = config.settings();
     let mut result = ClusterSettings { partitions: BTreeMap::new(), other: BTreeMap::new(), rules: Vec::new() };
     for partition in (0..log.partitions(Topic::Changelog)?.unwrap_or(0)).map(PartitionId) {
         let (newest, settings) = block_on(effective_settings::<Store>(&log, own, partition))?;
@@ -200,7 +196,7 @@ pub fn read_settings(config: &Config) -> Result<ClusterSettings, LogError> {
 }
 
 /// Describes the versions of the aggregation rules in use, if they have changed or an upgrade will change them.
-fn rules(settings: &Arc<Semantics>) -> Option<String> {
+fn rules(settings: &Arc<Settings>) -> Option<String> {
     let rules = settings.describe_rules();
     if settings.has_rules_upgrade() {
         return Some(format!("{rules}; this version has newer rules, see hotspare upgrade status"));
@@ -209,7 +205,7 @@ fn rules(settings: &Arc<Semantics>) -> Option<String> {
 }
 
 /// One row for each setting that differs: its key, the cluster's value, the new value and the effect of the change.
-pub fn differences(cluster: &Semantics, own: &Semantics) -> Vec<Vec<String>> {
+pub fn differences(cluster: &Settings, own: &Settings) -> Vec<Vec<String>> {
     let refused = cluster.incompatible_changes(own);
     let irreversible = cluster.irreversible_changes(own);
     let value = |value: &Option<String>| value.clone().unwrap_or_else(|| "-".to_owned());
@@ -280,7 +276,7 @@ mod tests {
 
     #[test]
     fn old_rules_get_timeouts_only_on_a_topic_with_bounded_timestamps() {
-        let settings = |window| Semantics::from_toml(&format!("[input]\ntopic = 't'\n[window]\n{window}")).unwrap();
+        let settings = |window| Settings::from_toml(&format!("[input]\ntopic = 't'\n[window]\n{window}")).unwrap();
         let is_refused = |version, window, ahead_ms: &str| {
             let topic = BTreeMap::from([("message.timestamp.after.max.ms".to_owned(), ahead_ms.to_owned())]);
             timestamp_problem(&settings("").with_rules_version(version).unwrap(), &settings(window), &topic).is_some()

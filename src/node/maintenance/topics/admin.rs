@@ -221,7 +221,7 @@ impl TopicsReport {
 ///
 /// Wrong settings are returned in the report, not as an error.
 pub fn ensure(config: &Config, create_missing: bool) -> Result<TopicsReport, TopicsError> {
-    let (admin, settings) = (admin(config)?, config.semantics());
+    let (admin, settings) = (admin(config)?, config.settings());
     let failed = |error| TopicsError::new(config, error);
     // Leave out those of several input topics that are missing or forbidden, so that they do not fail the check of the others.
     let listed = settings

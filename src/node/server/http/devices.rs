@@ -16,7 +16,7 @@ use hotspare_cluster_core::view::View;
 use hotspare_device_table::{ChangeError, ChangeRequest, Edit, TableReader, to_csv, to_csv_for_edit};
 use hotspare_types::sensors::device_table::{ChangeResult, TABLE_BYTES_MAX, TableChange};
 use hotspare_windows::devices::{DeviceTable, Schema};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::task::spawn_blocking;
@@ -50,7 +50,7 @@ fn unavailable(detail: impl ToString) -> HttpError {
 }
 
 /// The settings are `None` if only a replica knows the columns.
-async fn table_of(shared: &Shared) -> Result<(&NodeTable, Arc<Schema>, Option<Arc<Semantics>>), HttpError> {
+async fn table_of(shared: &Shared) -> Result<(&NodeTable, Arc<Schema>, Option<Arc<Settings>>), HttpError> {
     let absent = || {
         HttpError::refused(
             "the cluster has no device table. Repair: add [devices] to the configuration, and run hotspare config apply",

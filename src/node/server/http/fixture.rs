@@ -23,7 +23,7 @@ use hotspare_types::invariants::Commit;
 use hotspare_types::metrics::Meters;
 use hotspare_types::{Epoch, Offset, OperationId, PartitionId, Role, Slot};
 use hotspare_windows::changelog::{Counters, Progress};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::{Query, StaleCursor, Store};
 use serde_json::value::RawValue;
 use tokio::sync::{mpsc, oneshot};
@@ -109,15 +109,15 @@ pub(crate) fn replicas(now: Instant) -> BTreeMap<PartitionId, ReplicaStatus> {
     ])
 }
 
-fn semantics() -> Arc<Semantics> {
+fn settings() -> Arc<Settings> {
     let value =
         "[[input.value]]\nname = \"temp\"\npointer = \"/temp\"\n[[input.value]]\nname = \"rpm\"\npointer = \"/rpm\"\n";
-    Arc::new(Semantics::from_toml(&format!("[input]\ntopic = \"readings\"\n{value}")).unwrap())
+    Arc::new(Settings::from_toml(&format!("[input]\ntopic = \"readings\"\n{value}")).unwrap())
 }
 
 /// Three devices with two open windows each.
 fn store() -> Store {
-    let mut store = Store::new(semantics(), PartitionId(1));
+    let mut store = Store::new(settings(), PartitionId(1));
     for (offset, device) in (0..).zip(["a", "b", "c"]) {
         let value = format!(r#"{{"device_id":"{device}","ts":{},"temp":1.5,"rpm":9}}"#, NOW.0);
         let (key, value, headers) = (None, Some(value.as_bytes()), Vec::new());
@@ -291,8 +291,8 @@ impl Source for Fake {
         None
     }
 
-    fn settings(&self) -> BoxFuture<'_, Option<Arc<Semantics>>> {
-        Box::pin(async { Some(semantics()) })
+    fn settings(&self) -> BoxFuture<'_, Option<Arc<Settings>>> {
+        Box::pin(async { Some(settings()) })
     }
 
     fn closed(&self, ClosedQuery { device, metric, count, .. }: ClosedQuery) -> ClosedFuture<'_> {

@@ -17,7 +17,7 @@ use hotspare_cluster_agent::JoinError;
 use hotspare_cluster_core::operation::{Operation, OperationKind, OperationRequest, OperationResponse, TokenHash};
 use hotspare_types::units::Timespan;
 use hotspare_types::{OperationId, Slot};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use serde::de::DeserializeOwned;
 
 use super::Shared;
@@ -54,7 +54,7 @@ pub(super) async fn start(
 /// Describes each setting that the request changes, for the history.
 async fn changed_settings(shared: &Shared, request: &OperationRequest) -> Option<Vec<String>> {
     let OperationKind::Configure { settings, .. } = &request.kind else { return None };
-    let new = Semantics::from_json(settings.parse().ok()?).ok()?;
+    let new = Settings::from_json(settings.parse().ok()?).ok()?;
     let value = |value: Option<String>| value.unwrap_or_else(|| "unset".to_owned());
     let differences = shared.source.settings().await?.differences(&new).into_iter();
     Some(differences.map(|it| format!("{}: {} → {}", it.key, value(it.one), value(it.other))).collect())
@@ -78,7 +78,7 @@ fn resolve(shared: &Shared, route: &Route, body: Body) -> Result<OperationReques
         return Err(HttpError::refused(why));
     }
     if let OperationKind::Configure { settings, .. } = &mut kind {
-        let compiled = Semantics::from_json(settings.parse().unwrap_or_default()).map_err(|errors| {
+        let compiled = Settings::from_json(settings.parse().unwrap_or_default()).map_err(|errors| {
             let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
             HttpError::bad_request(format!("settings: {}", errors.join("; ")))
         })?;

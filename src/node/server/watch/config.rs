@@ -49,7 +49,7 @@ fn reload(running: &Config, before: LoadedConfig, check_files: CheckFiles) -> Lo
             return LoadedConfig { errors: Some(errors), ..before };
         }
     };
-    let settings_hash = config.semantics().settings_hash();
+    let settings_hash = config.settings().settings_hash();
     if settings_hash != before.settings_hash {
         tracing::info!("the settings in the configuration file have changed; hotspare config apply applies them");
     }

@@ -16,7 +16,7 @@ use hotspare_os::services;
 use hotspare_os::sync::Mutex;
 use hotspare_os::thread;
 use hotspare_types::{InputPartition, PartitionId, Problem, ProblemReport};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 
 use crate::replication::Statuses;
 
@@ -49,14 +49,14 @@ pub(crate) struct InputWatch {
 
 impl InputWatch {
     pub(crate) fn start(self) -> std::io::Result<Arc<Self>> {
-        let (settings, watch) = (Arc::clone(self.config.semantics()), Arc::new(self));
+        let (settings, watch) = (Arc::clone(self.config.settings()), Arc::new(self));
         let this = Arc::downgrade(&watch);
         services::spawn_thread("input-watch", move || run(&this, settings))?;
         Ok(watch)
     }
 
     /// Reads the settings again if no replica has them. The cluster's settings count, not the node's file.
-    fn follow_settings(&self, settings: &mut Arc<Semantics>) -> Result<(), LogError> {
+    fn follow_settings(&self, settings: &mut Arc<Settings>) -> Result<(), LogError> {
         let (mut other, mut is_current) = (None, false);
         self.statuses.for_each(|partition, status| {
             is_current |= status.settings_hash == Some(settings.settings_hash());
@@ -68,7 +68,7 @@ impl InputWatch {
         Ok(())
     }
 
-    fn look(&self, settings: &Arc<Semantics>, view: &View) -> Result<InputFindings, LogError> {
+    fn look(&self, settings: &Arc<Settings>, view: &View) -> Result<InputFindings, LogError> {
         let (input, log) = (settings.input_section(), &*self.log);
         let assigned: Vec<_> = view.partitions.iter().map(|partition| partition.input.clone()).collect();
         let known = known_inputs(log, &self.config, &assigned)?;
@@ -114,7 +114,7 @@ impl InputWatch {
     }
 
     /// Returns the pause until the next look.
-    fn update(&self, settings: &Arc<Semantics>) -> Result<Duration, LogError> {
+    fn update(&self, settings: &Arc<Settings>) -> Result<Duration, LogError> {
         let view = self.cluster.view();
         let mut findings = self.look(settings, &view)?;
         if !view.partitions.is_empty() && !self.config.node.replicas {
@@ -139,7 +139,7 @@ impl InputWatch {
     }
 }
 
-fn run(watch: &Weak<InputWatch>, mut settings: Arc<Semantics>) {
+fn run(watch: &Weak<InputWatch>, mut settings: Arc<Settings>) {
     let (mut due_at, mut looked_with) = (Instant::now(), None);
     while let Some(watch) = watch.upgrade() {
         let result = watch.follow_settings(&mut settings).and_then(|()| {
@@ -161,10 +161,10 @@ fn run(watch: &Weak<InputWatch>, mut settings: Arc<Semantics>) {
 
 /// Gives the configuration the cluster's settings if these have further topics, because the file may not know of them.
 pub(crate) fn follow_cluster_inputs(log: &dyn Log, config: &mut Config) {
-    let has_further_topics = |settings: &Arc<Semantics>| {
+    let has_further_topics = |settings: &Arc<Settings>| {
         settings.has_several_topics() || settings.has_alarm_rules() || settings.devices().is_some()
     };
     if let Some(settings) = recorded_settings(log, config, PartitionId(0)).ok().filter(has_further_topics) {
-        *config = config.with_semantics(settings);
+        *config = config.with_settings(settings);
     }
 }

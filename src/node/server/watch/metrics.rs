@@ -26,7 +26,7 @@ impl MetricWatch {
             store.collect_metrics(&mut self.names, NAMES_MAX);
             self.first_seen.get_or_insert_with(Instant::now);
         }
-        let settings = store.semantics();
+        let settings = store.settings();
         let is_due = store.counters().counted >= JUDGED_AFTER.0
             || self.first_seen.is_some_and(|at| at.elapsed() >= JUDGED_AFTER.1);
         if !is_due || !(1..NAMES_MAX).contains(&self.names.len()) || !self.judged.insert(settings.settings_hash()) {

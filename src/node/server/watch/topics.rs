@@ -88,7 +88,7 @@ fn check(log: &dyn Log, config: &mut Config, create_missing: bool) -> Result<Top
         result => result?,
     };
     let of_inputs =
-        report.problems.iter_mut().filter(|it| it.role == Role::Input && config.semantics().has_several_topics());
+        report.problems.iter_mut().filter(|it| it.role == Role::Input && config.settings().has_several_topics());
     of_inputs.for_each(|problem| problem.severity = Severity::Warning);
     Ok(report)
 }

@@ -36,8 +36,8 @@ pub struct Origin {
     #[serde(default, skip_serializing_if = "is_default")]
     pub restarted_by: Option<OperationId>,
     /// The serialized settings that the commit was computed with; empty if unknown. With a `settings_record`, only checkpoints have them.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub semantics: String,
+    #[serde(rename = "semantics", default, skip_serializing_if = "String::is_empty")]
+    pub settings: String,
     #[serde(default, skip_serializing_if = "is_default")]
     pub settings_record: Option<SettingsPointer>,
     /// The leader epoch of the last consumed input batch, used to detect truncation of the input.

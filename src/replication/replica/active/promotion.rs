@@ -271,7 +271,7 @@ impl<M: StateMachine> Tenure<M> {
         let cluster_id = self.order.cluster_id.to_string();
         let node = self.context.node_name.clone();
         let mut origin =
-            Origin { input_topic_id, cluster_id, node, semantics: String::new(), settings_record: None, ..before };
+            Origin { input_topic_id, cluster_id, node, settings: String::new(), settings_record: None, ..before };
         if replica.progress().is_none() && next_input > Offset(0) {
             // Record that the state does not cover the input from offset 0, so that verification starts at this commit.
             origin.begun_anew_at = 1;

@@ -156,7 +156,7 @@ impl<M: StateMachine> Replica<M> {
             return Err(FollowError::OutdatedSettings);
         }
         let here = own.hash();
-        let recorded = own.decode(written.as_ref().unwrap_or(&origin.semantics), found);
+        let recorded = own.decode(written.as_ref().unwrap_or(&origin.settings), found);
         // If compaction removed the commit that changed the settings, records may have been decoded with the wrong
         // settings. The replica must then be rebuilt.
         let next = Arc::new(recorded.ok_or(FollowError::UnknownSettings { found, here })?);

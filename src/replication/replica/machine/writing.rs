@@ -23,8 +23,8 @@ const PROGRESS_LOOK_BACK: i64 = 64;
 
 impl<M: StateMachine> Replica<M> {
     /// Switches to compatible new settings, starting with the next commit.
-    pub fn change_settings(&mut self, semantics: Arc<M::Settings>) {
-        self.state.switch_settings(semantics, false);
+    pub fn change_settings(&mut self, settings: Arc<M::Settings>) {
+        self.state.switch_settings(settings, false);
     }
 
     /// The number of the next commit.
@@ -98,7 +98,7 @@ impl<M: StateMachine> Replica<M> {
     fn name_settings(&self, origin: &mut Origin, is_same: bool) -> Option<Vec<u8>> {
         let settings = self.settings();
         let Some(number) = settings.record_number() else {
-            origin.semantics = settings.encode();
+            origin.settings = settings.encode();
             return None;
         };
         let is_overwritten = self.followed_settings.as_ref().is_some_and(|record| record.hash != settings.hash());

@@ -4,7 +4,7 @@ use regex_lite::Regex;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
-use crate::checks::{Errors, SemanticsError};
+use crate::checks::{Errors, SettingsError};
 use crate::expression::Names;
 use crate::section::InputSection;
 
@@ -23,7 +23,7 @@ fn whole_match(pattern: &str) -> Result<Regex, regex_lite::Error> {
     Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$")))
 }
 
-impl SemanticsError {
+impl SettingsError {
     /// The same error, for a key of `[input.override.NAME]`.
     pub(crate) fn in_override(self, name: &str) -> Self {
         Self { key: self.key.replacen("input.", &format!("input.override.{name}."), 1), ..self }
@@ -70,13 +70,13 @@ impl InputSection {
     }
 
     /// The settings of a cluster that reads this topic alone, in the same way.
-    pub fn for_topic(&self, topic: &str) -> Result<Self, SemanticsError> {
+    pub fn for_topic(&self, topic: &str) -> Result<Self, SettingsError> {
         let Value::Object(mut table) = json!(self) else { return Ok(self.clone()) };
         table.retain(|key, _| key == "start" || !SHARED_KEYS.contains(&key.as_str()));
         table.insert("topic".to_owned(), topic.into());
         let (name, own) = self.override_of(topic).unzip();
         table.extend(own.cloned().unwrap_or_default());
-        Self::deserialize(table).map_err(|error| SemanticsError {
+        Self::deserialize(table).map_err(|error| SettingsError {
             key: format!("input.override.{}", name.map_or(topic, String::as_str)),
             message: error.to_string(),
         })
@@ -84,12 +84,12 @@ impl InputSection {
 
     /// Attributes an error in the settings of [`Self::for_topic`] to the table that has the key.
     #[must_use]
-    pub fn attribute(&self, topic: &str, error: SemanticsError) -> SemanticsError {
+    pub fn attribute(&self, topic: &str, error: SettingsError) -> SettingsError {
         let key = error.key.strip_prefix("input.").and_then(|rest| rest.split(['.', '[']).next());
         match self.override_of(topic) {
             Some((name, table)) if key.is_some_and(|key| table.contains_key(key)) => error.in_override(name),
             Some((name, _)) => {
-                SemanticsError { message: format!("with [input.override.{name:?}]: {}", error.message), ..error }
+                SettingsError { message: format!("with [input.override.{name:?}]: {}", error.message), ..error }
             }
             None => error,
         }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::compatible::{with_basic_changes, with_compatible_changes};
 use super::tables::Difference;
-use super::{Semantics, Switch};
+use super::{Settings, Switch};
 
 /// The position in a partition at which new settings take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +63,7 @@ fn describe_differences(differences: &[Difference]) -> String {
     differences.iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
-impl Semantics {
+impl Settings {
     /// Whether records may be applied before all subjects have followed the last change.
     pub(crate) fn may_overtake_change(&self) -> bool {
         self.has(Switch::OverdueChanges) && self.predecessor().is_some_and(|before| before.change.set_back_ms.is_none())
@@ -154,8 +154,8 @@ mod tests {
     const MINUTES: &str =
         "[input]\ntopic = \"t\"\n[[input.value]]\nname = \"a\"\npointer = \"/a\"\n[window]\nsize = \"1m\"\n";
 
-    fn semantics(text: &str) -> Arc<Semantics> {
-        Arc::new(Semantics::from_toml(text).unwrap_or_else(|errors| panic!("{text}: {errors:?}")))
+    fn compiled(text: &str) -> Arc<Settings> {
+        Arc::new(Settings::from_toml(text).unwrap_or_else(|errors| panic!("{text}: {errors:?}")))
     }
 
     fn change(newest_ms: i64) -> Change {
@@ -164,9 +164,9 @@ mod tests {
 
     #[test]
     fn windows_that_have_begun_keep_their_grace_and_no_later_one_closes_before_them() {
-        let long = semantics(&format!("{MINUTES}grace = \"10m\"\n"));
-        let short = long.changed(&semantics(MINUTES), change(90_000)).unwrap();
-        let of = |settings: &Semantics, start_ms: i64| {
+        let long = compiled(&format!("{MINUTES}grace = \"10m\"\n"));
+        let short = long.changed(&compiled(MINUTES), change(90_000)).unwrap();
+        let of = |settings: &Settings, start_ms: i64| {
             let rules = &settings.windows[0];
             (rules.grace_of(start_ms), rules.due_ms(start_ms, start_ms + 60_000))
         };
@@ -183,17 +183,17 @@ mod tests {
     #[test]
     fn serialized_settings_include_their_lineage() {
         let added = "[[input.value]]\nname = \"b\"\npointer = \"/b\"\n";
-        let first = Arc::new(Arc::unwrap_or_clone(semantics(MINUTES)).with_rules_version(3).unwrap());
-        let kept = semantics(&format!("{MINUTES}idle_close = \"1h\"\nretention = \"1d\"\n{added}"));
+        let first = Arc::new(Arc::unwrap_or_clone(compiled(MINUTES)).with_rules_version(3).unwrap());
+        let kept = compiled(&format!("{MINUTES}idle_close = \"1h\"\nretention = \"1d\"\n{added}"));
         let second = Arc::new(first.changed(&kept, change(90_000)).unwrap());
-        let third = second.changed(&semantics(&format!("{MINUTES}{added}")), change(95_000)).unwrap();
+        let third = second.changed(&compiled(&format!("{MINUTES}{added}")), change(95_000)).unwrap();
         assert!(third.has_series_entries() && !third.has_expiry(), "series entries are kept");
         assert_eq!((third.series_since_ms(), third.expired_until_ms), (Some(1_000_000), 1_000_000 - 86_400_000));
         assert_eq!(
             third.clone().input.value_start_times().iter().map(|(_, since)| **since).collect::<Vec<_>>(),
             [i64::MIN, 90_000]
         );
-        let (read, third) = (Arc::new(Semantics::from_serialized(&third.serialized()).unwrap()), Arc::new(third));
+        let (read, third) = (Arc::new(Settings::from_serialized(&third.serialized()).unwrap()), Arc::new(third));
         assert_eq!((read.hash(), read.serialized()), (third.hash(), third.serialized()));
         assert_eq!(read.input.clone().value_start_times(), third.input.clone().value_start_times());
         assert_eq!(read.windows, third.windows);
@@ -201,18 +201,18 @@ mod tests {
             [&first, &second].iter().all(|before| read.descends_from(before.hash()))
                 && !first.descends_from(read.hash())
         );
-        assert_eq!(read.settings_hash(), semantics(&format!("{MINUTES}{added}")).settings_hash());
+        assert_eq!(read.settings_hash(), compiled(&format!("{MINUTES}{added}")).settings_hash());
     }
 
     #[test]
     fn the_column_of_a_label_can_be_renamed_from_rules_version_6_on() {
         let with = |column: &str| {
-            semantics(&format!(
+            compiled(&format!(
                 "{MINUTES}[[input.label]]\nname = 'site'\ncolumn = '{column}'\n[devices]\nkey = 'serial'\ncolumns.{column} = ''"
             ))
         };
         let renamed = with("site").changed(&with("store"), change(90_000)).unwrap();
-        assert_eq!(Semantics::from_serialized(&renamed.serialized()).unwrap().hash(), renamed.hash());
+        assert_eq!(Settings::from_serialized(&renamed.serialized()).unwrap().hash(), renamed.hash());
         let old = Arc::new(Arc::unwrap_or_clone(with("site")).with_rules_version(5).unwrap());
         let error = old.changed(&with("store"), change(90_000)).unwrap_err().to_string();
         assert!(error.contains("a column that a label has shown") && error.contains("upgrade finalize"), "{error}");
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn large_settings_shorten_the_history() {
         let large = |step: usize| {
-            semantics(&MINUTES.replacen('\n', &format!("\nmissing_text = ['{}']\n", "x".repeat(60_000 + step)), 1))
+            compiled(&MINUTES.replacen('\n', &format!("\nmissing_text = ['{}']\n", "x".repeat(60_000 + step)), 1))
         };
         let last = (1..7).fold(large(0), |before, step| Arc::new(before.changed(&large(step), change(0)).unwrap()));
         assert!(last.serialized().len() <= 256 << 10 && last.predecessor().is_some());
@@ -230,7 +230,7 @@ mod tests {
     #[test]
     fn incompatible_changes_are_refused_by_key() {
         let from = |old: &str, new: &str| {
-            let refused = semantics(old).incompatible_changes(&semantics(new));
+            let refused = compiled(old).incompatible_changes(&compiled(new));
             refused.into_iter().map(|it| it.key).collect::<Vec<_>>()
         };
         let with = |text: &str| format!("{MINUTES}{text}");
@@ -260,7 +260,7 @@ mod tests {
         assert_eq!(from(&windows(&["1m", "1h"]), &windows(&["1h", "1m"])), ["order"]);
         let session = format!("{}[[window]]\nname = \"s\"\nkind = \"session\"\ngap = \"5m\"\n", windows(&["1m"]));
         assert_eq!(from(&windows(&["1m"]), &session), ["window.s"]);
-        let error = semantics(MINUTES).changed(&semantics(&MINUTES.replace("1m", "2m")), change(0)).unwrap_err();
+        let error = compiled(MINUTES).changed(&compiled(&MINUTES.replace("1m", "2m")), change(0)).unwrap_err();
         assert!(
             error.to_string().contains("cannot change window.size (\"1m\" → \"2m\"). Repair: start a second cluster"),
             "{error}"

@@ -1,4 +1,4 @@
-//! Validates the configuration tables and compiles them into [`Semantics`].
+//! Validates the configuration tables and compiles them into [`Settings`].
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -9,7 +9,7 @@ use super::eras::Eras;
 use super::output::OutputRules;
 use super::rules::Rules;
 use super::tables::{self, Tables};
-use super::{Emit, Semantics, SemanticsError, WindowKind, fingerprint, window};
+use super::{Emit, Settings, SettingsError, WindowKind, fingerprint, window};
 use crate::alarms;
 use crate::devices::ColumnLabels;
 use hotspare_readings::Input;
@@ -21,41 +21,41 @@ const CACHED_MAX: usize = 4;
 /// Remembers the last versions that it has compiled. Settings pass it on to those that they lead to, so that the partitions of a node
 /// share one.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Compiler(Arc<Mutex<VecDeque<(Tables, Semantics)>>>);
+pub(super) struct Compiler(Arc<Mutex<VecDeque<(Tables, Settings)>>>);
 
 impl Compiler {
-    pub(super) fn compile(&self, tables: &Tables) -> Result<Semantics, Vec<SemanticsError>> {
+    pub(super) fn compile(&self, tables: &Tables) -> Result<Settings, Vec<SettingsError>> {
         let mut shared = tables.clone();
         if let Some(source) = &mut shared.source {
             source.partition = 0;
         }
         let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let cached = cache.iter().position(|(known, _)| *known == shared).and_then(|index| cache.remove(index));
-        let mut semantics = match cached {
-            Some((_, semantics)) => semantics,
+        let mut settings = match cached {
+            Some((_, settings)) => settings,
             None => shared.compile_results()?,
         };
-        cache.push_front((shared, semantics.clone()));
+        cache.push_front((shared, settings.clone()));
         cache.truncate(CACHED_MAX);
         drop(cache);
-        semantics.source.clone_from(&tables.source);
-        semantics.alarms.source.clone_from(&tables.source);
-        semantics.compiler = self.clone();
-        semantics.serialized = tables::write(tables);
-        semantics.record_rules(Rules::of_program(&semantics));
-        Ok(semantics)
+        settings.source.clone_from(&tables.source);
+        settings.alarms.source.clone_from(&tables.source);
+        settings.compiler = self.clone();
+        settings.serialized = tables::write(tables);
+        settings.record_rules(Rules::of_program(&settings));
+        Ok(settings)
     }
 
-    pub(super) fn compile_json(&self, tables: Value) -> Result<Semantics, Vec<SemanticsError>> {
-        let error = |error: serde_json::Error| vec![SemanticsError { key: String::new(), message: error.to_string() }];
+    pub(super) fn compile_json(&self, tables: Value) -> Result<Settings, Vec<SettingsError>> {
+        let error = |error: serde_json::Error| vec![SettingsError { key: String::new(), message: error.to_string() }];
         self.compile(&serde_json::from_value(tables).map_err(error)?)
     }
 }
 
-impl Semantics {
+impl Settings {
     /// Compiles a JSON object with the members `input`, `window`, `output` and `alarm`. Errors are as for
-    /// [`Semantics::from_toml`].
-    pub fn from_json(tables: Value) -> Result<Self, Vec<SemanticsError>> {
+    /// [`Settings::from_toml`].
+    pub fn from_json(tables: Value) -> Result<Self, Vec<SettingsError>> {
         Compiler::default().compile_json(tables)
     }
 
@@ -66,11 +66,11 @@ impl Semantics {
 }
 
 impl Tables {
-    pub(super) fn compile(&self) -> Result<Semantics, Vec<SemanticsError>> {
+    pub(super) fn compile(&self) -> Result<Settings, Vec<SettingsError>> {
         Compiler::default().compile(self)
     }
 
-    fn compile_results(&self) -> Result<Semantics, Vec<SemanticsError>> {
+    fn compile_results(&self) -> Result<Settings, Vec<SettingsError>> {
         let mut errors = Errors::default();
         self.input.check_topics(&mut errors);
         if self.input.has_several_topics() { self.compile_topics(errors) } else { compile_topic(self, errors) }
@@ -78,7 +78,7 @@ impl Tables {
 }
 
 /// Compiles the settings of one topic. The caller serializes them.
-pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Semantics, Vec<SemanticsError>> {
+pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Settings, Vec<SettingsError>> {
     let Tables { input, window, output, alarm, devices, source } = tables;
     let input_rules = Input::compile(input, &mut errors);
     let outage_max = input.max_outage.as_ref().filter(|text| *text != "off");
@@ -116,7 +116,7 @@ pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Seman
     }
     match (input_rules, window_rules) {
         (Some(input_rules), Some((windows, retention_ms))) if errors.0.is_empty() => {
-            let mut semantics = Semantics {
+            let mut settings = Settings {
                 topic: input.topic.clone(),
                 source: source.clone(),
                 has_several_topics: false,
@@ -142,8 +142,8 @@ pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Seman
                 expired_until_ms: i64::MIN,
                 given_up: None,
             };
-            semantics.settings_hash = fingerprint::hash(&semantics);
-            Ok(semantics)
+            settings.settings_hash = fingerprint::hash(&settings);
+            Ok(settings)
         }
         _ => Err(errors.0),
     }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::tables::Tables;
-use super::{InputSection, OutputSection, Semantics, ValueSection};
+use super::{InputSection, OutputSection, Settings, ValueSection};
 use crate::aggregates::Aggregates;
 use hotspare_readings::Input;
 
@@ -86,7 +86,7 @@ fn push_era<Table>(eras: &mut Vec<(i64, Table)>, until_ms: i64, table: Table) {
     }
 }
 
-impl Semantics {
+impl Settings {
     /// The aggregates of the windows that start at `start_ms`.
     #[inline]
     pub(crate) fn aggregates_at(&self, start_ms: i64) -> &Aggregates {

@@ -6,15 +6,15 @@
 use jiff::civil::Time;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{DeadLetterOutcome, Emit, Semantics};
+use super::{DeadLetterOutcome, Emit, Settings};
 use crate::window::Shape;
 use hotspare_readings::canonical::Canonical;
 
-pub(super) fn hash(semantics: &Semantics) -> u64 {
+pub(super) fn hash(settings: &Settings) -> u64 {
     let mut canonical = Canonical::default();
-    canonical.text("input.topic", &semantics.topic);
-    semantics.input.fingerprint(&mut canonical);
-    for rules in &semantics.windows {
+    canonical.text("input.topic", &settings.topic);
+    settings.input.fingerprint(&mut canonical);
+    for rules in &settings.windows {
         if let Some(name) = &rules.name {
             canonical.text("window.name", name);
         }
@@ -24,17 +24,17 @@ pub(super) fn hash(semantics: &Semantics) -> u64 {
         canonical.number("window.idle_close_early", rules.closes_early.into(), 0);
         canonical.number("window.fill", rules.fill_ms.unwrap_or(0), 0);
     }
-    canonical.number("window.retention", semantics.retention_ms.unwrap_or(0), 0);
-    canonical.number("input.max_outage", semantics.outage_max_ms.unwrap_or(0), 0);
-    match semantics.emit {
+    canonical.number("window.retention", settings.retention_ms.unwrap_or(0), 0);
+    canonical.number("input.max_outage", settings.outage_max_ms.unwrap_or(0), 0);
+    match settings.emit {
         Emit::Final => {}
         Emit::Changes => canonical.text("output.emit", "changes"),
         Emit::OnTime => canonical.text("output.emit", "on_time"),
     }
-    semantics.output.fingerprint(&mut canonical);
-    add_dead_letter(&mut canonical, &semantics.dead_letter);
-    semantics.alarms.fingerprint(&mut canonical);
-    if let Some(schema) = semantics.devices() {
+    settings.output.fingerprint(&mut canonical);
+    add_dead_letter(&mut canonical, &settings.dead_letter);
+    settings.alarms.fingerprint(&mut canonical);
+    if let Some(schema) = settings.devices() {
         schema.fingerprint(&mut canonical);
     }
     xxh3_64(&canonical.0)
@@ -78,10 +78,10 @@ fn add_dead_letter(canonical: &mut Canonical, outcomes: &[DeadLetterOutcome]) {
 
 #[cfg(test)]
 mod tests {
-    use crate::settings::Semantics;
+    use crate::settings::Settings;
 
     fn hash(text: &str) -> u64 {
-        Semantics::from_toml(&format!("[input]\ntopic = \"iot\"\n{text}")).expect("a configuration").settings_hash()
+        Settings::from_toml(&format!("[input]\ntopic = \"iot\"\n{text}")).expect("a configuration").settings_hash()
     }
 
     #[test]

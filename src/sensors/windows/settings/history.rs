@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::{Change, DeviceReset, Emit, Semantics};
+use super::{Change, DeviceReset, Emit, Settings};
 
 /// The maximum number of settings changes that the serialized history lists. Older releases (format level 4) refuse longer lists.
 pub(super) const CHANGES_MAX: usize = 100;
@@ -35,7 +35,7 @@ impl Predecessor {
     }
 }
 
-impl Semantics {
+impl Settings {
     /// The JSON text that the changelog records: the non-default settings, the rules and the recent changes.
     #[must_use]
     pub fn serialized(&self) -> String {
@@ -132,9 +132,9 @@ impl Semantics {
 mod tests {
     use super::*;
 
-    fn twenty_rules(changes: i64) -> Semantics {
+    fn twenty_rules(changes: i64) -> Settings {
         let rule = |number| format!("[[alarm]]\nname = 'r{number}'\nraise = 'value > {}'\n", (changes + number) / 20);
-        Semantics::from_toml(&format!("[input]\ntopic = 't'\n{}", String::from_iter((0..20).map(rule)))).unwrap()
+        Settings::from_toml(&format!("[input]\ntopic = 't'\n{}", String::from_iter((0..20).map(rule)))).unwrap()
     }
 
     fn at(offset: i64) -> Change {
@@ -163,7 +163,7 @@ mod tests {
         assert!(read.with_hash(read.hash()).is_some());
         assert_eq!((read.folded_changes(), read.rules_since()), (10, Some(Offset(20))));
         assert!(read.previous.get().is_none() && versions[110].previous.get().is_none());
-        let shown = |settings: &Arc<Semantics>| (settings.hash(), settings.snapshot());
+        let shown = |settings: &Arc<Settings>| (settings.hash(), settings.snapshot());
         assert!(read.lineage().map(shown).eq(versions[10..].iter().rev().map(shown)));
     }
 

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::Semantics;
+use super::Settings;
 use crate::window::Shape;
 
 /// The keys of each table, and the values of each enumeration. This list is frozen.
@@ -43,7 +43,7 @@ const KNOWN: [(&str, &str); 24] = [
 const WINDOWS_PER_READING_MAX: i64 = 1000;
 
 /// Names the settings that a program of format level 4 would refuse.
-pub(super) fn unknown_settings(settings: &Semantics) -> Vec<String> {
+pub(super) fn unknown_settings(settings: &Settings) -> Vec<String> {
     let mut unknown = Vec::new();
     collect("", &settings.settings_json(), &mut unknown);
     for window in &settings.windows {

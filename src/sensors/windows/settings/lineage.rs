@@ -16,7 +16,7 @@ use super::eras::EraTables;
 use super::history::{CHANGES_MAX, TEXT_BYTES_MAX};
 use super::tables::TABLES;
 use super::window::{GraceEra, ZoneEra};
-use super::{Change, Compiler, DeviceReset, GivenUp, Predecessor, Semantics, Switch};
+use super::{Change, Compiler, DeviceReset, GivenUp, Predecessor, Settings, Switch};
 
 /// The number of recent settings changes that stay listed when the older ones are compacted into a `Summary`.
 const CHANGES_KEPT: usize = 50;
@@ -63,7 +63,7 @@ struct WindowSummary {
 }
 
 impl Summary {
-    fn of(settings: &Semantics) -> Option<Self> {
+    fn of(settings: &Settings) -> Option<Self> {
         let mut input = settings.input.clone();
         let added = input.value_start_times().into_iter().filter(|(_, since_ms)| **since_ms > i64::MIN);
         let windows = settings.windows.iter().map(|window| WindowSummary {
@@ -84,7 +84,7 @@ impl Summary {
     }
 
     /// Restores the effects of the summarized changes onto settings that have no change history.
-    fn apply(self, mut settings: Semantics) -> Option<Semantics> {
+    fn apply(self, mut settings: Settings) -> Option<Settings> {
         let mut text = parse(&settings.serialized);
         text.insert("summary".to_owned(), json!(self));
         settings.serialized = Value::Object(text).to_string();
@@ -111,13 +111,13 @@ fn parse(serialized: &str) -> JsonObject {
 }
 
 /// Compiles serialized settings with the computation version and time zone data in their `rules` member.
-fn compile(compiler: &Compiler, mut text: JsonObject) -> Option<Semantics> {
+fn compile(compiler: &Compiler, mut text: JsonObject) -> Option<Settings> {
     let rules = text.remove("rules").map(serde_json::from_value).transpose().ok()?;
     compiler.compile_json(Value::Object(text)).ok()?.with_rules(rules.unwrap_or_default())
 }
 
 /// Serializes `new` with the change history of `old`, extended by the change from `old` to `new`.
-fn write(old: &Semantics, new: &Semantics, change: Change, reset: Option<DeviceReset>) -> String {
+fn write(old: &Settings, new: &Settings, change: Change, reset: Option<DeviceReset>) -> String {
     let (mut before, mut text) = (parse(&old.serialized), parse(&new.serialized));
     let mut changes = match before.remove("changes") {
         Some(Value::Array(changes)) => changes,
@@ -138,7 +138,7 @@ fn write(old: &Semantics, new: &Semantics, change: Change, reset: Option<DeviceR
     Value::Object(text).to_string()
 }
 
-impl Semantics {
+impl Settings {
     /// Returns `next` as the successor of these settings from `change` on. `next` keeps its own computation version and time zone
     /// data. Returns `None` if recorded zone data is invalid.
     pub(super) fn followed_by(self: &Arc<Self>, next: Self, change: Change) -> Option<Self> {
@@ -213,7 +213,7 @@ impl Semantics {
         Some(Value::Object(text))
     }
 
-    /// Parses the result of [`Semantics::serialized`]. Returns `None` if the text is invalid or needs a newer release.
+    /// Parses the result of [`Settings::serialized`]. Returns `None` if the text is invalid or needs a newer release.
     #[must_use]
     pub fn from_serialized(serialized: &str) -> Option<Self> {
         Self::decode_with(&Compiler::default(), serialized)
@@ -270,7 +270,7 @@ impl Semantics {
         Self::decode_with(&compiler, &Value::Object(text).to_string())
     }
 
-    /// Whether `serialized` is older than all settings still listed in the change history, so that [`Semantics::descends_from`]
+    /// Whether `serialized` is older than all settings still listed in the change history, so that [`Settings::descends_from`]
     /// cannot know its hash.
     #[must_use]
     pub fn supersedes(&self, serialized: &str) -> bool {

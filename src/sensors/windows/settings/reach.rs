@@ -1,6 +1,6 @@
 //! How far back in the input the windows of a time range reach.
 
-use super::Semantics;
+use super::Settings;
 use crate::window::Shape;
 
 /// What the windows that end after a given time need from the input.
@@ -18,7 +18,7 @@ pub struct Reach {
     pub timestamp_min_ms: i64,
 }
 
-impl Semantics {
+impl Settings {
     #[must_use]
     pub fn reach(&self, from_ms: i64) -> Reach {
         let (mut first_start_ms, mut lookback_ms, mut shortest_ms) = (from_ms, 0, i64::MAX);
@@ -59,7 +59,7 @@ mod tests {
             ("[output.increase]", 600, 60),
             ("[output.time_weighted_mean]\nhold = '3h'", 600, 180),
         ] {
-            let reach = Semantics::from_toml(&format!("[input]\ntopic = 't'\n{text}")).unwrap().reach(630 * MINUTE_MS);
+            let reach = Settings::from_toml(&format!("[input]\ntopic = 't'\n{text}")).unwrap().reach(630 * MINUTE_MS);
             assert_eq!((reach.first_start_ms, reach.lookback_ms), (start * MINUTE_MS, lookback * MINUTE_MS), "{text}");
         }
     }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::window::{WindowRules, ZoneEra};
-use super::{Change, ReconfigureError, Semantics, level_4, zones};
+use super::{Change, ReconfigureError, Settings, level_4, zones};
 use crate::alarms::Rule;
 use crate::window::Shape;
 
@@ -43,7 +43,7 @@ impl Default for Rules {
 
 impl Rules {
     /// Returns this release's computation version, and its data for the time zones that the settings use.
-    pub(super) fn of_program(settings: &Semantics) -> Self {
+    pub(super) fn of_program(settings: &Settings) -> Self {
         let update = |name: &str| Some((name.to_owned(), zones::bundled_update(name)?));
         let zones: BTreeMap<_, _> = settings.zone_names().filter_map(update).collect();
         let tzdb = if zones.is_empty() { "" } else { zones::bundled_version() };
@@ -90,7 +90,7 @@ impl WindowRules {
     }
 }
 
-impl Semantics {
+impl Settings {
     /// The version of the window computation that these settings use. Versions start at 1.
     #[must_use]
     pub fn rules_version(&self) -> u32 {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::{
-    AlarmSection, DevicesSection, InputSection, InputStart, OutputSection, Semantics, SemanticsError, WindowsSection,
+    AlarmSection, DevicesSection, InputSection, InputStart, OutputSection, Settings, SettingsError, WindowsSection,
 };
 
 /// The names of the tables that determine results.
@@ -130,8 +130,8 @@ fn keyed_by_name<'a, Section: Serialize>(all: &'a [Section], name: impl Fn(&'a S
     Value::Object(all.iter().map(one).collect::<Map<_, _>>())
 }
 
-impl Semantics {
-    /// Returns only the settings, in the form that [`Semantics::from_json`] accepts.
+impl Settings {
+    /// Returns only the settings, in the form that [`Settings::from_json`] accepts.
     #[must_use]
     pub fn settings_json(&self) -> Value {
         let mut text: Map<String, Value> = serde_json::from_str(&self.serialized).unwrap_or_default();
@@ -139,7 +139,7 @@ impl Semantics {
         Value::Object(text)
     }
 
-    /// The settings, in the form that [`Semantics::from_toml`] accepts.
+    /// The settings, in the form that [`Settings::from_toml`] accepts.
     pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
         toml::to_string(&Tables { source: None, ..self.tables() })
     }
@@ -148,8 +148,8 @@ impl Semantics {
         serde_json::from_value(self.settings_json()).unwrap_or_default()
     }
 
-    /// Like [`Semantics::from_toml`], but also reads the schema files that the text of this file names.
-    pub fn from_toml_file(text: &str, file: Option<&std::path::Path>) -> Result<Self, Vec<SemanticsError>> {
+    /// Like [`Settings::from_toml`], but also reads the schema files that the text of this file names.
+    pub fn from_toml_file(text: &str, file: Option<&std::path::Path>) -> Result<Self, Vec<SettingsError>> {
         let parsed = text.parse().and_then(|mut table: toml::Table| {
             table.retain(|name, _| TABLES.contains(&name));
             table.try_into::<Tables>()
@@ -195,17 +195,17 @@ mod tests {
     #[test]
     fn serialized_settings_round_trip() {
         for text in [SHORT, LONG] {
-            let semantics = Semantics::from_toml(text).unwrap();
-            let read = Semantics::from_serialized(&semantics.serialized())
-                .unwrap_or_else(|| panic!("{}", semantics.serialized()));
-            assert_eq!((read.hash(), read.serialized()), (semantics.hash(), semantics.serialized()));
+            let settings = Settings::from_toml(text).unwrap();
+            let read = Settings::from_serialized(&settings.serialized())
+                .unwrap_or_else(|| panic!("{}", settings.serialized()));
+            assert_eq!((read.hash(), read.serialized()), (settings.hash(), settings.serialized()));
         }
-        let short = Semantics::from_toml(SHORT).unwrap();
+        let short = Settings::from_toml(SHORT).unwrap();
         assert_eq!(
             short.with_rules_version(1).unwrap().serialized(),
             r#"{"input":{"topic":"t"},"window":{"size":"10m"}}"#
         );
-        assert!(Semantics::from_serialized("{\"input\":{\"topic\":\"t\",\"of_later\":1}}").is_none());
+        assert!(Settings::from_serialized("{\"input\":{\"topic\":\"t\",\"of_later\":1}}").is_none());
     }
 
     #[test]
@@ -214,7 +214,7 @@ mod tests {
             dedup = { by = 'reading', keep = @ }\n[output]\ntime_weighted_mean = { hold = @ }\n\
             [[window]]\nname = 'a'\nkind = 'hopping'\nsize = @\nadvance = @\ngrace = @\nidle_close = @\nretention = @\n\
             [[window]]\nname = 'b'\nkind = 'session'\ngap = @\nretention = @\n";
-        let compile = |duration| Semantics::from_toml(&template.replace('@', duration)).unwrap();
+        let compile = |duration| Settings::from_toml(&template.replace('@', duration)).unwrap();
         let (compound, single) = (compile("'1h30m'"), compile("'90m'"));
         assert_eq!((compound.hash(), compound.serialized()), (single.hash(), single.serialized()));
         assert_eq!(compound.tables().input.topic, "1h30m");
@@ -222,7 +222,7 @@ mod tests {
     }
 
     fn found(one: &str, other: &str) -> Vec<[String; 3]> {
-        let [one, other] = [one, other].map(|text| Semantics::from_toml(text).unwrap());
+        let [one, other] = [one, other].map(|text| Settings::from_toml(text).unwrap());
         let text = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
         one.differences(&other).into_iter().map(|it| [it.key, text(it.one), text(it.other)]).collect()
     }

@@ -1,9 +1,9 @@
 //! The intervals that follow from the configured timeouts. SEMANTICS 7.
 
-use super::{Emit, Semantics, Switch};
+use super::{Emit, Settings, Switch};
 use crate::alarms::Kind;
 
-impl Semantics {
+impl Settings {
     pub(crate) const TIME_STEP_MIN_MS: i64 = 1_000;
     pub(crate) const TIME_STEP_MAX_MS: i64 = 30_000;
 

@@ -12,12 +12,12 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::compile::compile_topic;
 use super::tables::{self, Tables};
-use super::{Difference, InputSection, Semantics, SemanticsError};
+use super::{Difference, InputSection, Settings, SettingsError};
 use crate::alarms::TableUse;
 
 impl Tables {
     /// The tables of a cluster that reads this topic alone. A retired topic has no alarms.
-    pub(super) fn for_topic(&self, topic: &str) -> Result<Self, SemanticsError> {
+    pub(super) fn for_topic(&self, topic: &str) -> Result<Self, SettingsError> {
         let alarm = if self.input.is_retired(topic) { Vec::new() } else { self.alarm.clone() };
         let (window, output) = (self.window.clone(), self.output.clone());
         Ok(Self {
@@ -31,7 +31,7 @@ impl Tables {
     }
 
     /// Compiles the settings of the source's topic. Without a source, checks those of all topics and returns the first.
-    pub(super) fn compile_topics(&self, mut errors: Errors) -> Result<Semantics, Vec<SemanticsError>> {
+    pub(super) fn compile_topics(&self, mut errors: Errors) -> Result<Settings, Vec<SettingsError>> {
         let own = self.source.as_ref().map(|source| source.topic.as_str());
         let compile = |topic: &str| {
             let tables = Self { source: self.source.clone(), ..self.for_topic(topic).map_err(|error| vec![error])? };
@@ -60,7 +60,7 @@ impl Tables {
     }
 }
 
-impl Semantics {
+impl Settings {
     /// Whether `input.topics` or `input.topic_pattern` selects the input.
     #[must_use]
     pub fn has_several_topics(&self) -> bool {

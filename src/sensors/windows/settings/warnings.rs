@@ -6,10 +6,10 @@ use hotspare_readings::checks::Advice;
 use hotspare_readings::expression::{Names, Type};
 use hotspare_readings::type_check::{SampledTypes, check_expressions};
 
-use super::{Emit, OutputFormat, Semantics};
+use super::{Emit, OutputFormat, Settings};
 use crate::alarms::{self, Kind};
 
-impl Semantics {
+impl Settings {
     /// The names of the metrics of all topics, or `None` if names can come from the data.
     fn configured_metrics(&self) -> Option<BTreeSet<String>> {
         let of_topics: Option<Vec<_>> = self.tables_of_topics().iter().map(|it| it.input.fixed_metrics()).collect();
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     fn warnings(text: &str) -> Vec<String> {
-        Semantics::from_toml(&format!("[input]\n{text}")).unwrap().warnings(None)
+        Settings::from_toml(&format!("[input]\n{text}")).unwrap().warnings(None)
     }
 
     #[test]
@@ -150,7 +150,7 @@ mod tests {
         ] {
             let text =
                 format!("[input]\ntopic = 't'\n[window]\n{window}\n[output.increase]\n[[alarm]]\nname = 'a'\n{rule}");
-            let settings = Semantics::from_toml(&text).unwrap();
+            let settings = Settings::from_toml(&text).unwrap();
             assert_eq!(settings.notes().concat().contains("window.fill"), has_note, "{text}");
             assert_eq!(settings.warnings(None), [""; 0]);
         }

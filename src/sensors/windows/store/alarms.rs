@@ -19,7 +19,7 @@ use super::time::Time;
 use crate::alarms::{Deadline, Heard, Kind, Order, Subject, SubjectKey, Watch};
 use crate::changelog::{Counters, write_subject};
 use crate::devices::DeviceTable;
-use crate::settings::{Semantics, Switch};
+use crate::settings::{Settings, Switch};
 
 /// What a store keeps for its alarms.
 #[derive(Debug)]
@@ -115,7 +115,7 @@ pub(crate) struct DecodedSubject<'a> {
 /// The alarms, with what one step needs of the rest of the store.
 pub(crate) struct AlarmRunner<'a> {
     pub(crate) state: &'a mut AlarmState,
-    pub(crate) semantics: &'a Semantics,
+    pub(crate) settings: &'a Settings,
     pub(crate) partition: PartitionId,
     pub(crate) series: &'a SeriesTable,
     pub(crate) time: &'a mut Time,
@@ -127,7 +127,7 @@ impl AlarmRunner<'_> {
     /// The value of [`Subject::settings_changes`] under the current settings.
     #[inline]
     fn settings_changes(&self) -> u32 {
-        if self.semantics.has(Switch::OverdueChanges) { self.semantics.changes() as u32 } else { 0 }
+        if self.settings.has(Switch::OverdueChanges) { self.settings.changes() as u32 } else { 0 }
     }
 
     /// Changes a subject that has followed the last change of settings.
@@ -143,7 +143,7 @@ impl AlarmRunner<'_> {
     #[inline]
     fn change_subject(&mut self, id: SubjectId, change: impl FnOnce(&mut Watch<'_, Emitter<'_>>)) {
         let AlarmState { subjects, table, diagnostics, budget, .. } = self.state;
-        let alarms = self.semantics.alarms();
+        let alarms = self.settings.alarms();
         let (key, subject) = subjects.change(id, self.open);
         let observer =
             &mut Emitter { alarms, partition: self.partition, time: self.time, open: self.open, diagnostics };
@@ -157,7 +157,7 @@ impl AlarmRunner<'_> {
     #[inline(never)]
     pub(crate) fn show_candidate(&mut self, candidate: &Candidate<'_>, outcome: Outcome) -> u64 {
         let events = self.open.alarms.len();
-        if self.semantics.alarms().has_other_signs {
+        if self.settings.alarms().has_other_signs {
             SubjectKey::named_by(candidate).for_each(|key| self.note_record(key, outcome == Outcome::Counted));
         }
         match &candidate.reading {
@@ -171,7 +171,7 @@ impl AlarmRunner<'_> {
     }
 
     fn note_record(&mut self, key: SubjectKey<'_>, is_counted: bool) {
-        if !self.semantics.alarms().needs_signs(key.metric) {
+        if !self.settings.alarms().needs_signs(key.metric) {
             return;
         }
         let Some(id) = self.state.subjects.find(key) else { return };
@@ -214,11 +214,11 @@ impl AlarmRunner<'_> {
     fn show_incomplete(&mut self, candidate: &Candidate<'_>, outcome: Outcome) {
         if let Some(reading) = candidate.missing_value() {
             self.hear(&Heard { is_missing: true, ..self.heard(&reading, outcome) }, outcome);
-        } else if self.semantics.has(Switch::AlarmsSeeRefusedReadings)
+        } else if self.settings.has(Switch::AlarmsSeeRefusedReadings)
             && let Some((reading, is_missing)) = candidate.with_time(self.time.arrival_ms())
         {
             let labels =
-                &self.semantics.alarms().column_labels.filled(reading.labels, self.state.table.row(reading.device));
+                &self.settings.alarms().column_labels.filled(reading.labels, self.state.table.row(reading.device));
             let reading = Reading { labels, ..reading };
             self.hear(&Heard { is_missing, is_untimed: true, ..self.heard(&reading, outcome) }, outcome);
         }
@@ -227,14 +227,13 @@ impl AlarmRunner<'_> {
     /// Most calls end here, because no rule watches the metric and the device has been heard in this record.
     #[inline(always)]
     fn hear(&mut self, heard: &Heard<'_>, outcome: Outcome) {
-        let semantics = self.semantics;
+        let settings = self.settings;
         let Reading { device, metric, .. } = *heard.reading;
 
-        if semantics.alarms().has_rule_for(None) && !(semantics.has(Switch::ClockSteps) && self.has_heard_device(heard))
-        {
+        if settings.alarms().has_rule_for(None) && !(settings.has(Switch::ClockSteps) && self.has_heard_device(heard)) {
             self.hear_subject(SubjectKey { device, metric: None }, heard, outcome);
         }
-        if !heard.is_missing && semantics.alarms().has_rule_for(Some(metric)) {
+        if !heard.is_missing && settings.alarms().has_rule_for(Some(metric)) {
             self.hear_subject(SubjectKey { device, metric: Some(metric) }, heard, outcome);
         }
     }
@@ -247,13 +246,13 @@ impl AlarmRunner<'_> {
     }
 
     fn count_ignored(&mut self, metric: Option<&str>) {
-        let semantics = self.semantics;
-        let is_watched = semantics.alarms().watching(metric).any(|rule| rule.kind == Kind::Readings);
-        self.counters.alarm_ignored += u64::from(is_watched && semantics.has(Switch::IgnoredReadings));
+        let settings = self.settings;
+        let is_watched = settings.alarms().watching(metric).any(|rule| rule.kind == Kind::Readings);
+        self.counters.alarm_ignored += u64::from(is_watched && settings.has(Switch::IgnoredReadings));
     }
 
     fn hear_subject(&mut self, key: SubjectKey<'_>, heard: &Heard<'_>, outcome: Outcome) {
-        let semantics = self.semantics;
+        let settings = self.settings;
         let found = self.state.subjects.find(key);
         let before = found
             .and_then(|id| self.state.subjects.get(id))
@@ -261,7 +260,7 @@ impl AlarmRunner<'_> {
         let mut creates = || match outcome {
             _ if heard.is_missing || heard.is_duplicate => false,
             Outcome::Late | Outcome::Rejected(_) => {
-                semantics.has(Switch::AlarmsSeeRefusedReadings) && self.make_room_for_subject()
+                settings.has(Switch::AlarmsSeeRefusedReadings) && self.make_room_for_subject()
             }
             _ => true,
         };
@@ -269,7 +268,7 @@ impl AlarmRunner<'_> {
             return self.count_ignored(key.metric);
         }
         let id = found.unwrap_or_else(|| self.state.subjects.insert(key));
-        if before.is_none() && semantics.devices().is_some() {
+        if before.is_none() && settings.devices().is_some() {
             self.create(id, heard.reading.labels, heard.arrival_ms);
         }
         // Most readings only put the deadlines off, so the timer can stay.
@@ -277,7 +276,7 @@ impl AlarmRunner<'_> {
         let entries = self.open.entries;
         let mut order = Order::Next;
         self.watch(id, |watch| {
-            order = if semantics.has(Switch::ClockSteps) {
+            order = if settings.has(Switch::ClockSteps) {
                 heard.order(watch.subject.followed, &mut watch.subject.disorder, key.metric.is_none())
             } else {
                 heard.order_by_time(watch.subject.followed)
@@ -326,13 +325,13 @@ impl AlarmRunner<'_> {
 
     /// The first deadline of a subject that no hold keeps back.
     pub(crate) fn subject_deadline(&mut self, id: SubjectId) -> Option<(i64, Deadline)> {
-        let semantics = self.semantics;
+        let settings = self.settings;
         let facts = self.time.facts();
         let held_ms = facts.held_ms();
         self.state.subjects.timers_mut().hold(held_ms, id);
         let (key, subject) = self.state.subjects.get(id)?;
-        let stops_waits = semantics.has(Switch::OutagesStopWaits);
-        subject.deadline(semantics.alarms(), key, |rule, start_ms, wait_ms| match rule {
+        let stops_waits = settings.has(Switch::OutagesStopWaits);
+        subject.deadline(settings.alarms(), key, |rule, start_ms, wait_ms| match rule {
             Some(rule) if !stops_waits => Some(facts.restarted_wait_end_ms(start_ms, wait_ms, rule.outage_min_ms())),
             None if !stops_waits => Some(start_ms.saturating_add(wait_ms)),
             Some(rule) if rule.kind == Kind::Readings => Some(facts.duration_end_ms(start_ms, wait_ms)),
@@ -347,10 +346,10 @@ impl AlarmRunner<'_> {
     }
 
     pub(crate) fn pass_deadline(&mut self, id: SubjectId, deadline: Deadline, due_ms: i64) {
-        let semantics = self.semantics;
+        let settings = self.settings;
         match deadline {
             Deadline::Rule(index) => {
-                self.watch(id, |watch| watch.pass_deadline(&semantics.alarms().rules()[index], due_ms))
+                self.watch(id, |watch| watch.pass_deadline(&settings.alarms().rules()[index], due_ms))
             }
             Deadline::Forget => self.remove(id, "forgotten", due_ms),
             Deadline::MarkDead => self.watch(id, |watch| watch.subject.is_dead = true),
@@ -375,7 +374,7 @@ impl AlarmRunner<'_> {
 
     /// Returns whether a reading that no window takes may create a subject. A series has up to two: its own and that of its device.
     fn make_room_for_subject(&mut self) -> bool {
-        let rules = &self.semantics.input().rules;
+        let rules = &self.settings.input().rules;
         let other_entries = self.series.entry_count(self.open);
         let is_full = |subjects: u64| {
             rules.series_max.is_some_and(|max| subjects >= 2 * u64::from(max))

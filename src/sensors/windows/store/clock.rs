@@ -5,7 +5,7 @@ use hotspare_types::Offset;
 
 use super::Store;
 use crate::changelog::{Fact, OutageKind, Timestamps};
-use crate::settings::{Emit, Semantics};
+use crate::settings::{Emit, Settings};
 
 impl Store {
     /// Log time in milliseconds, including the open batch.
@@ -19,18 +19,18 @@ impl Store {
     /// offset and call it again. Active only.
     #[inline]
     pub fn follow_timestamp(&mut self, timestamp_ms: i64, actions_max: usize) -> bool {
-        self.engine.follow_timestamp(&self.semantics, timestamp_ms, actions_max)
+        self.engine.follow_timestamp(&self.settings, timestamp_ms, actions_max)
     }
 
     /// Like [`Store::follow_timestamp`], but for a time that the caller vouches for.
     pub fn raise_log_time(&mut self, log_time_ms: i64, actions_max: usize) -> bool {
-        self.engine.raise_log_time(&self.semantics, log_time_ms, actions_max)
+        self.engine.raise_log_time(&self.settings, log_time_ms, actions_max)
     }
 
     /// Advances log time without a record, and stores this as a log-time fact (SEMANTICS 7) at input offset `before`.
     /// Earlier times are ignored. The result is as for [`Store::raise_log_time`]. Active only.
     pub fn record_log_time(&mut self, before: Offset, log_time_ms: i64, actions_max: usize) -> bool {
-        self.engine.record_log_time(&self.semantics, before, log_time_ms, actions_max)
+        self.engine.record_log_time(&self.settings, before, log_time_ms, actions_max)
     }
 
     /// Returns the recent log-time facts as pairs of input offset and log time in milliseconds.
@@ -47,12 +47,12 @@ impl Store {
 
     /// Whether advancing log time to `log_time_ms` would close a window or expire a series. Active only.
     pub fn is_expiry_due(&mut self, log_time_ms: i64) -> bool {
-        self.engine.is_expiry_due(&self.semantics, log_time_ms, usize::MAX) == Some(true)
+        self.engine.is_expiry_due(&self.settings, log_time_ms, usize::MAX) == Some(true)
     }
 
     /// Fires the timers that an active has left overdue, even within a record. The result is as for [`Store::raise_log_time`].
     pub fn fire_overdue(&mut self, steps_max: usize) -> bool {
-        self.engine.catch_up(&self.semantics, steps_max)
+        self.engine.catch_up(&self.settings, steps_max)
     }
 
     /// All facts with their values.
@@ -68,17 +68,17 @@ impl Store {
 
     /// Records an arrival fact for the input records from this offset on. Active only.
     pub fn record_arrival(&mut self, from: Offset, timestamps: Timestamps) {
-        self.engine.change_time(|time, open| time.record_arrival(&self.semantics, from, timestamps, open));
+        self.engine.change_time(|time, open| time.record_arrival(&self.settings, from, timestamps, open));
     }
 
     /// Records an outage fact just before an input offset.
     pub fn record_outage(&mut self, before: Offset, from_ms: i64, to_ms: i64, kind: OutageKind) {
-        self.engine.change_time(|time, open| time.record_outage(&self.semantics, before, from_ms..to_ms, kind, open));
+        self.engine.change_time(|time, open| time.record_outage(&self.settings, before, from_ms..to_ms, kind, open));
     }
 
     /// Records a hold fact, and raises log time to `from_ms`. The result is as for [`Store::raise_log_time`].
     pub fn record_hold(&mut self, before: Offset, from_ms: i64, held_ms: i64, steps_max: usize) -> bool {
-        self.engine.record_hold(&self.semantics, before, from_ms, held_ms, steps_max)
+        self.engine.record_hold(&self.settings, before, from_ms, held_ms, steps_max)
             && self.raise_log_time(from_ms, steps_max)
     }
 
@@ -90,7 +90,7 @@ impl Store {
 
     /// Ends the history just before an input offset. The result is as for [`Store::raise_log_time`].
     pub fn end_history(&mut self, before: Offset, steps_max: usize) -> bool {
-        self.engine.end_history(&self.semantics, before, steps_max)
+        self.engine.end_history(&self.settings, before, steps_max)
     }
 
     /// Copies what only an active can know from the state that this one replays.
@@ -115,17 +115,17 @@ impl Store {
     }
 
     pub(crate) fn clock(&self) -> Clock {
-        let (semantics, facts) = (&self.semantics, self.engine.time().facts());
+        let (settings, facts) = (&self.settings, self.engine.time().facts());
         // With producers' timestamps, every step of log time is a fact, so the steps are as coarse as the settings allow.
-        let is_coarse = facts.producer_arrival_ms().is_some() && semantics.emit() != Emit::OnTime;
+        let is_coarse = facts.producer_arrival_ms().is_some() && settings.emit() != Emit::OnTime;
         let watched_ms = self.ticked_ms.max(facts.get(Fact::ReadableAt)).unwrap_or(i64::MIN);
         Clock {
             log_time_ms: self.log_time_ms(),
             waited_until_ms: self.log_time_ms().max(watched_ms).min(facts.held_ms()),
-            is_used: semantics.uses_log_time() || !self.engine.alarms().subjects().is_unused(),
-            has_overdue_timers: self.engine.has_overdue_timers(semantics),
+            is_used: settings.uses_log_time() || !self.engine.alarms().subjects().is_unused(),
+            has_overdue_timers: self.engine.has_overdue_timers(settings),
             is_real_time: facts.last_arrival().is_some(),
-            step_ms: if is_coarse { semantics.time_step_ms() } else { Semantics::TIME_STEP_MIN_MS },
+            step_ms: if is_coarse { settings.time_step_ms() } else { Settings::TIME_STEP_MIN_MS },
             tolerance_ms: self.engine.time().arrival_tolerance_ms(),
         }
     }

@@ -19,7 +19,7 @@ impl Series {
         point: Point,
         open: &mut OpenBatch,
     ) {
-        let Some(settings) = definition.semantics.aggregates().ordered(self.key().metric) else { return };
+        let Some(settings) = definition.settings.aggregates().ordered(self.key().metric) else { return };
         let (lane, watermark_ms) = (definition.windows(), self.metadata.watermark_ms.max(point.time_ms));
         for start_ms in starts_ms {
             // A session may have been merged into an earlier one.
@@ -75,7 +75,7 @@ impl Fold<'_> {
         if let Some(last) = closed.into_iter().chain(folded).chain(newest).max_by_key(|point| point.time_ms) {
             let subtotal = Subtotal { time_ms: last.time_ms, held: Some(last.value), totals: Totals::default() };
             state = FoldState { folded_ms: last.time_ms, subtotal, meter: Meter::starting_at(last) };
-        } else if windows.is_empty() && definition.semantics.has(Switch::LeadIns) {
+        } else if windows.is_empty() && definition.settings.has(Switch::LeadIns) {
             state = self.take_over(series, open);
         }
         let mut moved_ms = state.folded_ms;

@@ -32,7 +32,7 @@ impl Store {
     #[inline]
     #[must_use]
     pub fn table_in_force(&self) -> Option<TableId> {
-        (self.semantics.devices().is_some() && !self.semantics.is_retired()).then(|| self.engine.table_in_force())
+        (self.settings.devices().is_some() && !self.settings.is_retired()).then(|| self.engine.table_in_force())
     }
 
     /// Whether a restored state is reading the input of its lost commits again.
@@ -67,9 +67,9 @@ impl Store {
             point: self.point_at(before),
             table: table.id,
             time_ms: time_ms.max(self.log_time_ms()),
-            written_ms: written_ms.filter(|_| self.semantics.has(Switch::TableEventsAtWriteTime)),
+            written_ms: written_ms.filter(|_| self.settings.has(Switch::TableEventsAtWriteTime)),
         };
-        self.engine.switch_table(&self.semantics, switch, table, now_ms);
+        self.engine.switch_table(&self.settings, switch, table, now_ms);
     }
 
     /// The recent switches in order, each with its real time.
@@ -86,7 +86,7 @@ impl Store {
     /// The changes of the settings and of the table so far. The sum orders what happens at one input offset.
     #[must_use]
     pub fn changes(&self) -> u64 {
-        self.semantics.changes().saturating_add(self.switch_count())
+        self.settings.changes().saturating_add(self.switch_count())
     }
 
     pub(super) fn point_at(&self, before: Offset) -> ReplayPoint {

@@ -42,7 +42,7 @@ use super::time::input_watch::InputWatch;
 use crate::aggregates::StepEvent;
 use crate::changelog::Counters;
 use crate::devices::LabelCache;
-use crate::settings::{Semantics, Switch};
+use crate::settings::{Settings, Switch};
 
 /// The mutable part of a store.
 #[derive(Debug)]
@@ -103,10 +103,10 @@ struct CurrentRecord {
 }
 
 impl Engine {
-    pub(crate) fn new(semantics: &Semantics, partition: PartitionId, backing: &Backing) -> Self {
+    pub(crate) fn new(settings: &Settings, partition: PartitionId, backing: &Backing) -> Self {
         Self {
             partition,
-            series: SeriesTable::new(semantics, backing),
+            series: SeriesTable::new(settings, backing),
             alarms: AlarmState::new(),
             time: Time::new(),
             schemas: SchemaTable::default(),
@@ -147,16 +147,16 @@ impl Engine {
     }
 
     #[inline(always)]
-    pub(crate) fn alarm_runner<'a>(&'a mut self, semantics: &'a Semantics) -> AlarmRunner<'a> {
+    pub(crate) fn alarm_runner<'a>(&'a mut self, settings: &'a Settings) -> AlarmRunner<'a> {
         let Self { alarms, partition, series, time, counters, open, .. } = self;
-        AlarmRunner { state: alarms, semantics, partition: *partition, series, time, counters, open }
+        AlarmRunner { state: alarms, settings, partition: *partition, series, time, counters, open }
     }
 
     #[inline(always)]
-    pub(crate) fn input_watch<'a>(&'a mut self, semantics: &'a Semantics) -> InputWatch<'a> {
-        let has_series_timers = semantics.has(Switch::OutagesStopWaits) && !self.series.timers().is_idle();
+    pub(crate) fn input_watch<'a>(&'a mut self, settings: &'a Settings) -> InputWatch<'a> {
+        let has_series_timers = settings.has(Switch::OutagesStopWaits) && !self.series.timers().is_idle();
         InputWatch {
-            semantics,
+            settings,
             has_timers: self.alarms.subjects().len() > 0 || has_series_timers,
             has_records: self.counters.records > 0,
             is_mid_record: self.is_mid_record(),
@@ -285,9 +285,9 @@ impl Engine {
     }
 
     /// Loads a series and, if the settings store series metadata in the changelog, marks that entry as changed.
-    fn touch_series(&mut self, id: SeriesId, semantics: &Semantics) {
+    fn touch_series(&mut self, id: SeriesId, settings: &Settings) {
         let has_entries = self.series.has_series_entries();
-        if let Some(series) = self.series.load(id, semantics.windows())
+        if let Some(series) = self.series.load(id, settings.windows())
             && (has_entries || series.has_entry)
         {
             series.mark_entry_dirty(&mut self.open);

@@ -6,7 +6,7 @@ use hotspare_types::sensors::release::{ReleaseRequest, UnknownDevice};
 
 use super::{SettingsRequest, Store};
 use crate::devices::DeviceTable;
-use crate::settings::{DeviceReset, Semantics};
+use crate::settings::{DeviceReset, Settings};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operation {
@@ -22,7 +22,7 @@ pub enum Operation {
 }
 
 impl MachineOperation<Store> for Operation {
-    fn input_wait(&self, settings: &Semantics) -> InputWait {
+    fn input_wait(&self, settings: &Settings) -> InputWait {
         match self {
             Self::Configure(request) if retires(request, settings.topic()) => InputWait::All,
             // A device that has moved may still have unread records here.
@@ -31,13 +31,13 @@ impl MachineOperation<Store> for Operation {
         }
     }
 
-    fn step(&self, store: &mut Store, context: OperationContext) -> Result<OperationStep<Semantics>, String> {
+    fn step(&self, store: &mut Store, context: OperationContext) -> Result<OperationStep<Settings>, String> {
         let OperationContext { next_input, now_ms, allows_upgrade, format_level, .. } = context;
         Ok(match self {
             Self::Configure(request) => {
                 let change = store.plan_change(request, next_input, now_ms)?;
                 if let Some(next) = &change.settings {
-                    next.check_readable(store.semantics(), format_level, allows_upgrade)?;
+                    next.check_readable(store.settings(), format_level, allows_upgrade)?;
                 }
                 OperationStep::Configure(change)
             }
@@ -70,7 +70,7 @@ fn release(
     store: &mut Store,
     request: &ReleaseRequest,
     context: OperationContext,
-) -> Result<OperationStep<Semantics>, String> {
+) -> Result<OperationStep<Settings>, String> {
     let offset = context.next_input;
     let released = store.release(request, offset, context.now_ms, context.entries_max)?;
     if !released.is_done {

@@ -8,17 +8,17 @@ use hotspare_types::{Offset, WallTime};
 
 use super::Store;
 use super::series::definition::Definition;
-use crate::settings::{Change, DeviceReset, ReconfigureError, Semantics, Switch};
+use crate::settings::{Change, DeviceReset, ReconfigureError, Settings, Switch};
 
 impl Store {
     /// Plans the change that an operator requested, starting at an input offset. `now_ms` is the real time.
-    pub fn plan_change(&self, request: &SettingsRequest, offset: Offset, now_ms: i64) -> SettingsPlan<Semantics> {
-        let wanted = self.semantics.compile_requested(&request.settings);
+    pub fn plan_change(&self, request: &SettingsRequest, offset: Offset, now_ms: i64) -> SettingsPlan<Settings> {
+        let wanted = self.settings.compile_requested(&request.settings);
         let wanted = wanted
             .ok_or("the active cannot read these settings: its version differs from the client's")
             .map(Arc::new)?;
-        let current = self.semantics();
-        let describe = |settings: &Semantics| match settings.predecessor() {
+        let current = self.settings();
+        let describe = |settings: &Settings| match settings.predecessor() {
             Some(before) if settings.is_retired() => format!("retired at input offset {}", before.change.offset),
             Some(before) => {
                 let is_new = |switch_ms: &i64| *switch_ms > before.change.newest_ms;
@@ -46,24 +46,23 @@ impl Store {
     }
 
     /// Plans a reset between two batches. A device that is unknown or not ahead needs no change.
-    pub fn plan_reset(&self, reset: &DeviceReset, offset: Offset) -> SettingsPlan<Semantics> {
-        let (semantics, state, DeviceReset { operation, device, to_ms }) =
-            (&self.semantics, self.engine.series(), reset);
+    pub fn plan_reset(&self, reset: &DeviceReset, offset: Offset) -> SettingsPlan<Settings> {
+        let (settings, state, DeviceReset { operation, device, to_ms }) = (&self.settings, self.engine.series(), reset);
         let unchanged = |description| Ok(SettingsChange { settings: None, description });
-        if let Some(before) = semantics.predecessor()
+        if let Some(before) = settings.predecessor()
             && before.reset.as_ref().is_some_and(|done| (&done.operation, &done.device) == (operation, device))
         {
             let description = format!("{device:?} was reset at input offset {}", before.change.offset);
-            return Ok(SettingsChange { settings: Some(Arc::clone(semantics)), description });
+            return Ok(SettingsChange { settings: Some(Arc::clone(settings)), description });
         }
-        if !semantics.has(Switch::DeviceResets) {
+        if !settings.has(Switch::DeviceResets) {
             return Err(ReconfigureError::RulesVersion(vec!["reset-device".to_owned()]).to_string());
         }
-        let all = state.of_device(device, None).into_iter().filter_map(|id| state.snapshot(id.0, semantics.windows()));
+        let all = state.of_device(device, None).into_iter().filter_map(|id| state.snapshot(id.0, settings.windows()));
         let (mut newest_ms, mut discarded, mut open_from_ms) = (None, 0, *to_ms);
         for series in all {
-            newest_ms = newest_ms.max(Some(series.reached_ms(semantics)));
-            for definition in Definition::all(semantics).filter(|_| series.reached_ms(semantics) > *to_ms) {
+            newest_ms = newest_ms.max(Some(series.reached_ms(settings)));
+            for definition in Definition::all(settings).filter(|_| series.reached_ms(settings) > *to_ms) {
                 discarded += series.open_windows(definition, to_ms + 1).count();
                 open_from_ms = open_from_ms.max(series.closed_end_after_reset(definition, *to_ms));
             }
@@ -72,7 +71,7 @@ impl Store {
         if newest.0 <= *to_ms {
             return unchanged(format!("{device:?} is not ahead: its time is {newest}"));
         }
-        let next = semantics
+        let next = settings
             .restated(self.change_at(offset), Some(reset.clone()))
             .ok_or(ReconfigureError::Rules.to_string())?;
         let description = format!(
@@ -85,7 +84,7 @@ impl Store {
     }
 
     /// Plans to set log time back to `now_ms` between two batches. A log time that is not ahead needs no change.
-    pub(crate) fn plan_set_back(&self, offset: Offset, now_ms: i64) -> SettingsPlan<Semantics> {
+    pub(crate) fn plan_set_back(&self, offset: Offset, now_ms: i64) -> SettingsPlan<Settings> {
         let (clock, log_time) = (self.clock(), WallTime(self.log_time_ms()));
         let unchanged = |description| Ok(SettingsChange { settings: None, description });
         if !clock.is_used {
@@ -94,7 +93,7 @@ impl Store {
         if !clock.is_ahead(now_ms) {
             return unchanged(format!("log time is not ahead: it is {log_time}"));
         }
-        let next = self.semantics.restated(self.set_back_at(offset, now_ms)?, None);
+        let next = self.settings.restated(self.set_back_at(offset, now_ms)?, None);
         let next = next.ok_or(ReconfigureError::Rules.to_string())?;
         let description =
             format!("log time was set back from {log_time} to {} at input offset {offset}", WallTime(now_ms));
@@ -102,18 +101,18 @@ impl Store {
     }
 
     /// The position of a switch to `wanted`. If log time is ahead and had no effect so far, the switch sets it back.
-    pub(crate) fn change_for(&self, wanted: &Semantics, offset: Offset, now_ms: i64) -> Result<Change, String> {
+    pub(crate) fn change_for(&self, wanted: &Settings, offset: Offset, now_ms: i64) -> Result<Change, String> {
         let (clock, log_time_ms) = (self.clock(), self.log_time_ms());
-        let expires_the_present = |settings: &Semantics| settings.oldest_end_ms(log_time_ms) > now_ms;
+        let expires_the_present = |settings: &Settings| settings.oldest_end_ms(log_time_ms) > now_ms;
         if !clock.is_ahead(now_ms) {
-            let starts_waits = (wanted.has_expiry() && !self.semantics.has_expiry()) || !wanted.alarms().is_empty();
+            let starts_waits = (wanted.has_expiry() && !self.settings.has_expiry()) || !wanted.alarms().is_empty();
             Ok(Change {
-                idle_since_ms: (starts_waits && self.semantics.has(Switch::WaitsFromChange)).then_some(now_ms),
+                idle_since_ms: (starts_waits && self.settings.has(Switch::WaitsFromChange)).then_some(now_ms),
                 ..self.change_at(offset)
             })
         } else if !clock.is_used && wanted.uses_log_time() {
             self.set_back_at(offset, now_ms)
-        } else if expires_the_present(wanted) && !expires_the_present(&self.semantics) {
+        } else if expires_the_present(wanted) && !expires_the_present(&self.settings) {
             Err(format!(
                 "log time is ahead, at {}, so this retention would make current readings late. Repair: hotspare reset-log-time",
                 WallTime(log_time_ms)
@@ -124,7 +123,7 @@ impl Store {
     }
 
     fn set_back_at(&self, offset: Offset, to_ms: i64) -> Result<Change, String> {
-        if !self.semantics.has(Switch::SetBacks) {
+        if !self.settings.has(Switch::SetBacks) {
             return Err(format!(
                 "log time is ahead, at {}, and rules before version 3 cannot set it back. Repair: start all nodes with this \
                  version, run hotspare upgrade finalize, and try again",
@@ -139,6 +138,6 @@ impl Store {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SettingsRequest {
     pub settings: String,
-    /// If set, the change is refused unless [`Semantics::settings_hash`] has this hexadecimal value.
+    /// If set, the change is refused unless [`Settings::settings_hash`] has this hexadecimal value.
     pub expected_hash: Option<String>,
 }

@@ -13,7 +13,7 @@ use super::series::fold::Fold;
 use super::tables::series::SeriesTable;
 use super::{AlarmCount, SeriesId, Store};
 use crate::alarms::SubjectKey;
-use crate::settings::Semantics;
+use crate::settings::Settings;
 use crate::window::{Content, OutputFormat, WindowView};
 use hotspare_readings::text::as_string;
 
@@ -65,7 +65,7 @@ pub struct Cursor {
 /// One page of series with open windows.
 #[derive(Clone, Debug)]
 pub struct QueryPage {
-    semantics: Arc<Semantics>,
+    settings: Arc<Settings>,
     partition: PartitionId,
     series: Vec<Series>,
     /// The `raised` events of open alarms.
@@ -91,7 +91,7 @@ pub struct OpenWindow {
 
 impl QueryPage {
     pub fn windows(&self) -> impl Iterator<Item = OpenWindow> + '_ {
-        let of_series = move |series| Definition::all(&self.semantics).flat_map(move |it| self.render(series, it));
+        let of_series = move |series| Definition::all(&self.settings).flat_map(move |it| self.render(series, it));
         self.series.iter().flat_map(of_series)
     }
 
@@ -114,12 +114,12 @@ impl QueryPage {
 
 /// Renders the open windows of a series, in order.
 fn views<T>(
-    semantics: &Semantics,
+    settings: &Settings,
     partition: PartitionId,
     series: &Series,
     render: impl Fn(&WindowView<'_>) -> T + Copy,
 ) -> impl Iterator<Item = T> {
-    Definition::all(semantics).flat_map(move |definition| {
+    Definition::all(settings).flat_map(move |definition| {
         series.open_windows(definition, i64::MIN).filter_map(move |bounds| {
             let accumulator = series.window(definition, bounds.start_ms)?;
             Some(render(&series.view(definition, partition, bounds, Content::Readings(&accumulator))))
@@ -127,8 +127,8 @@ fn views<T>(
     })
 }
 
-fn count_open(semantics: &Semantics, series: &Series) -> usize {
-    Definition::all(semantics).map(|definition| series.open_windows(definition, i64::MIN).count()).sum()
+fn count_open(settings: &Settings, series: &Series) -> usize {
+    Definition::all(settings).map(|definition| series.open_windows(definition, i64::MIN).count()).sum()
 }
 
 impl Store {
@@ -137,7 +137,7 @@ impl Store {
         let mut open = 0;
         self.engine
             .series()
-            .for_each_series(self.semantics.windows(), |series| open += count_open(&self.semantics, series) as u64);
+            .for_each_series(self.settings.windows(), |series| open += count_open(&self.settings, series) as u64);
         open
     }
 
@@ -152,12 +152,12 @@ impl Store {
 
     /// Like [`Store::open_windows`], but holds only one window at a time.
     pub fn for_each_open_window(&self, mut each: impl FnMut(&str)) {
-        let (state, semantics) = (self.engine.series(), &self.semantics);
-        let render = |view: &WindowView<'_>| as_string(|text| semantics.output().format.write(text, view));
+        let (state, settings) = (self.engine.series(), &self.settings);
+        let render = |view: &WindowView<'_>| as_string(|text| settings.output().format.write(text, view));
         for id in state.sorted_ids() {
-            let snapshot = if state.get(id).is_none() { state.snapshot(id.0, semantics.windows()) } else { None };
+            let snapshot = if state.get(id).is_none() { state.snapshot(id.0, settings.windows()) } else { None };
             let Some(series) = state.get(id).or(snapshot.as_ref()) else { continue };
-            views(semantics, self.partition(), series, render).for_each(|text| each(&text));
+            views(settings, self.partition(), series, render).for_each(|text| each(&text));
         }
     }
 
@@ -170,13 +170,13 @@ impl Store {
         }
         let begin = query.from.map_or(0, |from| from.series);
         let found = match &query.kind {
-            QueryKind::Windows => self.engine.series().find_open(query, begin, &self.semantics),
+            QueryKind::Windows => self.engine.series().find_open(query, begin, &self.settings),
             QueryKind::Alarms(rule) => self.find_alarms(query, rule.as_deref(), begin),
         };
         let next = found.next.map(|series| Cursor { state, series });
-        let semantics = Arc::clone(&self.semantics);
+        let settings = Arc::clone(&self.settings);
         Ok(QueryPage {
-            semantics,
+            settings,
             partition: self.partition(),
             series: found.series,
             alarms: found.alarms,
@@ -197,7 +197,7 @@ impl Store {
     #[must_use]
     pub fn alarm_counts(&self) -> Vec<AlarmCount> {
         let alarms = self.engine.alarms();
-        let counts = self.semantics.alarms().rules().iter().map(|rule| AlarmCount {
+        let counts = self.settings.alarms().rules().iter().map(|rule| AlarmCount {
             rule: rule.name.clone(),
             open: alarms.subjects().open_alarms(&rule.name),
             failures: alarms.failures(&rule.name).map_or(0, |failures| failures.count),
@@ -212,7 +212,7 @@ impl Store {
             found.counts = self.alarm_counts().iter().map(|count| (count.rule.to_string(), count.open)).collect();
             return found;
         }
-        let alarms = self.semantics.alarms();
+        let alarms = self.settings.alarms();
         let is_wanted = |wanted: Option<&str>, name: Option<&str>| wanted.is_none() || wanted == name;
         let mut events = Vec::new();
         for (scanned, (id, key, subject)) in
@@ -257,7 +257,7 @@ struct ScanResult {
 }
 
 impl SeriesTable {
-    fn find_open(&self, query: &Query, begin: u32, semantics: &Semantics) -> ScanResult {
+    fn find_open(&self, query: &Query, begin: u32, settings: &Settings) -> ScanResult {
         let metric = match &query.metric {
             // No series has this metric.
             Some(metric) if self.metric_number(metric).is_none() => return ScanResult::default(),
@@ -272,10 +272,10 @@ impl SeriesTable {
                     series.into_iter().map(|SeriesId(series)| series),
                     query.windows_max,
                     metric,
-                    semantics,
+                    settings,
                 )
             }
-            None => self.collect_open(begin..self.slots(), query.windows_max, metric, semantics),
+            None => self.collect_open(begin..self.slots(), query.windows_max, metric, settings),
         }
     }
 
@@ -284,7 +284,7 @@ impl SeriesTable {
         series: impl Iterator<Item = u32>,
         windows_max: usize,
         metric: Option<u32>,
-        semantics: &Semantics,
+        settings: &Settings,
     ) -> ScanResult {
         let (mut found, mut windows) = (ScanResult::default(), 0);
         // Also limit the number of scanned series, so that a selective query cannot block the partition thread.
@@ -296,10 +296,10 @@ impl SeriesTable {
             if metric.is_some() && metric != self.metric_of(series) {
                 continue;
             }
-            let Some(series) = self.snapshot(series, semantics.windows()).filter(|series| series.len() > 0) else {
+            let Some(series) = self.snapshot(series, settings.windows()).filter(|series| series.len() > 0) else {
                 continue;
             };
-            windows += count_open(semantics, &series);
+            windows += count_open(settings, &series);
             found.series.push(series);
         }
         found

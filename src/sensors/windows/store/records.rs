@@ -82,18 +82,18 @@ impl Store {
     }
 
     fn apply_watched(&mut self, record: &InputRecord<'_>, windows_max: u64, watch: impl FnMut(AppliedCandidate<'_>)) {
-        self.engine.apply_part(&self.semantics, &mut self.reader, record, windows_max, watch);
+        self.engine.apply_part(&self.settings, &mut self.reader, record, windows_max, watch);
     }
 
     /// Rejects a record that caused a panic as `internal_error` and creates its dead letter. First call [`Store::undo`]
     /// and reapply the preceding records of the batch. Active only.
     pub fn reject_internal(&mut self, record: &InputRecord<'_>) {
-        self.engine.reject_internal(&self.semantics, record);
+        self.engine.reject_internal(&self.settings, record);
     }
 
     /// Decodes a record without applying it.
     pub fn inspect(&mut self, record: &InputRecord<'_>) -> Vec<InspectedValue> {
-        self.reader.inspect(self.semantics.input(), record)
+        self.reader.inspect(self.settings.input(), record)
     }
 
     /// Closes the windows of the selected devices that start before `until_ms`, by device and metric, because no more input
@@ -106,7 +106,7 @@ impl Store {
     ) -> Result<(), E> {
         for id in self.engine.series().sorted_ids() {
             if self.engine.series().names_of(id).is_some_and(|names| is_selected(names.device)) {
-                while self.engine.close_next(&self.semantics, id, until_ms).is_some() {
+                while self.engine.close_next(&self.settings, id, until_ms).is_some() {
                     between(self)?;
                 }
                 between(self)?;

@@ -66,11 +66,11 @@ impl Store {
 
     fn holding(&self, ids: Ids) -> Holding {
         let mut holding = Holding { newest_ms: i64::MIN, ..Holding::default() };
-        if let Some(series) = ids.series.and_then(|id| self.engine.series().snapshot(id.0, self.semantics.windows())) {
-            let windows = Definition::all(&self.semantics)
+        if let Some(series) = ids.series.and_then(|id| self.engine.series().snapshot(id.0, self.settings.windows())) {
+            let windows = Definition::all(&self.settings)
                 .filter_map(|definition| Some(definition.due_ms(series.open_windows(definition, i64::MIN).last()?)));
             holding.newest_ms = series.metadata.watermark_ms;
-            holding.closes_ms = Some(windows.fold(series.newest_end_ms(&self.semantics), i64::max));
+            holding.closes_ms = Some(windows.fold(series.newest_end_ms(&self.settings), i64::max));
         }
         if let Some((_, subject)) = ids.subject.and_then(|id| self.engine.alarms().subjects().get(id)) {
             let heard_ms = subject.followed.map(|followed| followed.time_ms).or(subject.heard_ms);
@@ -110,7 +110,7 @@ impl Store {
         now_ms: i64,
         entries_max: usize,
     ) -> Result<Released, String> {
-        if !self.semantics.has(Switch::Releases) {
+        if !self.settings.has(Switch::Releases) {
             return Err(ReconfigureError::RulesVersion(vec!["removing a device".to_owned()]).to_string());
         }
         let targets: Vec<_> = match request {
@@ -134,7 +134,7 @@ impl Store {
                 return Ok(Released { count, is_done: false });
             }
             if !self.releases().contains_key(&release) {
-                self.engine.release(&self.semantics, release, now_ms, series, subject);
+                self.engine.release(&self.settings, release, now_ms, series, subject);
                 count += 1;
             }
         }
@@ -152,7 +152,7 @@ impl Store {
         let found = self.find_ids(|name| releases.binary_search_by_key(&name, |(release, _)| release.name).is_ok());
         for (release, now_ms) in releases {
             let Ids { series, subject } = found.get(&release.name).copied().unwrap_or_default();
-            self.engine.release(&self.semantics, *release, *now_ms, series, subject);
+            self.engine.release(&self.settings, *release, *now_ms, series, subject);
         }
     }
 }

@@ -41,13 +41,13 @@ impl Store {
     /// Whether the settings take schemas from a registry.
     #[must_use]
     pub fn uses_registry(&self) -> bool {
-        self.semantics.input().uses_registry()
+        self.settings.input().uses_registry()
     }
 
     /// The ids of the schemas that the record needs from a registry and that the state lacks.
     #[must_use]
     pub fn missing_schemas(&self, record: &InputRecord<'_>) -> Vec<SchemaId> {
-        let ids = self.semantics.input().schema_ids(record);
+        let ids = self.settings.input().schema_ids(record);
         ids.into_iter().flatten().filter(|id| !self.reader.schemas.contains(*id)).collect()
     }
 

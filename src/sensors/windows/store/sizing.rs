@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::Store;
 use super::tables::facts::FACTS_MAX;
 use super::time::FACTS_KEPT_MS;
-use crate::settings::{Emit, Semantics, WindowRules};
+use crate::settings::{Emit, Settings, WindowRules};
 use crate::window::Shape;
 use hotspare_readings::{Identity, Reading};
 
@@ -46,8 +46,8 @@ struct Trial<'a> {
 
 impl<'a> Trial<'a> {
     /// Fills a store for `span_ms`, and returns it with its largest size.
-    fn filled(semantics: &Arc<Semantics>, metric: &'a str, span_ms: f64, interval_ms: f64) -> (Self, SeriesCost) {
-        let store = Store::new(Arc::clone(semantics), PartitionId(0));
+    fn filled(settings: &Arc<Settings>, metric: &'a str, span_ms: f64, interval_ms: f64) -> (Self, SeriesCost) {
+        let store = Store::new(Arc::clone(settings), PartitionId(0));
         let (mut trial, mut peak) = (Self { store, metric, readings: 0, elapsed_ms: 0.0 }, SeriesCost::default());
         while trial.elapsed_ms <= span_ms {
             trial.commit_after(span_ms / COMMITS as f64, interval_ms);
@@ -61,8 +61,8 @@ impl<'a> Trial<'a> {
 
     /// Applies readings for `span_ms`, at least one, and commits them. Returns the bytes written to the changelog.
     fn commit_after(&mut self, span_ms: f64, interval_ms: f64) -> usize {
-        let Store { semantics, engine, .. } = &mut self.store;
-        let labels = vec![LABEL; semantics.input().rules.labels.len()].join(&0xFF);
+        let Store { settings, engine, .. } = &mut self.store;
+        let labels = vec![LABEL; settings.input().rules.labels.len()].join(&0xFF);
         for _ in 0..(span_ms / interval_ms).round().clamp(1.0, READINGS_MAX / COMMITS as f64) as i64 {
             self.readings += 1;
             self.elapsed_ms += interval_ms;
@@ -71,13 +71,13 @@ impl<'a> Trial<'a> {
                 metric: self.metric,
                 time_ms: START_MS + self.elapsed_ms as i64,
                 value: (1500 + xxh3_64(&self.readings.to_be_bytes()) % 1000) as f64 / 100.0,
-                identity: semantics.dedup_keep_ms().map(|_| Identity(u128::from(self.readings).to_be_bytes())),
+                identity: settings.dedup_keep_ms().map(|_| Identity(u128::from(self.readings).to_be_bytes())),
                 labels: &labels,
                 since_ms: i64::MIN,
             };
-            engine.raise_log_time(semantics, reading.time_ms, usize::MAX);
-            let outcome = engine.apply_reading(semantics, &reading);
-            engine.alarm_runner(semantics).show_reading(&reading, outcome);
+            engine.raise_log_time(settings, reading.time_ms, usize::MAX);
+            let outcome = engine.apply_reading(settings, &reading);
+            engine.alarm_runner(settings).show_reading(&reading, outcome);
         }
         let batch = self.store.batch(Epoch(1), Offset(0));
         self.store.committed();
@@ -91,7 +91,7 @@ impl<'a> Trial<'a> {
             + engine.series().identities().bytes()
             + engine.series().timers().bytes()
             + engine.alarms().subjects().content_bytes();
-        engine.series().for_each_series(self.store.semantics.windows(), |series| {
+        engine.series().for_each_series(self.store.settings.windows(), |series| {
             memory_bytes += series.stored.cell.len() + series.stored.page_bytes();
         });
         SeriesCost {
@@ -106,8 +106,8 @@ impl<'a> Trial<'a> {
 impl SeriesCost {
     /// The names of the metrics that the settings list. A metric whose name comes from the data is called `value`.
     #[must_use]
-    pub fn metrics(semantics: &Semantics) -> Vec<&str> {
-        let values = semantics.input().rules.values.iter();
+    pub fn metrics(settings: &Settings) -> Vec<&str> {
+        let values = settings.input().rules.values.iter();
         let names: Vec<_> = values.map(|value| if value.name.is_empty() { "value" } else { &value.name }).collect();
         if names.is_empty() { vec!["value"] } else { names }
     }
@@ -115,45 +115,41 @@ impl SeriesCost {
     /// The share of the time in which a fleet with a reading every `interval_ms` has outputs to publish. Windows end at the same time
     /// for all devices, and each closes at its device's next reading.
     #[must_use]
-    pub fn output_share(semantics: &Semantics, interval_ms: f64) -> f64 {
+    pub fn output_share(settings: &Settings, interval_ms: f64) -> f64 {
         let share = |rules: &WindowRules| match rules.shape {
             Shape::Session { gap_ms } => f64::from(interval_ms >= gap_ms as f64),
             Shape::Hopping { advance_ms, .. } => interval_ms / advance_ms as f64,
             _ => interval_ms / (rules.shape.end_of(START_MS, START_MS) - START_MS) as f64,
         };
-        if semantics.emit() == Emit::Changes {
-            1.0
-        } else {
-            semantics.windows().iter().map(share).sum::<f64>().min(1.0)
-        }
+        if settings.emit() == Emit::Changes { 1.0 } else { settings.windows().iter().map(share).sum::<f64>().min(1.0) }
     }
 
     /// The most that the facts about time cost a partition with a record every `interval_ms`.
     #[must_use]
-    pub fn of_facts(semantics: &Semantics, interval_ms: f64) -> Self {
-        if !semantics.uses_log_time() {
+    pub fn of_facts(settings: &Settings, interval_ms: f64) -> Self {
+        if !settings.uses_log_time() {
             return Self::default();
         }
         let count = |step_ms: i64| (FACTS_KEPT_MS as f64 / interval_ms.max(step_ms as f64)).min(FACTS_MAX as f64);
-        let arrivals = count(semantics.time_step_ms());
-        let log_times = if semantics.emit() == Emit::OnTime { count(Semantics::TIME_STEP_MIN_MS) } else { arrivals };
-        let holds = if semantics.outage_max_ms().is_some() { log_times } else { 0.0 };
+        let arrivals = count(settings.time_step_ms());
+        let log_times = if settings.emit() == Emit::OnTime { count(Settings::TIME_STEP_MIN_MS) } else { arrivals };
+        let holds = if settings.outage_max_ms().is_some() { log_times } else { 0.0 };
         let entries = arrivals + log_times + holds;
         Self { entries, memory_bytes: entries * FACT_BYTES, checkpoint_bytes: entries * FACT_BYTES, ..Self::default() }
     }
 
     /// Estimates the cost of a series with a reading every `interval_ms`, which must be above 0 and at most a year.
     #[must_use]
-    pub fn estimate(semantics: &Arc<Semantics>, metric: &str, interval_ms: f64, commit_interval_ms: f64) -> Self {
-        let lifetimes = semantics
+    pub fn estimate(settings: &Arc<Settings>, metric: &str, interval_ms: f64, commit_interval_ms: f64) -> Self {
+        let lifetimes = settings
             .windows()
             .iter()
             .map(|rules| rules.due_ms(START_MS, rules.shape.end_of(START_MS, START_MS)) - START_MS);
-        let span_ms = 2.0 * lifetimes.chain(semantics.dedup_keep_ms()).max().unwrap_or(0) as f64;
+        let span_ms = 2.0 * lifetimes.chain(settings.dedup_keep_ms()).max().unwrap_or(0) as f64;
         let slowed_ms = interval_ms.max(span_ms / READINGS_MAX);
-        let (mut trial, mut cost) = Trial::filled(semantics, metric, span_ms, slowed_ms);
+        let (mut trial, mut cost) = Trial::filled(settings, metric, span_ms, slowed_ms);
         if slowed_ms > interval_ms {
-            let (_, half) = Trial::filled(semantics, metric, span_ms, 2.0 * slowed_ms);
+            let (_, half) = Trial::filled(settings, metric, span_ms, 2.0 * slowed_ms);
             // Values grow a little with the count, but not in proportion. Only more entries keep adding up.
             let factor =
                 if cost.entries > 1.01 * half.entries + 1.0 { 2.0 * (slowed_ms / interval_ms - 1.0) } else { 0.0 };

@@ -17,22 +17,22 @@ use super::records::WINDOWS_PER_PART;
 use super::{Backing, Batch, BatchSize, Operation, RestoreOutcome, Stats, Store};
 use crate::alarms::AlarmEvent;
 use crate::changelog::{ChangelogError, Counters, EntryKey, Fact, Origin, Progress};
-use crate::settings::{Emit, Semantics, Switch};
+use crate::settings::{Emit, Settings, Switch};
 use crate::window::OutputKey;
 
 impl StateMachine for Store {
-    type Settings = Semantics;
+    type Settings = Settings;
     type Counters = Counters;
     type Storage = Backing;
     type Stats = Stats;
     type Operation = Operation;
 
-    fn empty(settings: Arc<Semantics>, partition: PartitionId, backing: &Backing) -> Self {
+    fn empty(settings: Arc<Settings>, partition: PartitionId, backing: &Backing) -> Self {
         Self::with_backing(settings, partition, backing)
     }
 
-    fn settings(&self) -> &Arc<Semantics> {
-        self.semantics()
+    fn settings(&self) -> &Arc<Settings> {
+        self.settings()
     }
 
     #[inline]
@@ -54,7 +54,7 @@ impl StateMachine for Store {
             bytes: self.bytes(),
             stored_bytes: self.engine.bytes(),
             limit: self.nearest_limit(),
-            settings_hash: self.semantics().settings_hash(),
+            settings_hash: self.settings().settings_hash(),
         }
     }
 
@@ -96,7 +96,7 @@ impl StateMachine for Store {
         let is_quiet = open.outputs.outputs().len() == 0 && open.revised.is_empty() && open.dead_letters.is_empty();
         if !open.alarms.is_empty() {
             Urgency::Urgent
-        } else if is_quiet && self.semantics.emit() != Emit::Changes {
+        } else if is_quiet && self.settings.emit() != Emit::Changes {
             Urgency::Quiet
         } else {
             Urgency::Normal
@@ -104,7 +104,7 @@ impl StateMachine for Store {
     }
 
     fn uses_urgent_topic(&self) -> bool {
-        self.semantics.needs_urgent_topic()
+        self.settings.needs_urgent_topic()
             || !self.engine.alarms().subjects().is_unused()
             || self.has_notes(Destination::Alarms)
     }
@@ -112,9 +112,9 @@ impl StateMachine for Store {
     fn stats(&self) -> Stats {
         Stats {
             alarms: self.alarm_counts(),
-            device_troubles: self.engine.device_troubles(&self.semantics),
+            device_troubles: self.engine.device_troubles(&self.settings),
             table: self.table_in_force(),
-            schema: self.semantics.devices().cloned(),
+            schema: self.settings.devices().cloned(),
         }
     }
 
@@ -137,7 +137,7 @@ impl StateMachine for Store {
         self.apply_changelog(key, value)
     }
 
-    fn switch_settings(&mut self, settings: Arc<Semantics>, is_committed: bool) {
+    fn switch_settings(&mut self, settings: Arc<Settings>, is_committed: bool) {
         if is_committed {
             self.reconfigure(settings);
         } else {
@@ -145,9 +145,9 @@ impl StateMachine for Store {
         }
     }
 
-    fn plan_upgrade(&self, offset: Offset) -> Option<SettingsPlan<Semantics>> {
-        self.semantics().has_rules_upgrade().then(|| {
-            let next = self.semantics().upgraded(self.change_at(offset));
+    fn plan_upgrade(&self, offset: Offset) -> Option<SettingsPlan<Settings>> {
+        self.settings().has_rules_upgrade().then(|| {
+            let next = self.settings().upgraded(self.change_at(offset));
             let next = next.ok_or("the settings do not compile with the new rules")?;
             Ok(SettingsChange { description: next.describe_rules(), settings: Some(Arc::new(next)) })
         })
@@ -200,7 +200,7 @@ impl Timers for Store {
 
     fn begin_history(&mut self, until: Offset) {
         let has_ended = self.engine.time().facts().get(Fact::HistoryEnded).is_some();
-        if self.semantics.has(Switch::History) && !self.semantics.alarms().is_empty() && !has_ended {
+        if self.settings.has(Switch::History) && !self.settings.alarms().is_empty() && !has_ended {
             self.engine.change_time(|time, open| time.set_history(Some(until), open));
         }
     }
@@ -212,23 +212,23 @@ impl Timers for Store {
     }
 
     fn observe_input(&mut self, next_input: Offset, observation: InputObservation) -> Option<InputSilence> {
-        self.engine.input_watch(&self.semantics).observe_input(next_input, observation)
+        self.engine.input_watch(&self.settings).observe_input(next_input, observation)
     }
 
     #[inline]
     fn advance_time(&mut self, arrival: Arrival, timers_max: usize) -> bool {
-        self.engine.await_record(&self.semantics, arrival, timers_max)
+        self.engine.await_record(&self.settings, arrival, timers_max)
     }
 
     fn tick(&mut self, next_input: Offset, log_time_ms: i64, timers_max: usize) -> bool {
-        if !self.engine.pass_history(&self.semantics, next_input, timers_max) {
+        if !self.engine.pass_history(&self.settings, next_input, timers_max) {
             return false;
         }
-        let Some(log_time_ms) = self.engine.update_hold(&self.semantics, next_input, log_time_ms, timers_max) else {
+        let Some(log_time_ms) = self.engine.update_hold(&self.settings, next_input, log_time_ms, timers_max) else {
             return false;
         };
-        self.engine.input_watch(&self.semantics).note_readable(next_input, log_time_ms);
-        let is_done = self.engine.tick(&self.semantics, next_input, log_time_ms, timers_max);
+        self.engine.input_watch(&self.settings).note_readable(next_input, log_time_ms);
+        let is_done = self.engine.tick(&self.settings, next_input, log_time_ms, timers_max);
         self.ticked_ms = self.ticked_ms.max(is_done.then_some(log_time_ms));
         is_done
     }
@@ -244,7 +244,7 @@ impl Deduplication for Store {
     }
 
     fn set_replay_stage(&mut self, destination: Destination, stage: ReplayStage) -> bool {
-        self.engine.set_replay_stage(&self.semantics, destination, stage)
+        self.engine.set_replay_stage(&self.settings, destination, stage)
     }
 
     fn end_replay(&mut self) {
@@ -252,7 +252,7 @@ impl Deduplication for Store {
     }
 }
 
-impl MachineSettings for Semantics {
+impl MachineSettings for Settings {
     fn hash(&self) -> u64 {
         self.hash()
     }
@@ -319,7 +319,7 @@ impl MachineSettings for Semantics {
     fn has_forgotten(&self, origin: &Origin) -> bool {
         match origin.settings_record {
             Some(record) => record.number < self.folded_changes() as u64,
-            None => self.supersedes(&origin.semantics),
+            None => self.supersedes(&origin.settings),
         }
     }
 

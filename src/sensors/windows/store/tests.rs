@@ -24,7 +24,7 @@ use hotspare_types::{Epoch, Offset, PartitionId};
 
 use super::{Batch, RestoreOutcome, Store};
 use crate::changelog::{ChangelogError, Counters};
-use crate::settings::Semantics;
+use crate::settings::Settings;
 use hotspare_readings::{InputRecord, Reason};
 
 const BASE_MS: i64 = 1_704_067_200_000;
@@ -55,16 +55,16 @@ fn reading(device: &str, minute: i64, value: &str) -> Record {
     Record { timestamp_ms: time_ms, value: Some(value) }
 }
 
-fn semantics(more: &str) -> Arc<Semantics> {
+fn compiled(more: &str) -> Arc<Settings> {
     let text = format!(
         "[input]\ntopic = \"iot\"\n[[input.value]]\nname = \"a\"\npointer = \"/a\"\n[[input.value]]\nname = \"b\"\n\
          pointer = \"/b\"\n{more}"
     );
-    Arc::new(Semantics::from_toml(&text).expect("a configuration"))
+    Arc::new(Settings::from_toml(&text).expect("a configuration"))
 }
 
-fn store(semantics: &Arc<Semantics>) -> Store {
-    Store::new(Arc::clone(semantics), PartitionId(7))
+fn store(settings: &Arc<Settings>) -> Store {
+    Store::new(Arc::clone(settings), PartitionId(7))
 }
 
 /// The key and value of an output record.
@@ -80,7 +80,7 @@ fn is_final((_, text): &Output) -> bool {
 
 #[test]
 fn a_closed_window_is_emitted_once_and_its_entry_is_deleted() {
-    let rules = semantics("");
+    let rules = compiled("");
     let mut store = store(&rules);
     store.apply(&reading("d", 10, "1.5").borrowed(0));
     let first = store.batch(Epoch(1), Offset(1));
@@ -101,7 +101,7 @@ fn a_closed_window_is_emitted_once_and_its_entry_is_deleted() {
 
 #[test]
 fn a_window_that_opens_and_closes_in_one_batch_leaves_no_entry() {
-    let rules = semantics("");
+    let rules = compiled("");
     let mut store = store(&rules);
     for (offset, minute) in [0, 60, 120].into_iter().enumerate() {
         store.apply(&reading("d", minute, "1").borrowed(offset));
@@ -113,7 +113,7 @@ fn a_window_that_opens_and_closes_in_one_batch_leaves_no_entry() {
 
 #[test]
 fn changes_follow_the_final_outputs_in_order() {
-    let rules = semantics("[output]\nemit = \"changes\"\n");
+    let rules = compiled("[output]\nemit = \"changes\"\n");
     let mut store = store(&rules);
     for (offset, device) in ["b", "a", "c"].into_iter().enumerate() {
         store.apply(&reading(device, 1, "1").borrowed(offset));
@@ -131,7 +131,7 @@ fn changes_follow_the_final_outputs_in_order() {
 
 #[test]
 fn a_record_that_cannot_be_applied_is_one_rejection_with_a_dead_letter() {
-    let rules = semantics("[output]\ndead_letter = []\n");
+    let rules = compiled("[output]\ndead_letter = []\n");
     let mut store = store(&rules);
     store.apply(&reading("d", 1, "1").borrowed(0));
     store.undo();
@@ -146,7 +146,7 @@ fn a_record_that_cannot_be_applied_is_one_rejection_with_a_dead_letter() {
 
 #[test]
 fn pending_grows_and_is_empty_after_the_commit() {
-    let rules = semantics("");
+    let rules = compiled("");
     let mut store = store(&rules);
     assert!(!store.has_changes());
     store.apply(&reading("d", 1, "\"bad\"").borrowed(0));
@@ -165,7 +165,7 @@ fn pending_grows_and_is_empty_after_the_commit() {
 #[test]
 fn reported_memory_follows_series_and_aggregates() {
     let bytes = |more: &str| {
-        let rules = semantics(&format!("[input.limits]\nmax_future = \"off\"\n[window]\nretention = \"1h\"\n{more}"));
+        let rules = compiled(&format!("[input.limits]\nmax_future = \"off\"\n[window]\nretention = \"1h\"\n{more}"));
         let mut store = store(&rules);
         let mut offset = 0;
         let mut at = |store: &mut Store, devices: usize, minute: i64| {
@@ -191,7 +191,7 @@ fn reported_memory_follows_series_and_aggregates() {
 
 #[test]
 fn records_of_other_versions_and_other_windows_are_refused_and_change_nothing() {
-    let rules = semantics("");
+    let rules = compiled("");
     let mut active = store(&rules);
     active.apply(&reading("d", 1, "1").borrowed(0));
     let batch = active.batch(Epoch(1), Offset(1));
@@ -225,7 +225,7 @@ fn records_of_other_versions_and_other_windows_are_refused_and_change_nothing() 
 #[test]
 fn window_sizes_match_the_docs() {
     let bytes = |more: &str| {
-        let rules = semantics(&format!("[window]\ngrace = \"5m\"\n{more}"));
+        let rules = compiled(&format!("[window]\ngrace = \"5m\"\n{more}"));
         let mut store = store(&rules);
         for minute in 0..60 {
             let value = format!("{:.1}", 20.0 + f64::from(minute * 7 % 30) / 10.0);
@@ -249,7 +249,7 @@ fn window_sizes_match_the_docs() {
 
 #[test]
 fn a_panic_amid_a_record_is_undone() {
-    let rules = semantics("");
+    let rules = compiled("");
     let (mut store, mut other) = (store(&rules), store(&rules));
     for store in [&mut store, &mut other] {
         store.apply(&reading("d", 1, "1").borrowed(0));
@@ -284,5 +284,5 @@ fn a_store_can_move_to_another_thread() {
     fn can_move<T: Send>() {}
     fn can_be_shared<T: Send + Sync>() {}
     can_move::<Store>();
-    can_be_shared::<Semantics>();
+    can_be_shared::<Settings>();
 }

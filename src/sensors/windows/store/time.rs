@@ -11,7 +11,7 @@ use hotspare_types::Offset;
 use super::open_batch::OpenBatch;
 use super::tables::facts::Facts;
 use crate::changelog::{Fact, OutageKind, TableSwitch, Timestamps};
-use crate::settings::{Semantics, Switch};
+use crate::settings::{Settings, Switch};
 
 /// How long facts with an offset stay in the state. `verify` and `recompute` need them to replay the input.
 pub(crate) const FACTS_KEPT_MS: i64 = 7 * 86_400_000;
@@ -111,18 +111,18 @@ impl Time {
 
     /// Call it once log time has followed the record's timestamp.
     #[inline(always)]
-    pub(crate) fn begin_record(&mut self, semantics: &Semantics, timestamp_ms: i64) {
+    pub(crate) fn begin_record(&mut self, settings: &Settings, timestamp_ms: i64) {
         self.timestamp_ms = timestamp_ms;
         self.plausible_until_ms = i64::MAX;
         if let Some(Timestamps::Ahead(_)) = self.facts.last_arrival() {
-            self.bound_timestamp(semantics);
+            self.bound_timestamp(settings);
         }
     }
 
     /// Compares the current record with its arrival, because the arrival fact says that timestamps are ahead.
     #[cold]
-    fn bound_timestamp(&mut self, semantics: &Semantics) {
-        let rules = &semantics.input().rules;
+    fn bound_timestamp(&mut self, settings: &Settings) {
+        let rules = &settings.input().rules;
         let Some(future_max_ms) = rules.future_max_ms else { return };
         let arrival_ms = self.arrival_ms();
         self.plausible_until_ms = arrival_ms.saturating_add(future_max_ms).saturating_add(rules.time.shift_ms);
@@ -141,9 +141,9 @@ impl Time {
     /// The log time at which a deduplication key of this age expires. A hold keeps the keys, because a bridge may send its
     /// last records again.
     #[inline]
-    pub(crate) fn identity_end_ms(&self, semantics: &Semantics, since_ms: i64) -> Option<i64> {
+    pub(crate) fn identity_end_ms(&self, settings: &Settings, since_ms: i64) -> Option<i64> {
         let since_ms = self.facts.get(Fact::IdentitiesSince).unwrap_or(i64::MIN).max(since_ms);
-        since_ms.checked_add(semantics.dedup_keep_ms()?).filter(|end_ms| *end_ms <= self.facts.held_ms())
+        since_ms.checked_add(settings.dedup_keep_ms()?).filter(|end_ms| *end_ms <= self.facts.held_ms())
     }
 
     /// The time at which the series of the current record count as active.
@@ -162,15 +162,15 @@ impl Time {
 
     /// For the current record, `retention` has given up the windows that end at or before this time.
     #[inline]
-    pub(crate) fn oldest_end_ms(&self, semantics: &Semantics) -> i64 {
+    pub(crate) fn oldest_end_ms(&self, settings: &Settings) -> i64 {
         let forgotten_end_ms = self.facts.get(Fact::ForgottenEnd).unwrap_or(i64::MIN);
         let log_time_ms = self.log_time_ms;
-        if semantics.has(Switch::CutoffByForgottenSeries) {
-            semantics.oldest_end_ms(i64::MIN).max(forgotten_end_ms)
+        if settings.has(Switch::CutoffByForgottenSeries) {
+            settings.oldest_end_ms(i64::MIN).max(forgotten_end_ms)
         } else if self.timestamp_ms < 0 || self.facts.producer_arrival_ms().is_none() {
-            semantics.oldest_end_ms(log_time_ms)
+            settings.oldest_end_ms(log_time_ms)
         } else {
-            semantics.oldest_end_ms(log_time_ms.min(self.timestamp_ms)).max(forgotten_end_ms)
+            settings.oldest_end_ms(log_time_ms.min(self.timestamp_ms)).max(forgotten_end_ms)
         }
     }
 
@@ -215,8 +215,8 @@ impl Time {
 
     /// No series counts as silent before this time.
     #[inline]
-    pub(crate) fn silent_since_ms(&self, semantics: &Semantics) -> i64 {
-        self.facts.get(Fact::ActiveSince).max(semantics.series_since_ms()).unwrap_or(i64::MIN)
+    pub(crate) fn silent_since_ms(&self, settings: &Settings) -> i64 {
+        self.facts.get(Fact::ActiveSince).max(settings.series_since_ms()).unwrap_or(i64::MIN)
     }
 
     /// The maximum error of a recorded arrival time. It is subtracted from log time and from the start of an outage.
@@ -236,38 +236,38 @@ impl Time {
     }
 
     /// Stores the retention cutoff at the upgrade to rules version 4. Version 3 stored it only for topics with `CreateTime`.
-    pub(crate) fn keep_retention_cutoff(&mut self, semantics: &Semantics, open: &mut OpenBatch) {
-        if let Some(before) = semantics.predecessor()
-            && semantics.previous().is_some_and(|previous| !previous.has(Switch::CutoffByForgottenSeries))
-            && semantics.has(Switch::CutoffByForgottenSeries)
-            && semantics.retention_ms().is_some()
+    pub(crate) fn keep_retention_cutoff(&mut self, settings: &Settings, open: &mut OpenBatch) {
+        if let Some(before) = settings.predecessor()
+            && settings.previous().is_some_and(|previous| !previous.has(Switch::CutoffByForgottenSeries))
+            && settings.has(Switch::CutoffByForgottenSeries)
+            && settings.retention_ms().is_some()
             && self.facts.producer_arrival_ms().is_none()
         {
-            self.facts.raise(Fact::ForgottenEnd, semantics.oldest_end_ms(before.change.log_time_ms), open);
+            self.facts.raise(Fact::ForgottenEnd, settings.oldest_end_ms(before.change.log_time_ms), open);
         }
     }
 
     #[inline]
-    pub(crate) fn missing_arrival(&mut self, semantics: &Semantics, arrival: Arrival) -> Option<Timestamps> {
-        arrivals::missing_fact(&self.facts, &mut self.delay, semantics, arrival)
+    pub(crate) fn missing_arrival(&mut self, settings: &Settings, arrival: Arrival) -> Option<Timestamps> {
+        arrivals::missing_fact(&self.facts, &mut self.delay, settings, arrival)
     }
 
     /// Whether an arrival fact would postpone any deadline.
-    pub(crate) fn moves_deadlines(&self, semantics: &Semantics, timestamps: Timestamps) -> bool {
+    pub(crate) fn moves_deadlines(&self, settings: &Settings, timestamps: Timestamps) -> bool {
         timestamps.producer_ms().is_some_and(|time_ms| {
-            self.facts.get(Fact::ActiveSince).is_none() || self.would_leap_past_identities(semantics, time_ms)
+            self.facts.get(Fact::ActiveSince).is_none() || self.would_leap_past_identities(settings, time_ms)
         })
     }
 
     /// After a backlog, log time would leap past the deduplication keys of devices whose clocks are behind.
-    fn would_leap_past_identities(&self, semantics: &Semantics, arrival_ms: i64) -> bool {
+    fn would_leap_past_identities(&self, settings: &Settings, arrival_ms: i64) -> bool {
         let lag_ms = arrival_ms.saturating_sub(self.silence_time_ms());
-        semantics.dedup_keep_ms().is_some_and(|keep_ms| lag_ms > (keep_ms / 2).max(BACKLOG_MIN_MS))
+        settings.dedup_keep_ms().is_some_and(|keep_ms| lag_ms > (keep_ms / 2).max(BACKLOG_MIN_MS))
     }
 
     pub(crate) fn record_arrival(
         &mut self,
-        semantics: &Semantics,
+        settings: &Settings,
         from: Offset,
         timestamps: Timestamps,
         open: &mut OpenBatch,
@@ -289,11 +289,11 @@ impl Time {
             if self.facts.get(Fact::ActiveSince).is_none() {
                 self.facts.change(Fact::ActiveSince, Some(time_ms), open);
             }
-            if !semantics.has(Switch::CutoffByForgottenSeries) {
-                self.facts.raise(Fact::ForgottenEnd, semantics.oldest_end_ms(self.log_time_ms), open);
+            if !settings.has(Switch::CutoffByForgottenSeries) {
+                self.facts.raise(Fact::ForgottenEnd, settings.oldest_end_ms(self.log_time_ms), open);
             }
         }
-        if let Some(time_ms) = timestamps.producer_ms().filter(|ms| self.would_leap_past_identities(semantics, *ms)) {
+        if let Some(time_ms) = timestamps.producer_ms().filter(|ms| self.would_leap_past_identities(settings, *ms)) {
             self.facts.raise(Fact::IdentitiesSince, time_ms, open);
         }
         self.facts.change(Fact::Arrival(from), Some(timestamps.value()), open);
@@ -302,7 +302,7 @@ impl Time {
 
     pub(crate) fn record_outage(
         &mut self,
-        semantics: &Semantics,
+        settings: &Settings,
         before: Offset,
         outage: Range<i64>,
         kind: OutageKind,
@@ -310,7 +310,7 @@ impl Time {
     ) {
         open.has_clock_changes = true;
         self.facts.change(Fact::Outage(outage.start, before, kind), Some(outage.end), open);
-        let Some(kept_from_ms) = self.first_needed_outage_ms(semantics, outage.start) else { return };
+        let Some(kept_from_ms) = self.first_needed_outage_ms(settings, outage.start) else { return };
         for (fact, _) in self.facts.iter().collect::<Vec<_>>() {
             if let Fact::Outage(from_ms, offset, _) = fact
                 && from_ms < kept_from_ms
@@ -322,10 +322,10 @@ impl Time {
     }
 
     /// The start of the oldest outage that a deadline may still depend on at `now_ms`, if there are older ones.
-    fn first_needed_outage_ms(&self, semantics: &Semantics, now_ms: i64) -> Option<i64> {
-        if semantics.has(Switch::OutagesStopWaits) {
+    fn first_needed_outage_ms(&self, settings: &Settings, now_ms: i64) -> Option<i64> {
+        if settings.has(Switch::OutagesStopWaits) {
             // Only the time between outages brings a wait closer to its end.
-            let mut left_ms = semantics.longest_wait_ms() + FACTS_KEPT_MS;
+            let mut left_ms = settings.longest_wait_ms() + FACTS_KEPT_MS;
             let mut first_ms = now_ms;
             for (from_ms, to_ms) in self.facts.outages().rev() {
                 left_ms -= first_ms.saturating_sub(to_ms).max(0);
@@ -337,7 +337,7 @@ impl Time {
             return None;
         }
         // A restarted wait can reach into the next outage, so old facts go only up to a calm spell.
-        let wait_ms = semantics.alarms().longest_wait_ms();
+        let wait_ms = settings.alarms().longest_wait_ms();
         let is_old = |end_ms: i64| end_ms.saturating_add(wait_ms + FACTS_KEPT_MS) <= now_ms;
         let pairs = self.facts.outages().zip(self.facts.outages().skip(1));
         let calm = pairs.filter(|((_, end_ms), (next_ms, _))| is_old(*end_ms) && end_ms + wait_ms <= *next_ms);

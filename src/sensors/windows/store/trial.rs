@@ -37,7 +37,7 @@ impl Store {
 
     #[must_use]
     pub fn device_troubles(&self) -> DeviceTroubles {
-        self.engine.device_troubles(&self.semantics)
+        self.engine.device_troubles(&self.settings)
     }
 
     /// The decoder, which has the schemas of the state.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hotspare_readings::checks::Advice;
 use hotspare_windows::aggregates::{CounterKind, Meter, OrderedSettings, Point, SCHEDULE_TOLERANCE_MS, Totals};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 
 use crate::review::{Review, Row};
 
@@ -19,14 +19,14 @@ struct Counter<'a> {
     device: &'a str,
     metric: &'a str,
     points: Vec<Point>,
-    settings: OrderedSettings,
+    ordered: OrderedSettings,
 }
 
-fn counters<'a>(review: &'a Review, semantics: &Semantics) -> impl Iterator<Item = Counter<'a>> {
-    let series = review.series().filter(|(_, metric, _)| semantics.aggregates().has_increase(metric));
+fn counters<'a>(review: &'a Review, settings: &Settings) -> impl Iterator<Item = Counter<'a>> {
+    let series = review.series().filter(|(_, metric, _)| settings.aggregates().has_increase(metric));
     series.map(|(device, metric, points)| {
         let points = points.into_iter().map(|(time_ms, value)| Point { time_ms, value }).collect();
-        Counter { device, metric, points, settings: semantics.aggregates().ordered(metric).unwrap_or_default() }
+        Counter { device, metric, points, ordered: settings.aggregates().ordered(metric).unwrap_or_default() }
     })
 }
 
@@ -76,26 +76,26 @@ impl Tally {
 }
 
 /// By metric.
-fn tallies<'a>(review: &'a Review, semantics: &Semantics) -> BTreeMap<&'a str, Tally> {
+fn tallies<'a>(review: &'a Review, settings: &Settings) -> BTreeMap<&'a str, Tally> {
     let mut tallies = BTreeMap::<_, Tally>::new();
-    for Counter { metric, points, settings, .. } in counters(review, semantics) {
-        let schedule = settings.restart_schedule().and_then(|index| semantics.windows().get(usize::from(index)));
+    for Counter { metric, points, ordered, .. } in counters(review, settings) {
+        let schedule = ordered.restart_schedule().and_then(|index| settings.windows().get(usize::from(index)));
         let last_restart = schedule.map(|window| move |time_ms| window.starts_around(time_ms).1);
         let tally = tallies.entry(metric).or_default();
-        let count = |settings, totals: &mut Totals| {
+        let count = |ordered, totals: &mut Totals| {
             let mut meter = Meter::default();
             let mut dropped = 0;
             for (index, point) in points.iter().enumerate() {
                 let next = points.get(index + 1).copied();
-                let event = meter.step(*point, next, last_restart, totals, settings, semantics.rules_version());
+                let event = meter.step(*point, next, last_restart, totals, ordered, settings.rules_version());
                 dropped += u64::from(event.is_some_and(|event| event.is_dropped()));
             }
             dropped
         };
-        tally.dropped += count(settings, &mut tally.totals);
-        if settings.guesses_falls() {
-            count(settings.with_counter_kind(CounterKind::RestartsOnFall), &mut tally.if_restarting);
-            count(settings.with_counter_kind(CounterKind::NeverRestarts), &mut tally.if_lifetime);
+        tally.dropped += count(ordered, &mut tally.totals);
+        if ordered.guesses_falls() {
+            count(ordered.with_counter_kind(CounterKind::RestartsOnFall), &mut tally.if_restarting);
+            count(ordered.with_counter_kind(CounterKind::NeverRestarts), &mut tally.if_lifetime);
         }
         tally.series += 1;
         tally.count_moves(&points);
@@ -106,22 +106,22 @@ fn tallies<'a>(review: &'a Review, semantics: &Semantics) -> BTreeMap<&'a str, T
     tallies
 }
 
-pub(super) fn rows(review: &Review, semantics: &Semantics) -> Vec<Row> {
+pub(super) fn rows(review: &Review, settings: &Settings) -> Vec<Row> {
     let part =
         review.series_cutoff().map_or(String::new(), |count| format!(", in the sample's first {count} readings"));
     let mut rows = Vec::new();
-    for (metric, tally) in tallies(review, semantics) {
+    for (metric, tally) in tallies(review, settings) {
         let Tally { series, totals, dropped, .. } = &tally;
         let result = format!("{} restarts and {dropped} dropped steps in {series} series{part}", totals.restarts);
         rows.push(Row { kind: "counter", name: metric.to_owned(), result });
-        let guesses = describe_guesses(&tally, semantics.aggregates().ordered(metric).unwrap_or_default());
+        let guesses = describe_guesses(&tally, settings.aggregates().ordered(metric).unwrap_or_default());
         rows.extend(guesses.map(|result| Row { kind: "guess", name: metric.to_owned(), result }));
     }
     rows
 }
 
 /// Compares how the series of a metric move with what the settings declare.
-fn check_moves(metric: &str, tally: &Tally, settings: OrderedSettings, advice: &mut Advice) {
+fn check_moves(metric: &str, tally: &Tally, ordered: OrderedSettings, advice: &mut Advice) {
     let Tally { moves, dropped, small_falls, periods, periods_with_fall, .. } = *tally;
     if moves >= MOVES_MIN && 2 * dropped > moves {
         advice.warnings.push(format!(
@@ -129,14 +129,14 @@ fn check_moves(metric: &str, tally: &Tally, settings: OrderedSettings, advice: &
              [output.increase], and check max_rate_per"
 ));
     }
-    if moves >= MOVES_MIN && 4 * small_falls > moves && 2.0 * tally.fallen > tally.risen && !settings.expects_falls() {
+    if moves >= MOVES_MIN && 4 * small_falls > moves && 2.0 * tally.fallen > tally.risen && !ordered.expects_falls() {
         advice.warnings.push(format!(
             "metric {metric:?} falls in {small_falls} of {moves} steps without a restart, so it is no counter and its increase is wrong. \
              Repair: list only counters in output.increase.metrics, or set both_ways"
 ));
     }
     if periods_with_fall > 0 {
-        let is_regular = periods_with_fall > 1 && 2 * periods_with_fall > periods && settings.counter_kind().is_none();
+        let is_regular = periods_with_fall > 1 && 2 * periods_with_fall > periods && ordered.counter_kind().is_none();
         let list = if is_regular { &mut advice.warnings } else { &mut advice.notes };
         list.push(format!(
             "output.increase.restarts_each: metric {metric:?} falls at another time in {periods_with_fall} of {periods} periods. If it shows \
@@ -146,9 +146,9 @@ fn check_moves(metric: &str, tally: &Tally, settings: OrderedSettings, advice: &
 }
 
 /// Says what the guesses about falls have added or left out, compared with each kind that the user can declare.
-fn describe_guesses(tally: &Tally, settings: OrderedSettings) -> Option<String> {
+fn describe_guesses(tally: &Tally, ordered: OrderedSettings) -> Option<String> {
     let mut kinds = vec![(&tally.if_restarting, "If each fall is a restart", CounterKind::RestartsOnFall)];
-    if settings.restart_schedule().is_none() {
+    if ordered.restart_schedule().is_none() {
         kinds.push((&tally.if_lifetime, "If it is a lifetime total", CounterKind::NeverRestarts));
     }
     let excess_over = |declared: &Totals| {
@@ -156,7 +156,7 @@ fn describe_guesses(tally: &Tally, settings: OrderedSettings) -> Option<String> 
         excess.subtract(declared);
         rounded(excess.increase())
     };
-    if !settings.guesses_falls() || kinds.iter().all(|(declared, ..)| excess_over(declared) == 0.0) {
+    if !ordered.guesses_falls() || kinds.iter().all(|(declared, ..)| excess_over(declared) == 0.0) {
         return None;
     }
     let mut cases = Vec::new();
@@ -177,17 +177,17 @@ fn rounded(amount: f64) -> f64 {
     format!("{amount:.8e}").parse().unwrap_or(amount)
 }
 
-pub(super) fn advise(review: &Review, semantics: &Semantics, advice: &mut Advice) {
-    for (metric, tally) in tallies(review, semantics) {
-        check_moves(metric, &tally, semantics.aggregates().ordered(metric).unwrap_or_default(), advice);
+pub(super) fn advise(review: &Review, settings: &Settings, advice: &mut Advice) {
+    for (metric, tally) in tallies(review, settings) {
+        check_moves(metric, &tally, settings.aggregates().ordered(metric).unwrap_or_default(), advice);
     }
-    let counters: Vec<_> = counters(review, semantics).collect();
+    let counters: Vec<_> = counters(review, settings).collect();
     let split = counters.chunk_by(|a, b| a.device == b.device).find_map(|of_device| {
         let compared = &of_device[..of_device.len().min(COMPARED_MAX)];
         (1..compared.len()).find_map(|index| compared[..index].iter().find_map(|it| split(it, &compared[index])))
     });
     let may_be_merged = |counter: &&Counter<'_>| {
-        !counter.settings.expects_falls() || counter.settings.counter_kind() == Some(CounterKind::NeverRestarts)
+        !counter.ordered.expects_falls() || counter.ordered.counter_kind() == Some(CounterKind::NeverRestarts)
     };
     advice.notes.extend(counters.iter().filter(may_be_merged).find_map(merged));
     advice.notes.extend(split);

@@ -9,7 +9,7 @@ use hotspare_kafka::LogError;
 use hotspare_readings::{Probe, possible_schema_ids};
 use hotspare_registry::{RegistryError, SchemaSource};
 use hotspare_types::{Offset, WallTime};
-use hotspare_windows::settings::SemanticsError;
+use hotspare_windows::settings::SettingsError;
 use hotspare_windows::store::StoredSchemas;
 
 use super::excerpt::Excerpt;
@@ -22,7 +22,7 @@ pub enum TryError {
     #[error(transparent)]
     File(#[from] FileError),
     #[error("{} is refused:{}", path.display(), list(errors))]
-    Config { path: PathBuf, errors: Vec<SemanticsError> },
+    Config { path: PathBuf, errors: Vec<SettingsError> },
     #[error(transparent)]
     Connection(#[from] ConfigErrors),
     /// A line of the sample holds an invalid or incompatible settings change.
@@ -48,7 +48,7 @@ pub enum TryError {
     Write(#[from] io::Error),
 }
 
-pub(super) fn list(errors: &[SemanticsError]) -> String {
+pub(super) fn list(errors: &[SettingsError]) -> String {
     errors.iter().map(|error| format!("\n  {error}")).collect()
 }
 
@@ -82,7 +82,7 @@ impl Source<'_> {
                     layout
                         .notes
                         .insert(0, format!("{path} was read as {name}. Each record has the time of the file, {time}"));
-                    if target.is_some_and(|target| target.semantics.alarms().has_silence_rule()) {
+                    if target.is_some_and(|target| target.settings.alarms().has_silence_rule()) {
                         layout.notes.push("warning: all records arrive at once, so rules on silence find no gap. Repair: add --own-time".to_owned());
                     }
                 }
@@ -152,7 +152,7 @@ fn read_at_own_time(
     let mut arrival_ms = 0;
     let mut layout = sample_file::open(path)?.read(target, |entry| {
         let Entry::Record(partition, _, mut record) = entry else { return Err(TryError::NotOnlyRecords) };
-        let own_ms = target.and_then(|target| probe.read(target.semantics.input(), &record.at(0)).1);
+        let own_ms = target.and_then(|target| probe.read(target.settings.input(), &record.at(0)).1);
         // A record whose time is absent or in the future arrives with its predecessor.
         if let Some(own_ms) = own_ms
             && (0..=record.timestamp_ms).contains(&own_ms)

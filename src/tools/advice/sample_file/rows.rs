@@ -121,7 +121,7 @@ impl Columns {
     /// Also normalizes the times, unless `input.time.format` reads them.
     fn find_time(table: &mut Table, target: Option<Target<'_>>, must_be_unique: bool) -> Result<usize, LineError> {
         let configured = target.and_then(|target| target.input.time.pointer.as_deref()).map(name_of);
-        let has_format = |cell: &str| target.is_some_and(|target| target.semantics.input().has_time_format_of(cell));
+        let has_format = |cell: &str| target.is_some_and(|target| target.settings.input().has_time_format_of(cell));
         let dates = table.columns_of(|cell| has_format(cell) || DateCell::of(cell).is_some());
         let epochs = table.columns_of(is_epoch);
         let mut named = configured.as_deref().into_iter().chain(TIME_NAMES).filter_map(|name| table.named(name));
@@ -210,7 +210,7 @@ fn named_fields(table: &Table, target: Target<'_>, body: &str) -> Vec<(String, S
         let column = table.named(&pointer).or_else(|| table.named(&name_of(&pointer)))?;
         Some((if is_in_body { body } else { "" }.to_owned(), pointer, column))
     };
-    target.semantics.input().field_pointers().into_iter().filter_map(with_column).collect()
+    target.settings.input().field_pointers().into_iter().filter_map(with_column).collect()
 }
 
 /// The columns of hex digits. They are strings, even where a cell has only decimal digits.

@@ -1,11 +1,11 @@
 //! The settings for which a sample file is read.
 
-use hotspare_windows::settings::{DeviceSection, InputSection, Semantics, TimeSection, ValueSection};
+use hotspare_windows::settings::{DeviceSection, InputSection, Settings, TimeSection, ValueSection};
 
 #[derive(Clone, Copy)]
 pub struct Target<'a> {
     pub input: &'a InputSection,
-    pub semantics: &'a Semantics,
+    pub settings: &'a Settings,
 }
 
 impl Target<'_> {
@@ -14,7 +14,7 @@ impl Target<'_> {
         let may_be_part = || {
             cell.starts_with(|it: char| it.is_ascii_digit()) || cell.contains(':') && cell.ends_with(char::is_numeric)
         };
-        self.semantics.input().has_time_format_of(cell) || self.input.time.expression.is_some() && may_be_part()
+        self.settings.input().has_time_format_of(cell) || self.input.time.expression.is_some() && may_be_part()
     }
 
     pub(super) fn has_computed_device(self) -> bool {

@@ -1,13 +1,13 @@
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 
 use super::*;
 
 /// The record values of `pump.csv` for these `[input]` settings.
-fn values(settings: &str, text: &str) -> Result<Vec<String>, String> {
-    let semantics = Semantics::from_toml(&format!("[input]\ntopic = 't'\n{settings}")).unwrap();
-    let (input, mut values) = (toml::from_str(settings).unwrap(), Vec::new());
+fn values(mapping: &str, text: &str) -> Result<Vec<String>, String> {
+    let settings = Settings::from_toml(&format!("[input]\ntopic = 't'\n{mapping}")).unwrap();
+    let (input, mut values) = (toml::from_str(mapping).unwrap(), Vec::new());
     let file = SampleFile { path: Path::new("pump.csv"), content: io::Cursor::new(text), timestamp_ms: 0 };
-    let read = file.read(Some(Target { input: &input, semantics: &semantics }), |entry| {
+    let read = file.read(Some(Target { input: &input, settings: &settings }), |entry| {
         let Entry::Record(_, _, record) = entry else { panic!("{entry:?}") };
         values.push(String::from_utf8(record.value.unwrap()).unwrap());
         Ok::<_, FileError>(())

@@ -9,7 +9,7 @@ use std::time::Duration;
 use hotspare_advice::infer::SampleRecord;
 use hotspare_config::Config;
 use hotspare_readings::{Probe, TimeFallback};
-use hotspare_windows::settings::{Format, InputSection, Semantics};
+use hotspare_windows::settings::{Format, InputSection, Settings};
 
 use super::locate::locate;
 use super::replay_time::FileTime;
@@ -36,20 +36,20 @@ pub enum Pace {
 #[derive(Clone, Debug)]
 pub struct Mapping {
     input: InputSection,
-    semantics: Arc<Semantics>,
+    settings: Arc<Settings>,
 }
 
 impl Default for Mapping {
     fn default() -> Self {
-        let semantics = Semantics::from_toml("input = { topic = 't', time.zone = 'UTC' }").expect("valid settings");
-        Self { input: InputSection::default(), semantics: Arc::new(semantics) }
+        let settings = Settings::from_toml("input = { topic = 't', time.zone = 'UTC' }").expect("valid settings");
+        Self { input: InputSection::default(), settings: Arc::new(settings) }
     }
 }
 
 impl Mapping {
     #[must_use]
     pub fn of(config: &Config) -> Self {
-        Self { input: config.input.clone(), semantics: Arc::clone(config.semantics()) }
+        Self { input: config.input.clone(), settings: Arc::clone(config.settings()) }
     }
 
     /// Whether event times may come from Kafka timestamps, which a replay must then keep.
@@ -112,11 +112,11 @@ impl Readings {
     }
 
     fn with_file(mut self, file: SampleFile<'_, impl BufRead + Seek>, mapping: &Mapping) -> Result<Self, ReplayError> {
-        let (Mapping { input, semantics }, path) = (mapping, file.path);
+        let (Mapping { input, settings }, path) = (mapping, file.path);
         let (mut probe, mut records) = (Probe::default(), Vec::new());
-        let layout = file.read(Some(Target { input, semantics }), |entry| {
+        let layout = file.read(Some(Target { input, settings }), |entry| {
             if let Entry::Record(_, _, record) = entry {
-                let (device, time_ms) = probe.read(semantics.input(), &record.at(0));
+                let (device, time_ms) = probe.read(settings.input(), &record.at(0));
                 records.push((record, device, time_ms));
             }
             Ok::<_, FileError>(())

@@ -9,7 +9,7 @@ use hotspare_os::task::block_on;
 use hotspare_replica::last_commit::{LastCommit, last_commit_with_settings};
 use hotspare_types::Offset;
 use hotspare_windows::changelog::{Counters, EntryKey, Fact, TableSwitch};
-use hotspare_windows::settings::{Semantics, Switch};
+use hotspare_windows::settings::{Settings, Switch};
 use hotspare_windows::store::{Store, StoredSchemas};
 
 use crate::verify::VerifyError;
@@ -26,7 +26,7 @@ pub(super) struct Cluster {
     /// Whether the input offset was moved after the first commit, perhaps to another topic.
     pub(super) is_restarted: bool,
     /// The cluster's settings, newest first, as far back as their offsets can belong to this topic. Empty if they are unreadable.
-    pub(super) settings: Vec<Arc<Semantics>>,
+    pub(super) settings: Vec<Arc<Settings>>,
 }
 
 /// Returns a reader of the same partition of one of the cluster's topics, if that exists.
@@ -56,7 +56,7 @@ pub(super) fn restore(
 /// The schemas in the cluster's changelog, which the registry may have deleted since.
 pub(super) fn stored_schemas(
     config: &Config,
-    settings: &Arc<Semantics>,
+    settings: &Arc<Settings>,
     input: &RangeReader<'_>,
 ) -> Result<StoredSchemas, VerifyError> {
     let mut store = Store::new(Arc::clone(settings), input.partition);
@@ -74,8 +74,8 @@ impl Cluster {
         let Some(LastCommit { progress, origin, .. }) = found else { return Ok(None) };
         let (origin, next_input) = (origin.unwrap_or_default(), progress.next_input_offset);
         let is_same_topic = origin.topic_mismatch(topic_id, next_input).is_none();
-        let recorded = Semantics::from_serialized(&origin.semantics).map(Arc::new);
-        let newest = recorded.iter().chain([config.semantics()]).find(|it| it.hash() == progress.semantics_hash);
+        let recorded = Settings::from_serialized(&origin.settings).map(Arc::new);
+        let newest = recorded.iter().chain([config.settings()]).find(|it| it.hash() == progress.semantics_hash);
         let (mut settings, mut until) = (Vec::new(), is_same_topic.then_some(next_input));
         for next in newest.into_iter().flat_map(|newest| newest.lineage()) {
             settings.push(Arc::clone(next));
@@ -95,7 +95,7 @@ impl Cluster {
         config: &Config,
         input: &RangeReader<'_>,
     ) -> Result<VecDeque<TableSwitch>, VerifyError> {
-        let mut store = Store::new(Arc::clone(config.semantics()), input.partition);
+        let mut store = Store::new(Arc::clone(config.settings()), input.partition);
         if self.is_same_topic {
             restore(config, input, &mut store, |key| {
                 matches!(EntryKey::decode(key), Some(EntryKey::Fact(Fact::TableSwitch(_))))
@@ -111,7 +111,7 @@ impl Cluster {
         config: &Config,
         input: &RangeReader<'_>,
     ) -> Result<VecDeque<(Offset, TimeFact)>, VerifyError> {
-        let is_usable = |settings: &&Arc<Semantics>| {
+        let is_usable = |settings: &&Arc<Settings>| {
             self.is_same_topic && (settings.uses_log_time() || settings.has(Switch::AheadFacts))
         };
         let Some(settings) = self.settings.first().filter(is_usable) else { return Ok(VecDeque::new()) };

@@ -4,7 +4,7 @@ use std::fmt;
 
 use hotspare_kafka::Record;
 use hotspare_types::{Offset, PartitionId, WallTime};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::cluster::Cluster;
@@ -61,7 +61,7 @@ pub(super) struct Coverage {
 impl Coverage {
     pub(super) fn find(
         (input, topic): (&RangeReader<'_>, &InputTopic),
-        (settings, cluster): (&Semantics, Option<&Cluster>),
+        (settings, cluster): (&Settings, Option<&Cluster>),
         options: &Options,
         now_ms: i64,
     ) -> Result<Self, RecomputeError> {

@@ -11,7 +11,7 @@ use hotspare_machine::batch::Output;
 use hotspare_registry::SchemaSource;
 use hotspare_types::{Epoch, Offset};
 use hotspare_windows::changelog::{TableSwitch, Timestamps};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::Store;
 use hotspare_windows::window::final_bounds;
 
@@ -36,7 +36,7 @@ type Sink<'a> = dyn FnMut(Event<'_>) -> Result<(), RecomputeError> + 'a;
 pub(super) struct Replay<'a> {
     pub(super) store: Store,
     /// The settings that are still to come, newest first.
-    pub(super) changes: Vec<Arc<Semantics>>,
+    pub(super) changes: Vec<Arc<Settings>>,
     /// The facts that are still to come.
     pub(super) facts: VecDeque<(Offset, TimeFact)>,
     /// The switches of the device table that are still to come.
@@ -65,7 +65,7 @@ impl<'a> Replay<'a> {
         offsets: Range<Offset>,
         sink: &mut Sink<'_>,
     ) -> Result<(), RecomputeError> {
-        let stored = cluster::stored_schemas(config, self.store.semantics(), input)?;
+        let stored = cluster::stored_schemas(config, self.store.settings(), input)?;
         let (mut schemas, mut next) = (SchemaSource::new(&config.schema_registry, stored), offsets.start);
         let mut table_reader = TableReader::new(input.log);
         input.try_read(offsets.start, offsets.end, |record| {
@@ -120,7 +120,7 @@ impl<'a> Replay<'a> {
     }
 
     fn change_until(&mut self, offset: Offset, sink: &mut Sink<'_>) -> Result<(), RecomputeError> {
-        let is_due = |next: &mut Arc<Semantics>| next.predecessor().is_some_and(|it| it.change.offset <= offset);
+        let is_due = |next: &mut Arc<Settings>| next.predecessor().is_some_and(|it| it.change.offset <= offset);
         while let Some(settings) = self.changes.pop_if(is_due) {
             commit(&mut self.store, self.options, sink)?;
             self.store.apply_change(settings);

@@ -5,7 +5,7 @@ use hotspare_kafka::{Event as LogEvent, LogError, Reader, Record};
 use hotspare_machine::changelog::{Headers, Origin, PROGRESS_KEY};
 use hotspare_types::{Epoch, Offset};
 use hotspare_windows::changelog::Timestamps;
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 
 use super::*;
 use crate::verify::reader::input_record;
@@ -122,8 +122,8 @@ fn at(minute: i64) -> i64 {
     BEGIN_MS + minute * MINUTE_MS
 }
 
-fn settings(more: &str) -> Arc<Semantics> {
-    Arc::new(Semantics::from_toml(&format!("[input]\ntopic = 't'\n{more}")).unwrap())
+fn settings(more: &str) -> Arc<Settings> {
+    Arc::new(Settings::from_toml(&format!("[input]\ntopic = 't'\n{more}")).unwrap())
 }
 
 impl Plant {
@@ -153,8 +153,8 @@ impl Plant {
             store.committed();
             batch.outputs().for_each(|it| self.output.push(it.key, Some(it.value), 0, Vec::new()));
             batch.entries().for_each(|it| self.changelog.push(it.key, it.value, 0, Vec::new()));
-            let (input_topic_id, semantics) = (self.topic.id.clone(), store.semantics().serialized());
-            let origin = Origin { input_topic_id, semantics, ..Origin::default() };
+            let (input_topic_id, settings) = (self.topic.id.clone(), store.settings().serialized());
+            let origin = Origin { input_topic_id, settings, ..Origin::default() };
             self.changelog.push(PROGRESS_KEY, Some(&batch.progress.encode()), 0, origin.headers());
         }
         self
@@ -191,7 +191,7 @@ impl Plant {
             "cluster.name=c cluster.expected_slots=a,b,c input.topic=t kafka.properties.bootstrap.servers=127.0.0.1:1";
         let sets: Vec<_> = sets.split(' ').map(str::to_owned).collect();
         let config = hotspare_config::load(None, std::iter::empty(), &sets).unwrap();
-        let config = config.with_semantics(settings(more));
+        let config = config.with_settings(settings(more));
         let options = Options { from: WallTime(at(hour * 60)), to: WallTime(at(hour * 60 + 60)), ..Options::default() };
         let done = run_on(&config, (self, &[(PartitionId(0), &config, &self.topic)]), &options, &mut |_| {});
         let ((results, report), mut lines) = (done.map_err(|error| error.to_string())?, Vec::new());

@@ -6,7 +6,7 @@ use hotspare_machine::changelog::{RESEED_KEY, UnreadableRecords};
 use hotspare_machine::state_machine::StateMachine;
 use hotspare_types::{Epoch, Offset};
 use hotspare_windows::changelog::{Origin, Progress};
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::{RestoreOutcome, Store};
 
 use super::arrivals::CommitsAhead;
@@ -69,7 +69,7 @@ impl Changelog {
 
     pub(super) fn read(
         reader: &RangeReader<'_>,
-        settings: &Arc<Semantics>,
+        settings: &Arc<Settings>,
         options: &Options,
         input_begin: Offset,
     ) -> Result<Self, VerifyError> {
@@ -114,14 +114,14 @@ impl Changelog {
             return Err(VerifyError::Reseeding { partition });
         }
         if let Some(progress) = this.store.progress() {
-            let id = options.input_topic_ids.as_ref().and_then(|ids| ids.get(this.store.semantics().topic()));
+            let id = options.input_topic_ids.as_ref().and_then(|ids| ids.get(this.store.settings().topic()));
             if let Some(why) = this.origin.topic_mismatch(id.map_or("", String::as_str), progress.next_input_offset) {
                 return Err(VerifyError::Replaced { partition, why });
             }
             // Report a settings mismatch before unreadable records, because entries written with other settings look corrupt.
             let (found, wanted) = (progress.semantics_hash, settings.hash());
             if found != wanted {
-                return Err(VerifyError::OtherSemantics { partition, found, wanted });
+                return Err(VerifyError::OtherSettings { partition, found, wanted });
             }
         }
         match unreadable.first() {
@@ -156,7 +156,7 @@ impl Changelog {
             self.findings = Findings::default();
             self.complete_commits.retain(|commit| commit.next_input < progress.next_input_offset);
         }
-        if self.store.semantics().descends_from(progress.semantics_hash) {
+        if self.store.settings().descends_from(progress.semantics_hash) {
             self.complete_commits.extend(CompleteCommit::of(&self.store, progress, Offset(offset.0 + 1), at_ms));
         }
         self.origin = origin;

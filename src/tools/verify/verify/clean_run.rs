@@ -9,7 +9,7 @@ use hotspare_machine::state_machine::StateMachine;
 use hotspare_readings::InputRecord;
 use hotspare_types::{Epoch, Offset};
 use hotspare_windows::changelog::{Release, ReplayPoint, TableSwitch};
-use hotspare_windows::settings::{Change, Emit, Semantics};
+use hotspare_windows::settings::{Change, Emit, Settings};
 use hotspare_windows::store::{Batch, Store, StoredSchemas};
 
 use super::{VerifyError, tables};
@@ -26,7 +26,7 @@ pub(super) struct CleanRun {
     /// Pending facts, each with the input offset that it precedes.
     facts: VecDeque<(Offset, TimeFact)>,
     /// Settings changes that are not applied yet, oldest first.
-    changes: VecDeque<(Change, Arc<Semantics>)>,
+    changes: VecDeque<(Change, Arc<Settings>)>,
     /// Pending releases, each with its real time.
     releases: VecDeque<(Release, i64)>,
     /// The same for switches of the device table.
@@ -51,8 +51,8 @@ impl CleanRun {
     }
 
     /// Schedules every settings change between the store's settings and `settings`.
-    pub(super) fn with_changes_up_to(mut self, settings: &Arc<Semantics>) -> Self {
-        let own = self.store.semantics().hash();
+    pub(super) fn with_changes_up_to(mut self, settings: &Arc<Settings>) -> Self {
+        let own = self.store.settings().hash();
         for settings in settings.lineage().take_while(|settings| settings.hash() != own) {
             self.changes.extend(settings.predecessor().map(|before| (before.change, Arc::clone(settings))));
         }
@@ -170,7 +170,7 @@ impl CleanRun {
     /// Calls `raise` with a limit of timers until it returns true, and commits in between.
     fn in_steps(&mut self, next: Offset, sink: &mut dyn FnMut(&Batch), raise: impl Fn(&mut Store, usize) -> bool) {
         // With `on_time`, the cluster may have published the state after any timer.
-        let limit = if self.store.semantics().emit() == Emit::OnTime { 1 } else { TIMERS_MAX };
+        let limit = if self.store.settings().emit() == Emit::OnTime { 1 } else { TIMERS_MAX };
         loop {
             let is_done = raise(&mut self.store, limit);
             if !self.store.pending().is_empty() {

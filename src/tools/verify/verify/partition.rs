@@ -134,7 +134,7 @@ pub(super) fn check(
 
 impl<'a> Check<'a> {
     fn new(config: &'a Config, log: &'a dyn Topics, options: &'a Options, partition: PartitionId) -> Self {
-        let (settings, folder) = (config.semantics(), &config.node.data_dir);
+        let (settings, folder) = (config.settings(), &config.node.data_dir);
         Self {
             config,
             log,
@@ -196,7 +196,7 @@ impl<'a> Check<'a> {
         let is_replaying =
             end < initial_input_end && replayed.reseeded_ms.is_some_and(|reseeded_ms| last_output_ms <= reseeded_ms);
         let input_end = self.reader(Topic::Input).bounds()?.1;
-        let unread = if reaches_newest && !self.config.semantics().is_retired() {
+        let unread = if reaches_newest && !self.config.settings().is_retired() {
             self.unread(end, initial_input_end)?
         } else {
             0
@@ -204,7 +204,7 @@ impl<'a> Check<'a> {
         let mut begin = InitialState::of(start.as_ref());
         let clean = self.clean_run(start, end, changelog, &mut arrivals, &mut begin.open_windows)?;
         let reaches_newest = reaches_newest && !is_mid_timers(changelog, &clean, end < input_end);
-        if against.output && reaches_newest && self.config.semantics().emit() == Emit::Changes {
+        if against.output && reaches_newest && self.config.settings().emit() == Emit::Changes {
             // Skip windows that have not changed since the start or since a settings change. Their last output may be
             // older than the range that was read, or may have used other settings.
             clean.for_each_open_window(|open| {
@@ -294,7 +294,7 @@ impl<'a> Check<'a> {
     /// Chooses the state from which the recomputation resumes. `None` means an empty state and the first input record.
     fn start(&self, input_begin: Offset, replayed: &Changelog) -> Result<Option<StartState>, VerifyError> {
         let (partition, options) = (self.partition, self.options);
-        let (begun_anew_at, is_folded) = (replayed.origin.begun_anew_at, self.config.semantics().folded_changes() > 0);
+        let (begun_anew_at, is_folded) = (replayed.origin.begun_anew_at, self.config.settings().folded_changes() > 0);
         let replayable = ReplayableRange { input_begin, restarted_at: begun_anew_at };
         if options.since_ms.is_none() {
             let saved = options.states.as_ref().and_then(|folder| start::load(folder, self.config, partition));
@@ -355,7 +355,7 @@ impl<'a> Check<'a> {
 
     fn changelog(&mut self, input_begin: Offset) -> Result<Changelog, VerifyError> {
         let reader = self.reader(Topic::Changelog);
-        let mut changelog = Changelog::read(&reader, self.config.semantics(), self.options, input_begin)?;
+        let mut changelog = Changelog::read(&reader, self.config.settings(), self.options, input_begin)?;
         if self.options.against.changelog {
             self.findings.merge(std::mem::take(&mut changelog.findings));
         }
@@ -382,7 +382,7 @@ impl<'a> Check<'a> {
         unchanged: &mut BTreeSet<u128>,
     ) -> Result<Store, VerifyError> {
         let (against, from) = (self.options.against, self.options.from.unwrap_or(Offset(0)));
-        let settings = self.config.semantics();
+        let settings = self.config.settings();
         let store = match start {
             Some(start) => start.store,
             None => Store::new(Arc::clone(settings.lineage().last().unwrap_or(settings)), self.partition),
@@ -416,7 +416,7 @@ impl<'a> Check<'a> {
             change(&mut clean, record.offset, expect)?;
             clean.advance(record.offset, record.timestamp_ms, expect);
             let (log_time_ms, mut closed_early) = (clean.store.log_time_ms(), Vec::new());
-            let is_checked = record.offset >= from && clean.store.semantics().has_expiry();
+            let is_checked = record.offset >= from && clean.store.settings().has_expiry();
             let overdue_ms = is_checked.then(|| arrivals.overdue_ms(record, log_time_ms)).flatten();
             let record = input_record(record);
             expect(&clean.step(&record, overdue_ms, &mut closed_early));

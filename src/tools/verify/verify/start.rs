@@ -12,7 +12,7 @@ use hotspare_replica::checkpoint::{Directory, DirectoryOptions, Header, Requirem
 use hotspare_replica::restore;
 use hotspare_types::{Offset, PartitionId, WallTime};
 use hotspare_windows::changelog::Counters;
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::Store;
 
 use super::changelog::{Changelog, CompleteCommit};
@@ -90,7 +90,7 @@ pub(super) fn load(folder: &Path, config: &Config, partition: PartitionId) -> Op
     let expect = Requirements {
         cluster: config.cluster.name.clone(),
         partition,
-        semantics_hashes: config.semantics().hashes().collect(),
+        semantics_hashes: config.settings().hashes().collect(),
         ..Requirements::default()
     };
     let directory = Directory::open_to_read(folder.join(partition.to_string()));
@@ -109,8 +109,8 @@ pub(super) fn load(folder: &Path, config: &Config, partition: PartitionId) -> Op
 }
 
 /// Finds the settings with this hash among the current settings and their earlier versions.
-pub(super) fn settings_of(config: &Config, hash: u64) -> Arc<Semantics> {
-    let settings = config.semantics();
+pub(super) fn settings_of(config: &Config, hash: u64) -> Arc<Settings> {
+    let settings = config.settings();
     Arc::clone(settings.lineage().find(|settings| settings.hash() == hash).unwrap_or(settings))
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use hotspare_readings::InputRecord;
 use hotspare_types::{Offset, PartitionId};
 use hotspare_windows::changelog::Progress;
-use hotspare_windows::settings::Semantics;
+use hotspare_windows::settings::Settings;
 use hotspare_windows::store::{Batch, DeadLetter, Store};
 
 use super::clean_run::CleanRun;
@@ -32,9 +32,9 @@ struct Clean {
     run: CleanRun,
 }
 
-fn semantics() -> Arc<Semantics> {
+fn settings() -> Arc<Settings> {
     let text = "[input]\ntopic = \"iot\"\n[window]\nsize = \"10s\"\n[output]\nemit = \"changes\"\n";
-    Arc::new(Semantics::from_toml(text).expect("a configuration"))
+    Arc::new(Settings::from_toml(text).expect("a configuration"))
 }
 
 #[derive(Clone)]
@@ -44,7 +44,7 @@ struct Output {
 }
 
 fn empty_run() -> CleanRun {
-    CleanRun::starting_from(Store::new(semantics(), PARTITION), &Store::new(semantics(), PARTITION))
+    CleanRun::starting_from(Store::new(settings(), PARTITION), &Store::new(settings(), PARTITION))
 }
 
 fn records() -> Vec<(&'static str, String)> {
@@ -270,7 +270,7 @@ fn a_run_resumed_from_any_commit_gives_identical_results() {
     for begin in 0..READINGS.len() {
         // Restore the state from the changelog records of the first `begin + 1` readings.
         let mut states = Vec::new();
-        let mut restored = Store::new(semantics(), PARTITION);
+        let mut restored = Store::new(settings(), PARTITION);
         clean(|batch| {
             if states.len() <= begin {
                 for record in batch.entries() {
@@ -280,7 +280,7 @@ fn a_run_resumed_from_any_commit_gives_identical_results() {
                 states.push(restored.progress().cloned());
             }
         });
-        let mut run = CleanRun::starting_from(restored, &Store::new(semantics(), PARTITION));
+        let mut run = CleanRun::starting_from(restored, &Store::new(settings(), PARTITION));
         let mut outputs = Vec::new();
         for (offset, record) in (0..).zip(&records()).skip(begin + 1) {
             let batch = run.step(&input(offset, record), None, &mut Vec::new());

@@ -1,7 +1,7 @@
 //! The windows of the soak, and their comparison with the ledger.
 
 use hotspare_devices::ledger::fleet::{METER, Reading};
-use hotspare_devices::ledger::settings::{Definition, Settings};
+use hotspare_devices::ledger::settings::{Definition, DrawnSettings};
 use hotspare_devices::ledger::{Ledger, Sent, Stage};
 use hotspare_harness::records::Rec;
 use serde_json::Value;
@@ -10,7 +10,7 @@ use super::fleet::{Kind, Series};
 use super::{HOUR_MS, MINUTE_MS};
 
 /// The recipes of the guides. Six seeds in a row cover all combinations of `emit` and `fill`.
-pub fn settings(seed: u64) -> Settings {
+pub fn settings(seed: u64) -> DrawnSettings {
     let window = |name, size_ms, fill_ms| Definition {
         name,
         size_ms,
@@ -21,7 +21,7 @@ pub fn settings(seed: u64) -> Settings {
         fill_ms,
     };
     let fill_ms = seed.is_multiple_of(2).then_some(2 * HOUR_MS);
-    Settings {
+    DrawnSettings {
         windows: vec![window("hour", HOUR_MS, fill_ms), window("three-hours", 3 * HOUR_MS, None)],
         retention_ms: None,
         outage_max_ms: None,
@@ -52,7 +52,7 @@ pub fn check(seed: u64, all: &[Series], outputs: &[Rec]) -> Result<usize, String
 
 fn ledger(seed: u64, series: &Series, name: &str) -> Ledger {
     let is_meter = series.kind == Kind::Meter;
-    let mut versions = vec![Settings { increase: is_meter, time_weighted_mean: !is_meter, ..settings(seed) }];
+    let mut versions = vec![DrawnSettings { increase: is_meter, time_weighted_mean: !is_meter, ..settings(seed) }];
     if series.has_moved {
         // The release of the device ends `fill`, so its empty windows are optional.
         versions.push(versions[0].clone());

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::{NAMES, STRINGS};
 
 /// The byte range of each line, without leading spaces and the line ending. Skips blank lines and comments.
-pub(crate) fn lines(text: &str) -> impl Iterator<Item = Range<usize>> {
+pub(super) fn lines(text: &str) -> impl Iterator<Item = Range<usize>> {
     let bytes = text.as_bytes();
     let mut at = 0;
     std::iter::from_fn(move || {

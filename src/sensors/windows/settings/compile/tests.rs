@@ -1,7 +1,7 @@
-use crate::settings::{Semantics, SemanticsError};
+use crate::settings::{Settings, SettingsError};
 
-fn errors(text: &str) -> Vec<SemanticsError> {
-    Semantics::from_toml(text).err().unwrap_or_default()
+fn errors(text: &str) -> Vec<SettingsError> {
+    Settings::from_toml(text).err().unwrap_or_default()
 }
 
 fn with_topic(text: &str) -> String {
@@ -15,15 +15,15 @@ fn refused(text: &str) -> Vec<String> {
 
 #[test]
 fn the_smallest_configuration_is_a_topic() {
-    let semantics = Semantics::from_toml("[input]\ntopic = \"iot\"\n").expect("a configuration");
-    assert_eq!(semantics.topic(), "iot");
-    assert_eq!(semantics.windows().len(), 1);
+    let settings = Settings::from_toml("[input]\ntopic = \"iot\"\n").expect("a configuration");
+    assert_eq!(settings.topic(), "iot");
+    assert_eq!(settings.windows().len(), 1);
 }
 
 #[test]
 fn other_tables_are_ignored() {
     let text = "[cluster]\nname = \"plant\"\n[kafka.properties]\na = \"b\"\n[input]\ntopic = \"iot\"\n";
-    assert!(Semantics::from_toml(text).is_ok());
+    assert!(Settings::from_toml(text).is_ok());
 }
 
 #[test]

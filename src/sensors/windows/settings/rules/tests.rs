@@ -10,8 +10,8 @@ const DAYS: &str = "[input]\ntopic = \"readings\"\n[input.time]\nzone = \"Europe
     [window]\nkind = \"calendar\"\nunit = \"day\"\nzone = \"Europe/Berlin\"\n";
 const HOUR_MS: i64 = 3_600_000;
 
-fn days(more: &str, rules: Rules) -> Semantics {
-    Semantics::from_toml(&format!("{DAYS}{more}")).unwrap().with_rules(rules).unwrap()
+fn days(more: &str, rules: Rules) -> Settings {
+    Settings::from_toml(&format!("{DAYS}{more}")).unwrap().with_rules(rules).unwrap()
 }
 
 /// Summer time ends on the first Sunday of October instead of the last.
@@ -30,12 +30,12 @@ fn change(newest_ms: i64) -> Change {
     Change { offset: Offset(7), log_time_ms: newest_ms, newest_ms, set_back_ms: None, idle_since_ms: None }
 }
 
-fn switched(from: Semantics, to: Rules, day: i64) -> Semantics {
+fn switched(from: Settings, to: Rules, day: i64) -> Settings {
     Arc::new(from).followed_by(days("", to), change(october(day, 12))).unwrap()
 }
 
 /// The lengths in hours of the windows from 9 to 13 October. Checks that they have no gap or overlap.
-fn lengths(settings: &Semantics) -> Vec<i64> {
+fn lengths(settings: &Settings) -> Vec<i64> {
     let mut windows = Vec::new();
     for time_ms in (12..4 * 24 + 12).map(|hour| october(9, hour)) {
         settings.windows[0].shape.windows_of(time_ms, &mut |start_ms, end_ms| {
@@ -48,14 +48,14 @@ fn lengths(settings: &Semantics) -> Vec<i64> {
     windows.iter().map(|(start_ms, end_ms)| (end_ms - start_ms) / HOUR_MS).collect()
 }
 
-fn assert_computes_alike(one: &Semantics, other: &Semantics) {
+fn assert_computes_alike(one: &Settings, other: &Settings) {
     assert_eq!((&one.windows, &one.input.rules.time.zone), (&other.windows, &other.input.rules.time.zone));
     assert_eq!((one.series_since_ms, one.expired_until_ms), (other.series_since_ms, other.expired_until_ms));
     assert_eq!(one.input.clone().value_start_times(), other.input.clone().value_start_times());
 }
 
-fn assert_round_trip(settings: &Semantics) {
-    let read = Semantics::from_serialized(&settings.serialized()).unwrap();
+fn assert_round_trip(settings: &Settings) {
+    let read = Settings::from_serialized(&settings.serialized()).unwrap();
     assert_eq!((read.hash(), read.serialized()), (settings.hash(), settings.serialized()));
     assert_computes_alike(&read, settings);
 }
@@ -97,7 +97,7 @@ fn unknown_versions_and_damaged_zone_data_are_refused() {
     let newer = days("", early_winter());
     assert_round_trip(&newer);
     for (from, to) in [("\"version\":1", "\"version\":999"), ("VFppZ", "AAAAA")] {
-        assert!(Semantics::from_serialized(&newer.serialized().replace(from, to)).is_none(), "{to}");
+        assert!(Settings::from_serialized(&newer.serialized().replace(from, to)).is_none(), "{to}");
     }
 }
 
@@ -152,9 +152,9 @@ fn settings_that_older_versions_cannot_read_need_the_newest_rules_and_have_their
     ];
     let mut hashes = std::collections::BTreeSet::new();
     for text in settings {
-        let settings = Arc::new(Semantics::from_toml(&format!("[input]\ntopic = 't'\n{text}")).unwrap());
+        let settings = Arc::new(Settings::from_toml(&format!("[input]\ntopic = 't'\n{text}")).unwrap());
         assert!(hashes.insert(settings.hash()), "{text}");
-        assert_eq!(Semantics::from_serialized(&settings.serialized()).unwrap().hash(), settings.hash(), "{text}");
+        assert_eq!(Settings::from_serialized(&settings.serialized()).unwrap().hash(), settings.hash(), "{text}");
         assert_eq!(
             [4, 5, 6].map(|level| settings.at_format_level(level).is_ok()),
             [text.is_empty(), text.is_empty(), true],
@@ -166,7 +166,7 @@ fn settings_that_older_versions_cannot_read_need_the_newest_rules_and_have_their
 #[test]
 fn the_kind_of_a_counter_waits_for_format_level_9_and_must_not_contradict_itself() {
     let compile =
-        |keys: &str| Semantics::from_toml(&format!("[input]\ntopic = 't'\n[output.increase]\n{keys}")).map(Arc::new);
+        |keys: &str| Settings::from_toml(&format!("[input]\ntopic = 't'\n[output.increase]\n{keys}")).map(Arc::new);
     let [guessed, restarting, lifetime] =
         ["", "restarts_on_fall = ['value']", "never_restarts = ['value']"].map(|keys| compile(keys).unwrap());
     assert!(guessed.hash() != restarting.hash() && restarting.hash() != lifetime.hash());
@@ -192,9 +192,9 @@ fn expressions_use_the_recorded_zone_data() {
         name = "agrees"
         raise = 'time_ms.getHours("Europe/Berlin") == value'"#;
     for (rules, hour) in [(Rules::default(), 14), (early_winter(), 13)] {
-        let settings = Semantics::from_toml(text).unwrap().with_rules(Rules { version: 4, ..rules }).unwrap();
+        let settings = Settings::from_toml(text).unwrap().with_rules(Rules { version: 4, ..rules }).unwrap();
         assert!(settings.describe_rules().contains("zone data"));
-        let restored = Semantics::from_serialized(&settings.serialized()).unwrap();
+        let restored = Settings::from_serialized(&settings.serialized()).unwrap();
         let mut store = crate::store::Store::new(restored.into(), hotspare_types::PartitionId(0));
         let mut record = hotspare_readings::testing::record(br#"{"device_id":"a"}"#);
         record.timestamp_ms = october(15, 12);
@@ -210,7 +210,7 @@ fn expressions_that_released_versions_cannot_compile_wait_for_the_upgrade() {
     for expression in ["[1].sum()", "cel.bind(a, 1, a)", "size(b\"a\")", "(1).getHours()", &sum, "1 + 1"] {
         let mapping = format!("override.b.value = [{{ name = 'v', expression = '{expression}' }}]");
         for setting in [mapping, format!("[[alarm]]\nname = 'r'\nraise = 'value > {expression}'")] {
-            let settings = Arc::new(Semantics::from_toml(&format!("[input]\ntopics = ['a', 'b']\n{setting}")).unwrap());
+            let settings = Arc::new(Settings::from_toml(&format!("[input]\ntopics = ['a', 'b']\n{setting}")).unwrap());
             assert_eq!(
                 [6, 7].map(|level| settings.at_format_level(level).is_ok()),
                 [expression == "1 + 1", true],

@@ -9,8 +9,8 @@ use crate::store::{SettingsRequest, Store};
 const TWO: &str = "[input]\ntopics = ['a', 'b']\ndevice.expression = 'topic + \"/\" + body.id'\n\
     [input.override.b]\nformat = 'influx'\ndevice = { from = 'key' }\n[[alarm]]\nname = 'high'\nraise = 'value > 1 && topic == \"a\"'\n";
 
-fn settings(text: &str) -> Arc<Semantics> {
-    Arc::new(Semantics::from_toml(text).unwrap_or_else(|errors| panic!("{errors:?}")))
+fn settings(text: &str) -> Arc<Settings> {
+    Arc::new(Settings::from_toml(text).unwrap_or_else(|errors| panic!("{errors:?}")))
 }
 
 fn store(text: &str, topic: &str) -> Store {
@@ -33,7 +33,7 @@ fn published(store: &mut Store, fields: &[&str]) -> Value {
 fn change(store: &mut Store, text: &str) -> Result<(), String> {
     let request = SettingsRequest { settings: settings(text).settings_json().to_string(), expected_hash: None };
     let next = store.plan_change(&request, Offset(9), 1_800_000_000_000)?.settings.unwrap();
-    assert_eq!(Semantics::from_serialized(&next.serialized()).map(|read| read.hash()), Some(next.hash()));
+    assert_eq!(Settings::from_serialized(&next.serialized()).map(|read| read.hash()), Some(next.hash()));
     store.apply_change(next);
     while !store.tick(Offset(9), store.log_time_ms() + 1, 1) {}
     Ok(())
@@ -48,7 +48,7 @@ fn each_topic_has_its_mapping_and_results_name_it() {
     let fields = ["device", "topic", "partition", "state"];
     assert_eq!(published(&mut json, &fields), json!([["a/x", "a", 2, null], ["a/x", "a", 2, "raised"]]));
     assert_eq!(published(&mut lines, &fields), json!([["k", "b", 2, null]]));
-    let [a, b] = [&json, &lines].map(Store::semantics);
+    let [a, b] = [&json, &lines].map(Store::settings);
     assert!(a.settings_hash() == b.settings_hash() && a.hash() != b.hash());
     // Running clusters have recorded this hash.
     assert_eq!(settings(TWO).settings_hash(), 12_663_741_493_767_695_646);
@@ -103,7 +103,7 @@ fn mistakes_name_their_keys() {
         ("topics = ['a', 'b']\noverride.b.time.pointer = 'ts'", "input.override.b.time.pointer"),
         ("topics = ['a']\nlabel = [{ name = 'topic', pointer = '/t' }]", "input.label[0].name"),
     ] {
-        let errors = Semantics::from_toml(&format!("[input]\n{text}")).unwrap_err();
+        let errors = Settings::from_toml(&format!("[input]\n{text}")).unwrap_err();
         assert_eq!(Vec::from_iter(errors.iter().map(|error| error.key.as_str())), [key], "{text}");
     }
 }

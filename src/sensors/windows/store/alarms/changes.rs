@@ -149,8 +149,8 @@ impl<'a> AlarmRunner<'a> {
         if subject.settings_changes > 0 && subject.settings_changes == self.settings_changes() {
             return;
         }
-        let alarms = self.semantics.alarms();
-        let latest_ms = self.semantics.predecessor().and_then(|before| before.change.set_back_ms).unwrap_or(i64::MAX);
+        let alarms = self.settings.alarms();
+        let latest_ms = self.settings.predecessor().and_then(|before| before.change.set_back_ms).unwrap_or(i64::MAX);
         let replaced = self.replaced_rules();
         let is_ahead = subject.active_ms.max(subject.last_heard_ms()) > latest_ms
             || subject.followed.is_some_and(|followed| followed.arrival_ms > latest_ms);
@@ -196,20 +196,20 @@ impl<'a> AlarmRunner<'a> {
     }
 
     fn log_time_of_change_ms(&self) -> i64 {
-        match self.semantics.predecessor() {
-            Some(before) if self.semantics.may_overtake_change() => before.change.log_time_ms,
+        match self.settings.predecessor() {
+            Some(before) if self.settings.may_overtake_change() => before.change.log_time_ms,
             _ => self.time.log_time_ms(),
         }
     }
 
     /// The rules before the last change, and the time of that change. Rules version 3 applies new rules only to new readings.
     fn replaced_rules(&self) -> Option<(&'a Alarms, i64)> {
-        if !self.semantics.has(Switch::ChangedRulesActAtOnce) || self.time.is_table_changing() {
+        if !self.settings.has(Switch::ChangedRulesActAtOnce) || self.time.is_table_changing() {
             return None;
         }
-        let before = self.semantics.predecessor()?;
+        let before = self.settings.predecessor()?;
         Some((
-            self.semantics.previous()?.alarms(),
+            self.settings.previous()?.alarms(),
             self.log_time_of_change_ms().max(before.change.idle_since_ms.unwrap_or(i64::MIN)),
         ))
     }
@@ -217,7 +217,7 @@ impl<'a> AlarmRunner<'a> {
     fn adds_silence(&self) -> bool {
         let mut metrics = self.series.metrics().map(Some).chain([None]);
         self.replaced_rules()
-            .is_some_and(|(before, _)| metrics.any(|it| self.semantics.alarms().adds_silence(before, it)))
+            .is_some_and(|(before, _)| metrics.any(|it| self.settings.alarms().adds_silence(before, it)))
     }
 
     /// Whether the unfinished change creates subjects.
@@ -229,7 +229,7 @@ impl<'a> AlarmRunner<'a> {
     /// Creates the subject that a new `silent` rule needs for a known device or series.
     fn cover_if_needed(&mut self, key: SubjectKey<'_>) {
         if let Some((before, now_ms)) = self.replaced_rules()
-            && self.semantics.alarms().adds_silence(before, key.metric)
+            && self.settings.alarms().adds_silence(before, key.metric)
             && self.state.subjects.find(key).is_none()
             && key.metric.is_none_or(|metric| self.series.metric_number(metric).is_some())
         {
@@ -239,12 +239,12 @@ impl<'a> AlarmRunner<'a> {
 
     /// Creates a subject from the series with its newest reading.
     fn cover(&mut self, key: SubjectKey<'_>, now_ms: i64) {
-        let semantics = self.semantics;
+        let settings = self.settings;
         let ids = self.series.of_device(key.device, key.metric.and_then(|metric| self.series.metric_number(metric)));
-        let all = ids.into_iter().filter_map(|id| self.series.snapshot(id.0, semantics.windows()));
+        let all = ids.into_iter().filter_map(|id| self.series.snapshot(id.0, settings.windows()));
         let newest = all.max_by_key(|series| (series.metadata.watermark_ms, series.key().metric.to_owned()));
         let Some(series) = newest.filter(|series| series.metadata.watermark_ms > i64::MIN) else { return };
-        let window = Definition::all(semantics).find_map(|definition| {
+        let window = Definition::all(settings).find_map(|definition| {
             series.window(definition, series.open_windows(definition, i64::MIN).last()?.start_ms)
         });
         let id = self.state.subjects.insert(key);

@@ -7,7 +7,7 @@ use hotspare_types::{Epoch, Offset, invariants};
 
 use super::{Engine, Totals};
 use crate::changelog::{Progress, VERSION};
-use crate::settings::{Emit, Semantics};
+use crate::settings::{Emit, Settings};
 use crate::store::Batch;
 use crate::store::series::revisions::emit_changes;
 use crate::store::tables::digest::{Digest, EntryWriter};
@@ -17,7 +17,7 @@ impl Engine {
     /// into the result instead of being copied, and a replay uses up its notes. So the caller must commit at once.
     pub(crate) fn batch(
         &mut self,
-        semantics: &Semantics,
+        settings: &Settings,
         epoch: Epoch,
         commit: u64,
         next_input_offset: Offset,
@@ -31,11 +31,11 @@ impl Engine {
         } else {
             outputs.copy_from(&self.open.outputs);
         }
-        if semantics.emit() != Emit::Final {
-            emit_changes(self.series.touched(), semantics, self.partition, &self.open, self.unfinished.get(), outputs);
+        if settings.emit() != Emit::Final {
+            emit_changes(self.series.touched(), settings, self.partition, &self.open, self.unfinished.get(), outputs);
         }
         if takes_outputs {
-            self.deduplicate(semantics, outputs);
+            self.deduplicate(settings, outputs);
         }
         let digest = self.encode_changes(Arc::make_mut(&mut written.entries));
         let progress = Progress {
@@ -47,7 +47,7 @@ impl Engine {
             counters: self.counters.clone(),
             digest: digest.sum(),
             entries: digest.entries(),
-            semantics_hash: semantics.hash(),
+            semantics_hash: settings.hash(),
         };
         self.open.prepared = Some(progress.clone());
         Arc::make_mut(&mut written.alarms).copy_from(&self.open.alarms);

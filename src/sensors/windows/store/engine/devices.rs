@@ -3,7 +3,7 @@
 use super::Engine;
 use crate::changelog::TableSwitch;
 use crate::devices::{DeviceTable, TableId};
-use crate::settings::Semantics;
+use crate::settings::Settings;
 
 impl Engine {
     pub(crate) fn table_in_force(&self) -> TableId {
@@ -23,10 +23,10 @@ impl Engine {
         }
     }
 
-    pub(crate) fn switch_table(&mut self, semantics: &Semantics, switch: TableSwitch, table: DeviceTable, now_ms: i64) {
+    pub(crate) fn switch_table(&mut self, settings: &Settings, switch: TableSwitch, table: DeviceTable, now_ms: i64) {
         let previous = self.supply_table(table);
         let was_in_force = previous.id == self.table_in_force();
         self.time.record_switch(switch, now_ms, &mut self.open);
-        self.alarm_runner(semantics).begin_table_change(was_in_force.then_some(previous));
+        self.alarm_runner(settings).begin_table_change(was_in_force.then_some(previous));
     }
 }

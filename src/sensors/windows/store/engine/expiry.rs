@@ -7,7 +7,7 @@ use hotspare_readings::Identity;
 use super::Engine;
 use crate::alarms::Deadline;
 use crate::changelog::{Fact, SeriesMetadata};
-use crate::settings::{Semantics, Switch};
+use crate::settings::{Settings, Switch};
 use crate::store::ids::SeriesId;
 use crate::store::series::deadlines::{ExpiryAction, deadlines};
 use crate::store::series::definition::Definition;
@@ -42,17 +42,17 @@ pub(super) struct Expired {
 
 impl Engine {
     /// Fires the timers up to a time, and raises log time as far as all have fired.
-    pub(super) fn expire_until(&mut self, semantics: &Semantics, until_ms: i64, steps: &mut usize) -> Expired {
+    pub(super) fn expire_until(&mut self, settings: &Settings, until_ms: i64, steps: &mut usize) -> Expired {
         let mut reached_ms = until_ms;
         let mut expired = Expired { is_done: true, last_ms: i64::MIN };
-        while let Some((time_ms, expiry)) = self.next_expiry(semantics, until_ms) {
+        while let Some((time_ms, expiry)) = self.next_expiry(settings, until_ms) {
             if *steps == 0 {
                 reached_ms = time_ms.saturating_sub(1);
                 expired.is_done = false;
                 break;
             }
             *steps -= 1;
-            self.run(semantics, expiry);
+            self.run(settings, expiry);
             if !expiry.is_early() {
                 expired.last_ms = time_ms;
             }
@@ -62,63 +62,63 @@ impl Engine {
     }
 
     /// Whether a series or a subject has a deadline up to a time. `None` if `steps_max` timers were early.
-    pub(super) fn has_deadline(&mut self, semantics: &Semantics, until_ms: i64, steps_max: usize) -> Option<bool> {
+    pub(super) fn has_deadline(&mut self, settings: &Settings, until_ms: i64, steps_max: usize) -> Option<bool> {
         self.repair_timers();
         for _ in 0..steps_max {
-            match self.next_of_subjects(semantics, until_ms).or_else(|| self.next_of_series(semantics, until_ms)) {
-                Some((_, expiry)) if expiry.is_early() => self.run(semantics, expiry),
+            match self.next_of_subjects(settings, until_ms).or_else(|| self.next_of_series(settings, until_ms)) {
+                Some((_, expiry)) if expiry.is_early() => self.run(settings, expiry),
                 next => return Some(next.is_some()),
             }
         }
         None
     }
 
-    pub(super) fn run(&mut self, semantics: &Semantics, expiry: Expiry) {
+    pub(super) fn run(&mut self, settings: &Settings, expiry: Expiry) {
         match expiry {
             Expiry::EarlySeries(id, due_ms) => return self.series.timers_mut().postpone(due_ms, id),
             Expiry::EarlySubject(id, due_ms) => return self.alarms.subjects_mut().timers_mut().postpone(due_ms, id),
-            Expiry::Change => self.alarm_runner(semantics).step_change(),
+            Expiry::Change => self.alarm_runner(settings).step_change(),
             Expiry::Identity => {
                 let Some((id, identity)) = self.series.identities_mut().pop_oldest() else { return };
-                self.expire_identity(semantics, id, identity);
+                self.expire_identity(settings, id, identity);
             }
             Expiry::Series(id, action, due_ms) => {
-                self.touch_series(id, semantics);
-                self.expire(id, semantics, action);
-                self.alarm_runner(semantics).show_closed_windows(due_ms);
+                self.touch_series(id, settings);
+                self.expire(id, settings, action);
+                self.alarm_runner(settings).show_closed_windows(due_ms);
             }
-            Expiry::Subject(id, deadline, due_ms) => self.alarm_runner(semantics).pass_deadline(id, deadline, due_ms),
+            Expiry::Subject(id, deadline, due_ms) => self.alarm_runner(settings).pass_deadline(id, deadline, due_ms),
         }
         self.open.prepared = None;
         self.open.has_clock_changes = true;
     }
 
     /// Returns the first step that is due at `until_ms`, with its time.
-    fn next_expiry(&mut self, semantics: &Semantics, until_ms: i64) -> Option<(i64, Expiry)> {
+    fn next_expiry(&mut self, settings: &Settings, until_ms: i64) -> Option<(i64, Expiry)> {
         if self.time.are_subjects_changing() {
             return Some((i64::MIN, Expiry::Change));
         }
         self.repair_timers();
-        let next = match self.identity_deadline_ms(semantics).filter(|due_ms| *due_ms <= until_ms) {
-            Some(due_ms) => self.next_of_series(semantics, due_ms - 1).or(Some((due_ms, Expiry::Identity))),
-            None => self.next_of_series(semantics, until_ms),
+        let next = match self.identity_deadline_ms(settings).filter(|due_ms| *due_ms <= until_ms) {
+            Some(due_ms) => self.next_of_series(settings, due_ms - 1).or(Some((due_ms, Expiry::Identity))),
+            None => self.next_of_series(settings, until_ms),
         };
         let until_ms = next.map_or(until_ms, |(time_ms, _)| time_ms.saturating_sub(1));
-        self.next_of_subjects(semantics, until_ms).or(next)
+        self.next_of_subjects(settings, until_ms).or(next)
     }
 
-    fn next_of_series(&mut self, semantics: &Semantics, until_ms: i64) -> Option<(i64, Expiry)> {
+    fn next_of_series(&mut self, settings: &Settings, until_ms: i64) -> Option<(i64, Expiry)> {
         let timer = self.series.first_due(until_ms)?;
-        let expiry = match self.next_deadline(semantics, timer.id) {
+        let expiry = match self.next_deadline(settings, timer.id) {
             Some((due_ms, action)) if !timer.is_before(due_ms) => Expiry::Series(timer.id, action, due_ms),
             later => Expiry::EarlySeries(timer.id, later.map(|(due_ms, _)| due_ms)),
         };
         Some((timer.time_ms, expiry))
     }
 
-    pub(super) fn next_of_subjects(&mut self, semantics: &Semantics, until_ms: i64) -> Option<(i64, Expiry)> {
+    pub(super) fn next_of_subjects(&mut self, settings: &Settings, until_ms: i64) -> Option<(i64, Expiry)> {
         let timer = self.alarms.subjects_mut().first_due(until_ms)?;
-        Some(match self.alarm_runner(semantics).subject_deadline(timer.id) {
+        Some(match self.alarm_runner(settings).subject_deadline(timer.id) {
             Some((due_ms, deadline)) if !timer.is_before(due_ms) => {
                 (due_ms, Expiry::Subject(timer.id, deadline, due_ms))
             }
@@ -126,46 +126,46 @@ impl Engine {
         })
     }
 
-    pub(super) fn next_deadline(&mut self, semantics: &Semantics, id: SeriesId) -> Option<(i64, ExpiryAction)> {
-        let since_ms = self.time.silent_since_ms(semantics);
+    pub(super) fn next_deadline(&mut self, settings: &Settings, id: SeriesId) -> Option<(i64, ExpiryAction)> {
+        let since_ms = self.time.silent_since_ms(settings);
         let held_ms = self.time.facts().held_ms();
         self.series.timers_mut().hold(held_ms, id);
         let wait_end_ms = |start_ms, wait_ms| self.time.facts().silence_end_ms(start_ms, wait_ms);
         let may_pass = |(due_ms, action): &(i64, _)| *due_ms <= held_ms || matches!(action, ExpiryAction::Announce(_));
-        self.series.inspect(id, semantics.windows(), |series| {
-            deadlines(series, semantics, since_ms, wait_end_ms).filter(may_pass).min()
+        self.series.inspect(id, settings.windows(), |series| {
+            deadlines(series, settings, since_ms, wait_end_ms).filter(may_pass).min()
         })?
     }
 
     /// The deadline of the oldest deduplication key.
     #[inline(always)]
-    pub(super) fn identity_deadline_ms(&self, semantics: &Semantics) -> Option<i64> {
-        self.time.identity_end_ms(semantics, self.series.identities().oldest_ms()?)
+    pub(super) fn identity_deadline_ms(&self, settings: &Settings) -> Option<i64> {
+        self.time.identity_end_ms(settings, self.series.identities().oldest_ms()?)
     }
 
-    pub(super) fn expire_identity_if_due(&mut self, semantics: &Semantics, id: SeriesId, identity: Identity) {
+    pub(super) fn expire_identity_if_due(&mut self, settings: &Settings, id: SeriesId, identity: Identity) {
         let since_ms = self.series.identities().since_ms(id, &identity);
-        let end_ms = since_ms.and_then(|since_ms| self.time.identity_end_ms(semantics, since_ms));
+        let end_ms = since_ms.and_then(|since_ms| self.time.identity_end_ms(settings, since_ms));
         if end_ms.is_some_and(|end_ms| end_ms <= self.time.log_time_ms()) {
-            self.expire_identity(semantics, id, identity);
+            self.expire_identity(settings, id, identity);
         }
     }
 
-    fn expire_identity(&mut self, semantics: &Semantics, id: SeriesId, identity: Identity) {
-        self.series.load(id, semantics.windows());
+    fn expire_identity(&mut self, settings: &Settings, id: SeriesId, identity: Identity) {
+        self.series.load(id, settings.windows());
         self.series.change_identity(id, identity, None, &mut self.open);
     }
 
     /// Runs a due action on a touched series. It closes at most one window, so that the commit limits hold.
-    fn expire(&mut self, id: SeriesId, semantics: &Semantics, action: ExpiryAction) {
+    fn expire(&mut self, id: SeriesId, settings: &Settings, action: ExpiryAction) {
         let Some(series) = self.series.get_mut(id) else { return };
         let definition = match action {
-            ExpiryAction::Close(index) | ExpiryAction::Announce(index) => Definition::at(semantics, index),
-            ExpiryAction::Forget => Definition::all(semantics).find(|definition| series.has_open_windows(*definition)),
+            ExpiryAction::Close(index) | ExpiryAction::Announce(index) => Definition::at(settings, index),
+            ExpiryAction::Forget => Definition::all(settings).find(|definition| series.has_open_windows(*definition)),
         };
         let Some(definition) = definition else {
-            let end_ms = series.newest_end_ms(semantics);
-            if semantics.has(Switch::CutoffByForgottenSeries) || self.time.facts().producer_arrival_ms().is_some() {
+            let end_ms = series.newest_end_ms(settings);
+            if settings.has(Switch::CutoffByForgottenSeries) || self.time.facts().producer_arrival_ms().is_some() {
                 self.time.facts_mut().raise(Fact::ForgottenEnd, end_ms, &mut self.open);
             }
             return self.discard(id);
@@ -191,11 +191,11 @@ impl Engine {
 
     /// Sets the timer of a series to fire at or before its next deadline.
     #[inline]
-    pub(super) fn schedule(&mut self, semantics: &Semantics, id: SeriesId) {
+    pub(super) fn schedule(&mut self, settings: &Settings, id: SeriesId) {
         if self.series.has_series_entries()
-            && semantics.has_expiry()
-            && !self.has_early_timer(semantics, id)
-            && let Some((due_ms, _)) = self.next_deadline(semantics, id)
+            && settings.has_expiry()
+            && !self.has_early_timer(settings, id)
+            && let Some((due_ms, _)) = self.next_deadline(settings, id)
         {
             self.series.timers_mut().schedule(due_ms, id);
         }
@@ -203,9 +203,9 @@ impl Engine {
 
     /// Whether the timer of a loaded series fires before even the shortest timeout could end. That is so after most readings.
     #[inline]
-    fn has_early_timer(&self, semantics: &Semantics, id: SeriesId) -> bool {
+    fn has_early_timer(&self, settings: &Settings, id: SeriesId) -> bool {
         let earliest_ms =
-            || Some(self.series.get(id)?.metadata.active_ms.saturating_add(semantics.first_deadline_after_ms()?));
+            || Some(self.series.get(id)?.metadata.active_ms.saturating_add(settings.first_deadline_after_ms()?));
         earliest_ms().is_some_and(|earliest_ms| self.series.timers().fires_by(earliest_ms, id))
     }
 
@@ -228,18 +228,18 @@ impl Engine {
 
     /// Drops the timers that the active has already handled. A standby calls this at each commit. It computes no deadlines if
     /// it can do so between the records after its promotion.
-    pub(super) fn prune_timers(&mut self, semantics: &Semantics) {
+    pub(super) fn prune_timers(&mut self, settings: &Settings) {
         let log_time_ms = self.time.log_time_ms();
-        if !semantics.has(Switch::OverdueTimers) {
+        if !settings.has(Switch::OverdueTimers) {
             self.repair_timers();
             for id in self.series.timers_mut().pop_due(log_time_ms) {
-                self.schedule(semantics, id);
+                self.schedule(settings, id);
             }
             for id in self.alarms.subjects_mut().timers_mut().pop_due(log_time_ms) {
-                self.alarm_runner(semantics).schedule_subject(id);
+                self.alarm_runner(settings).schedule_subject(id);
             }
         }
-        if let Some(keep_ms) = semantics.dedup_keep_ms() {
+        if let Some(keep_ms) = settings.dedup_keep_ms() {
             self.series.identities_mut().prune_timers(keep_ms, log_time_ms);
         }
     }
@@ -259,10 +259,10 @@ impl Engine {
     }
 
     /// Closes the next window of a series, if it starts before `until_ms`.
-    pub(crate) fn close_next(&mut self, semantics: &Semantics, id: SeriesId, until_ms: i64) -> Option<()> {
-        self.touch_series(id, semantics);
+    pub(crate) fn close_next(&mut self, settings: &Settings, id: SeriesId, until_ms: i64) -> Option<()> {
+        self.touch_series(id, settings);
         let series = self.series.get_mut(id)?;
-        let (definition, window) = Definition::all(semantics).find_map(|definition| {
+        let (definition, window) = Definition::all(settings).find_map(|definition| {
             Some((definition, series.next_to_close(definition).filter(|window| window.start_ms < until_ms)?))
         })?;
         series.close(definition, window, self.partition, &mut self.open, &mut self.counters);

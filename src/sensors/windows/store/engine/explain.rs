@@ -3,7 +3,7 @@
 use hotspare_types::WallTime;
 
 use super::Engine;
-use crate::settings::Semantics;
+use crate::settings::Settings;
 use crate::store::series::definition::Definition;
 use crate::store::series::lateness::{LateReason, Placement};
 use hotspare_readings::{Candidate, Outcome, Reading};
@@ -13,7 +13,7 @@ const WINDOWS_SHOWN_MAX: usize = 10;
 
 /// A reading, valid or not, that has just been processed, with the context needed to explain its outcome.
 pub(crate) struct AppliedCandidate<'a> {
-    pub(super) semantics: &'a Semantics,
+    pub(super) settings: &'a Settings,
     /// The store's state after the reading was processed.
     pub(super) engine: &'a Engine,
     pub(crate) candidate: &'a Candidate<'a>,
@@ -42,10 +42,10 @@ impl AppliedCandidate<'_> {
             text += ", which ends the hold";
         }
         if let Some(index) = self.candidate.failed_label() {
-            let name = &self.semantics.aggregates().labels[index].plain;
+            let name = &self.settings.aggregates().labels[index].plain;
             text += &format!("; label {name:?} fails: {}", self.candidate.why_label_failed());
         }
-        if let Some(hint) = self.candidate.hint(self.semantics.input(), self.value) {
+        if let Some(hint) = self.candidate.hint(self.settings.input(), self.value) {
             text += &format!(" ({hint})");
         }
         self.engine.alarms.notes().iter().fold(text, |text, note| format!("{text}; {note}"))
@@ -55,9 +55,9 @@ impl AppliedCandidate<'_> {
     /// `arrived_ms`, before the window's end plus grace.
     pub(crate) fn window_closed_early(&self, arrived_ms: i64) -> Option<String> {
         let reading = self.candidate.reading.as_ref().ok().filter(|_| self.outcome != Outcome::Duplicate)?;
-        let (state, oldest_end_ms) = (&self.engine.series, self.engine.time.oldest_end_ms(self.semantics));
+        let (state, oldest_end_ms) = (&self.engine.series, self.engine.time.oldest_end_ms(self.settings));
         let (series, mut found) = (state.find(reading.device, reading.metric).and_then(|id| state.get(id)), None);
-        for definition in Definition::all(self.semantics) {
+        for definition in Definition::all(self.settings) {
             Placement { definition, series, reading, oldest_end_ms }.for_each_window(|window, late| {
                 let is_by_silence =
                     matches!(late, Some(LateReason::FinalOutputs { .. } | LateReason::Retention { .. }));
@@ -85,7 +85,7 @@ impl AppliedCandidate<'_> {
 
     /// Session bounds are those before merging.
     fn where_counted(&self, reading: &Reading<'_>) -> String {
-        let windows = Definition::all(self.semantics).flat_map(|definition| {
+        let windows = Definition::all(self.settings).flat_map(|definition| {
             let targets = self.engine.record.targets.iter().filter(move |(index, _)| *index == definition.index);
             let starts = targets.flat_map(move |&(_, first_ms)| {
                 let later = definition.hops().map(|hops| hops.starts(first_ms..reading.time_ms + 1).skip(1));
@@ -102,7 +102,7 @@ impl AppliedCandidate<'_> {
         let first_seen =
             || series.identities().since_ms(series.find(reading.device, reading.metric)?, &reading.identity?);
         let since_ms = first_seen().unwrap_or(i64::MIN);
-        let keep_ms = self.semantics.dedup_keep_ms().unwrap_or(0);
+        let keep_ms = self.settings.dedup_keep_ms().unwrap_or(0);
         let identity: String = reading.identity.iter().flat_map(|it| it.0).map(|byte| format!("{byte:02x}")).collect();
         format!(
             "a reading with the identity {identity} was counted at log time {since_ms} and is remembered for {keep_ms} ms (log time is now {})",
@@ -112,9 +112,9 @@ impl AppliedCandidate<'_> {
 
     fn why_late(&self, reading: &Reading<'_>) -> String {
         let mut refusals = Vec::new();
-        let (state, oldest_end_ms) = (&self.engine.series, self.engine.time.oldest_end_ms(self.semantics));
+        let (state, oldest_end_ms) = (&self.engine.series, self.engine.time.oldest_end_ms(self.settings));
         let series = state.find(reading.device, reading.metric).and_then(|id| state.get(id));
-        for definition in Definition::all(self.semantics) {
+        for definition in Definition::all(self.settings) {
             Placement { definition, series, reading, oldest_end_ms }.for_each_window(|window, late| {
                 let by_idle =
                     matches!(late, Some(LateReason::FinalOutputs { .. })) && definition.rules.idle_close_ms.is_some();

@@ -7,7 +7,7 @@ use hotspare_types::Offset;
 
 use super::Engine;
 use crate::changelog::Fact;
-use crate::settings::{Semantics, Switch};
+use crate::settings::{Settings, Switch};
 
 /// For this long, log time itself waits for the topic's next record. A busy topic therefore needs no hold facts.
 const GAP_MAX_MS: i64 = 2_000;
@@ -17,17 +17,17 @@ impl Engine {
     /// `None` if `steps_max` steps were too few.
     pub(crate) fn update_hold(
         &mut self,
-        semantics: &Semantics,
+        settings: &Settings,
         before: Offset,
         proven_ms: i64,
         steps_max: usize,
     ) -> Option<i64> {
-        let limit_ms = self.input_watch(semantics).silence_limit_ms(proven_ms);
-        if !semantics.has(Switch::HoldFacts) {
+        let limit_ms = self.input_watch(settings).silence_limit_ms(proven_ms);
+        if !settings.has(Switch::HoldFacts) {
             let recorded_ms = self.time.facts().last_log_time_ms().unwrap_or(i64::MIN);
             return Some(proven_ms.min(limit_ms.max(recorded_ms)));
         }
-        if !self.end_hold(semantics, before, proven_ms.min(limit_ms), steps_max) {
+        if !self.end_hold(settings, before, proven_ms.min(limit_ms), steps_max) {
             return None;
         }
         if self.time.facts().held_ms() != Fact::NO_HOLD {
@@ -38,13 +38,13 @@ impl Engine {
             return Some(proven_ms.min(held_ms));
         }
         // An outage may have put the deadlines off.
-        self.input_watch(semantics).note_readable(before, proven_ms);
-        if !self.is_expiry_due(semantics, proven_ms, steps_max)? {
+        self.input_watch(settings).note_readable(before, proven_ms);
+        if !self.is_expiry_due(settings, proven_ms, steps_max)? {
             return Some(proven_ms);
         }
         // Log time stands still while no deadline passes. Facts with such an old time would expire at once.
-        if !self.record_rise(semantics, before, held_ms, steps_max)
-            || !self.change_hold(semantics, before, held_ms, steps_max)
+        if !self.record_rise(settings, before, held_ms, steps_max)
+            || !self.change_hold(settings, before, held_ms, steps_max)
         {
             return None;
         }
@@ -54,29 +54,29 @@ impl Engine {
     /// Ends the hold in force if silence counts up to `limit_ms`, and that is beyond both the hold and log time. Returns false
     /// if the steps run out.
     #[inline]
-    pub(super) fn end_hold(&mut self, semantics: &Semantics, before: Offset, limit_ms: i64, steps_max: usize) -> bool {
+    pub(super) fn end_hold(&mut self, settings: &Settings, before: Offset, limit_ms: i64, steps_max: usize) -> bool {
         let is_over = limit_ms > self.time.facts().held_ms().max(self.time.log_time_ms());
-        !is_over || self.change_hold(semantics, before, Fact::NO_HOLD, steps_max)
+        !is_over || self.change_hold(settings, before, Fact::NO_HOLD, steps_max)
     }
 
     #[cold]
-    fn change_hold(&mut self, semantics: &Semantics, before: Offset, held_ms: i64, steps_max: usize) -> bool {
-        self.record_hold(semantics, before, self.time.log_time_ms().saturating_add(1), held_ms, steps_max)
+    fn change_hold(&mut self, settings: &Settings, before: Offset, held_ms: i64, steps_max: usize) -> bool {
+        self.record_hold(settings, before, self.time.log_time_ms().saturating_add(1), held_ms, steps_max)
     }
 
     /// Fires the timers before log time `from_ms`, and then records a hold fact. Returns false if the steps run out first.
     pub(crate) fn record_hold(
         &mut self,
-        semantics: &Semantics,
+        settings: &Settings,
         before: Offset,
         from_ms: i64,
         held_ms: i64,
         steps_max: usize,
     ) -> bool {
-        if !self.raise_log_time(semantics, from_ms.saturating_sub(1), steps_max) {
+        if !self.raise_log_time(settings, from_ms.saturating_sub(1), steps_max) {
             return false;
         }
         self.time.facts_mut().change(Fact::Hold(from_ms, before), Some(held_ms), &mut self.open);
-        self.record_rise(semantics, before, from_ms, steps_max)
+        self.record_rise(settings, before, from_ms, steps_max)
     }
 }

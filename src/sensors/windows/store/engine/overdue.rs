@@ -9,7 +9,7 @@ use hotspare_readings::{Candidate, Reading};
 use super::Engine;
 use super::expiry::Expiry;
 use crate::alarms::{Deadline, SubjectKey};
-use crate::settings::{Semantics, Switch};
+use crate::settings::{Settings, Switch};
 use crate::store::ids::SeriesId;
 use crate::store::series::definition::Definition;
 use crate::store::series::lateness::Placement;
@@ -48,14 +48,14 @@ impl Dependencies {
 impl Engine {
     /// If this is false, all deadlines up to log time have passed.
     #[inline(always)]
-    pub(crate) fn has_overdue_timers(&self, semantics: &Semantics) -> bool {
+    pub(crate) fn has_overdue_timers(&self, settings: &Settings) -> bool {
         let log_time_ms = self.time.log_time_ms();
-        self.uses_timers(semantics)
-            && semantics.has(Switch::OverdueTimers)
+        self.uses_timers(settings)
+            && settings.has(Switch::OverdueTimers)
             && (self.time.are_subjects_changing()
                 || self.series.timers().may_be_due(log_time_ms)
                 || self.alarms.subjects().timers().may_be_due(log_time_ms)
-                || self.identity_deadline_ms(semantics).is_some_and(|due_ms| due_ms <= log_time_ms)
+                || self.identity_deadline_ms(settings).is_some_and(|due_ms| due_ms <= log_time_ms)
                 || self.series.timers().has_ended_hold(self.time.facts().held_ms())
                 || self.alarms.subjects().timers().has_ended_hold(self.time.facts().held_ms())
                 || self.outage_version != self.time.facts().outage_version())
@@ -63,54 +63,54 @@ impl Engine {
 
     /// Fires the overdue timers in order, unless a record has begun. Returns false if the steps run out first.
     #[inline(always)]
-    pub(crate) fn fire_overdue(&mut self, semantics: &Semantics, steps: &mut usize) -> bool {
+    pub(crate) fn fire_overdue(&mut self, settings: &Settings, steps: &mut usize) -> bool {
         let log_time_ms = self.time.log_time_ms();
-        let is_done = !self.has_overdue_timers(semantics)
+        let is_done = !self.has_overdue_timers(settings)
             || self.has_begun_record()
-            || self.expire_until(semantics, log_time_ms, steps).is_done;
+            || self.expire_until(settings, log_time_ms, steps).is_done;
         self.overdue.since_ms = if is_done { None } else { self.overdue.since_ms.or(Some(log_time_ms)) };
         is_done
     }
 
     /// Does the work that an active has put off, even within a record. Returns false if the steps run out first.
-    pub(crate) fn catch_up(&mut self, semantics: &Semantics, steps_max: usize) -> bool {
-        !semantics.has(Switch::OverdueTimers)
-            || (self.move_log_time(semantics, i64::MIN, steps_max)
-                && self.expire_until(semantics, self.time.log_time_ms(), &mut { steps_max }).is_done)
+    pub(crate) fn catch_up(&mut self, settings: &Settings, steps_max: usize) -> bool {
+        !settings.has(Switch::OverdueTimers)
+            || (self.move_log_time(settings, i64::MIN, steps_max)
+                && self.expire_until(settings, self.time.log_time_ms(), &mut { steps_max }).is_done)
     }
 
     /// Fires as many overdue timers as the last readings have paid for. Returns false if the next record has to wait for more.
     #[inline(always)]
-    pub(super) fn fire_share(&mut self, semantics: &Semantics, steps_max: usize) -> bool {
-        if !self.has_overdue_timers(semantics) {
+    pub(super) fn fire_share(&mut self, settings: &Settings, steps_max: usize) -> bool {
+        if !self.has_overdue_timers(settings) {
             self.overdue.since_ms = None;
             return true;
         }
         let log_time_ms = self.time.log_time_ms();
         if self.overdue.since_ms.is_some_and(|since_ms| log_time_ms.saturating_sub(since_ms) > OVERDUE_MAX_MS) {
-            return self.fire_overdue(semantics, &mut { steps_max });
+            return self.fire_overdue(settings, &mut { steps_max });
         }
         let paid = self.consumed * STEPS_PER_READING;
         let unspent = usize::try_from(paid.saturating_sub(self.overdue.spent)).unwrap_or(usize::MAX);
         let mut steps = unspent.min(steps_max);
-        self.fire_overdue(semantics, &mut steps);
+        self.fire_overdue(settings, &mut steps);
         self.overdue.spent = paid - steps as u64;
         true
     }
 
     /// Fires the overdue timers of alarms, unless the other timers have kept up so far. Returns false if the steps run out first.
-    pub(super) fn fire_overdue_alarms(&mut self, semantics: &Semantics, steps: &mut usize) -> bool {
-        if self.overdue.since_ms.is_none() || self.time.are_subjects_changing() || !semantics.has(Switch::OverdueTimers)
+    pub(super) fn fire_overdue_alarms(&mut self, settings: &Settings, steps: &mut usize) -> bool {
+        if self.overdue.since_ms.is_none() || self.time.are_subjects_changing() || !settings.has(Switch::OverdueTimers)
         {
             return true;
         }
-        while let Some((_, mut expiry)) = self.next_of_subjects(semantics, self.time.log_time_ms()) {
+        while let Some((_, mut expiry)) = self.next_of_subjects(settings, self.time.log_time_ms()) {
             let Some(left) = steps.checked_sub(1) else { return false };
             if let Expiry::Subject(id, ..) = expiry {
                 let series = self.alarms.subjects().key(id).and_then(|key| self.series.find(key.device, key.metric?));
-                expiry = self.next_own(semantics, series, Some(id)).unwrap_or(expiry);
+                expiry = self.next_own(settings, series, Some(id)).unwrap_or(expiry);
             }
-            self.run(semantics, expiry);
+            self.run(settings, expiry);
             *steps = left;
         }
         true
@@ -119,16 +119,16 @@ impl Engine {
     /// The first overdue deadline of a series and its subject.
     fn next_own(
         &mut self,
-        semantics: &Semantics,
+        settings: &Settings,
         series: Option<SeriesId>,
         subject: Option<SubjectId>,
     ) -> Option<Expiry> {
         let of_series = series.and_then(|id| {
-            let (due_ms, action) = self.next_deadline(semantics, id)?;
+            let (due_ms, action) = self.next_deadline(settings, id)?;
             Some((due_ms, Expiry::Series(id, action, due_ms)))
         });
         let of_subject = subject.and_then(|id| {
-            let (due_ms, deadline) = self.alarm_runner(semantics).subject_deadline(id)?;
+            let (due_ms, deadline) = self.alarm_runner(settings).subject_deadline(id)?;
             Some((due_ms, Expiry::Subject(id, deadline, due_ms)))
         });
         let (due_ms, expiry) = of_series.into_iter().chain(of_subject).min_by_key(|(due_ms, _)| *due_ms)?;
@@ -136,20 +136,20 @@ impl Engine {
     }
 
     /// Fires the overdue timers of all that a candidate can change, and notes what else it depends on.
-    pub(super) fn fire_own(&mut self, semantics: &Semantics, candidate: &Candidate<'_>, needs: &mut Dependencies) {
+    pub(super) fn fire_own(&mut self, settings: &Settings, candidate: &Candidate<'_>, needs: &mut Dependencies) {
         let incomplete = || candidate.missing_value().or_else(|| Some(candidate.with_time(self.time.arrival_ms())?.0));
         let reading = candidate.reading.ok().or_else(incomplete);
-        if reading.is_none() && !semantics.alarms().has_other_signs {
+        if reading.is_none() && !settings.alarms().has_other_signs {
             return;
         }
         let mut series = None;
         for key @ SubjectKey { device, metric } in SubjectKey::named_by(candidate) {
             if self.time.are_subjects_changing() {
-                self.alarm_runner(semantics).follow_change_early(key);
+                self.alarm_runner(settings).follow_change_early(key);
             }
             series = metric.and_then(|metric| self.series.find(device, metric));
             let mut subject = self.alarms.subjects_mut().find(key);
-            while let Some(expiry) = self.next_own(semantics, series, subject) {
+            while let Some(expiry) = self.next_own(settings, series, subject) {
                 let Some(left) = needs.steps.checked_sub(1) else {
                     needs.is_incomplete = true;
                     return;
@@ -157,39 +157,39 @@ impl Engine {
                 // A forgotten subject must not be covered again, so the change has to end first.
                 let is_forgetting = matches!(expiry, Expiry::Subject(_, Deadline::Forget, _));
                 self.run(
-                    semantics,
+                    settings,
                     if is_forgetting && self.time.are_subjects_changing() { Expiry::Change } else { expiry },
                 );
                 needs.steps = left;
                 subject = self.alarms.subjects_mut().find(key);
             }
             let has_subject = subject.is_some_and(|id| self.alarms.subjects().get(id).is_some());
-            needs.has_new_name |= !has_subject && semantics.alarms().has_rule_for(metric);
+            needs.has_new_name |= !has_subject && settings.alarms().has_rule_for(metric);
         }
         let Some(reading) = reading else { return };
         if let Some((id, identity)) = series.zip(reading.identity) {
-            self.expire_identity_if_due(semantics, id, identity);
+            self.expire_identity_if_due(settings, id, identity);
         }
         needs.readings += 1;
         needs.has_new_name |= series.is_none_or(|id| self.open.discarded.contains(&id));
-        needs.needs_cutoff |= self.may_depend_on_cutoff(semantics, series, &reading);
+        needs.needs_cutoff |= self.may_depend_on_cutoff(settings, series, &reading);
     }
 
     /// Whether a timer that forgets another series could make this reading late.
-    fn may_depend_on_cutoff(&mut self, semantics: &Semantics, series: Option<SeriesId>, reading: &Reading<'_>) -> bool {
-        let Some(retention_ms) = semantics.retention_ms() else { return false };
+    fn may_depend_on_cutoff(&mut self, settings: &Settings, series: Option<SeriesId>, reading: &Reading<'_>) -> bool {
+        let Some(retention_ms) = settings.retention_ms() else { return false };
         let oldest_end_ms = self.time.log_time_ms().saturating_sub(retention_ms);
         let is_spared = |series: &_| {
-            Definition::all(semantics)
+            Definition::all(settings)
                 .all(|definition| Placement { definition, series: Some(series), reading, oldest_end_ms }.is_spared())
         };
         reading.time_ms < oldest_end_ms
-            && series.and_then(|id| self.series.inspect(id, semantics.windows(), is_spared)) != Some(true)
+            && series.and_then(|id| self.series.inspect(id, settings.windows(), is_spared)) != Some(true)
     }
 
     /// Call it after [`Self::fire_own`] for all candidates of a record. Returns whether the record can be applied now.
-    pub(super) fn fire_shared(&mut self, semantics: &Semantics, mut needs: Dependencies) -> bool {
-        let needs_all = needs.needs_cutoff || self.may_reach_limit(semantics, needs.readings, needs.has_new_name);
-        !needs.is_incomplete && (!needs_all || self.fire_overdue(semantics, &mut needs.steps))
+    pub(super) fn fire_shared(&mut self, settings: &Settings, mut needs: Dependencies) -> bool {
+        let needs_all = needs.needs_cutoff || self.may_reach_limit(settings, needs.readings, needs.has_new_name);
+        !needs.is_incomplete && (!needs_all || self.fire_overdue(settings, &mut needs.steps))
     }
 }

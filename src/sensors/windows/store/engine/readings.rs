@@ -5,7 +5,7 @@ use hotspare_types::invariants;
 use super::Engine;
 use crate::aggregates::{CounterKind, Point};
 use crate::changelog::{PendingPoint, SeriesKey, UnfinishedRecord};
-use crate::settings::{Emit, Semantics, Switch};
+use crate::settings::{Emit, Settings, Switch};
 use crate::store::ids::{Lane, SeriesId};
 use crate::store::series::Series;
 use crate::store::series::definition::Definition;
@@ -26,36 +26,36 @@ struct Acceptance {
 impl Engine {
     /// Adds a reading to every window that accepts it, and closes the windows that become due.
     #[inline]
-    pub(crate) fn apply_reading(&mut self, semantics: &Semantics, reading: &Reading<'_>) -> Outcome {
+    pub(crate) fn apply_reading(&mut self, settings: &Settings, reading: &Reading<'_>) -> Outcome {
         let is_first = self.record.outcomes.is_empty();
         let found = self.series.find_for_reading(reading.device, reading.metric, is_first);
-        if found.is_some_and(|id| self.add_to_open_window(id, semantics, reading)) {
+        if found.is_some_and(|id| self.add_to_open_window(id, settings, reading)) {
             return Outcome::Counted;
         }
-        self.apply_in_general(found, semantics, reading)
+        self.apply_in_general(found, settings, reading)
     }
 
     /// The shortcut for most readings: the only `[[window]]` is tumbling, the reading's window is open, and none becomes due.
     /// Otherwise this changes nothing and returns `false`.
     #[inline(always)]
-    fn add_to_open_window(&mut self, id: SeriesId, semantics: &Semantics, reading: &Reading<'_>) -> bool {
-        let [rules] = semantics.windows() else { return false };
+    fn add_to_open_window(&mut self, id: SeriesId, settings: &Settings, reading: &Reading<'_>) -> bool {
+        let [rules] = settings.windows() else { return false };
         let Shape::Tumbling { size_ms, offset_ms } = rules.shape else { return false };
         // Without series entries there is no expiry, deduplication or time-ordered aggregate.
         if self.series.has_series_entries()
             || self.record.explained_steps.is_some()
-            || self.exceeded_entries(semantics).is_some()
+            || self.exceeded_entries(settings).is_some()
         {
             return false;
         }
-        let Some(series) = self.series.load(id, semantics.windows()) else { return false };
+        let Some(series) = self.series.load(id, settings.windows()) else { return false };
         let (time_ms, watermark_ms) = (reading.time_ms, series.metadata.watermark_ms.max(reading.time_ms));
         let start_ms = time_ms - (time_ms - offset_ms).rem_euclid(size_ms);
         if watermark_ms >= series.due_ms
             || series.has_entry
             || time_ms > self.time.plausible_until_ms()
             || start_ms <= rules.since_ms.max(reading.since_ms)
-            || !series.add_to_existing((Lane::windows(0), start_ms), semantics, reading, &mut self.open)
+            || !series.add_to_existing((Lane::windows(0), start_ms), settings, reading, &mut self.open)
         {
             return false;
         }
@@ -65,32 +65,32 @@ impl Engine {
     }
 
     #[inline(never)]
-    fn apply_in_general(&mut self, found: Option<SeriesId>, semantics: &Semantics, reading: &Reading<'_>) -> Outcome {
+    fn apply_in_general(&mut self, found: Option<SeriesId>, settings: &Settings, reading: &Reading<'_>) -> Outcome {
         if let (Some(id), Some(identity)) = (found, &reading.identity)
             && let Some((since_ms, keep_ms)) =
-                self.series.identities().since_ms(id, identity).zip(semantics.dedup_keep_ms())
+                self.series.identities().since_ms(id, identity).zip(settings.dedup_keep_ms())
             && self.time.timestamp_ms().saturating_sub(since_ms) < keep_ms
         {
             return Outcome::Duplicate;
         }
-        let refusal = self.find_targets(found, semantics, reading);
-        let lead_ins = self.find_lead_ins(found, semantics, reading);
-        let loss = found.and_then(|id| self.count_idle_loss(id, semantics, reading));
+        let refusal = self.find_targets(found, settings, reading);
+        let lead_ins = self.find_lead_ins(found, settings, reading);
+        let loss = found.and_then(|id| self.count_idle_loss(id, settings, reading));
         if let Some(outcome) = refusal.filter(|_| lead_ins == 0) {
             if let (Some(id), Outcome::Late) = (found, outcome) {
                 self.record.idle_losses.add(loss.unwrap_or_default());
-                self.keep_alive(id, semantics, Some(reading.time_ms));
+                self.keep_alive(id, settings, Some(reading.time_ms));
             }
             return outcome;
         }
-        if let Err(reason) = self.admit(semantics, found, reading.time_ms) {
+        if let Err(reason) = self.admit(settings, found, reading.time_ms) {
             return refusal.unwrap_or(Outcome::Rejected(reason));
         }
         // The insert fails only if there are already 2^32 series.
         let Some(id) = found.or_else(|| self.series.find_or_insert(reading.device, reading.metric)) else {
             return Outcome::Late;
         };
-        self.accept(id, semantics, reading, Acceptance { has_value: true, lead_ins });
+        self.accept(id, settings, reading, Acceptance { has_value: true, lead_ins });
         if let Some(identity) = reading.identity.filter(|_| refusal.is_none()) {
             self.series.change_identity(id, identity, Some(self.time.identity_time_ms()), &mut self.open);
         }
@@ -98,39 +98,39 @@ impl Engine {
     }
 
     /// Ends the hold of a known series at the time of a missing value, if the settings ask for that.
-    pub(super) fn apply_missing(&mut self, semantics: &Semantics, missing: &Reading<'_>) {
+    pub(super) fn apply_missing(&mut self, settings: &Settings, missing: &Reading<'_>) {
         self.record.targets.clear();
-        if semantics.aggregates().ordered(missing.metric).is_some_and(|settings| settings.missing_ends_hold())
+        if settings.aggregates().ordered(missing.metric).is_some_and(|settings| settings.missing_ends_hold())
             && let Some(id) = self.series.find(missing.device, missing.metric)
-            && self.series.load(id, semantics.windows()).is_some_and(|series| series.metadata.watermark_ms > i64::MIN)
+            && self.series.load(id, settings.windows()).is_some_and(|series| series.metadata.watermark_ms > i64::MIN)
         {
-            let refusal = self.find_targets(Some(id), semantics, missing);
-            let lead_ins = self.find_lead_ins(Some(id), semantics, missing);
+            let refusal = self.find_targets(Some(id), settings, missing);
+            let lead_ins = self.find_lead_ins(Some(id), settings, missing);
             if refusal.is_none() || lead_ins != 0 {
-                self.accept(id, semantics, missing, Acceptance { has_value: false, lead_ins });
+                self.accept(id, settings, missing, Acceptance { has_value: false, lead_ins });
             }
         }
     }
 
     /// Fills `targets`. Returns the outcome of the reading if no window accepts it.
     #[inline(always)]
-    fn find_targets(&mut self, id: Option<SeriesId>, semantics: &Semantics, reading: &Reading<'_>) -> Option<Outcome> {
-        let oldest_end_ms = self.time.oldest_end_ms(semantics);
-        let series = id.and_then(|id| self.series.load(id, semantics.windows())).map(|series| &*series);
+    fn find_targets(&mut self, id: Option<SeriesId>, settings: &Settings, reading: &Reading<'_>) -> Option<Outcome> {
+        let oldest_end_ms = self.time.oldest_end_ms(settings);
+        let series = id.and_then(|id| self.series.load(id, settings.windows())).map(|series| &*series);
         let placement = |definition| Placement { definition, series, reading, oldest_end_ms };
         self.record.targets.clear();
-        for definition in Definition::all(semantics) {
+        for definition in Definition::all(settings) {
             placement(definition).for_each_target(|start_ms| self.record.targets.push((definition.index, start_ms)));
         }
-        let has_window = || Definition::all(semantics).any(|definition| placement(definition).has_window());
+        let has_window = || Definition::all(settings).any(|definition| placement(definition).has_window());
         self.record.targets.is_empty().then(|| if has_window() { Outcome::Late } else { Outcome::Missing })
     }
 
     /// Returns a bit for each definition that takes the reading as a point before its first window. SEMANTICS 10. Call it after
     /// `find_targets`.
     #[inline(always)]
-    fn find_lead_ins(&self, id: Option<SeriesId>, semantics: &Semantics, reading: &Reading<'_>) -> u16 {
-        if self.record.targets.len() == semantics.windows().len() || !semantics.has(Switch::LeadIns) {
+    fn find_lead_ins(&self, id: Option<SeriesId>, settings: &Settings, reading: &Reading<'_>) -> u16 {
+        if self.record.targets.len() == settings.windows().len() || !settings.has(Switch::LeadIns) {
             return 0;
         }
         let (series, time_ms) = (id.and_then(|id| self.series.get(id)), reading.time_ms);
@@ -141,33 +141,33 @@ impl Engine {
                 time_ms >= oldest_ms.max(series.folded_ms(*definition))
             };
             window.start_ms <= definition.rules.since_ms.max(reading.since_ms)
-                && window.end_ms > self.time.oldest_end_ms(semantics)
+                && window.end_ms > self.time.oldest_end_ms(settings)
                 && series.is_none_or(is_in_order)
         };
-        let folded = Definition::all(semantics).filter(|definition| Fold::of(*definition, reading.metric).is_some());
+        let folded = Definition::all(settings).filter(|definition| Fold::of(*definition, reading.metric).is_some());
         folded.filter(leads_in).map(Definition::bit).sum()
     }
 
     #[inline(always)]
-    fn accept(&mut self, id: SeriesId, semantics: &Semantics, reading: &Reading<'_>, acceptance: Acceptance) {
+    fn accept(&mut self, id: SeriesId, settings: &Settings, reading: &Reading<'_>, acceptance: Acceptance) {
         let Acceptance { has_value, lead_ins } = acceptance;
-        self.touch_series(id, semantics);
-        let has_timelines = semantics.aggregates().has_timelines();
-        let has_new_chunk = has_timelines && self.add_point(id, semantics, reading, acceptance);
+        self.touch_series(id, settings);
+        let has_timelines = settings.aggregates().has_timelines();
+        let has_new_chunk = has_timelines && self.add_point(id, settings, reading, acceptance);
         let ahead_of_ms = (reading.time_ms > self.time.plausible_until_ms()).then(|| self.time.arrival_ms());
         let Some(series) = self.series.get_mut(id) else { return };
-        let reached_ms = ahead_of_ms.map_or(reading.time_ms, |ms| series.prepare_ahead(semantics, ms, &mut self.open));
+        let reached_ms = ahead_of_ms.map_or(reading.time_ms, |ms| series.prepare_ahead(settings, ms, &mut self.open));
         for &(index, start_ms) in &self.record.targets {
-            let Some(definition) = Definition::at(semantics, index) else { continue };
+            let Some(definition) = Definition::at(settings, index) else { continue };
             if has_value {
                 series.add_to_windows(definition, start_ms, reading, &mut self.open);
             }
-            if semantics.emit() == Emit::OnTime || (has_value && semantics.emit() == Emit::Changes) {
+            if settings.emit() == Emit::OnTime || (has_value && settings.emit() == Emit::Changes) {
                 self.record.part.revisions.extend(series.revision_for_reading(definition, start_ms, reading.time_ms));
             }
         }
-        if lead_ins != 0 && semantics.emit() == Emit::OnTime {
-            for definition in Definition::all(semantics).filter(|definition| lead_ins & definition.bit() != 0) {
+        if lead_ins != 0 && settings.emit() == Emit::OnTime {
+            for definition in Definition::all(settings).filter(|definition| lead_ins & definition.bit() != 0) {
                 self.record.part.revisions.extend(series.revision_for_reading(
                     definition,
                     reading.time_ms,
@@ -175,8 +175,8 @@ impl Engine {
                 ));
             }
         }
-        if has_timelines && has_value && semantics.has(Switch::WindowTimelines) {
-            for definition in Definition::all(semantics) {
+        if has_timelines && has_value && settings.has(Switch::WindowTimelines) {
+            for definition in Definition::all(settings) {
                 let starts_ms: Vec<_> =
                     self.record.targets.iter().filter(|it| it.0 == definition.index).map(|it| it.1).collect();
                 series.add_to_timelines(definition, &starts_ms, Point::of(reading), &mut self.open);
@@ -191,48 +191,48 @@ impl Engine {
             // Folding once per chunk keeps the fold's entry out of most commits. A definition that accepts nothing would search all
             // points of the others.
             let accepts = |it: Definition<'_>| !has_value || lead_ins & it.bit() != 0 || series.has_open_windows(it);
-            let folding = Definition::all(semantics).filter(|it| has_new_chunk && accepts(*it));
+            let folding = Definition::all(settings).filter(|it| has_new_chunk && accepts(*it));
             let folds = folding.map(Definition::bit).sum();
             if series.has_entry && has_value {
-                self.end_silence(id, semantics);
+                self.end_silence(id, settings);
             }
-            self.follow_watermark(id, semantics, reading.metric, folds);
+            self.follow_watermark(id, settings, reading.metric, folds);
         }
-        if let Some(keep_ms) = semantics.dedup_keep_ms() {
+        if let Some(keep_ms) = settings.dedup_keep_ms() {
             self.trim_identities(id, keep_ms, before_ms..watermark_ms);
         }
     }
 
     /// Closes, folds and announces what a reading has made due. Sets `unfinished` if it pauses.
-    pub(super) fn follow_watermark(&mut self, id: SeriesId, semantics: &Semantics, metric: &str, folds: u16) {
+    pub(super) fn follow_watermark(&mut self, id: SeriesId, settings: &Settings, metric: &str, folds: u16) {
         let Some(series) = self.series.get_mut(id) else { return };
         let watermark_ms = series.metadata.watermark_ms;
         if watermark_ms >= series.due_ms
-            && !series.close_due(semantics, self.partition, &mut self.open, &mut self.counters, &mut self.record.part)
+            && !series.close_due(settings, self.partition, &mut self.open, &mut self.counters, &mut self.record.part)
         {
             return self.pause(id, folds);
         }
-        for definition in Definition::all(semantics).filter(|definition| folds & definition.bit() != 0) {
+        for definition in Definition::all(settings).filter(|definition| folds & definition.bit() != 0) {
             if let Some(fold) = Fold::of(definition, metric) {
                 fold.settle(series, &mut self.open, &mut self.counters);
             }
         }
-        if semantics.emit() == Emit::OnTime {
-            let now_ms = if semantics.has(Switch::OnTimeByOwnTime) {
+        if settings.emit() == Emit::OnTime {
+            let now_ms = if settings.has(Switch::OnTimeByOwnTime) {
                 watermark_ms
             } else {
                 watermark_ms.max(self.time.log_time_ms())
             };
-            for definition in Definition::all(semantics) {
+            for definition in Definition::all(settings) {
                 self.record.part.revisions.extend(series.mark_announced(definition, now_ms, &mut self.open));
             }
         }
         if !self.record.part.revisions.is_empty()
-            && !series.revise_part(semantics, &mut self.record.part, &mut self.open)
+            && !series.revise_part(settings, &mut self.record.part, &mut self.open)
         {
             self.pause(id, 0);
         }
-        self.schedule(semantics, id);
+        self.schedule(settings, id);
     }
 
     #[cold]
@@ -250,17 +250,11 @@ impl Engine {
     }
 
     /// Keeps the reading for the time-ordered aggregates. Returns whether the pending points have a new last chunk.
-    fn add_point(
-        &mut self,
-        id: SeriesId,
-        semantics: &Semantics,
-        reading: &Reading<'_>,
-        acceptance: Acceptance,
-    ) -> bool {
+    fn add_point(&mut self, id: SeriesId, settings: &Settings, reading: &Reading<'_>, acceptance: Acceptance) -> bool {
         let Acceptance { has_value, lead_ins } = acceptance;
         let Some(series) = self.series.get_mut(id) else { return false };
         let (time_ms, mut definitions, mut first) = (reading.time_ms, 0, None);
-        for fold in Definition::all(semantics).filter_map(|definition| Fold::of(definition, reading.metric)) {
+        for fold in Definition::all(settings).filter_map(|definition| Fold::of(definition, reading.metric)) {
             fold.start(series, &mut self.open);
             let is_target = lead_ins & fold.definition.bit() != 0
                 || self.record.targets.iter().any(|(index, _)| *index == fold.definition.index);
@@ -274,7 +268,7 @@ impl Engine {
         let Some(fold) = first else { return false };
         let point = PendingPoint { time_ms, value: has_value.then_some(reading.value), definitions };
         let revising =
-            Definition::all(semantics).filter(|it| semantics.emit() == Emit::OnTime && definitions & it.bit() != 0);
+            Definition::all(settings).filter(|it| settings.emit() == Emit::OnTime && definitions & it.bit() != 0);
         let before: Vec<_> =
             revising.filter_map(|definition| Fold { definition, ..fold }.bookings(series, time_ms)).collect();
         let has_new_chunk = series.insert_point(point, &mut self.open);

@@ -12,29 +12,29 @@ use super::dead_letter::DeadLetterBuilder;
 use super::explain::AppliedCandidate;
 use super::overdue::Dependencies;
 use crate::changelog::UnfinishedRecord;
-use crate::settings::{Semantics, Switch};
+use crate::settings::{Settings, Switch};
 
 impl Engine {
     /// Applies a record, or its next part of up to `windows_max` outputs.
     pub(crate) fn apply_part(
         &mut self,
-        semantics: &Semantics,
+        settings: &Settings,
         reader: &mut Reader,
         record: &InputRecord<'_>,
         windows_max: u64,
         mut watch: impl FnMut(AppliedCandidate<'_>),
     ) {
-        self.begin_record(semantics, record);
-        self.record.part.begin(semantics, windows_max);
+        self.begin_record(settings, record);
+        self.record.part.begin(settings, windows_max);
         self.record.outcomes.clear();
         if self.is_mid_record() {
-            self.resume(semantics, record);
+            self.resume(settings, record);
         }
         let bounded = (self.time.timestamp_ms() != record.timestamp_ms)
             .then(|| InputRecord { timestamp_ms: self.time.timestamp_ms(), ..record.clone() });
         let decoded = bounded.as_ref().unwrap_or(record);
-        if self.has_overdue_timers(semantics) && self.record.outcomes.is_empty() && !self.is_mid_record() {
-            self.fire_before(semantics, reader, decoded, windows_max);
+        if self.has_overdue_timers(settings) && self.record.outcomes.is_empty() && !self.is_mid_record() {
+            self.fire_before(settings, reader, decoded, windows_max);
         }
         let mut dead_letter = None;
         let mut index = 0;
@@ -44,18 +44,18 @@ impl Engine {
             }
             let outcome = match self.record.outcomes.get(index) {
                 Some(outcome) => *outcome,
-                None if self.record.part.entries_left == 0 && semantics.has(Switch::CommitWithinRecord) => {
+                None if self.record.part.entries_left == 0 && settings.has(Switch::CommitWithinRecord) => {
                     self.unfinished.replace(Some(UnfinishedRecord::default()));
                     return;
                 }
                 None => {
-                    let outcome = if semantics.has_column_labels() {
-                        self.apply_with_row(semantics, &candidate)
+                    let outcome = if settings.has_column_labels() {
+                        self.apply_with_row(settings, &candidate)
                     } else {
-                        self.apply_candidate(semantics, &candidate)
+                        self.apply_candidate(settings, &candidate)
                     };
                     watch(AppliedCandidate {
-                        semantics,
+                        settings,
                         engine: self,
                         candidate: &candidate,
                         value: record.value,
@@ -66,12 +66,12 @@ impl Engine {
                 }
             };
             index += 1;
-            if semantics.is_dead_letter(outcome) {
+            if settings.is_dead_letter(outcome) {
                 let letter = dead_letter.get_or_insert_with(DeadLetterBuilder::default);
                 letter.add(candidate.body, candidate.metric, outcome);
             }
         };
-        read(semantics, reader, decoded, visit);
+        read(settings, reader, decoded, visit);
         self.open.steps += reader.spent_steps() + self.alarms.spent_steps();
         match self.unfinished.get_mut() {
             Some(unfinished) => {
@@ -80,28 +80,28 @@ impl Engine {
                 unfinished.idle_losses = self.record.idle_losses;
                 unfinished.alarm_steps = self.alarms.spent_steps();
             }
-            None => self.end_record(semantics, record, dead_letter),
+            None => self.end_record(settings, record, dead_letter),
         }
     }
 
     /// Fires the overdue timers that a record depends on. Leaves the record unfinished if they take more than `steps_max` steps.
     #[cold]
-    fn fire_before(&mut self, semantics: &Semantics, reader: &mut Reader, record: &InputRecord<'_>, steps_max: u64) {
+    fn fire_before(&mut self, settings: &Settings, reader: &mut Reader, record: &InputRecord<'_>, steps_max: u64) {
         let mut needs = Dependencies::new(usize::try_from(steps_max).unwrap_or(usize::MAX));
         // As a trait object, so that the decoders are not compiled once more.
-        let visit: &mut dyn FnMut(Candidate<'_>) = &mut |candidate| self.fire_own(semantics, &candidate, &mut needs);
-        read(semantics, reader, record, visit);
-        if !self.fire_shared(semantics, needs) {
+        let visit: &mut dyn FnMut(Candidate<'_>) = &mut |candidate| self.fire_own(settings, &candidate, &mut needs);
+        read(settings, reader, record, visit);
+        if !self.fire_shared(settings, needs) {
             self.unfinished.replace(Some(UnfinishedRecord::default()));
         }
     }
 
-    pub(crate) fn reject_internal(&mut self, semantics: &Semantics, record: &InputRecord<'_>) {
-        self.begin_record(semantics, record);
+    pub(crate) fn reject_internal(&mut self, settings: &Settings, record: &InputRecord<'_>) {
+        self.begin_record(settings, record);
         self.unfinished.replace(None);
         let mut dead_letter = DeadLetterBuilder::default();
-        dead_letter.add(None, None, self.apply_candidate(semantics, &Candidate::whole_record(Fault::Internal)));
-        self.end_record(semantics, record, Some(dead_letter));
+        dead_letter.add(None, None, self.apply_candidate(settings, &Candidate::whole_record(Fault::Internal)));
+        self.end_record(settings, record, Some(dead_letter));
     }
 
     /// Starts or stops to collect what [`AppliedCandidate::explain`] needs.
@@ -116,22 +116,22 @@ impl Engine {
 
     /// Advances log time, before a record is decoded.
     #[inline(always)]
-    pub(crate) fn begin_record(&mut self, semantics: &Semantics, record: &InputRecord<'_>) {
+    pub(crate) fn begin_record(&mut self, settings: &Settings, record: &InputRecord<'_>) {
         self.open.prepared = None;
         self.open.records += 1;
-        self.move_log_time(semantics, self.time.proven_by(record.timestamp_ms), usize::MAX);
-        self.time.begin_record(semantics, record.timestamp_ms);
+        self.move_log_time(settings, self.time.proven_by(record.timestamp_ms), usize::MAX);
+        self.time.begin_record(settings, record.timestamp_ms);
         self.record.idle_losses = IdleLosses::default();
         self.alarms.set_spent_steps(0);
     }
 
     /// Counts the record, and adds its dead letter, if any, to the open batch.
     #[inline(always)]
-    fn end_record(&mut self, semantics: &Semantics, record: &InputRecord<'_>, dead_letter: Option<DeadLetterBuilder>) {
+    fn end_record(&mut self, settings: &Settings, record: &InputRecord<'_>, dead_letter: Option<DeadLetterBuilder>) {
         self.counters.records += 1;
         let Some(dead_letter) = dead_letter else { return };
-        let partition = semantics.source().map_or(self.partition, |source| PartitionId(source.partition));
-        let letter = dead_letter.into_letter(semantics.topic(), partition, record, self.record.idle_losses);
+        let partition = settings.source().map_or(self.partition, |source| PartitionId(source.partition));
+        let letter = dead_letter.into_letter(settings.topic(), partition, record, self.record.idle_losses);
         self.counters.dead_letters += 1;
         self.open.bytes += letter.bytes();
         self.open.dead_letters.push(Arc::new(letter));
@@ -139,50 +139,50 @@ impl Engine {
 
     /// Gives a candidate the labels from its device's row, and applies it.
     #[inline(never)]
-    fn apply_with_row(&mut self, semantics: &Semantics, candidate: &Candidate<'_>) -> Outcome {
+    fn apply_with_row(&mut self, settings: &Settings, candidate: &Candidate<'_>) -> Outcome {
         let mut cache = self.label_cache.take().unwrap_or_default();
         let mut candidate = *candidate;
         if let Ok(reading) = &mut candidate.reading {
-            reading.labels = cache.labels_of(reading, &semantics.alarms().column_labels, &self.alarms.table);
+            reading.labels = cache.labels_of(reading, &settings.alarms().column_labels, &self.alarms.table);
         }
-        let outcome = self.apply_candidate(semantics, &candidate);
+        let outcome = self.apply_candidate(settings, &candidate);
         self.label_cache = Some(cache);
         outcome
     }
 
     /// Aggregates a reading if it is valid, and counts its outcome.
     #[inline(always)]
-    fn apply_candidate(&mut self, semantics: &Semantics, candidate: &Candidate<'_>) -> Outcome {
+    fn apply_candidate(&mut self, settings: &Settings, candidate: &Candidate<'_>) -> Outcome {
         let growth = self.open.growth;
         let outcome = match &candidate.reading {
-            Ok(reading) => self.apply_reading(semantics, reading),
+            Ok(reading) => self.apply_reading(settings, reading),
             Err(outcome @ Outcome::Rejected(_)) => {
-                self.apply_rejected(semantics, candidate);
+                self.apply_rejected(settings, candidate);
                 *outcome
             }
             Err(outcome) => {
-                candidate.missing_value().iter().for_each(|missing| self.apply_missing(semantics, missing));
+                candidate.missing_value().iter().for_each(|missing| self.apply_missing(settings, missing));
                 *outcome
             }
         };
-        if !semantics.alarms().is_empty() {
-            let events = self.alarm_runner(semantics).show_candidate(candidate, outcome);
+        if !settings.alarms().is_empty() {
+            let events = self.alarm_runner(settings).show_candidate(candidate, outcome);
             self.record.part.count_windows(events);
         }
-        self.record.part.count_entries(semantics.windows().len() as u64 + self.open.growth.abs_diff(growth));
+        self.record.part.count_entries(settings.windows().len() as u64 + self.open.growth.abs_diff(growth));
         self.consumed += 1;
         if candidate.failed_label().is_some() {
             self.counters.label_failures += 1;
         }
         self.counters.count(outcome);
-        self.note_outcome(semantics, candidate, outcome);
+        self.note_outcome(settings, candidate, outcome);
         self.record.outcomes.push(outcome);
         outcome
     }
 
     /// Continues to close and revise the windows of the last applied reading.
     #[cold]
-    fn resume(&mut self, semantics: &Semantics, record: &InputRecord<'_>) {
+    fn resume(&mut self, settings: &Settings, record: &InputRecord<'_>) {
         let Some(unfinished) = self.unfinished.replace(None) else { return };
         // It is another record if Kafka has lost the unfinished one.
         if unfinished.record_hash == hash_of(record) {
@@ -191,20 +191,20 @@ impl Engine {
             self.alarms.set_spent_steps(unfinished.alarm_steps);
         }
         if let Some(id) = self.series.find(&unfinished.device, &unfinished.metric) {
-            self.touch_series(id, semantics);
+            self.touch_series(id, settings);
             self.record.part.revisions = unfinished.revisions;
-            self.follow_watermark(id, semantics, &unfinished.metric, unfinished.folds);
+            self.follow_watermark(id, settings, &unfinished.metric, unfinished.folds);
             let arrival_ms = self.time.arrival_ms();
-            self.alarm_runner(semantics).show_closed_windows(arrival_ms);
+            self.alarm_runner(settings).show_closed_windows(arrival_ms);
         }
     }
 }
 
 #[inline(always)]
-fn read(semantics: &Semantics, reader: &mut Reader, record: &InputRecord<'_>, mut visit: impl FnMut(Candidate<'_>)) {
-    match semantics.earlier_mappings() {
-        [] => reader.read(semantics.input(), record, visit),
-        earlier => reader.read_remapped(earlier, semantics.input(), record, &mut visit),
+fn read(settings: &Settings, reader: &mut Reader, record: &InputRecord<'_>, mut visit: impl FnMut(Candidate<'_>)) {
+    match settings.earlier_mappings() {
+        [] => reader.read(settings.input(), record, visit),
+        earlier => reader.read_remapped(earlier, settings.input(), record, &mut visit),
     }
 }
 

@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 pub(crate) use self::alarms::AlarmMatch;
 use super::Engine;
 use crate::changelog::RunKey;
-use crate::settings::Semantics;
+use crate::settings::Settings;
 use crate::store::tables::notes::Notes;
 use crate::window::OutputKey;
 
@@ -135,14 +135,14 @@ impl Engine {
 
     pub(crate) fn set_replay_stage(
         &mut self,
-        semantics: &Semantics,
+        settings: &Settings,
         destination: Destination,
         stage: ReplayStage,
     ) -> bool {
         self.replay.stages[destination as usize] = Some(stage);
         let has_stale_runs =
             matches!(stage, ReplayStage::Done | ReplayStage::Void) && self.notes.runs_of(destination).next().is_some();
-        has_stale_runs || (destination == Destination::Alarms && self.next_to_review(semantics, stage).is_some())
+        has_stale_runs || (destination == Destination::Alarms && self.next_to_review(settings, stage).is_some())
     }
 
     pub(crate) fn end_replay(&mut self) {
@@ -153,14 +153,14 @@ impl Engine {
     }
 
     /// Removes from the batch what is already published, and does one slice of the work that the notes need.
-    pub(super) fn deduplicate(&mut self, semantics: &Semantics, outputs: &mut Records) {
+    pub(super) fn deduplicate(&mut self, settings: &Settings, outputs: &mut Records) {
         for (destination, stage) in Destination::ALL.into_iter().zip(self.replay.stages) {
             let Some(stage) = stage else { continue };
             if !self.notes.has_any(destination) {
                 continue;
             }
             match destination {
-                Destination::Alarms => self.deduplicate_events(semantics, stage),
+                Destination::Alarms => self.deduplicate_events(settings, stage),
                 _ if stage == ReplayStage::Void => {}
                 Destination::Outputs => outputs.retain(|output| !self.take_output(output.key, output.value)),
                 Destination::DeadLetters => {
@@ -170,7 +170,7 @@ impl Engine {
                 }
             }
             // The review of the alarms reads their runs.
-            let is_reviewing = destination == Destination::Alarms && self.next_to_review(semantics, stage).is_some();
+            let is_reviewing = destination == Destination::Alarms && self.next_to_review(settings, stage).is_some();
             if matches!(stage, ReplayStage::Done | ReplayStage::Void) && !is_reviewing {
                 for run in Vec::from_iter(self.notes.runs_of(destination).take(SLICE_MAX)) {
                     self.notes.runs.put(run, None, &mut self.open);

@@ -8,7 +8,7 @@ use crate::changelog::{
     ChangelogError, EntryKey, NoteKey, Progress, SeriesKey, UnfinishedRecord, decode_log_time, decode_series,
     decode_subject, log_time_value, strip_version,
 };
-use crate::settings::Semantics;
+use crate::settings::Settings;
 use crate::store::RestoreOutcome;
 use crate::store::alarms::DecodedSubject;
 use crate::store::ids::EntryId;
@@ -20,7 +20,7 @@ impl Engine {
     #[inline]
     pub(crate) fn restore_entry(
         &mut self,
-        semantics: &Semantics,
+        settings: &Settings,
         entry: EntryKey<'_>,
         key: &[u8],
         value: Option<&[u8]>,
@@ -39,13 +39,13 @@ impl Engine {
             EntryKey::Fact(fact) => self.time.facts_mut().change(fact, log_time()?, &mut self.open),
             // The current settings write only window and progress records, so skip this entry. If other settings wrote it, the
             // next progress record will reveal the mismatch.
-            EntryKey::Identity(..) if !semantics.has_series_entries() => return Ok(RestoreOutcome::Unknown),
+            EntryKey::Identity(..) if !settings.has_series_entries() => return Ok(RestoreOutcome::Unknown),
             EntryKey::Identity(series, identity) => self.restore_identity(key, series, identity, log_time()?),
             EntryKey::Subject(names) => {
                 let decode = |value| decode_subject(key, value).map(|subject| DecodedSubject { value, subject });
                 let decoded = value.map(decode).transpose()?;
                 let mut digest = self.digest;
-                self.alarm_runner(semantics).restore(key, names, decoded, &mut digest);
+                self.alarm_runner(settings).restore(key, names, decoded, &mut digest);
                 self.digest = digest;
             }
             // Never skipped: a reset writes series entries before the progress record that turns them on.
@@ -55,7 +55,7 @@ impl Engine {
                 self.buffer_entry(series, None, key, value);
             }
             EntryKey::Window(_) | EntryKey::Auxiliary(..) => {
-                if let Some(CheckedEntry { names, id, last_ms }) = check_entry(semantics, &entry, key, value)? {
+                if let Some(CheckedEntry { names, id, last_ms }) = check_entry(settings, &entry, key, value)? {
                     self.observe_event_time(last_ms);
                     self.buffer_entry(names, Some(id), key, value);
                 }
@@ -66,7 +66,7 @@ impl Engine {
     }
 
     /// Restores the counters and the log time from a progress record. `None` resets them.
-    pub(crate) fn restore_progress(&mut self, semantics: &Semantics, progress: Option<&Progress>) {
+    pub(crate) fn restore_progress(&mut self, settings: &Settings, progress: Option<&Progress>) {
         self.committed = progress.map_or_else(Totals::default, |progress| Totals {
             counters: progress.counters.clone(),
             consumed: progress.counters.consumed(),
@@ -76,7 +76,7 @@ impl Engine {
         self.restore_buffer.apply(&mut self.series, &mut self.digest);
         self.alarms.restart_change();
         self.release_old_table();
-        self.prune_timers(semantics);
+        self.prune_timers(settings);
         self.flush();
     }
 

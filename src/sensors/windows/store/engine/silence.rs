@@ -4,7 +4,7 @@ use hotspare_readings::{Candidate, Reading};
 use hotspare_types::sensors::rejection::IdleLosses;
 
 use super::Engine;
-use crate::settings::{Semantics, Switch};
+use crate::settings::{Settings, Switch};
 use crate::store::ids::SeriesId;
 use crate::store::series::definition::Definition;
 use crate::store::series::lateness::Placement;
@@ -12,11 +12,11 @@ use crate::store::series::lateness::Placement;
 impl Engine {
     /// Sets the active time of a touched series, after its watermark has moved.
     #[inline]
-    pub(super) fn end_silence(&mut self, id: SeriesId, semantics: &Semantics) {
+    pub(super) fn end_silence(&mut self, id: SeriesId, settings: &Settings) {
         let arrival_ms = self.time.arrival_ms();
         let closed =
-            self.series.get(id).filter(|it| semantics.has(Switch::IdleLosses) && it.has_closed_by_silence(semantics));
-        let silence_ms = closed.map_or(0, |it| it.longest_silence_ms(self.time.silent_since_ms(semantics), arrival_ms));
+            self.series.get(id).filter(|it| settings.has(Switch::IdleLosses) && it.has_closed_by_silence(settings));
+        let silence_ms = closed.map_or(0, |it| it.longest_silence_ms(self.time.silent_since_ms(settings), arrival_ms));
         if let Some(series) = self.series.get_mut(id) {
             series.metadata.active_ms = arrival_ms;
             series.metadata.silence_ms = silence_ms;
@@ -24,27 +24,27 @@ impl Engine {
     }
 
     /// A reading that no window takes still shows that its series lives, unless it repeats the newest time.
-    pub(super) fn keep_alive(&mut self, id: SeriesId, semantics: &Semantics, time_ms: Option<i64>) {
+    pub(super) fn keep_alive(&mut self, id: SeriesId, settings: &Settings, time_ms: Option<i64>) {
         let switch = if time_ms.is_some() { Switch::LateReadingEndsSilence } else { Switch::UntimedReadingEndsSilence };
-        if semantics.has(switch)
-            && semantics.has_expiry()
-            && let Some(series) = self.series.load(id, semantics.windows())
+        if settings.has(switch)
+            && settings.has_expiry()
+            && let Some(series) = self.series.load(id, settings.windows())
             && series.metadata.watermark_ms > i64::MIN
             && time_ms != Some(series.metadata.watermark_ms)
         {
-            self.touch_series(id, semantics);
-            self.end_silence(id, semantics);
-            self.schedule(semantics, id);
+            self.touch_series(id, settings);
+            self.end_silence(id, settings);
+            self.schedule(settings, id);
         }
     }
 
     /// With [`Switch::UntimedReadingEndsSilence`], the same holds for a reading that is rejected for its time.
     #[cold]
-    pub(super) fn apply_rejected(&mut self, semantics: &Semantics, candidate: &Candidate<'_>) {
+    pub(super) fn apply_rejected(&mut self, settings: &Settings, candidate: &Candidate<'_>) {
         if let Some((reading, false)) = candidate.with_time(self.time.arrival_ms())
             && let Some(id) = self.series.find(reading.device, reading.metric)
         {
-            self.keep_alive(id, semantics, None);
+            self.keep_alive(id, settings, None);
         }
     }
 
@@ -53,16 +53,16 @@ impl Engine {
     pub(super) fn count_idle_loss(
         &mut self,
         id: SeriesId,
-        semantics: &Semantics,
+        settings: &Settings,
         reading: &Reading<'_>,
     ) -> Option<IdleLosses> {
         let series = self.series.get(id).filter(|series| reading.time_ms < series.metadata.closed_end_ms())?;
         let placement = |definition| Placement { definition, series: Some(series), reading, oldest_end_ms: i64::MIN };
-        if !semantics.has(Switch::IdleLosses) || reading.time_ms == series.metadata.watermark_ms {
+        if !settings.has(Switch::IdleLosses) || reading.time_ms == series.metadata.watermark_ms {
             return None;
         }
-        Definition::all(semantics).find(|definition| placement(*definition).is_refused_by_idle_close())?;
-        let silence_ms = series.longest_silence_ms(self.time.silent_since_ms(semantics), self.time.arrival_ms());
+        Definition::all(settings).find(|definition| placement(*definition).is_refused_by_idle_close())?;
+        let silence_ms = series.longest_silence_ms(self.time.silent_since_ms(settings), self.time.arrival_ms());
         // The margin covers the steps in which arrivals are recorded.
         let needed_ms = silence_ms.saturating_add(silence_ms / 20 + 1_000);
         self.counters.count_idle_loss(needed_ms, self.time.arrival_ms());

@@ -11,7 +11,7 @@ use hotspare_types::sensors::{AffectedDevices, DeviceTroubles};
 use super::Engine;
 use crate::aggregates::CounterKind;
 use crate::alarms::SubjectKey;
-use crate::settings::Semantics;
+use crate::settings::Settings;
 use crate::store::streaks::{STREAK_MIN, Streak, Streaks};
 
 /// A lifetime total that is too low for this long will probably not return.
@@ -31,12 +31,12 @@ pub(super) struct Troubles {
 
 impl Engine {
     #[inline(always)]
-    pub(super) fn note_outcome(&mut self, semantics: &Semantics, candidate: &Candidate<'_>, outcome: Outcome) {
+    pub(super) fn note_outcome(&mut self, settings: &Settings, candidate: &Candidate<'_>, outcome: Outcome) {
         if outcome != Outcome::Counted || !self.troubles.refused.is_empty() {
             self.note_refusal(candidate, outcome);
         }
         if candidate.failed_label().is_some() || !self.troubles.labels.is_empty() {
-            self.note_label(semantics, candidate);
+            self.note_label(settings, candidate);
         }
     }
 
@@ -58,13 +58,13 @@ impl Engine {
     }
 
     #[inline(never)]
-    fn note_label(&mut self, semantics: &Semantics, candidate: &Candidate<'_>) {
+    fn note_label(&mut self, settings: &Settings, candidate: &Candidate<'_>) {
         let Ok(reading) = &candidate.reading else { return };
         let key = SubjectKey { device: reading.device, metric: None };
         let now_ms = self.time.arrival_ms();
         match candidate.failed_label() {
             Some(index) => {
-                let cause = || (semantics.aggregates().labels[index].plain.clone(), candidate.why_label_failed());
+                let cause = || (settings.aggregates().labels[index].plain.clone(), candidate.why_label_failed());
                 self.troubles.labels.extend(key, now_ms, cause);
             }
             None => self.troubles.labels.end(key, now_ms),
@@ -84,7 +84,7 @@ impl Engine {
         }
     }
 
-    pub(crate) fn device_troubles(&self, semantics: &Semantics) -> DeviceTroubles {
+    pub(crate) fn device_troubles(&self, settings: &Settings) -> DeviceTroubles {
         let now_ms = self.time.arrival_ms();
         let mut troubles = DeviceTroubles::default();
         for streak in self.troubles.refused.ongoing(STREAK_MIN, now_ms) {
@@ -94,7 +94,7 @@ impl Engine {
         // The repair or a change of the settings may come long before the next reading.
         let is_still_declared = |streak: &&Streak<(String, String)>| {
             let (metric, _) = &streak.cause;
-            let kind = semantics.aggregates().ordered(metric).and_then(|settings| settings.counter_kind());
+            let kind = settings.aggregates().ordered(metric).and_then(|settings| settings.counter_kind());
             kind == Some(CounterKind::NeverRestarts) && self.series.find(&streak.device, metric).is_some()
         };
         troubles.low_counters = by_name(self.troubles.low_counters.ongoing(1, now_ms).filter(is_still_declared));

@@ -9,7 +9,7 @@ use super::value::Value;
 use crate::aggregates::Bounds;
 use crate::alarms::ClosedWindow;
 use crate::changelog::Counters;
-use crate::settings::Semantics;
+use crate::settings::Settings;
 use crate::store::open_batch::OpenBatch;
 use crate::store::part::Part;
 use crate::window::{Content, WindowView};
@@ -48,14 +48,14 @@ impl Series {
     /// Closes the windows whose grace the watermark has passed. Returns `false` if the part is full first.
     pub(crate) fn close_due(
         &mut self,
-        semantics: &Semantics,
+        settings: &Settings,
         partition: PartitionId,
         open: &mut OpenBatch,
         counters: &mut Counters,
         part: &mut Part,
     ) -> bool {
         let mut next_due_ms = i64::MAX;
-        for definition in Definition::all(semantics) {
+        for definition in Definition::all(settings) {
             while let Some(window) = self.next_to_close(definition) {
                 let due_ms = definition.due_ms(window);
                 if self.metadata.watermark_ms < due_ms {
@@ -97,7 +97,7 @@ impl Series {
         let (bookmark, mut last) = (definition.singleton(lane::LAST_READING), None);
         if let Some(accumulator) = &accumulator {
             if let Some(timeline) = accumulator.timeline() {
-                let settings = definition.semantics.aggregates().ordered(self.key().metric);
+                let settings = definition.settings.aggregates().ordered(self.key().metric);
                 totals = settings.map(|settings| timeline.totals(window, settings).into());
                 last = Some(accumulator.last_point());
             }
@@ -113,10 +113,10 @@ impl Series {
         };
         let view =
             WindowView { totals: totals.as_ref(), is_final: true, ..self.view(definition, partition, window, content) };
-        open.emit(self.device(), |text| definition.semantics.output().format.write(text, &view));
+        open.emit(self.device(), |text| definition.settings.output().format.write(text, &view));
         counters.windows_final += 1;
-        if !definition.semantics.alarms().is_empty() {
-            open.closed_windows.extend(ClosedWindow::of(definition.semantics.alarms(), definition.index, &view));
+        if !definition.settings.alarms().is_empty() {
+            open.closed_windows.extend(ClosedWindow::of(definition.settings.alarms(), definition.index, &view));
         }
         if self.has_entry {
             self.metadata.close(definition.index, window.end_ms, last);

@@ -2,7 +2,7 @@
 
 use super::Series;
 use super::definition::Definition;
-use crate::settings::{Emit, Semantics, Switch};
+use crate::settings::{Emit, Settings, Switch};
 
 /// How long `idle_close` waits after the end of a window for a meter reading that was taken exactly then, even without a grace.
 const EDGE_WAIT_MS: i64 = 60_000;
@@ -22,7 +22,7 @@ pub(crate) enum ExpiryAction {
 /// `wait_end_ms` takes the start and the length of a wait.
 pub(crate) fn deadlines(
     series: &Series,
-    semantics: &Semantics,
+    settings: &Settings,
     since_ms: i64,
     wait_end_ms: impl Fn(i64, i64) -> i64 + Copy,
 ) -> impl Iterator<Item = (i64, ExpiryAction)> {
@@ -30,37 +30,37 @@ pub(crate) fn deadlines(
     let watermark_ms = series.metadata.watermark_ms;
     // When the series has been silent for `silence_ms`, and its own time has reached `time_ms`.
     let after = move |silence_ms: i64, time_ms: i64| {
-        if semantics.has(Switch::OwnTime) {
+        if settings.has(Switch::OwnTime) {
             wait_end_ms(active_ms, silence_ms.max(time_ms.saturating_sub(watermark_ms)))
         } else {
             active_ms.saturating_add(silence_ms)
         }
     };
     let is_known = watermark_ms > i64::MIN;
-    let definitions = move || Definition::all(semantics).filter(move |_| is_known);
+    let definitions = move || Definition::all(settings).filter(move |_| is_known);
     let close = definitions().filter_map(move |definition| {
         let idle_ms = definition.rules.idle_close_ms?;
         let window = series.next_to_close(definition)?;
-        let due_ms = if definition.rules.closes_early || !semantics.has(Switch::IdleCloseAwaitsEnd) {
+        let due_ms = if definition.rules.closes_early || !settings.has(Switch::IdleCloseAwaitsEnd) {
             after(idle_ms, window.start_ms)
         } else {
             let wait_ms =
-                if semantics.aggregates().has_increase(series.key().metric) { idle_ms.min(EDGE_WAIT_MS) } else { 0 };
+                if settings.aggregates().has_increase(series.key().metric) { idle_ms.min(EDGE_WAIT_MS) } else { 0 };
             let time_ms = definition.due_ms(window).max(window.end_ms.saturating_add(wait_ms));
             after(idle_ms, time_ms).max(time_ms)
         };
         Some((due_ms, ExpiryAction::Close(definition.index)))
     });
-    let announce = definitions().filter(|_| semantics.emit() == Emit::OnTime).filter_map(move |definition| {
+    let announce = definitions().filter(|_| settings.emit() == Emit::OnTime).filter_map(move |definition| {
         let end_ms = series.next_to_announce(definition)?.end_ms;
-        let due_ms = if semantics.has(Switch::OnTimeByOwnTime) { after(0, end_ms).max(end_ms) } else { end_ms };
+        let due_ms = if settings.has(Switch::OnTimeByOwnTime) { after(0, end_ms).max(end_ms) } else { end_ms };
         Some((due_ms, ExpiryAction::Announce(definition.index)))
     });
-    let forget = semantics.retention_ms().filter(|_| is_known).map(|wait_ms| {
-        let time_ms = series.newest_end_ms(semantics).saturating_add(wait_ms);
+    let forget = settings.retention_ms().filter(|_| is_known).map(|wait_ms| {
+        let time_ms = series.newest_end_ms(settings).saturating_add(wait_ms);
         (after(wait_ms, time_ms).max(time_ms), ExpiryAction::Forget)
     });
-    let retire = (semantics.is_retired() && is_known).then_some((i64::MIN, ExpiryAction::Forget));
+    let retire = (settings.is_retired() && is_known).then_some((i64::MIN, ExpiryAction::Forget));
     close.chain(announce).chain(forget).chain(retire)
 }
 
@@ -72,8 +72,8 @@ impl Series {
     }
 
     /// Whether a window is closed although the watermark has not passed its grace.
-    pub(crate) fn has_closed_by_silence(&self, semantics: &Semantics) -> bool {
-        Definition::all(semantics).filter(|it| it.rules.idle_close_ms.is_some()).any(|definition| {
+    pub(crate) fn has_closed_by_silence(&self, settings: &Settings) -> bool {
+        Definition::all(settings).filter(|it| it.rules.idle_close_ms.is_some()).any(|definition| {
             let end_ms = self.metadata.closed(definition.index).closed_end_ms;
             end_ms.saturating_add(definition.rules.grace_of(end_ms.saturating_sub(1))) > self.metadata.watermark_ms
         })

@@ -1,7 +1,7 @@
 //! One `[[window]]` table in the context of all settings, and the lanes in which a series keeps its entries.
 
 use crate::aggregates::Bounds;
-use crate::settings::{Semantics, Switch, WindowRules};
+use crate::settings::{Settings, Switch, WindowRules};
 use crate::store::ids::{EntryId, Lane};
 use crate::window::Hops;
 
@@ -27,18 +27,18 @@ pub(crate) mod lane {
 pub(crate) struct Definition<'a> {
     pub(crate) index: u8,
     pub(crate) rules: &'a WindowRules,
-    pub(crate) semantics: &'a Semantics,
+    pub(crate) settings: &'a Settings,
 }
 
 impl<'a> Definition<'a> {
     #[inline]
-    pub(crate) fn all(semantics: &'a Semantics) -> impl Iterator<Item = Self> {
-        semantics.windows().iter().zip(0u8..).map(move |(rules, index)| Self { index, rules, semantics })
+    pub(crate) fn all(settings: &'a Settings) -> impl Iterator<Item = Self> {
+        settings.windows().iter().zip(0u8..).map(move |(rules, index)| Self { index, rules, settings })
     }
 
     #[inline]
-    pub(crate) fn at(semantics: &'a Semantics, index: u8) -> Option<Self> {
-        semantics.windows().get(usize::from(index)).map(|rules| Self { index, rules, semantics })
+    pub(crate) fn at(settings: &'a Settings, index: u8) -> Option<Self> {
+        settings.windows().get(usize::from(index)).map(|rules| Self { index, rules, settings })
     }
 
     #[inline]
@@ -64,7 +64,7 @@ impl<'a> Definition<'a> {
     /// `None` unless the windows come from panes.
     #[inline]
     pub(crate) fn hops(self) -> Option<Hops> {
-        Hops::of(&self.rules.shape).filter(|_| self.semantics.has(Switch::Panes))
+        Hops::of(&self.rules.shape).filter(|_| self.settings.has(Switch::Panes))
     }
 
     /// The bounds of a window that is not a session.

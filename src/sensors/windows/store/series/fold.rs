@@ -29,8 +29,8 @@ impl<'a> Fold<'a> {
     /// `None` if the metric has no time-ordered aggregate, and under rules version 1.
     #[inline]
     pub(crate) fn of(definition: Definition<'a>, metric: &str) -> Option<Self> {
-        let aggregates = definition.semantics.aggregates();
-        if !aggregates.has_timelines() || definition.semantics.has(Switch::WindowTimelines) {
+        let aggregates = definition.settings.aggregates();
+        if !aggregates.has_timelines() || definition.settings.has(Switch::WindowTimelines) {
             return None;
         }
         Some(Self { definition, settings: aggregates.ordered(metric)? })
@@ -67,7 +67,7 @@ impl<'a> Fold<'a> {
 
     /// The time in `(from_ms, to_ms]` at which a corrected mapping took effect. No hold or step crosses it.
     fn break_ms(self, series: &Series, from_ms: i64, to_ms: i64) -> Option<i64> {
-        self.definition.semantics.mapping_break(series.key().metric, from_ms, to_ms)
+        self.definition.settings.mapping_break(series.key().metric, from_ms, to_ms)
     }
 
     fn hold(self, series: &Series, subtotal: &mut Subtotal, until_ms: i64) {
@@ -81,7 +81,7 @@ impl<'a> Fold<'a> {
         let time_ms = point.time_ms;
         if self.break_ms(series, std::mem::replace(&mut state.folded_ms, time_ms), time_ms).is_some() {
             state.meter = Meter::default();
-        } else if self.definition.semantics.has(Switch::LeadIns) {
+        } else if self.definition.settings.has(Switch::LeadIns) {
             // An `increase` that is added beside `time_weighted_mean` starts from the held value.
             match state.subtotal {
                 _ if !self.settings.has_increase() => state.meter = Meter::default(),
@@ -97,10 +97,10 @@ impl<'a> Fold<'a> {
         let ahead = ahead.filter(|next| self.break_ms(series, time_ms, next.time_ms).is_none());
         let ahead = ahead.and_then(|next| Some(Point { time_ms: next.time_ms, value: next.value? }));
         let schedule =
-            self.settings.restart_schedule().and_then(|index| Definition::at(self.definition.semantics, index));
+            self.settings.restart_schedule().and_then(|index| Definition::at(self.definition.settings, index));
         let last_restart = schedule.map(|definition| move |time_ms| definition.starts_around(time_ms).1);
         let point = Point { time_ms, value: point.value? };
-        let rules_version = self.definition.semantics.rules_version();
+        let rules_version = self.definition.settings.rules_version();
         state.meter.step(point, ahead, last_restart, &mut state.subtotal.totals, self.settings, rules_version)
     }
 
@@ -120,7 +120,7 @@ impl<'a> Fold<'a> {
             let window = definition.bounds(definition.starts_around(time_ms - 1).0);
             window.end_ms == time_ms && (window.start_ms..time_ms).contains(&state.subtotal.time_ms)
         };
-        definition.semantics.has(Switch::EdgeStepWithoutOutput)
+        definition.settings.has(Switch::EdgeStepWithoutOutput)
             && !definition.rules.shape.is_session()
             && state.subtotal.held.is_some()
             && series.metadata.closed(definition.index).closed_end_ms < time_ms
@@ -131,7 +131,7 @@ impl<'a> Fold<'a> {
     /// stays pending, because its verdict depends on the next one.
     pub(crate) fn take_over(self, series: &mut Series, open: &mut OpenBatch) -> FoldState {
         let others = || {
-            let definitions = Definition::all(self.definition.semantics).filter(|it| it.index != self.definition.index);
+            let definitions = Definition::all(self.definition.settings).filter(|it| it.index != self.definition.index);
             definitions.map(|definition| Self { definition, ..self })
         };
         for other in others() {

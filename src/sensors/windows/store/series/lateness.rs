@@ -103,7 +103,7 @@ impl Placement<'_> {
             Some(LateReason::Retention { oldest_end_ms })
         } else if let Some(oldest_end_ms) = self.given_up_before_set_back(window) {
             Some(LateReason::Retention { oldest_end_ms })
-        } else if self.reading.time_ms < watermark_ms && definition.semantics.aggregates().has_timelines() {
+        } else if self.reading.time_ms < watermark_ms && definition.settings.aggregates().has_timelines() {
             self.refusal_by_order(series?, window.start_ms)
         } else {
             None
@@ -118,7 +118,7 @@ impl Placement<'_> {
 
     /// Whether the series has had this window or an earlier one since it was last forgotten. Then `retention` has not published it.
     fn is_after_own_window(&self, window: Bounds) -> bool {
-        self.series.filter(|_| self.definition.semantics.has(Switch::CutoffByForgottenSeries)).is_some_and(|series| {
+        self.series.filter(|_| self.definition.settings.has(Switch::CutoffByForgottenSeries)).is_some_and(|series| {
             series.metadata.closed(self.definition.index).closed_end_ms > i64::MIN
                 || series.next_window(self.definition, i64::MIN).is_some_and(|open| open.start_ms <= window.start_ms)
         })
@@ -145,7 +145,7 @@ impl Placement<'_> {
     /// time, unless an open window proves that the series is still the same.
     #[inline]
     fn given_up_before_set_back(&self, window: Bounds) -> Option<i64> {
-        let GivenUp { start_ms, end_ms } = self.definition.semantics.given_up()?;
+        let GivenUp { start_ms, end_ms } = self.definition.settings.given_up()?;
         let first_open = || self.series?.next_window(self.definition, i64::MIN);
         let may_be_published = window.start_ms <= start_ms && window.end_ms <= end_ms;
         (may_be_published && first_open().is_none_or(|open| open.start_ms > window.start_ms)).then_some(end_ms)
@@ -155,7 +155,7 @@ impl Placement<'_> {
         let (definition, time_ms, watermark_ms) = (self.definition, self.reading.time_ms, series.metadata.watermark_ms);
         // Windows that share panes must agree.
         let start_ms = definition.hops().map_or(start_ms, |hops| hops.newest_start(time_ms));
-        definition.semantics.aggregates_at(start_ms).ordered(self.reading.metric)?;
+        definition.settings.aggregates_at(start_ms).ordered(self.reading.metric)?;
         let grace_ms = definition.rules.grace_of(start_ms);
         if time_ms < watermark_ms.saturating_sub(grace_ms) {
             return Some(LateReason::Order { watermark_ms, grace_ms });

@@ -35,12 +35,12 @@ impl Series {
             from_ms = first_ms;
         }
         for start_ms in hops.starts(first_ms..from_ms.min(reading.time_ms + 1)) {
-            self.add_reading((definition.windows(), start_ms), definition.semantics, reading, open);
+            self.add_reading((definition.windows(), start_ms), definition.settings, reading, open);
         }
         for level in 0..=hops.top_level() {
             let start_ms = hops.pane_of(level, reading.time_ms);
             if start_ms >= from_ms {
-                self.add_reading((definition.lane(lane::PANES + level), start_ms), definition.semantics, reading, open);
+                self.add_reading((definition.lane(lane::PANES + level), start_ms), definition.settings, reading, open);
             }
         }
     }
@@ -86,7 +86,7 @@ impl Series {
         });
         merged.iter_mut().for_each(Accumulator::collapse);
         // Panes may have an aggregate that was added after this window had begun.
-        merged.map(|merged| merged.restricted_to(definition.semantics.parts_at(start_ms, self.key().metric)))
+        merged.map(|merged| merged.restricted_to(definition.settings.parts_at(start_ms, self.key().metric)))
     }
 
     /// Removes the panes that no window from the start `from_ms` on needs.

@@ -97,7 +97,7 @@ impl<'a> Fold<'a> {
     /// window other than its own.
     pub(crate) fn bookings(self, series: &Series, time_ms: i64) -> Option<Bookings<'a>> {
         let Self { definition, settings } = self;
-        if !settings.has_increase() || !definition.semantics.has(Switch::IncreaseRevisions) {
+        if !settings.has_increase() || !definition.settings.has(Switch::IncreaseRevisions) {
             return None;
         }
         let reaches_on = || {

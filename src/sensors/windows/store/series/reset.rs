@@ -5,31 +5,31 @@ use super::definition::{Definition, lane};
 use super::fold::Fold;
 use super::value::Value;
 use crate::aggregates::Meter;
-use crate::settings::Semantics;
+use crate::settings::Settings;
 use crate::store::ids::Lane;
 use crate::store::open_batch::OpenBatch;
 
 impl Series {
     /// The watermark, or the time of a reading that has opened a window after it.
-    pub(crate) fn reached_ms(&self, semantics: &Semantics) -> i64 {
+    pub(crate) fn reached_ms(&self, settings: &Settings) -> i64 {
         let watermark_ms = self.metadata.watermark_ms;
         let is_ahead =
-            Definition::all(semantics).any(|it| self.next_window(it, watermark_ms.saturating_add(1)).is_some());
-        if is_ahead { self.newest_ms(semantics) } else { watermark_ms }
+            Definition::all(settings).any(|it| self.next_window(it, watermark_ms.saturating_add(1)).is_some());
+        if is_ahead { self.newest_ms(settings) } else { watermark_ms }
     }
 
     /// Whether a window that starts after `time_ms` has been closed.
-    pub(crate) fn has_closed_after(&self, semantics: &Semantics, time_ms: i64) -> bool {
-        Definition::all(semantics).filter(|definition| !definition.rules.shape.is_session()).any(|definition| {
+    pub(crate) fn has_closed_after(&self, settings: &Settings, time_ms: i64) -> bool {
+        Definition::all(settings).filter(|definition| !definition.rules.shape.is_session()).any(|definition| {
             self.metadata.closed(definition.index).closed_end_ms
                 > definition.bounds(definition.starts_around(time_ms).1).end_ms
         })
     }
 
-    pub(crate) fn reset(&mut self, semantics: &Semantics, to_ms: i64, open: &mut OpenBatch) {
+    pub(crate) fn reset(&mut self, settings: &Settings, to_ms: i64, open: &mut OpenBatch) {
         let closed_ends_ms: Vec<_> =
-            Definition::all(semantics).map(|it| self.closed_end_after_reset(it, to_ms)).collect();
-        for definition in Definition::all(semantics) {
+            Definition::all(settings).map(|it| self.closed_end_after_reset(it, to_ms)).collect();
+        for definition in Definition::all(settings) {
             if let Some(fold) = Fold::of(definition, self.key().metric) {
                 fold.start(self, open);
                 self.reset_fold(definition, to_ms, open);
@@ -74,7 +74,7 @@ impl Series {
         }
         let last = definition.bounds(definition.starts_around(to_ms).1);
         // Without a series entry from the beginning, only the watermark tells which windows have closed.
-        if definition.semantics.series_since_ms() != Some(i64::MIN) {
+        if definition.settings.series_since_ms() != Some(i64::MIN) {
             let passed_ms = self.metadata.watermark_ms.saturating_sub(definition.rules.grace_of(last.start_ms));
             let first_open = self.next_window(definition, i64::MIN);
             closed_ms = closed_ms.max(first_open.map_or(passed_ms, |window| passed_ms.min(window.end_ms - 1)));

@@ -9,7 +9,7 @@ use super::value::Value;
 use super::{Series, prefetching};
 use crate::aggregates::{Bounds, Totals};
 use crate::changelog::{Revision, UnfinishedRecord};
-use crate::settings::{Emit, Semantics};
+use crate::settings::{Emit, Settings};
 use crate::store::open_batch::{OpenBatch, RevisedWindows};
 use crate::store::part::Part;
 use crate::window::{Accumulator, Content, WindowView};
@@ -65,11 +65,11 @@ impl Series {
     }
 
     /// Moves the revisions of a part into the batch. Returns `false` if the part is full first.
-    pub(crate) fn revise_part(&self, semantics: &Semantics, part: &mut Part, open: &mut OpenBatch) -> bool {
+    pub(crate) fn revise_part(&self, settings: &Settings, part: &mut Part, open: &mut OpenBatch) -> bool {
         while part.windows_left() > 0
             && let Some(revision) = part.revisions.pop()
         {
-            if let Some(definition) = Definition::at(semantics, revision.definition) {
+            if let Some(definition) = Definition::at(settings, revision.definition) {
                 let (windows, rest) = self.revise(definition, revision, part.windows_left(), open);
                 part.count_windows(windows);
                 part.revisions.extend(rest);
@@ -87,7 +87,7 @@ impl Series {
         time_ms: i64,
     ) -> Option<Revision> {
         let mut last_ms = time_ms;
-        if definition.semantics.emit() != Emit::OnTime {
+        if definition.settings.emit() != Emit::OnTime {
             return definition.hops().map(|_| Revision { definition: definition.index, first_ms, last_ms });
         }
         if Fold::of(definition, self.key().metric).is_some() {
@@ -151,12 +151,12 @@ impl Series {
         deferred: &[Revision],
         outputs: &mut Records,
     ) {
-        let is_on_time = definition.semantics.emit() == Emit::OnTime;
+        let is_on_time = definition.settings.emit() == Emit::OnTime;
         let fold = if is_on_time { Fold::of(definition, self.key().metric) } else { None };
         let mut emit = |window: Bounds, accumulator: &Accumulator, totals: Option<&Totals>| {
             let view = self.view(definition, partition, window, Content::Readings(accumulator));
             let view = WindowView { totals, ..view };
-            outputs.put(self.device().as_bytes(), |text| definition.semantics.output().format.write(text, &view));
+            outputs.put(self.device().as_bytes(), |text| definition.settings.output().format.write(text, &view));
         };
         if !is_on_time && definition.hops().is_none() {
             for ((_, start_ms), value) in self.marked().filter(|((lane, _), _)| *lane == definition.windows()) {
@@ -200,7 +200,7 @@ fn sort_prefix(device: &str) -> u128 {
 /// Writes the non-final outputs of the open batch, sorted by device, metric, definition and start.
 pub(crate) fn emit_changes<'a>(
     touched: impl Iterator<Item = &'a Series>,
-    semantics: &Semantics,
+    settings: &Settings,
     partition: PartitionId,
     open: &OpenBatch,
     unfinished: Option<&UnfinishedRecord>,
@@ -214,7 +214,7 @@ pub(crate) fn emit_changes<'a>(
         let key = series.key();
         let paused = unfinished.filter(|it| it.device == key.device && it.metric == key.metric);
         let deferred = paused.map_or(&[][..], |it| &it.revisions);
-        for definition in Definition::all(semantics) {
+        for definition in Definition::all(settings) {
             series.emit_revisions(definition, partition, open, deferred, outputs);
         }
     }

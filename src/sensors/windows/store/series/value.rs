@@ -10,7 +10,7 @@ use crate::changelog::{
     Bookmark, ChangelogError, Codec, EntryKey, FoldState, PendingPoint, SeriesKey, Subtotal, VERSION, WindowKey,
     decode_window, read_window_value, write_window_value,
 };
-use crate::settings::Semantics;
+use crate::settings::Settings;
 use crate::store::ids::{EntryId, Lane};
 use crate::window::{Accumulator, Hops};
 
@@ -105,7 +105,7 @@ pub(crate) struct CheckedEntry<'a> {
 /// Validates a changelog record. Returns `None` if it changes nothing.
 #[inline]
 pub(crate) fn check_entry<'a>(
-    semantics: &Semantics,
+    settings: &Settings,
     entry: &EntryKey<'a>,
     key: &[u8],
     value: Option<&[u8]>,
@@ -122,7 +122,7 @@ pub(crate) fn check_entry<'a>(
         }),
         _ => true,
     };
-    let definition = match (Definition::at(semantics, definition).filter(is_configured), value) {
+    let definition = match (Definition::at(settings, definition).filter(is_configured), value) {
         (Some(definition), _) => definition,
         // Accept a tombstone for an unconfigured window: a reseed from an older state deletes the windows that newer settings
         // created.
@@ -133,7 +133,7 @@ pub(crate) fn check_entry<'a>(
     let last_ms = match (kind, value) {
         (_, None) => None,
         (lane::WINDOWS | lane::PANES.., Some(value)) => {
-            let parts = semantics.aggregates_at(start_ms).parts_of(metric);
+            let parts = settings.aggregates_at(start_ms).parts_of(metric);
             Some(decode_window(key, value, start_ms, &definition.rules.shape, parts)?.last_ms())
         }
         (_, Some(value)) => {

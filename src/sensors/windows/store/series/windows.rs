@@ -9,7 +9,7 @@ use super::definition::{Definition, lane};
 use super::value::Value;
 use crate::aggregates::{Bounds, Point};
 use crate::changelog::{Bookmark, SeriesKey, last_ms_of};
-use crate::settings::{Semantics, Switch, WindowRules};
+use crate::settings::{Settings, Switch, WindowRules};
 use crate::store::ids::{EntryId, Lane};
 use crate::store::open_batch::OpenBatch;
 use crate::window::{Accumulator, Content, WindowView};
@@ -72,8 +72,8 @@ impl Series {
     }
 
     /// The latest end of any open or closed window, or `i64::MIN` if there was none.
-    pub(crate) fn newest_end_ms(&self, semantics: &Semantics) -> i64 {
-        let open = Definition::all(semantics).filter_map(|definition| {
+    pub(crate) fn newest_end_ms(&self, settings: &Settings) -> i64 {
+        let open = Definition::all(settings).filter_map(|definition| {
             let pane =
                 definition.hops().and_then(|hops| Some(hops.newest_start(self.last(definition.lane(lane::PANES))?)));
             Some(self.bounds(definition, pane.or_else(|| self.last(definition.windows()))?).end_ms)
@@ -102,7 +102,7 @@ impl Series {
         if definition.rules.shape.is_session() {
             start_ms = self.merge_sessions(definition, start_ms, open);
         }
-        self.add_reading((definition.windows(), start_ms), definition.semantics, reading, open);
+        self.add_reading((definition.windows(), start_ms), definition.settings, reading, open);
     }
 
     /// Merges the open sessions that a reading at `time_ms` overlaps. Returns the start of the reading's session.
@@ -127,13 +127,13 @@ impl Series {
     pub(crate) fn add_to_existing(
         &mut self,
         id: EntryId,
-        semantics: &Semantics,
+        settings: &Settings,
         reading: &Reading<'_>,
         open: &mut OpenBatch,
     ) -> bool {
         let Some(Value::Window(accumulator)) = self.get_mut_marked(id, open) else { return false };
         accumulator.add(Point::of(reading), reading.labels);
-        if accumulator.parts.is_some() && !semantics.has(Switch::WindowTimelines) {
+        if accumulator.parts.is_some() && !settings.has(Switch::WindowTimelines) {
             accumulator.collapse();
         }
         true
@@ -144,16 +144,16 @@ impl Series {
     pub(crate) fn add_reading(
         &mut self,
         id: EntryId,
-        semantics: &Semantics,
+        settings: &Settings,
         reading: &Reading<'_>,
         open: &mut OpenBatch,
     ) {
-        if self.add_to_existing(id, semantics, reading, open) {
+        if self.add_to_existing(id, settings, reading, open) {
             return;
         }
         let mut accumulator =
-            Accumulator::new(Point::of(reading), reading.labels, semantics.parts_at(id.1, reading.metric));
-        if let Some(histogram) = accumulator.histogram().filter(|_| !semantics.has(Switch::FinePercentiles)) {
+            Accumulator::new(Point::of(reading), reading.labels, settings.parts_at(id.1, reading.metric));
+        if let Some(histogram) = accumulator.histogram().filter(|_| !settings.has(Switch::FinePercentiles)) {
             histogram.widen_fully();
         }
         self.insert_marked(id, Value::Window(accumulator), open);
@@ -185,7 +185,7 @@ impl Series {
         content: Content<'a>,
     ) -> WindowView<'a> {
         let SeriesKey { device, metric } = self.key();
-        let source = definition.semantics.source();
+        let source = definition.settings.source();
         WindowView {
             device,
             metric,
@@ -195,8 +195,8 @@ impl Series {
             bounds,
             content,
             totals: None,
-            aggregates: definition.semantics.aggregates_at(bounds.start_ms),
-            has_optional_times: definition.semantics.windows().iter().any(|rules| rules.fill_ms.is_some()),
+            aggregates: definition.settings.aggregates_at(bounds.start_ms),
+            has_optional_times: definition.settings.windows().iter().any(|rules| rules.fill_ms.is_some()),
             is_final: false,
         }
     }

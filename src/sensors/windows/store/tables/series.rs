@@ -15,7 +15,7 @@ use super::identities::Identities;
 use super::storage::SeriesStorage;
 use super::timers::{Timer, Timers};
 use crate::changelog::SeriesKey;
-use crate::settings::{Semantics, WindowRules};
+use crate::settings::{Settings, WindowRules};
 use crate::store::ids::{EntryId, IndexEntry, SeriesId};
 use crate::store::memory::allocator::Backing;
 use crate::store::memory::encoded::{write_entry, write_names};
@@ -79,9 +79,9 @@ pub struct SeriesEvent {
 }
 
 impl SeriesTable {
-    pub(crate) fn new(semantics: &Semantics, backing: &Backing) -> Self {
+    pub(crate) fn new(settings: &Settings, backing: &Backing) -> Self {
         let seed = RandomState::new().hash_one(0);
-        let storage = SeriesStorage::new(semantics.series_since_ms(), backing);
+        let storage = SeriesStorage::new(settings.series_since_ms(), backing);
         Self {
             storage,
             index: HashTable::default(),
@@ -89,7 +89,7 @@ impl SeriesTable {
             inserted: 0,
             identities: Identities::default(),
             timers: Timers::default(),
-            has_deadlines: semantics.has_expiry(),
+            has_deadlines: settings.has_expiry(),
             staged: StagedSeries::default(),
             seed,
             pipeline: PrefetchPipeline::default(),
@@ -110,10 +110,10 @@ impl SeriesTable {
     }
 
     /// Switches to compatible settings. There must be no open batch.
-    pub(crate) fn reconfigure(&mut self, semantics: &Semantics) {
+    pub(crate) fn reconfigure(&mut self, settings: &Settings) {
         self.unload_all();
-        self.storage.series_since_ms = semantics.series_since_ms();
-        self.has_deadlines = semantics.has_expiry();
+        self.storage.series_since_ms = settings.series_since_ms();
+        self.has_deadlines = settings.has_expiry();
     }
 
     pub(crate) fn inserted(&self) -> u64 {

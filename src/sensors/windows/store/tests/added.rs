@@ -8,7 +8,7 @@ use proptest::sample::select;
 use serde_json::Value;
 
 use super::pair::Pair;
-use super::{BASE_MS, MINUTE_MS, Record, semantics};
+use super::{BASE_MS, MINUTE_MS, Record, compiled};
 
 const HOUR: &str = "[[window]]\nname = 'hour'\n";
 const MEAN: &str = "[output.time_weighted_mean]\nhold = '1d'\ncovered = true\n";
@@ -17,11 +17,11 @@ const VALUE: &str = "[[input.value]]\nname = 'c'\npointer = '/c'\n";
 
 /// Returns the final outputs of the windows that start after the reading before which the settings change.
 fn run(settings: [&str; 2], minutes: &[i64], change_at: usize) -> BTreeSet<String> {
-    let (mut pair, mut found) = (Pair::new(&semantics(settings[0])), BTreeSet::new());
+    let (mut pair, mut found) = (Pair::new(&compiled(settings[0])), BTreeSet::new());
     let newest_ms = BASE_MS + minutes[..change_at].iter().max().unwrap() * MINUTE_MS;
     for (index, minute) in minutes.iter().chain(&[5000]).enumerate() {
         if index == change_at {
-            let next = pair.active.plan_reconfiguration(&semantics(settings[1]), Offset(0)).unwrap();
+            let next = pair.active.plan_reconfiguration(&compiled(settings[1]), Offset(0)).unwrap();
             pair.standby.reconfigure(std::sync::Arc::clone(&next));
             pair.active.apply_change(next);
         }

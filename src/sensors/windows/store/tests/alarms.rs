@@ -11,10 +11,10 @@ use proptest::prelude::*;
 use serde_json::Value;
 
 use super::pair::Pair;
-use super::{BASE_MS, MINUTE_MS, Record, reading, semantics, store};
+use super::{BASE_MS, MINUTE_MS, Record, compiled, reading, store};
 use crate::alarms::AlarmEvent;
 use crate::changelog::Progress;
-use crate::settings::{DeviceReset, Semantics};
+use crate::settings::{DeviceReset, Settings};
 use crate::store::engine::replay::AlarmMatch::{Open, Orphaned, Undecided};
 use crate::store::{Batch, Query, QueryKind, Store};
 
@@ -36,7 +36,7 @@ fn open(store: &Store) -> usize {
     listed
 }
 
-fn change(pair: &mut Pair, next: Arc<Semantics>) {
+fn change(pair: &mut Pair, next: Arc<Settings>) {
     pair.active.apply_change(Arc::clone(&next));
     pair.standby.reconfigure(next);
 }
@@ -60,7 +60,7 @@ fn tick_minutes(pair: &mut Pair, minutes: std::ops::RangeInclusive<i64>) -> Vec<
 #[test]
 fn a_sign_of_life_counts_only_towards_the_limit_of_bytes() {
     let [plain, quiet, raising] = [("", "1"), (HIGH, "1"), (HIGH, "9")].map(|(rules, value)| {
-        let mut pair = Pair::new(&semantics(rules));
+        let mut pair = Pair::new(&compiled(rules));
         pair.apply(&reading("d", 0, "1"));
         pair.commit();
         pair.apply(&reading("d", 1, value));
@@ -75,7 +75,7 @@ fn a_sign_of_life_counts_only_towards_the_limit_of_bytes() {
 
 #[test]
 fn ten_thousand_devices_fall_silent_and_lose_their_rule_within_the_commit_limits() {
-    let mut pair = Pair::new(&semantics(OFFLINE));
+    let mut pair = Pair::new(&compiled(OFFLINE));
     (0..10_000).for_each(|device| pair.apply(&reading(&format!("d{device:05}"), 0, "1")));
     pair.commit();
     let wanted = |state| (0..10_000).map(|device| format!("offline d{device:05} {state}")).collect::<Vec<_>>();
@@ -83,7 +83,7 @@ fn ten_thousand_devices_fall_silent_and_lose_their_rule_within_the_commit_limits
     assert!(commits.iter().all(|events| events.len() <= 50) && commits.concat() == wanted("raised silence"));
     assert_eq!([open(&pair.active), open(&pair.standby)], [10_000; 2]);
 
-    let next = pair.active.plan_reconfiguration(&semantics(""), Offset(10_000)).unwrap();
+    let next = pair.active.plan_reconfiguration(&compiled(""), Offset(10_000)).unwrap();
     change(&mut pair, next);
     assert!(!pair.active.tick(Offset(10_000), BASE_MS, 50));
     let first = events(&pair.commit());
@@ -98,7 +98,7 @@ fn ten_thousand_devices_fall_silent_and_lose_their_rule_within_the_commit_limits
 #[test]
 fn an_outage_is_no_silence_whether_a_tick_or_a_record_ends_it() {
     for is_record_first in [false, true] {
-        let mut pair = Pair::new(&semantics(OFFLINE));
+        let mut pair = Pair::new(&compiled(OFFLINE));
         ["alive", "dead"].into_iter().for_each(|device| pair.apply(&reading(device, 0, "1")));
         assert_eq!(tick_minutes(&mut pair, 1..=20).concat(), [""; 0]);
         let timestamp_ms = BASE_MS + 80 * MINUTE_MS;
@@ -116,7 +116,7 @@ fn an_outage_is_no_silence_whether_a_tick_or_a_record_ends_it() {
 #[test]
 fn an_alarm_of_a_lost_commit_is_orphaned_once_the_replay_cannot_raise_it() {
     let replay = |readings: &[(i64, &str)]| {
-        let mut pair = Pair::new(&semantics(HIGH));
+        let mut pair = Pair::new(&compiled(HIGH));
         readings.iter().for_each(|(minute, value)| pair.apply(&reading("d", *minute, value)));
         (pair.commit(), pair.active)
     };
@@ -133,7 +133,7 @@ fn an_alarm_of_a_lost_commit_is_orphaned_once_the_replay_cannot_raise_it() {
         let (_, restored) = replay(readings);
         let stages = [ReplayStage::Input, ReplayStage::Timers, ReplayStage::Done];
         assert_eq!(
-            stages.map(|stage| restored.engine.match_alarm(restored.semantics(), &raised, stage)),
+            stages.map(|stage| restored.engine.match_alarm(restored.settings(), &raised, stage)),
             wanted,
             "{readings:?}"
         );
@@ -146,7 +146,7 @@ fn an_alarm_of_a_lost_commit_is_orphaned_once_the_replay_cannot_raise_it() {
 #[test]
 fn a_reading_that_is_seconds_ahead_ends_a_duration_and_a_stepped_clock_does_not() {
     for (later_ms, raised) in [(3_000, 1), (10_000, 1), (10_001, 0)] {
-        let mut pair = Pair::new(&semantics(&format!("[input.limits]\nmax_future = '1s'\n{HIGH}for = '2s'")));
+        let mut pair = Pair::new(&compiled(&format!("[input.limits]\nmax_future = '1s'\n{HIGH}for = '2s'")));
         for (index, timestamp_ms) in [BASE_MS, BASE_MS + later_ms].into_iter().enumerate() {
             let value = Some(format!(r#"{{"device_id":"d","ts":{timestamp_ms},"a":9}}"#));
             let record = Record { timestamp_ms, value };
@@ -161,7 +161,7 @@ fn a_reading_that_is_seconds_ahead_ends_a_duration_and_a_stepped_clock_does_not(
 
 #[test]
 fn a_reset_clears_what_a_wrong_clock_has_raised_and_later_readings_count_again() {
-    let mut pair = Pair::new(&semantics(HIGH));
+    let mut pair = Pair::new(&compiled(HIGH));
     pair.apply(&reading("d", 600, "9"));
     pair.apply(&Record { timestamp_ms: BASE_MS + 600 * MINUTE_MS, ..reading("d", 1, "1") });
     assert_eq!(events(&pair.commit()), ["high d raised condition"]);
@@ -174,7 +174,7 @@ fn a_reset_clears_what_a_wrong_clock_has_raised_and_later_readings_count_again()
 
 #[test]
 fn after_a_set_back_of_log_time_silence_counts_from_the_real_time() {
-    let mut pair = Pair::new(&semantics(OFFLINE));
+    let mut pair = Pair::new(&compiled(OFFLINE));
     pair.apply(&reading("d", 100_000, "1"));
     pair.commit();
     let next = pair.active.plan_set_back(Offset(1), BASE_MS).unwrap().settings.unwrap();
@@ -185,7 +185,7 @@ fn after_a_set_back_of_log_time_silence_counts_from_the_real_time() {
 
 #[test]
 fn a_late_reading_raises_an_alarm_and_queries_show_it_only_after_the_commit() {
-    let mut pair = Pair::new(&semantics(&format!("[window]\nidle_close = '1m'\nidle_close_early = true\n{HIGH}")));
+    let mut pair = Pair::new(&compiled(&format!("[window]\nidle_close = '1m'\nidle_close_early = true\n{HIGH}")));
     pair.apply(&reading("d", 0, "1"));
     pair.commit();
     pair.apply(&reading("d", 5, "9"));
@@ -196,7 +196,7 @@ fn a_late_reading_raises_an_alarm_and_queries_show_it_only_after_the_commit() {
 }
 
 fn apply_settings(pair: &mut Pair, text: &str) {
-    let next = pair.active.plan_reconfiguration(&semantics(text), Offset(pair.cost.records.try_into().unwrap()));
+    let next = pair.active.plan_reconfiguration(&compiled(text), Offset(pair.cost.records.try_into().unwrap()));
     change(pair, next.unwrap());
 }
 
@@ -206,7 +206,7 @@ fn documents(batch: &Batch) -> Vec<Value> {
 
 #[test]
 fn retention_forgets_a_quiet_device_but_clears_no_alarm() {
-    let mut pair = Pair::new(&semantics(&format!("[window]\nretention = '1h'\n{HIGH}for = '3h'")));
+    let mut pair = Pair::new(&compiled(&format!("[window]\nretention = '1h'\n{HIGH}for = '3h'")));
     pair.apply(&reading("warm", 0, "9"));
     pair.apply(&reading("cold", 0, "1"));
     assert_eq!(tick_minutes(&mut pair, 1..=600).concat(), ["high warm raised condition"]);
@@ -215,7 +215,7 @@ fn retention_forgets_a_quiet_device_but_clears_no_alarm() {
 
 #[test]
 fn a_first_rule_on_silence_covers_the_known_devices_across_a_takeover() {
-    let mut pair = Pair::new(&semantics(""));
+    let mut pair = Pair::new(&compiled(""));
     (0..200).for_each(|device| pair.apply(&reading(&format!("d{device}"), 0, "1")));
     pair.commit();
     apply_settings(&mut pair, OFFLINE);
@@ -227,7 +227,7 @@ fn a_first_rule_on_silence_covers_the_known_devices_across_a_takeover() {
 
 #[test]
 fn a_changed_limit_judges_the_held_value() {
-    let mut pair = Pair::new(&semantics(HIGH));
+    let mut pair = Pair::new(&compiled(HIGH));
     pair.apply(&reading("d", 0, "7"));
     pair.commit();
     for (limit, wanted) in [("8", "high d cleared condition"), ("6", "high d raised condition"), ("4", "")] {
@@ -238,7 +238,7 @@ fn a_changed_limit_judges_the_held_value() {
 
 #[test]
 fn history_is_marked_up_to_its_offset_and_silence_begins_at_its_last_reading() {
-    let mut pair = Pair::new(&semantics(&format!("{HIGH}{OFFLINE}")));
+    let mut pair = Pair::new(&compiled(&format!("{HIGH}{OFFLINE}")));
     pair.active.begin_history(Offset(1));
     for (offset, device) in [(0, "old"), (1, "delayed")] {
         let arrival = Arrival {
@@ -259,7 +259,7 @@ fn history_is_marked_up_to_its_offset_and_silence_begins_at_its_last_reading() {
 
 #[test]
 fn a_moved_series_loses_its_alarms_first_and_its_window_later_unless_it_has_sent_again() {
-    let mut pair = Pair::new(&semantics(HIGH));
+    let mut pair = Pair::new(&compiled(HIGH));
     pair.apply(&reading("d", 1, "9"));
     pair.commit();
     let mut release = |kind, minute: i64| {
@@ -283,7 +283,7 @@ fn a_moved_series_loses_its_alarms_first_and_its_window_later_unless_it_has_sent
 fn an_added_label_is_in_the_next_event_and_in_the_windows_that_have_not_begun() {
     for window in ["size = '10m'", "kind = 'hopping'\nsize = '20m'\nadvance = '5m'", "kind = 'session'\ngap = '2m'"] {
         let settings = format!("[window]\n{window}\n{HIGH}");
-        let mut pair = Pair::new(&semantics(&settings));
+        let mut pair = Pair::new(&compiled(&settings));
         pair.apply(&reading("d", 0, "9"));
         pair.commit();
         apply_settings(&mut pair, &format!("{settings}[[input.label]]\nname = 'site'\nexpression = '\"north\"'"));
@@ -305,7 +305,7 @@ proptest! {
     /// Each step is a reading, and then what happens to its batch.
     #[test]
     fn rollbacks_and_takeovers_change_no_event(steps in prop::collection::vec((0..3u8, -3..25i64, 0..10u8, 0..6u8), 1..80)) {
-        let rules = semantics(&format!(
+        let rules = compiled(&format!(
             "[window]\nsize = '10m'\nidle_close = '15m'\nretention = '45m'\n{HIGH}for = '7m'\nclear_for = '4m'\n{OFFLINE}\
              [[alarm]]\nname = 'mean'\nraise = 'window.mean > 6'\nclear = 'window.mean < 3'\n"
         ));
@@ -343,7 +343,7 @@ proptest! {
 fn a_division_by_zero_fails_from_rules_version_4_on() {
     for raise in ["1 / value > 5", "math.abs(1 / value) > 5", "1 % value != 5"] {
         let found = [3, 4].map(|version| {
-            let rules = Semantics::clone(&semantics(&format!("[[alarm]]\nname = 'r'\nraise = '{raise}'")));
+            let rules = Settings::clone(&compiled(&format!("[[alarm]]\nname = 'r'\nraise = '{raise}'")));
             let mut pair = Pair::new(&Arc::new(rules.with_rules_version(version).unwrap()));
             pair.apply(&reading("d", 0, "0"));
             (events(&pair.commit()).len(), pair.active.alarm_counts()[0].failures)
@@ -354,7 +354,7 @@ fn a_division_by_zero_fails_from_rules_version_4_on() {
 
 #[test]
 fn a_rule_keeps_failing_until_its_series_succeed_or_are_gone() {
-    let mut pair = Pair::new(&semantics("[[alarm]]\nname = 'r'\nraise = '1 / value > 5'"));
+    let mut pair = Pair::new(&compiled("[[alarm]]\nname = 'r'\nraise = '1 / value > 5'"));
     let mut failing_after = |device: &str, minute, value| {
         pair.apply(&reading(device, minute, value));
         pair.commit();
@@ -374,7 +374,7 @@ fn a_rule_keeps_failing_until_its_series_succeed_or_are_gone() {
 fn filled_windows_do_not_make_a_rule_a_failing_one() {
     let rules =
         "[window]\nsize = '1m'\nidle_close = '1m'\nfill = '1h'\n[[alarm]]\nname = 'r'\nraise = 'window.mean > 5'";
-    let mut pair = Pair::new(&semantics(rules));
+    let mut pair = Pair::new(&compiled(rules));
     pair.apply(&reading("d", 0, "1"));
     pair.apply(&reading("other", 20, "1"));
     let count = &pair.active.alarm_counts()[0];
@@ -388,7 +388,7 @@ fn the_budget_of_a_record_survives_a_failover_and_spares_simple_rules() {
         "[input]\ntopic = 't'\neach = '/*'\ntime.from = 'record'\n[[alarm]]\nname = 'costly'\nraise = '{costly}'\n\
          [[alarm]]\nname = 'simple'\nraise = 'value > 0 && device != \"\"'"
     );
-    let rules = Arc::new(Semantics::from_toml(&text).unwrap());
+    let rules = Arc::new(Settings::from_toml(&text).unwrap());
     let batch = Value::from_iter((0..300).map(|device| serde_json::json!({"device_id": device, "value": 1})));
     let record = Record { timestamp_ms: BASE_MS, value: Some(batch.to_string()) };
     let [whole, in_parts] = [u64::MAX, 50].map(|windows_max| {
@@ -409,7 +409,7 @@ fn the_budget_of_a_record_survives_a_failover_and_spares_simple_rules() {
 #[test]
 fn a_batch_counts_the_steps_of_its_records() {
     let costly = format!("[[input.keep]]\nexpression = '{:?}.all(limit, body.a > limit)'", [0; 100]);
-    let mut pair = Pair::new(&semantics(&costly));
+    let mut pair = Pair::new(&compiled(&costly));
     let [one, two] = [0, 1].map(|minute| {
         pair.apply(&reading("d", minute, "1"));
         pair.active.pending().steps

@@ -24,7 +24,7 @@ struct Partition {
 
 impl Partition {
     fn new(settings: &str, rules_version: u32) -> Self {
-        let settings = Arc::unwrap_or_clone(semantics(settings)).with_rules_version(rules_version).unwrap();
+        let settings = Arc::unwrap_or_clone(compiled(settings)).with_rules_version(rules_version).unwrap();
         Self { pair: Pair::new(&Arc::new(settings)), finals: Vec::new() }
     }
 
@@ -67,8 +67,8 @@ impl Partition {
         self.commit();
     }
 
-    fn switch(&mut self, settings: Arc<Semantics>) {
-        let decoded = Semantics::from_serialized(&settings.serialized()).unwrap();
+    fn switch(&mut self, settings: Arc<Settings>) {
+        let decoded = Settings::from_serialized(&settings.serialized()).unwrap();
         assert_eq!(decoded.hash(), settings.hash());
         self.pair.active.switch_settings(settings, false);
         self.pair.standby.switch_settings(Arc::new(decoded), true);
@@ -80,8 +80,7 @@ impl Partition {
     }
 
     fn configure(&mut self, settings: &str, now: i64) -> Result<(), String> {
-        let request =
-            SettingsRequest { settings: semantics(settings).settings_json().to_string(), expected_hash: None };
+        let request = SettingsRequest { settings: compiled(settings).settings_json().to_string(), expected_hash: None };
         let plan = self.pair.active.plan_change(&request, self.next(), ms(now))?;
         self.switch(plan.settings.unwrap());
         Ok(())

@@ -8,15 +8,15 @@ use hotspare_types::{Epoch, Offset, OperationId, PartitionId};
 use serde_json::{Value, json};
 
 use crate::changelog::Progress;
-use crate::settings::{DeviceReset, Semantics};
+use crate::settings::{DeviceReset, Settings};
 use crate::store::{RestoreOutcome, Store};
 
 /// 2024-01-01T00:00Z.
 const BEGIN_MS: i64 = 1_704_067_200_000;
 const MINUTE_MS: i64 = 60_000;
 
-fn settings(text: &str) -> Semantics {
-    Semantics::from_toml(&format!("[input]\ntopic = 't'\nlimits.max_future = 'off'\n{text}")).unwrap()
+fn settings(text: &str) -> Settings {
+    Settings::from_toml(&format!("[input]\ntopic = 't'\nlimits.max_future = 'off'\n{text}")).unwrap()
 }
 
 /// A partition that restores its state from the whole changelog after each commit.
@@ -36,7 +36,7 @@ impl Partition {
         self.outputs.extend(batch.outputs().map(|output| serde_json::from_slice::<Value>(output.value).unwrap()));
         self.changelog.extend(batch.entries().map(|entry| (entry.key.to_vec(), entry.value.map(<[u8]>::to_vec))));
         self.changelog.push((Progress::key().to_vec(), Some(batch.progress.encode())));
-        let recorded = Semantics::from_serialized(&self.store.semantics().serialized()).unwrap();
+        let recorded = Settings::from_serialized(&self.store.settings().serialized()).unwrap();
         assert_eq!(recorded.hash(), batch.progress.semantics_hash);
         self.store = Store::new(Arc::new(recorded), PartitionId(0));
         for (key, value) in &self.changelog {
@@ -73,7 +73,7 @@ impl Partition {
         let reset =
             DeviceReset { operation: OperationId(operation), device: "a".into(), to_ms: BEGIN_MS + minute * MINUTE_MS };
         let plan = self.store.plan_reset(&reset, Offset(0)).unwrap();
-        let Some(next) = plan.settings.filter(|next| next.hash() != self.store.semantics().hash()) else {
+        let Some(next) = plan.settings.filter(|next| next.hash() != self.store.settings().hash()) else {
             return false;
         };
         let before = self.store.digest();
@@ -192,7 +192,7 @@ fn further_aggregates_begin_with_the_next_window_and_outlast_a_long_history() {
     let mut partition = Partition::new("");
     partition.feed(&[10, 50]);
     partition.change(more);
-    let rebased = partition.store.semantics().rebased("t").unwrap();
+    let rebased = partition.store.settings().rebased("t").unwrap();
     partition.store.reconfigure(Arc::new(rebased));
     partition.feed(&[30, 70, 80, 130]);
     for (field, first, second) in [("count", json!(3), 2), ("variance", Value::Null, 25), ("increase", Value::Null, 30)]

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use hotspare_types::{Epoch, Offset};
 use proptest::prelude::*;
 
-use super::{BASE_MS, MINUTE_MS, Output, Record, is_final, outputs, semantics, store};
+use super::{BASE_MS, MINUTE_MS, Output, Record, compiled, is_final, outputs, store};
 use crate::changelog::Progress;
-use crate::settings::{Change, Semantics};
+use crate::settings::{Change, Settings};
 use crate::store::{Batch, DeadLetter, RestoreOutcome, Store};
 
 /// A compacted changelog: the last value of each key.
@@ -24,8 +24,8 @@ impl Changelog {
     }
 
     /// Restores a new store from the records, shuffled by `seed`.
-    fn restore(&self, semantics: &Arc<Semantics>, seed: u64) -> Store {
-        let mut store = store(semantics);
+    fn restore(&self, settings: &Arc<Settings>, seed: u64) -> Store {
+        let mut store = store(settings);
         let mut records: Vec<_> = self.0.iter().collect();
         records.sort_by_key(|(key, _)| xxhash_rust::xxh3::xxh3_64_with_seed(key, seed));
         for (key, value) in records {
@@ -62,7 +62,7 @@ enum Step {
 }
 
 struct Run<'a> {
-    semantics: Arc<Semantics>,
+    settings: Arc<Settings>,
     records: &'a [Record],
     store: Store,
     standby: Store,
@@ -72,10 +72,10 @@ struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    fn new(semantics: &'a Arc<Semantics>, records: &'a [Record]) -> Self {
-        let (store, standby) = (store(semantics), store(semantics));
+    fn new(settings: &'a Arc<Settings>, records: &'a [Record]) -> Self {
+        let (store, standby) = (store(settings), store(settings));
         Run {
-            semantics: Arc::clone(semantics),
+            settings: Arc::clone(settings),
             records,
             store,
             standby,
@@ -122,12 +122,12 @@ impl<'a> Run<'a> {
                 self.replay(done);
                 assert_eq!(self.uncommitted(), before);
             }
-            Step::Upgrade if self.semantics.has_rules_upgrade() => {
+            Step::Upgrade if self.settings.has_rules_upgrade() => {
                 self.commit(done);
                 let change = Change { newest_ms: BASE_MS + 600 * MINUTE_MS, ..self.store.change_at(Offset(0)) };
-                self.semantics = Arc::new(self.semantics.upgraded(change).expect("newer rules"));
-                self.store.reconfigure(Arc::clone(&self.semantics));
-                self.standby.reconfigure(Arc::clone(&self.semantics));
+                self.settings = Arc::new(self.settings.upgraded(change).expect("newer rules"));
+                self.store.reconfigure(Arc::clone(&self.settings));
+                self.standby.reconfigure(Arc::clone(&self.settings));
             }
             Step::Nothing | Step::Upgrade => {}
             Step::Restore => {
@@ -186,7 +186,7 @@ impl<'a> Run<'a> {
     }
 
     fn restore(&mut self, done: usize) {
-        self.store = self.changelog.restore(&self.semantics, done as u64);
+        self.store = self.changelog.restore(&self.settings, done as u64);
     }
 
     fn replay(&mut self, done: usize) {
@@ -223,7 +223,7 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn any_rules() -> impl Strategy<Value = Arc<Semantics>> {
+fn any_rules() -> impl Strategy<Value = Arc<Settings>> {
     let windows = prop::sample::select(vec![
         "size = \"1h\"\n",
         "size = \"1h\"\ngrace = \"30m\"\n",
@@ -259,7 +259,7 @@ fn any_rules() -> impl Strategy<Value = Arc<Semantics>> {
             "" => format!("[window]\n{window}"),
             other => format!("[[window]]\nname = \"one\"\n{window}[[window]]\nname = \"other\"\n{other}{retention}\n"),
         };
-        let rules = semantics(&format!(
+        let rules = compiled(&format!(
             "{extra}[input.dedup]\nby = \"{dedup}\"\nkeep = \"45m\"\n[input.limits]\nmax_future = \"off\"\n{windows}\
              [output]\nvariance = \"{variance}\"\nemit = \"{emit}\"\n\
              dead_letter = [\"late\", \"rejected\", \"missing\", \"duplicate\", \"null_record\"]\n"
@@ -324,7 +324,7 @@ proptest! {
     fn changelog_records_of_any_kind_never_panic(
         key in prop::collection::vec(any::<u8>(), 0..40), value in prop::option::of(prop::collection::vec(any::<u8>(), 0..80))
     ) {
-        let mut store = store(&semantics(""));
+        let mut store = store(&compiled(""));
         let _ = store.apply_changelog(&key, value.as_deref());
         store.flush();
         prop_assert_eq!(store.digest(), store.recompute_digest());

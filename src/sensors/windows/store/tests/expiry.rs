@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hotspare_types::{Epoch, Offset};
 
-use super::{BASE_MS, MINUTE_MS, Record, semantics, store};
+use super::{BASE_MS, MINUTE_MS, Record, compiled, store};
 use crate::store::{Batch, Store};
 use hotspare_readings::InputRecord;
 
@@ -28,7 +28,7 @@ fn keys(batch: &Batch) -> Vec<String> {
 
 #[test]
 fn mass_expiry_in_chunks_gives_the_same_result() {
-    let rules = semantics(
+    let rules = compiled(
         "[input.limits]\nmax_future = \"off\"\n[window]\nidle_close = \"10m\"\nidle_close_early = true\nretention = \"3h\"\n",
     );
     let (mut whole, mut parts) = (store(&rules), store(&rules));
@@ -60,7 +60,7 @@ fn mass_expiry_in_chunks_gives_the_same_result() {
 #[test]
 fn a_fact_closes_once_and_is_in_the_state_for_some_days() {
     let rules =
-        semantics("[input.limits]\nmax_future = \"off\"\n[window]\nidle_close = \"10m\"\nidle_close_early = true\n");
+        compiled("[input.limits]\nmax_future = \"off\"\n[window]\nidle_close = \"10m\"\nidle_close_early = true\n");
     let mut store = store(&rules);
     store.apply(&at("d", 1, 1).borrowed(0));
     commit(&mut store, 1);
@@ -83,7 +83,7 @@ fn a_fact_closes_once_and_is_in_the_state_for_some_days() {
 
 #[test]
 fn an_undone_rise_of_log_time_is_due_again() {
-    let rules = semantics(
+    let rules = compiled(
         "[input.limits]\nmax_future = \"off\"\n[window]\nidle_close = \"10m\"\nidle_close_early = true\nretention = \"4h\"\n",
     );
     let mut store = store(&rules);
@@ -106,7 +106,7 @@ fn an_undone_rise_of_log_time_is_due_again() {
 #[test]
 fn state_stays_small_over_very_many_devices_that_are_seen_once() {
     let rules =
-        semantics("[input.dedup]\nby = \"reading\"\nkeep = \"1m\"\n[window]\nsize = \"1m\"\nretention = \"2m\"\n");
+        compiled("[input.dedup]\nby = \"reading\"\nkeep = \"1m\"\n[window]\nsize = \"1m\"\nretention = \"2m\"\n");
     let mut store = store(&rules);
     let (mut series_max, mut entries_max, mut text) = (0, 0, String::new());
     const DEVICES: i64 = 30_000;

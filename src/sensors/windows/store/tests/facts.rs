@@ -7,7 +7,7 @@ use hotspare_machine::state_machine::{Arrival, StateMachine, Timers};
 use hotspare_types::{Epoch, Offset, PartitionId};
 
 use crate::changelog::Fact;
-use crate::settings::Semantics;
+use crate::settings::Settings;
 use crate::store::tables::facts::FACTS_MAX;
 use crate::store::{SeriesCost, Store};
 
@@ -16,7 +16,7 @@ const STEP_MS: i64 = 1_100;
 /// Reads records with these delays, and checks that each arrival is right within a second.
 fn read(delays_ms: impl Iterator<Item = i64>) -> Store {
     let settings = "[input]\ntopic = 't'\n[[alarm]]\nname = 'warm'\nraise = 'value > 50'\nfor = '1m'";
-    let mut store = Store::new(Arc::new(Semantics::from_toml(settings).unwrap()), PartitionId(0));
+    let mut store = Store::new(Arc::new(Settings::from_toml(settings).unwrap()), PartitionId(0));
     for (offset, delay_ms) in (0..).map(Offset).zip(delays_ms) {
         let now_ms = 1_704_067_200_000 + offset.0 * STEP_MS;
         let timestamp_ms = now_ms - delay_ms;
@@ -43,5 +43,5 @@ fn a_steady_delay_needs_few_facts_and_its_end_is_noticed() {
 fn facts_stay_within_their_limit_and_the_estimate() {
     let store = read([2_000, 9_000].into_iter().cycle().take(FACTS_MAX + 500));
     assert_eq!((arrivals(&store), store.replay_from()), (FACTS_MAX, Offset(500)));
-    assert!(store.entries() as f64 <= SeriesCost::of_facts(store.semantics(), STEP_MS as f64).entries);
+    assert!(store.entries() as f64 <= SeriesCost::of_facts(store.settings(), STEP_MS as f64).entries);
 }

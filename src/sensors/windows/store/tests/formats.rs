@@ -9,7 +9,7 @@ use hotspare_types::{Epoch, Offset, PartitionId};
 use proptest::prelude::*;
 use prost::encoding;
 
-use crate::settings::Semantics;
+use crate::settings::Settings;
 use crate::store::Store;
 use hotspare_readings::testing::{gzip, input, record, schema_file};
 use hotspare_readings::{InputRecord, Reader};
@@ -117,8 +117,8 @@ proptest! {
     fn every_format_gives_the_same_outputs(mut rows in prop::collection::vec((row(), prop::bool::weighted(0.1)), 0..30)) {
         rows.push((("last".to_owned(), 1_704_067_200_000, 0, 0.0, None), false));
         let run = |(format, tables, encode): (&str, String, Encoder)| {
-            let semantics = Semantics::from_toml(&(input(format, MAPPING) + &tables)).unwrap();
-            let mut store = Store::new(Arc::new(semantics), PartitionId(0));
+            let settings = Settings::from_toml(&(input(format, MAPPING) + &tables)).unwrap();
+            let mut store = Store::new(Arc::new(settings), PartitionId(0));
             for (offset, (row, is_compressed)) in (0..).zip(&rows) {
                 let value = if *is_compressed { gzip(&encode(row)) } else { encode(row) };
                 store.apply(&InputRecord { offset: Offset(offset), ..record(&value) });
@@ -148,9 +148,9 @@ proptest! {
 fn rules_version_1_has_no_limit_on_shared_fields() {
     let value = format!(r#"[{{"bn":"{}"}},{}]"#, "x".repeat(50_000), [r#"{"v":1}"#; 500].join(","));
     for (version, expected) in [(1, 500), (2, 1)] {
-        let semantics = Semantics::from_toml(&input("senml", "")).unwrap().with_rules_version(version).unwrap();
+        let settings = Settings::from_toml(&input("senml", "")).unwrap().with_rules_version(version).unwrap();
         let mut candidates = 0;
-        Reader::default().read(semantics.input(), &record(value.as_bytes()), |_| candidates += 1);
+        Reader::default().read(settings.input(), &record(value.as_bytes()), |_| candidates += 1);
         assert_eq!(candidates, expected);
     }
 }
@@ -160,7 +160,7 @@ fn the_content_of_a_schema_file_is_part_of_the_settings() {
     let folder = tempfile::tempdir().unwrap();
     let load = |name: &str, text: &str| {
         std::fs::write(folder.path().join(name), text).unwrap();
-        Semantics::from_toml_file(
+        Settings::from_toml_file(
             &input("avro", &format!("schema.file = '{name}'")),
             Some(&folder.path().join("h.toml")),
         )
@@ -169,5 +169,5 @@ fn the_content_of_a_schema_file_is_part_of_the_settings() {
     assert_eq!(settings.hash(), load("b", "\"int\"\r\n").unwrap().hash());
     assert_ne!(settings.hash(), load("a", "\"double\"").unwrap().hash());
     assert_eq!(load("a", "\"Other\"").unwrap_err()[0].key, "input.schema.file");
-    assert_eq!(Semantics::from_json(settings.settings_json()).unwrap().hash(), settings.hash());
+    assert_eq!(Settings::from_json(settings.settings_json()).unwrap().hash(), settings.hash());
 }

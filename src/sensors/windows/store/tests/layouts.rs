@@ -5,7 +5,7 @@ use std::sync::Arc;
 use hotspare_types::{Epoch, Offset};
 use proptest::prelude::*;
 
-use super::{BASE_MS, MINUTE_MS, Record, reading, semantics, store};
+use super::{BASE_MS, MINUTE_MS, Record, compiled, reading, store};
 use crate::store::{Batch, Store};
 
 const ORDERED: &str = "[output.time_weighted_mean]\nhold = \"25m\"\n[output.increase]\nmetrics = [\"b\"]\n";
@@ -68,7 +68,7 @@ proptest! {
         steps in prop::collection::vec((prop_oneof![12 => 0..5i64, 1 => 0..200i64], prop_oneof![0..2i64, 0..60i64], -50..50i64), 1..70),
         upgrade_at in prop_oneof![1 => Just(0), 3 => 0..50usize],
     ) {
-        let rules = Arc::new(Arc::unwrap_or_clone(semantics(&settings)).with_rules_version(1).expect("version 1"));
+        let rules = Arc::new(Arc::unwrap_or_clone(compiled(&settings)).with_rules_version(1).expect("version 1"));
         let (mut old, mut new, mut minute) = (store(&rules), store(&rules), 0);
         for (offset, (pause, delay, gauge)) in steps.into_iter().chain([(1000, 0, 0)]).enumerate() {
             // Version 4 counts delayed readings that `retention` used to refuse, so those are compared with version 3.
@@ -92,7 +92,7 @@ proptest! {
 fn a_reading_writes_a_few_small_entries_whatever_the_grace_and_the_order() {
     let orders: [fn(i64) -> i64; 3] = [|second| second, |second| 999 - second, |second| second * 337 % 1000];
     for (grace, order) in [("1m", orders[0]), ("1d", orders[0]), ("1d", orders[1]), ("1d", orders[2])] {
-        let mut store = store(&semantics(&format!("[window]\ngrace = \"{grace}\"\n{ORDERED}")));
+        let mut store = store(&compiled(&format!("[window]\ngrace = \"{grace}\"\n{ORDERED}")));
         for second in 0..1000 {
             let batch = commit(&mut store, &sample(1_000_000, order(second) * 1000, second % 7));
             assert!(batch.entries().len() <= 16, "{}", batch.entries().len());
@@ -105,7 +105,7 @@ fn a_reading_writes_a_few_small_entries_whatever_the_grace_and_the_order() {
 
 #[test]
 fn a_day_every_minute_writes_a_few_panes_for_each_reading() {
-    let mut store = store(&semantics("[window]\nkind = \"hopping\"\nsize = \"24h\"\nadvance = \"1m\"\n"));
+    let mut store = store(&compiled("[window]\nkind = \"hopping\"\nsize = \"24h\"\nadvance = \"1m\"\n"));
     commit(&mut store, &reading("d", 0, "0"));
     for minute in 1..1800 {
         let batch = commit(&mut store, &reading("d", minute, &minute.to_string()));
@@ -119,7 +119,7 @@ fn a_day_every_minute_writes_a_few_panes_for_each_reading() {
 
 #[test]
 fn a_device_that_stays_unavailable_keeps_little_state() {
-    let mut store = store(&semantics("[output.time_weighted_mean]\nhold = \"1d\"\nmissing_ends_hold = true\n"));
+    let mut store = store(&compiled("[output.time_weighted_mean]\nhold = \"1d\"\nmissing_ends_hold = true\n"));
     commit(&mut store, &reading("d", 0, "5"));
     for step in 1..500 {
         commit(&mut store, &reading("d", step * 30, "null"));
@@ -129,7 +129,7 @@ fn a_device_that_stays_unavailable_keeps_little_state() {
 
 #[test]
 fn restarts_and_dropped_steps_are_explained_and_counted() {
-    let mut store = store(&semantics("[output.increase]\nmax_step = 50\n"));
+    let mut store = store(&compiled("[output.increase]\nmax_step = 50\n"));
     let mut lines = Vec::new();
     for (step, value) in (0..).zip(["100", "102", "1", "3", "900", "902", "904"]) {
         let record = reading("d", step * 10, value);
@@ -145,7 +145,7 @@ fn restarts_and_dropped_steps_are_explained_and_counted() {
 
 #[test]
 fn idle_close_without_a_grace_waits_for_a_meter_reading_on_the_edge() {
-    let mut store = store(&semantics("[window]\nidle_close = \"10m\"\n[output.increase]\n"));
+    let mut store = store(&compiled("[window]\nidle_close = \"10m\"\n[output.increase]\n"));
     commit(&mut store, &reading("d", 0, "100"));
     let delayed = Record { timestamp_ms: BASE_MS + 60 * MINUTE_MS + 300, ..reading("d", 60, "107") };
     assert!(texts(&commit(&mut store, &delayed))[0].contains("\"increase\":7,"));

@@ -3,11 +3,11 @@
 use proptest::prelude::*;
 
 use super::pair::Pair;
-use super::{reading, semantics};
+use super::{compiled, reading};
 use hotspare_readings::Reason;
 
 fn pair(limit: &str, more: &str) -> Pair {
-    Pair::new(&semantics(&format!("[input.limits]\n{limit}\n[window]\nsize = '1m'\n{more}")))
+    Pair::new(&compiled(&format!("[input.limits]\n{limit}\n[window]\nsize = '1m'\n{more}")))
 }
 
 /// Whether a reading of the device at that minute is counted.

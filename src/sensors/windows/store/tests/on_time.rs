@@ -9,7 +9,7 @@ use proptest::sample::select;
 use serde_json::Value;
 
 use super::pair::Pair;
-use super::{BASE_MS, MINUTE_MS, Record, outputs, reading, semantics};
+use super::{BASE_MS, MINUTE_MS, Record, compiled, outputs, reading};
 use crate::store::{Batch, Store};
 
 /// Each output by the start of its window, without `final`.
@@ -23,7 +23,7 @@ fn by_start(batch: &Batch) -> impl Iterator<Item = (i64, Value)> {
 
 /// The windows that a copy of the store gives if they all close now.
 fn closed_now(store: &Store) -> BTreeMap<i64, Value> {
-    let mut copy = super::store(&Arc::clone(store.semantics()));
+    let mut copy = super::store(&Arc::clone(store.settings()));
     store.for_each_entry(|key, value| drop(copy.apply_changelog(key, Some(value)).unwrap()));
     copy.flush();
     copy.close_all(|_| true, i64::MAX, |_| Ok::<_, Infallible>(())).unwrap();
@@ -40,7 +40,7 @@ proptest! {
     ) {
         let aggregates = "increase.restarts = true\ntime_weighted_mean = { hold = '12m', missing_ends_hold = true }";
         let text = format!("[window]\n{window}\ngrace = '{grace}'\n[output]\nemit = 'on_time'\n{aggregates}");
-        let (mut pair, mut latest) = (Pair::new(&semantics(&text)), BTreeMap::new());
+        let (mut pair, mut latest) = (Pair::new(&compiled(&text)), BTreeMap::new());
         for (step, fault) in readings {
             let record = reading("d", 5 * step, fault.unwrap_or(&(1000 + step).to_string()));
             let timestamp_ms = pair.active.log_time_ms().max(BASE_MS + 1440 * MINUTE_MS);
@@ -60,7 +60,7 @@ fn the_trail_of_a_working_copy_changes_no_output() {
     for window in ["size = '5h'\ngrace = '2h'", "kind = 'hopping'\nsize = '4h'\nadvance = '2h'\ngrace = '1d'"] {
         let text =
             format!("[window]\n{window}\n[output]\nemit = 'on_time'\nincrease = {{}}\ntime_weighted_mean.hold = '1h'");
-        let [mut kept, mut dropped] = [(); 2].map(|()| Pair::new(&semantics(&text)));
+        let [mut kept, mut dropped] = [(); 2].map(|()| Pair::new(&compiled(&text)));
         for step in 0..400 {
             let minute = if step % 7 == 0 { step - step * step % 90 } else { step };
             let record = reading("d", minute, &(if step % 11 == 0 { 0 } else { 1000 + minute }).to_string());

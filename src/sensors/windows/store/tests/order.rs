@@ -3,7 +3,7 @@
 use hotspare_types::{Epoch, Offset};
 use proptest::prelude::*;
 
-use super::{BASE_MS, MINUTE_MS, Record, reading, semantics, store};
+use super::{BASE_MS, MINUTE_MS, Record, compiled, reading, store};
 
 /// The time span of the readings in minutes. The grace is equally long, so no order makes a reading late.
 const SPREAD: i64 = 180;
@@ -42,7 +42,7 @@ fn readings() -> impl Strategy<Value = Vec<(u8, i64, f64)>> {
 /// Applies the readings in batches and then closes all windows. Returns the final outputs and the number of counted
 /// readings.
 fn results(window: &str, readings: &[(u8, i64, f64)], batch: usize) -> (Vec<String>, u64) {
-    let rules = semantics(&format!(
+    let rules = compiled(&format!(
         "[input.limits]\nmax_future = \"off\"\n[window]\n{window}grace = \"{SPREAD}m\"\n[output]\nvariance = \"sample\"\n\
          [output.time_weighted_mean]\nhold = \"50m\"\n[output.increase]\nmax_step = 60\n[output.percentiles]\nof = [10, 50, 100]\n"
     ));

@@ -27,7 +27,7 @@ struct Partition {
 impl Partition {
     fn new(settings: &str, timers_max: usize) -> Self {
         Self {
-            pair: Pair::new(&semantics(settings)),
+            pair: Pair::new(&compiled(settings)),
             timers_max,
             table: DeviceTable::default(),
             published: BTreeMap::new(),
@@ -84,7 +84,7 @@ impl Partition {
 
     fn change(&mut self, settings: &str) {
         self.catch_up();
-        let next = self.pair.active.plan_reconfiguration(&semantics(settings), self.next()).unwrap();
+        let next = self.pair.active.plan_reconfiguration(&compiled(settings), self.next()).unwrap();
         self.pair.active.apply_change(Arc::clone(&next));
         self.commit();
         self.pair.standby.reconfigure(next);
@@ -92,8 +92,8 @@ impl Partition {
 
     /// Gives one device a row.
     fn list(&mut self, device: &str, limit: u8) {
-        let semantics = Arc::clone(self.pair.active.semantics());
-        let Some(schema) = semantics.devices() else { return };
+        let settings = Arc::clone(self.pair.active.settings());
+        let Some(schema) = settings.devices() else { return };
         let mut layer = LayerBuilder::default();
         let mut cells = [(&schema.columns[0], Some(Cell::Number(limit.into())))];
         layer.push(device, Row::default().with(&mut cells, &mut Vec::new()));

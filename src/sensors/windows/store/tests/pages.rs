@@ -53,7 +53,7 @@ proptest! {
         in_files: bool,
     ) {
         let backing = if in_files { Backing::Files(std::env::temp_dir()) } else { Backing::Memory };
-        let (mut table, mut open) = (SeriesTable::new(&super::semantics(""), &backing), OpenBatch::default());
+        let (mut table, mut open) = (SeriesTable::new(&super::compiled(""), &backing), OpenBatch::default());
         let (mut model, mut committed) = (Model::new(), Model::new());
         let id = table.find_or_insert("d", "m").unwrap();
         // A deduplication key keeps the series while it has no entry.

@@ -6,7 +6,7 @@ use hotspare_types::{Epoch, Offset};
 
 use super::{Record, store};
 use crate::changelog::Progress;
-use crate::settings::Semantics;
+use crate::settings::Settings;
 use crate::store::work::STEPS;
 use crate::store::{Batch, Store};
 
@@ -30,9 +30,9 @@ pub(super) struct Pair {
 }
 
 impl Pair {
-    pub(super) fn new(semantics: &Arc<Semantics>) -> Self {
+    pub(super) fn new(settings: &Arc<Settings>) -> Self {
         STEPS.take();
-        Self { active: store(semantics), standby: store(semantics), cost: Cost::default() }
+        Self { active: store(settings), standby: store(settings), cost: Cost::default() }
     }
 
     pub(super) fn apply(&mut self, record: &Record) {

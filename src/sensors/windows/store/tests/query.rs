@@ -33,7 +33,7 @@ proptest! {
         keeps: bool,
         windows_max in 1usize..5,
     ) {
-        let rules = semantics(if keeps { "[window]\nretention = \"30d\"\n" } else { "[output]\nemit = \"changes\"\n" });
+        let rules = compiled(if keeps { "[window]\nretention = \"30d\"\n" } else { "[output]\nemit = \"changes\"\n" });
         let (mut store, mut committed) = (store(&rules), Vec::new());
         for (offset, (device, minute, act)) in steps.into_iter().enumerate() {
             store.apply(&reading(&format!("d{device}"), minute, "1.5").borrowed(offset));
@@ -59,7 +59,7 @@ proptest! {
 
 #[test]
 fn a_query_may_name_a_metric_and_a_cursor_belongs_to_one_state() {
-    let rules = semantics("");
+    let rules = compiled("");
     let mut here = store(&rules);
     let text = format!("{{\"device_id\":\"d\",\"ts\":{BASE_MS},\"a\":1,\"b\":2}}");
     here.apply(&Record { timestamp_ms: BASE_MS, value: Some(text) }.borrowed(0));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::pair::Pair;
-use super::{BASE_MS, MINUTE_MS, Output, Record, is_final, outputs, semantics};
+use super::{BASE_MS, MINUTE_MS, Output, Record, compiled, is_final, outputs};
 use crate::window::{OutputKey, without_provisional};
 
 /// The last output of each window.
@@ -21,7 +21,7 @@ fn one_wide_record_gives_bounded_commits_in_every_emit_mode() {
     for window in ["size = '1m'\nidle_close = '9d'\nfill = '1d'", "kind = 'hopping'\nsize = '5h'\nadvance = '1m'"] {
         for emit in ["final", "changes", "on_time"] {
             let input = "[[input.value]]\npointer = '/m'\nmembers = true";
-            let mut pair = Pair::new(&semantics(&format!("{input}\n[window]\n{window}\n[output]\nemit = '{emit}'")));
+            let mut pair = Pair::new(&compiled(&format!("{input}\n[window]\n{window}\n[output]\nemit = '{emit}'")));
             for (offset, minute) in [0, 300].into_iter().enumerate() {
                 let value = format!(
                     r#"{{"device_id":"d","ts":{},"m":{{{}}}}}"#,
@@ -45,7 +45,7 @@ fn one_wide_record_gives_bounded_commits_in_every_emit_mode() {
 
 #[test]
 fn rules_version_2_shows_no_half_record_in_an_output() {
-    let settings = semantics("[window]\nkind = 'hopping'\nadvance = '1m'\n[output]\nemit = 'changes'");
+    let settings = compiled("[window]\nkind = 'hopping'\nadvance = '1m'\n[output]\nemit = 'changes'");
     let mut pair = Pair::new(&Arc::new(Arc::unwrap_or_clone(settings).with_rules_version(2).unwrap()));
     pair.active.apply_part(&super::reading("d", 0, "1").borrowed(0), 1);
     assert_eq!((pair.active.is_mid_record(), pair.commit().outputs().len()), (false, 60));
@@ -64,7 +64,7 @@ proptest! {
         ]),
         emit in prop::sample::select(vec!["final", "changes", "on_time"]),
     ) {
-        let settings = semantics(&format!("[output]\nemit = '{emit}'\n[window]\nsize = '1m'\ngrace = '10m'\n{more}"));
+        let settings = compiled(&format!("[output]\nemit = '{emit}'\n[window]\nsize = '1m'\ngrace = '10m'\n{more}"));
         // The third run commits after only some of its parts, as an active does.
         let (mut seldom, mut published) = (Pair::new(&settings), [Vec::new(), Vec::new(), Vec::new()]);
         let (mut whole, mut parts, mut time_ms) = (Pair::new(&settings), Pair::new(&settings), BASE_MS);

@@ -55,7 +55,7 @@ fn key_of(value: &[u8]) -> Option<&[u8]> {
     rest.as_bytes().get(..1)
 }
 
-fn restored(settings: &Arc<Semantics>, published: &Published) -> Pair {
+fn restored(settings: &Arc<Settings>, published: &Published) -> Pair {
     let mut pair = Pair::new(settings);
     for (destination, value) in published {
         let record =
@@ -78,7 +78,7 @@ fn notes(pair: &Pair) -> usize {
 fn a_day_of_windows_takes_few_notes_and_the_replay_and_its_timers_use_them_up() {
     for (window, runs) in [("size = '10m'", 1), ("kind = 'hopping'\nsize = '1h'\nadvance = '20m'", 3)] {
         for output in ["format = 'influx'", "format = 'connect'", "emit = 'changes'", "emit = 'on_time'"] {
-            let settings = semantics(&format!("[window]\n{window}\nidle_close = '1h'\n[output]\n{output}\n{OFFLINE}"));
+            let settings = compiled(&format!("[window]\n{window}\nidle_close = '1h'\n[output]\n{output}\n{OFFLINE}"));
             let mut lost = Pair::new(&settings);
             let published = [read_a_day(&mut lost), wait_until(&mut lost, DAY + 180)].concat();
             let mut pair = restored(&settings, &published);
@@ -91,7 +91,7 @@ fn a_day_of_windows_takes_few_notes_and_the_replay_and_its_timers_use_them_up() 
 
 #[test]
 fn a_window_that_the_lost_commits_have_left_out_is_published() {
-    let settings = semantics("");
+    let settings = compiled("");
     let mut published = read_a_day(&mut Pair::new(&settings));
     let missing = published.remove(30);
     assert_eq!(read_a_day(&mut restored(&settings, &published)), [missing]);
@@ -99,7 +99,7 @@ fn a_window_that_the_lost_commits_have_left_out_is_published() {
 
 #[test]
 fn alarms_that_the_state_never_raises_are_cleared_once_and_in_slices() {
-    let settings = semantics(OFFLINE);
+    let settings = compiled(OFFLINE);
     let mut lost = Pair::new(&settings);
     (0..2_500).for_each(|device| lost.active.apply(&reading(&format!("d{device}"), 0, "1").borrowed(0)));
     let published = wait_until(&mut lost, 180);
@@ -121,8 +121,8 @@ const LIMITS: &[f64] = &[1.0, 9.0, 1.0, 9.0, 1.0];
 
 /// A device sends 5 once, dated at this minute, and then its limit changes every ten minutes. Returns the events of the rule `high`.
 fn change_limits(pair: &mut Pair, reading_minute: i64, limits: &[f64], fires_timers: bool) -> Published {
-    let semantics = Arc::clone(pair.active.semantics());
-    let column = &semantics.devices().expect("a table").columns[0];
+    let settings = Arc::clone(pair.active.settings());
+    let column = &settings.devices().expect("a table").columns[0];
     pair.active.apply(&Record { timestamp_ms: BASE_MS, ..reading("a", reading_minute, "5") }.borrowed(0));
     let mut published = commit(pair, ReplayStage::Timers);
     let mut table = DeviceTable::default();
@@ -154,7 +154,7 @@ fn is_of_high(event: &[u8]) -> bool {
 fn alarms_that_changes_of_the_table_raised_with_one_time_are_neither_repeated_nor_cleared() {
     let rule = |name| format!("[[alarm]]\nname = '{name}'\nmetrics = ['a']\nraise = 'value > row.limit'\n");
     let table = "[devices]\nkey = 'serial'\ncolumns = { limit = 9.0 }\n";
-    let settings = semantics(&format!("{table}{}{}for = '1m'\n", rule("high"), rule("slow")));
+    let settings = compiled(&format!("{table}{}{}for = '1m'\n", rule("high"), rule("slow")));
     let published = change_limits(&mut Pair::new(&settings), DAY, LIMITS, true);
     assert_eq!(published.len(), 5);
     for fires_timers in [true, false] {
@@ -168,7 +168,7 @@ fn alarms_that_changes_of_the_table_raised_with_one_time_are_neither_repeated_no
 fn a_clear_for_that_passes_between_changes_of_the_table_also_passes_in_a_replay() {
     let rule =
         "[[alarm]]\nname = 'high'\nraise = 'value > row.limit'\nclear = 'value < row.limit - 1'\nclear_for = '15m'\n";
-    let settings = semantics(&format!("[devices]\nkey = 'serial'\ncolumns = {{ limit = 9.0 }}\n{rule}"));
+    let settings = compiled(&format!("[devices]\nkey = 'serial'\ncolumns = {{ limit = 9.0 }}\n{rule}"));
     // Under the last limit, neither `raise` nor `clear` is true.
     for (limits, is_cleared) in [(&[1.0, 9.0, 8.0, 5.5][..], true), (&[1.0, 9.0, 5.5, 9.0, 5.5], false)] {
         for reading_minute in [-DAY, 0, DAY] {
@@ -186,7 +186,7 @@ fn a_clear_for_that_passes_between_changes_of_the_table_also_passes_in_a_replay(
 #[test]
 fn an_alarm_stays_open_in_the_topic_while_the_replay_has_kept_its_predecessor_open() {
     let rule = "[[alarm]]\nname = 'high'\nraise = 'value > row.limit'\nclear_for = '1m'\n";
-    let settings = semantics(&format!("[devices]\nkey = 'serial'\ncolumns = {{ limit = 9.0 }}\n{rule}"));
+    let settings = compiled(&format!("[devices]\nkey = 'serial'\ncolumns = {{ limit = 9.0 }}\n{rule}"));
     let published = change_limits(&mut Pair::new(&settings), 0, LIMITS, true);
     let [_, _, _, _, (_, last)] = &published[..] else { panic!("three alarms") };
     let last = AlarmEvent::parse(last).unwrap();

@@ -6,7 +6,7 @@ use proptest::test_runner::RngSeed;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::pair::{Cost, Pair};
-use super::{BASE_MS, Record, reading, semantics, store};
+use super::{BASE_MS, Record, compiled, reading, store};
 use crate::store::SeriesCost;
 use crate::store::tables::storage::LOADED_BYTES_MAX;
 use crate::store::work::STEPS;
@@ -89,7 +89,7 @@ impl Workload {
         let (options, tables) = (self.window_options.join("\n"), self.tables.join("\n"));
         let settings = format!("[window]\n{window}\ngrace = 'GRACE'\n{options}\n[output]\nemit = '{emit}'\n{tables}\n");
         let size = format!("{}s", scaled(Dimension::WindowSize, 40));
-        let settings = semantics(&settings.replace("GRACE", &format!("{grace_ms}ms")).replace("SIZE", &size));
+        let settings = compiled(&settings.replace("GRACE", &format!("{grace_ms}ms")).replace("SIZE", &size));
         let mut pair = Pair::new(&settings);
         for number in 0..400 * scale {
             let random = (xxh3_64_with_seed(&number.to_be_bytes(), self.seed) >> 1).cast_signed();
@@ -146,7 +146,7 @@ proptest! {
 #[test]
 fn series_that_fall_silent_together_close_in_linear_work_and_free_their_memory() {
     let run = |devices: usize| {
-        let mut pair = Pair::new(&semantics("[window]\nidle_close = '30m'\nretention = '2h'"));
+        let mut pair = Pair::new(&compiled("[window]\nidle_close = '30m'\nretention = '2h'"));
         for device in 0..devices {
             pair.apply(&reading(&device.to_string(), 0, "1"));
         }
@@ -168,7 +168,7 @@ fn series_that_fall_silent_together_close_in_linear_work_and_free_their_memory()
 fn the_windows_that_a_late_reading_corrects_share_one_pass_over_the_points() {
     let steps = |minutes: i64| {
         let window = format!("[window]\nkind = 'hopping'\nsize = '{minutes}m'\nadvance = '30m'\ngrace = '30d'");
-        let mut pair = Pair::new(&semantics(&format!("{window}\n[output]\nemit = 'on_time'\n[output.increase]")));
+        let mut pair = Pair::new(&compiled(&format!("{window}\n[output]\nemit = 'on_time'\n[output.increase]")));
         (0..2 * minutes).for_each(|minute| pair.apply(&reading("d", minute, &minute.to_string())));
         pair.commit();
         let before = pair.cost.active_steps;
@@ -188,7 +188,7 @@ fn a_commit_after_each_reading_of_an_ended_window_does_not_pass_all_its_points()
     for window in ["size = '10d'", "kind = 'hopping'\nsize = '10d'\nadvance = '2d'", "size = '1m'"] {
         let steps = |readings: i64| {
             let output = "[output]\nemit = 'on_time'\nincrease = {}\ntime_weighted_mean.hold = '1h'";
-            let mut pair = Pair::new(&semantics(&format!("[window]\n{window}\ngrace = '30d'\n{output}")));
+            let mut pair = Pair::new(&compiled(&format!("[window]\n{window}\ngrace = '30d'\n{output}")));
             // Neighbours arrive swapped.
             for minute in (0..readings).map(|minute| minute ^ 1) {
                 let record = reading("d", minute, &minute.to_string());
@@ -206,7 +206,7 @@ fn a_commit_after_each_reading_of_an_ended_window_does_not_pass_all_its_points()
 #[allow(clippy::cast_precision_loss, reason = "small numbers")]
 fn estimates_are_within_a_factor_of_two() {
     for more in ["size = '1m'\ngrace = '1h'", "grace = '2h'\n[output.increase]", "[input.dedup]\nby = 'reading'"] {
-        let settings = semantics(&format!("[window]\n{more}"));
+        let settings = compiled(&format!("[window]\n{more}"));
         let (mut pair, estimate) = (Pair::new(&settings), SeriesCost::estimate(&settings, "a", 60_000.0, 100.0));
         for minute in 0..130 {
             (0..200).for_each(|device| pair.apply(&reading(&format!("sensor-{device}"), minute, "21.37")));

@@ -4,7 +4,7 @@ use hotspare_machine::state_machine::Arrival;
 
 use super::ARRIVAL_TOLERANCE_MS;
 use crate::changelog::Timestamps;
-use crate::settings::{Semantics, Switch};
+use crate::settings::{Settings, Switch};
 use crate::store::tables::facts::Facts;
 
 /// A delay counts as steady once this many facts in a row have been needed for it.
@@ -47,27 +47,27 @@ pub(super) fn delayed_ms(timestamp_ms: i64, delay_s: u16) -> i64 {
 pub(super) fn missing_fact(
     facts: &Facts,
     delay: &mut RecentDelay,
-    semantics: &Semantics,
+    settings: &Settings,
     arrival: Arrival,
 ) -> Option<Timestamps> {
     let last = facts.last_arrival();
-    let is_ahead = is_ahead(semantics, arrival);
+    let is_ahead = is_ahead(settings, arrival);
     let is_described = match last {
-        None => !is_ahead && !semantics.uses_log_time(),
+        None => !is_ahead && !settings.uses_log_time(),
         Some(last) => {
             delay.observe(arrival);
-            !facts.has_any_after(arrival.offset) && describes(semantics, last, arrival, is_ahead)
+            !facts.has_any_after(arrival.offset) && describes(settings, last, arrival, is_ahead)
         }
     };
-    if is_described || !semantics.has(Switch::ArrivalFacts) {
+    if is_described || !settings.has(Switch::ArrivalFacts) {
         return None;
     }
-    let lease_ms = if last.is_some() { semantics.time_step_ms() - ARRIVAL_TOLERANCE_MS } else { 0 };
+    let lease_ms = if last.is_some() { settings.time_step_ms() - ARRIVAL_TOLERANCE_MS } else { 0 };
     Some(match arrival {
         Arrival { is_append_time: true, now_ms, .. } => Timestamps::Broker(now_ms),
         Arrival { now_ms, .. } if is_ahead => Timestamps::Ahead(now_ms + lease_ms),
         Arrival { now_ms, .. } => match delay.steady_seconds() {
-            Some(delay_s) if semantics.has(Switch::DelayFacts) => {
+            Some(delay_s) if settings.has(Switch::DelayFacts) => {
                 Timestamps::Delayed { time_ms: now_ms + lease_ms, delay_s }
             }
             _ => Timestamps::Producer(now_ms + lease_ms),
@@ -77,29 +77,29 @@ pub(super) fn missing_fact(
 
 /// Whether a producer's timestamp is so far ahead that it would delay a timeout, or else exceeds `max_future`.
 #[inline]
-fn is_ahead(semantics: &Semantics, arrival: Arrival) -> bool {
+fn is_ahead(settings: &Settings, arrival: Arrival) -> bool {
     let lead_ms = arrival.timestamp_ms.saturating_sub(arrival.now_ms);
     lead_ms > ARRIVAL_TOLERANCE_MS
         && !arrival.is_append_time
-        && semantics.has(Switch::AheadFacts)
-        && ((semantics.uses_log_time() && lead_ms > semantics.time_step_ms())
-            || semantics.input().rules.future_max_ms.is_some_and(|max_ms| lead_ms > max_ms))
+        && settings.has(Switch::AheadFacts)
+        && ((settings.uses_log_time() && lead_ms > settings.time_step_ms())
+            || settings.input().rules.future_max_ms.is_some_and(|max_ms| lead_ms > max_ms))
 }
 
 #[inline]
-fn describes(semantics: &Semantics, fact: Timestamps, arrival: Arrival, is_ahead: bool) -> bool {
+fn describes(settings: &Settings, fact: Timestamps, arrival: Arrival, is_ahead: bool) -> bool {
     let earliest_ms = arrival.now_ms - ARRIVAL_TOLERANCE_MS;
     match fact {
         Timestamps::Broker(_) => arrival.is_append_time,
         // A fact far in the future comes from a clock that has been corrected since.
-        _ if arrival.is_append_time || fact.time_ms() > arrival.now_ms + Semantics::TIME_STEP_MAX_MS => false,
+        _ if arrival.is_append_time || fact.time_ms() > arrival.now_ms + Settings::TIME_STEP_MAX_MS => false,
         Timestamps::Ahead(time_ms) => time_ms >= earliest_ms,
         Timestamps::Delayed { time_ms, delay_s } => {
             let assumed_ms = delayed_ms(arrival.timestamp_ms, delay_s);
             time_ms.max(assumed_ms) >= earliest_ms && assumed_ms <= arrival.now_ms + ARRIVAL_TOLERANCE_MS
         }
         Timestamps::Producer(time_ms) => {
-            !is_ahead && (time_ms.max(arrival.timestamp_ms) >= earliest_ms || !semantics.uses_log_time())
+            !is_ahead && (time_ms.max(arrival.timestamp_ms) >= earliest_ms || !settings.uses_log_time())
         }
     }
 }

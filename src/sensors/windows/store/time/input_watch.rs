@@ -10,7 +10,7 @@ use hotspare_types::{InputSilence, Offset};
 
 use super::Time;
 use crate::changelog::{Fact, OutageKind};
-use crate::settings::{Semantics, Switch};
+use crate::settings::{Settings, Switch};
 use crate::store::open_batch::OpenBatch;
 
 /// [`Fact::ReadableAt`] is renewed this many times within the shortest outage.
@@ -27,15 +27,15 @@ const GAP_DECAY: i64 = 16;
 const SETTLE_MS: i64 = 3_000;
 
 /// The timeout by which the traffic is judged, if it is watched.
-fn timeout_ms(semantics: &Semantics) -> Option<i64> {
+fn timeout_ms(settings: &Settings) -> Option<i64> {
     let timeout_ms =
-        semantics.shortest_silence_ms().filter(|_| semantics.has(Switch::TrafficWatch) && !semantics.is_retired())?;
+        settings.shortest_silence_ms().filter(|_| settings.has(Switch::TrafficWatch) && !settings.is_retired())?;
     Some(timeout_ms.clamp(SILENCE_MIN_MS, TIMEOUT_MAX_MS))
 }
 
 /// What one observation of the input needs of the store.
 pub(crate) struct InputWatch<'a> {
-    pub(crate) semantics: &'a Semantics,
+    pub(crate) settings: &'a Settings,
     pub(crate) time: &'a mut Time,
     pub(crate) open: &'a mut OpenBatch,
     /// Whether any timer runs that an outage would stop.
@@ -49,7 +49,7 @@ impl InputWatch<'_> {
     pub(crate) fn observe_input(&mut self, next_input: Offset, seen: InputObservation) -> Option<InputSilence> {
         self.time.observation = Some(seen);
         self.note_interruption(next_input, seen);
-        let timeout_ms = timeout_ms(self.semantics).filter(|_| self.has_records)?;
+        let timeout_ms = timeout_ms(self.settings).filter(|_| self.has_records)?;
         if let Some(record_ms) = seen.last_record_ms.filter(|_| !self.is_mid_record) {
             self.note_traffic(next_input, record_ms, timeout_ms);
         }
@@ -58,7 +58,7 @@ impl InputWatch<'_> {
         let was_steady = self.time.facts.get(Fact::SteadyAt)? >= self.time.facts.get(Fact::LastRecordAt)?;
         let is_silent = seen.now_ms.saturating_sub(since_ms) >= self.silence_min_ms(timeout_ms)
             && seen.now_ms.saturating_sub(seen.interruption_ms.map_or(seen.since_ms, |(_, to_ms)| to_ms)) >= SETTLE_MS;
-        let is_outage = self.semantics.outage_max_ms().is_some();
+        let is_outage = self.settings.outage_max_ms().is_some();
         (is_silent && (was_steady || held_until_ms.is_some())).then_some(InputSilence {
             since_ms,
             held_until_ms,
@@ -99,7 +99,7 @@ impl InputWatch<'_> {
         let Some(((from_ms, to_ms), min_ms)) = seen.interruption_ms.zip(self.outage_min_ms()) else { return };
         let known_ms = self.known_until_ms();
         // Outages are recorded in order, so this one includes what is still open: the time before the tenure, or held log time.
-        let is_log_time_held = !self.semantics.has(Switch::HoldFacts) && self.is_held_silence(from_ms);
+        let is_log_time_held = !self.settings.has(Switch::HoldFacts) && self.is_held_silence(from_ms);
         let is_open = seen.since_ms.saturating_sub(known_ms) > min_ms || is_log_time_held;
         if known_ms < to_ms {
             let from_ms = from_ms.saturating_sub(self.time.arrival_tolerance_ms());
@@ -108,17 +108,17 @@ impl InputWatch<'_> {
         }
     }
 
-    /// [`Semantics::outage_min_ms`], while any timer runs that an outage would stop.
+    /// [`Settings::outage_min_ms`], while any timer runs that an outage would stop.
     #[inline]
     fn outage_min_ms(&self) -> Option<i64> {
-        if self.has_timers { self.semantics.outage_min_ms() } else { None }
+        if self.has_timers { self.settings.outage_min_ms() } else { None }
     }
 
     fn record_outage(&mut self, before: Offset, outage: Range<i64>) {
-        if self.semantics.has(Switch::HoldFacts) && self.is_held_silence(outage.start) {
+        if self.settings.has(Switch::HoldFacts) && self.is_held_silence(outage.start) {
             self.record_silent_topic(before, outage.start);
         }
-        self.time.record_outage(self.semantics, before, outage, OutageKind::Unreadable, self.open);
+        self.time.record_outage(self.settings, before, outage, OutageKind::Unreadable, self.open);
     }
 
     /// Records the part of the topic's silence up to `to_ms` that no outage covers yet.
@@ -130,13 +130,13 @@ impl InputWatch<'_> {
             .max(outage_end_ms)
             .max(self.time.silence_time_ms().saturating_add(1));
         if from_ms < to_ms {
-            self.time.record_outage(self.semantics, before, from_ms..to_ms, OutageKind::SilentTopic, self.open);
+            self.time.record_outage(self.settings, before, from_ms..to_ms, OutageKind::SilentTopic, self.open);
         }
     }
 
     /// Records that a held silence was an outage, because the record at `record_ms` has ended it.
     fn end_held_silence(&mut self, before: Offset, record_ms: i64) {
-        if self.semantics.has(Switch::HoldFacts) {
+        if self.settings.has(Switch::HoldFacts) {
             // The time in which no active has watched stops more waits, so it goes first.
             self.note_readable(before, record_ms);
             self.record_silent_topic(before, record_ms);
@@ -156,7 +156,7 @@ impl InputWatch<'_> {
     fn is_held_silence(&self, time_ms: i64) -> bool {
         let is_silent = |(last_ms, timeout_ms)| time_ms.saturating_sub(last_ms) >= self.silence_min_ms(timeout_ms);
         self.held_until_ms() > Some(time_ms)
-            && self.time.facts.get(Fact::LastRecordAt).zip(timeout_ms(self.semantics)).is_some_and(is_silent)
+            && self.time.facts.get(Fact::LastRecordAt).zip(timeout_ms(self.settings)).is_some_and(is_silent)
     }
 
     fn last_record_ms(&self) -> Option<i64> {
@@ -164,8 +164,8 @@ impl InputWatch<'_> {
     }
 
     fn held_until_ms(&self) -> Option<i64> {
-        let semantics = self.semantics;
-        let outage_max_ms = semantics.outage_max_ms().filter(|_| timeout_ms(semantics).is_some())?;
+        let settings = self.settings;
+        let outage_max_ms = settings.outage_max_ms().filter(|_| timeout_ms(settings).is_some())?;
         Some(self.time.facts.get(Fact::SteadyAt)?.saturating_add(outage_max_ms))
     }
 
@@ -179,9 +179,9 @@ impl InputWatch<'_> {
     fn note_traffic(&mut self, next_input: Offset, record_ms: i64, timeout_ms: i64) {
         let now_ms = self.time.observation.map_or(record_ms, |seen| seen.now_ms);
         // A time far in the future comes from a clock that has been corrected since.
-        let last_ms = self.time.facts.get(Fact::LastRecordAt).filter(|ms| *ms <= now_ms + Semantics::TIME_STEP_MAX_MS);
+        let last_ms = self.time.facts.get(Fact::LastRecordAt).filter(|ms| *ms <= now_ms + Settings::TIME_STEP_MAX_MS);
         let gap_ms = last_ms.map_or(i64::MAX, |last_ms| record_ms.saturating_sub(last_ms));
-        if self.semantics.outage_min_ms().is_none_or(|min_ms| gap_ms < min_ms / RENEWALS) {
+        if self.settings.outage_min_ms().is_none_or(|min_ms| gap_ms < min_ms / RENEWALS) {
             return;
         }
         self.open.has_clock_changes = true;

@@ -94,7 +94,7 @@ impl Check<'_> {
         let ahead = ahead_of_start(&reader, begin.receipts.output.as_ref(), first)?;
         // The lost commits took with them the exact offsets at which they had switched the device table.
         if newest.output.iter().flat_map(|receipt| &receipt.abandoned).any(|offsets| offsets.end > ahead.start) {
-            self.outputs.ignore_labels(self.config.semantics().column_label_names());
+            self.outputs.ignore_labels(self.config.settings().column_label_names());
         }
         reader.read(ahead.start, ahead.end, |record| self.outputs.read_earlier(record.key, record.value))?;
         reader.read(first, end, |record| {
@@ -135,7 +135,7 @@ impl Check<'_> {
     /// The end of the alarm topic. Stops comparing it if the last rule is gone, and the operator has deleted the topic.
     pub(super) fn alarm_end(&mut self) -> Result<Offset, VerifyError> {
         let is_deleted =
-            || self.config.semantics().alarms().is_empty() && matches!(self.log.partitions(Topic::Alarms), Ok(None));
+            || self.config.settings().alarms().is_empty() && matches!(self.log.partitions(Topic::Alarms), Ok(None));
         if self.alarms.is_none() || is_deleted() {
             self.alarms = None;
             return Ok(Offset(0));

@@ -12,7 +12,7 @@ use super::{Engine, SLICE_MAX, single};
 use crate::alarms::AlarmEvent;
 use crate::alarms::{Kind, SubjectKey};
 use crate::changelog::{AlarmKey, RunKey};
-use crate::settings::Semantics;
+use crate::settings::Settings;
 
 /// What a restored state knows of an alarm that is open in the topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,8 +62,8 @@ impl Engine {
         self.open.bytes += text.len();
     }
 
-    pub(super) fn next_to_review(&mut self, semantics: &Semantics, stage: ReplayStage) -> Option<AlarmKey> {
-        let grounds = Some(Grounds { stage, is_history: self.time.is_history(), settings_hash: semantics.hash() });
+    pub(super) fn next_to_review(&mut self, settings: &Settings, stage: ReplayStage) -> Option<AlarmKey> {
+        let grounds = Some(Grounds { stage, is_history: self.time.is_history(), settings_hash: settings.hash() });
         if self.replay.review.grounds != grounds {
             self.replay.review = Review { grounds, next: self.notes.alarms.keys_from(AlarmKey::default()).next() };
         }
@@ -71,15 +71,15 @@ impl Engine {
     }
 
     /// The `cleared` events precede those of the batch, which may raise a successor.
-    pub(super) fn deduplicate_events(&mut self, semantics: &Semantics, stage: ReplayStage) {
+    pub(super) fn deduplicate_events(&mut self, settings: &Settings, stage: ReplayStage) {
         if stage == ReplayStage::Noting {
             // The `cleared` event of an alarm may be among the records that are still to come.
             return;
         }
         let mut events = std::mem::take(&mut self.open.alarms);
         events.retain(|event| stage == ReplayStage::Void || !self.take_event(event.value));
-        for key in self.alarms_to_judge(semantics, stage) {
-            self.judge_alarm(semantics, key, stage);
+        for key in self.alarms_to_judge(settings, stage) {
+            self.judge_alarm(settings, key, stage);
         }
         for event in events.outputs() {
             self.open.alarms.put(event.key, |text| text.extend_from_slice(event.value));
@@ -110,9 +110,9 @@ impl Engine {
     }
 
     /// The undecided alarms of the devices in the batch, and the next slice of the review.
-    fn alarms_to_judge(&mut self, semantics: &Semantics, stage: ReplayStage) -> BTreeSet<AlarmKey> {
+    fn alarms_to_judge(&mut self, settings: &Settings, stage: ReplayStage) -> BTreeSet<AlarmKey> {
         let mut keys = BTreeSet::new();
-        if let Some(first) = self.next_to_review(semantics, stage) {
+        if let Some(first) = self.next_to_review(settings, stage) {
             let mut rest = self.notes.alarms.keys_from(first);
             keys.extend(rest.by_ref().take(SLICE_MAX));
             self.replay.review.next = rest.next();
@@ -124,7 +124,7 @@ impl Engine {
         keys
     }
 
-    fn judge_alarm(&mut self, semantics: &Semantics, key: AlarmKey, stage: ReplayStage) {
+    fn judge_alarm(&mut self, settings: &Settings, key: AlarmKey, stage: ReplayStage) {
         if stage != ReplayStage::Void
             && let Some(text) = self.notes.alarms.get(&key).cloned()
             && let Some(raised) = AlarmEvent::parse(&text)
@@ -133,7 +133,7 @@ impl Engine {
             if is_standing_in {
                 return;
             }
-            match self.match_alarm(semantics, &raised, stage) {
+            match self.match_alarm(settings, &raised, stage) {
                 AlarmMatch::Undecided => return,
                 AlarmMatch::Open => {}
                 AlarmMatch::StandsIn(earlier) => self.notes.alarms.put(earlier, Some(text), &mut self.open),
@@ -143,7 +143,7 @@ impl Engine {
         self.notes.alarms.put(key, None, &mut self.open);
     }
 
-    pub(crate) fn match_alarm(&self, semantics: &Semantics, raised: &AlarmEvent, stage: ReplayStage) -> AlarmMatch {
+    pub(crate) fn match_alarm(&self, settings: &Settings, raised: &AlarmEvent, stage: ReplayStage) -> AlarmMatch {
         let key = SubjectKey { device: &raised.device, metric: raised.metric.as_deref() };
         let subjects = self.alarms().subjects();
         let subject = subjects.look_up(key).and_then(|id| subjects.get(id)).map(|(_, subject)| subject);
@@ -159,7 +159,7 @@ impl Engine {
         });
         // A replayed reading can arrive long after it was sent, so its own time must be later too.
         let is_heard = subject.and_then(|it| Some(it.followed?.time_ms.min(it.active_ms))) > Some(raised.raised_ms);
-        let is_orphaned = match (semantics.alarms().rule(&raised.alarm).map(|rule| rule.kind), stage) {
+        let is_orphaned = match (settings.alarms().rule(&raised.alarm).map(|rule| rule.kind), stage) {
             // Wait, because delivery treats any event without `history` as the end of the history.
             _ if self.time().is_history() => false,
             (_, ReplayStage::Done) => true,
