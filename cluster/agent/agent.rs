@@ -29,7 +29,7 @@ use crate::transport::{Heartbeat, Notice, Report, Request, Response, net};
 
 mod availability;
 mod bootstrap;
-mod core;
+mod engine;
 mod forwarding;
 mod handler;
 mod heartbeat;

@@ -24,7 +24,7 @@ const STUCK_MS: u64 = 3_000;
 /// Replaces these limits after a failover or a Kafka outage, when the partition has yet to show that it works.
 pub(crate) const RELAPSE_MS: u64 = 1_000;
 
-/// The facts that decide whether a node can take over a partition.
+/// What decides whether a node can take over a partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Host<'a> {
     pub(crate) liveness: Liveness,

@@ -1,4 +1,4 @@
-//! The planner: a pure function from facts, replicated state and time to commands.
+//! The planner: a pure function from the leader's survey, replicated state and time to commands.
 //!
 //! Only the Raft leader runs it. All failovers for one dead node go into one plan and are committed together. Lag never
 //! disqualifies a replica from an automatic failover, because a promotion applies the whole changelog first.
@@ -16,7 +16,6 @@ use crate::state::{Command, OrderCommand, Partition, Stage, State};
 use crate::view::Liveness;
 
 mod candidates;
-mod facts;
 mod loads;
 mod membership;
 mod operations;
@@ -24,16 +23,17 @@ mod placement;
 mod preflight;
 mod promotions;
 mod stall;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod withhold;
 
 use candidates::{Choice, choose};
-pub use facts::{Facts, LastReport, NodeFacts};
 use loads::Loads;
 pub use membership::{MembershipChange, next_change};
 pub use placement::shortfall;
 pub use preflight::preflight;
+pub use survey::{LastReport, NodeSurvey, Survey};
 pub use withhold::failover_backoff;
 
 /// The maximum number of commands in a plan. The rest go into the next plan.
@@ -61,7 +61,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// The next value of [`Facts::faulty_since`].
+    /// The next value of [`Survey::faulty_since`].
     pub fn faulty_since(
         &self,
         before: &BTreeMap<(PartitionId, NodeId), Moment>,
@@ -159,21 +159,21 @@ impl Trigger {
 }
 
 /// Computes the next commands. The result is deterministic.
-pub fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Plan {
-    let mut plan = Plan { faulty_standbys: placement::faulty_standbys(facts, state), ..Plan::default() };
-    register_nodes(facts, state, &mut plan);
-    place_new_partitions(facts, state, settings, &mut plan);
+pub fn plan(survey: &Survey<'_>, state: &State, settings: &Settings) -> Plan {
+    let mut plan = Plan { faulty_standbys: placement::faulty_standbys(survey, state), ..Plan::default() };
+    register_nodes(survey, state, &mut plan);
+    place_new_partitions(survey, state, settings, &mut plan);
     let mut moves = switchovers_in_progress(state);
     let mut loads = Loads::of(state);
-    let is_kafka_down = facts.is_kafka_down();
-    let busy_nodes = promotions::busy_nodes(facts);
-    let trouble = facts.kafka_trouble();
+    let is_kafka_down = survey.is_kafka_down();
+    let busy_nodes = promotions::busy_nodes(survey);
+    let trouble = survey.kafka_trouble();
     for (partition, entry) in state.partitions.iter().filter(|(_, entry)| !entry.is_new()) {
-        let is_wait_shared = trouble.affects(*partition) || stall::is_shared(facts, state, *partition, entry);
-        if is_kafka_down || is_wait_shared || promotions::is_starting(facts, *partition, entry, &busy_nodes) {
+        let is_wait_shared = trouble.affects(*partition) || stall::is_shared(survey, state, *partition, entry);
+        if is_kafka_down || is_wait_shared || promotions::is_starting(survey, *partition, entry, &busy_nodes) {
             plan.timeouts_suspended.push(*partition);
         }
-        let Some(trigger) = find_trigger(facts, state, *partition, entry, is_wait_shared, settings) else {
+        let Some(trigger) = find_trigger(survey, state, *partition, entry, is_wait_shared, settings) else {
             withhold::clear(*partition, entry, &mut plan);
             continue;
         };
@@ -183,33 +183,33 @@ pub fn plan(facts: &Facts<'_>, state: &State, settings: &Settings) -> Plan {
             }
             moves += 1;
         }
-        let choice = choose(facts, state, *partition, entry, &trigger, &loads);
-        match withhold::check(facts, state, *partition, &trigger, &choice, settings) {
+        let choice = choose(survey, state, *partition, entry, &trigger, &loads);
+        match withhold::check(survey, state, *partition, &trigger, &choice, settings) {
             Some(withheld) => {
-                operations::expire_step(facts, state, &trigger, &withheld, &mut plan);
-                withhold::record(facts, state, &trigger, &choice, &withheld, settings, &mut plan);
+                operations::expire_step(survey, state, &trigger, &withheld, &mut plan);
+                withhold::record(survey, state, &trigger, &choice, &withheld, settings, &mut plan);
                 plan.withheld.push(withheld);
             }
             None => {
                 if let Some(target) = choice.target {
                     loads.move_active(entry.active, target);
                 }
-                order(facts, *partition, entry, trigger, choice, settings, &mut plan);
+                order(survey, *partition, entry, trigger, choice, settings, &mut plan);
             }
         }
     }
-    operations::finish_drains(facts, state, &mut plan);
-    operations::expire_drill(facts, state, &mut plan);
-    let is_failing_over = promotions::is_failing_over(facts, state, &plan);
+    operations::finish_drains(survey, state, &mut plan);
+    operations::expire_drill(survey, state, &mut plan);
+    let is_failing_over = promotions::is_failing_over(survey, state, &plan);
     let busy = is_failing_over || plan.commands.iter().any(|c| matches!(c, Command::Order(_)));
-    let paused = settings.observe_only || state.blocking_pause(None, facts.wall).is_some();
+    let paused = settings.observe_only || state.blocking_pause(None, survey.wall).is_some();
     if !busy && !paused {
-        placement::reconcile(facts, state, settings, &mut plan);
+        placement::reconcile(survey, state, settings, &mut plan);
     }
-    let awaits_protection = state.history.unprotected_from.is_some() && facts.standbys > 0;
-    if awaits_protection && !busy && placement::is_protected(facts, state, settings) {
+    let awaits_protection = state.history.unprotected_from.is_some() && survey.standbys > 0;
+    if awaits_protection && !busy && placement::is_protected(survey, state, settings) {
         // It goes first, because it does not cover a switchover in the same plan.
-        plan.commands.insert(0, Command::Protected { at: facts.wall });
+        plan.commands.insert(0, Command::Protected { at: survey.wall });
     }
     plan.is_failing_over = is_failing_over && plan.commands.len() <= COMMANDS_MAX;
     plan.commands.truncate(COMMANDS_MAX);
@@ -221,9 +221,9 @@ fn switchovers_in_progress(state: &State) -> usize {
 }
 
 /// Records changed incarnations, addresses, zones and format levels in the replicated state.
-fn register_nodes(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
+fn register_nodes(survey: &Survey<'_>, state: &State, plan: &mut Plan) {
     for (id, node) in &state.nodes {
-        let Some(seen) = facts.nodes.get(id) else {
+        let Some(seen) = survey.nodes.get(id) else {
             continue;
         };
         let (Liveness::Live, Some(incarnation)) = (seen.liveness, seen.incarnation) else {
@@ -244,33 +244,33 @@ fn register_nodes(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
 }
 
 /// Creates and assigns the partitions of a new cluster, and assigns newly adopted partitions.
-fn place_new_partitions(facts: &Facts<'_>, state: &State, settings: &Settings, plan: &mut Plan) {
-    let Some(count) = facts.partitions_of_input else {
+fn place_new_partitions(survey: &Survey<'_>, state: &State, settings: &Settings, plan: &mut Plan) {
+    let Some(count) = survey.partitions_of_input else {
         return;
     };
     if !state.partitions.is_empty() {
         let new = state.partitions.iter().filter(|(_, entry)| entry.is_new()).map(|(partition, _)| *partition);
-        return placement::initial(facts, state, &Vec::from_iter(new), settings, plan);
+        return placement::initial(survey, state, &Vec::from_iter(new), settings, plan);
     }
     if count > crate::state::PARTITIONS_MAX {
         let text = format!("the input topic has {count} partitions, more than {}", crate::state::PARTITIONS_MAX);
         plan.problems.push(Problem::TopicSettingWrong.report(text));
         return;
     }
-    let all_there = state.nodes.keys().all(|id| facts.nodes.get(id).is_some_and(|n| n.liveness == Liveness::Live));
-    let waited = facts.now.saturating_sub(facts.leader_since) >= settings.placement_wait;
+    let all_there = state.nodes.keys().all(|id| survey.nodes.get(id).is_some_and(|n| n.liveness == Liveness::Live));
+    let waited = survey.now.saturating_sub(survey.leader_since) >= settings.placement_wait;
     if count == 0 || !(all_there || waited) {
         return;
     }
-    let inputs = facts.proposed_inputs.to_vec();
+    let inputs = survey.proposed_inputs.to_vec();
     let count = if inputs.is_empty() { count } else { u32::try_from(inputs.len()).unwrap_or(count) };
     plan.commands.push(Command::CreatePartitions { count, inputs });
-    placement::initial(facts, state, &Vec::from_iter((0..count).map(PartitionId)), settings, plan);
+    placement::initial(survey, state, &Vec::from_iter((0..count).map(PartitionId)), settings, plan);
 }
 
 /// Returns the reason why a partition needs a new promotion order, if it does. With `is_wait_shared`, a mere wait is no reason.
 fn find_trigger(
-    facts: &Facts<'_>,
+    survey: &Survey<'_>,
     state: &State,
     partition: PartitionId,
     entry: &Partition,
@@ -288,7 +288,7 @@ fn find_trigger(
         };
         return Some(Trigger { proved: true, ..trigger });
     };
-    let seen = facts.nodes.get(&active)?;
+    let seen = survey.nodes.get(&active)?;
     let verdict = |incarnation: u64| {
         let known = seen.verdicts.iter().find(|v| v.incarnation == incarnation || incarnation == 0);
         known.map(|v| (*v).clone())
@@ -303,7 +303,7 @@ fn find_trigger(
                 && silence.cause == Cause::Silent
             {
                 let reason = if was_shut_down { Reason::Shutdown } else { Reason::Silent };
-                let evidence = stall::still_commits(facts, state, partition, entry, silence.last_sign, settings);
+                let evidence = stall::still_commits(survey, state, partition, entry, silence.last_sign, settings);
                 return Some(Trigger { verdict, evidence, ..Trigger::new(EventKind::Failover, reason) });
             }
             return Some(Trigger { verdict, ..ended });
@@ -324,10 +324,10 @@ fn find_trigger(
     }
     let failed = match entry.stage {
         // The node keeps trying in the same epoch.
-        Stage::Failed { .. } => !stall::has_had_attempt(facts, state, partition, entry),
+        Stage::Failed { .. } => !stall::has_had_attempt(survey, state, partition, entry),
         Stage::Ordered => {
-            let since = facts.ordered_at.get(&partition).filter(|(epoch, _)| *epoch == entry.epoch);
-            let over = since.is_some_and(|(_, at)| facts.now.saturating_sub(*at) >= settings.promote_timeout);
+            let since = survey.ordered_at.get(&partition).filter(|(epoch, _)| *epoch == entry.epoch);
+            let over = since.is_some_and(|(_, at)| survey.now.saturating_sub(*at) >= settings.promote_timeout);
             let replica = seen.report().and_then(|report| report.replica(partition));
             // The report of the outcome may still be on its way.
             let has_committed =
@@ -339,7 +339,7 @@ fn find_trigger(
     if failed {
         return Some(Trigger::new(EventKind::Failover, Reason::PromotionFailed));
     }
-    if let Some(trigger) = stall::find_trigger(facts, state, partition, entry, is_wait_shared) {
+    if let Some(trigger) = stall::find_trigger(survey, state, partition, entry, is_wait_shared) {
         return Some(trigger);
     }
     if entry.stage == Stage::Confirmed
@@ -363,7 +363,7 @@ fn millis(duration: Duration) -> i64 {
 
 /// Adds the promotion order for the chosen node to the plan.
 fn order(
-    facts: &Facts<'_>,
+    survey: &Survey<'_>,
     partition: PartitionId,
     entry: &Partition,
     trigger: Trigger,
@@ -372,7 +372,7 @@ fn order(
     plan: &mut Plan,
 ) {
     let Some(target) = choice.target else { return };
-    let target_incarnation = facts.nodes.get(&target).and_then(|n| n.incarnation).unwrap_or(0);
+    let target_incarnation = survey.nodes.get(&target).and_then(|n| n.incarnation).unwrap_or(0);
     let epoch = Epoch(entry.epoch.max(entry.floor).max(choice.highest_epoch).0 + 1);
     let mut standbys = entry.standbys.clone();
     if let Some(active) = entry.active
@@ -381,9 +381,9 @@ fn order(
         standbys.push(active);
     }
     standbys.retain(|standby| *standby != target);
-    let (evidence, phases_ms, last_sign) = timing(facts, partition, &trigger);
+    let (evidence, phases_ms, last_sign) = timing(survey, partition, &trigger);
     let inherited_wait = match trigger.reason {
-        Reason::Stalled | Reason::PromotionFailed => facts.wait(partition, entry),
+        Reason::Stalled | Reason::PromotionFailed => survey.wait(partition, entry),
         _ => None,
     };
     plan.last_signs.insert((partition, epoch), last_sign);
@@ -397,7 +397,7 @@ fn order(
         kind: trigger.kind,
         reason: trigger.reason,
         by: trigger.intent.by,
-        at: facts.wall,
+        at: survey.wall,
         evidence,
         phases_ms,
         passed_over: choice.passed_over,
@@ -408,17 +408,17 @@ fn order(
 }
 
 /// Returns the evidence, the phase durations so far and the moment at which the failover started.
-fn timing(facts: &Facts<'_>, partition: PartitionId, trigger: &Trigger) -> (Vec<Evidence>, Phases, Moment) {
-    let held = facts.withheld_since.get(&partition).map_or(0.0, |since| ms_between(*since, facts.now));
+fn timing(survey: &Survey<'_>, partition: PartitionId, trigger: &Trigger) -> (Vec<Evidence>, Phases, Moment) {
+    let held = survey.withheld_since.get(&partition).map_or(0.0, |since| ms_between(*since, survey.now));
     let Some(verdict) = &trigger.verdict else {
-        let last_sign = trigger.last_sign.unwrap_or(facts.now);
-        let detect = (ms_between(last_sign, facts.now) - held).max(0.0);
+        let last_sign = trigger.last_sign.unwrap_or(survey.now);
+        let detect = (ms_between(last_sign, survey.now) - held).max(0.0);
         return (trigger.evidence.clone(), Phases { detect, held, ..Phases::default() }, last_sign);
     };
     let detect = ms_between(verdict.last_sign, verdict.at);
-    let elect = ms_between(verdict.at, facts.leader_since);
+    let elect = ms_between(verdict.at, survey.leader_since);
     // A leader without a quorum withholds the failover, and is then elected again.
-    let held = held.min(ms_between(verdict.at.max(facts.leader_since), facts.now));
+    let held = held.min(ms_between(verdict.at.max(survey.leader_since), survey.now));
     let evidence = verdict.evidence.iter().chain(&trigger.evidence).cloned().collect();
     (evidence, Phases { detect, held, elect, ..Phases::default() }, verdict.last_sign)
 }

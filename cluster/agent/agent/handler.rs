@@ -236,7 +236,7 @@ fn authorize(node: &Node, peer: &Slot, token: Option<TokenHash>, name: &str) -> 
     known.inspect_err(|why| tracing::warn!(%peer, act = name, why, "operator_refused"))
 }
 
-/// Passes an operation request to the core and waits for the decision. Leader only.
+/// Passes an operation request to the engine and waits for the decision. Leader only.
 pub(crate) async fn handle_operation(
     node: &Node,
     request: OperationRequest,

@@ -1,4 +1,4 @@
-//! The events that go into the core, and the actions that come out.
+//! The events that go into the engine, and the actions that come out.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The handle through which the agent's tasks reach the owners of its state: the core, the storage and Raft.
+//! The handle through which the agent's tasks reach the owners of its state: the engine, the storage and Raft.
 
 use std::cell::LazyCell;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::transport::{Links, Restart, TransportOptions};
 
 /// Capacity of the queue of incoming switchover messages. Excess messages are dropped, and their senders retry.
 const HANDOVERS_MAX: usize = 1024;
-/// Capacity of the core's queue of events from peers.
+/// Capacity of the engine's queue of events from peers.
 const PEER_EVENTS_MAX: usize = 4096;
 pub(crate) const FORWARDED_QUERIES_MAX: usize = 16;
 
@@ -49,7 +49,7 @@ pub(crate) struct Node {
     started: Instant,
 }
 
-/// The core's ends of the channels of a [`Node`].
+/// The engine's ends of the channels of a [`Node`].
 pub(crate) struct CoreEnds {
     pub(crate) snapshots: watch::Sender<Arc<Snapshot>>,
     pub(crate) from_peers: mpsc::Receiver<Event>,
@@ -95,7 +95,7 @@ impl Node {
         WallTime(hotspare_os::wall_clock_ms())
     }
 
-    /// Sends an event to the core, unless the agent has stopped.
+    /// Sends an event to the engine, unless the agent has stopped.
     pub(crate) fn notify(&self, event: Event) {
         let _ = self.local.send(event);
     }
@@ -104,7 +104,7 @@ impl Node {
         self.snapshots.borrow().clone()
     }
 
-    /// Calls `read` with the core's last snapshot and the current context. Raft applies no entry meanwhile.
+    /// Calls `read` with the engine's last snapshot and the current context. Raft applies no entry meanwhile.
     pub(crate) fn look<T>(&self, read: impl FnOnce(&Snapshot, &Context<'_>) -> T) -> T {
         let known = self.snapshot();
         let stored = self.storage.current();

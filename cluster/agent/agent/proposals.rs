@@ -1,4 +1,4 @@
-//! Carries out the core's actions that go through Raft.
+//! Carries out the engine's actions that go through Raft.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

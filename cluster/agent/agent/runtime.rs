@@ -1,4 +1,4 @@
-//! The IO around the core: waits for events, publishes the core's snapshot and carries out its actions.
+//! The IO around the engine: waits for events, publishes the engine's snapshot and carries out its actions.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use hotspare_types::Slot;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
-use super::core::Core;
+use super::engine::Engine;
 use super::handler::Server;
 use super::messages::{Action, Audience, Event};
 use super::node::{CoreEnds, Node};
@@ -43,7 +43,7 @@ pub(super) fn start(node: &Arc<Node>, ends: CoreEnds, listener: net::Listener) {
 impl Runtime {
     async fn run(self, mut ends: CoreEnds) -> Infallible {
         let node = &self.node;
-        let mut core = Core::new(Arc::unwrap_or_clone(node.snapshot()));
+        let mut engine = Engine::new(Arc::unwrap_or_clone(node.snapshot()));
         let begin = Instant::now();
         let [mut ticks, mut heartbeats] = [TICK, node.options.settings.heartbeat_interval].map(|period| {
             // Timers that stay aligned share their wake-ups.
@@ -68,8 +68,8 @@ impl Runtime {
                 () = raft.changed() => Event::RaftChanged,
                 _ = ticks.tick() => Event::Tick,
             };
-            let actions = node.look(|_, cx| core.handle(event, cx));
-            ends.snapshots.send_replace(Arc::new(core.snapshot().clone()));
+            let actions = node.look(|_, cx| engine.handle(event, cx));
+            ends.snapshots.send_replace(Arc::new(engine.snapshot().clone()));
             actions.into_iter().for_each(|action| self.execute(action));
         }
     }

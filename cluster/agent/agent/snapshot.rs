@@ -1,4 +1,4 @@
-//! The core's state. The core publishes a copy after every event, and all other tasks read that copy.
+//! The engine's state. The engine publishes a copy after every event, and all other tasks read that copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -20,7 +20,7 @@ use crate::identity::Identity;
 use crate::options::Options;
 use crate::transport::{Heartbeat, Restart};
 
-/// What the core reads but does not own, at one moment.
+/// What the engine reads but does not own, at one moment.
 pub(crate) struct Context<'a> {
     pub(crate) now: Moment,
     pub(crate) wall: WallTime,

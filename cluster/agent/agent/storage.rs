@@ -1,4 +1,4 @@
-//! The task that owns the data folder: the identity file and the Raft instance. It runs one job at a time, apart from the core, so
+//! The task that owns the data folder: the identity file and the Raft instance. It runs one job at a time, apart from the engine, so
 //! that a slow disk delays no heartbeat.
 
 use std::path::{Path, PathBuf};

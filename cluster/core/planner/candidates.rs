@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hotspare_types::{Epoch, NodeId, PartitionId, Role};
 
-use super::{Facts, Loads, Trigger};
+use super::{Loads, Survey, Trigger};
 use crate::compat::major_and_minor;
 use crate::health;
 use crate::history::{CandidateReason, EventKind, Reason, RejectedCandidate};
@@ -53,15 +53,15 @@ struct Rank {
 
 /// Chooses the node to promote for a partition.
 pub(crate) fn choose(
-    facts: &Facts<'_>,
+    survey: &Survey<'_>,
     state: &State,
     partition: PartitionId,
     entry: &Partition,
     trigger: &Trigger,
     loads: &Loads,
 ) -> Choice {
-    let judge = Evaluator { facts, state, partition, entry, trigger };
-    let mut choice = Choice { highest_epoch: facts.highest_epoch(partition), ..Choice::default() };
+    let judge = Evaluator { survey, state, partition, entry, trigger };
+    let mut choice = Choice { highest_epoch: survey.highest_epoch(partition), ..Choice::default() };
     let mut good = Vec::new();
     for (position, node) in judge.candidates().into_iter().enumerate() {
         match judge.evaluate(node) {
@@ -71,24 +71,24 @@ pub(crate) fn choose(
         }
     }
     let planned = trigger.kind == EventKind::Switchover;
-    let commit = |node: NodeId| facts.replica(partition, node).map_or(0, |it| it.commit);
+    let commit = |node: NodeId| survey.replica(partition, node).map_or(0, |it| it.commit);
     let (highest, newest) = good.iter().map(|(node, applied, _)| (*applied, commit(*node))).max().unwrap_or_default();
     let best = good.iter().max_by_key(|&&(node, applied, position)| {
         let is_warm = judge.is_warm(node);
         let is_close = applied == highest || (is_warm && commit(node) + CLOSE_COMMITS >= newest);
-        let is_trusted = !facts.is_on_probation(node);
+        let is_trusted = !survey.is_on_probation(node);
         let rounded_offset = if is_close { highest } else { applied };
         Rank {
-            reaches_kafka: !facts.is_impaired(partition, node),
+            reaches_kafka: !survey.is_impaired(partition, node),
             is_ready: (is_warm && is_trusted) || !planned,
             stays_up: (trigger.reason == Reason::Shutdown).then(|| judge.rollout_rank(node)),
-            is_preferred: is_warm && is_trusted && facts.is_preferred(node),
+            is_preferred: is_warm && is_trusted && survey.is_preferred(node),
             rounded_offset: if planned { None } else { Some(rounded_offset) },
             is_trusted,
             is_untried: !judge.has_failed_last(node),
             actives: Reverse(loads.actives(node)),
             offset: if planned { None } else { Some(applied) },
-            is_follower: node != facts.me,
+            is_follower: node != survey.me,
             position: Reverse(position),
         }
     });
@@ -125,7 +125,7 @@ fn passed_over(state: &State, node_id: NodeId, reason: CandidateReason) -> Rejec
 }
 
 struct Evaluator<'a> {
-    facts: &'a Facts<'a>,
+    survey: &'a Survey<'a>,
     state: &'a State,
     partition: PartitionId,
     entry: &'a Partition,
@@ -161,25 +161,25 @@ impl Evaluator<'_> {
 
     /// Whether the node still runs the process that was promoted, so it has not restarted since.
     fn is_ordered_process(&self, node: NodeId) -> bool {
-        let seen = self.facts.nodes.get(&node);
+        let seen = self.survey.nodes.get(&node);
         seen.is_some_and(|seen| seen.incarnation == Some(self.entry.active_incarnation))
     }
 
     /// The changelog offset of an eligible replica, or why it is not eligible.
     fn evaluate(&self, node: NodeId) -> Result<i64, CandidateReason> {
         let initial = self.trigger.kind == EventKind::Initial;
-        let host = self.facts.host(self.state, node).ok_or(CandidateReason::Dead)?;
+        let host = self.survey.host(self.state, node).ok_or(CandidateReason::Dead)?;
         host.check_live()?;
         let again = self.entry.active == Some(node) && self.is_ordered_process(node);
         if again && self.trigger.reason == Reason::EpochJump {
             return Ok(0);
         }
-        let version = self.facts.active_version(self.entry);
+        let version = self.survey.active_version(self.entry);
         let report = host.check_eligible(version, self.trigger.intent.allow_nofailover)?;
         let is_cut_off = match self.trigger.reason {
             Reason::Stalled => !self.trigger.successors.contains(&node),
             // A promotion would fail again while Kafka is unreachable.
-            Reason::PromotionFailed => self.facts.nodes[&node].kafka_age().is_none_or(|age| age > KAFKA_AGE_MAX),
+            Reason::PromotionFailed => self.survey.nodes[&node].kafka_age().is_none_or(|age| age > KAFKA_AGE_MAX),
             _ => false,
         };
         if is_cut_off {
@@ -211,13 +211,13 @@ impl Evaluator<'_> {
     }
 
     fn is_warm(&self, node: NodeId) -> bool {
-        self.facts.is_warm(self.partition, node)
+        self.survey.is_warm(self.partition, node)
     }
 
     /// Ranks nodes by how long they will stay up in a rolling restart. The newest version has already restarted, and
     /// the lowest ordinal restarts last.
     fn rollout_rank(&self, node: NodeId) -> (Option<Version>, Reverse<Option<u64>>) {
-        let version = self.facts.nodes.get(&node).and_then(|seen| parse_version(&seen.version));
+        let version = self.survey.nodes.get(&node).and_then(|seen| parse_version(&seen.version));
         (version, Reverse(ordinal(&self.state.slot_of(node).0)))
     }
 
@@ -240,10 +240,11 @@ impl Evaluator<'_> {
         let Stage::Failed { at } = self.entry.stage else {
             return Ok(());
         };
-        let passed = u64::try_from(self.facts.wall.0.saturating_sub(at.0)).unwrap_or(0);
+        let passed = u64::try_from(self.survey.wall.0.saturating_sub(at.0)).unwrap_or(0);
         // The failure's timestamp may come from a leader whose clock was ahead, so also count the time waited locally.
-        let waited = self.facts.withheld_since.get(&self.partition).map(|since| self.facts.now.saturating_sub(*since));
-        if Duration::from_millis(passed).max(waited.unwrap_or_default()) < self.facts.promote_retry_after {
+        let waited =
+            self.survey.withheld_since.get(&self.partition).map(|since| self.survey.now.saturating_sub(*since));
+        if Duration::from_millis(passed).max(waited.unwrap_or_default()) < self.survey.promote_retry_after {
             return Err(CandidateReason::PromotionFailed);
         }
         Ok(())

@@ -2,7 +2,7 @@
 
 use hotspare_types::{PartitionId, Slot};
 
-use super::{Facts, OperatorIntent, Plan, Trigger, Withheld};
+use super::{OperatorIntent, Plan, Survey, Trigger, Withheld};
 use crate::drill::Verdict;
 use crate::history::Reason;
 use crate::operation::{OperationKind, OperationRequest};
@@ -51,21 +51,21 @@ fn intent(
 }
 
 /// Fails an operation's step for a partition whose promotion has been blocked for too long.
-pub(super) fn expire_step(facts: &Facts<'_>, state: &State, trigger: &Trigger, withheld: &Withheld, plan: &mut Plan) {
+pub(super) fn expire_step(survey: &Survey<'_>, state: &State, trigger: &Trigger, withheld: &Withheld, plan: &mut Plan) {
     let Some(operation) = trigger.intent.operation.and_then(|id| state.operations.get(id)) else { return };
-    if facts.wall.0.saturating_sub(operation.at.0) < STEP_WAIT_MS || trigger.reason != Reason::Operator {
+    if survey.wall.0.saturating_sub(operation.at.0) < STEP_WAIT_MS || trigger.reason != Reason::Operator {
         return;
     }
     let candidates: Vec<_> =
         withheld.candidates.iter().map(|passed| format!("{} {}", passed.slot, passed.reason.name())).collect();
     let detail = format!("{} for {} s: {}", withheld.reason.as_ref(), STEP_WAIT_MS / 1000, candidates.join(", "));
     let partition = withheld.partition;
-    plan.commands.push(Command::GiveUp { operation: operation.id, partition, detail, at: facts.wall });
+    plan.commands.push(Command::GiveUp { operation: operation.id, partition, detail, at: survey.wall });
 }
 
 /// Ends a drill whose lease has expired.
-pub(super) fn expire_drill(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
-    let Some(drill) = state.running_drill().filter(|drill| drill.until.is_some_and(|until| until < facts.wall)) else {
+pub(super) fn expire_drill(survey: &Survey<'_>, state: &State, plan: &mut Plan) {
+    let Some(drill) = state.running_drill().filter(|drill| drill.until.is_some_and(|until| until < survey.wall)) else {
         return;
     };
     let OperationKind::Drill { scenarios, .. } = &drill.kind else { return };
@@ -82,11 +82,11 @@ pub(super) fn expire_drill(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
         dry_run: false,
         changes: Vec::new(),
     };
-    plan.commands.push(Command::Begin { request: Box::new(request), steps: Vec::new(), at: facts.wall });
+    plan.commands.push(Command::Begin { request: Box::new(request), steps: Vec::new(), at: survey.wall });
 }
 
 /// Completes the drain of each node that has no replicas left to move.
-pub(super) fn finish_drains(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
+pub(super) fn finish_drains(survey: &Survey<'_>, state: &State, plan: &mut Plan) {
     for (id, node) in &state.nodes {
         let Some(drain) = &node.drain else { continue };
         let runs = state.operations.get(drain.operation).is_some_and(crate::operation::Operation::is_running);
@@ -97,7 +97,7 @@ pub(super) fn finish_drains(facts: &Facts<'_>, state: &State, plan: &mut Plan) {
         };
         let held = state.partitions.values().any(|p| active(p) || (drain.evacuate && p.standbys.contains(id)));
         if runs && !held {
-            plan.commands.push(Command::Drained { node: *id, at: facts.wall });
+            plan.commands.push(Command::Drained { node: *id, at: survey.wall });
         }
     }
 }

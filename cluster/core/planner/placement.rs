@@ -8,7 +8,7 @@ use hotspare_types::{NodeId, PartitionId};
 pub(super) use self::faults::faulty_standbys;
 use self::inventory::Inventory;
 use self::layout::Layout;
-use super::{Choice, Facts, Loads, Plan, Trigger, order};
+use super::{Choice, Loads, Plan, Survey, Trigger, order};
 use crate::capacity::{Need, Shortfall};
 use crate::history::{EventKind, Reason};
 use crate::settings::Settings;
@@ -22,8 +22,8 @@ mod step;
 mod wanted;
 
 /// Adds the next changes of the placement to the plan.
-pub(super) fn reconcile(facts: &Facts<'_>, state: &State, settings: &Settings, plan: &mut Plan) {
-    let inventory = Inventory::new(facts, state, settings);
+pub(super) fn reconcile(survey: &Survey<'_>, state: &State, settings: &Settings, plan: &mut Plan) {
+    let inventory = Inventory::new(survey, state, settings);
     let may_balance = plan.commands.is_empty() && plan.withheld.is_empty() && inventory.may_balance();
     let current = Layout::current(&inventory);
     let wanted = wanted::layout(&current, may_balance);
@@ -31,19 +31,19 @@ pub(super) fn reconcile(facts: &Facts<'_>, state: &State, settings: &Settings, p
 }
 
 /// Gives new partitions an active and standbys.
-pub(super) fn initial(facts: &Facts<'_>, state: &State, new: &[PartitionId], settings: &Settings, plan: &mut Plan) {
+pub(super) fn initial(survey: &Survey<'_>, state: &State, new: &[PartitionId], settings: &Settings, plan: &mut Plan) {
     if new.is_empty() {
         return;
     }
-    let inventory = Inventory::new(facts, state, settings);
+    let inventory = Inventory::new(survey, state, settings);
     let mut layout = Layout::current(&inventory);
     let mut loads = Loads::of(state);
     for &partition in new {
-        let rank = |node: &NodeId| (!facts.is_preferred(*node), loads.actives(*node), *node == facts.me, *node);
+        let rank = |node: &NodeId| (!survey.is_preferred(*node), loads.actives(*node), *node == survey.me, *node);
         let Some(active) = inventory.promotable_nodes().min_by_key(rank) else { return };
         loads.move_active(None, active);
         layout.insert(partition, Some(active));
-        for _ in 0..facts.standbys {
+        for _ in 0..survey.standbys {
             let Some(standby) = layout.best_node(partition, Need::Standby) else { break };
             layout.add_standby(partition, standby);
         }
@@ -55,18 +55,18 @@ pub(super) fn initial(facts: &Facts<'_>, state: &State, new: &[PartitionId], set
         let holders = layout.holders(partition);
         let entry = Partition { standbys: holders.followers().collect(), ..Partition::default() };
         let choice =
-            Choice { target: holders.active, highest_epoch: facts.highest_epoch(partition), ..Choice::default() };
-        order(facts, partition, &entry, Trigger::new(EventKind::Initial, Reason::Initial), choice, settings, plan);
+            Choice { target: holders.active, highest_epoch: survey.highest_epoch(partition), ..Choice::default() };
+        order(survey, partition, &entry, Trigger::new(EventKind::Initial, Reason::Initial), choice, settings, plan);
     }
 }
 
 /// Whether each partition has an active, and as many standbys that can take over as it should have and the running nodes allow.
-pub(super) fn is_protected(facts: &Facts<'_>, state: &State, settings: &Settings) -> bool {
-    let inventory = Inventory::new(facts, state, settings);
+pub(super) fn is_protected(survey: &Survey<'_>, state: &State, settings: &Settings) -> bool {
+    let inventory = Inventory::new(survey, state, settings);
     let needed = inventory.possible_standbys(inventory.promotable_nodes().count());
     state.partitions.iter().all(|(&partition, entry)| {
         let can_take_over = |node: &&NodeId| {
-            facts.check_takeover(state, partition, **node).is_ok() && inventory.is_warm(partition, **node)
+            survey.check_takeover(state, partition, **node).is_ok() && inventory.is_warm(partition, **node)
         };
         entry.stage == Stage::Confirmed
             && !inventory.lacks_active(partition, entry)
@@ -75,8 +75,8 @@ pub(super) fn is_protected(facts: &Facts<'_>, state: &State, settings: &Settings
 }
 
 /// The replicas that do not fit now, or else after the worst failure of one machine.
-pub fn shortfall(facts: &Facts<'_>, state: &State, settings: &Settings) -> Option<Shortfall> {
-    let inventory = Inventory::new(facts, state, settings);
+pub fn shortfall(survey: &Survey<'_>, state: &State, settings: &Settings) -> Option<Shortfall> {
+    let inventory = Inventory::new(survey, state, settings);
     if inventory.fits_on_every_node() {
         return None;
     }

@@ -3,7 +3,7 @@
 use hotspare_types::{Epoch, NodeId, PartitionId, Slot};
 
 use self::moves::MoveCheck;
-use super::{Facts, OperatorIntent};
+use super::{OperatorIntent, Survey};
 use crate::drill::DRILL_MS_MAX;
 use crate::history::{EventKind, Reason};
 use crate::operation::{OperationError, OperationKind, PAUSE_MS_MAX, PartitionSelector, Preflight};
@@ -21,7 +21,7 @@ pub struct Approval {
     pub steps: Vec<(PartitionId, Epoch)>,
 }
 
-pub fn preflight(facts: &Facts<'_>, state: &State, kind: &OperationKind) -> Result<Approval, OperationError> {
+pub fn preflight(survey: &Survey<'_>, state: &State, kind: &OperationKind) -> Result<Approval, OperationError> {
     // Every node must support the operation, or it could not read the Raft log past that entry. A node that is being removed or
     // replaced is exempt.
     let leaving = match kind {
@@ -31,7 +31,7 @@ pub fn preflight(facts: &Facts<'_>, state: &State, kind: &OperationKind) -> Resu
     if let Some(why) = upgrade::unsupported(state, kind, leaving) {
         return refused(why);
     }
-    let moves = |event, reason| MoveCheck { facts, state, kind: event, reason };
+    let moves = |event, reason| MoveCheck { survey, state, kind: event, reason };
     match kind {
         OperationKind::Switchover { which, to, allow_cold } => {
             let intent = OperatorIntent { allow_cold: *allow_cold, ..OperatorIntent::default() };
@@ -45,7 +45,7 @@ pub fn preflight(facts: &Facts<'_>, state: &State, kind: &OperationKind) -> Resu
         }
         OperationKind::Drain { slot, .. } => moves(EventKind::Switchover, Reason::Drain).drain(slot),
         OperationKind::UnsafeRecover { .. } => refused("unsafe-recover works only on a stopped node".to_owned()),
-        OperationKind::Finalize { level } => match upgrade::finalize_obstacle(facts, state, *level) {
+        OperationKind::Finalize { level } => match upgrade::finalize_obstacle(survey, state, *level) {
             Some(why) => refused(why),
             None => allowed(format!("every node supports format level {level}; older versions will no longer start")),
         },
@@ -76,14 +76,14 @@ pub fn preflight(facts: &Facts<'_>, state: &State, kind: &OperationKind) -> Resu
             let old = state.partitions.keys().filter(|partition| moves.iter().any(|it| it.from == **partition));
             tasks(state, &Vec::from_iter(old.copied()), "the old partitions release the devices that have moved")
         }
-        OperationKind::RestartInput { which, .. } => restart_input(facts, state, which),
+        OperationKind::RestartInput { which, .. } => restart_input(survey, state, which),
         OperationKind::AdoptPartitions { count, inputs } => {
             check_exclusive(state)?;
             let adopted = state.check_adoption(*count, inputs).map_err(OperationError::refused)?;
             allowed(format!("{adopted} will be consumed too; this cannot be undone"))
         }
-        OperationKind::Remove { slot } => membership::remove(facts, state, find_node(state, slot)?),
-        OperationKind::Replace { slot } => membership::replace(facts, state, find_node(state, slot)?),
+        OperationKind::Remove { slot } => membership::remove(survey, state, find_node(state, slot)?),
+        OperationKind::Replace { slot } => membership::replace(survey, state, find_node(state, slot)?),
         OperationKind::Undrain { slot } => {
             let node = find_node(state, slot)?;
             let waits = state
@@ -149,9 +149,9 @@ fn exclusive_tasks(state: &State, detail: &str) -> Result<Approval, OperationErr
 
 /// Checks a request to resume the input at another offset. Only partitions that a replica reports as blocked qualify, because a
 /// working partition would lose or repeat readings.
-fn restart_input(facts: &Facts<'_>, state: &State, which: &PartitionSelector) -> Result<Approval, OperationError> {
+fn restart_input(survey: &Survey<'_>, state: &State, which: &PartitionSelector) -> Result<Approval, OperationError> {
     let is_blocked = |partition: &PartitionId| {
-        let reports = facts.nodes.values().filter_map(|seen| seen.report()?.replica(*partition));
+        let reports = survey.nodes.values().filter_map(|seen| seen.report()?.replica(*partition));
         reports.into_iter().any(|replica| replica.barred || replica.problem.is_some())
     };
     let partitions: Vec<PartitionId> = match which {

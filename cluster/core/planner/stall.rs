@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hotspare_types::{NodeId, PartitionId, Problem, ReplicaReport, Role, Wait, WaitingOn};
 
-use super::{Facts, NodeFacts, Trigger};
+use super::{NodeSurvey, Survey, Trigger};
 use crate::blame::{has_shared_refusal, own_broken_path, succeeds_where};
 use crate::detector::{Moment, ms, ms_between};
 use crate::health::check_ready;
@@ -24,27 +24,27 @@ const PROMOTION_RETRIED_MS: u64 = 60_000;
 
 /// Returns a failover trigger if the live active is cut off from Kafka, stuck or stalled.
 pub(super) fn find_trigger(
-    facts: &Facts<'_>,
+    survey: &Survey<'_>,
     state: &State,
     partition: PartitionId,
     entry: &Partition,
     is_wait_shared: bool,
 ) -> Option<Trigger> {
-    if facts.kafka_outage().is_some() {
+    if survey.kafka_outage().is_some() {
         // The waits that actives report include the outage, and Kafka does not bring back all partitions at once.
         return None;
     }
     let id = entry.active?;
-    let node = facts.nodes.get(&id)?;
-    let active = Active { facts, state, partition, entry, id, node, report: node.report()? };
+    let node = survey.nodes.get(&id)?;
+    let active = Active { survey, state, partition, entry, id, node, report: node.report()? };
     let proven = active.cut_off().or_else(|| active.stuck()).or_else(|| active.bad_path());
     if proven.is_some() || is_wait_shared { proven } else { active.unexplained() }
 }
 
 /// Whether another node would have the same wait as the active: by the kind of the wait, or because a failover has not ended it.
-pub(super) fn is_shared(facts: &Facts<'_>, state: &State, partition: PartitionId, entry: &Partition) -> bool {
-    let Some(replica) = entry.active.and_then(|active| facts.replica(partition, active)) else { return false };
-    is_exempt(replica) || has_had_attempt(facts, state, partition, entry)
+pub(super) fn is_shared(survey: &Survey<'_>, state: &State, partition: PartitionId, entry: &Partition) -> bool {
+    let Some(replica) = entry.active.and_then(|active| survey.replica(partition, active)) else { return false };
+    is_exempt(replica) || has_had_attempt(survey, state, partition, entry)
 }
 
 /// Whether the replica waits for something that cannot depend on its node. A reseed would start over.
@@ -65,35 +65,35 @@ fn waits_for_table(replica: &ReplicaReport) -> bool {
 
 /// Whether the successor of a node that did not commit has the same wait. The next attempt comes when that node's probation ends.
 /// Only if the two failures do not show a shared fault, a standby that is ready gets it at once.
-pub(super) fn has_had_attempt(facts: &Facts<'_>, state: &State, partition: PartitionId, entry: &Partition) -> bool {
+pub(super) fn has_had_attempt(survey: &Survey<'_>, state: &State, partition: PartitionId, entry: &Partition) -> bool {
     let order = entry.order.as_ref().filter(|order| matches!(order.reason, Reason::Stalled | Reason::PromotionFailed));
     let Some((order, predecessor)) = order.and_then(|order| Some((order, order.from?))) else { return false };
-    let Some(replica) = entry.active.and_then(|active| facts.replica(partition, active)) else { return false };
+    let Some(replica) = entry.active.and_then(|active| survey.replica(partition, active)) else { return false };
     let is_retry = entry.active == Some(predecessor);
     let has_same_wait = replica.wait().is_some_and(|wait| wait.is_inherited() || is_retry);
-    if !has_same_wait || replica.role == Role::Divergent || !facts.is_on_probation(predecessor) {
+    if !has_same_wait || replica.role == Role::Divergent || !survey.is_on_probation(predecessor) {
         return false;
     }
     if entry.stage != Stage::Confirmed {
         let event = state.history.events.iter().rfind(|event| event.seq == order.seq);
         // A predecessor that alone had lost Kafka says nothing about why the promotion fails.
         let was_own_fault = event.is_some_and(HistoryEvent::was_cut_off_from_kafka);
-        if was_own_fault || facts.wall.0.abs_diff(entry.since.0) >= PROMOTION_RETRIED_MS {
+        if was_own_fault || survey.wall.0.abs_diff(entry.since.0) >= PROMOTION_RETRIED_MS {
             return false;
         }
     }
-    let shows_shared_fault = !is_retry && !facts.is_impaired(partition, predecessor);
-    let is_untried = |node: &NodeId| facts.is_warm(partition, *node) && !facts.is_on_probation(*node);
+    let shows_shared_fault = !is_retry && !survey.is_impaired(partition, predecessor);
+    let is_untried = |node: &NodeId| survey.is_warm(partition, *node) && !survey.is_on_probation(*node);
     shows_shared_fault || !entry.standbys.iter().any(is_untried)
 }
 
 struct Active<'a> {
-    facts: &'a Facts<'a>,
+    survey: &'a Survey<'a>,
     state: &'a State,
     partition: PartitionId,
     entry: &'a Partition,
     id: NodeId,
-    node: &'a NodeFacts<'a>,
+    node: &'a NodeSurvey<'a>,
     report: &'a NodeReport,
 }
 
@@ -103,7 +103,7 @@ impl Active<'_> {
         // A node that has just started has had no response yet, and no replica.
         self.report.replica(self.partition)?;
         let silence = self.without_pause(self.report.kafka_age_ms);
-        if silence < self.facts.stalled_after || silence < self.usual_gap() * SLOWER_FACTOR {
+        if silence < self.survey.stalled_after || silence < self.usual_gap() * SLOWER_FACTOR {
             return None;
         }
         let what = format!("{} {} ms", Symptom::KafkaSilent.as_ref(), self.report.kafka_age_ms);
@@ -114,7 +114,7 @@ impl Active<'_> {
     fn stuck(&self) -> Option<Trigger> {
         let replica = self.running().filter(|replica| self.entry.stage == Stage::Confirmed && !replica.reseeding)?;
         let age = self.without_pause(replica.loop_age_ms);
-        if age < self.facts.stuck_after {
+        if age < self.survey.stuck_after {
             return None;
         }
         Some(self.trigger(Reason::Stuck, age, format!("loop_stopped {} ms", replica.loop_age_ms)))
@@ -124,7 +124,7 @@ impl Active<'_> {
     /// wrong broker, so the probes of the node's other partitions count too.
     fn bad_path(&self) -> Option<Trigger> {
         let (wait, waited) = self.long_wait()?;
-        let of_node = || own_broken_path(self.report, &self.facts.aged_reports());
+        let of_node = || own_broken_path(self.report, &self.survey.aged_reports());
         let path = self.report.broken_path(self.partition).or_else(of_node)?;
         let what =
             format!("{} {} ms on {}: {}", Symptom::KafkaSilent.as_ref(), wait.for_ms, wait.on.name(), path.error);
@@ -158,7 +158,7 @@ impl Active<'_> {
         let wait = replica.wait()?;
         let waited = self.without_pause(wait.own_ms);
         let is_for_kafka = wait.on.is_unexplained() || wait.on == WaitingOn::Refused || waits_for_table(replica);
-        let is_long = waited >= self.facts.stalled_after * SLOWER_FACTOR;
+        let is_long = waited >= self.survey.stalled_after * SLOWER_FACTOR;
         if is_for_kafka && is_long { Some((wait, waited)) } else { None }
     }
 
@@ -174,10 +174,10 @@ impl Active<'_> {
     /// The other nodes to which Kafka responds.
     fn others(&self) -> impl Iterator<Item = (NodeId, AgedReport<'_>)> {
         let connected = self
-            .facts
+            .survey
             .nodes
             .iter()
-            .filter(|(id, node)| **id != self.id && node.reaches_kafka(self.facts.stalled_after));
+            .filter(|(id, node)| **id != self.id && node.reaches_kafka(self.survey.stalled_after));
         connected.filter_map(|(id, node)| Some((*id, node.aged_report()?)))
     }
 
@@ -214,7 +214,7 @@ impl Active<'_> {
     }
 
     fn trigger(&self, reason: Reason, lasted: Duration, what: String) -> Trigger {
-        let last_sign = Some(self.facts.now.saturating_sub(lasted));
+        let last_sign = Some(self.survey.now.saturating_sub(lasted));
         Trigger { evidence: vec![self.evidence(self.id, what)], last_sign, ..Trigger::new(EventKind::Failover, reason) }
     }
 
@@ -238,7 +238,7 @@ fn would_wait_too(standby: &NodeReport, active: &ReplicaReport) -> bool {
 /// Collects evidence from standbys that a silent active still commits, which means that it is only cut off from its
 /// peers.
 pub(super) fn still_commits(
-    facts: &Facts<'_>,
+    survey: &Survey<'_>,
     state: &State,
     partition: PartitionId,
     entry: &Partition,
@@ -248,11 +248,11 @@ pub(super) fn still_commits(
     // A commit made before the last heartbeat may arrive shortly after it.
     let after = last_sign + 2 * settings.heartbeat_interval;
     let seen = |standby: &NodeId| {
-        let node = facts.nodes.get(standby)?;
+        let node = survey.nodes.get(standby)?;
         let replica =
             node.report()?.replica(partition).filter(|r| r.role == Role::Standby && r.epoch == entry.epoch)?;
         let age = Duration::from_millis(replica.commit_age_ms?.saturating_add(node.report_age_ms));
-        let at = facts.now.checked_sub(age).filter(|at| *at >= after)?;
+        let at = survey.now.checked_sub(age).filter(|at| *at >= after)?;
         let seen_by = state.slot_of(*standby);
         let what = Symptom::StillCommits.as_ref().to_owned();
         Some(Evidence { seen_by, what, at_ms: ms_between(last_sign, at) })

@@ -98,15 +98,15 @@ impl World {
     }
 
     fn plan(&self) -> Plan {
-        self.with_facts(|facts| plan(facts, &self.state, &self.settings))
+        self.with_survey(|survey| plan(survey, &self.state, &self.settings))
     }
 
-    fn with_facts<T>(&self, then: impl FnOnce(&Facts<'_>) -> T) -> T {
+    fn with_survey<T>(&self, then: impl FnOnce(&Survey<'_>) -> T) -> T {
         let nodes = self.nodes.iter().map(|(id, sim)| {
             if sim.lacks_heartbeat {
-                return (*id, NodeFacts { liveness: sim.liveness, ..NodeFacts::default() });
+                return (*id, NodeSurvey { liveness: sim.liveness, ..NodeSurvey::default() });
             }
-            let facts = NodeFacts {
+            let survey = NodeSurvey {
                 report_age_ms: 5 + sim.frozen_ms,
                 overdue_ms: sim.frozen_ms,
                 liveness: sim.liveness,
@@ -124,9 +124,9 @@ impl World {
                 format_level: sim.format_level.unwrap_or(FORMAT_LEVEL),
                 verdicts: sim.verdict.iter().collect(),
             };
-            (*id, facts)
+            (*id, survey)
         });
-        let facts = Facts {
+        let survey = Survey {
             now: self.now,
             wall: self.wall,
             me: NodeId(1),
@@ -145,12 +145,12 @@ impl World {
             withheld_since: &self.withheld_since,
             faulty_since: &self.faulty_since,
         };
-        then(&facts)
+        then(&survey)
     }
 
     /// Checks and commits an operation request, like the leader.
     fn submit(&mut self, request: OperationRequest) -> Result<OperationId, OperationError> {
-        let resolved = self.with_facts(|facts| preflight(facts, &self.state, &request.kind))?;
+        let resolved = self.with_survey(|survey| preflight(survey, &self.state, &request.kind))?;
         self.index += 1;
         let command = Command::Begin { request: Box::new(request), steps: resolved.steps, at: self.wall };
         match self.state.apply(self.index, command, 10_000)[..] {

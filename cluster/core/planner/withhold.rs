@@ -6,14 +6,14 @@ use std::time::Duration;
 use hotspare_types::{Epoch, Offset, PartitionId, WallTime};
 
 use super::candidates::Choice;
-use super::{Facts, Plan, Trigger, Withheld, WithheldReason, millis, timing};
+use super::{Plan, Survey, Trigger, Withheld, WithheldReason, millis, timing};
 use crate::history::{EventKind, EventResult, HistoryEvent, Reason, is_automatic};
 use crate::settings::Settings;
 use crate::state::{Command, Partition, State, WithheldCommand};
 
 /// Returns the reason to withhold a change, or `None` if it can proceed.
 pub(super) fn check(
-    facts: &Facts<'_>,
+    survey: &Survey<'_>,
     state: &State,
     partition: PartitionId,
     trigger: &Trigger,
@@ -26,17 +26,17 @@ pub(super) fn check(
     if automatic && settings.observe_only {
         return Some(withheld(WithheldReason::ObserveOnly, None));
     }
-    if automatic && let Some(pause) = state.blocking_pause(Some(partition), facts.wall) {
-        let left = u64::try_from(pause.until.0.saturating_sub(facts.wall.0)).unwrap_or(0);
+    if automatic && let Some(pause) = state.blocking_pause(Some(partition), survey.wall) {
+        let left = u64::try_from(pause.until.0.saturating_sub(survey.wall.0)).unwrap_or(0);
         return Some(withheld(WithheldReason::Paused, Some(Duration::from_millis(left))));
     }
-    if automatic && facts.is_kafka_down() {
+    if automatic && survey.is_kafka_down() {
         return Some(withheld(WithheldReason::KafkaUnreachable, None));
     }
-    if let Some(remaining) = antiflap(facts, state, partition, trigger, settings) {
+    if let Some(remaining) = antiflap(survey, state, partition, trigger, settings) {
         let stuck = is_crash_looping(state, partition);
         let reason = if stuck { WithheldReason::SameOffset } else { WithheldReason::Antiflap };
-        let input_offset = if stuck { next_input(facts, partition) } else { None };
+        let input_offset = if stuck { next_input(survey, partition) } else { None };
         return Some(Withheld { input_offset, ..withheld(reason, Some(remaining)) });
     }
     if choice.target.is_none() {
@@ -47,7 +47,7 @@ pub(super) fn check(
 
 /// Records a withheld failover in the history, once for each reason.
 pub(super) fn record(
-    facts: &Facts<'_>,
+    survey: &Survey<'_>,
     state: &State,
     trigger: &Trigger,
     choice: &Choice,
@@ -67,12 +67,12 @@ pub(super) fn record(
         return;
     }
     let epoch = Epoch(entry.epoch.max(entry.floor).0 + 1);
-    if entry.withheld.is_none() && recently_recorded(state, epoch, trigger, withheld, facts.wall, settings) {
+    if entry.withheld.is_none() && recently_recorded(state, epoch, trigger, withheld, survey.wall, settings) {
         return;
     }
     let named = |node_id| state.node_ref(node_id);
     let Some(to) = choice.target.or(entry.active) else { return };
-    let (evidence, phases_ms, _) = timing(facts, partition, trigger);
+    let (evidence, phases_ms, _) = timing(survey, partition, trigger);
     let event = HistoryEvent {
         seq: 0,
         kind: trigger.kind,
@@ -81,7 +81,7 @@ pub(super) fn record(
         epoch,
         result: EventResult::Withheld,
         by: trigger.intent.by.clone(),
-        at: facts.wall,
+        at: survey.wall,
         from: entry.active.map(named),
         from_incarnation: 0,
         to: named(to),
@@ -148,8 +148,8 @@ pub(super) fn is_crash_looping(state: &State, partition: PartitionId) -> bool {
 }
 
 /// The input offset at which the next active would start.
-fn next_input(facts: &Facts<'_>, partition: PartitionId) -> Option<Offset> {
-    facts.last_known(partition).filter_map(|known| known.next_input).max()
+fn next_input(survey: &Survey<'_>, partition: PartitionId) -> Option<Offset> {
+    survey.last_known(partition).filter_map(|known| known.next_input).max()
 }
 
 /// A silence or a stall that lasts this long is no flap, so the backoff holds its failover no longer.
@@ -157,7 +157,7 @@ const FLAP_MAX: Duration = Duration::from_secs(10);
 
 /// The remaining backoff before an automatic failover, if any.
 fn antiflap(
-    facts: &Facts<'_>,
+    survey: &Survey<'_>,
     state: &State,
     partition: PartitionId,
     trigger: &Trigger,
@@ -169,17 +169,18 @@ fn antiflap(
     let entry = state.partitions.get(&partition)?;
     let Backoff { pause, remaining, .. } = match trigger.reason {
         Reason::ProcessDead | Reason::Silent | Reason::Stuck | Reason::Stalled => {
-            let backoff = failover_backoff(state, partition, entry, facts.wall, settings, is_proved(trigger));
+            let backoff = failover_backoff(state, partition, entry, survey.wall, settings, is_proved(trigger));
             // A stuck active may have met input that would hang its successor too.
             let may_flap = matches!(trigger.reason, Reason::Silent | Reason::Stalled);
             let hold_max = if may_flap { FLAP_MAX.max(settings.antiflap_base) } else { Duration::MAX };
             Backoff { pause: backoff.pause.min(hold_max), ..backoff }
         }
-        Reason::PromotionFailed | Reason::EpochJump => promotion_backoff(facts, state, partition, settings),
+        Reason::PromotionFailed | Reason::EpochJump => promotion_backoff(survey, state, partition, settings),
         _ => return None,
     };
     // The previous failover's timestamp may come from a clock that was ahead, so cap the wait at the backoff.
-    let waited = facts.withheld_since.get(&partition).map_or(Duration::ZERO, |since| facts.now.saturating_sub(*since));
+    let waited =
+        survey.withheld_since.get(&partition).map_or(Duration::ZERO, |since| survey.now.saturating_sub(*since));
     remaining.map(|left| left.min(pause.saturating_sub(waited))).filter(|left| !left.is_zero())
 }
 
@@ -196,13 +197,13 @@ const EVENTS_SCANNED_MAX: usize = 2_000;
 
 /// Computes the backoff after consecutive failed or fenced promotions on any node. Immediate retries rarely help and
 /// would flood the history. There is no backoff if Kafka has been down since the last attempt.
-fn promotion_backoff(facts: &Facts<'_>, state: &State, partition: PartitionId, settings: &Settings) -> Backoff {
+fn promotion_backoff(survey: &Survey<'_>, state: &State, partition: PartitionId, settings: &Settings) -> Backoff {
     let longest = settings.antiflap_max.saturating_mul(RETRY_BACKOFF_FACTOR);
     let events = state.history.events.iter().rev().take(EVENTS_SCANNED_MAX);
     let tenures = events.filter(|event| event.partition == partition && event.result != EventResult::Withheld);
     let mut recent = 0;
     let mut last = None;
-    let mut next = facts.wall;
+    let mut next = survey.wall;
     for event in tenures {
         let has_lasted =
             event.result == EventResult::Success && next.0.saturating_sub(event.at.0) > 2 * millis(longest);
@@ -213,10 +214,10 @@ fn promotion_backoff(facts: &Facts<'_>, state: &State, partition: PartitionId, s
         next = event.at;
         last.get_or_insert(event.at);
     }
-    let Some(passed) = last.map(|last| u64::try_from(facts.wall.0.saturating_sub(last.0)).unwrap_or(0)) else {
+    let Some(passed) = last.map(|last| u64::try_from(survey.wall.0.saturating_sub(last.0)).unwrap_or(0)) else {
         return Backoff::default();
     };
-    let heard_ms = facts.nodes.values().filter_map(|node| Some(node.report()?.kafka_heard_ms)).max().unwrap_or(0);
+    let heard_ms = survey.nodes.values().filter_map(|node| Some(node.report()?.kafka_heard_ms)).max().unwrap_or(0);
     if recent < RETRIES_WITHOUT_BACKOFF || heard_ms < passed {
         return Backoff { recent, ..Backoff::default() };
     }

@@ -3,6 +3,7 @@
 mod bugs;
 pub mod bytes;
 mod chunk;
+pub mod hash_table;
 mod huge_pages;
 mod ids;
 mod input;
@@ -15,7 +16,6 @@ mod problem;
 mod recent_max;
 mod report;
 pub mod sensors;
-pub mod table;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod text_file;

@@ -13,7 +13,7 @@ pub(crate) const KAFKA_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// The node state that the health probes evaluate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ProbeFacts {
+pub struct ProbeInput {
     /// Time since the periodic liveness task last ran on the async runtime.
     pub tick_age: Duration,
     /// Whether start-up is complete: the node's identity is verified, the Raft log is open and the servers are listening.
@@ -61,93 +61,93 @@ fn check(name: &'static str, code: Problem, ok: bool, failure: impl Into<String>
 }
 
 #[must_use]
-pub fn checks(probe: Probe, facts: &ProbeFacts) -> Vec<Check> {
+pub fn checks(probe: Probe, input: &ProbeInput) -> Vec<Check> {
     match probe {
         Probe::Live => {
-            let age = facts.tick_age.as_secs_f64();
+            let age = input.tick_age.as_secs_f64();
             vec![check(
                 "runtime",
                 Problem::RuntimeStuck,
-                facts.tick_age <= TICK_AGE_MAX,
+                input.tick_age <= TICK_AGE_MAX,
                 format!("the async runtime last ticked {age:.1} s ago"),
             )]
         }
         Probe::Startup => vec![check(
             "started",
             Problem::Starting,
-            facts.started,
+            input.started,
             "identity, Raft log or servers are not ready yet; the log names the step",
         )],
         Probe::Ready => vec![
             check(
                 "identity",
                 Problem::Starting,
-                facts.node_id != NodeId(0),
+                input.node_id != NodeId(0),
                 "this node has not joined the cluster yet",
             ),
             check(
                 "leader_seen",
                 Problem::NoLeader,
-                facts.leader_seen,
+                input.leader_seen,
                 "no Raft leader has registered this process and counted its replicas yet",
             ),
             check(
                 "raft",
                 Problem::RaftStopped,
-                facts.raft_failed.is_none(),
+                input.raft_failed.is_none(),
                 format!(
                     "Raft has stopped on this node: {}; free space or check the disk",
-                    facts.raft_failed.clone().unwrap_or_default()
+                    input.raft_failed.clone().unwrap_or_default()
                 ),
             ),
-            check("not_stopping", Problem::Stopping, !facts.stopping, "this node is shutting down"),
+            check("not_stopping", Problem::Stopping, !input.stopping, "this node is shutting down"),
             check(
                 "not_removed",
                 Problem::NodeRemoved,
-                !facts.removed,
-                format!("id {} was removed from the cluster; to rejoin, run hotspare join --yes", facts.node_id),
+                !input.removed,
+                format!("id {} was removed from the cluster; to rejoin, run hotspare join --yes", input.node_id),
             ),
-            kafka(facts),
+            kafka(input),
             check(
                 "topics",
                 Problem::TopicSettingWrong,
-                facts.topics.is_none(),
-                facts.topics.clone().unwrap_or_default(),
+                input.topics.is_none(),
+                input.topics.clone().unwrap_or_default(),
             ),
             check(
                 "replicas",
                 Problem::ReplicaLagging,
-                facts.replicas.is_ok(),
-                facts.replicas.clone().err().unwrap_or_default(),
+                input.replicas.is_ok(),
+                input.replicas.clone().err().unwrap_or_default(),
             ),
             check(
                 "state_bytes",
                 Problem::StateTooLarge,
-                facts.state_bytes_max == 0 || facts.state_bytes <= facts.state_bytes_max,
+                input.state_bytes_max == 0 || input.state_bytes <= input.state_bytes_max,
                 format!(
                     "the states take {} bytes, node.state_bytes_max is {}",
-                    facts.state_bytes, facts.state_bytes_max
+                    input.state_bytes, input.state_bytes_max
                 ),
             ),
-            check("peers", Problem::PeerUnreachable, facts.peers.is_none(), facts.peers.clone().unwrap_or_default()),
+            check("peers", Problem::PeerUnreachable, input.peers.is_none(), input.peers.clone().unwrap_or_default()),
             check(
                 "kafka_path",
                 Problem::KafkaPathBroken,
-                facts.kafka_path.is_none(),
-                facts.kafka_path.clone().unwrap_or_default(),
+                input.kafka_path.is_none(),
+                input.kafka_path.clone().unwrap_or_default(),
             ),
         ],
     }
 }
 
-fn kafka(facts: &ProbeFacts) -> Check {
-    let problem = match facts.kafka_age {
+fn kafka(input: &ProbeInput) -> Check {
+    let problem = match input.kafka_age {
         None => Some("no broker has responded yet".to_owned()),
         Some(age) if age >= KAFKA_AGE_MAX => Some(format!("no broker has responded for {} s", age.as_secs())),
         Some(_) => None,
     };
     // If all nodes lose Kafka, those that had contact stay ready, so that the status API remains reachable.
-    let stays = facts.kafka_age.is_some() && facts.kafka_lost_by_all;
+    let stays = input.kafka_age.is_some() && input.kafka_lost_by_all;
     check("kafka_client", Problem::KafkaUnreachable, problem.is_none() || stays, problem.unwrap_or_default())
 }
 
@@ -155,8 +155,8 @@ fn kafka(facts: &ProbeFacts) -> Check {
 mod tests {
     use super::*;
 
-    fn good() -> ProbeFacts {
-        ProbeFacts {
+    fn good() -> ProbeInput {
+        ProbeInput {
             tick_age: Duration::ZERO,
             started: true,
             stopping: false,
@@ -175,13 +175,13 @@ mod tests {
         }
     }
 
-    fn failing(probe: Probe, facts: &ProbeFacts) -> Vec<&'static str> {
-        checks(probe, facts).iter().filter(|check| !check.ok).map(|check| check.name).collect()
+    fn failing(probe: Probe, input: &ProbeInput) -> Vec<&'static str> {
+        checks(probe, input).iter().filter(|check| !check.ok).map(|check| check.name).collect()
     }
 
     #[test]
     fn each_rule_of_readiness_fails_for_its_own_reason() {
-        type Change = fn(&mut ProbeFacts);
+        type Change = fn(&mut ProbeInput);
         let cases: [(Change, &[&str]); 17] = [
             (|_| {}, &[]),
             (|f| f.node_id = NodeId(0), &["identity"]),
@@ -202,15 +202,15 @@ mod tests {
             (|f| f.started = false, &[]),
         ];
         for (change, expected) in cases {
-            let mut facts = good();
-            change(&mut facts);
-            assert_eq!(failing(Probe::Ready, &facts), expected, "{facts:?}");
+            let mut input = good();
+            change(&mut input);
+            assert_eq!(failing(Probe::Ready, &input), expected, "{input:?}");
         }
     }
 
     #[test]
     fn a_live_process_is_never_restarted_for_what_a_restart_does_not_cure() {
-        let sick = ProbeFacts {
+        let sick = ProbeInput {
             started: false,
             stopping: true,
             node_id: NodeId(0),
@@ -222,7 +222,7 @@ mod tests {
         };
         assert_eq!(failing(Probe::Live, &sick), Vec::<&str>::new());
         assert_eq!(failing(Probe::Startup, &sick), ["started"]);
-        let stuck = ProbeFacts { tick_age: Duration::from_millis(10_001), ..good() };
+        let stuck = ProbeInput { tick_age: Duration::from_millis(10_001), ..good() };
         assert_eq!(failing(Probe::Live, &stuck), ["runtime"]);
     }
 }

@@ -7,7 +7,7 @@ use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde_json::{Value, json};
 
-use crate::rules::{STANDBYS_MAX, VOTERS};
+use crate::validation::{STANDBYS_MAX, VOTERS};
 use crate::{Properties, Sections};
 
 /// Keys that the schema omits because `deploy/helm/hotspare/templates/_helpers.tpl` derives them from the pods.

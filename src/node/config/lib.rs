@@ -5,10 +5,10 @@ mod http_client;
 mod kafka_options;
 mod read;
 mod risks;
-mod rules;
 pub mod sections;
 mod source;
 mod tables;
+mod validation;
 
 #[cfg(test)]
 mod chart_schema;
@@ -26,11 +26,11 @@ pub use hotspare_types::units::{ByteSize, Timespan, UnitError};
 use hotspare_types::{InputPartition, PartitionId, text_file};
 use hotspare_windows::settings::Settings;
 pub use http_client::{FileError, HttpClient, read_setting_file};
-pub use rules::PropertyValidator;
 pub use sections::{KafkaSection, Properties, Property, SecretError, Sections};
 use serde::Serialize;
 use source::{Sources, path_of};
 pub use tables::parse_tables;
+pub use validation::PropertyValidator;
 
 /// The configuration file if `--config` is not given.
 pub const DEFAULT_PATH: &str = "/etc/hotspare/hotspare.toml";
@@ -287,7 +287,7 @@ fn load_text(
         Settings::compile(&sections.input, &sections.window, &sections.output, &sections.alarm, &sections.devices)
     });
     let mut found = Vec::new();
-    for rule in rules::check(&sections, validator) {
+    for rule in validation::check(&sections, validator) {
         let keys = std::iter::once(&rule.key).chain(&rule.other_key);
         let origin = keys.map(|key| sources.origin_of(key)).find(|origin| *origin != Origin::Default);
         found.push(ConfigError { origin: origin.unwrap_or(Origin::Default), key: rule.key, message: rule.message });

@@ -80,7 +80,7 @@ const ADVANCED: [&str; 29] = [
     "cluster.slot_takeover_after",
 ];
 
-struct Table {
+struct PageSection {
     /// The TOML header, such as `[input.time]`.
     name: String,
     meaning: String,
@@ -94,7 +94,7 @@ struct Setting {
 }
 
 /// The sections by name, each followed by the tables inside it.
-fn tables() -> Vec<Table> {
+fn tables() -> Vec<PageSection> {
     let schema = sections_schema();
     let mut tables = Vec::new();
     for (name, section) in schema["definitions"]["Sections"]["properties"].as_object().unwrap() {
@@ -110,13 +110,13 @@ fn definition<'a>(definitions: &'a Value, property: &Value) -> Option<&'a Value>
     Some(&definitions[name]).filter(|found| found["properties"].is_object())
 }
 
-fn add(tables: &mut Vec<Table>, definitions: &Value, name: &str, property: &Value, is_list: bool) {
+fn add(tables: &mut Vec<PageSection>, definitions: &Value, name: &str, property: &Value, is_list: bool) {
     let section = definition(definitions, property).unwrap();
     // Several tables share this type, so only the property says what each is for.
     let purpose = if *section == definitions["EndpointSection"] { meaning(property) + " " } else { String::new() };
     let index = tables.len();
     let brackets = if is_list { format!("[[{name}]]") } else { format!("[{name}]") };
-    tables.push(Table { name: brackets, meaning: purpose + &meaning(section), settings: Vec::new() });
+    tables.push(PageSection { name: brackets, meaning: purpose + &meaning(section), settings: Vec::new() });
     for (key, property) in section["properties"].as_object().unwrap() {
         let key = format!("{name}.{key}");
         if definition(definitions, property).is_some() && !WITHOUT_EFFECT.contains(&key.as_str()) {

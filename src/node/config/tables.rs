@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::error::{ConfigError, ConfigErrors};
 use crate::sections::Sections;
 use crate::source::Sources;
-use crate::{read, rules};
+use crate::{read, validation};
 
 /// Like [`load`](crate::load) for the text of a file, but requires no setting and reports errors only in these tables.
 pub fn parse_tables(
@@ -24,7 +24,7 @@ pub fn parse_tables(
     for read::InvalidValue { key, span, message } in invalid_values {
         errors.push(ConfigError { origin: sources.origin(&span), key, message });
     }
-    for rules::Violation { key, message, .. } in rules::check_endpoints(&sections) {
+    for validation::Violation { key, message, .. } in validation::check_endpoints(&sections) {
         errors.push(ConfigError { origin: sources.origin_of(&key), key, message });
     }
     errors.retain(|error| tables.iter().any(|table| error.key.starts_with(table)));

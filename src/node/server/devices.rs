@@ -8,7 +8,7 @@ use std::sync::Arc;
 use hotspare_os::sync::Mutex;
 use hotspare_replica::machine::StateObserver;
 use hotspare_types::PartitionId;
-use hotspare_types::table::{Entry, Table};
+use hotspare_types::hash_table::{Entry, HashTable};
 use hotspare_windows::store::{SeriesEvent, Store};
 
 use crate::watch::metrics::MetricWatch;
@@ -33,7 +33,7 @@ pub struct SplitDevice {
 #[derive(Debug)]
 struct DeviceIndex {
     /// The first partition on which each device was seen.
-    first: Table<Placement>,
+    first: HashTable<Placement>,
     /// For devices on several partitions, all partitions but the first.
     others: HashMap<u64, Vec<Placement>>,
     names: HashMap<u64, String>,
@@ -83,7 +83,7 @@ impl Default for DeviceIndex {
     fn default() -> Self {
         let factor = RandomState::new().hash_one(0) | 1;
         Self {
-            first: Table::default(),
+            first: HashTable::default(),
             others: HashMap::new(),
             names: HashMap::new(),
             released: HashMap::new(),

@@ -6,7 +6,7 @@ pub(crate) mod readiness;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use hotspare_api::health::ProbeFacts;
+use hotspare_api::health::ProbeInput;
 use hotspare_cluster_core::health::kafka_obstacle;
 use hotspare_cluster_core::quorum::Contact;
 use hotspare_cluster_core::report::ConfigState;
@@ -244,10 +244,10 @@ impl Health {
     }
 
     #[must_use]
-    pub fn facts(&self, view: &View, now: Instant) -> ProbeFacts {
+    pub fn probe_input(&self, view: &View, now: Instant) -> ProbeInput {
         let state = self.lock();
         let age = |at: Instant| now.saturating_duration_since(at);
-        ProbeFacts {
+        ProbeInput {
             tick_age: age(state.ticked_at),
             started: state.started,
             stopping: state.stopping,
@@ -290,10 +290,10 @@ mod tests {
         // The vote on disk names a leader too.
         let alone = View { is_counted: false, ..led.clone() };
         health.observe(&alone, &none, &limits, now);
-        assert!(!health.facts(&alone, now).leader_seen);
+        assert!(!health.probe_input(&alone, now).leader_seen);
         health.observe(&led, &none, &limits, now);
         health.observe(&alone, &none, &limits, now);
-        assert!(health.facts(&alone, now).leader_seen);
+        assert!(health.probe_input(&alone, now).leader_seen);
     }
 
     #[test]
@@ -314,7 +314,7 @@ mod tests {
             replicas.get_mut(&PartitionId(0)).unwrap().lso = hotspare_types::Offset(900);
             health.observe(&view, &replicas, &limits, later);
             health.observe(&view, &replicas, &limits, later + Duration::from_secs(60));
-            let results = checks(Probe::Ready, &ProbeFacts { leader_seen: true, ..health.facts(&view, later) });
+            let results = checks(Probe::Ready, &ProbeInput { leader_seen: true, ..health.probe_input(&view, later) });
             assert_eq!(results.iter().all(|check| check.ok), ready, "{results:?}");
         }
     }

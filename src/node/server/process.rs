@@ -121,6 +121,7 @@ fn translate_targets(level: &str) -> String {
         ("hotspare_admin::maintenance", "hotspare_admin::repairs"),
         ("hotspare_admin", "hotspare_maintenance"),
         ("hotspare_replay", "hotspare_verify"),
+        ("hotspare_cluster::agent::core", "hotspare_cluster::agent::engine"),
         ("hotspare_cluster::", "hotspare_cluster_agent::"),
         ("hotspare_system", "hotspare_os"),
     ];
@@ -143,6 +144,7 @@ mod tests {
         for (old, new) in [
             ("hotspare_node", env!("CARGO_CRATE_NAME")),
             ("hotspare_node::process::tests", module_path!()),
+            ("hotspare_cluster::agent::core::leader", "hotspare_cluster_agent::agent::engine::leader"),
             ("hotspare_cluster::raft", "hotspare_cluster_agent::raft"),
             // A target selects all that begin with it.
             ("hotspare_cluster", "hotspare_cluster"),

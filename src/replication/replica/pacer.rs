@@ -1,7 +1,7 @@
 //! Decides when the actives of a node commit, and how much. They share their brokers, so they share what they learn about them.
 //! Pure: the caller passes the time.
 //!
-//! Each [`Rule`] has a workload in `tests/simulation/pacing.rs` that fails without it.
+//! Each [`Adjustment`] has a workload in `tests/simulation/pacing.rs` that fails without it.
 
 mod budget;
 mod early_commits;
@@ -53,7 +53,7 @@ const TIMER_BYTES: usize = 2048;
 /// The ways in which an active departs from one commit in each `active.commit_interval`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumIter, strum::IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
-pub enum Rule {
+pub enum Adjustment {
     /// A batch with nothing for a consumer stays open for [`QUIET_INTERVAL`].
     Quiet,
     /// A successor reads the input of such a batch again, so it holds at most [`REPLAY_RECORDS_MAX`] records.
@@ -97,7 +97,7 @@ pub(crate) struct Situation {
 pub struct Interval {
     pub length: Duration,
     /// `None` for the configured interval.
-    pub reason: Option<Rule>,
+    pub reason: Option<Adjustment>,
 }
 
 /// Costly records may change little. A commit after this much computation keeps the active from looking stuck.
@@ -156,22 +156,22 @@ pub struct Pacer {
     progressed_at: Option<Instant>,
     queueing: Queueing,
     budget: Budget,
-    without: Option<Rule>,
+    without: Option<Adjustment>,
 }
 
 impl Pacer {
-    /// A pacer that lacks one rule, for the tests that justify it.
+    /// A pacer that lacks one adjustment, for the tests that justify it.
     #[must_use]
-    pub fn without(rule: Option<Rule>) -> Self {
-        Self { without: rule, ..Self::default() }
+    pub fn without(adjustment: Option<Adjustment>) -> Self {
+        Self { without: adjustment, ..Self::default() }
     }
 
-    fn has(&self, rule: Rule) -> bool {
-        self.without != Some(rule)
+    fn has(&self, adjustment: Adjustment) -> bool {
+        self.without != Some(adjustment)
     }
 
     pub(crate) fn promotions_max(&self) -> usize {
-        if self.has(Rule::PromotionLimit) { PROMOTIONS_MAX } else { u16::MAX.into() }
+        if self.has(Adjustment::PromotionLimit) { PROMOTIONS_MAX } else { u16::MAX.into() }
     }
 
     pub(crate) fn begin_promotion(&mut self, partition: PartitionId, now: Instant) {
@@ -222,13 +222,13 @@ impl Pacer {
             Interval { length: options.commit_interval, reason: None }
         };
         let mut limits = Limits { entries: options.commit_entries_max, bytes: options.commit_bytes_max };
-        if self.has(Rule::Quota) {
+        if self.has(Adjustment::Quota) {
             limits.bytes = limits.bytes.min(self.budget.share(self.actives(), now));
         }
-        if has_due_timers && !has_unread_input && self.has(Rule::TimerBatch) {
+        if has_due_timers && !has_unread_input && self.has(Adjustment::TimerBatch) {
             limits.entries = limits.entries.min(TIMER_BATCH_ENTRIES);
         }
-        let linger = if !self.has(Rule::Linger) {
+        let linger = if !self.has(Adjustment::Linger) {
             Linger::Never
         } else if uses_urgent_topic {
             Linger::Urgent
@@ -237,40 +237,40 @@ impl Pacer {
         } else {
             Linger::AtLeast((options.commit_interval / LINGER_DIVISOR).min(LINGER_MAX))
         };
-        let cost = if self.has(Rule::UrgentCredit) { interval.length } else { Duration::ZERO };
+        let cost = if self.has(Adjustment::UrgentCredit) { interval.length } else { Duration::ZERO };
         let poll = (POLL * self.actives().div_ceil(ACTIVES_PER_POLL)).min(POLL_MAX);
         Pace {
             interval,
-            early_cost: if urgency == Urgency::Urgent && self.has(Rule::Urgent) { Some(cost) } else { None },
+            early_cost: if urgency == Urgency::Urgent && self.has(Adjustment::Urgent) { Some(cost) } else { None },
             limits,
             linger,
             poll: if has_due_timers { Duration::ZERO } else { poll },
         }
     }
 
-    /// The longest interval that any rule asks for.
+    /// The longest interval that any adjustment asks for.
     fn interval(&self, base: Duration, is_quiet: bool, situation: Situation, now: Instant) -> Interval {
-        let is_quiet = is_quiet && (situation.batch.records < REPLAY_RECORDS_MAX || !self.has(Rule::ReplayLimit));
+        let is_quiet = is_quiet && (situation.batch.records < REPLAY_RECORDS_MAX || !self.has(Adjustment::ReplayLimit));
         let mut interval = Interval { length: base, reason: None };
-        let mut lengthen = |rule, length| {
-            if length > interval.length && self.has(rule) {
-                interval = Interval { length, reason: Some(rule) };
+        let mut lengthen = |adjustment, length| {
+            if length > interval.length && self.has(adjustment) {
+                interval = Interval { length, reason: Some(adjustment) };
             }
         };
         if is_quiet {
-            lengthen(Rule::Quiet, QUIET_INTERVAL);
+            lengthen(Adjustment::Quiet, QUIET_INTERVAL);
             let excess = self.committing.union(&self.promoting).count().saturating_sub(IN_FLIGHT_USUAL);
             if excess > 0 {
                 let factor = u32::try_from(1 + excess).unwrap_or(u32::MAX);
-                lengthen(Rule::Crowded, QUIET_INTERVAL.saturating_mul(factor).min(QUIET_INTERVAL_MAX));
+                lengthen(Adjustment::Crowded, QUIET_INTERVAL.saturating_mul(factor).min(QUIET_INTERVAL_MAX));
             }
         } else if situation.has_unread_input {
-            lengthen(Rule::Backlog, base * BACKLOG_FACTOR);
+            lengthen(Adjustment::Backlog, base * BACKLOG_FACTOR);
         }
-        lengthen(Rule::BusyBroker, self.queueing.slowdown().min(self.slowdown_max()));
+        lengthen(Adjustment::BusyBroker, self.queueing.slowdown().min(self.slowdown_max()));
         let is_recent = self.promoted_at.is_some_and(|at| now.saturating_duration_since(at) < GIVE_WAY_MAX);
-        if is_recent && !self.promoting.is_empty() && self.has(Rule::Promotion) {
-            interval = Interval { length: interval.length + GIVE_WAY_MAX, reason: Some(Rule::Promotion) };
+        if is_recent && !self.promoting.is_empty() && self.has(Adjustment::Promotion) {
+            interval = Interval { length: interval.length + GIVE_WAY_MAX, reason: Some(Adjustment::Promotion) };
         }
         interval
     }
@@ -286,7 +286,7 @@ impl Pacer {
 
     /// Notes that an active has waited this long for the markers of its last commit.
     pub(crate) fn record_late_markers(&mut self, waited: Duration) {
-        if self.has(Rule::LateMarkers) {
+        if self.has(Adjustment::LateMarkers) {
             self.queueing.slow_down_to(waited.min(self.slowdown_max()));
         }
     }

@@ -9,7 +9,7 @@ pub use crate::mapping::evidence::{BodyEvidence, Evidence, Sources};
 pub use crate::mapping::influx::to_json as influx_to_json;
 pub use crate::pointer::Pointer;
 pub use crate::scalar::{base64_bytes, base64_decimal};
-pub use crate::settings::rules::{Extent, Selector, Source, TimeRules, TimeSource};
+pub use crate::settings::compiled::{Extent, Selector, Source, TimeSettings, TimeSource};
 pub use crate::settings::variable::{Root, Variable};
 use crate::{Decoder, Format, Input, InputRecord, Reader};
 
@@ -53,7 +53,7 @@ impl Reader {
         match &input.decoder {
             Decoder::Mapping(mapping) => {
                 let record = InputRecord { value: Some(value), ..record.clone() };
-                mapping.documents(&mut self.mapping, &self.schemas, &input.rules, &record)
+                mapping.documents(&mut self.mapping, &self.schemas, &input.settings, &record)
             }
             Decoder::Influx(_) => Some(influx_to_json(value)?.0),
             Decoder::Senml(_) => {

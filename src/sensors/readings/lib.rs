@@ -43,8 +43,8 @@ pub use probe::Probe;
 pub use schema_id::SchemaId;
 pub use section::topics::is_topic_name;
 pub use section::{Compression, Documents, InputSection, KeySection};
+pub use settings::compiled::InputSettings;
 pub use settings::format::Format;
-pub use settings::rules::InputRules;
 pub use settings::start::InputStart;
 pub use settings::tables::{
     DECOMPRESSED_BYTES_DEFAULT, DedupSection, DeviceSection, Encoding, FilterSection, LabelSection, LimitsSection,
@@ -81,7 +81,7 @@ macro_rules! with_decoder {
 /// The compiled `[input]` table.
 #[derive(Clone, Debug)]
 pub struct Input {
-    pub rules: InputRules,
+    pub settings: InputSettings,
     format: Format,
     /// The limit on the decompressed size, if values may be gzip.
     gzip_bytes_max: Option<u32>,
@@ -95,15 +95,15 @@ impl Input {
         let mapping = mapping::Mapping::compile(section, errors);
         let uses_registry = mapping.as_ref().is_some_and(mapping::Mapping::uses_registry);
         let senml = mapping::senml::Senml::compile(section.senml.as_ref(), format == Format::Senml, errors);
-        let rules = section::compile::compile(section, errors)?;
+        let settings = section::compile::compile(section, errors)?;
         let decoder = match format {
             Format::Senml => Decoder::Senml(senml?),
             Format::Influx => Decoder::Influx(mapping::influx::Influx),
-            _ => Decoder::Mapping(Box::new(mapping?.projected(&rules))),
+            _ => Decoder::Mapping(Box::new(mapping?.projected(&settings))),
         };
         let gzip_bytes_max =
             (section.compression == Compression::Gzip).then_some(section.limits.max_decompressed_bytes);
-        Some(Self { rules, format, gzip_bytes_max, uses_registry, decoder })
+        Some(Self { settings, format, gzip_bytes_max, uses_registry, decoder })
     }
 
     /// Whether the schemas of the values or keys come from a schema registry.
@@ -131,7 +131,7 @@ impl Input {
     pub fn fingerprint(&self, canonical: &mut Canonical) {
         with_decoder!(self, |decoder| decoder.fingerprint(canonical));
         canonical.number("input.compression.gzip", self.gzip_bytes_max.map_or(0, i64::from), 0);
-        canonical.input(&self.rules, self.format.profile());
+        canonical.input(&self.settings, self.format.profile());
     }
 
     pub fn takes_arrays(&self) -> bool {
@@ -140,18 +140,18 @@ impl Input {
 
     /// The pointer of each field that the mapping reads, and whether it leads into the body instead of the document.
     pub fn field_pointers(&self) -> Vec<(String, bool)> {
-        let fields = self.rules.fields().into_iter().filter(|(root, ..)| *root != Root::Key);
+        let fields = self.settings.fields().into_iter().filter(|(root, ..)| *root != Root::Key);
         fields.map(|(root, pointer, _)| (pointer.text().to_owned(), root != Root::Document)).collect()
     }
 
     /// Whether `input.time.format` is set and parses this text.
     pub fn has_time_format_of(&self, text: &str) -> bool {
-        self.rules.time.format.as_ref().is_some_and(|format| format.parse(text).is_some())
+        self.settings.time.format.as_ref().is_some_and(|format| format.parse(text).is_some())
     }
 
     /// The name and start time of each `[[input.value]]`. Only windows that start after that time include the metric.
     pub fn value_start_times(&mut self) -> Vec<(&str, &mut i64)> {
-        self.rules.values.iter_mut().map(|value| (value.name.as_str(), &mut value.numbers.since_ms)).collect()
+        self.settings.values.iter_mut().map(|value| (value.name.as_str(), &mut value.numbers.since_ms)).collect()
     }
 }
 
@@ -182,7 +182,7 @@ impl Reader {
     /// Decodes a record and emits its candidate readings, valid or not, in order. Every record has at least one.
     pub fn read(&mut self, input: &Input, record: &InputRecord<'_>, mut visit: impl FnMut(Candidate<'_>)) {
         let Err(fault) = self.decode(input, record, &mut visit) else { return };
-        let fault = if fault == Fault::Empty && input.rules.skips_unmapped { Fault::Skipped } else { fault };
+        let fault = if fault == Fault::Empty && input.settings.skips_unmapped { Fault::Skipped } else { fault };
         let mut candidate = Candidate::whole_record(fault);
         if let Fault::BadSchema(id) = fault {
             candidate.evidence = mapping::evidence::Evidence::Caused(fault, self.schemas.error(id).unwrap_or_default());
@@ -205,15 +205,17 @@ impl Reader {
     ) -> Result<(), Fault> {
         self.budget = RecordBudget::default();
         let resources = Resources { schemas: &self.schemas, budget: &self.budget };
-        let rules = &input.rules;
+        let settings = &input.settings;
         let value = input.decompressed(record.value.ok_or(Fault::Null)?, &mut self.decompressed)?;
         match &input.decoder {
-            Decoder::Mapping(mapping) => mapping
-                .read(&mut self.mapping, resources, rules, record, value, visit)
-                .or_else(|fault| mapping.recover(fault, &mut self.mapping, resources, rules, (record, value), visit)),
+            Decoder::Mapping(mapping) => {
+                mapping.read(&mut self.mapping, resources, settings, record, value, visit).or_else(|fault| {
+                    mapping.recover(fault, &mut self.mapping, resources, settings, (record, value), visit)
+                })
+            }
             _ if value.first() == Some(&0) => Err(Fault::Framing(RecordPart::Value)),
-            Decoder::Senml(senml) => senml.read(&mut self.senml, resources, rules, record, value, visit),
-            Decoder::Influx(influx) => influx.read(&mut self.influx, resources, rules, record, value, visit),
+            Decoder::Senml(senml) => senml.read(&mut self.senml, resources, settings, record, value, visit),
+            Decoder::Influx(influx) => influx.read(&mut self.influx, resources, settings, record, value, visit),
         }
     }
 

@@ -21,7 +21,7 @@ pub(crate) mod unnest;
 use crate::canonical::Canonical;
 use crate::checks::Errors;
 use crate::decode::codec::{self, Codec, Pass};
-use crate::decode::document::{DecodeRules, Document, NodeId, Projection, bare_text, quote_non_finite};
+use crate::decode::document::{DecodeSettings, Document, NodeId, Projection, bare_text, quote_non_finite};
 use crate::decode::fault::{Fault, Position, RecordPart};
 use crate::expression::RecordBudget;
 use crate::mapping::body::{BodyFields, count_values};
@@ -30,13 +30,13 @@ use crate::mapping::document_body::{Bodies, DocumentBody};
 use crate::mapping::evidence::Candidate;
 use crate::mapping::fields::Body;
 use crate::mapping::input_format::{InputFormat, Resources};
-use crate::mapping::unnest::Table;
+use crate::mapping::unnest::Columns;
 use crate::outcome::{Outcome, Reason};
 use crate::pointer::{Pointer, Token};
 use crate::schema_id::SchemaId;
 use crate::section::{Documents, InputSection};
+use crate::settings::compiled::{InputSettings, Selector, ValueSettings};
 use crate::settings::format::{Format, Layout};
-use crate::settings::rules::{InputRules, Selector, ValueRules};
 use crate::settings::variable::Root;
 use crate::{InputRecord, Switch};
 
@@ -50,8 +50,8 @@ pub(crate) struct Mapping {
     /// The most that the blocks of an Avro container may decompress to. `None` without containers.
     container_bytes_max: Option<u32>,
     each: Option<Pointer>,
-    decode: Option<DecodeRules>,
-    records: Option<RecordsRules>,
+    decode: Option<DecodeSettings>,
+    records: Option<RecordsSettings>,
     unnest: Vec<Pointer>,
     /// The part of a JSON value that the mapping reads. `None` stands for all of it.
     projection: Option<Projection>,
@@ -59,7 +59,7 @@ pub(crate) struct Mapping {
 
 /// The compiled `input.records`: the location of the array of readings.
 #[derive(Clone, Debug)]
-struct RecordsRules {
+struct RecordsSettings {
     pointer: Pointer,
     /// Whether a single object is accepted in place of the array.
     takes_object: bool,
@@ -111,12 +111,12 @@ impl Mapping {
         let unnest = input.unnest.iter().filter_map(|pointer| errors.pointer("input.unnest", pointer)).collect();
         // CSV decodes to an array of lines.
         let records = errors.optional_pointer("input.records", if format == Format::Csv { Some("") } else { records });
-        let decode = errors.optional_pointer("input.decode", decode)?.map(|pointer| DecodeRules::Embedded {
+        let decode = errors.optional_pointer("input.decode", decode)?.map(|pointer| DecodeSettings::Embedded {
             pointer,
             is_base64,
             allows_nan: input.allow_nan,
         });
-        let decode = decode.or(connect_decimals.then_some(DecodeRules::ConnectDecimals));
+        let decode = decode.or(connect_decimals.then_some(DecodeSettings::ConnectDecimals));
         let each = errors.optional_pointer("input.each", input.each.as_deref())?;
         if each.as_ref().is_some_and(|each| !each.tokens().iter().any(Token::is_wildcard)) {
             errors.add("input.each", "needs a * for the array or object that holds the readings, as in \"/samples/*\"");
@@ -129,21 +129,25 @@ impl Mapping {
             key,
             is_many,
             decode,
-            records: records?.map(|pointer| RecordsRules { pointer, takes_object, is_optional: input.skip_unmapped }),
+            records: records?.map(|pointer| RecordsSettings {
+                pointer,
+                takes_object,
+                is_optional: input.skip_unmapped,
+            }),
             unnest,
             projection: None,
         })
     }
 
-    /// Lets the parser skip what these rules do not read. Records with arrays of readings have little to skip.
-    pub(crate) fn projected(mut self, rules: &InputRules) -> Self {
-        let fields = rules.fields();
+    /// Lets the parser skip what these settings do not read. Records with arrays of readings have little to skip.
+    pub(crate) fn projected(mut self, settings: &InputSettings) -> Self {
+        let fields = settings.fields();
         let mut pointers: Vec<_> =
             fields.iter().filter(|(root, ..)| *root != Root::Key).map(|(_, pointer, _)| pointer).collect();
         match &self.decode {
             _ if self.records.is_some() || self.each.is_some() || !self.unnest.is_empty() => return self,
-            Some(DecodeRules::ConnectDecimals) => return self,
-            Some(DecodeRules::Embedded { pointer, .. }) => pointers.push(pointer),
+            Some(DecodeSettings::ConnectDecimals) => return self,
+            Some(DecodeSettings::Embedded { pointer, .. }) => pointers.push(pointer),
             None => {}
         }
         self.projection = Projection::of(&pointers);
@@ -164,7 +168,7 @@ impl Mapping {
     fn read_many(
         &self,
         scratch: &mut codec::Scratch,
-        rules: &InputRules,
+        settings: &InputSettings,
         budget: &RecordBudget,
         (record, key): (&InputRecord<'_>, Option<&Document<'_>>),
         value: &[u8],
@@ -174,13 +178,13 @@ impl Mapping {
         let first = Pass::First { bytes_max: self.container_bytes_max.unwrap_or(0) };
         self.value.for_each_document(scratch, (record, value), decode, first, &mut |document| {
             let bodies = self.bodies(DocumentBody::root(document, key));
-            fault = fault.and(bodies.and_then(|bodies| self.count(rules, record, bodies, &mut tally)));
+            fault = fault.and(bodies.and_then(|bodies| self.count(settings, record, bodies, &mut tally)));
         })?;
-        fault.and(tally.check(rules))?;
+        fault.and(tally.check(settings))?;
         let mut index = 0;
         self.value.for_each_document(scratch, (record, value), decode, Pass::Again, &mut |document| {
             if let Ok(bodies) = self.bodies(DocumentBody::root(document, key)) {
-                index = self.emit(rules, record, budget, bodies, index, visit);
+                index = self.emit(settings, record, budget, bodies, index, visit);
             }
         })
     }
@@ -192,14 +196,14 @@ impl Mapping {
         fault: Fault,
         scratch: &mut Scratch,
         resources: Resources<'_>,
-        rules: &InputRules,
+        settings: &InputSettings,
         (record, value): (&InputRecord<'_>, &[u8]),
         visit: &mut dyn FnMut(Candidate<'_>),
     ) -> Result<(), Fault> {
         if matches!(fault, Fault::Malformed { reason: Reason::BadJson, .. })
-            && let Some(quoted) = self.quoted(rules, self.value.json_text(record, value)?)
+            && let Some(quoted) = self.quoted(settings, self.value.json_text(record, value)?)
         {
-            return self.read(scratch, resources, rules, record, &quoted, &mut |candidate| visit(candidate));
+            return self.read(scratch, resources, settings, record, &quoted, &mut |candidate| visit(candidate));
         }
         Err(match (fault.outcome(), self.value.other_form(value)) {
             (Outcome::Rejected(reason), Some(message)) => Fault::Malformed { reason, message, at: Position::Whole },
@@ -208,15 +212,15 @@ impl Mapping {
     }
 
     /// Makes JSON of a value that lacks quotes, where the settings allow that. SEMANTICS 3.2.
-    fn quoted(&self, rules: &InputRules, value: &[u8]) -> Option<Vec<u8>> {
-        let is_whole = |rule: &ValueRules| {
-            !matches!(rule.selector, Selector::Members(_))
-                && rule.selector.fields().iter().any(|it| it.text().is_empty())
+    fn quoted(&self, settings: &InputSettings, value: &[u8]) -> Option<Vec<u8>> {
+        let is_whole = |value_settings: &ValueSettings| {
+            !matches!(value_settings.selector, Selector::Members(_))
+                && value_settings.selector.fields().iter().any(|it| it.text().is_empty())
         };
-        if rules.has(Switch::BareWords)
+        if settings.has(Switch::BareWords)
             && !(self.is_many || self.records.is_some() || self.each.is_some() || self.decode.is_some())
             && self.unnest.is_empty()
-            && rules.values.iter().any(is_whole)
+            && settings.values.iter().any(is_whole)
             && let Some(text) = bare_text(value)
         {
             return serde_json::to_vec(text).ok();
@@ -226,7 +230,7 @@ impl Mapping {
 
     #[inline]
     fn bodies<'a, 'd>(&'a self, root: DocumentBody<'a, 'd>) -> Result<Bodies<'a, 'd>, Fault> {
-        let Some(RecordsRules { pointer, takes_object, is_optional }) = &self.records else {
+        let Some(RecordsSettings { pointer, takes_object, is_optional }) = &self.records else {
             return Ok(self.each.as_ref().map_or(Bodies::One(root), |each| Bodies::Matches(root, each)));
         };
         let document = root.document;
@@ -251,18 +255,18 @@ impl Mapping {
 
     /// Whether a cheap upper bound shows that so many bodies are within `max_readings_per_record`.
     #[inline]
-    fn is_within_limit(&self, rules: &InputRules, bodies: usize) -> bool {
-        let is_unbounded = |rule: &ValueRules| matches!(rule.selector, Selector::Members(_));
+    fn is_within_limit(&self, settings: &InputSettings, bodies: usize) -> bool {
+        let is_unbounded = |value_settings: &ValueSettings| matches!(value_settings.selector, Selector::Members(_));
         self.unnest.is_empty()
-            && bodies * rules.values.len() <= rules.readings_max
-            && !rules.values.iter().any(is_unbounded)
+            && bodies * settings.values.len() <= settings.readings_max
+            && !settings.values.iter().any(is_unbounded)
     }
 
     /// Adds the bodies of one document to the tally of its record.
     #[inline(never)]
     fn count<'d>(
         &self,
-        rules: &InputRules,
+        settings: &InputSettings,
         record: &InputRecord<'d>,
         bodies: Bodies<'_, 'd>,
         tally: &mut Tally,
@@ -270,23 +274,23 @@ impl Mapping {
         let (mut count, mut fault) = (bodies.len(), Ok(()));
         if !self.unnest.is_empty() {
             count = 0;
-            bodies.for_each(|body| match fault.and_then(|()| Table::of(body, &self.unnest, rules)) {
+            bodies.for_each(|body| match fault.and_then(|()| Columns::of(body, &self.unnest, settings)) {
                 Ok(table) => {
                     count += table.length;
-                    tally.candidates += table.rows().map(|row| count_values(&rules.values, &row)).sum::<usize>();
+                    tally.candidates += table.rows().map(|row| count_values(&settings.values, &row)).sum::<usize>();
                     tally.shared_bytes +=
-                        table.length * table.rows().nth(1).map_or(0, |row| repetition::row_bytes(rules, &row));
+                        table.length * table.rows().nth(1).map_or(0, |row| repetition::row_bytes(settings, &row));
                 }
                 Err(error) => fault = Err(error),
             });
             fault?;
-        } else if self.has_many_documents() || !self.is_within_limit(rules, count) {
-            bodies.for_each(|body| tally.candidates += count_values(&rules.values, &body));
+        } else if self.has_many_documents() || !self.is_within_limit(settings, count) {
+            bodies.for_each(|body| tally.candidates += count_values(&settings.values, &body));
         }
         tally.bodies += count;
         if tally.bodies > repetition::UNCHECKED_BODIES_MAX {
-            tally.record_bytes.get_or_insert_with(|| repetition::record_bytes(rules, record, bodies.node()));
-            tally.shared_bytes += count * repetition::document_bytes(rules, bodies.node());
+            tally.record_bytes.get_or_insert_with(|| repetition::record_bytes(settings, record, bodies.node()));
+            tally.shared_bytes += count * repetition::document_bytes(settings, bodies.node());
         }
         Ok(())
     }
@@ -295,7 +299,7 @@ impl Mapping {
     #[inline(always)]
     fn emit<'d>(
         &self,
-        rules: &InputRules,
+        settings: &InputSettings,
         record: &InputRecord<'d>,
         budget: &RecordBudget,
         bodies: Bodies<'_, 'd>,
@@ -304,16 +308,16 @@ impl Mapping {
     ) -> u32 {
         match bodies {
             Bodies::One(body) if self.unnest.is_empty() => {
-                emit_body(&BodyContext { rules, record, body, budget, containers: None }, first, visit)
+                emit_body(&BodyContext { settings, record, body, budget, containers: None }, first, visit)
             }
-            _ => self.emit_batch(rules, record, budget, bodies, first, visit),
+            _ => self.emit_batch(settings, record, budget, bodies, first, visit),
         }
     }
 
     #[inline(never)]
     fn emit_batch<'d>(
         &self,
-        rules: &InputRules,
+        settings: &InputSettings,
         record: &InputRecord<'d>,
         budget: &RecordBudget,
         bodies: Bodies<'_, 'd>,
@@ -321,13 +325,13 @@ impl Mapping {
         visit: &mut impl FnMut(Candidate<'_>),
     ) -> u32 {
         let containers = &SharedContainers::default();
-        let containers = (rules.has(Switch::RecordBudget)).then_some(containers);
+        let containers = (settings.has(Switch::RecordBudget)).then_some(containers);
         bodies.for_each(|body| {
             if self.unnest.is_empty() {
-                index = emit_body(&BodyContext { rules, record, body, budget, containers }, index, visit);
-            } else if let Ok(table) = Table::of(body, &self.unnest, rules) {
+                index = emit_body(&BodyContext { settings, record, body, budget, containers }, index, visit);
+            } else if let Ok(table) = Columns::of(body, &self.unnest, settings) {
                 table.rows().for_each(|body| {
-                    index = emit_body(&BodyContext { rules, record, body, budget, containers }, index, visit)
+                    index = emit_body(&BodyContext { settings, record, body, budget, containers }, index, visit)
                 });
             }
         });
@@ -348,7 +352,7 @@ impl InputFormat for Mapping {
         &self,
         scratch: &mut Scratch,
         Resources { schemas, budget }: Resources<'_>,
-        rules: &InputRules,
+        settings: &InputSettings,
         record: &InputRecord<'_>,
         value: &[u8],
         visit: &mut impl FnMut(Candidate<'_>),
@@ -360,17 +364,17 @@ impl InputFormat for Mapping {
             key = Some(&key_document);
         }
         if self.has_many_documents() {
-            return self.read_many(&mut scratch.value, rules, budget, (record, key), value, visit);
+            return self.read_many(&mut scratch.value, settings, budget, (record, key), value, visit);
         }
         let options = (self.decode.as_ref(), self.projection.as_ref());
         let document = self.value.decode(&mut scratch.value, schemas, (record, value), options)?;
         let bodies = self.bodies(DocumentBody::root(&document, key))?;
-        if !matches!(bodies, Bodies::One(_)) || !self.is_within_limit(rules, 1) {
+        if !matches!(bodies, Bodies::One(_)) || !self.is_within_limit(settings, 1) {
             let mut tally = Tally::default();
-            self.count(rules, record, bodies, &mut tally)?;
-            tally.check(rules)?;
+            self.count(settings, record, bodies, &mut tally)?;
+            tally.check(settings)?;
         }
-        self.emit(rules, record, budget, bodies, 0, visit);
+        self.emit(settings, record, budget, bodies, 0, visit);
         Ok(())
     }
 
@@ -380,11 +384,11 @@ impl InputFormat for Mapping {
             key.fingerprint(canonical);
         }
         match &self.decode {
-            Some(DecodeRules::Embedded { pointer, is_base64, .. }) => {
+            Some(DecodeSettings::Embedded { pointer, is_base64, .. }) => {
                 canonical.text("input.decode", pointer.text());
                 canonical.number("input.decode_base64", i64::from(*is_base64), 0);
             }
-            Some(DecodeRules::ConnectDecimals) => canonical.text("input.connect_decimals", ""),
+            Some(DecodeSettings::ConnectDecimals) => canonical.text("input.connect_decimals", ""),
             None => {}
         }
         if let Some(records) = &self.records {
@@ -423,13 +427,15 @@ struct Tally {
 }
 
 impl Tally {
-    fn check(&self, rules: &InputRules) -> Result<(), Fault> {
+    fn check(&self, settings: &InputSettings) -> Result<(), Fault> {
         match self.candidates {
             _ if self.bodies == 0 => Err(Fault::Empty),
-            candidates if candidates > rules.readings_max => Err(Fault::TooMany { candidates }),
-            _ => {
-                repetition::check(rules, self.shared_bytes + self.bodies * self.record_bytes.unwrap_or(0), self.bodies)
-            }
+            candidates if candidates > settings.readings_max => Err(Fault::TooMany { candidates }),
+            _ => repetition::check(
+                settings,
+                self.shared_bytes + self.bodies * self.record_bytes.unwrap_or(0),
+                self.bodies,
+            ),
         }
     }
 }

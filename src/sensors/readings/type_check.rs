@@ -4,7 +4,7 @@ use crate::checks::SettingsError;
 use crate::expression::{Kind, Names, Purpose, Type, Value};
 use crate::mapping::evidence::BodyEvidence;
 use crate::number;
-use crate::settings::rules::{ExpressionSetting, InputRules, Selector};
+use crate::settings::compiled::{ExpressionSetting, InputSettings, Selector};
 use crate::settings::variable::{Root, Variable};
 
 /// What the bodies of a record share is observed for only this many of them.
@@ -14,12 +14,12 @@ const SHARING_BODIES_MAX: u32 = 16;
 pub struct SampledTypes(Vec<(ExpressionSetting, Vec<Type>)>);
 
 /// The likely mistakes in the expressions of a mapping, as far as they show without a sample.
-pub fn check_expressions(rules: &InputRules, topics: &Names) -> Vec<SettingsError> {
-    SampledTypes::new(rules).check(topics)
+pub fn check_expressions(settings: &InputSettings, topics: &Names) -> Vec<SettingsError> {
+    SampledTypes::new(settings).check(topics)
 }
 
 impl SampledTypes {
-    pub fn new(rules: &InputRules) -> Self {
+    pub fn new(settings: &InputSettings) -> Self {
         let declared = |variable: &Variable| match variable {
             Variable::Field(..) | Variable::Value | Variable::Name(_) => Type::default(),
             Variable::Timestamp => Kind::Int.into(),
@@ -29,17 +29,17 @@ impl SampledTypes {
             let types = setting.expression.variables().iter().map(declared).collect();
             (setting, types)
         };
-        Self(rules.expressions().into_iter().map(typed).collect())
+        Self(settings.expressions().into_iter().map(typed).collect())
     }
 
     pub fn observe(&mut self, body: &BodyEvidence<'_>, index: u32) {
         let sources = body.sources;
         let applies = |setting: &ExpressionSetting| body.excluded_by.is_none() || setting.purpose == Purpose::Condition;
         for (setting, types) in self.0.iter_mut().filter(|(setting, _)| applies(setting)) {
-            let rule = setting.value.map(|index| &sources.rules().values[index]);
-            let numbers = rule.map(|rule| &rule.numbers);
+            let value_settings = setting.value.map(|index| &sources.settings().values[index]);
+            let numbers = value_settings.map(|value_settings| &value_settings.numbers);
             for (variable, sampled) in setting.expression.variables().iter().zip(types) {
-                match (variable, rule.map(|rule| &rule.selector)) {
+                match (variable, value_settings.map(|value_settings| &value_settings.selector)) {
                     (Variable::Value, Some(selector)) if let Some(pointer) = selector.pointer() => {
                         let is_value = |member: &&Value<'_>| match member {
                             Value::Text(text) => {

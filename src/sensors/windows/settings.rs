@@ -11,7 +11,7 @@ mod lineage;
 mod output;
 mod reach;
 mod reset;
-mod rules;
+mod rules_version;
 mod tables;
 mod timeouts;
 mod topics;
@@ -26,13 +26,13 @@ use compile::Compiler;
 pub use history::Predecessor;
 use hotspare_types::InputPartition;
 use hotspare_types::text_file::quotes_hint;
-pub use output::{DeadLetterOutcome, Emit, OutputRules, OutputSection};
+pub use output::{DeadLetterOutcome, Emit, OutputSection, OutputSettings};
 pub use reach::Reach;
 pub use reset::DeviceReset;
-pub use rules::program_rules;
+pub use rules_version::program_rules;
 use serde::Deserialize;
 pub use tables::Difference;
-pub use window::{WindowKind, WindowRules, WindowSection, WindowsSection};
+pub use window::{WindowKind, WindowSection, WindowSettings, WindowsSection};
 
 use crate::aggregates::{Aggregates, PartSet};
 pub use crate::alarms::AlarmSection;
@@ -57,11 +57,11 @@ pub struct Settings {
     source: Option<InputPartition>,
     is_retired: bool,
     input: Input,
-    windows: Vec<WindowRules>,
+    windows: Vec<WindowSettings>,
     retention_ms: Option<i64>,
     outage_max_ms: Option<i64>,
     emit: Emit,
-    output: OutputRules,
+    output: OutputSettings,
     dead_letter: Vec<DeadLetterOutcome>,
     alarms: Alarms,
     hash: u64,
@@ -76,7 +76,7 @@ pub struct Settings {
     compiler: Compiler,
     /// The number of changes that led to these settings, including those that the history no longer lists.
     changes: usize,
-    rules: rules::Rules,
+    rules: rules_version::RulesVersion,
     eras: eras::Eras,
     /// The log time from which series can count as idle. Set by a settings change that turns expiry on, or whose predecessor
     /// already wrote series metadata to the changelog.
@@ -151,7 +151,7 @@ impl Settings {
     /// Whether all windows of a series eventually close if the series stops sending.
     #[must_use]
     pub fn closes_idle_windows(&self) -> bool {
-        self.retention_ms.is_some() || self.windows.iter().all(|rules| rules.idle_close_ms.is_some())
+        self.retention_ms.is_some() || self.windows.iter().all(|window| window.idle_close_ms.is_some())
     }
 
     /// Whether log time alone can cause outputs: with `idle_close`, `retention` or `emit = "on_time"`, or after retirement.
@@ -161,7 +161,7 @@ impl Settings {
         self.emit == Emit::OnTime
             || self.is_retired
             || self.retention_ms.is_some()
-            || self.windows.iter().any(|rules| rules.idle_close_ms.is_some())
+            || self.windows.iter().any(|window| window.idle_close_ms.is_some())
     }
 
     /// Whether any result depends on log time.
@@ -204,21 +204,21 @@ impl Settings {
         labels.filter(|(index, _)| self.alarms.column_labels.has(*index)).map(|(_, name)| name.plain.as_str())
     }
 
-    pub fn output(&self) -> &OutputRules {
+    pub fn output(&self) -> &OutputSettings {
         &self.output
     }
 
     /// How long deduplication keys are kept, in log time, or `None` if deduplication is off.
     pub(crate) fn dedup_keep_ms(&self) -> Option<i64> {
-        self.input.rules.dedup.as_ref().map(|rules| rules.keep_ms)
+        self.input.settings.dedup.as_ref().map(|dedup| dedup.keep_ms)
     }
 
     /// Whether each series needs a changelog entry for its metadata, such as its watermark. The `changelog` module explains when
     /// the metadata can be derived from the open windows instead.
     pub(crate) fn has_series_entries(&self) -> bool {
-        let has_sessions = self.windows.iter().any(|rules| rules.shape.is_session());
+        let has_sessions = self.windows.iter().any(|window| window.shape.is_session());
         let is_needed = self.has_expiry() || self.dedup_keep_ms().is_some() || self.aggregates().has_timelines();
-        let has_panes = self.has(Switch::Panes) && self.windows.iter().any(|rules| Hops::of(&rules.shape).is_some());
+        let has_panes = self.has(Switch::Panes) && self.windows.iter().any(|window| Hops::of(&window.shape).is_some());
         has_sessions || has_panes || is_needed || self.series_since_ms.is_some()
     }
 
@@ -255,7 +255,7 @@ impl Settings {
         PartSet { timeline: parts.timeline && self.has(Switch::WindowTimelines), ..parts }
     }
 
-    pub fn windows(&self) -> &[WindowRules] {
+    pub fn windows(&self) -> &[WindowSettings] {
         &self.windows
     }
 

@@ -85,7 +85,7 @@ pub struct Store {
 struct PreviousCommit {
     progress: Option<Progress>,
     /// The previous settings, if the last commit changed the settings.
-    rules: Option<Arc<Settings>>,
+    settings: Option<Arc<Settings>>,
 }
 
 impl Store {
@@ -195,7 +195,7 @@ impl Store {
         debug_assert!(progress.is_some(), "committed without a batch");
         if progress.is_some() {
             let progress = std::mem::replace(&mut self.progress, progress);
-            self.previous_commit = Some(PreviousCommit { progress, rules: self.previous_settings.take() });
+            self.previous_commit = Some(PreviousCommit { progress, settings: self.previous_settings.take() });
         }
     }
 
@@ -203,7 +203,7 @@ impl Store {
     /// [`Store::committed`], until the next [`Store::batch`].
     pub fn revert_commit(&mut self) {
         self.undo();
-        let Some(PreviousCommit { progress, rules }) = self.previous_commit.take() else {
+        let Some(PreviousCommit { progress, settings }) = self.previous_commit.take() else {
             debug_assert!(false, "no commit to revert");
             return;
         };
@@ -213,8 +213,8 @@ impl Store {
             let applied = self.apply_changelog(key, value);
             debug_assert!(applied.is_ok(), "invalid undo record: {applied:?}");
         }
-        if let Some(rules) = rules {
-            self.reconfigure(rules);
+        if let Some(settings) = settings {
+            self.reconfigure(settings);
         }
         self.engine.restore_progress(&self.settings, progress.as_ref());
         self.progress = progress;

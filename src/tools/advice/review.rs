@@ -75,27 +75,27 @@ struct Metric {
 }
 
 fn field_table(input: &Input) -> FieldTable {
-    let rules = &input.rules;
+    let settings = &input.settings;
     let mut read = Vec::new();
-    for (root, pointer, extent) in rules.fields() {
+    for (root, pointer, extent) in settings.fields() {
         read.extend(input.paths(root, &pointer).into_iter().map(|path| (path, extent)));
     }
     let mut add = |name: &str, extent| read.push((vec![name.to_owned()], extent));
-    for value in &rules.values {
+    for value in &settings.values {
         if let Selector::Metric(name) = &value.selector {
             add(name, Extent::Scalar);
         }
     }
-    if rules.sources().any(|source| *source == Source::Series) {
+    if settings.sources().any(|source| *source == Source::Series) {
         add("name", Extent::Scalar);
         add("tags", Extent::Everything);
     }
     match input.format() {
-        Format::Influx if rules.values.is_empty() => {
+        Format::Influx if settings.values.is_empty() => {
             add("name", Extent::Scalar);
-            add("fields", Extent::Numbers { booleans: rules.other_values.booleans, strings: false });
+            add("fields", Extent::Numbers { booleans: settings.other_values.booleans, strings: false });
         }
-        Format::Senml if rules.values.is_empty() => read.push((Vec::new(), Extent::Everything)),
+        Format::Senml if settings.values.is_empty() => read.push((Vec::new(), Extent::Everything)),
         _ => {}
     }
     FieldTable::new(input.paths(Root::Body, &Pointer::of_path(&[])).into_iter().next().unwrap_or_default(), read)
@@ -105,19 +105,19 @@ impl Review {
     /// `labels` are the names of the `[[input.label]]` tables.
     pub(crate) fn new(input: &Input, labels: impl Iterator<Item = String>) -> Self {
         let mut without_zone = input.clone();
-        let has_zone =
-            without_zone.rules.time.zone.take().is_some() && !matches!(input.rules.time.source, TimeSource::Record);
+        let has_zone = without_zone.settings.time.zone.take().is_some()
+            && !matches!(input.settings.time.source, TimeSource::Record);
         let mut documented = input.clone();
         if input.format() == Format::Senml {
-            documented.rules.values.clear();
+            documented.settings.values.clear();
         }
         let tally = Tally {
             records: 0,
             bodies: 0,
             readings: 0,
-            filters: vec![0; input.rules.filters.len()],
+            filters: vec![0; input.settings.filters.len()],
             labels: labels
-                .zip(&input.rules.labels)
+                .zip(&input.settings.labels)
                 .map(|(name, source)| Label {
                     name,
                     column: source.column().map(str::to_owned),
@@ -128,7 +128,7 @@ impl Review {
                 })
                 .collect(),
             metrics: BTreeMap::new(),
-            types: SampledTypes::new(&input.rules),
+            types: SampledTypes::new(&input.settings),
             series: SampledSeries::default(),
             failures: 0,
             first_failure: None,
@@ -168,7 +168,7 @@ impl Review {
             }
         });
         if let Some(newest_ms) =
-            newest_ms.filter(|_| (input.rules.time_min_ms.max(0)..=TIME_MAX_MS).contains(&record.timestamp_ms))
+            newest_ms.filter(|_| (input.settings.time_min_ms.max(0)..=TIME_MAX_MS).contains(&record.timestamp_ms))
         {
             self.offsets.add(record.timestamp_ms, newest_ms);
         }
@@ -198,7 +198,7 @@ impl Review {
         if self.fields.unlisted() > 0 {
             add("field", "(further fields)", format!("{} values", self.fields.unlisted()));
         }
-        for (name, matches) in self.input.rules.filter_names().zip(&self.tally.filters) {
+        for (name, matches) in self.input.settings.filter_names().zip(&self.tally.filters) {
             add("filter", &name, format!("matches {matches} of {bodies}"));
         }
         for label in &self.tally.labels {
@@ -220,13 +220,13 @@ impl Review {
 
     /// The `[[input.value]]` tables with a fixed name that have given no candidate.
     fn absent_values(&self) -> impl Iterator<Item = (&str, &Selector)> {
-        let fixed = self.input.rules.values.iter().filter(|rule| {
-            !matches!(rule.selector, Selector::Members(_) | Selector::NamedField { .. })
-                && rule.computation.as_ref().is_none_or(|it| it.name.is_none())
+        let fixed = self.input.settings.values.iter().filter(|value_settings| {
+            !matches!(value_settings.selector, Selector::Members(_) | Selector::NamedField { .. })
+                && value_settings.computation.as_ref().is_none_or(|it| it.name.is_none())
         });
         fixed
-            .filter(|rule| !self.tally.metrics.contains_key(&rule.name))
-            .map(|rule| (rule.name.as_str(), &rule.selector))
+            .filter(|value_settings| !self.tally.metrics.contains_key(&value_settings.name))
+            .map(|value_settings| (value_settings.name.as_str(), &value_settings.selector))
     }
 
     pub(crate) fn types(&self) -> &SampledTypes {
@@ -235,9 +235,11 @@ impl Review {
 
     pub(crate) fn advise(&self, advice: &mut Advice) {
         let mut values = Vec::new();
-        for rule in &self.input.rules.values {
-            for mut path in rule.selector.fields().iter().flat_map(|pointer| self.input.paths(Root::Body, pointer)) {
-                path.extend(matches!(rule.selector, Selector::Members(_)).then(|| "*".to_owned()));
+        for value_settings in &self.input.settings.values {
+            for mut path in
+                value_settings.selector.fields().iter().flat_map(|pointer| self.input.paths(Root::Body, pointer))
+            {
+                path.extend(matches!(value_settings.selector, Selector::Members(_)).then(|| "*".to_owned()));
                 values.push(path);
             }
         }
@@ -246,7 +248,7 @@ impl Review {
         let Advice { warnings, notes } = advice;
         notes.extend(self.fields.unread(&values));
         notes.extend(self.offsets.note());
-        notes.extend(times::interval_end(&self.input.rules.time));
+        notes.extend(times::interval_end(&self.input.settings.time));
         warnings.extend(self.fields.misspelt());
         warnings.extend(
             first_failure
@@ -269,8 +271,8 @@ impl Review {
 
     fn find_unused_settings(&self, Advice { warnings, notes }: &mut Advice) {
         let Tally { bodies, readings, filters, labels, .. } = &self.tally;
-        let rules = &self.input.rules;
-        for ((name, filter), matches) in rules.filter_names().zip(&rules.filters).zip(filters) {
+        let settings = &self.input.settings;
+        for ((name, filter), matches) in settings.filter_names().zip(&settings.filters).zip(filters) {
             if *bodies > 0 && *matches == if filter.keeps { 0 } else { *bodies } {
                 warnings.push(format!(
                     "input.{name} leaves out every reading. Repair: check the name and the type of its field"
@@ -323,7 +325,7 @@ impl Review {
 
     /// The number of duplicate readings, if duplicates are frequent and `input.dedup` is not set.
     pub(crate) fn frequent_repeats(&self) -> Option<usize> {
-        self.tally.series.frequent_repeats().filter(|_| self.input.rules.dedup.is_none())
+        self.tally.series.frequent_repeats().filter(|_| self.input.settings.dedup.is_none())
     }
 
     /// Whether lines with different tags give one series several values at one time.
@@ -341,7 +343,7 @@ impl Tally {
     fn add_body(&mut self, body: &BodyEvidence<'_>, index: u32) {
         self.bodies += 1;
         self.types.observe(body, index);
-        for (filter, matches) in body.sources.rules().filters.iter().zip(&mut self.filters) {
+        for (filter, matches) in body.sources.settings().filters.iter().zip(&mut self.filters) {
             *matches += u64::from(body.sources.matches(filter));
         }
     }

@@ -21,7 +21,7 @@ use hotspare_windows::settings::Format;
 use crate::infer::SampleRecord;
 pub use records::Entry;
 pub use records::content_to_json;
-use table::Table;
+use table::Sheet;
 pub use target::Target;
 
 /// Without settings, a file that is one JSON array of at most this length is one record.
@@ -91,7 +91,7 @@ impl<R: BufRead + Seek> SampleFile<'_, R> {
         if !is_json && input.is_none_or(|input| matches!(input.format, Format::Json | Format::Csv)) {
             let is_time = &|cell: &str| cells::is_time(cell) || target.is_some_and(|target| target.may_read_time(cell));
             if let Some(delimiter) = table::delimiter_of(&head, is_time) {
-                let table = Table::read(content, delimiter, is_time).map_err(invalid)?;
+                let table = Sheet::read(content, delimiter, is_time).map_err(invalid)?;
                 let stem = path.file_stem().unwrap_or_default().to_string_lossy();
                 let rows::Records { records, notes } = rows::convert(table, target, &stem).map_err(invalid)?;
                 records.into_iter().try_for_each(|(key, value)| emit(key.map(String::into_bytes), value))?;

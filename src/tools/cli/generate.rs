@@ -10,7 +10,7 @@ use hotspare_advice::shape::Shape;
 use hotspare_api::Exit;
 use hotspare_config::Config;
 use hotspare_drill::generate::fleet::{Fleet, FleetOptions};
-use hotspare_drill::generate::replay::{Mapping, Pace, Readings, Replay};
+use hotspare_drill::generate::playback::{Mapping, Pace, Playback, Readings};
 use hotspare_os::wall_clock_ms;
 use hotspare_types::units::Timespan;
 use hotspare_verify::feed::Source;
@@ -184,7 +184,7 @@ fn job(args: &GenerateArgs) -> Result<Job, String> {
         }
         notes.clone_from(&readings.notes);
         let pace = args.rate.map_or(Pace::Speed(args.speed.unwrap_or(1.0)), Pace::Rate);
-        Box::new(Replay::new(readings, pace, args.copies, args.is_endless))
+        Box::new(Playback::new(readings, pace, args.copies, args.is_endless))
     };
     Ok(Job { source, options, notes })
 }

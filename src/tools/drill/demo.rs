@@ -21,7 +21,7 @@ pub use report::Report;
 use crate::drill::DrillError;
 use crate::drill::client::ClusterClient;
 use crate::drill::engine::{Drill, poll};
-use crate::generate::replay::{Mapping, Pace, Readings, Replay, ReplayError};
+use crate::generate::playback::{Mapping, Pace, Playback, PlaybackError, Readings};
 use crate::local::supervisor::{Tokens, client_args, shut_down, supervise};
 use crate::local::{LocalNode, start_with_shipped_rules};
 use crate::outage::OutageReader;
@@ -43,7 +43,7 @@ pub enum DemoError {
     #[error("cannot create the input topic: {0}")]
     Kafka(LogError),
     #[error(transparent)]
-    Data(#[from] ReplayError),
+    Data(#[from] PlaybackError),
     #[error("cannot run the local cluster: {0}")]
     Io(#[from] io::Error),
     #[error("{logs}{source}")]
@@ -84,35 +84,35 @@ fn run_cluster(options: &Options, show: &mut dyn FnMut(&Report)) -> Result<Repor
     let DemoCluster { local, screen, .. } = &mut cluster;
     let prometheus = || start_with_shipped_rules(local.dir(), &local.nodes, &mut |line| screen.event(line));
     let _prometheus = options.prometheus.then(prometheus).transpose()?;
-    let replay = || Replay::new(readings.clone(), Pace::Rate(options.rate), plan.copies, true);
+    let playback = || Playback::new(readings.clone(), Pace::Rate(options.rate), plan.copies, true);
     let tail = |node: &LocalNode| format!("--- end of the log of {}\n{}\n", node.slot, node.log_tail(15));
-    let mut report = run_drill(&mut cluster, &config, replay(), plan).map_err(|error| match error {
+    let mut report = run_drill(&mut cluster, &config, playback(), plan).map_err(|error| match error {
         DrillError::Interrupted => DemoError::Interrupted,
         error => DemoError::Drill { source: Box::new(error), logs: cluster.local.nodes.iter().map(tail).collect() },
     })?;
     report.kept = (options.keep || !report.is_pass()).then(|| cluster.local.keep().to_owned());
     show(&report);
     if options.stay && report.is_pass() {
-        stay(&mut cluster, &config, replay().after(report.load.sent))?;
+        stay(&mut cluster, &config, playback().after(report.load.sent))?;
     }
     Ok(report)
 }
 
 /// Starts the nodes and the load again, and keeps them running until the demo is stopped.
-fn stay(cluster: &mut DemoCluster<'_>, config: &Config, replay: Replay) -> io::Result<()> {
+fn stay(cluster: &mut DemoCluster<'_>, config: &Config, playback: Playback) -> io::Result<()> {
     let tokens = Tokens::in_folder(cluster.local.dir())?;
     for node in &mut cluster.local.nodes {
         let sets = [format!("auth.tokens_file={}", tokens.for_nodes.display()), "drill.enabled=true".to_owned()];
         node.command.extend(sets.into_iter().flat_map(|set| ["--set".to_owned(), set]));
     }
-    let _load = spawn_feed(replay, config)?;
+    let _load = spawn_feed(playback, config)?;
     supervise(&mut cluster.local.nodes, config, &tokens, &cluster.options.stop, &mut |line| cluster.screen.event(line))
 }
 
 fn run_drill(
     cluster: &mut DemoCluster<'_>,
     config: &Config,
-    replay: Replay,
+    playback: Playback,
     plan: LoadPlan,
 ) -> Result<Report, DrillError> {
     let options = cluster.options;
@@ -126,7 +126,7 @@ fn run_drill(
     drill.wait_recovered()?;
     drill.target.screen.event("all nodes are ready, all partitions have an active and warm standbys");
 
-    drill.target.load = Some(spawn_feed(replay, config)?);
+    drill.target.load = Some(spawn_feed(playback, config)?);
     drill.target.screen.event(format!("load: {} records a second by {} devices", options.rate, plan.devices));
     drill.expect_outputs()?;
     let kills = drill.kill_nodes()?;

@@ -2,8 +2,8 @@
 
 mod cluster;
 mod comparison;
+mod pass;
 mod range;
-mod replay;
 mod results;
 
 use std::collections::BTreeMap;
@@ -25,8 +25,8 @@ pub use range::Loss;
 pub use results::Results;
 
 use self::cluster::Cluster;
+use self::pass::{Event, Pass};
 use self::range::Coverage;
-use self::replay::{Event, Replay};
 use crate::observer::Observer;
 use crate::verify::reader::RangeReader;
 use crate::verify::{self, VerifyError};
@@ -208,14 +208,14 @@ impl Run<'_> {
     ) -> Result<(), RecomputeError> {
         let store = Store::new(Arc::clone(self.config.settings()), input.partition);
         let facts = cluster.map(|cluster| cluster.facts(self.config, input)).transpose()?.unwrap_or_default();
-        let mut replay = Replay { facts, ..Replay::new(store, self.options) };
+        let mut pass = Pass { facts, ..Pass::new(store, self.options) };
         if self.config.settings().has_column_labels() {
-            self.choose_tables(&mut replay, coverage, input, cluster)?;
+            self.choose_tables(&mut pass, coverage, input, cluster)?;
         }
-        replay.read(self.config, input, coverage.start..coverage.end, &mut |event| self.note(event, coverage))?;
+        pass.read(self.config, input, coverage.start..coverage.end, &mut |event| self.note(event, coverage))?;
         let closed = self.report.windows;
-        replay.close(&mut |event| self.note(event, coverage))?;
-        let (report, counters) = (&mut self.report, replay.store.counters());
+        pass.close(&mut |event| self.note(event, coverage))?;
+        let (report, counters) = (&mut self.report, pass.store.counters());
         report.still_open += report.windows - closed;
         report.counted += counters.counted;
         report.late += counters.late;
@@ -227,19 +227,19 @@ impl Run<'_> {
     /// Takes the given device table, else the cluster's recorded switches, else the newest version.
     fn choose_tables(
         &mut self,
-        replay: &mut Replay<'_>,
+        pass: &mut Pass<'_>,
         coverage: &Coverage,
         input: &RangeReader<'_>,
         cluster: Option<&Cluster>,
     ) -> Result<(), VerifyError> {
         if let Some(table) = &self.options.table {
-            replay.store.supply_table(table.clone());
+            pass.store.supply_table(table.clone());
             return Ok(());
         }
         if let Some(cluster) = cluster {
-            replay.switches = cluster.switches(self.config, input)?;
+            pass.switches = cluster.switches(self.config, input)?;
         }
-        match replay.switches.front_mut() {
+        match pass.switches.front_mut() {
             Some(oldest) if oldest.number > 1 && oldest.point.before > coverage.start => {
                 oldest.point.before = coverage.start;
                 self.report.before_oldest_table += 1;
@@ -247,7 +247,7 @@ impl Run<'_> {
             Some(_) => {}
             None => {
                 let newest = TableReader::new(input.log).version(None).map_err(verify::tables::unreadable)?;
-                replay.store.supply_table(newest.unwrap_or_default());
+                pass.store.supply_table(newest.unwrap_or_default());
             }
         }
         Ok(())

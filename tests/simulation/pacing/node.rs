@@ -13,7 +13,7 @@ use hotspare_replica::checkpoint::DirectoryOptions;
 use hotspare_replica::context::Context;
 use hotspare_replica::control::{Duty, Order, PartitionEvent, StartPosition, TenureEvent};
 use hotspare_replica::options::{ActiveOptions, CheckpointOptions};
-use hotspare_replica::pacer::{Pacer, Rule};
+use hotspare_replica::pacer::{Adjustment, Pacer};
 use hotspare_replica::partition::PartitionHandle;
 use hotspare_replica::scheduler::Scheduler;
 use hotspare_replica::status::Statuses;
@@ -104,7 +104,7 @@ struct Run {
 }
 
 impl Workload {
-    pub fn run(self, without: Option<Rule>) -> Costs {
+    pub fn run(self, without: Option<Adjustment>) -> Costs {
         let (mut simulation, folder) = (Simulation::new(1, &ADDRESSES[..1]), tempfile::tempdir().expect("a folder"));
         let mut kafka = Kafka::default();
         kafka.advance_to(BEGIN_MS);
@@ -123,7 +123,7 @@ impl Workload {
 }
 
 impl Run {
-    async fn serve(self: Arc<Self>, without: Option<Rule>, folder: Box<Path>) {
+    async fn serve(self: Arc<Self>, without: Option<Adjustment>, folder: Box<Path>) {
         let Workload { actives, late_actives, settings, .. } = self.workload;
         let (costs, broker) = (Arc::clone(&self.costs), Arc::clone(&self.broker));
         let report = move |_, event| match event {

@@ -146,7 +146,7 @@ impl World {
         let view = seen.cluster.view();
         let now = Instant::now();
         seen.health.observe(&view, &seen.statuses.all(), &ReadyLimits::of(&self.configs[0]), now);
-        let failed = checks(Probe::Ready, &seen.health.facts(&view, now)).into_iter().find(|check| !check.ok);
+        let failed = checks(Probe::Ready, &seen.health.probe_input(&view, now)).into_iter().find(|check| !check.ok);
         failed.map_or(Ok(()), |check| Err(check.detail))
     }
 

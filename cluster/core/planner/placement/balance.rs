@@ -44,7 +44,7 @@ pub(super) fn switchover(layout: &Layout<'_>) -> Option<Switchover> {
     let weights = weights(inventory);
     let loads = loads(inventory, &weights);
     let mut targets = loads.clone();
-    targets.retain(|node, load| !load.is_misplaced && !inventory.facts.is_on_probation(*node));
+    targets.retain(|node, load| !load.is_misplaced && !inventory.survey.is_on_probation(*node));
     for (partition, entry) in inventory.unpaused() {
         if let Some(to) = entry.returns_to
             && targets.contains_key(&to)
@@ -85,11 +85,11 @@ pub(super) fn switchover(layout: &Layout<'_>) -> Option<Switchover> {
 }
 
 fn loads(inventory: &Inventory<'_>, weights: &BTreeMap<PartitionId, u64>) -> BTreeMap<NodeId, Load> {
-    let facts = inventory.facts;
-    let has_preferred = inventory.promotable_nodes().any(|node| facts.is_preferred(node));
+    let survey = inventory.survey;
+    let has_preferred = inventory.promotable_nodes().any(|node| survey.is_preferred(node));
     let mut loads = BTreeMap::new();
     for node in inventory.promotable_nodes() {
-        loads.insert(node, Load { is_misplaced: has_preferred && !facts.is_preferred(node), ..Load::default() });
+        loads.insert(node, Load { is_misplaced: has_preferred && !survey.is_preferred(node), ..Load::default() });
     }
     for (partition, entry) in &inventory.state.partitions {
         if let Some(load) = entry.active.and_then(|node| loads.get_mut(&node)) {
@@ -125,14 +125,14 @@ fn effort(layout: &Layout<'_>, partition: PartitionId, from: NodeId, to: NodeId)
 
 /// An active stays while the backoff would hold its failover, because the receiving node may die again.
 fn may_move(inventory: &Inventory<'_>, partition: PartitionId, entry: &Partition) -> bool {
-    let Inventory { facts, state, settings, .. } = inventory;
-    failover_backoff(state, partition, entry, facts.wall, settings, true).remaining.is_none()
+    let Inventory { survey, state, settings, .. } = inventory;
+    failover_backoff(state, partition, entry, survey.wall, settings, true).remaining.is_none()
 }
 
 /// The load-balancing weight of each partition: a constant plus a share proportional to its input rate.
 fn weights(inventory: &Inventory<'_>) -> BTreeMap<PartitionId, u64> {
     let rate = |partition: PartitionId, entry: &Partition| {
-        let replicas = entry.holders().filter_map(|node| inventory.facts.replica(partition, node));
+        let replicas = entry.holders().filter_map(|node| inventory.survey.replica(partition, node));
         // A replica reports 0 for its first minute, and a restarted node gets its actives back earlier.
         replicas.map(|replica| replica.readings_per_s).find(|rate| *rate > 0).unwrap_or(0)
     };
@@ -153,7 +153,7 @@ pub(super) fn move_standby(layout: &mut Layout<'_>, partitions: &[PartitionId]) 
             let cost = layout.cost(partition, from, from, Estimate::Emptier);
             for to in layout.free_nodes(partition) {
                 let new_cost = layout.cost(partition, to, from, Estimate::Fuller);
-                if new_cost < cost && layout.fits(partition, to, Need::Balance) && !inventory.facts.is_on_probation(to)
+                if new_cost < cost && layout.fits(partition, to, Need::Balance) && !inventory.survey.is_on_probation(to)
                 {
                     moves.push((Reverse(cost), new_cost, partition, from, to));
                 }

@@ -9,7 +9,7 @@ use super::faults::{SUBSTITUTE_AFTER, is_given_up};
 use crate::blame::own_broken_path;
 use crate::capacity::{Capacity, Need};
 use crate::detector::ms;
-use crate::planner::{Facts, NodeFacts};
+use crate::planner::{NodeSurvey, Survey};
 use crate::report::NodeReport;
 use crate::settings::Settings;
 use crate::state::{Node, Partition, Stage, State};
@@ -75,7 +75,7 @@ impl Host<'_> {
 
 #[derive(Clone, Debug)]
 pub(super) struct Inventory<'a> {
-    pub(super) facts: &'a Facts<'a>,
+    pub(super) survey: &'a Survey<'a>,
     pub(super) state: &'a State,
     pub(super) settings: &'a Settings,
     pub(super) hosts: BTreeMap<NodeId, Host<'a>>,
@@ -83,13 +83,13 @@ pub(super) struct Inventory<'a> {
 }
 
 impl<'a> Inventory<'a> {
-    pub(super) fn new(facts: &'a Facts<'a>, state: &'a State, settings: &'a Settings) -> Self {
+    pub(super) fn new(survey: &'a Survey<'a>, state: &'a State, settings: &'a Settings) -> Self {
         let mut hosts = BTreeMap::new();
         for (id, node) in &state.nodes {
-            let Some(seen) = facts.nodes.get(id) else { continue };
+            let Some(seen) = survey.nodes.get(id) else { continue };
             let host = Host {
-                status: match status(facts, node, seen, settings) {
-                    Status::Available if has_only_faulty_standbys(facts, state, *id) => Status::Holding,
+                status: match status(survey, node, seen, settings) {
+                    Status::Available if has_only_faulty_standbys(survey, state, *id) => Status::Holding,
                     status => status,
                 },
                 is_down: matches!(seen.liveness, Liveness::Dead | Liveness::Stopped),
@@ -101,8 +101,8 @@ impl<'a> Inventory<'a> {
             };
             hosts.insert(*id, host);
         }
-        let sizes = state.partitions.iter().map(|(partition, entry)| (*partition, size(facts, *partition, entry)));
-        let mut inventory = Self { facts, state, settings, hosts, sizes: sizes.collect() };
+        let sizes = state.partitions.iter().map(|(partition, entry)| (*partition, size(survey, *partition, entry)));
+        let mut inventory = Self { survey, state, settings, hosts, sizes: sizes.collect() };
         inventory.set_shares();
         inventory
     }
@@ -137,12 +137,12 @@ impl<'a> Inventory<'a> {
 
     /// The active and its standbys.
     pub(super) fn wanted_copies(&self) -> usize {
-        1 + self.facts.standbys as usize
+        1 + self.survey.standbys as usize
     }
 
     /// The wanted number of standbys, or as many as this many nodes allow. A lack of nodes never excuses the first one.
     pub(super) fn possible_standbys(&self, nodes: usize) -> usize {
-        nodes.saturating_sub(1).max(1).min(self.facts.standbys as usize)
+        nodes.saturating_sub(1).max(1).min(self.survey.standbys as usize)
     }
 
     /// The size of one replica, or 0 if it is unknown.
@@ -162,7 +162,7 @@ impl<'a> Inventory<'a> {
     pub(super) fn unpaused(&self) -> impl Iterator<Item = (PartitionId, &'a Partition)> {
         let partitions = self.state.partitions.iter().map(|(partition, entry)| (*partition, entry));
         partitions.filter(|(partition, entry)| {
-            !entry.is_new() && self.state.blocking_pause(Some(*partition), self.facts.wall).is_none()
+            !entry.is_new() && self.state.blocking_pause(Some(*partition), self.survey.wall).is_none()
         })
     }
 
@@ -192,7 +192,7 @@ impl<'a> Inventory<'a> {
 
     /// Whether a standby on this node needs no substitute: it can take over now, or is expected to.
     pub(super) fn counts(&self, partition: PartitionId, node: NodeId) -> bool {
-        self.keeps(partition, node) && !self.hosts[&node].is_nofailover && !is_given_up(self.facts, partition, node)
+        self.keeps(partition, node) && !self.hosts[&node].is_nofailover && !is_given_up(self.survey, partition, node)
     }
 
     /// Whether a standby on this node is a copy that only an operator promotes.
@@ -205,7 +205,7 @@ impl<'a> Inventory<'a> {
         match self.status(node) {
             Status::Available | Status::Restarting => true,
             Status::Holding => {
-                self.facts.broken_path(node, partition).is_none_or(|path| path.for_ms < ms(SUBSTITUTE_AFTER))
+                self.survey.broken_path(node, partition).is_none_or(|path| path.for_ms < ms(SUBSTITUTE_AFTER))
             }
             Status::Failed | Status::Expired | Status::Evacuating | Status::Excluded => false,
         }
@@ -214,7 +214,7 @@ impl<'a> Inventory<'a> {
     /// Whether the node of the partition's active is down, or has long been cut off from Kafka.
     pub(super) fn lacks_active(&self, partition: PartitionId, entry: &Partition) -> bool {
         let Some((node, host)) = entry.active.and_then(|node| self.hosts.get_key_value(&node)) else { return true };
-        host.is_down || (!self.keeps(partition, *node) && self.facts.broken_path(*node, partition).is_some())
+        host.is_down || (!self.keeps(partition, *node) && self.survey.broken_path(*node, partition).is_some())
     }
 
     /// Whether a standby that counts is promoted, at the latest when it is restored.
@@ -224,31 +224,31 @@ impl<'a> Inventory<'a> {
 
     /// Whether an assigned replica is about to take memory and bandwidth, or is taking them.
     pub(super) fn is_restoring(&self, partition: PartitionId, node: NodeId) -> bool {
-        let replica = self.facts.replica(partition, node);
+        let replica = self.survey.replica(partition, node);
         replica.is_none_or(|replica| replica.role == Role::Restoring && replica.problem.is_none())
     }
 
     /// Whether a replica has yet to take most of its memory. A former active also restores for a moment, but has its state.
     pub(super) fn is_unloaded(&self, partition: PartitionId, node: NodeId) -> bool {
-        let loaded_bytes = self.facts.replica(partition, node).map_or(0, |replica| replica.bytes);
+        let loaded_bytes = self.survey.replica(partition, node).map_or(0, |replica| replica.bytes);
         self.is_restoring(partition, node) && loaded_bytes < self.bytes(partition) / 2
     }
 
     /// Whether a standby has caught up. A standby without Kafka sees no lag, and so only seems warm.
     pub(super) fn is_warm(&self, partition: PartitionId, node: NodeId) -> bool {
-        let kafka_age = self.facts.nodes.get(&node).and_then(NodeFacts::kafka_age);
-        self.facts.is_warm(partition, node)
-            && kafka_age.is_some_and(|age| age <= self.facts.stalled_after / 2)
+        let kafka_age = self.survey.nodes.get(&node).and_then(NodeSurvey::kafka_age);
+        self.survey.is_warm(partition, node)
+            && kafka_age.is_some_and(|age| age <= self.survey.stalled_after / 2)
             && matches!(self.status(node), Status::Available | Status::Holding)
     }
 
     /// Whether the cluster is calm enough for moves that only even the load.
     pub(super) fn may_balance(&self) -> bool {
-        let Self { facts, state, settings, .. } = self;
+        let Self { survey, state, settings, .. } = self;
         settings.rebalance
-            && facts.now.saturating_sub(facts.calm_since) >= settings.rebalance_after
+            && survey.now.saturating_sub(survey.calm_since) >= settings.rebalance_after
             && state.partitions.values().all(|entry| entry.stage == Stage::Confirmed)
-            && facts.kafka_outage().is_none() && !facts.kafka_trouble().blocks_moves()
+            && survey.kafka_outage().is_none() && !survey.kafka_trouble().blocks_moves()
             // The node's return would undo the moves.
             && self.hosts.values().all(|host| host.status != Status::Restarting)
             // A move would spoil the measurement of a drill.
@@ -256,60 +256,60 @@ impl<'a> Inventory<'a> {
     }
 }
 
-fn status(facts: &Facts<'_>, node: &Node, seen: &NodeFacts<'_>, settings: &Settings) -> Status {
+fn status(survey: &Survey<'_>, node: &Node, seen: &NodeSurvey<'_>, settings: &Settings) -> Status {
     if seen.is_witness() {
         return Status::Excluded;
     }
     if node.drain.as_ref().is_some_and(|drain| drain.evacuate) {
         return Status::Evacuating;
     }
-    if down_for(facts, seen).is_some_and(|time| time >= settings.replace_after) {
+    if down_for(survey, seen).is_some_and(|time| time >= settings.replace_after) {
         return Status::Expired;
     }
     // A leader that has started since the shutdown knows of it only from the replicated state.
     let was_shut_down = node.stopping && seen.incarnation.is_none_or(|process| process == node.incarnation);
-    let silent_ms = seen.last_heard_ms.unwrap_or_else(|| ms(facts.now.saturating_sub(facts.leader_since)));
+    let silent_ms = seen.last_heard_ms.unwrap_or_else(|| ms(survey.now.saturating_sub(survey.leader_since)));
     match seen.liveness {
         Liveness::Stopped => Status::Restarting,
         Liveness::Unknown | Liveness::Suspect if silent_ms >= ms(SUBSTITUTE_AFTER) => Status::Failed,
         _ if was_shut_down => Status::Restarting,
         Liveness::Dead => Status::Failed,
         Liveness::Unknown | Liveness::Suspect | Liveness::Live => {
-            seen.report().map_or(Status::Holding, |report| live_status(facts, node, report))
+            seen.report().map_or(Status::Holding, |report| live_status(survey, node, report))
         }
     }
 }
 
 /// A further standby would probably not work on such a node either.
-fn has_only_faulty_standbys(facts: &Facts<'_>, state: &State, node: NodeId) -> bool {
+fn has_only_faulty_standbys(survey: &Survey<'_>, state: &State, node: NodeId) -> bool {
     let mut standbys = state.partitions.iter().filter(|(_, entry)| entry.standbys.contains(&node));
-    facts.faulty_since.keys().any(|(_, faulty)| *faulty == node)
-        && standbys.all(|(partition, _)| is_given_up(facts, *partition, node))
+    survey.faulty_since.keys().any(|(_, faulty)| *faulty == node)
+        && standbys.all(|(partition, _)| is_given_up(survey, *partition, node))
 }
 
-fn down_for(facts: &Facts<'_>, seen: &NodeFacts<'_>) -> Option<Duration> {
+fn down_for(survey: &Survey<'_>, seen: &NodeSurvey<'_>) -> Option<Duration> {
     if !matches!(seen.liveness, Liveness::Dead | Liveness::Stopped) {
         return None;
     }
-    seen.verdicts.iter().map(|verdict| facts.now.saturating_sub(verdict.at)).min()
+    seen.verdicts.iter().map(|verdict| survey.now.saturating_sub(verdict.at)).min()
 }
 
-fn live_status(facts: &Facts<'_>, node: &Node, report: &NodeReport) -> Status {
+fn live_status(survey: &Survey<'_>, node: &Node, report: &NodeReport) -> Status {
     if report.stopping {
         return Status::Restarting;
     }
     // A node probes only the paths of its own partitions, and it may have none.
     let is_connected = |other: &NodeReport| other.kafka_ok && other.kafka_heard_ms >= ms(SUBSTITUTE_AFTER);
-    if report.kafka_age_ms >= ms(SUBSTITUTE_AFTER) && facts.live_reports().any(is_connected) {
+    if report.kafka_age_ms >= ms(SUBSTITUTE_AFTER) && survey.live_reports().any(is_connected) {
         return Status::Failed;
     }
-    let has_fault = report.raft_stopped() || own_broken_path(report, &facts.aged_reports()).is_some();
+    let has_fault = report.raft_stopped() || own_broken_path(report, &survey.aged_reports()).is_some();
     if has_fault || node.drain.is_some() || node.leaving.is_some() { Status::Holding } else { Status::Available }
 }
 
 /// The largest size that a live replica reports. If none is restored, the last reports of dead nodes count too.
-fn size(facts: &Facts<'_>, partition: PartitionId, entry: &Partition) -> u64 {
-    let replicas = entry.holders().filter_map(|node| facts.replica(partition, node));
+fn size(survey: &Survey<'_>, partition: PartitionId, entry: &Partition) -> u64 {
+    let replicas = entry.holders().filter_map(|node| survey.replica(partition, node));
     let restored = replicas.filter(|replica| replica.role != Role::Restoring).map(|replica| replica.bytes).max();
-    restored.or_else(|| facts.last_known(partition).map(|known| known.bytes).max()).unwrap_or(0)
+    restored.or_else(|| survey.last_known(partition).map(|known| known.bytes).max()).unwrap_or(0)
 }

@@ -132,7 +132,7 @@ impl<'a> Layout<'a> {
     /// Adds an extra copy on a `nofailover` node if the partition lacks a copy, or has none in the zone of that node.
     pub(super) fn add_manual_copies(&mut self, partition: PartitionId) {
         let inventory = self.inventory;
-        if inventory.facts.standbys == 0 {
+        if inventory.survey.standbys == 0 {
             return;
         }
         for node in inventory.available_nodes().filter(|node| inventory.is_manual(partition, *node)) {

@@ -20,14 +20,14 @@ const SMALL_RESTORES_BYTES_MAX: u64 = 64 << 20;
 
 pub(super) fn towards(wanted: &Wanted<'_>, mut current: Layout<'_>, may_balance: bool, plan: &mut Plan) {
     let inventory = current.inventory;
-    let Inventory { facts, state, settings, .. } = inventory;
+    let Inventory { survey, state, settings, .. } = inventory;
     if let Some(Switchover { partition, to }) = wanted.switchover
         && current.holders(partition).contains(to)
         && inventory.is_warm(partition, to)
     {
         let trigger = Trigger::new(EventKind::Switchover, Reason::Rebalance);
         let choice = Choice { target: Some(to), ..Choice::default() };
-        return order(facts, partition, &state.partitions[&partition], trigger, choice, settings, plan);
+        return order(survey, partition, &state.partitions[&partition], trigger, choice, settings, plan);
     }
     for &(partition, node) in &wanted.urgent {
         current.add_standby(partition, node);
@@ -83,7 +83,7 @@ fn may_drop(wanted: &Wanted<'_>, partition: PartitionId, node: NodeId, drops_sur
     // A node may still report a replica that it has just been told to drop.
     let assigned = &inventory.state.partitions[&partition].standbys;
     let warm = staying.iter().filter(|other| assigned.contains(other) && inventory.is_warm(partition, **other));
-    let standbys = inventory.facts.standbys as usize;
+    let standbys = inventory.survey.standbys as usize;
     if wanted.evicted.contains(&(partition, node)) {
         return true;
     }
@@ -100,6 +100,6 @@ fn may_drop(wanted: &Wanted<'_>, partition: PartitionId, node: NodeId, drops_sur
         Status::Evacuating => has_copies(inventory.possible_standbys(inventory.available_nodes().count())),
         // A standby that does not count stays, because only its reports show when it has recovered.
         _ if !inventory.counts(partition, node) => false,
-        _ => drops_surplus && warm.filter(|other| !inventory.facts.is_on_probation(**other)).count() >= standbys,
+        _ => drops_surplus && warm.filter(|other| !inventory.survey.is_on_probation(**other)).count() >= standbys,
     }
 }

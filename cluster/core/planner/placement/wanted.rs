@@ -86,8 +86,8 @@ impl Wanted<'_> {
     /// This goes by the memory in use. A standby returns only when its recent peak fits with room to spare, so a state that swings does
     /// not bring it back.
     fn free_memory(&mut self, node: NodeId, working: &[PartitionId]) {
-        let Inventory { facts, state, hosts, .. } = self.layout.inventory;
-        let Some((report, limit)) = facts.report(node).zip(hosts[&node].capacity.and_then(|it| it.memory)) else {
+        let Inventory { survey, state, hosts, .. } = self.layout.inventory;
+        let Some((report, limit)) = survey.report(node).zip(hosts[&node].capacity.and_then(|it| it.memory)) else {
             return;
         };
         if limit.excess_bytes(self.layout.largest_bytes(node)) == 0 {
@@ -101,8 +101,8 @@ impl Wanted<'_> {
             if !self.layout.holders(partition).contains(node) {
                 // The node is about to drop it.
                 freed_bytes += replica.bytes;
-            } else if working.binary_search(&partition).is_ok() && facts.has_working_active(partition, entry) {
-                let is_useless = facts.check_takeover(state, partition, node).is_err();
+            } else if working.binary_search(&partition).is_ok() && survey.has_working_active(partition, entry) {
+                let is_useless = survey.check_takeover(state, partition, node).is_err();
                 standbys.push((is_useless, self.layout.copies(partition), replica.bytes, partition));
             }
         }
@@ -125,7 +125,7 @@ impl Wanted<'_> {
         let inventory = self.layout.inventory;
         let holders = self.layout.holders(partition);
         // Without standbys, every restart of a node stops its partitions.
-        let is_routine = inventory.facts.standbys == 0 && holders.active.is_some();
+        let is_routine = inventory.survey.standbys == 0 && holders.active.is_some();
         if is_routine || holders.standbys.iter().any(|node| inventory.can_succeed(*node)) {
             return;
         }

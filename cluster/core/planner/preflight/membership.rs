@@ -4,16 +4,16 @@ use hotspare_types::{NodeId, Slot};
 
 use super::{Approval, allowed, refused};
 use crate::operation::OperationError;
-use crate::planner::{Facts, NodeFacts};
+use crate::planner::{NodeSurvey, Survey};
 use crate::report::NodeReport;
 use crate::state::State;
 use crate::view::Liveness;
 
-fn liveness(facts: &Facts<'_>, node: NodeId) -> Liveness {
-    facts.nodes.get(&node).map_or(Liveness::Unknown, |seen| seen.liveness)
+fn liveness(survey: &Survey<'_>, node: NodeId) -> Liveness {
+    survey.nodes.get(&node).map_or(Liveness::Unknown, |seen| seen.liveness)
 }
 
-fn last_heard(seen: Option<&NodeFacts<'_>>) -> String {
+fn last_heard(seen: Option<&NodeSurvey<'_>>) -> String {
     match seen.and_then(|seen| seen.last_heard_ms) {
         Some(ms) => format!("it was heard {ms} ms ago"),
         None => "the Raft leader has never heard from it".to_owned(),
@@ -21,7 +21,7 @@ fn last_heard(seen: Option<&NodeFacts<'_>>) -> String {
 }
 
 /// Checks that a node can be removed permanently.
-pub(super) fn remove(facts: &Facts<'_>, state: &State, node: NodeId) -> Result<Approval, OperationError> {
+pub(super) fn remove(survey: &Survey<'_>, state: &State, node: NodeId) -> Result<Approval, OperationError> {
     let Some(known) = state.nodes.get(&node) else { return refused("the node is gone".to_owned()) };
     let slot = &known.slot;
     if let Some(operation) = known.leaving {
@@ -36,8 +36,8 @@ pub(super) fn remove(facts: &Facts<'_>, state: &State, node: NodeId) -> Result<A
         .filter(|(_, entry)| entry.active == Some(node) || entry.standbys.contains(&node))
         .map(|(partition, _)| partition.to_string())
         .collect();
-    let seen = facts.nodes.get(&node);
-    match liveness(facts, node) {
+    let seen = survey.nodes.get(&node);
+    match liveness(survey, node) {
         Liveness::Dead | Liveness::Stopped => {}
         Liveness::Live if held.is_empty() && evacuated(known, seen) => {}
         Liveness::Live if held.is_empty() => {
@@ -55,32 +55,32 @@ pub(super) fn remove(facts: &Facts<'_>, state: &State, node: NodeId) -> Result<A
             return refused(format!("it is not certain that {slot} is dead: {}; try again", last_heard(seen)));
         }
     }
-    check_quorum_without(facts, state, node, slot)
+    check_quorum_without(survey, state, node, slot)
 }
 
-fn evacuated(known: &crate::state::Node, seen: Option<&NodeFacts<'_>>) -> bool {
-    known.drain.as_ref().is_some_and(|drain| drain.evacuate) || seen.is_some_and(NodeFacts::is_witness)
+fn evacuated(known: &crate::state::Node, seen: Option<&NodeSurvey<'_>>) -> bool {
+    known.drain.as_ref().is_some_and(|drain| drain.evacuate) || seen.is_some_and(NodeSurvey::is_witness)
 }
 
 /// Checks that a quorum of live voters remains without the node. A live learner replaces it if there is one.
 fn check_quorum_without(
-    facts: &Facts<'_>,
+    survey: &Survey<'_>,
     state: &State,
     node: NodeId,
     slot: &Slot,
 ) -> Result<Approval, OperationError> {
-    if !facts.voters.contains(&node) {
+    if !survey.voters.contains(&node) {
         return allowed(format!("{slot} leaves the cluster and node id {node} is never used again; it has no vote"));
     }
     let stopped =
-        |id: &NodeId| facts.nodes.get(id).and_then(|seen| seen.report()).is_some_and(NodeReport::raft_stopped);
-    let live = |id: &NodeId| liveness(facts, *id) == Liveness::Live && !stopped(id);
+        |id: &NodeId| survey.nodes.get(id).and_then(|seen| seen.report()).is_some_and(NodeReport::raft_stopped);
+    let live = |id: &NodeId| liveness(survey, *id) == Liveness::Live && !stopped(id);
     let spare = |id: &NodeId| {
         let stays = state.nodes.get(id).is_some_and(|n| n.leaving.is_none() && n.replaces.is_none());
-        stays && *id != node && !facts.voters.contains(id) && live(id)
+        stays && *id != node && !survey.voters.contains(id) && live(id)
     };
     let successor = state.nodes.keys().copied().find(spare);
-    let mut voters = facts.voters.clone();
+    let mut voters = survey.voters.clone();
     voters.remove(&node);
     voters.extend(successor);
     let alive = voters.iter().filter(|id| live(id)).count();
@@ -100,10 +100,10 @@ fn check_quorum_without(
 }
 
 /// Checks that a node's disk can be declared lost.
-pub(super) fn replace(facts: &Facts<'_>, state: &State, node: NodeId) -> Result<Approval, OperationError> {
+pub(super) fn replace(survey: &Survey<'_>, state: &State, node: NodeId) -> Result<Approval, OperationError> {
     let slot = state.slot_of(node);
-    let seen = facts.nodes.get(&node);
-    match liveness(facts, node) {
+    let seen = survey.nodes.get(&node);
+    match liveness(survey, node) {
         Liveness::Dead | Liveness::Stopped => {
             allowed(format!("{slot} can rejoin immediately with an empty disk, and replace node id {node}"))
         }

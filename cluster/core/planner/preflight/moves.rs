@@ -7,12 +7,12 @@ use crate::health::WARM_LAG_MS_MAX;
 use crate::history::{CandidateReason, EventKind, Reason, typical_pause_ms};
 use crate::operation::{Candidate, OperationError, PartitionPreflight, PartitionSelector, Preflight, StepState};
 use crate::planner::candidates::{Choice, choose};
-use crate::planner::{Facts, Loads, NodeFacts, OperatorIntent, Trigger};
+use crate::planner::{Loads, NodeSurvey, OperatorIntent, Survey, Trigger};
 use crate::state::{Partition, State};
 use crate::view::Liveness;
 
 pub(super) struct MoveCheck<'a> {
-    pub(super) facts: &'a Facts<'a>,
+    pub(super) survey: &'a Survey<'a>,
     pub(super) state: &'a State,
     pub(super) kind: EventKind,
     pub(super) reason: Reason,
@@ -76,7 +76,7 @@ impl MoveCheck<'_> {
         let mut problems = Vec::new();
         for partition in partitions {
             let Some(entry) = self.state.partitions.get(partition) else { continue };
-            let choice = choose(self.facts, self.state, *partition, entry, trigger, &loads);
+            let choice = choose(self.survey, self.state, *partition, entry, trigger, &loads);
             if let Some(problem) = self.problem(*partition, entry, trigger, &choice) {
                 problems.push(problem);
             }
@@ -119,7 +119,7 @@ impl MoveCheck<'_> {
         if let Some(to) = trigger.intent.to.filter(|to| entry.active == Some(*to)) {
             return Some(format!("{} is already the active of partition {partition}", name(to)));
         }
-        let live = |node| self.facts.nodes.get(&node).is_some_and(|seen| seen.liveness == Liveness::Live);
+        let live = |node| self.survey.nodes.get(&node).is_some_and(|seen| seen.liveness == Liveness::Live);
         if self.kind == EventKind::Switchover && !entry.active.is_some_and(live) {
             return Some(format!(
                 "partition {partition} has no live active; use hotspare failover {partition} --reason down"
@@ -163,10 +163,10 @@ impl MoveCheck<'_> {
         entry: &Partition,
         reason: Option<&CandidateReason>,
     ) -> String {
-        let seen = self.facts.nodes.get(&node);
+        let seen = self.survey.nodes.get(&node);
         let report = seen.and_then(|seen| seen.report());
         let replica = report.and_then(|report| report.replica(partition));
-        let active = entry.active.and_then(|id| self.facts.nodes.get(&id));
+        let active = entry.active.and_then(|id| self.survey.nodes.get(&id));
         match reason {
             Some(CandidateReason::Dead | CandidateReason::Suspect) => match seen.and_then(|seen| seen.last_heard_ms) {
                 Some(ms) => format!("last seen {ms} ms ago"),
@@ -186,7 +186,7 @@ impl MoveCheck<'_> {
                 _ => "digest differs; the replica is being rebuilt".to_owned(),
             },
             Some(CandidateReason::VersionTooOld) => {
-                let version = |n: Option<&NodeFacts<'_>>| n.map(|n| n.version.clone()).unwrap_or_default();
+                let version = |n: Option<&NodeSurvey<'_>>| n.map(|n| n.version.clone()).unwrap_or_default();
                 format!("version {}, the active has {}", version(seen), version(active))
             }
             Some(CandidateReason::Nofailover) => "node.nofailover = true there".to_owned(),

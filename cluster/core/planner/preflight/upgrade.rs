@@ -4,7 +4,7 @@ use hotspare_types::NodeId;
 
 use crate::compat::level;
 use crate::operation::OperationKind;
-use crate::planner::{Facts, NodeFacts};
+use crate::planner::{NodeSurvey, Survey};
 use crate::state::State;
 use crate::view::Liveness;
 
@@ -33,20 +33,20 @@ pub(super) fn unsupported(state: &State, kind: &OperationKind, without: Option<N
 }
 
 /// Explains why the cluster's format level cannot be raised to `wanted`.
-pub(super) fn finalize_obstacle(facts: &Facts<'_>, state: &State, wanted: u32) -> Option<String> {
+pub(super) fn finalize_obstacle(survey: &Survey<'_>, state: &State, wanted: u32) -> Option<String> {
     let now = level(state.format_level);
     if wanted <= now {
         return Some(format!("the cluster has format level {now} already, and the level cannot be lowered"));
     }
     let fits = |id: &NodeId| {
-        let seen = facts.nodes.get(id);
+        let seen = survey.nodes.get(id);
         seen.is_some_and(|seen| seen.liveness == Liveness::Live && level(seen.format_level) >= wanted)
     };
     if state.nodes.keys().all(fits) {
         return None;
     }
     let of =
-        |(id, node): (&NodeId, &crate::state::Node)| format!("{} {}", node.slot, describe_node(facts.nodes.get(id)));
+        |(id, node): (&NodeId, &crate::state::Node)| format!("{} {}", node.slot, describe_node(survey.nodes.get(id)));
     let all: Vec<String> = state.nodes.iter().map(of).collect();
     Some(format!(
         "format level {wanted} requires that every node is live and supports it: {}. Upgrade the older ones, start those that \
@@ -55,7 +55,7 @@ pub(super) fn finalize_obstacle(facts: &Facts<'_>, state: &State, wanted: u32) -
     ))
 }
 
-fn describe_node(seen: Option<&NodeFacts<'_>>) -> String {
+fn describe_node(seen: Option<&NodeSurvey<'_>>) -> String {
     match seen {
         Some(seen) if seen.liveness == Liveness::Live && seen.report().is_some() => {
             format!("(version {}) knows level {}", seen.version, level(seen.format_level))

@@ -8,9 +8,9 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// The partitions without a standby that can take over now.
 fn unprotected(site: &Site) -> usize {
     let state = &site.world.state;
-    site.world.with_facts(|facts| {
+    site.world.with_survey(|survey| {
         let is_protected = |(partition, entry): &(&PartitionId, &Partition)| {
-            entry.standbys.iter().any(|node| facts.check_takeover(state, **partition, *node).is_ok())
+            entry.standbys.iter().any(|node| survey.check_takeover(state, **partition, *node).is_ok())
         };
         state.partitions.len() - state.partitions.iter().filter(is_protected).count()
     })

@@ -479,7 +479,7 @@ fn only_blocked_partitions_restart_their_input() {
     let node = |id| restart(PartitionSelector::Node(Slot(format!("n{id}"))));
     assert!(refusal(world.submit(node(1 + active % 3))).detail.contains("no partition is blocked"));
     assert!(matches!(world.submit(node(9)), Err(OperationError::NotFound(_))));
-    let approval = world.with_facts(|facts| preflight(facts, &world.state, &node(active).kind)).unwrap();
+    let approval = world.with_survey(|survey| preflight(survey, &world.state, &node(active).kind)).unwrap();
     assert_eq!(approval.steps, [(PartitionId(1), world.entry(1).epoch)]);
     let id = world.submit(restart(PartitionSelector::All)).unwrap();
     let (partition, detail) = (PartitionId(1), "250 input records were deleted unread".to_owned());

@@ -111,7 +111,7 @@ impl Site {
     }
 
     pub(super) fn shortfall(&self) -> Option<Shortfall> {
-        self.world.with_facts(|facts| shortfall(facts, &self.world.state, &self.world.settings))
+        self.world.with_survey(|survey| shortfall(survey, &self.world.state, &self.world.settings))
     }
 
     fn report_usage(&mut self) {

@@ -53,17 +53,17 @@ impl ScrapeInput<'_> {
     }
 }
 
-pub(super) fn text(facts: &ScrapeInput<'_>) -> prometheus::Result<String> {
-    let mut page = family::Page::new(facts.cluster, facts.slot, facts.per_partition, facts.meters);
-    node::export(&mut page, facts);
-    cluster::raft(&mut page, facts);
-    cluster::incidents(&mut page, facts.view);
-    cluster::planner(&mut page, facts);
-    if facts.history_known {
-        cluster::history(&mut page, facts.view);
-        cluster::statistics(&mut page, facts);
+pub(super) fn text(scrape: &ScrapeInput<'_>) -> prometheus::Result<String> {
+    let mut page = family::Page::new(scrape.cluster, scrape.slot, scrape.per_partition, scrape.meters);
+    node::export(&mut page, scrape);
+    cluster::raft(&mut page, scrape);
+    cluster::incidents(&mut page, scrape.view);
+    cluster::planner(&mut page, scrape);
+    if scrape.history_known {
+        cluster::history(&mut page, scrape.view);
+        cluster::statistics(&mut page, scrape);
     }
-    replicas::export(&mut page, facts);
+    replicas::export(&mut page, scrape);
     TextEncoder::new().encode_to_string(&page.into_families(node::process()))
 }
 

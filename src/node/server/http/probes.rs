@@ -34,7 +34,7 @@ fn respond(shared: &Shared, uri: &Uri, probe: Probe) -> Result<Response, HttpErr
     let parameters = Parameters::of(uri)?;
     // The liveness and start-up probes trigger restarts, so they must not depend on the control plane.
     let view = if probe == Probe::Ready { shared.observe().0 } else { View::default() };
-    let checks = checks(probe, &shared.source.health().facts(&view, Instant::now()));
+    let checks = checks(probe, &shared.source.health().probe_input(&view, Instant::now()));
     let excluded: Vec<&str> = parameters.all("exclude").collect();
     let failed: Vec<Check> =
         checks.iter().filter(|check| !check.ok && !excluded.contains(&check.name)).cloned().collect();

@@ -128,7 +128,7 @@ async fn scrape(State(shared): State<Arc<Shared>>) -> Response {
     let status = status(&snapshot);
     let (source, options) = (&shared.source, &shared.options);
     let health = source.health();
-    let facts = metrics::ScrapeInput {
+    let scrape = metrics::ScrapeInput {
         cluster: &options.cluster,
         slot: &options.slot,
         view: &snapshot.view,
@@ -145,7 +145,7 @@ async fn scrape(State(shared): State<Arc<Shared>>) -> Response {
         now,
         wall_ms: snapshot.at.0,
     };
-    match metrics::text(&facts) {
+    match metrics::text(&scrape) {
         Ok(text) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response(),
         Err(error) => HttpError::internal(error.to_string()).into_response(),
     }

@@ -13,7 +13,7 @@ use hotspare_machine::state_machine::{MachineSettings, StateMachine};
 use hotspare_os::task;
 use hotspare_types::{IncidentKind, Offset, Problem};
 
-use self::plan::{Facts, Repair, plan};
+use self::plan::{Losses, Repair, plan};
 use super::{ActiveLoop, Tenure, TenureEnd};
 use crate::audit::{Auditor, Expectation, published};
 use crate::checkpointer::OwnedReplica;
@@ -36,7 +36,7 @@ pub(super) type EarlyRead = (Vec<(Topic, Offset)>, Vec<Chunk>);
 
 #[derive(Default)]
 struct Inspection {
-    facts: Facts,
+    losses: Losses,
     /// What the other topics have lost.
     findings: Vec<Finding>,
     /// The id of the changelog topic.
@@ -78,9 +78,9 @@ impl<M: StateMachine> Tenure<M> {
         loop {
             let replay_from = fallback.as_ref().map(|older| older.next_input().unwrap_or_default());
             let inspected = self.inspect(owned, replay_from, writer, early.take()).await;
-            let Inspection { facts, findings, topic_id } =
+            let Inspection { losses, findings, topic_id } =
                 inspected.map_err(|error| TenureEnd::Interrupted(error.to_string()))?;
-            match (plan(facts, self.epoch()), fallback.take()) {
+            match (plan(losses, self.epoch()), fallback.take()) {
                 (Some(Repair::Bar), _) => return Err(TenureEnd::Barred(changelog_lost())),
                 (Some(Repair::Reread), _) => {
                     owned.replica.is_detached = true;
@@ -88,7 +88,7 @@ impl<M: StateMachine> Tenure<M> {
                         "the changelog does not end with this replica's commit".to_owned(),
                     ));
                 }
-                (Some(Repair::NewEpoch), _) => return Err(TenureEnd::Overtaken(facts.epoch_seen)),
+                (Some(Repair::NewEpoch), _) => return Err(TenureEnd::Overtaken(losses.epoch_seen)),
                 (Some(Repair::FallBack), Some(older)) => {
                     let owned = &mut *owned;
                     self.context.scheduler.block(move || self.fall_back(owned, older, &topic_id)).await;
@@ -116,9 +116,9 @@ impl<M: StateMachine> Tenure<M> {
         early: Option<EarlyRead>,
     ) -> Result<Inspection, LogError> {
         let mut found = Inspection::default();
-        let facts = &mut found.facts;
-        facts.has_lost_all = replica.progress().is_none() && (self.order.had_state || checkpoints.had_state());
-        if facts.has_lost_all {
+        let losses = &mut found.losses;
+        losses.has_lost_all = replica.progress().is_none() && (self.order.had_state || checkpoints.had_state());
+        if losses.has_lost_all {
             return Ok(found);
         }
         let receipts = replica.origin().map(|origin| origin.receipts.clone()).unwrap_or_default();
@@ -137,9 +137,9 @@ impl<M: StateMachine> Tenure<M> {
         };
         let changelog = chunks.pop().unwrap_or_default();
         found.topic_id.clone_from(&changelog.topic_id);
-        facts.lacks_state = is_detached || expected.is_trimmed(&changelog);
-        facts.ends_elsewhere = !is_detached && !auditor.has_last_commit(&expected, changelog).await?;
-        if facts.ends_elsewhere {
+        losses.lacks_state = is_detached || expected.is_trimmed(&changelog);
+        losses.ends_elsewhere = !is_detached && !auditor.has_last_commit(&expected, changelog).await?;
+        if losses.ends_elsewhere {
             return Ok(found);
         }
         let settings = Arc::clone(replica.settings());
@@ -148,8 +148,8 @@ impl<M: StateMachine> Tenure<M> {
             Recovery { auditor, is_detached, identify, clock: replica.state().clock(), findings: Vec::new() };
         found.findings = replica.publisher.recover(recovery, chunks).await?;
         let has_lost_outputs = found.findings.iter().any(|(kind, _)| *kind == IncidentKind::OutputsLost);
-        facts.can_replay_outputs = has_lost_outputs && self.can_replay(replica, replay_from).await?;
-        facts.epoch_seen = replica.epoch_seen();
+        losses.can_replay_outputs = has_lost_outputs && self.can_replay(replica, replay_from).await?;
+        losses.epoch_seen = replica.epoch_seen();
         Ok(found)
     }
 

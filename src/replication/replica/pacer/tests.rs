@@ -77,10 +77,10 @@ fn the_longest_interval_wins_and_names_its_rule() {
         (length.as_millis(), reason)
     };
     assert_eq!(of(&pacer, false, Situation::default()), (100, None));
-    assert_eq!(of(&pacer, false, backlog), (500, Some(Rule::Backlog)));
+    assert_eq!(of(&pacer, false, backlog), (500, Some(Adjustment::Backlog)));
     pacer.record_late_markers(Duration::from_secs(1));
-    assert_eq!(of(&pacer, false, backlog), (1_000, Some(Rule::BusyBroker)));
-    assert_eq!(of(&pacer, true, backlog), (3_000, Some(Rule::Quiet)));
+    assert_eq!(of(&pacer, false, backlog), (1_000, Some(Adjustment::BusyBroker)));
+    assert_eq!(of(&pacer, true, backlog), (3_000, Some(Adjustment::Quiet)));
 }
 
 #[test]

@@ -26,7 +26,7 @@ use crate::InputRecord;
 use crate::canonical::Canonical;
 use crate::checks::Errors;
 use crate::decode::document::{
-    self, BadJson, Builder, DecodeError, DecodeRules, Document, PROJECTED_BYTES_MIN, Projection, Projector,
+    self, BadJson, Builder, DecodeError, DecodeSettings, Document, PROJECTED_BYTES_MIN, Projection, Projector,
     document_end,
 };
 use crate::decode::fault::{Fault, Position, RecordPart};
@@ -164,7 +164,7 @@ impl Codec {
         &self,
         Scratch { json, ends, container, builder, .. }: &mut Scratch,
         (record, bytes): (&InputRecord<'_>, &[u8]),
-        decode: Option<&DecodeRules>,
+        decode: Option<&DecodeSettings>,
         pass: Pass,
         visit: &mut dyn FnMut(&Document<'_>),
     ) -> Result<(), Fault> {
@@ -225,7 +225,7 @@ impl Codec {
         scratch: &'d mut Scratch,
         registry: &Schemas,
         (record, bytes): (&InputRecord<'d>, &'d [u8]),
-        (decode, projection): (Option<&DecodeRules>, Option<&Projection>),
+        (decode, projection): (Option<&DecodeSettings>, Option<&Projection>),
     ) -> Result<Document<'d>, Fault> {
         let json = match self.format {
             Format::Json => Some(self.json_text(record, bytes)?),

@@ -42,7 +42,7 @@ const KEPT_NODES_MAX: usize = 65_536;
 
 /// Which strings of a document are replaced by what they encode.
 #[derive(Clone, Debug)]
-pub(crate) enum DecodeRules {
+pub(crate) enum DecodeSettings {
     /// The string at the pointer holds JSON.
     Embedded {
         pointer: Pointer,
@@ -121,7 +121,7 @@ pub(crate) struct Scratch {
     nodes: Vec<Node>,
     marks: Vec<[u8; 4]>,
     decoded: String,
-    /// The lookups in a document that [`DecodeRules`] changed. They are valid for one record.
+    /// The lookups in a document that [`DecodeSettings`] changed. They are valid for one record.
     decoded_lookups: Lookups,
 }
 
@@ -152,7 +152,7 @@ impl Scratch {
     pub(crate) fn parse<'d>(
         &'d mut self,
         bytes: &'d [u8],
-        decode: Option<&DecodeRules>,
+        decode: Option<&DecodeSettings>,
     ) -> Result<Document<'d>, BadJson> {
         let text = self.fill_nodes(bytes)?;
         self.document(text, None, decode)
@@ -188,11 +188,11 @@ impl Scratch {
         &'d mut self,
         text: &'d str,
         names: Option<&'d str>,
-        decode: Option<&DecodeRules>,
+        decode: Option<&DecodeSettings>,
     ) -> Result<Document<'d>, BadJson> {
-        let Some(rules) = decode else { return Ok(self.undecoded(text, names)) };
+        let Some(settings) = decode else { return Ok(self.undecoded(text, names)) };
         let decoded_at = self.nodes.len();
-        self.decode(text, names, rules)?;
+        self.decode(text, names, settings)?;
         Ok(Document {
             decoded: &self.decoded,
             decoded_at,
@@ -206,10 +206,10 @@ impl Scratch {
         Document { text, nodes, decoded: "", decoded_at: nodes.len(), names, lookups: &self.pattern.lookups }
     }
 
-    fn decode(&mut self, text: &str, names: Option<&str>, rules: &DecodeRules) -> Result<(), BadJson> {
+    fn decode(&mut self, text: &str, names: Option<&str>, settings: &DecodeSettings) -> Result<(), BadJson> {
         self.decoded_lookups.clear();
         let (inner_at, document) = (self.nodes.len(), self.undecoded(text, names));
-        let DecodeRules::Embedded { pointer, is_base64, allows_nan } = rules else {
+        let DecodeSettings::Embedded { pointer, is_base64, allows_nan } = settings else {
             for (NodeId(at), value) in document.connect_decimals() {
                 let (start, end) = (value.to_bits() as u32, (value.to_bits() >> 32) as u32);
                 self.nodes[at] = Node { kind: Kind::Double, start, end, ..self.nodes[at] };

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use crate::number;
 use crate::outcome::{Outcome, Reason};
 use crate::scalar::{self, Scalar};
-use crate::settings::rules::NumberRules;
+use crate::settings::compiled::NumberSettings;
 
 /// A decoded value of any input format.
 #[derive(Clone, Debug, PartialEq)]
@@ -96,54 +96,54 @@ impl ValueError {
 
 /// Converts the content to a number, adds the SenML `base`, and applies `scale` and `offset`.
 #[inline(always)]
-pub(crate) fn value(content: &Content<'_>, rules: &NumberRules, base: f64) -> Result<f64, ValueError> {
-    let value = unscaled(content, rules, base)?;
-    match rules.linear {
+pub(crate) fn value(content: &Content<'_>, settings: &NumberSettings, base: f64) -> Result<f64, ValueError> {
+    let value = unscaled(content, settings, base)?;
+    match settings.linear {
         None => Ok(value),
         Some((scale, offset)) => number::scaled(value, scale, offset).ok_or(ValueError::ScaledOverflow),
     }
 }
 
-/// Whether the content is a number, or a type that the rules convert to one.
-pub(crate) fn is_numeric(content: &Content<'_>, rules: &NumberRules) -> bool {
+/// Whether the content is a number, or a type that the settings convert to one.
+pub(crate) fn is_numeric(content: &Content<'_>, settings: &NumberSettings) -> bool {
     match content {
         Content::Number(_) => true,
         Content::Binary(scalar) => scalar.to_double().is_some(),
-        Content::Text(text) if rules.decimal_scale.is_some() => scalar::base64_decimal(text, 0).is_some(),
-        Content::Bool(_) => rules.booleans,
-        Content::Text(text) => rules.numeric_strings && number::is_number_text(trim(text)),
+        Content::Text(text) if settings.decimal_scale.is_some() => scalar::base64_decimal(text, 0).is_some(),
+        Content::Bool(_) => settings.booleans,
+        Content::Text(text) => settings.numeric_strings && number::is_number_text(trim(text)),
         Content::Null | Content::Container => false,
     }
 }
 
 /// The value before `scale` and `offset`.
 #[inline]
-pub(crate) fn unscaled(content: &Content<'_>, rules: &NumberRules, base: f64) -> Result<f64, ValueError> {
+pub(crate) fn unscaled(content: &Content<'_>, settings: &NumberSettings, base: f64) -> Result<f64, ValueError> {
     match content {
         Content::Null => Err(ValueError::Null),
-        Content::Bool(value) if rules.booleans => unless_missing(f64::from(u8::from(*value)), rules),
+        Content::Bool(value) if settings.booleans => unless_missing(f64::from(u8::from(*value)), settings),
         Content::Bool(_) => Err(ValueError::Boolean),
         Content::Container => Err(ValueError::Container),
-        Content::Number(written) => from_double(number::to_double(written), rules, base),
+        Content::Number(written) => from_double(number::to_double(written), settings, base),
         Content::Binary(Scalar::Double(value)) if !value.is_finite() => Err(ValueError::NonFiniteText),
-        Content::Binary(scalar) => from_double(scalar.to_double(), rules, base),
-        Content::Text(text) => from_text(trim(text), rules, base),
+        Content::Binary(scalar) => from_double(scalar.to_double(), settings, base),
+        Content::Text(text) => from_text(trim(text), settings, base),
     }
 }
 
-fn from_text(text: &str, rules: &NumberRules, base: f64) -> Result<f64, ValueError> {
+fn from_text(text: &str, settings: &NumberSettings, base: f64) -> Result<f64, ValueError> {
     if text.is_empty() {
         return Err(ValueError::EmptyText);
     }
-    if rules.missing_text.iter().any(|missing| missing == text) {
+    if settings.missing_text.iter().any(|missing| missing == text) {
         return Err(ValueError::MissingText);
     }
-    if let Some(scale) = rules.decimal_scale {
-        return from_double(scalar::base64_decimal(text, scale.into()), rules, base);
+    if let Some(scale) = settings.decimal_scale {
+        return from_double(scalar::base64_decimal(text, scale.into()), settings, base);
     }
     let is_number = number::is_number_text(text);
-    if rules.numeric_strings && is_number {
-        return from_double(number::to_double(text), rules, base);
+    if settings.numeric_strings && is_number {
+        return from_double(number::to_double(text), settings, base);
     }
     Err(match number::is_non_finite_text(text) {
         true => ValueError::NonFiniteText,
@@ -152,11 +152,11 @@ fn from_text(text: &str, rules: &NumberRules, base: f64) -> Result<f64, ValueErr
     })
 }
 
-fn from_double(value: Option<f64>, rules: &NumberRules, base: f64) -> Result<f64, ValueError> {
+fn from_double(value: Option<f64>, settings: &NumberSettings, base: f64) -> Result<f64, ValueError> {
     match value {
         Some(value) if is_largest_float(value) => Err(ValueError::LargestFloat),
         Some(value) if value.is_finite() => {
-            let value = unless_missing(value, rules)? + base + 0.0;
+            let value = unless_missing(value, settings)? + base + 0.0;
             if value.is_finite() { Ok(value) } else { Err(ValueError::ScaledOverflow) }
         }
         Some(_) => Err(ValueError::Overflow),
@@ -165,8 +165,8 @@ fn from_double(value: Option<f64>, rules: &NumberRules, base: f64) -> Result<f64
 }
 
 #[allow(clippy::float_cmp, reason = "a value is missing if it is exactly one of the configured numbers")]
-fn unless_missing(value: f64, rules: &NumberRules) -> Result<f64, ValueError> {
-    if rules.missing.contains(&value) { Err(ValueError::MissingNumber(value)) } else { Ok(value) }
+fn unless_missing(value: f64, settings: &NumberSettings) -> Result<f64, ValueError> {
+    if settings.missing.contains(&value) { Err(ValueError::MissingNumber(value)) } else { Ok(value) }
 }
 
 /// Devices with 32-bit floats send `f32::MAX` to mean "no value".

@@ -21,8 +21,8 @@ use crate::mapping::source::{self, SourceValue};
 use crate::mapping::{event_time, explain};
 use crate::outcome::{Outcome, Reason};
 use crate::pointer::Pointer;
-use crate::settings::rules::{
-    FilterRules, InputRules, NameRules, NumberRules, Selector, Source, TimeSource, ValueRules,
+use crate::settings::compiled::{
+    FilterSettings, InputSettings, NameSettings, NumberSettings, Selector, Source, TimeSource, ValueSettings,
 };
 use crate::settings::variable::Variable;
 
@@ -35,13 +35,13 @@ impl<'d, B: Body<'d>> BodyContext<'_, 'd, B> {
         let mut start = match source {
             TimeSource::Record => explain::describe_record_time(self.record),
             TimeSource::From(source) => match self.find_again(source) {
-                found if self.rules.time.record_time_if_absent && found.is_absent() => {
+                found if self.settings.time.record_time_if_absent && found.is_absent() => {
                     explain::describe_record_time(self.record)
                 }
                 found => explain::describe_source(source, &found),
             },
         };
-        match self.rules.time.period.as_ref().map(|period| event_time::period_offset(period, &self.body)) {
+        match self.settings.time.period.as_ref().map(|period| event_time::period_offset(period, &self.body)) {
             None => {}
             Some(Some(offset_ms)) => start.location += &format!(" plus {offset_ms} ms"),
             Some(None) => start.location += " plus a period that is absent or not above 0",
@@ -55,8 +55,8 @@ impl<'d, B: Body<'d>> BodyContext<'_, 'd, B> {
 }
 
 impl<'d, B: Body<'d>> Sources for BodyContext<'_, 'd, B> {
-    fn rules(&self) -> &InputRules {
-        self.rules
+    fn settings(&self) -> &InputSettings {
+        self.settings
     }
 
     fn record(&self) -> &InputRecord<'_> {
@@ -68,7 +68,7 @@ impl<'d, B: Body<'d>> Sources for BodyContext<'_, 'd, B> {
     }
 
     fn device(&self) -> SourceDescription {
-        let device = &self.rules.device;
+        let device = &self.settings.device;
         device.more.iter().fold(self.at(&device.source), |joined, source| {
             let next = self.at(source);
             SourceDescription {
@@ -79,25 +79,25 @@ impl<'d, B: Body<'d>> Sources for BodyContext<'_, 'd, B> {
     }
 
     fn time(&self) -> SourceDescription {
-        self.describe_time(&self.rules.time.source)
+        self.describe_time(&self.settings.time.source)
     }
 
     fn raw_time(&self) -> Result<i64, Reason> {
-        self.budget.refunded(|| event_time::raw_time(&self.rules.time.source, self))
+        self.budget.refunded(|| event_time::raw_time(&self.settings.time.source, self))
     }
 
     fn failure(&self) -> Option<String> {
         let of_filter =
             |source| explain::describe_failed(source, &self.budget.refunded(|| source::find_for_filter(source, self)));
-        let mut filters = self.rules.filters.iter().map(|filter| &filter.source);
-        filters.find_map(of_filter).or_else(|| self.rules.sources().find_map(|source| self.failure_at(source)))
+        let mut filters = self.settings.filters.iter().map(|filter| &filter.source);
+        filters.find_map(of_filter).or_else(|| self.settings.sources().find_map(|source| self.failure_at(source)))
     }
 
-    fn matches(&self, filter: &FilterRules) -> bool {
+    fn matches(&self, filter: &FilterSettings) -> bool {
         self.find_again(&filter.source).matches(filter)
     }
 
-    fn read(&self, variable: &Variable, numbers: Option<&NumberRules>, visit: &mut dyn FnMut(&Value<'_>)) {
+    fn read(&self, variable: &Variable, numbers: Option<&NumberSettings>, visit: &mut dyn FnMut(&Value<'_>)) {
         let scope = BodyScope { numbers, ..BodyScope::new(self) };
         scope.get(variable, &mut Budget::default()).iter().flatten().for_each(visit);
     }
@@ -126,19 +126,19 @@ pub(crate) struct BodyFields<'a, 'd> {
 impl<'a, 'd> BodyFields<'a, 'd> {
     #[inline(always)]
     pub(crate) fn of(of: &'a BodyContext<'_, 'd, impl Body<'d>>, index: u32) -> Self {
-        let found = (source::device(of), event_time::time(&of.rules.time.source, of));
+        let found = (source::device(of), event_time::time(&of.settings.time.source, of));
         Self::new(of, index, found, of)
     }
 
     /// For formats that find the device and the time themselves.
     #[inline(always)]
     pub(crate) fn new(
-        of @ BodyContext { rules, record, body, .. }: &BodyContext<'_, 'd, impl Body<'d>>,
+        of @ BodyContext { settings, record, body, .. }: &BodyContext<'_, 'd, impl Body<'d>>,
         index: u32,
         (device, time_ms): (Result<Cow<'d, str>, Reason>, Result<i64, Reason>),
         sources: &'a dyn Sources,
     ) -> Self {
-        let identity = BodyIdentity::of(rules, record, index, body);
+        let identity = BodyIdentity::of(settings, record, index, body);
         let mut fields = Self {
             index,
             device,
@@ -149,7 +149,7 @@ impl<'a, 'd> BodyFields<'a, 'd> {
             excluded_by: None,
             sources,
         };
-        if !rules.filters.is_empty() || !rules.labels.is_empty() {
+        if !settings.filters.is_empty() || !settings.labels.is_empty() {
             let found = source::excluded_by(of).and_then(|excluded_by| {
                 fields.excluded_by = excluded_by;
                 source::labels(of)
@@ -187,9 +187,9 @@ impl<'a, 'd> BodyFields<'a, 'd> {
         }
         let device = self.device.as_deref().map_err(|reason| *reason)?;
         let (metric, time_ms) = (written.metric.name()?, self.time_ms?);
-        let value = value::value(written.content, written.numbers, written.base).map_err(|rule| {
-            *error = Some(rule);
-            rule.outcome()
+        let value = value::value(written.content, written.numbers, written.base).map_err(|cause| {
+            *error = Some(cause);
+            cause.outcome()
         })?;
         Ok(Reading {
             device,
@@ -218,7 +218,7 @@ impl<'a, 'd> BodyFields<'a, 'd> {
     /// Reports a body without values to `visit`: as rejected, or as `missing` if a filter or `skip_unmapped` excludes it.
     pub(crate) fn emit_without_value(&self, visit: &mut impl FnMut(Candidate<'_>)) {
         let reason = self.device.as_ref().err().or(self.time_ms.as_ref().err()).unwrap_or(&Reason::NoValue);
-        let is_skipped = self.excluded_by.is_some() || self.sources.rules().skips_unmapped;
+        let is_skipped = self.excluded_by.is_some() || self.sources.settings().skips_unmapped;
         let outcome = if is_skipped { Outcome::Missing } else { Outcome::Rejected(*reason) };
         let (reading, evidence) = (Err(outcome), Evidence::Body(self.evidence(None)));
         visit(Candidate { body: Some(self.index), metric: None, reading, evidence });
@@ -226,23 +226,23 @@ impl<'a, 'd> BodyFields<'a, 'd> {
 
     /// Emits a candidate reading for each `[[input.value]]` match in the body, or one rejection if nothing matches.
     pub(crate) fn emit_values(&self, of: &BodyContext<'_, 'd, impl Body<'d>>, visit: &mut impl FnMut(Candidate<'_>)) {
-        let BodyContext { rules, body, .. } = of;
+        let BodyContext { settings, body, .. } = of;
         let mut has_value = false;
-        let name_of = |name: &NameRules| source::metric_name(name, of);
+        let name_of = |name: &NameSettings| source::metric_name(name, of);
         for_each_value(
-            &rules.values,
+            &settings.values,
             body,
             name_of,
             #[inline(always)]
-            |rule, pointer, name, content| {
+            |error, pointer, name, content| {
                 has_value = true;
                 let metric = match name {
-                    Some(name) => Metric::of_data(rules, name),
-                    None => Metric::Named(&rule.name),
+                    Some(name) => Metric::of_data(settings, name),
+                    None => Metric::Named(&error.name),
                 };
-                let (location, numbers) = (ValueLocation::Pointer(pointer.map_or("", Pointer::text)), &rule.numbers);
+                let (location, numbers) = (ValueLocation::Pointer(pointer.map_or("", Pointer::text)), &error.numbers);
                 let written = &RawValue { metric, location, content, numbers, base: 0.0 };
-                match &rule.computation {
+                match &error.computation {
                     None => self.emit(written, visit),
                     Some(computation) => self.emit_computed(of, computation, (written, pointer.is_some()), visit),
                 }
@@ -257,37 +257,37 @@ impl<'a, 'd> BodyFields<'a, 'd> {
 /// Visits each configured value in the body, with its pointer unless it is computed, and with its name if that comes from the data.
 #[inline]
 fn for_each_value<'d>(
-    values: &[ValueRules],
+    values: &[ValueSettings],
     body: &impl Body<'d>,
-    name_of: impl Fn(&NameRules) -> Option<Cow<'d, str>>,
-    mut visit: impl FnMut(&ValueRules, Option<&Pointer>, Option<&str>, &Content<'_>),
+    name_of: impl Fn(&NameSettings) -> Option<Cow<'d, str>>,
+    mut visit: impl FnMut(&ValueSettings, Option<&Pointer>, Option<&str>, &Content<'_>),
 ) {
-    for rule in values {
-        match &rule.selector {
+    for value_settings in values {
+        match &value_settings.selector {
             selector if selector.pointer().is_some_and(|pointer| body.is_repeated(pointer)) => {}
             Selector::NamedField { value: pointer, name } => {
                 let Some(content) = body.get(pointer) else { continue };
-                visit(rule, Some(pointer), name_of(name).as_deref(), &content);
+                visit(value_settings, Some(pointer), name_of(name).as_deref(), &content);
             }
             Selector::Field(pointer) => {
                 if let Some(content) = &body.get(pointer) {
-                    visit(rule, Some(pointer), None, content);
+                    visit(value_settings, Some(pointer), None, content);
                 }
             }
             Selector::Metric(_) => {}
             Selector::Members(pointer) => {
                 let members = body.members(pointer);
                 let is_value = |(name, content): &&(Cow<'_, str>, Content<'_>)| {
-                    !name.is_empty() && value::is_numeric(content, &rule.numbers)
+                    !name.is_empty() && value::is_numeric(content, &value_settings.numbers)
                 };
                 let values = members.iter().filter(is_value);
-                values.for_each(|(name, content)| visit(rule, Some(pointer), Some(name), content));
+                values.for_each(|(name, content)| visit(value_settings, Some(pointer), Some(name), content));
             }
             Selector::Computed { fields, is_unconditional } => {
                 let is_own =
                     |field: &Pointer| !body.is_repeated(field) && (*is_unconditional || body.get(field).is_some());
                 if fields.is_empty() || fields.iter().any(is_own) {
-                    visit(rule, None, None, &Content::Null);
+                    visit(value_settings, None, None, &Content::Null);
                 }
             }
         }
@@ -295,7 +295,7 @@ fn for_each_value<'d>(
 }
 
 /// The number of candidates that [`BodyFields::emit_values`] emits for the body.
-pub(crate) fn count_values<'d>(values: &[ValueRules], body: &impl Body<'d>) -> usize {
+pub(crate) fn count_values<'d>(values: &[ValueSettings], body: &impl Body<'d>) -> usize {
     let mut count = 0;
     for_each_value(values, body, |_| None, |_, _, _, _| count += 1);
     count.max(1)

@@ -6,10 +6,10 @@ use crate::InputRecord;
 use crate::decode::document::NodeId;
 use crate::expression::{Evaluated, RecordBudget, Value};
 use crate::pointer::Pointer;
-use crate::settings::rules::InputRules;
+use crate::settings::compiled::InputSettings;
 
 pub(crate) struct BodyContext<'a, 'd, B> {
-    pub(crate) rules: &'a InputRules,
+    pub(crate) settings: &'a InputSettings,
     pub(crate) record: &'a InputRecord<'d>,
     pub(crate) body: B,
     pub(crate) budget: &'a RecordBudget,

@@ -6,7 +6,7 @@ use crate::decode::value::{self, Content, ValueError};
 use crate::expression::Value;
 use crate::mapping::identity::Identity;
 use crate::outcome::{Outcome, Reason};
-use crate::settings::rules::{FilterRules, InputRules, NumberRules, Source};
+use crate::settings::compiled::{FilterSettings, InputSettings, NumberSettings, Source};
 use crate::settings::variable::Variable;
 use crate::timestamp;
 
@@ -148,7 +148,7 @@ pub(crate) struct RawValue<'a> {
     pub(crate) metric: Metric<'a>,
     pub(crate) location: ValueLocation<'a>,
     pub(crate) content: &'a Content<'a>,
-    pub(crate) numbers: &'a NumberRules,
+    pub(crate) numbers: &'a NumberSettings,
     /// The SenML base value, which is added to the number.
     pub(crate) base: f64,
 }
@@ -161,8 +161,8 @@ pub(crate) enum Metric<'a> {
 
 impl<'a> Metric<'a> {
     /// Checks the length of a metric name that comes from the data.
-    pub(crate) fn of_data(rules: &InputRules, name: &'a str) -> Self {
-        if name.len() > rules.name_bytes_max { Metric::TooLong(name) } else { Metric::Named(name) }
+    pub(crate) fn of_data(settings: &InputSettings, name: &'a str) -> Self {
+        if name.len() > settings.name_bytes_max { Metric::TooLong(name) } else { Metric::Named(name) }
     }
 
     pub(crate) fn text(self) -> &'a str {
@@ -196,7 +196,7 @@ pub struct SourceDescription {
 
 /// Describes where a reading's device, time and other fields came from. Called on demand, so that decoding never formats text.
 pub trait Sources {
-    fn rules(&self) -> &InputRules;
+    fn settings(&self) -> &InputSettings;
 
     fn record(&self) -> &InputRecord<'_>;
 
@@ -213,10 +213,10 @@ pub trait Sources {
     /// Describes the first expression that fails for a filter, the device, the time or a label.
     fn failure(&self) -> Option<String>;
 
-    fn matches(&self, filter: &FilterRules) -> bool;
+    fn matches(&self, filter: &FilterSettings) -> bool;
 
     /// Visits a variable, if it exists, as the expression of a value with these `numbers` sees it.
-    fn read(&self, variable: &Variable, numbers: Option<&NumberRules>, visit: &mut dyn FnMut(&Value<'_>));
+    fn read(&self, variable: &Variable, numbers: Option<&NumberSettings>, visit: &mut dyn FnMut(&Value<'_>));
 
     /// The measurement and the tags of a line.
     fn series(&self) -> Option<String> {

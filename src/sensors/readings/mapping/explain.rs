@@ -9,7 +9,7 @@ use crate::mapping::evidence::{
 };
 use crate::mapping::source::SourceValue;
 use crate::outcome::{Outcome, Reason};
-use crate::settings::rules::{FilterRules, InputRules, Source};
+use crate::settings::compiled::{FilterSettings, InputSettings, Source};
 use crate::settings::tables::Literal;
 use crate::text::{as_string, write_double, write_string};
 use crate::timestamp::{self, TimeError};
@@ -113,7 +113,7 @@ impl Candidate<'_> {
             Evidence::Body(body) => match outcome {
                 Outcome::Rejected(reason) => body.why_rejected(*reason),
                 _ if body.value.is_none() => {
-                    format!("{}, and input.skip_unmapped is set", why_no_value(body.sources.rules()))
+                    format!("{}, and input.skip_unmapped is set", why_no_value(body.sources.settings()))
                 }
                 _ => body.why_invalid_value(),
             },
@@ -123,7 +123,7 @@ impl Candidate<'_> {
 
 fn device_part(sources: &dyn Sources, device: &str) -> String {
     let SourceDescription { what, location } = sources.device();
-    match sources.rules().device.segment.map(|segment| segment.index) {
+    match sources.settings().device.segment.map(|segment| segment.index) {
         Some(segment) => format!("device {} from segment {segment} of {what} at {location}", quoted(device)),
         None => format!("device {} from {location}", quoted(device)),
     }
@@ -142,7 +142,7 @@ fn metric_part(value: &ValueEvidence<'_>) -> Option<String> {
 
 fn time_part(sources: &dyn Sources, time_ms: i64) -> String {
     let SourceDescription { what, location } = sources.time();
-    let shift_ms = sources.rules().time.shift_ms;
+    let shift_ms = sources.settings().time.shift_ms;
     let shift = if shift_ms == 0 { String::new() } else { format!(", shifted by {shift_ms} ms") };
     match sources.raw_time() {
         Ok(raw_ms) if raw_ms + shift_ms != time_ms => format!(
@@ -177,8 +177,8 @@ fn describe_fault(fault: Fault) -> String {
 
 impl BodyEvidence<'_> {
     fn why_excluded(&self) -> String {
-        let filter = self.excluded_by.and_then(|index| self.sources.rules().filters.get(index));
-        let Some(FilterRules { source, equals, keeps }) = filter else { return String::new() };
+        let filter = self.excluded_by.and_then(|index| self.sources.settings().filters.get(index));
+        let Some(FilterSettings { source, equals, keeps }) = filter else { return String::new() };
         let SourceDescription { what, location } = self.sources.at(source);
         if matches!(source, Source::Expression(_)) {
             return format!("left out by [[input.{}]]: {location} gives {what}", if *keeps { "keep" } else { "drop" });
@@ -189,17 +189,17 @@ impl BodyEvidence<'_> {
     }
 
     fn why_rejected(&self, reason: Reason) -> String {
-        let (sources, rules) = (self.sources, self.sources.rules());
+        let (sources, settings) = (self.sources, self.sources.settings());
         match reason {
             Reason::NoDevice | Reason::BadDevice | Reason::DeviceTooLong => why_no_device(sources, reason),
             Reason::MetricTooLong => {
                 let name = self.value.as_ref().map_or("", |value| value.metric.text());
-                let (bytes, bytes_max) = (name.len(), rules.name_bytes_max);
+                let (bytes, bytes_max) = (name.len(), settings.name_bytes_max);
                 format!("{} has {bytes} bytes, more than input.limits.max_device_id = {bytes_max}", quoted(name))
             }
             Reason::NoTime | Reason::NoZone | Reason::BadTime => why_no_time(sources, reason),
             Reason::BeforeMinTime | Reason::Future => why_implausible(sources, reason),
-            Reason::NoValue => why_no_value(rules),
+            Reason::NoValue => why_no_value(settings),
             Reason::BadExpression => match self.value.map(|value| value.location) {
                 Some(ValueLocation::Failed(failure)) if self.device.and(self.time_ms).is_ok() => failure.to_owned(),
                 _ => sources.failure().unwrap_or_default(),
@@ -209,9 +209,9 @@ impl BodyEvidence<'_> {
     }
 
     fn why_invalid_value(&self) -> String {
-        let Some(ValueEvidence { content, error: Some(rule), .. }) = &self.value else { return String::new() };
+        let Some(ValueEvidence { content, error: Some(error), .. }) = &self.value else { return String::new() };
         let what = describe_content(content);
-        match rule {
+        match error {
             ValueError::Null => "null means that nothing was measured".to_owned(),
             ValueError::EmptyText => format!("{what} is an empty string, which means that nothing was measured"),
             ValueError::MissingText => format!("{what} is in missing_text"),
@@ -239,15 +239,15 @@ fn describe_literal(literal: &Literal) -> String {
 }
 
 fn why_no_device(sources: &dyn Sources, reason: Reason) -> String {
-    let (rules, SourceDescription { what, location }) = (sources.rules(), sources.device());
-    let segment = rules.device.segment.map_or(String::new(), |segment| format!("segment {} of ", segment.index));
+    let (settings, SourceDescription { what, location }) = (sources.settings(), sources.device());
+    let segment = settings.device.segment.map_or(String::new(), |segment| format!("segment {} of ", segment.index));
     match reason {
         Reason::NoDevice if segment.is_empty() => format!("{what} at {location}"),
         Reason::NoDevice => format!("{segment}{what} at {location} is absent or empty"),
         Reason::BadDevice => format!("{what} at {location}: a device id must be a string or a number"),
         _ => format!(
             "{segment}{what} at {location} has more bytes than input.limits.max_device_id = {}",
-            rules.name_bytes_max
+            settings.name_bytes_max
         ),
     }
 }
@@ -261,7 +261,7 @@ fn why_no_time(sources: &dyn Sources, reason: Reason) -> String {
         ),
         Reason::NoTime => format!("{what} at {location}"),
         Reason::NoZone => format!("{what} at {location} has no offset, and input.time.zone is not set"),
-        _ if let Some(format) = &sources.rules().time.format => {
+        _ if let Some(format) = &sources.settings().time.format => {
             format!("{what} at {location} is not a time in the format {}", quoted(format.text()))
         }
         _ if has_more_than_time(&what) => format!("{what} at {location} has unexpected text after the time"),
@@ -281,33 +281,33 @@ fn has_more_than_time(quoted: &str) -> bool {
 }
 
 fn why_implausible(sources: &dyn Sources, reason: Reason) -> String {
-    let (rules, SourceDescription { what, location }) = (sources.rules(), sources.time());
+    let (settings, SourceDescription { what, location }) = (sources.settings(), sources.time());
     let time = match sources.raw_time() {
         Ok(time_ms) => format!("time {time_ms} from {what} at {location}"),
         Err(_) => format!("{what} at {location}"),
     };
     let timestamp_ms = sources.record().timestamp_ms;
     let limit = if reason == Reason::Future {
-        let future_max_ms = rules.future_max_ms.unwrap_or(0);
+        let future_max_ms = settings.future_max_ms.unwrap_or(0);
         format!("after the record's timestamp {timestamp_ms} + input.limits.max_future of {future_max_ms} ms")
-    } else if sources.raw_time().is_ok_and(|time_ms| time_ms >= rules.time_min_ms) {
-        let past_max_ms = rules.past_max_ms.unwrap_or(0);
+    } else if sources.raw_time().is_ok_and(|time_ms| time_ms >= settings.time_min_ms) {
+        let past_max_ms = settings.past_max_ms.unwrap_or(0);
         format!("before the record's timestamp {timestamp_ms} - input.limits.max_past of {past_max_ms} ms")
     } else if sources.raw_time().is_ok_and(|time_ms| (0..YEAR_MS).contains(&time_ms)) {
-        let min_ms = rules.time_min_ms;
+        let min_ms = settings.time_min_ms;
         format!("in 1970, before input.limits.min_time, {min_ms}: is the unit right, and was the clock ever set?")
     } else {
-        format!("before input.limits.min_time, {}", rules.time_min_ms)
+        format!("before input.limits.min_time, {}", settings.time_min_ms)
     };
-    if rules.time.record_time_if_implausible && timestamp_ms >= 0 {
+    if settings.time.record_time_if_implausible && timestamp_ms >= 0 {
         format!("{time} is implausible, and the record's timestamp {timestamp_ms} is {limit}")
     } else {
         format!("{time} is {limit}")
     }
 }
 
-fn why_no_value(rules: &InputRules) -> String {
-    let pointers = rules.values.iter().flat_map(|rule| rule.selector.fields());
+fn why_no_value(settings: &InputSettings) -> String {
+    let pointers = settings.values.iter().flat_map(|value_settings| value_settings.selector.fields());
     let pointers: Vec<_> = pointers.map(|pointer| describe_pointer(pointer.text())).collect();
     if pointers.is_empty() {
         "there is no numeric field".to_owned()

@@ -1,7 +1,7 @@
 //! Guesses why a record was rejected and which setting helps, for `hotspare try --explain`.
 
 use crate::decode::codec::{self, INVALID_EMBEDDED};
-use crate::decode::document::{DecodeRules, NodeId, Scratch, document_end, from_base64, quote_non_finite};
+use crate::decode::document::{DecodeSettings, NodeId, Scratch, document_end, from_base64, quote_non_finite};
 use crate::decode::fault::Fault;
 use crate::decode::gzip;
 use crate::decode::value::Content;
@@ -54,11 +54,11 @@ fn looks_like_csv(value: &[u8]) -> bool {
 }
 
 /// Recognizes JSON that is wrapped in a string, and common syntax errors.
-pub(crate) fn json(candidate: &Candidate<'_>, decode: Option<&DecodeRules>, value: &[u8]) -> Option<&'static str> {
+pub(crate) fn json(candidate: &Candidate<'_>, decode: Option<&DecodeSettings>, value: &[u8]) -> Option<&'static str> {
     let mut scratch = Scratch::default();
     match (candidate.evidence, candidate.reading.err()?) {
         (Evidence::Fault(Fault::Malformed { message: INVALID_EMBEDDED, .. }), _) => {
-            let DecodeRules::Embedded { pointer, is_base64: false, .. } = decode? else { return None };
+            let DecodeSettings::Embedded { pointer, is_base64: false, .. } = decode? else { return None };
             let document = scratch.parse(value, None).ok()?;
             let content = document.content(document.resolve(NodeId::ROOT, pointer)?);
             matches!(content, Content::Text(text) if looks_like_base64(&text))

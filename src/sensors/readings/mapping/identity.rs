@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 use crate::InputRecord;
 use crate::mapping::event_time;
 use crate::mapping::fields::Body;
-use crate::settings::rules::{DedupBy, InputRules};
+use crate::settings::compiled::{DedupBy, InputSettings};
 
 /// A deduplication key: two readings of a series with the same key are duplicates.
 ///
@@ -46,14 +46,15 @@ pub(crate) enum BodyIdentity {
 }
 
 impl BodyIdentity {
-    pub(crate) fn of<'d>(rules: &InputRules, record: &InputRecord<'d>, index: u32, body: &impl Body<'d>) -> Self {
-        let Some(dedup) = &rules.dedup else {
+    pub(crate) fn of<'d>(settings: &InputSettings, record: &InputRecord<'d>, index: u32, body: &impl Body<'d>) -> Self {
+        let Some(dedup) = &settings.dedup else {
             return Self::None;
         };
         let identity = match &dedup.by {
             DedupBy::Reading => {
                 // With a longer period, the times differ, and overlapping arrays repeat a sample at another position.
-                let offset_ms = rules.time.period.as_ref().and_then(|period| event_time::period_offset(period, body));
+                let offset_ms =
+                    settings.time.period.as_ref().and_then(|period| event_time::period_offset(period, body));
                 let shares_times = offset_ms.is_some_and(|offset_ms| offset_ms < i64::from(body.position()));
                 return if shares_times { Self::OfSample(body.position()) } else { Self::OfReading };
             }
@@ -94,7 +95,7 @@ mod tests {
 
     use super::{DedupBy, Identity};
     use crate::pointer::Pointer;
-    use crate::settings::rules::DedupRules;
+    use crate::settings::compiled::DedupSettings;
     use crate::{InputRecord, Reader};
 
     const TIME: &str = "\"device_id\":\"a\",\"ts\":1704067200000";
@@ -103,7 +104,7 @@ mod tests {
     fn identities(by: DedupBy, config: &str, value: &str, id: Option<&[u8]>) -> Vec<Option<Identity>> {
         let compiled = crate::tests::compile(&format!("[input]\ntopic = \"t\"\n{config}"));
         let mut input = compiled;
-        input.rules.dedup = Some(DedupRules { by, keep_ms: 1 });
+        input.settings.dedup = Some(DedupSettings { by, keep_ms: 1 });
         let headers = vec![("id".into(), Some(&b"an older one"[..])), ("id".into(), id)];
         let value = Some(value.as_bytes());
         let record = InputRecord { offset: Offset(0), timestamp_ms: 1_704_067_200_000, key: None, value, headers };

@@ -24,7 +24,7 @@ use crate::mapping::input_format::{InputFormat, Resources};
 use crate::mapping::repetition;
 use crate::outcome::Reason;
 use crate::pointer::Pointer;
-use crate::settings::rules::{InputRules, NumberRules, ValueRules};
+use crate::settings::compiled::{InputSettings, NumberSettings, ValueSettings};
 
 /// Buffers shrink to this many elements between records.
 const RETAINED_CAPACITY_MAX: usize = 65_536;
@@ -83,7 +83,7 @@ enum Kind {
 }
 
 impl Kind {
-    fn is_numeric(self, numbers: &NumberRules) -> bool {
+    fn is_numeric(self, numbers: &NumberSettings) -> bool {
         match self {
             Kind::Number | Kind::NonFinite => true,
             Kind::True | Kind::False => numbers.booleans,
@@ -145,19 +145,19 @@ impl InputFormat for Influx {
         &self,
         scratch: &mut Scratch,
         Resources { budget, .. }: Resources<'_>,
-        rules: &InputRules,
+        settings: &InputSettings,
         record: &InputRecord<'_>,
         value: &[u8],
         visit: &mut impl FnMut(Candidate<'_>),
     ) -> Result<(), Fault> {
-        let values = rules.values.as_slice();
+        let values = settings.values.as_slice();
         let (lines, metric) = scratch.parse(value)?;
         if lines.nodes.is_empty() {
             return Err(Fault::Empty);
         }
-        check_candidates(rules, values, &lines)?;
+        check_candidates(settings, values, &lines)?;
         if lines.pairs.len() > repetition::UNCHECKED_BODIES_MAX {
-            check_repetition(rules, record, &lines)?;
+            check_repetition(settings, record, &lines)?;
         }
         for (index, line) in (0..).zip(lines.iter()) {
             let line = match line {
@@ -167,10 +167,10 @@ impl InputFormat for Influx {
                     continue;
                 }
             };
-            let of = BodyContext { rules, record, body: line, budget, containers: None };
+            let of = BodyContext { settings, record, body: line, budget, containers: None };
             let shared = BodyFields::of(&of, index);
             if values.is_empty() {
-                emit_numeric_fields(rules, &line, &shared, metric, visit);
+                emit_numeric_fields(settings, &line, &shared, metric, visit);
             } else {
                 shared.emit_values(&of, visit);
             }
@@ -196,49 +196,50 @@ fn syntax_error(message: &'static str, at: usize) -> Fault {
 }
 
 /// Enforces `max_readings_per_record`.
-fn check_candidates(rules: &InputRules, values: &[ValueRules], lines: &Lines<'_>) -> Result<(), Fault> {
+fn check_candidates(settings: &InputSettings, values: &[ValueSettings], lines: &Lines<'_>) -> Result<(), Fault> {
     // Count the readings exactly only if a cheap upper bound exceeds `max_readings_per_record`.
     let upper_bound =
         if values.is_empty() { lines.pairs.len() } else { lines.nodes.len().saturating_mul(values.len()) };
-    if upper_bound.saturating_add(lines.nodes.len()) <= rules.readings_max {
+    if upper_bound.saturating_add(lines.nodes.len()) <= settings.readings_max {
         return Ok(());
     }
     let candidates_of = |line: Result<Line<'_>, BadLine>| match line {
-        Ok(line) if values.is_empty() => line.numeric(&rules.other_values).count().max(1),
+        Ok(line) if values.is_empty() => line.numeric(&settings.other_values).count().max(1),
         Ok(line) => count_values(values, &line),
         Err(_) => 1,
     };
     let candidates = lines.iter().map(candidates_of).sum();
-    if candidates <= rules.readings_max { Ok(()) } else { Err(Fault::TooMany { candidates }) }
+    if candidates <= settings.readings_max { Ok(()) } else { Err(Fault::TooMany { candidates }) }
 }
 
 /// Each line reads the key and headers again. Each field repeats the measurement, if that is part of its metric name.
-fn check_repetition<'d>(rules: &InputRules, record: &InputRecord<'d>, lines: &Lines<'d>) -> Result<(), Fault> {
-    let record_bytes = lines.iter().flatten().next().map_or(0, |line| repetition::record_bytes(rules, record, &line));
+fn check_repetition<'d>(settings: &InputSettings, record: &InputRecord<'d>, lines: &Lines<'d>) -> Result<(), Fault> {
+    let record_bytes =
+        lines.iter().flatten().next().map_or(0, |line| repetition::record_bytes(settings, record, &line));
     let (mut bytes, mut count) = (0, 0);
     for line in lines.iter().flatten() {
-        let names = if rules.values.is_empty() { line.fields.len() } else { 0 };
+        let names = if settings.values.is_empty() { line.fields.len() } else { 0 };
         bytes += record_bytes + names * written(line.text, line.node.name).len();
         count += names.max(1);
     }
-    repetition::check(rules, bytes, count)
+    repetition::check(settings, bytes, count)
 }
 
 /// Emits each numeric field as the metric `measurement.field`.
 fn emit_numeric_fields<'d>(
-    rules: &InputRules,
+    settings: &InputSettings,
     line: &Line<'d>,
     shared: &BodyFields<'_, 'd>,
     metric: &mut String,
     visit: &mut impl FnMut(Candidate<'_>),
 ) {
-    let numbers = &rules.other_values;
+    let numbers = &settings.other_values;
     let mut has_value = false;
     for field in line.numeric(numbers) {
         has_value = true;
         line.write_metric(field, metric);
         let written = RawValue {
-            metric: Metric::of_data(rules, metric),
+            metric: Metric::of_data(settings, metric),
             location: ValueLocation::Field(written(line.text, field.key)),
             content: &line.content(field),
             numbers,
@@ -264,7 +265,7 @@ impl<'d> Lines<'d> {
 }
 
 impl<'d> Line<'d> {
-    fn numeric(&self, numbers: &NumberRules) -> impl Iterator<Item = &'d Pair> {
+    fn numeric(&self, numbers: &NumberSettings) -> impl Iterator<Item = &'d Pair> {
         self.fields.iter().filter(|field| field.kind.is_numeric(numbers))
     }
 

@@ -6,7 +6,7 @@ use crate::decode::codec::Schemas;
 use crate::decode::fault::Fault;
 use crate::expression::RecordBudget;
 use crate::mapping::evidence::Candidate;
-use crate::settings::rules::InputRules;
+use crate::settings::compiled::InputSettings;
 
 /// What a reader provides for the decoding of one record.
 #[derive(Clone, Copy)]
@@ -25,7 +25,7 @@ pub(crate) trait InputFormat {
         &self,
         scratch: &mut Self::Scratch,
         resources: Resources<'_>,
-        rules: &InputRules,
+        settings: &InputSettings,
         record: &InputRecord<'_>,
         value: &[u8],
         visit: &mut impl FnMut(Candidate<'_>),

@@ -1,12 +1,12 @@
 //! Exposes a record's decoded documents, and the paths that the mapping reads in them, for diagnostics.
 
-use super::{Mapping, RecordsRules, Scratch};
+use super::{Mapping, RecordsSettings, Scratch};
 use crate::InputRecord;
 use crate::decode::codec::{Pass, Schemas};
 use crate::decode::document::{Document, NodeId};
 use crate::decode::fault::RecordPart;
 use crate::pointer::Pointer;
-use crate::settings::rules::InputRules;
+use crate::settings::compiled::InputSettings;
 use crate::settings::variable::Root;
 
 impl Mapping {
@@ -42,11 +42,11 @@ impl Mapping {
         &self,
         scratch: &mut Scratch,
         schemas: &Schemas,
-        rules: &InputRules,
+        settings: &InputSettings,
         record: &InputRecord<'_>,
     ) -> Option<Vec<serde_json::Value>> {
         let json = self.to_json(scratch, schemas, RecordPart::Value, record).or_else(|| {
-            let quoted = self.quoted(rules, record.value?)?;
+            let quoted = self.quoted(settings, record.value?)?;
             self.to_json(scratch, schemas, RecordPart::Value, &InputRecord { value: Some(&quoted), ..record.clone() })
         })?;
         Some(match json {
@@ -66,7 +66,7 @@ impl Mapping {
                 vec![each.split_inclusive(|step| step == "*").take(level + 1).flatten().cloned().collect()]
             }
             (Root::Body, None) => vec![each],
-            (Root::Body, Some(RecordsRules { pointer, takes_object, .. })) => {
+            (Root::Body, Some(RecordsSettings { pointer, takes_object, .. })) => {
                 let elements = [pointer.path(), vec!["*".to_owned()]].concat();
                 [elements].into_iter().chain(takes_object.then(|| pointer.path())).collect()
             }

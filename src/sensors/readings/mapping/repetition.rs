@@ -7,7 +7,7 @@ use crate::decode::fault::{Fault, Position};
 use crate::decode::value::Content;
 use crate::mapping::fields::Body;
 use crate::outcome::Reason;
-use crate::settings::rules::{DedupBy, InputRules, Source};
+use crate::settings::compiled::{DedupBy, InputSettings, Source};
 use crate::{InputRecord, Switch};
 
 /// Records with at most this many bodies are not checked.
@@ -16,8 +16,8 @@ const BYTES_PER_RECORD: usize = 1 << 20;
 const BYTES_PER_READING: usize = 1 << 10;
 
 /// Checks the bytes that `count` bodies or readings read from shared fields, in total.
-pub(crate) fn check(rules: &InputRules, bytes: usize, count: usize) -> Result<(), Fault> {
-    if !rules.has(Switch::SharedDataLimit)
+pub(crate) fn check(settings: &InputSettings, bytes: usize, count: usize) -> Result<(), Fault> {
+    if !settings.has(Switch::SharedDataLimit)
         || count <= UNCHECKED_BODIES_MAX
         || bytes <= BYTES_PER_RECORD + count * BYTES_PER_READING
     {
@@ -28,10 +28,10 @@ pub(crate) fn check(rules: &InputRules, bytes: usize, count: usize) -> Result<()
 }
 
 /// The bytes that each body reads from the key and headers. `body` is any body of the record.
-pub(crate) fn record_bytes<'d>(rules: &InputRules, record: &InputRecord<'d>, body: &impl Body<'d>) -> usize {
+pub(crate) fn record_bytes<'d>(settings: &InputSettings, record: &InputRecord<'d>, body: &impl Body<'d>) -> usize {
     let header = |name| record.headers.len() + record.header(name).map_or(0, <[u8]>::len);
-    let id = if let Some(DedupBy::Header(name)) = rules.dedup.as_ref().map(|it| &it.by) { header(name) } else { 0 };
-    let bytes = rules.sources().map(|source| match source {
+    let id = if let Some(DedupBy::Header(name)) = settings.dedup.as_ref().map(|it| &it.by) { header(name) } else { 0 };
+    let bytes = settings.sources().map(|source| match source {
         Source::Header(name) => header(name),
         Source::Key => record.key.map_or(0, <[u8]>::len),
         Source::KeyField(pointer) => body.get_in_key(pointer).map_or(0, length),
@@ -41,18 +41,21 @@ pub(crate) fn record_bytes<'d>(rules: &InputRules, record: &InputRecord<'d>, bod
 }
 
 /// The bytes that each body reads from fields of the document. `body` is any body of the document.
-pub(crate) fn document_bytes<'d>(rules: &InputRules, body: &impl Body<'d>) -> usize {
+pub(crate) fn document_bytes<'d>(settings: &InputSettings, body: &impl Body<'d>) -> usize {
     let pointers =
-        rules.sources().filter_map(|it| if let Source::Document(pointer) = it { Some(pointer) } else { None });
-    let fields = pointers.chain(rules.period_pointer()).filter_map(|pointer| body.get_in_document(pointer));
+        settings.sources().filter_map(|it| if let Source::Document(pointer) = it { Some(pointer) } else { None });
+    let fields = pointers.chain(settings.period_pointer()).filter_map(|pointer| body.get_in_document(pointer));
     fields.map(length).sum()
 }
 
 /// The bytes that a row of `input.unnest` reads from the fields around its arrays.
-pub(crate) fn row_bytes<'d>(rules: &InputRules, row: &impl Body<'d>) -> usize {
-    let pointers = rules.sources().filter_map(|it| if let Source::Body(pointer) = it { Some(pointer) } else { None });
-    let shared =
-        pointers.chain(rules.id_pointer()).chain(rules.period_pointer()).filter(|pointer| row.is_repeated(pointer));
+pub(crate) fn row_bytes<'d>(settings: &InputSettings, row: &impl Body<'d>) -> usize {
+    let pointers =
+        settings.sources().filter_map(|it| if let Source::Body(pointer) = it { Some(pointer) } else { None });
+    let shared = pointers
+        .chain(settings.id_pointer())
+        .chain(settings.period_pointer())
+        .filter(|pointer| row.is_repeated(pointer));
     shared.filter_map(|pointer| row.get(pointer)).map(length).sum()
 }
 

@@ -13,7 +13,7 @@ use crate::mapping::fields::Body;
 use crate::outcome::Outcome;
 use crate::pointer::Pointer;
 use crate::scalar::Scalar;
-use crate::settings::rules::NumberRules;
+use crate::settings::compiled::NumberSettings;
 use crate::settings::variable::{Root, Variable};
 use crate::{Switch, number};
 
@@ -23,7 +23,7 @@ const EXACT_DIGITS_MAX: usize = 15;
 pub(crate) struct BodyScope<'a, 'd, B> {
     pub(crate) of: &'a BodyContext<'a, 'd, B>,
     /// The settings of the `[[input.value]]` whose value is being computed. What they call missing is null.
-    pub(crate) numbers: Option<&'a NumberRules>,
+    pub(crate) numbers: Option<&'a NumberSettings>,
     pub(crate) value: Value<'a>,
     pub(crate) value_name: &'a str,
 }
@@ -35,7 +35,7 @@ impl<'a, 'd, B: Body<'d>> BodyScope<'a, 'd, B> {
 
     #[inline(always)]
     pub(crate) fn evaluate(&'a self, expression: &'a Expression<Variable>) -> Evaluated<'a> {
-        if !self.of.rules.has(Switch::RecordBudget) {
+        if !self.of.settings.has(Switch::RecordBudget) {
             return expression.evaluate(self, &mut Budget::default());
         }
         self.of.budget.for_mapping(|budget| expression.evaluate(self, budget))
@@ -128,7 +128,7 @@ impl<'a, 'd, B: Body<'d>> Scope<'a, Variable> for BodyScope<'a, 'd, B> {
     }
 
     fn zones(&self) -> &[TimeZone] {
-        &self.of.rules.expression_zones
+        &self.of.settings.expression_zones
     }
 
     fn has(&self, variable: &Variable) -> bool {
@@ -145,7 +145,7 @@ impl<'a, 'd, B: Body<'d>> Scope<'a, Variable> for BodyScope<'a, 'd, B> {
 
 /// The double that a value's expression sees for this content, if that is quick to tell.
 #[inline(always)]
-pub(crate) fn to_double(content: &Content<'_>, numbers: &NumberRules) -> Option<f64> {
+pub(crate) fn to_double(content: &Content<'_>, numbers: &NumberSettings) -> Option<f64> {
     let is_number = matches!(content, Content::Number(_) | Content::Binary(Scalar::Integer(_) | Scalar::Double(_)));
     is_number.then(|| value::unscaled(content, numbers, 0.0).ok())?
 }

@@ -17,7 +17,9 @@ use crate::mapping::evidence::{Candidate, Metric, SourceDescription, Sources, Va
 use crate::mapping::input_format::{InputFormat, Resources};
 use crate::mapping::{explain, hints, repetition, source};
 use crate::outcome::Reason;
-use crate::settings::rules::{FilterRules, InputRules, NumberRules, Selector, Source, TimeSource, ValueRules};
+use crate::settings::compiled::{
+    FilterSettings, InputSettings, NumberSettings, Selector, Source, TimeSource, ValueSettings,
+};
 use crate::settings::tables::SenmlSection;
 use crate::settings::variable::Variable;
 use crate::timestamp;
@@ -69,22 +71,22 @@ impl InputFormat for Senml {
         &self,
         scratch: &mut Scratch,
         Resources { budget, .. }: Resources<'_>,
-        rules: &InputRules,
+        settings: &InputSettings,
         record: &InputRecord<'_>,
         value: &[u8],
         visit: &mut impl FnMut(Candidate<'_>),
     ) -> Result<(), Fault> {
         let (document, entries) = scratch.parse(value)?;
-        let pack = Pack { rules, split: &self.split, record, document: &document, budget };
+        let pack = Pack { settings, split: &self.split, record, document: &document, budget };
         if entries.len() > repetition::UNCHECKED_BODIES_MAX {
             let bases = entries.iter().flat_map(|entry| [entry.base.name, entry.base.time, entry.base.value]).flatten();
             let base_bytes: usize = bases.map(|node_id| document.written_length(node_id)).sum();
-            let record_bytes = repetition::record_bytes(rules, record, &DocumentBody::root(&document, None));
-            repetition::check(rules, base_bytes + record_bytes * entries.len(), entries.len())?;
+            let record_bytes = repetition::record_bytes(settings, record, &DocumentBody::root(&document, None));
+            repetition::check(settings, base_bytes + record_bytes * entries.len(), entries.len())?;
         }
-        if entries.len() > rules.readings_max {
+        if entries.len() > settings.readings_max {
             let candidates = entries.iter().filter(|entry| pack.select(entry).is_some()).count();
-            if candidates > rules.readings_max {
+            if candidates > settings.readings_max {
                 return Err(Fault::TooMany { candidates });
             }
         }
@@ -160,7 +162,7 @@ struct Base {
 /// A validated pack with its Kafka record and settings.
 #[derive(Clone, Copy)]
 struct Pack<'a, 'd> {
-    rules: &'a InputRules,
+    settings: &'a InputSettings,
     split: &'a Split,
     record: &'a InputRecord<'d>,
     document: &'a Document<'d>,
@@ -238,7 +240,7 @@ struct Selection<'a, 'd> {
     device: Cow<'d, str>,
     metric: Cow<'a, str>,
     is_named: bool,
-    numbers: &'a NumberRules,
+    numbers: &'a NumberSettings,
     field: Field,
     value: NodeId,
 }
@@ -249,15 +251,15 @@ impl<'a, 'd: 'a> Pack<'a, 'd> {
         let (field, value) = entry.value?;
         let (device, metric) = self.names(entry);
         let metric = if metric.is_empty() { Cow::Borrowed(UNNAMED) } else { metric };
-        if self.rules.values.is_empty() {
-            let numbers = &self.rules.other_values;
+        if self.settings.values.is_empty() {
+            let numbers = &self.settings.other_values;
             let is_read = field == Field::Number || (field == Field::Boolean && numbers.booleans);
             return is_read.then_some(Selection { device, metric, is_named: false, numbers, field, value });
         }
-        let selects = |rule: &&ValueRules| matches!(&rule.selector, Selector::Metric(name) if *name == metric);
-        let rule = self.rules.values.iter().find(selects)?;
-        let metric = Cow::Borrowed(rule.name.as_str());
-        Some(Selection { device, metric, is_named: true, numbers: &rule.numbers, field, value })
+        let selects = |value_settings: &&ValueSettings| matches!(&value_settings.selector, Selector::Metric(name) if *name == metric);
+        let value_settings = self.settings.values.iter().find(selects)?;
+        let metric = Cow::Borrowed(value_settings.name.as_str());
+        Some(Selection { device, metric, is_named: true, numbers: &value_settings.numbers, field, value })
     }
 
     /// Splits `bn` and `n` into device and metric. The metric may be empty.
@@ -294,7 +296,7 @@ impl<'a, 'd: 'a> Pack<'a, 'd> {
         let name = &*selected.metric;
         let base = if selected.field == Field::Number { to_double(self.document, entry.base.value) } else { None };
         let written = RawValue {
-            metric: if selected.is_named { Metric::Named(name) } else { Metric::of_data(self.rules, name) },
+            metric: if selected.is_named { Metric::Named(name) } else { Metric::of_data(self.settings, name) },
             location: ValueLocation::Field(selected.field.name()),
             content: &self.document.content(selected.value),
             numbers: selected.numbers,
@@ -305,7 +307,7 @@ impl<'a, 'd: 'a> Pack<'a, 'd> {
     }
 
     fn raw_time(&self, entry: &Entry) -> Result<i64, Reason> {
-        match &self.rules.time.source {
+        match &self.settings.time.source {
             TimeSource::Record => event_time::record_time(self.record),
             TimeSource::From(_) => self.own_time(entry),
         }
@@ -337,26 +339,26 @@ struct EntryContext<'p, 'a, 'd> {
 
 impl<'d> EntryContext<'_, '_, 'd> {
     fn context(&self) -> BodyContext<'_, 'd, DocumentBody<'_, 'd>> {
-        let Pack { rules, record, document, budget, .. } = *self.pack;
+        let Pack { settings, record, document, budget, .. } = *self.pack;
         let body = DocumentBody { node_id: self.entry.node_id, ..DocumentBody::root(document, None) };
-        BodyContext { rules, record, body, budget, containers: None }
+        BodyContext { settings, record, body, budget, containers: None }
     }
 
     fn shared(&self, index: u32) -> BodyFields<'_, 'd> {
-        let Pack { rules, record, .. } = *self.pack;
-        let device = match &rules.device.source {
-            Source::Pack => source::device_from(rules, self.selected.device.clone()),
+        let Pack { settings, record, .. } = *self.pack;
+        let device = match &settings.device.source {
+            Source::Pack => source::device_from(settings, self.selected.device.clone()),
             _ => source::device(&self.context()),
         };
         let time_ms =
-            self.pack.raw_time(self.entry).and_then(|time_ms| event_time::apply_time_limits(rules, record, time_ms));
+            self.pack.raw_time(self.entry).and_then(|time_ms| event_time::apply_time_limits(settings, record, time_ms));
         BodyFields::new(&self.context(), index, (device, time_ms), self)
     }
 }
 
 impl Sources for EntryContext<'_, '_, '_> {
-    fn rules(&self) -> &InputRules {
-        self.pack.rules
+    fn settings(&self) -> &InputSettings {
+        self.pack.settings
     }
 
     fn record(&self) -> &InputRecord<'_> {
@@ -367,11 +369,11 @@ impl Sources for EntryContext<'_, '_, '_> {
         self.context().at(source)
     }
 
-    fn matches(&self, filter: &FilterRules) -> bool {
+    fn matches(&self, filter: &FilterSettings) -> bool {
         self.context().matches(filter)
     }
 
-    fn read(&self, variable: &Variable, numbers: Option<&NumberRules>, visit: &mut dyn FnMut(&Value<'_>)) {
+    fn read(&self, variable: &Variable, numbers: Option<&NumberSettings>, visit: &mut dyn FnMut(&Value<'_>)) {
         self.context().read(variable, numbers, visit);
     }
 
@@ -380,7 +382,7 @@ impl Sources for EntryContext<'_, '_, '_> {
     }
 
     fn device(&self) -> SourceDescription {
-        match &self.pack.rules.device.source {
+        match &self.pack.settings.device.source {
             Source::Pack => {
                 let device = Content::Text(self.selected.device.clone());
                 explain::describe_source(&Source::Pack, &source::SourceValue::Content(device))
@@ -390,7 +392,7 @@ impl Sources for EntryContext<'_, '_, '_> {
     }
 
     fn time(&self) -> SourceDescription {
-        if matches!(self.pack.rules.time.source, TimeSource::Record) {
+        if matches!(self.pack.settings.time.source, TimeSource::Record) {
             return explain::describe_record_time(self.pack.record);
         }
         let written = |node_id: Option<NodeId>| match node_id.map(|node_id| self.pack.document.content(node_id)) {

@@ -10,7 +10,7 @@ use crate::mapping::fields::Body;
 use crate::mapping::scope::{self, BodyScope};
 use crate::outcome::Reason;
 use crate::scan::short_text;
-use crate::settings::rules::{FilterRules, InputRules, NameRules, Segment, Source};
+use crate::settings::compiled::{FilterSettings, InputSettings, NameSettings, Segment, Source};
 use crate::settings::tables::{Encoding, Literal};
 use crate::settings::variable::Variable;
 use crate::{Switch, number};
@@ -84,7 +84,7 @@ impl<'d> SourceValue<'d> {
     }
 
     #[inline(always)]
-    pub(crate) fn matches(&self, filter: &FilterRules) -> bool {
+    pub(crate) fn matches(&self, filter: &FilterSettings) -> bool {
         filter.equals.iter().any(|literal| self.is(literal))
     }
 
@@ -110,7 +110,7 @@ impl<'d> SourceValue<'d> {
 #[inline(always)]
 pub(crate) fn excluded_by<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<Option<usize>, Reason> {
     let mut result = Ok(None);
-    for (index, filter) in of.rules.filters.iter().enumerate() {
+    for (index, filter) in of.settings.filters.iter().enumerate() {
         match find_for_filter(&filter.source, of) {
             SourceValue::Failed(_) => result = Err(Reason::BadExpression),
             found if found.matches(filter) != filter.keeps => return Ok(Some(index)),
@@ -129,15 +129,15 @@ pub const FAILED_LABEL: u8 = 0xFE;
 pub(crate) fn labels<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<(Vec<u8>, Option<usize>), Reason> {
     let mut failed = None;
     let mut labels = Vec::new();
-    for (index, source) in of.rules.labels.iter().enumerate() {
+    for (index, source) in of.settings.labels.iter().enumerate() {
         if index > 0 {
             labels.push(0xFF);
         }
         let text = match find(source, of) {
             SourceValue::Content(Content::Bool(flag)) => Cow::Borrowed(if flag { "true" } else { "false" }),
-            SourceValue::Failed(_) if of.rules.has(Switch::FailedLabelIsNull) => {
+            SourceValue::Failed(_) if of.settings.has(Switch::FailedLabelIsNull) => {
                 failed.get_or_insert(index);
-                if of.rules.has(Switch::FailedLabelKeepsValue) {
+                if of.settings.has(Switch::FailedLabelKeepsValue) {
                     labels.push(FAILED_LABEL);
                 }
                 continue;
@@ -145,7 +145,7 @@ pub(crate) fn labels<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<(Vec
             SourceValue::Failed(_) => return Err(Reason::BadExpression),
             found => found.into_text().unwrap_or_default(),
         };
-        if text.len() <= of.rules.name_bytes_max {
+        if text.len() <= of.settings.name_bytes_max {
             labels.extend_from_slice(text.as_bytes());
         }
     }
@@ -154,17 +154,17 @@ pub(crate) fn labels<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<(Vec
 
 #[inline(always)]
 pub(crate) fn device<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<Cow<'d, str>, Reason> {
-    if !of.rules.device.more.is_empty() {
+    if !of.settings.device.more.is_empty() {
         return joined_device(of);
     }
-    device_from(of.rules, device_text(of.rules, find(&of.rules.device.source, of))?)
+    device_from(of.settings, device_text(of.settings, find(&of.settings.device.source, of))?)
 }
 
 #[inline(always)]
-fn device_text<'d>(rules: &InputRules, found: SourceValue<'d>) -> Result<Cow<'d, str>, Reason> {
+fn device_text<'d>(settings: &InputSettings, found: SourceValue<'d>) -> Result<Cow<'d, str>, Reason> {
     match found {
         SourceValue::Nothing | SourceValue::Content(Content::Null) => Err(Reason::NoDevice),
-        SourceValue::Bytes(bytes) => decoded(rules.device.encoding, bytes),
+        SourceValue::Bytes(bytes) => decoded(settings.device.encoding, bytes),
         SourceValue::Content(content) => content.into_text().ok_or(Reason::BadDevice),
         SourceValue::Failed(_) => Err(Reason::BadExpression),
     }
@@ -173,14 +173,14 @@ fn device_text<'d>(rules: &InputRules, found: SourceValue<'d>) -> Result<Cow<'d,
 /// The name of a device that has several sources.
 #[inline(never)]
 fn joined_device<'d>(of: &BodyContext<'_, 'd, impl Body<'d>>) -> Result<Cow<'d, str>, Reason> {
-    let text = |source| device_text(of.rules, find(source, of));
-    let texts: Vec<_> = std::iter::once(&of.rules.device.source).chain(&of.rules.device.more).map(text).collect();
+    let text = |source| device_text(of.settings, find(source, of));
+    let texts: Vec<_> = std::iter::once(&of.settings.device.source).chain(&of.settings.device.more).map(text).collect();
     if texts.iter().any(|text| text.as_ref().map_or_else(|reason| *reason == Reason::NoDevice, |text| text.is_empty()))
     {
         return Err(Reason::NoDevice);
     }
     let texts: Vec<_> = texts.into_iter().collect::<Result<_, _>>()?;
-    device_from(of.rules, Cow::Owned(texts.join("/")))
+    device_from(of.settings, Cow::Owned(texts.join("/")))
 }
 
 /// Decodes a record key or header value to a string.
@@ -206,9 +206,9 @@ fn decoded(encoding: Encoding, bytes: &[u8]) -> Result<Cow<'_, str>, Reason> {
 }
 
 /// The metric name in the data. `None` if it is absent or empty.
-pub(crate) fn metric_name<'d>(name: &NameRules, of: &BodyContext<'_, 'd, impl Body<'d>>) -> Option<Cow<'d, str>> {
+pub(crate) fn metric_name<'d>(name: &NameSettings, of: &BodyContext<'_, 'd, impl Body<'d>>) -> Option<Cow<'d, str>> {
     let whole = match find(&name.source, of) {
-        SourceValue::Bytes(bytes) => decoded(of.rules.device.encoding, bytes).ok(),
+        SourceValue::Bytes(bytes) => decoded(of.settings.device.encoding, bytes).ok(),
         found => found.into_text(),
     };
     Some(segment_of(whole?, name.segment)).filter(|name| !name.is_empty())
@@ -225,11 +225,11 @@ fn segment_of(whole: Cow<'_, str>, segment: Option<Segment>) -> Cow<'_, str> {
 
 /// Selects the configured segment of a device name and checks its length.
 #[inline(always)]
-pub(crate) fn device_from<'d>(rules: &InputRules, whole: Cow<'d, str>) -> Result<Cow<'d, str>, Reason> {
-    let device = segment_of(whole, rules.device.segment);
+pub(crate) fn device_from<'d>(settings: &InputSettings, whole: Cow<'d, str>) -> Result<Cow<'d, str>, Reason> {
+    let device = segment_of(whole, settings.device.segment);
     match device.len() {
         0 => Err(Reason::NoDevice),
-        length if length > rules.name_bytes_max => Err(Reason::DeviceTooLong),
+        length if length > settings.name_bytes_max => Err(Reason::DeviceTooLong),
         _ => Ok(device),
     }
 }

@@ -10,11 +10,11 @@ use crate::mapping::document_body::DocumentBody;
 use crate::mapping::fields::Body;
 use crate::outcome::Reason;
 use crate::pointer::Pointer;
-use crate::settings::rules::InputRules;
+use crate::settings::compiled::InputSettings;
 use crate::settings::variable::Root;
 
 /// The unnested arrays or objects of one body, side by side.
-pub(crate) struct Table<'a, 'd> {
+pub(crate) struct Columns<'a, 'd> {
     outer: DocumentBody<'a, 'd>,
     /// Caches the fields of `outer`, which every row reads.
     lookups: Lookups,
@@ -25,8 +25,12 @@ pub(crate) struct Table<'a, 'd> {
     pub(crate) length: usize,
 }
 
-impl<'a, 'd> Table<'a, 'd> {
-    pub(crate) fn of(outer: DocumentBody<'a, 'd>, pointers: &'a [Pointer], rules: &InputRules) -> Result<Self, Fault> {
+impl<'a, 'd> Columns<'a, 'd> {
+    pub(crate) fn of(
+        outer: DocumentBody<'a, 'd>,
+        pointers: &'a [Pointer],
+        settings: &InputSettings,
+    ) -> Result<Self, Fault> {
         let invalid = |message| Err(Fault::Malformed { reason: Reason::NoRecords, message, at: Position::Whole });
         let document = outer.document;
         let (mut columns, mut names, mut rows_by_name, mut elements) = (Vec::new(), Vec::new(), HashMap::new(), 0);
@@ -51,7 +55,7 @@ impl<'a, 'd> Table<'a, 'd> {
                 }
             }
             columns.push((pointer, column));
-            if elements.max(names.len()) > rules.readings_max {
+            if elements.max(names.len()) > settings.readings_max {
                 return Err(Fault::TooMany { candidates: elements.max(names.len()) });
             }
         }
@@ -62,8 +66,11 @@ impl<'a, 'd> Table<'a, 'd> {
         if table.length == 0 {
             // A value outside the empty arrays still needs a row.
             let row = Row { table: &table, index: 0 };
-            let has_value =
-                rules.values.iter().flat_map(|rule| rule.selector.fields()).any(|it| row.resolve(it).is_some());
+            let has_value = settings
+                .values
+                .iter()
+                .flat_map(|value_settings| value_settings.selector.fields())
+                .any(|it| row.resolve(it).is_some());
             table.length = usize::from(has_value);
         }
         Ok(table)
@@ -81,7 +88,7 @@ impl<'a, 'd> Table<'a, 'd> {
 /// A body in which each unnested array or object is replaced by one of its items.
 #[derive(Clone, Copy)]
 pub(crate) struct Row<'t, 'a, 'd> {
-    table: &'t Table<'a, 'd>,
+    table: &'t Columns<'a, 'd>,
     index: usize,
 }
 

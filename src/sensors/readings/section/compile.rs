@@ -2,16 +2,16 @@
 
 mod values;
 
-use values::{compile_values, number_rules};
+use values::{compile_values, number_settings};
 
 use crate::checks::Errors;
 use crate::pointer::Pointer;
 use crate::section::InputSection;
-use crate::settings::format::{Format, Layout};
-use crate::settings::period::PeriodRules;
-use crate::settings::rules::{
-    DedupBy, DedupRules, DeviceRules, FilterRules, InputRules, Segment, Source, TimeRules, TimeSource,
+use crate::settings::compiled::{
+    DedupBy, DedupSettings, DeviceSettings, FilterSettings, InputSettings, Segment, Source, TimeSettings, TimeSource,
 };
+use crate::settings::format::{Format, Layout};
+use crate::settings::period::PeriodSettings;
 use crate::settings::tables::{
     DedupSection, Encoding, FilterSection, LimitsSection, Literal, TimeFallback, ValueSection,
 };
@@ -20,7 +20,7 @@ use crate::timestamp;
 
 const WITH_POINTERS: &str = "from = \"body\" and \"document\", or for \"key\" with a format in [input.key]";
 
-pub(crate) fn compile(input: &InputSection, errors: &mut Errors) -> Option<InputRules> {
+pub(crate) fn compile(input: &InputSection, errors: &mut Errors) -> Option<InputSettings> {
     if input.topic.is_empty() {
         errors.add("input.topic", "is required: the name of the input topic");
     }
@@ -31,11 +31,11 @@ pub(crate) fn compile(input: &InputSection, errors: &mut Errors) -> Option<Input
     let filters = compile_filters(input, errors);
     let labels = compile_labels(input, errors);
     let Limits { future_max_ms, past_max_ms, time_min_ms } = compile_limits(&input.limits, errors)?;
-    let mut rules = InputRules {
+    let mut settings = InputSettings {
         values: values?,
         device: device?,
         time: time?,
-        other_values: number_rules(input, &ValueSection::default()),
+        other_values: number_settings(input, &ValueSection::default()),
         dedup: dedup?,
         filters: filters?,
         labels: labels?,
@@ -50,8 +50,8 @@ pub(crate) fn compile(input: &InputSection, errors: &mut Errors) -> Option<Input
         skips_unmapped: input.skip_unmapped,
         readings_max: usize::try_from(input.limits.max_readings_per_record).ok()?,
     };
-    rules.expression_zones = rules.expressions().iter().flat_map(|it| it.expression.zones()).cloned().collect();
-    Some(rules)
+    settings.expression_zones = settings.expressions().iter().flat_map(|it| it.expression.zones()).cloned().collect();
+    Some(settings)
 }
 
 fn unsupported(key: &str, is_set: bool, format: Format, errors: &mut Errors) {
@@ -60,7 +60,7 @@ fn unsupported(key: &str, is_set: bool, format: Format, errors: &mut Errors) {
     }
 }
 
-fn compile_device(input: &InputSection, errors: &mut Errors) -> Option<DeviceRules> {
+fn compile_device(input: &InputSection, errors: &mut Errors) -> Option<DeviceSettings> {
     let section = &input.device;
     let default = input.format.profile().device_pointer;
     let (first, rest) = section.pointers.split_first().map_or((None, &[][..]), |(first, rest)| (Some(first), rest));
@@ -81,7 +81,7 @@ fn compile_device(input: &InputSection, errors: &mut Errors) -> Option<DeviceRul
         "from = \"key\" and \"header:NAME\"",
     );
     let segment = compile_segment("input.device.separator", section.segment, section.separator, errors);
-    Some(DeviceRules { source, more: more?, encoding: section.encoding, segment })
+    Some(DeviceSettings { source, more: more?, encoding: section.encoding, segment })
 }
 
 fn compile_segment(key: &str, index: Option<u32>, separator: Option<char>, errors: &mut Errors) -> Option<Segment> {
@@ -89,7 +89,7 @@ fn compile_segment(key: &str, index: Option<u32>, separator: Option<char>, error
     Some(Segment { index: index? as usize, separator: separator.unwrap_or('/') })
 }
 
-fn compile_filters(input: &InputSection, errors: &mut Errors) -> Option<Vec<FilterRules>> {
+fn compile_filters(input: &InputSection, errors: &mut Errors) -> Option<Vec<FilterSettings>> {
     let kept = input.keep.iter().enumerate().map(|(index, section)| ("keep", index, section));
     let dropped = input.drop.iter().enumerate().map(|(index, section)| ("drop", index, section));
     let mut compile = |(name, index, section): (&str, usize, &FilterSection)| {
@@ -102,12 +102,12 @@ fn compile_filters(input: &InputSection, errors: &mut Errors) -> Option<Vec<Filt
                 !section.equals.is_empty(),
                 "filters without an expression",
             );
-            return Some(FilterRules { source: source?, equals: vec![Literal::Flag(true)], keeps });
+            return Some(FilterSettings { source: source?, equals: vec![Literal::Flag(true)], keeps });
         }
         if section.equals.is_empty() {
             errors.add(&format!("{table}.equals"), "is required: the values to match, such as [\"good\"]");
         }
-        Some(FilterRules { source: keys.without_default(input, errors)?, equals: section.equals.clone(), keeps })
+        Some(FilterSettings { source: keys.without_default(input, errors)?, equals: section.equals.clone(), keeps })
     };
     let filters: Vec<_> = kept.chain(dropped).map(&mut compile).collect();
     filters.into_iter().collect()
@@ -136,7 +136,7 @@ fn compile_labels(input: &InputSection, errors: &mut Errors) -> Option<Vec<Sourc
     labels.into_iter().collect()
 }
 
-fn compile_time(input: &InputSection, errors: &mut Errors) -> Option<TimeRules> {
+fn compile_time(input: &InputSection, errors: &mut Errors) -> Option<TimeSettings> {
     let (section, profile) = (&input.time, input.format.profile());
     let default = profile.time_pointer;
     let location =
@@ -184,11 +184,11 @@ fn compile_time(input: &InputSection, errors: &mut Errors) -> Option<TimeRules> 
     };
     let source = source?;
     let is_default = matches!(&source, TimeSource::From(Source::Body(pointer)) if pointer.text() == default);
-    Some(TimeRules {
+    Some(TimeSettings {
         record_time_if_absent: (profile.has_optional_time && is_default)
             || section.on_absent == TimeFallback::RecordTime,
         source,
-        period: PeriodRules::compile(section, is_batch, errors),
+        period: PeriodSettings::compile(section, is_batch, errors),
         format,
         is_local: section.local,
         shift_ms: shift_ms?,
@@ -275,7 +275,7 @@ impl SourceKeys<'_> {
 }
 
 /// Compiles `[input.dedup]`. Returns `None` if it is invalid, and `Some(None)` if deduplication is off.
-fn compile_dedup(section: &DedupSection, errors: &mut Errors) -> Option<Option<DedupRules>> {
+fn compile_dedup(section: &DedupSection, errors: &mut Errors) -> Option<Option<DedupSettings>> {
     let keep_ms = errors.duration_ms("input.dedup.keep", &section.keep);
     if keep_ms == Some(0) {
         errors.add("input.dedup.keep", "must be above 0");
@@ -292,7 +292,7 @@ fn compile_dedup(section: &DedupSection, errors: &mut Errors) -> Option<Option<D
             return None;
         }
     };
-    Some(Some(DedupRules { by, keep_ms: keep_ms? }))
+    Some(Some(DedupSettings { by, keep_ms: keep_ms? }))
 }
 
 struct Limits {
@@ -333,26 +333,26 @@ fn compile_limits(limits: &LimitsSection, errors: &mut Errors) -> Option<Limits>
 
 #[cfg(test)]
 mod tests {
-    use super::{DedupBy, DedupRules, Errors, Pointer, compile};
-    use crate::{DedupSection, InputRules, InputSection};
+    use super::{DedupBy, DedupSettings, Errors, Pointer, compile};
+    use crate::{DedupSection, InputSection, InputSettings};
 
-    fn input(by: &str, keep: &str) -> (Option<InputRules>, Vec<String>) {
+    fn input(by: &str, keep: &str) -> (Option<InputSettings>, Vec<String>) {
         let dedup = DedupSection { by: by.to_owned(), keep: keep.to_owned() };
         let section = InputSection { topic: "t".to_owned(), dedup, ..InputSection::default() };
         let mut errors = Errors::default();
-        let rules = compile(&section, &mut errors);
-        (rules, errors.0.into_iter().map(|error| error.key).collect())
+        let settings = compile(&section, &mut errors);
+        (settings, errors.0.into_iter().map(|error| error.key).collect())
     }
 
     #[test]
     fn every_dedup_mode_is_parsed() {
         let dedup = |by| input(by, "2m").0.expect("rules").dedup;
-        let rules = |by| Some(DedupRules { by, keep_ms: 120_000 });
+        let settings = |by| Some(DedupSettings { by, keep_ms: 120_000 });
         let pointer = |text| Pointer::parse(text).expect("a pointer");
         assert_eq!(dedup("none"), None);
-        assert_eq!(dedup("reading"), rules(DedupBy::Reading));
-        assert_eq!(dedup("id:/a:b/c"), rules(DedupBy::Id(pointer("/a:b/c"))));
-        assert_eq!(dedup("header:id:7"), rules(DedupBy::Header("id:7".to_owned())));
+        assert_eq!(dedup("reading"), settings(DedupBy::Reading));
+        assert_eq!(dedup("id:/a:b/c"), settings(DedupBy::Id(pointer("/a:b/c"))));
+        assert_eq!(dedup("header:id:7"), settings(DedupBy::Header("id:7".to_owned())));
     }
 
     #[test]

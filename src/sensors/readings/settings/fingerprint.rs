@@ -2,48 +2,50 @@
 //! omitted.
 
 use crate::canonical::{Canonical, signed};
+use crate::settings::compiled::{
+    DedupBy, DedupSettings, InputSettings, NumberSettings, Segment, Selector, Source, TimeSource,
+};
 use crate::settings::format::Profile;
-use crate::settings::rules::{DedupBy, DedupRules, InputRules, NumberRules, Segment, Selector, Source, TimeSource};
 use crate::settings::tables::{Encoding, Literal};
 
 impl Canonical {
-    pub(crate) fn input(&mut self, rules: &InputRules, profile: &Profile) {
-        self.source("input.device", &rules.device.source, profile.device_pointer);
-        for source in &rules.device.more {
+    pub(crate) fn input(&mut self, settings: &InputSettings, profile: &Profile) {
+        self.source("input.device", &settings.device.source, profile.device_pointer);
+        for source in &settings.device.more {
             self.source("input.device.more", source, "");
         }
-        if rules.device.encoding != Encoding::Text {
-            self.text("input.device.encoding", &format!("{:?}", rules.device.encoding));
+        if settings.device.encoding != Encoding::Text {
+            self.text("input.device.encoding", &format!("{:?}", settings.device.encoding));
         }
-        self.segment("input.device.segment", rules.device.segment);
-        if let Some(period) = &rules.time.period {
+        self.segment("input.device.segment", settings.device.segment);
+        if let Some(period) = &settings.time.period {
             self.text("input.time.period", &period.canonical());
         }
-        match &rules.time.source {
+        match &settings.time.source {
             TimeSource::Record => self.text("input.time.record", ""),
             TimeSource::From(source) => self.source("input.time", source, profile.time_pointer),
         }
-        if rules.time.unit != profile.time_unit {
-            self.text("input.time.unit", &format!("{:?}", rules.time.unit));
+        if settings.time.unit != profile.time_unit {
+            self.text("input.time.unit", &format!("{:?}", settings.time.unit));
         }
-        if let Some(zone) = &rules.time.zone_name {
+        if let Some(zone) = &settings.time.zone_name {
             self.text("input.time.zone", zone);
             self.text("zone rules", crate::zones::baseline_version());
         }
-        if rules.time.record_time_if_implausible {
+        if settings.time.record_time_if_implausible {
             self.text("input.time.on_implausible", "record_time");
         }
-        if rules.time.record_time_if_absent && !profile.has_optional_time {
+        if settings.time.record_time_if_absent && !profile.has_optional_time {
             self.text("input.time.on_absent", "record_time");
         }
-        if let Some(format) = &rules.time.format {
+        if let Some(format) = &settings.time.format {
             self.text("input.time.format", format.text());
         }
-        self.number("input.time.local", rules.time.is_local.into(), 0);
-        self.number("input.time.shift", rules.time.shift_ms, 0);
-        self.number("input.skip_unmapped", rules.skips_unmapped.into(), 0);
-        self.values(rules);
-        for filter in &rules.filters {
+        self.number("input.time.local", settings.time.is_local.into(), 0);
+        self.number("input.time.shift", settings.time.shift_ms, 0);
+        self.number("input.skip_unmapped", settings.skips_unmapped.into(), 0);
+        self.values(settings);
+        for filter in &settings.filters {
             self.source(if filter.keeps { "input.keep" } else { "input.drop" }, &filter.source, "");
             for literal in &filter.equals {
                 match literal {
@@ -53,17 +55,17 @@ impl Canonical {
                 }
             }
         }
-        for label in &rules.labels {
+        for label in &settings.labels {
             self.source("input.label", label, "");
         }
-        self.number("input.limits.max_future", rules.future_max_ms.unwrap_or(-1), 300_000);
-        self.number("input.limits.max_past", rules.past_max_ms.unwrap_or(-1), 315_360_000_000);
-        self.number("input.limits.min_time", rules.time_min_ms, 946_684_800_000);
-        self.number("input.limits.max_device_id", signed(rules.name_bytes_max), 256);
-        self.number("input.limits.max_readings_per_record", signed(rules.readings_max), 10_000);
-        self.number("input.limits.max_series", rules.series_max.map_or(0, i64::from), 0);
-        self.number("input.limits.max_entries", rules.entries_max.map_or(0, i64::from), 0);
-        if let Some(dedup) = &rules.dedup {
+        self.number("input.limits.max_future", settings.future_max_ms.unwrap_or(-1), 300_000);
+        self.number("input.limits.max_past", settings.past_max_ms.unwrap_or(-1), 315_360_000_000);
+        self.number("input.limits.min_time", settings.time_min_ms, 946_684_800_000);
+        self.number("input.limits.max_device_id", signed(settings.name_bytes_max), 256);
+        self.number("input.limits.max_readings_per_record", signed(settings.readings_max), 10_000);
+        self.number("input.limits.max_series", settings.series_max.map_or(0, i64::from), 0);
+        self.number("input.limits.max_entries", settings.entries_max.map_or(0, i64::from), 0);
+        if let Some(dedup) = &settings.dedup {
             self.dedup(dedup);
         }
     }
@@ -91,11 +93,11 @@ impl Canonical {
         }
     }
 
-    fn values(&mut self, rules: &InputRules) {
-        if rules.values.is_empty() {
-            self.numbers(&rules.other_values);
+    fn values(&mut self, settings: &InputSettings) {
+        if settings.values.is_empty() {
+            self.numbers(&settings.other_values);
         }
-        for value in &rules.values {
+        for value in &settings.values {
             self.text("input.value.name", &value.name);
             if let Some(pointer) = value.selector.pointer() {
                 self.text("input.value.pointer", pointer.text());
@@ -124,28 +126,28 @@ impl Canonical {
         }
     }
 
-    fn numbers(&mut self, rules: &NumberRules) {
-        for missing in &rules.missing {
+    fn numbers(&mut self, settings: &NumberSettings) {
+        for missing in &settings.missing {
             self.bytes("input.value.missing", &(missing + 0.0).to_bits().to_be_bytes());
         }
-        for missing in &rules.missing_text {
+        for missing in &settings.missing_text {
             self.text("input.value.missing_text", missing);
         }
-        self.number("input.value.booleans", i64::from(rules.booleans), 0);
-        self.number("input.value.numeric_strings", i64::from(rules.numeric_strings), 1);
-        self.number("input.value.decimal_scale", rules.decimal_scale.map_or(i64::MIN, i64::from), i64::MIN);
-        if let Some((scale, offset)) = rules.linear {
+        self.number("input.value.booleans", i64::from(settings.booleans), 0);
+        self.number("input.value.numeric_strings", i64::from(settings.numeric_strings), 1);
+        self.number("input.value.decimal_scale", settings.decimal_scale.map_or(i64::MIN, i64::from), i64::MIN);
+        if let Some((scale, offset)) = settings.linear {
             self.bytes("input.value.scale", &scale.to_bits().to_be_bytes());
             self.bytes("input.value.offset", &offset.to_bits().to_be_bytes());
         }
     }
 
-    fn dedup(&mut self, rules: &DedupRules) {
-        match &rules.by {
+    fn dedup(&mut self, settings: &DedupSettings) {
+        match &settings.by {
             DedupBy::Id(pointer) => self.text("input.dedup.id", pointer.text()),
             DedupBy::Header(name) => self.text("input.dedup.header", name),
             DedupBy::Reading => self.text("input.dedup.reading", ""),
         }
-        self.number("input.dedup.keep", rules.keep_ms, 3_600_000);
+        self.number("input.dedup.keep", settings.keep_ms, 3_600_000);
     }
 }

@@ -46,12 +46,12 @@ impl Period {
 }
 
 #[derive(Clone, Debug)]
-pub enum PeriodRules {
+pub enum PeriodSettings {
     Fixed(Period),
     Field(Pointer, PeriodUnit),
 }
 
-impl PeriodRules {
+impl PeriodSettings {
     /// `None` if no valid period is set.
     pub(crate) fn compile(section: &TimeSection, has_arrays: bool, errors: &mut Errors) -> Option<Self> {
         let TimeSection { period, period_pointer: pointer, period_unit: unit, .. } = section;

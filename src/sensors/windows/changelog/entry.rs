@@ -292,9 +292,10 @@ mod tests {
         aggregate.histogram().expect("a histogram").widen_fully();
         let points = aggregate.parts.as_mut().and_then(|parts| parts.timeline.as_mut()).expect("points");
         points.precede(Point { time_ms: START_MS - 100, value: 20.0 });
-        let (bounds, rules) = (Bounds { start_ms: START_MS, end_ms: START_MS + 3_600_000 }, OrderedSettings::default());
+        let (bounds, settings) =
+            (Bounds { start_ms: START_MS, end_ms: START_MS + 3_600_000 }, OrderedSettings::default());
         for (after_ms, value) in [(300, 21.5), (1000, -1.0)] {
-            points.add(Point { time_ms: START_MS + after_ms, value }, START_MS + 500, bounds, rules);
+            points.add(Point { time_ms: START_MS + after_ms, value }, START_MS + 500, bounds, settings);
         }
         aggregate
     }

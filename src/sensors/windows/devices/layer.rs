@@ -6,8 +6,8 @@ use std::fmt;
 
 use hotspare_readings::scan::{is_equal, short_text};
 use hotspare_types::bytes::{Reader, write_bytes, write_varint};
+use hotspare_types::hash_table::{Entry, HashTable};
 use hotspare_types::prefetch::prefetch;
-use hotspare_types::table::{Entry, Table};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::row::Row;
@@ -46,7 +46,7 @@ impl Entry for Slot {
 
 pub struct Layer {
     bytes: Vec<u8>,
-    index: Table<Slot>,
+    index: HashTable<Slot>,
 }
 
 impl fmt::Debug for Layer {
@@ -74,7 +74,7 @@ impl Layer {
     #[must_use]
     pub fn decode(mut bytes: Vec<u8>) -> Option<Self> {
         bytes.shrink_to_fit();
-        let mut index = Table::default();
+        let mut index = HashTable::default();
         index.reserve(rows_of(&bytes).count());
         let mut reader = Reader::new(&bytes);
         while !reader.is_at_end() {

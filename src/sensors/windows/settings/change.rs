@@ -167,8 +167,8 @@ mod tests {
         let long = compiled(&format!("{MINUTES}grace = \"10m\"\n"));
         let short = long.changed(&compiled(MINUTES), change(90_000)).unwrap();
         let of = |settings: &Settings, start_ms: i64| {
-            let rules = &settings.windows[0];
-            (rules.grace_of(start_ms), rules.due_ms(start_ms, start_ms + 60_000))
+            let window = &settings.windows[0];
+            (window.grace_of(start_ms), window.due_ms(start_ms, start_ms + 60_000))
         };
         assert_eq!(of(&short, 60_000), (600_000, 720_000));
         assert_eq!(of(&short, 120_000), (0, 720_000));

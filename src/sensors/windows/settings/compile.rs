@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use serde_json::Value;
 
 use super::eras::Eras;
-use super::output::OutputRules;
-use super::rules::Rules;
+use super::output::OutputSettings;
+use super::rules_version::RulesVersion;
 use super::tables::{self, Tables};
 use super::{Emit, Settings, SettingsError, WindowKind, fingerprint, window};
 use crate::alarms;
@@ -42,7 +42,7 @@ impl Compiler {
         settings.alarms.source.clone_from(&tables.source);
         settings.compiler = self.clone();
         settings.serialized = tables::write(tables);
-        settings.record_rules(Rules::of_program(&settings));
+        settings.record_rules(RulesVersion::of_program(&settings));
         Ok(settings)
     }
 
@@ -80,22 +80,22 @@ impl Tables {
 /// Compiles the settings of one topic. The caller serializes them.
 pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Settings, Vec<SettingsError>> {
     let Tables { input, window, output, alarm, devices, source } = tables;
-    let input_rules = Input::compile(input, &mut errors);
+    let input_settings = Input::compile(input, &mut errors);
     let outage_max = input.max_outage.as_ref().filter(|text| *text != "off");
     let outage_max_ms = outage_max.and_then(|text| errors.length_ms("input.max_outage", text));
-    let window_rules = window::compile(window, &mut errors);
+    let window_settings = window::compile(window, &mut errors);
     let is_tiled = |kind| matches!(kind, WindowKind::Tumbling | WindowKind::Calendar);
     let windows: Vec<_> = window.0.iter().map(|section| (section.name.as_deref(), is_tiled(section.kind))).collect();
-    let output_rules = OutputRules::compile(output, &input.label, &windows, &mut errors);
+    let output_settings = OutputSettings::compile(output, &input.label, &windows, &mut errors);
     let schema = devices.compile(&mut errors);
     let context = alarms::Context {
         column_labels: ColumnLabels::compile(&input.label, schema.as_deref(), &mut errors),
         schema,
         topic: &input.topic,
         windows: windows.iter().map(|(name, _)| *name).collect(),
-        aggregates: &output_rules.aggregates,
+        aggregates: &output_settings.aggregates,
         metrics: input.fixed_metrics(),
-        retention_ms: window_rules.as_ref().and_then(|(_, retention_ms)| *retention_ms),
+        retention_ms: window_settings.as_ref().and_then(|(_, retention_ms)| *retention_ms),
     };
     let mut alarms = alarms::compile(alarm, &context, &mut errors);
     if let Some(text) = &input.alarm_retention
@@ -107,26 +107,26 @@ pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Setti
     if has_kind(WindowKind::Session) && output.emit != Emit::Final {
         errors.add("output.emit", "must be \"final\" with session windows, because their bounds can still change");
     }
-    if let Some(Input { rules, .. }) = &input_rules
+    if let Some(Input { settings, .. }) = &input_settings
         && has_kind(WindowKind::Calendar)
-        && rules.time_min_ms < 0
+        && settings.time_min_ms < 0
     {
         let message = "calendar windows need times of 1970 or later, because older time zone data is unreliable";
         errors.add("input.limits.min_time", message);
     }
-    match (input_rules, window_rules) {
-        (Some(input_rules), Some((windows, retention_ms))) if errors.0.is_empty() => {
+    match (input_settings, window_settings) {
+        (Some(input_settings), Some((windows, retention_ms))) if errors.0.is_empty() => {
             let mut settings = Settings {
                 topic: input.topic.clone(),
                 source: source.clone(),
                 has_several_topics: false,
                 is_retired: false,
-                input: input_rules,
+                input: input_settings,
                 windows,
                 retention_ms,
                 outage_max_ms,
                 emit: output.emit,
-                output: output_rules,
+                output: output_settings,
                 dead_letter: output.dead_letter.clone(),
                 alarms,
                 hash: 0,
@@ -136,7 +136,7 @@ pub(super) fn compile_topic(tables: &Tables, mut errors: Errors) -> Result<Setti
                 previous: OnceLock::new(),
                 compiler: Compiler::default(),
                 changes: 0,
-                rules: Rules::default(),
+                rules: RulesVersion::default(),
                 eras: Eras::default(),
                 series_since_ms: None,
                 expired_until_ms: i64::MIN,

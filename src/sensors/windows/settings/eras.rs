@@ -80,7 +80,7 @@ fn rescaled_metrics(old: &InputSection, new: &InputSection) -> Vec<Option<String
     changed.map(ValueSection::fixed_name).collect()
 }
 
-fn push_era<Table>(eras: &mut Vec<(i64, Table)>, until_ms: i64, table: Table) {
+fn push_era<Section>(eras: &mut Vec<(i64, Section)>, until_ms: i64, table: Section) {
     if eras.last().is_none_or(|(last_ms, _)| *last_ms < until_ms) {
         eras.push((until_ms, table));
     }
@@ -137,11 +137,11 @@ impl Settings {
 
     /// The earliest start of a window after `time_ms`. Sessions can start at any time, so they count only if they are alone.
     fn next_start_ms(&self, time_ms: i64) -> i64 {
-        let starts = self.windows.iter().filter(|rules| !rules.shape.is_session()).filter_map(|rules| {
+        let starts = self.windows.iter().filter(|window| !window.shape.is_session()).filter_map(|window| {
             // The next window contains the end of the latest current window.
             let (mut last_end_ms, mut starts) = (time_ms, Vec::new());
-            rules.shape.windows_of(time_ms, &mut |_, end_ms| last_end_ms = last_end_ms.max(end_ms));
-            rules.shape.windows_of(last_end_ms, &mut |start_ms, _| starts.push(start_ms));
+            window.shape.windows_of(time_ms, &mut |_, end_ms| last_end_ms = last_end_ms.max(end_ms));
+            window.shape.windows_of(last_end_ms, &mut |start_ms, _| starts.push(start_ms));
             starts.into_iter().filter(|start_ms| *start_ms > time_ms).min()
         });
         starts.min().unwrap_or(time_ms.saturating_add(1))

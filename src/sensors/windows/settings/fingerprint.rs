@@ -14,15 +14,15 @@ pub(super) fn hash(settings: &Settings) -> u64 {
     let mut canonical = Canonical::default();
     canonical.text("input.topic", &settings.topic);
     settings.input.fingerprint(&mut canonical);
-    for rules in &settings.windows {
-        if let Some(name) = &rules.name {
+    for window in &settings.windows {
+        if let Some(name) = &window.name {
             canonical.text("window.name", name);
         }
-        add_shape(&mut canonical, &rules.shape);
-        canonical.number("window.grace", rules.grace_ms, 0);
-        canonical.number("window.idle_close", rules.idle_close_ms.unwrap_or(0), 0);
-        canonical.number("window.idle_close_early", rules.closes_early.into(), 0);
-        canonical.number("window.fill", rules.fill_ms.unwrap_or(0), 0);
+        add_shape(&mut canonical, &window.shape);
+        canonical.number("window.grace", window.grace_ms, 0);
+        canonical.number("window.idle_close", window.idle_close_ms.unwrap_or(0), 0);
+        canonical.number("window.idle_close_early", window.closes_early.into(), 0);
+        canonical.number("window.fill", window.fill_ms.unwrap_or(0), 0);
     }
     canonical.number("window.retention", settings.retention_ms.unwrap_or(0), 0);
     canonical.number("input.max_outage", settings.outage_max_ms.unwrap_or(0), 0);

@@ -92,12 +92,12 @@ pub enum DeadLetterOutcome {
 
 /// The compiled aggregates and format of the outputs.
 #[derive(Clone, Debug)]
-pub struct OutputRules {
+pub struct OutputSettings {
     pub format: OutputFormat,
     pub(crate) aggregates: Aggregates,
 }
 
-impl OutputRules {
+impl OutputSettings {
     /// Compiles the `[output]` table. The result is valid only if no validation error was recorded.
     pub(super) fn compile(
         section: &OutputSection,

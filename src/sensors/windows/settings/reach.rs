@@ -22,13 +22,13 @@ impl Settings {
     #[must_use]
     pub fn reach(&self, from_ms: i64) -> Reach {
         let (mut first_start_ms, mut lookback_ms, mut shortest_ms) = (from_ms, 0, i64::MAX);
-        for rules in &self.windows {
-            rules.shape.windows_of(from_ms, &mut |start_ms, end_ms| {
+        for window in &self.windows {
+            window.shape.windows_of(from_ms, &mut |start_ms, end_ms| {
                 first_start_ms = first_start_ms.min(start_ms);
                 shortest_ms = shortest_ms.min(end_ms - start_ms);
             });
-            let gap_ms = if let Shape::Session { gap_ms } = rules.shape { gap_ms } else { 0 };
-            lookback_ms = lookback_ms.max(gap_ms).max(rules.fill_ms.unwrap_or(0));
+            let gap_ms = if let Shape::Session { gap_ms } = window.shape { gap_ms } else { 0 };
+            lookback_ms = lookback_ms.max(gap_ms).max(window.fill_ms.unwrap_or(0));
         }
         let aggregates = self.aggregates();
         lookback_ms = lookback_ms.max(aggregates.hold_ms());
@@ -36,12 +36,12 @@ impl Settings {
         if aggregates.increase.is_some() {
             lookback_ms = lookback_ms.max(shortest_ms);
         }
-        let rules = &self.input.rules;
-        let has_limits = rules.series_max.is_some() || rules.entries_max.is_some();
+        let input = &self.input.settings;
+        let has_limits = input.series_max.is_some() || input.entries_max.is_some();
         let needs_history = lookback_ms > 0 || self.dedup_keep_ms().is_some() || has_limits;
-        let future_max_ms = rules.future_max_ms;
+        let future_max_ms = input.future_max_ms;
         let since_ms = future_max_ms.filter(|_| !needs_history).map(|ms| first_start_ms.saturating_sub(ms));
-        Reach { first_start_ms, lookback_ms, future_max_ms, since_ms, timestamp_min_ms: rules.time_min_ms.max(0) }
+        Reach { first_start_ms, lookback_ms, future_max_ms, since_ms, timestamp_min_ms: input.time_min_ms.max(0) }
     }
 }
 

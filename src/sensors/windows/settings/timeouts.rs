@@ -9,7 +9,7 @@ impl Settings {
 
     /// Each `idle_close`, and `retention`.
     fn window_timeouts_ms(&self) -> impl Iterator<Item = i64> {
-        self.windows.iter().filter_map(|rules| rules.idle_close_ms).chain(self.retention_ms)
+        self.windows.iter().filter_map(|window| window.idle_close_ms).chain(self.retention_ms)
     }
 
     /// No series has a deadline before it has been silent for this long. `None` if some deadline needs no silence.
@@ -47,7 +47,7 @@ impl Settings {
 
     /// The longest configured wait of a series or a subject.
     pub(crate) fn longest_wait_ms(&self) -> i64 {
-        let fills_ms = self.windows.iter().filter_map(|rules| rules.fill_ms);
+        let fills_ms = self.windows.iter().filter_map(|window| window.fill_ms);
         self.window_timeouts_ms().chain(fills_ms).fold(self.alarms.kept_ms(!self.alarms.is_empty()), i64::max)
     }
 }

@@ -22,7 +22,7 @@ impl Settings {
         let input = self.input_section();
         let mut warnings = Vec::new();
         for own in self.settings_of_topics() {
-            let found = check_expressions(&own.input.rules, &input.topic_names());
+            let found = check_expressions(&own.input.settings, &input.topic_names());
             warnings.extend(found.into_iter().map(|warning| input.attribute(&own.topic, warning).to_string()));
             warnings.extend(own.input_section().warnings());
             warnings.extend(self.result_warnings(&own, self.metric_names(seen.clone(), false), &[]));

@@ -13,11 +13,11 @@ use hotspare_readings::zones;
 
 /// One window definition: a compiled `[[window]]` table. Changelog keys refer to it by index.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WindowRules {
+pub struct WindowSettings {
     /// The value of the `window` field in outputs.
     pub(crate) name: Option<String>,
     pub shape: Shape,
-    /// The grace of new windows. Older windows may differ: see [`WindowRules::grace_of`].
+    /// The grace of new windows. Older windows may differ: see [`WindowSettings::grace_of`].
     pub(super) grace_ms: i64,
     /// The earlier grace settings, oldest first.
     pub(super) eras: Vec<GraceEra>,
@@ -53,7 +53,7 @@ pub(super) struct ZoneEra {
     pub(super) data: Option<String>,
 }
 
-impl WindowRules {
+impl WindowSettings {
     /// The starts of the first and the last window that contain the time.
     pub fn starts_around(&self, time_ms: i64) -> (i64, i64) {
         if let Some(hops) = Hops::of(&self.shape) {

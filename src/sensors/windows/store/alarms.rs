@@ -374,11 +374,11 @@ impl AlarmRunner<'_> {
 
     /// Returns whether a reading that no window takes may create a subject. A series has up to two: its own and that of its device.
     fn make_room_for_subject(&mut self) -> bool {
-        let rules = &self.settings.input().rules;
+        let input = &self.settings.input().settings;
         let other_entries = self.series.entry_count(self.open);
         let is_full = |subjects: u64| {
-            rules.series_max.is_some_and(|max| subjects >= 2 * u64::from(max))
-                || rules.entries_max.is_some_and(|max| other_entries + subjects >= u64::from(max))
+            input.series_max.is_some_and(|max| subjects >= 2 * u64::from(max))
+                || input.entries_max.is_some_and(|max| other_entries + subjects >= u64::from(max))
         };
         let subjects = self.state.subjects.len();
         if is_full(subjects - self.state.subjects.dead_len()) {

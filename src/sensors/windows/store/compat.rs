@@ -31,7 +31,12 @@ impl Series {
                 self.get_mut((lane, start_ms), open).and_then(Value::timeline).and_then(Option::as_mut)
             {
                 before.into_iter().for_each(|before| timeline.precede(before));
-                timeline.add(point, watermark_ms.saturating_sub(definition.rules.grace_of(start_ms)), bounds, settings);
+                timeline.add(
+                    point,
+                    watermark_ms.saturating_sub(definition.window.grace_of(start_ms)),
+                    bounds,
+                    settings,
+                );
             }
         }
         let mut after_ms = point.time_ms;

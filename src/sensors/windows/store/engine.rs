@@ -30,7 +30,7 @@ use super::ids::SeriesId;
 use super::memory::allocator::Backing;
 use super::open_batch::OpenBatch;
 use super::part::Part;
-use super::tables::Table;
+use super::tables::EntryTable;
 use super::tables::digest::Digest;
 use super::tables::notes::Notes;
 use super::tables::restore_buffer::RestoreBuffer;
@@ -131,11 +131,11 @@ impl Engine {
     }
 
     /// All tables, in the order in which a commit writes them.
-    pub(crate) fn tables(&self) -> [&dyn Table; 6] {
+    pub(crate) fn tables(&self) -> [&dyn EntryTable; 6] {
         [&self.series, self.alarms.subjects(), self.time.facts(), &self.schemas, &self.unfinished, &self.notes]
     }
 
-    fn tables_mut(&mut self) -> [&mut dyn Table; 6] {
+    fn tables_mut(&mut self) -> [&mut dyn EntryTable; 6] {
         [
             &mut self.series,
             self.alarms.subjects_mut(),

@@ -1,6 +1,6 @@
 //! Identifiers of series and windows within a store.
 
-use hotspare_types::table::Entry;
+use hotspare_types::hash_table::Entry;
 
 /// Identifies a series within a store. The id may be reused after the series is removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]

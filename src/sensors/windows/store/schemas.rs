@@ -11,7 +11,7 @@ use hotspare_types::Offset;
 use hotspare_types::bytes::{Reader, write_bytes};
 
 use super::Store;
-use super::tables::Table as _;
+use super::tables::EntryTable as _;
 use crate::changelog::ChangelogError;
 
 /// A partition accepts no further schema once its schemas have this size.

@@ -37,7 +37,7 @@ use super::memory::trail::Trail;
 use super::open_batch::{OpenBatch, PLAIN_VALUE_BYTES, StagedChange, StagedSeries};
 use super::work;
 use crate::changelog::{SeriesKey, SeriesMetadata, read_series_value, write_series_value};
-use crate::settings::WindowRules;
+use crate::settings::WindowSettings;
 
 /// The memory that optional aggregates take for each byte of their encoding. A histogram bucket grows from 2 bytes to 16.
 const DECODED_GROWTH: usize = 8;
@@ -121,7 +121,7 @@ impl Series {
         pages: impl FnOnce() -> Option<Box<Pages>>,
         names: &MetricNames,
         since_ms: i64,
-        rules: &[WindowRules],
+        windows: &[WindowSettings],
     ) {
         (self.is_used, self.has_entry, self.is_entry_dirty) = (false, false, false);
         (self.metadata, self.due_ms) = (SeriesMetadata::NEVER, i64::MAX);
@@ -137,7 +137,7 @@ impl Series {
             (self.has_entry, self.metadata) = (true, metadata);
         }
         if !encoded.is_empty() {
-            self.derive(since_ms, rules);
+            self.derive(since_ms, windows);
         }
     }
 

@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::Store;
 use super::tables::facts::FACTS_MAX;
 use super::time::FACTS_KEPT_MS;
-use crate::settings::{Emit, Settings, WindowRules};
+use crate::settings::{Emit, Settings, WindowSettings};
 use crate::window::Shape;
 use hotspare_readings::{Identity, Reading};
 
@@ -62,7 +62,7 @@ impl<'a> Trial<'a> {
     /// Applies readings for `span_ms`, at least one, and commits them. Returns the bytes written to the changelog.
     fn commit_after(&mut self, span_ms: f64, interval_ms: f64) -> usize {
         let Store { settings, engine, .. } = &mut self.store;
-        let labels = vec![LABEL; settings.input().rules.labels.len()].join(&0xFF);
+        let labels = vec![LABEL; settings.input().settings.labels.len()].join(&0xFF);
         for _ in 0..(span_ms / interval_ms).round().clamp(1.0, READINGS_MAX / COMMITS as f64) as i64 {
             self.readings += 1;
             self.elapsed_ms += interval_ms;
@@ -107,7 +107,7 @@ impl SeriesCost {
     /// The names of the metrics that the settings list. A metric whose name comes from the data is called `value`.
     #[must_use]
     pub fn metrics(settings: &Settings) -> Vec<&str> {
-        let values = settings.input().rules.values.iter();
+        let values = settings.input().settings.values.iter();
         let names: Vec<_> = values.map(|value| if value.name.is_empty() { "value" } else { &value.name }).collect();
         if names.is_empty() { vec!["value"] } else { names }
     }
@@ -116,10 +116,10 @@ impl SeriesCost {
     /// for all devices, and each closes at its device's next reading.
     #[must_use]
     pub fn output_share(settings: &Settings, interval_ms: f64) -> f64 {
-        let share = |rules: &WindowRules| match rules.shape {
+        let share = |window: &WindowSettings| match window.shape {
             Shape::Session { gap_ms } => f64::from(interval_ms >= gap_ms as f64),
             Shape::Hopping { advance_ms, .. } => interval_ms / advance_ms as f64,
-            _ => interval_ms / (rules.shape.end_of(START_MS, START_MS) - START_MS) as f64,
+            _ => interval_ms / (window.shape.end_of(START_MS, START_MS) - START_MS) as f64,
         };
         if settings.emit() == Emit::Changes { 1.0 } else { settings.windows().iter().map(share).sum::<f64>().min(1.0) }
     }
@@ -144,7 +144,7 @@ impl SeriesCost {
         let lifetimes = settings
             .windows()
             .iter()
-            .map(|rules| rules.due_ms(START_MS, rules.shape.end_of(START_MS, START_MS)) - START_MS);
+            .map(|window| window.due_ms(START_MS, window.shape.end_of(START_MS, START_MS)) - START_MS);
         let span_ms = 2.0 * lifetimes.chain(settings.dedup_keep_ms()).max().unwrap_or(0) as f64;
         let slowed_ms = interval_ms.max(span_ms / READINGS_MAX);
         let (mut trial, mut cost) = Trial::filled(settings, metric, span_ms, slowed_ms);

@@ -22,11 +22,11 @@ use crate::changelog::EntryKey;
 pub(crate) type EntryVisitor<'a> = dyn FnMut(&EntryKey<'_>, &[u8]) -> ControlFlow<()> + 'a;
 
 /// A table knows the committed value of each entry that the open batch has changed.
-pub(crate) trait Table {
+pub(crate) trait EntryTable {
     /// Passes each changed entry to the writer, with its committed and its current value.
     fn write_changes(&mut self, writer: &mut EntryWriter<'_>);
 
-    /// Makes the changes the committed state. Nothing may have changed since [`Table::write_changes`].
+    /// Makes the changes the committed state. Nothing may have changed since [`EntryTable::write_changes`].
     fn commit(&mut self);
 
     /// Returns to the committed state, and to timers that fire in time for it. This is safe after a panic.

@@ -80,8 +80,8 @@ fn is_final((_, text): &Output) -> bool {
 
 #[test]
 fn a_closed_window_is_emitted_once_and_its_entry_is_deleted() {
-    let rules = compiled("");
-    let mut store = store(&rules);
+    let settings = compiled("");
+    let mut store = store(&settings);
     store.apply(&reading("d", 10, "1.5").borrowed(0));
     let first = store.batch(Epoch(1), Offset(1));
     assert_eq!((first.entries().len(), first.outputs().len(), first.progress.entries), (1, 0, 1));
@@ -101,8 +101,8 @@ fn a_closed_window_is_emitted_once_and_its_entry_is_deleted() {
 
 #[test]
 fn a_window_that_opens_and_closes_in_one_batch_leaves_no_entry() {
-    let rules = compiled("");
-    let mut store = store(&rules);
+    let settings = compiled("");
+    let mut store = store(&settings);
     for (offset, minute) in [0, 60, 120].into_iter().enumerate() {
         store.apply(&reading("d", minute, "1").borrowed(offset));
     }
@@ -113,8 +113,8 @@ fn a_window_that_opens_and_closes_in_one_batch_leaves_no_entry() {
 
 #[test]
 fn changes_follow_the_final_outputs_in_order() {
-    let rules = compiled("[output]\nemit = \"changes\"\n");
-    let mut store = store(&rules);
+    let settings = compiled("[output]\nemit = \"changes\"\n");
+    let mut store = store(&settings);
     for (offset, device) in ["b", "a", "c"].into_iter().enumerate() {
         store.apply(&reading(device, 1, "1").borrowed(offset));
     }
@@ -131,8 +131,8 @@ fn changes_follow_the_final_outputs_in_order() {
 
 #[test]
 fn a_record_that_cannot_be_applied_is_one_rejection_with_a_dead_letter() {
-    let rules = compiled("[output]\ndead_letter = []\n");
-    let mut store = store(&rules);
+    let settings = compiled("[output]\ndead_letter = []\n");
+    let mut store = store(&settings);
     store.apply(&reading("d", 1, "1").borrowed(0));
     store.undo();
     assert_eq!(store.counters(), &Counters::default());
@@ -146,8 +146,8 @@ fn a_record_that_cannot_be_applied_is_one_rejection_with_a_dead_letter() {
 
 #[test]
 fn pending_grows_and_is_empty_after_the_commit() {
-    let rules = compiled("");
-    let mut store = store(&rules);
+    let settings = compiled("");
+    let mut store = store(&settings);
     assert!(!store.has_changes());
     store.apply(&reading("d", 1, "\"bad\"").borrowed(0));
     store.apply(&reading("d", 1, "1").borrowed(1));
@@ -165,8 +165,8 @@ fn pending_grows_and_is_empty_after_the_commit() {
 #[test]
 fn reported_memory_follows_series_and_aggregates() {
     let bytes = |more: &str| {
-        let rules = compiled(&format!("[input.limits]\nmax_future = \"off\"\n[window]\nretention = \"1h\"\n{more}"));
-        let mut store = store(&rules);
+        let settings = compiled(&format!("[input.limits]\nmax_future = \"off\"\n[window]\nretention = \"1h\"\n{more}"));
+        let mut store = store(&settings);
         let mut offset = 0;
         let mut at = |store: &mut Store, devices: usize, minute: i64| {
             for number in 0..devices {
@@ -191,13 +191,13 @@ fn reported_memory_follows_series_and_aggregates() {
 
 #[test]
 fn records_of_other_versions_and_other_windows_are_refused_and_change_nothing() {
-    let rules = compiled("");
-    let mut active = store(&rules);
+    let settings = compiled("");
+    let mut active = store(&settings);
     active.apply(&reading("d", 1, "1").borrowed(0));
     let batch = active.batch(Epoch(1), Offset(1));
     let entry = batch.entries().next().expect("an entry");
     let (key, value) = (entry.key.to_vec(), entry.value.expect("a value").to_vec());
-    let mut standby = store(&rules);
+    let mut standby = store(&settings);
     let mut refuse = |key: &[u8], value: &[u8]| {
         let error = standby.apply_changelog(key, Some(value)).expect_err("refused");
         standby.flush();
@@ -225,8 +225,8 @@ fn records_of_other_versions_and_other_windows_are_refused_and_change_nothing() 
 #[test]
 fn window_sizes_match_the_docs() {
     let bytes = |more: &str| {
-        let rules = compiled(&format!("[window]\ngrace = \"5m\"\n{more}"));
-        let mut store = store(&rules);
+        let settings = compiled(&format!("[window]\ngrace = \"5m\"\n{more}"));
+        let mut store = store(&settings);
         for minute in 0..60 {
             let value = format!("{:.1}", 20.0 + f64::from(minute * 7 % 30) / 10.0);
             store.apply(&reading("d", i64::from(minute), &value).borrowed(usize::try_from(minute).expect("small")));
@@ -249,8 +249,8 @@ fn window_sizes_match_the_docs() {
 
 #[test]
 fn a_panic_amid_a_record_is_undone() {
-    let rules = compiled("");
-    let (mut store, mut other) = (store(&rules), store(&rules));
+    let settings = compiled("");
+    let (mut store, mut other) = (store(&settings), store(&settings));
     for store in [&mut store, &mut other] {
         store.apply(&reading("d", 1, "1").borrowed(0));
         store.batch(Epoch(1), Offset(1));
@@ -258,7 +258,7 @@ fn a_panic_amid_a_record_is_undone() {
     }
     // Simulate a record with two readings that panics on the second.
     let record = reading("d", 90, "2");
-    store.engine.begin_record(&rules, &record.borrowed(1));
+    store.engine.begin_record(&settings, &record.borrowed(1));
     let time_ms = BASE_MS + 90 * MINUTE_MS;
     let first = hotspare_readings::Reading {
         device: "d",
@@ -269,7 +269,7 @@ fn a_panic_amid_a_record_is_undone() {
         labels: &[],
         since_ms: i64::MIN,
     };
-    store.engine.apply_reading(&rules, &first);
+    store.engine.apply_reading(&settings, &first);
     store.undo();
     for store in [&mut store, &mut other] {
         store.apply(&reading("d", 2, "4").borrowed(2));

@@ -122,10 +122,10 @@ impl Time {
     /// Compares the current record with its arrival, because the arrival fact says that timestamps are ahead.
     #[cold]
     fn bound_timestamp(&mut self, settings: &Settings) {
-        let rules = &settings.input().rules;
-        let Some(future_max_ms) = rules.future_max_ms else { return };
+        let input = &settings.input().settings;
+        let Some(future_max_ms) = input.future_max_ms else { return };
         let arrival_ms = self.arrival_ms();
-        self.plausible_until_ms = arrival_ms.saturating_add(future_max_ms).saturating_add(rules.time.shift_ms);
+        self.plausible_until_ms = arrival_ms.saturating_add(future_max_ms).saturating_add(input.time.shift_ms);
         if self.timestamp_ms.saturating_sub(arrival_ms) > TIMESTAMP_AHEAD_MAX_MS {
             self.timestamp_ms = arrival_ms;
         }

@@ -86,7 +86,7 @@ impl SampledSeries {
             });
         }
         let (first, first_record) = *series.values.entry(time_ms).or_insert((value, origin.record));
-        let time = &origin.sources.rules().time;
+        let time = &origin.sources.settings().time;
         // Records that arrive together share a Kafka timestamp, and fast samples share a millisecond.
         if time.period.is_some() || matches!(time.source, TimeSource::Record) && first_record != origin.record {
             return;

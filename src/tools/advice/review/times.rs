@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hotspare_readings::inspect::{Source, TimeRules, TimeSource};
+use hotspare_readings::inspect::{Source, TimeSettings, TimeSource};
 use hotspare_types::units::Timespan;
 
 const RECORDS_MAX: usize = 10_000;
@@ -44,7 +44,7 @@ impl TimeOffsets {
 }
 
 /// Notices a time field with a name such as `end`, `periodEnd` or `valid_to`.
-pub(super) fn interval_end(time: &TimeRules) -> Option<String> {
+pub(super) fn interval_end(time: &TimeSettings) -> Option<String> {
     let TimeSource::From(Source::Body(pointer) | Source::Document(pointer)) = &time.source else { return None };
     let mut spaced = String::new();
     for letter in pointer.text().chars() {

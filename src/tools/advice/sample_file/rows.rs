@@ -9,7 +9,7 @@ use jiff::tz::TimeZone;
 use serde_json::Value;
 
 use super::cells::{DateCell, is_epoch};
-use super::table::{LineError, NO_TIMES, Table};
+use super::table::{LineError, NO_TIMES, Sheet};
 use super::target::Target;
 use crate::shape::{Shape, put_value};
 
@@ -33,7 +33,7 @@ struct Columns {
 }
 
 /// Without settings, returns CSV lines with their header. A table without a device column is the device `file_name`.
-pub(super) fn convert(mut table: Table, target: Option<Target<'_>>, file_name: &str) -> Result<Records, LineError> {
+pub(super) fn convert(mut table: Sheet, target: Option<Target<'_>>, file_name: &str) -> Result<Records, LineError> {
     let input = target.map(|target| target.input);
     let csv = input.filter(|input| input.format == Format::Csv).map(|input| input.csv.clone().unwrap_or_default());
     let delimiter = csv.as_ref().map_or(table.delimiter, |csv| csv.delimiter.bytes().next().unwrap_or(b','));
@@ -93,7 +93,7 @@ pub(super) fn convert(mut table: Table, target: Option<Target<'_>>, file_name: &
     Ok(out)
 }
 
-fn column_for(table: &Table, name: &str, setting: &str) -> Result<usize, LineError> {
+fn column_for(table: &Sheet, name: &str, setting: &str) -> Result<usize, LineError> {
     table
         .named(name)
         .ok_or_else(|| (1, format!("no column is named {name:?}. Add it to the header, or change {setting}")))
@@ -104,7 +104,7 @@ fn name_of(pointer: &str) -> String {
     pointer.rsplit('/').next().unwrap_or_default().replace("~1", "/").replace("~0", "~")
 }
 
-fn ambiguous(table: &Table, columns: &[usize], role: &str, name: &str) -> LineError {
+fn ambiguous(table: &Sheet, columns: &[usize], role: &str, name: &str) -> LineError {
     let describe = |index: &usize| match table.header.as_ref().and_then(|names| names.get(*index)) {
         Some(name) => format!("{name:?}"),
         None => (index + 1).to_string(),
@@ -119,7 +119,7 @@ fn ambiguous(table: &Table, columns: &[usize], role: &str, name: &str) -> LineEr
 
 impl Columns {
     /// Also normalizes the times, unless `input.time.format` reads them.
-    fn find_time(table: &mut Table, target: Option<Target<'_>>, must_be_unique: bool) -> Result<usize, LineError> {
+    fn find_time(table: &mut Sheet, target: Option<Target<'_>>, must_be_unique: bool) -> Result<usize, LineError> {
         let configured = target.and_then(|target| target.input.time.pointer.as_deref()).map(name_of);
         let has_format = |cell: &str| target.is_some_and(|target| target.settings.input().has_time_format_of(cell));
         let dates = table.columns_of(|cell| has_format(cell) || DateCell::of(cell).is_some());
@@ -137,7 +137,7 @@ impl Columns {
         Ok(time)
     }
 
-    fn find(table: &mut Table, target: Option<Target<'_>>, must_be_unique: bool) -> Result<Self, LineError> {
+    fn find(table: &mut Sheet, target: Option<Target<'_>>, must_be_unique: bool) -> Result<Self, LineError> {
         let input = target.map(|target| target.input);
         let has_column = input.is_none_or(|input| input.time.expression.is_none());
         let time = has_column.then(|| Self::find_time(table, target, must_be_unique)).transpose()?;
@@ -152,7 +152,7 @@ impl Columns {
     }
 
     /// The columns that have a number, except for the time and what may be the device.
-    fn with_any_number(&self, table: &Table, input: Option<&InputSection>) -> Vec<usize> {
+    fn with_any_number(&self, table: &Sheet, input: Option<&InputSection>) -> Vec<usize> {
         let values = input.and_then(|input| self.values(table, input).ok()).unwrap_or_default();
         let is_device = |index: usize| self.devices.contains(&index) && values.iter().all(|it| it.1 != Some(index));
         (0..table.width)
@@ -161,7 +161,7 @@ impl Columns {
     }
 
     /// The column of each configured value, by its pointer.
-    fn values<'a>(&self, table: &Table, input: &'a InputSection) -> Result<Vec<(&'a str, Option<usize>)>, LineError> {
+    fn values<'a>(&self, table: &Sheet, input: &'a InputSection) -> Result<Vec<(&'a str, Option<usize>)>, LineError> {
         let single = input.value.iter().filter(|value| !value.members && value.pointer.is_some());
         let wanted = single.map(|value| (value.pointer.as_deref().unwrap_or("/value"), value.name.as_str()));
         let wanted = wanted.chain(input.value.is_empty().then_some(("/value", "value")));
@@ -205,7 +205,7 @@ fn time_ms(cell: &str, zone: &TimeZone, previous_ms: i64) -> Result<i64, jiff::E
 }
 
 /// The fields of the mapping that have a column of their name: the pointer of their parent, their own, and the column.
-fn named_fields(table: &Table, target: Target<'_>, body: &str) -> Vec<(String, String, usize)> {
+fn named_fields(table: &Sheet, target: Target<'_>, body: &str) -> Vec<(String, String, usize)> {
     let with_column = |(pointer, is_in_body): (String, bool)| {
         let column = table.named(&pointer).or_else(|| table.named(&name_of(&pointer)))?;
         Some((if is_in_body { body } else { "" }.to_owned(), pointer, column))
@@ -214,7 +214,7 @@ fn named_fields(table: &Table, target: Target<'_>, body: &str) -> Vec<(String, S
 }
 
 /// The columns of hex digits. They are strings, even where a cell has only decimal digits.
-fn hex_columns(table: &Table) -> Vec<usize> {
+fn hex_columns(table: &Sheet) -> Vec<usize> {
     let is_hex = |index: &usize| {
         table.column(*index).all(|cell| cell.bytes().all(|byte| byte.is_ascii_hexdigit()))
             && !table.column(*index).all(is_number)
@@ -223,7 +223,7 @@ fn hex_columns(table: &Table) -> Vec<usize> {
 }
 
 fn write_json(
-    table: &Table,
+    table: &Sheet,
     columns: &Columns,
     target: Target<'_>,
     file_name: &str,

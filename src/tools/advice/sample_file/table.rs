@@ -33,7 +33,7 @@ impl Row {
 }
 
 /// A table whose rows all have `width` cells.
-pub(super) struct Table {
+pub(super) struct Sheet {
     pub(super) delimiter: u8,
     pub(super) width: usize,
     pub(super) header: Option<Vec<String>>,
@@ -59,7 +59,7 @@ pub(super) fn delimiter_of(head: &[u8], is_time: &dyn Fn(&str) -> bool) -> Optio
     best.filter(|(rows, _)| *rows > 0).map(|(_, delimiter)| delimiter)
 }
 
-impl Table {
+impl Sheet {
     pub(super) fn read(
         mut content: impl Read,
         delimiter: u8,

@@ -11,8 +11,8 @@ use hotspare_windows::window::OutputKey;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::cluster::{Cluster, restore, sibling};
+use super::pass::{Event, Pass, select};
 use super::range::Coverage;
-use super::replay::{Event, Replay, select};
 use super::{Options, RecomputeError};
 use crate::verify::reader::RangeReader;
 use crate::verify::sorter::Sorter;
@@ -43,7 +43,7 @@ impl Cluster {
         // The outputs come first, so that the state that is read afterwards covers all of them.
         let outputs = sibling(input, Topic::Output, config.topics.output());
         let outputs = outputs.map(|reader| reader.bounds().map(|bounds| (reader, bounds))).transpose()?;
-        let mut state = Replay::new(Store::new(Arc::clone(newest), input.partition), options);
+        let mut state = Pass::new(Store::new(Arc::clone(newest), input.partition), options);
         restore(config, input, &mut state.store, |_| true)?;
         let next =
             state.store.progress().map(|it| Offset(it.next_input_offset.0 + i64::from(state.store.is_mid_record())));
@@ -58,10 +58,10 @@ impl Cluster {
         let (_, end) = input.bounds()?;
         let end = next.filter(|_| self.is_same_topic).map_or(end, |next| next.min(end));
         let store = Store::new(Arc::clone(oldest), input.partition);
-        let mut replay =
-            Replay { changes: changes.to_vec(), facts: self.facts(config, input)?, ..Replay::new(store, options) };
-        replay.read(config, input, coverage.start.min(end)..end, &mut |event| note(true, event))?;
-        replay.close(&mut |event| note(true, event))?;
+        let mut pass =
+            Pass { changes: changes.to_vec(), facts: self.facts(config, input)?, ..Pass::new(store, options) };
+        pass.read(config, input, coverage.start.min(end)..end, &mut |event| note(true, event))?;
+        pass.close(&mut |event| note(true, event))?;
         // A window that log time has closed can differ in its time-ordered aggregates, although it has all its readings.
         // So can one with labels from the device table.
         let is_exact = !self.settings.iter().any(|settings| settings.has_expiry() || settings.has_column_labels());

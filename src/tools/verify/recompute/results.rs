@@ -25,8 +25,8 @@ impl Results {
 
     /// Writes one window per line.
     pub fn write_lines(self, out: impl Write) -> io::Result<()> {
-        let (mut replay, mut record, mut out) = (self.replay()?, Record::default(), BufWriter::new(out));
-        while replay.read(&mut record)? {
+        let (mut pass, mut record, mut out) = (self.pass()?, Record::default(), BufWriter::new(out));
+        while pass.read(&mut record)? {
             out.write_all(&record.value)?;
             out.write_all(b"\n")?;
         }
@@ -35,9 +35,9 @@ impl Results {
 
     /// Produces the windows with their devices as keys, and creates the topic if it is missing.
     pub fn produce(self, config: &Config, topic: &str) -> io::Result<()> {
-        let mut replay = self.replay()?;
+        let mut pass = self.pass()?;
         let options = FeedOptions { kafka: config.kafka.clone(), topic: topic.to_owned(), ..FeedOptions::default() };
-        let report = feed(&mut replay, &options).map_err(io::Error::other)?;
+        let report = feed(&mut pass, &options).map_err(io::Error::other)?;
         if report.failed > 0 {
             let cause = report.error.as_deref().unwrap_or("no acknowledgement");
             return Err(io::Error::other(format!(
@@ -45,22 +45,22 @@ impl Results {
                 report.failed, report.sent
             )));
         }
-        replay.error.map_or(Ok(()), Err)
+        pass.error.map_or(Ok(()), Err)
     }
 
-    fn replay(self) -> io::Result<Replay> {
+    fn pass(self) -> io::Result<SpooledResults> {
         let mut file = self.0.into_inner()?;
         file.rewind()?;
-        Ok(Replay { parts: BufReader::new(file).split(SEPARATOR), error: None })
+        Ok(SpooledResults { parts: BufReader::new(file).split(SEPARATOR), error: None })
     }
 }
 
-struct Replay {
+struct SpooledResults {
     parts: io::Split<BufReader<File>>,
     error: Option<io::Error>,
 }
 
-impl Replay {
+impl SpooledResults {
     fn read(&mut self, record: &mut Record) -> io::Result<bool> {
         let Some((key, value)) = self.parts.next().zip(self.parts.next()) else { return Ok(false) };
         (record.device, record.value) = (String::from_utf8(key?).map_err(io::Error::other)?, value?);
@@ -68,7 +68,7 @@ impl Replay {
     }
 }
 
-impl Source for Replay {
+impl Source for SpooledResults {
     fn next(&mut self, record: &mut Record) -> bool {
         self.read(record).map_err(|error| self.error = Some(error)).unwrap_or(false)
     }

@@ -24,7 +24,7 @@ use super::clean_run::{CleanRun, TIMERS_MAX};
 use super::letters::DeadLetterCheck;
 use super::outputs::OutputCheck;
 use super::reader::{RangeReader, input_record};
-use super::start::{self, ReplayableRange, StartState};
+use super::start::{self, RepeatableRange, StartState};
 use super::{ComparedTopics, Findings, Options, VerifyError, state, tables};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -295,7 +295,7 @@ impl<'a> Check<'a> {
     fn start(&self, input_begin: Offset, replayed: &Changelog) -> Result<Option<StartState>, VerifyError> {
         let (partition, options) = (self.partition, self.options);
         let (begun_anew_at, is_folded) = (replayed.origin.begun_anew_at, self.config.settings().folded_changes() > 0);
-        let replayable = ReplayableRange { input_begin, restarted_at: begun_anew_at };
+        let replayable = RepeatableRange { input_begin, restarted_at: begun_anew_at };
         if options.since_ms.is_none() {
             let saved = options.states.as_ref().and_then(|folder| start::load(folder, self.config, partition));
             let is_recreated = saved.as_ref().is_some_and(|saved| !saved.is_from_topic(&options.changelog_topic_id));

@@ -20,14 +20,14 @@ use super::{Options, VerifyError};
 
 /// The part of a partition's history that can still be recomputed from the input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct ReplayableRange {
+pub(super) struct RepeatableRange {
     /// The log start offset of the input.
     pub(super) input_begin: Offset,
     /// The commit at which the input offset was last reset, or 0 if it never was.
     pub(super) restarted_at: u64,
 }
 
-impl ReplayableRange {
+impl RepeatableRange {
     /// Whether the entire history can be recomputed from an empty state.
     pub(super) fn is_complete(self) -> bool {
         self == Self::default()
@@ -74,7 +74,7 @@ impl SavedState {
 
     /// Whether verification can resume from this saved state: applying the remaining input to it should yield the changelog's
     /// state.
-    pub(super) fn leads_to(&self, changelog: &Changelog, replayable: ReplayableRange, is_recreated: bool) -> bool {
+    pub(super) fn leads_to(&self, changelog: &Changelog, replayable: RepeatableRange, is_recreated: bool) -> bool {
         let Some(saved) = self.start.store.progress() else { return false };
         let newest = changelog.store.progress().map(|progress| progress.next_input_offset).unwrap_or_default();
         let origin = &changelog.origin;
@@ -151,7 +151,7 @@ mod tests {
         };
         let commits = [candidate(7, 700, 1000), candidate(8, 800, 2000), candidate(9, 900, 3000)];
         let choose = |input_begin, begun_anew_at, since_ms| {
-            let replayable = ReplayableRange { input_begin: Offset(input_begin), restarted_at: begun_anew_at };
+            let replayable = RepeatableRange { input_begin: Offset(input_begin), restarted_at: begun_anew_at };
             replayable.choose(&commits, since_ms).map(|chosen| chosen.commit)
         };
         assert_eq!(choose(0, 0, None), Some(7));

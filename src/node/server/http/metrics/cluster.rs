@@ -25,8 +25,8 @@ fn kinds_and_reasons() -> impl Iterator<Item = [&'static str; 2]> {
 }
 
 /// Exports this node's Raft and peer metrics.
-pub(super) fn raft(page: &mut Page, facts: &ScrapeInput<'_>) {
-    let view = facts.view;
+pub(super) fn raft(page: &mut Page, scrape: &ScrapeInput<'_>) {
+    let view = scrape.view;
     page.one(&all::RAFT_IS_LEADER, Some(flag(view.is_leader)));
     page.one(&all::RAFT_HAS_LEADER, Some(flag(has_quorum(view))));
     page.one(&all::RAFT_STOPPED, Some(flag(view.raft_failed.is_some())));
@@ -34,13 +34,13 @@ pub(super) fn raft(page: &mut Page, facts: &ScrapeInput<'_>) {
     page.one(&all::RAFT_VOTERS, Some(count(view.voters.len())));
     page.one(&all::RAFT_APPLIED_INDEX, view.applied_index.map(number));
     page.one(&all::RAFT_COMMITTED_INDEX, view.committed_index.map(number));
-    page.one(&all::RAFT_QUORUM_ACK, view.quorum_age_ms.map(|age| facts.timestamp(Duration::from_millis(age))));
+    page.one(&all::RAFT_QUORUM_ACK, view.quorum_age_ms.map(|age| scrape.timestamp(Duration::from_millis(age))));
     counted(page, &all::SUSPICIONS, &view.suspicions);
     counted(page, &all::PEER_REJECTED, &view.refused_connections);
     page.fill(&all::PEER_LAST_HEARD, |series| {
         for node in view.nodes.iter().filter(|node| node.node_id != view.node_id) {
             if let Some(age) = node.last_heard_ms {
-                series.add(&[&node.slot.0], facts.timestamp(Duration::from_millis(age)));
+                series.add(&[&node.slot.0], scrape.timestamp(Duration::from_millis(age)));
             }
         }
     });
@@ -83,8 +83,8 @@ fn device_table(page: &mut Page, table: &hotspare_types::sensors::device_table::
 }
 
 /// Exports the node and partition metrics, but only on a Raft leader with a quorum.
-pub(super) fn planner(page: &mut Page, facts: &ScrapeInput<'_>) {
-    let (view, status) = (facts.view, facts.status);
+pub(super) fn planner(page: &mut Page, scrape: &ScrapeInput<'_>) {
+    let (view, status) = (scrape.view, scrape.status);
     if !view.is_leader || !has_quorum(view) {
         return;
     }
@@ -239,8 +239,8 @@ fn recovery_times(page: &mut Page, metric: &Metric, view: &View, time_ms: fn(&Ou
 }
 
 /// Exports exact figures of the retained history, which Prometheus could only estimate from counters and buckets.
-pub(super) fn statistics(page: &mut Page, facts: &ScrapeInput<'_>) {
-    let statistics = &facts.view.statistics;
+pub(super) fn statistics(page: &mut Page, scrape: &ScrapeInput<'_>) {
+    let statistics = &scrape.view.statistics;
     page.fill(&all::FAILOVER_RECENT, |series| {
         statistics.durations.iter().for_each(|(reason, name, ms)| series.add(&[reason.name(), name], ms / 1000.0));
     });
@@ -249,8 +249,8 @@ pub(super) fn statistics(page: &mut Page, facts: &ScrapeInput<'_>) {
             series.add(&labels, number(statistics.last_hour.get(&labels.join("/")).copied().unwrap_or(0)));
         }
     });
-    let period_ms = statistics.since.map_or(0, |since| facts.status.at.ms_since(since));
-    let total_ms = number(period_ms) * count(facts.view.partitions.len());
+    let period_ms = statistics.since.map_or(0, |since| scrape.status.at.ms_since(since));
+    let total_ms = number(period_ms) * count(scrape.view.partitions.len());
     page.one(&all::AVAILABILITY, (total_ms > 0.0).then(|| (1.0 - statistics.unavailable_ms / total_ms).max(0.0)));
 }
 

@@ -10,13 +10,13 @@ use prometheus::proto::MetricFamily;
 use super::family::Page;
 use super::{ScrapeInput, count, flag, number};
 
-pub(super) fn export(page: &mut Page, facts: &ScrapeInput<'_>) {
-    identity(page, facts);
-    page.one(&all::KAFKA_LAST_CONTACT, Some(facts.timestamp(facts.kafka_age)));
-    page.one(&all::RUNTIME_TICK_AGE, Some(facts.tick_age.as_secs_f64()));
+pub(super) fn export(page: &mut Page, scrape: &ScrapeInput<'_>) {
+    identity(page, scrape);
+    page.one(&all::KAFKA_LAST_CONTACT, Some(scrape.timestamp(scrape.kafka_age)));
+    page.one(&all::RUNTIME_TICK_AGE, Some(scrape.tick_age.as_secs_f64()));
     page.one(&all::LOG_LINES_DROPPED, Some(number(LogSink::dropped_lines())));
-    page.one(&all::STATE_BYTES_LIMIT, Some(number(facts.settings.state_bytes_max)));
-    page.one(&all::DEVICES_ON_TWO_PARTITIONS, Some(count(facts.devices_split)));
+    page.one(&all::STATE_BYTES_LIMIT, Some(number(scrape.settings.state_bytes_max)));
+    page.one(&all::DEVICES_ON_TWO_PARTITIONS, Some(count(scrape.devices_split)));
     page.fill(&all::INVARIANT_VIOLATIONS, |series| {
         for (invariant, count) in invariants::violations() {
             series.add(&[invariant.name()], number(count));
@@ -24,8 +24,8 @@ pub(super) fn export(page: &mut Page, facts: &ScrapeInput<'_>) {
     });
 }
 
-fn identity(page: &mut Page, facts: &ScrapeInput<'_>) {
-    let (view, settings) = (facts.view, facts.settings);
+fn identity(page: &mut Page, scrape: &ScrapeInput<'_>) {
+    let (view, settings) = (scrape.view, scrape.settings);
     let commit = crate::http::COMMIT.get().copied().unwrap_or("unknown");
     page.fill(&all::BUILD_INFO, |series| series.add(&[env!("CARGO_PKG_VERSION"), commit], 1.0));
     page.fill(&all::NODE_INFO, |series| {
@@ -33,7 +33,7 @@ fn identity(page: &mut Page, facts: &ScrapeInput<'_>) {
     });
     let hex = |hash: u64| format!("{hash:016x}");
     page.fill(&all::CONFIG_INFO, |series| {
-        series.add(&[&hex(settings.config_hash), &hex(facts.configured_hash)], 1.0);
+        series.add(&[&hex(settings.config_hash), &hex(scrape.configured_hash)], 1.0);
     });
     let differs = |node: &hotspare_cluster_core::view::NodeView| {
         let reported = node.report.as_ref().map_or(0, |report| report.config_hash);

@@ -20,18 +20,18 @@ const ROLES: [(&str, Role); 6] = [
     ("divergent", Role::Divergent),
 ];
 
-pub(super) fn export(page: &mut Page, facts: &ScrapeInput<'_>) {
-    roles(page, facts);
-    positions(page, facts);
-    state(page, facts);
-    progress(page, facts);
-    outcomes(page, facts);
-    alarms(page, facts);
+pub(super) fn export(page: &mut Page, scrape: &ScrapeInput<'_>) {
+    roles(page, scrape);
+    positions(page, scrape);
+    state(page, scrape);
+    progress(page, scrape);
+    outcomes(page, scrape);
+    alarms(page, scrape);
 }
 
-fn each(page: &mut Page, facts: &ScrapeInput<'_>, metric: &Metric, value: impl Fn(&ReplicaStatus) -> Option<f64>) {
+fn each(page: &mut Page, scrape: &ScrapeInput<'_>, metric: &Metric, value: impl Fn(&ReplicaStatus) -> Option<f64>) {
     page.fill(metric, |series| {
-        for (partition, status) in facts.replicas {
+        for (partition, status) in scrape.replicas {
             if let Some(value) = value(status) {
                 series.add(&[&partition.to_string()], value);
             }
@@ -44,91 +44,91 @@ fn exported_progress(status: &ReplicaStatus) -> Option<&Progress> {
     status.progress.as_ref().filter(|_| status.role != Role::Restoring)
 }
 
-fn roles(page: &mut Page, facts: &ScrapeInput<'_>) {
+fn roles(page: &mut Page, scrape: &ScrapeInput<'_>) {
     page.fill(&all::REPLICA_ROLE, |series| {
-        for (partition, status) in facts.replicas {
+        for (partition, status) in scrape.replicas {
             for (name, role) in ROLES {
                 series.add(&[&partition.to_string(), name], flag(status.role == role));
             }
         }
     });
-    each(page, facts, &all::ACTIVE_CLAIMS, |status| Some(flag(status.role == Role::Active)));
+    each(page, scrape, &all::ACTIVE_CLAIMS, |status| Some(flag(status.role == Role::Active)));
     page.fill(&all::DIGEST_CHECKS, |series| {
-        for (partition, status) in facts.replicas {
+        for (partition, status) in scrape.replicas {
             for (result, count) in [("equal", status.checks.equal), ("different", status.checks.different)] {
                 series.add(&[&partition.to_string(), result], number(count));
             }
         }
     });
     page.fill(&all::CHANGELOG_UNREADABLE, |series| {
-        for (partition, status) in facts.replicas {
+        for (partition, status) in scrape.replicas {
             series.add(&[&partition.to_string()], count(status.unreadable_records));
         }
     });
     page.fill(&all::FENCED, |series| {
-        for partition in facts.replicas.keys() {
+        for partition in scrape.replicas.keys() {
             for cause in all::FENCED.labels.iter().filter(|label| label.name == "cause").flat_map(|label| label.values)
             {
                 series.add(&[&partition.to_string(), cause], 0.0);
             }
         }
-        for (labels, count) in facts.meters.counted(&all::FENCED) {
+        for (labels, count) in scrape.meters.counted(&all::FENCED) {
             series.add(&labels.iter().map(String::as_str).collect::<Vec<_>>(), count);
         }
     });
 }
 
-fn positions(page: &mut Page, facts: &ScrapeInput<'_>) {
-    each(page, facts, &all::CHANGELOG_APPLIED, |status| Some(signed(status.applied.0)));
-    each(page, facts, &all::CHANGELOG_LSO, |status| Some(signed(status.lso.0)));
+fn positions(page: &mut Page, scrape: &ScrapeInput<'_>) {
+    each(page, scrape, &all::CHANGELOG_APPLIED, |status| Some(signed(status.applied.0)));
+    each(page, scrape, &all::CHANGELOG_LSO, |status| Some(signed(status.lso.0)));
     let lag =
-        |status: &ReplicaStatus| if status.role == Role::Active { (None, None) } else { lag_of(status, facts.now) };
-    each(page, facts, &all::STANDBY_LAG_RECORDS, |status| lag(status).0.map(number));
-    each(page, facts, &all::STANDBY_LAG_SECONDS, |status| lag(status).1.map(|age| age.as_secs_f64()));
-    each(page, facts, &all::RESTORE_REMAINING, |status| {
+        |status: &ReplicaStatus| if status.role == Role::Active { (None, None) } else { lag_of(status, scrape.now) };
+    each(page, scrape, &all::STANDBY_LAG_RECORDS, |status| lag(status).0.map(number));
+    each(page, scrape, &all::STANDBY_LAG_SECONDS, |status| lag(status).1.map(|age| age.as_secs_f64()));
+    each(page, scrape, &all::RESTORE_REMAINING, |status| {
         lag(status).0.filter(|_| status.role == Role::Restoring).map(number)
     });
     let input = |status: &ReplicaStatus| status.input_lag_records.filter(|_| status.role == Role::Active);
-    each(page, facts, &all::INPUT_LAG_RECORDS, |status| input(status).map(signed));
-    each(page, facts, &all::INPUT_LAG_SECONDS, |status| match input(status)? {
+    each(page, scrape, &all::INPUT_LAG_RECORDS, |status| input(status).map(signed));
+    each(page, scrape, &all::INPUT_LAG_SECONDS, |status| match input(status)? {
         0 => Some(0.0),
         _ => status.progress.as_ref().map(|progress| {
-            seconds(facts.wall_ms.saturating_sub(status.input.timestamp_ms.unwrap_or(progress.log_time_ms))).max(0.0)
+            seconds(scrape.wall_ms.saturating_sub(status.input.timestamp_ms.unwrap_or(progress.log_time_ms))).max(0.0)
         }),
     });
 }
 
-fn state(page: &mut Page, facts: &ScrapeInput<'_>) {
-    let at = |at: Option<std::time::Instant>| at.map(|at| facts.timestamp(facts.now.saturating_duration_since(at)));
-    each(page, facts, &all::LAST_APPLIED, |status| at(status.commit_at));
-    each(page, facts, &all::LAST_COMMIT, |status| at(status.commit_at.filter(|_| status.role == Role::Active)));
-    each(page, facts, &all::STATE_ENTRIES, |status| status.progress.as_ref().map(|progress| number(progress.entries)));
-    each(page, facts, &all::STATE_SERIES, |status| Some(count(status.keys)));
-    each(page, facts, &all::STATE_BYTES, |status| Some(number(status.state_bytes + status.snapshot_bytes)));
+fn state(page: &mut Page, scrape: &ScrapeInput<'_>) {
+    let at = |at: Option<std::time::Instant>| at.map(|at| scrape.timestamp(scrape.now.saturating_duration_since(at)));
+    each(page, scrape, &all::LAST_APPLIED, |status| at(status.commit_at));
+    each(page, scrape, &all::LAST_COMMIT, |status| at(status.commit_at.filter(|_| status.role == Role::Active)));
+    each(page, scrape, &all::STATE_ENTRIES, |status| status.progress.as_ref().map(|progress| number(progress.entries)));
+    each(page, scrape, &all::STATE_SERIES, |status| Some(count(status.keys)));
+    each(page, scrape, &all::STATE_BYTES, |status| Some(number(status.state_bytes + status.snapshot_bytes)));
     let ratio = |limit: Option<LimitUsage>| Some(limit.map_or(0.0, |limit| number(limit.used) / number(limit.max)));
-    each(page, facts, &all::STATE_LIMIT_RATIO, |status| ratio(status.limit));
+    each(page, scrape, &all::STATE_LIMIT_RATIO, |status| ratio(status.limit));
     let mut sizes = crate::capacity::Sizes::default();
-    facts.replicas.values().for_each(|status| sizes.add(status, std::time::Instant::now()));
+    scrape.replicas.values().for_each(|status| sizes.add(status, std::time::Instant::now()));
     page.one(&all::MEMORY_LIMIT_RATIO, ratio(sizes.memory_usage()));
-    each(page, facts, &all::CHECKPOINT_LAST, |status| at(status.checkpoint_at));
-    each(page, facts, &all::CHECKPOINT_BYTES, |status| status.checkpoint_bytes.map(number));
+    each(page, scrape, &all::CHECKPOINT_LAST, |status| at(status.checkpoint_at));
+    each(page, scrape, &all::CHECKPOINT_BYTES, |status| status.checkpoint_bytes.map(number));
 }
 
-fn progress(page: &mut Page, facts: &ScrapeInput<'_>) {
-    each(page, facts, &all::REPLICA_EPOCH, |status| {
+fn progress(page: &mut Page, scrape: &ScrapeInput<'_>) {
+    each(page, scrape, &all::REPLICA_EPOCH, |status| {
         let is_known = status.role != Role::Restoring && status.epoch.0 > 0;
         is_known.then(|| number(status.epoch.0))
     });
     page.fill(&all::COMMIT_INTERVAL, |series| {
-        for (partition, status) in facts.replicas {
+        for (partition, status) in scrape.replicas {
             if let Some(Interval { length, reason }) = status.input.commit_interval {
                 series.add(&[&partition.to_string(), reason.map_or("configured", Into::into)], length.as_secs_f64());
             }
         }
     });
-    each(page, facts, &all::COMMIT_NUMBER, |status| exported_progress(status).map(|progress| number(progress.commit)));
+    each(page, scrape, &all::COMMIT_NUMBER, |status| exported_progress(status).map(|progress| number(progress.commit)));
     let mut counter = |metric, value: &dyn Fn(&Progress) -> u64| {
-        each(page, facts, metric, |status| exported_progress(status).map(|progress| number(value(progress))));
+        each(page, scrape, metric, |status| exported_progress(status).map(|progress| number(value(progress))));
     };
     counter(&all::INPUT_RECORDS, &|progress| progress.counters.records);
     counter(&all::INPUT_LOST, &|progress| progress.counters.lost);
@@ -140,14 +140,14 @@ fn progress(page: &mut Page, facts: &ScrapeInput<'_>) {
     counter(&all::LABEL_FAILURES, &|progress| progress.counters.label_failures);
     counter(&all::SUBJECTS_EVICTED, &|progress| progress.counters.subjects_evicted);
     counter(&all::DEAD_LETTERS, &|progress| progress.counters.dead_letters);
-    each(page, facts, &all::CONSUMED, |status| exported_progress(status).map(|_| number(status.consumed)));
-    each(page, facts, &all::READINGS_UNACCOUNTED, |status| {
+    each(page, scrape, &all::CONSUMED, |status| exported_progress(status).map(|_| number(status.consumed)));
+    each(page, scrape, &all::READINGS_UNACCOUNTED, |status| {
         exported_progress(status).map(|progress| number(status.consumed.abs_diff(progress.counters.consumed())))
     });
 }
 
-fn outcomes(page: &mut Page, facts: &ScrapeInput<'_>) {
-    let known = || facts.replicas.iter().filter_map(|(id, status)| Some((id.to_string(), exported_progress(status)?)));
+fn outcomes(page: &mut Page, scrape: &ScrapeInput<'_>) {
+    let known = || scrape.replicas.iter().filter_map(|(id, status)| Some((id.to_string(), exported_progress(status)?)));
     page.fill(&all::READINGS, |series| {
         for (partition, progress) in known() {
             let counters = &progress.counters;
@@ -172,9 +172,9 @@ fn outcomes(page: &mut Page, facts: &ScrapeInput<'_>) {
     });
 }
 
-fn alarms(page: &mut Page, facts: &ScrapeInput<'_>) {
+fn alarms(page: &mut Page, scrape: &ScrapeInput<'_>) {
     let counts = || {
-        facts.replicas.iter().flat_map(|(id, status)| status.stats.alarms.iter().map(move |it| (id, status.role, it)))
+        scrape.replicas.iter().flat_map(|(id, status)| status.stats.alarms.iter().map(move |it| (id, status.role, it)))
     };
     page.fill(&all::ALARMS_OPEN, |series| {
         for (partition, _, count) in counts().filter(|(_, role, _)| *role == Role::Active) {

@@ -5,7 +5,7 @@ use hotspare_api::status::status;
 use hotspare_cluster_core::history::{Incident, Statistics, Totals};
 use hotspare_cluster_core::operation::Pause;
 use hotspare_cluster_core::view::{NodeView, PartitionView, View};
-use hotspare_replica::pacer::{Interval, Rule};
+use hotspare_replica::pacer::{Adjustment, Interval};
 use hotspare_types::invariants::Invariant;
 use hotspare_types::metrics::catalogue::{
     ALL, CERTIFICATE_EXPIRY, CHECKPOINT_FAILURES, CHECKPOINTS_DISCARDED, COMMIT_ENTRIES, COMMIT_SECONDS, COMMITS,
@@ -47,7 +47,7 @@ fn lines(change: impl FnOnce(&mut Scene)) -> Vec<String> {
     };
     change(&mut scene);
     let snapshot = snapshot(scene.view.clone());
-    let facts = ScrapeInput {
+    let scrape = ScrapeInput {
         cluster: "plant-a",
         slot: "hotspare-2",
         view: &scene.view,
@@ -64,7 +64,7 @@ fn lines(change: impl FnOnce(&mut Scene)) -> Vec<String> {
         now,
         wall_ms: snapshot.at.0,
     };
-    let text = text(&facts).unwrap();
+    let text = text(&scrape).unwrap();
     let begin = if cfg!(target_os = "linux") { "process_start_time_seconds{cluster=\"plant-a\",slot=" } else { "" };
     assert!(text.lines().any(|line| line.starts_with(begin)), "{text}");
     let own = text.lines().filter(|line| line.contains("hotspare_"));
@@ -165,7 +165,7 @@ fn every_metric_of_the_catalogue_is_exported_and_no_other_with_its_labels_and_va
         });
         let alarms = hotspare_windows::store::AlarmCount { rule: "high".into(), open: 2, failures: 1, failing };
         scene.replicas.values_mut().for_each(|replica| replica.stats.alarms = vec![alarms.clone()]);
-        let interval = Interval { length: Duration::from_secs(3), reason: Some(Rule::Quiet) };
+        let interval = Interval { length: Duration::from_secs(3), reason: Some(Adjustment::Quiet) };
         scene.replicas.values_mut().for_each(|replica| replica.input.commit_interval = Some(interval));
     });
     let mut seen = BTreeSet::new();

@@ -2,9 +2,9 @@
 
 use hotspare_types::Epoch;
 
-/// What a promotion has found after its fence.
+/// What a promotion finds lost after its fence.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Facts {
+pub(super) struct Losses {
     /// The changelog is empty, although the cluster or a checkpoint knows that the partition had state.
     pub(super) has_lost_all: bool,
     /// The replica was read from the changelog, but the changelog ends with another commit.
@@ -31,14 +31,14 @@ pub(super) enum Repair {
 }
 
 /// Returns `None` if the tenure can begin.
-pub(super) fn plan(facts: Facts, epoch: Epoch) -> Option<Repair> {
-    match facts {
-        Facts { has_lost_all: true, .. } => Some(Repair::Bar),
-        Facts { ends_elsewhere: true, .. } => Some(Repair::Reread),
+pub(super) fn plan(losses: Losses, epoch: Epoch) -> Option<Repair> {
+    match losses {
+        Losses { has_lost_all: true, .. } => Some(Repair::Bar),
+        Losses { ends_elsewhere: true, .. } => Some(Repair::Reread),
         // Within one epoch, standbys would keep their newer states.
-        Facts { can_replay_outputs: true, epoch_seen, .. } if epoch_seen >= epoch => Some(Repair::NewEpoch),
-        Facts { can_replay_outputs: true, .. } => Some(Repair::FallBack),
-        Facts { lacks_state: true, .. } => Some(Repair::Reseed),
+        Losses { can_replay_outputs: true, epoch_seen, .. } if epoch_seen >= epoch => Some(Repair::NewEpoch),
+        Losses { can_replay_outputs: true, .. } => Some(Repair::FallBack),
+        Losses { lacks_state: true, .. } => Some(Repair::Reseed),
         _ => None,
     }
 }
@@ -49,9 +49,9 @@ mod tests {
 
     #[test]
     fn lost_outputs_are_replayed_in_a_new_epoch_rather_than_reseeded_over() {
-        let damaged = Facts { lacks_state: true, epoch_seen: Epoch(4), ..Facts::default() };
-        let replayable = Facts { can_replay_outputs: true, ..damaged };
-        assert_eq!([plan(Facts::default(), Epoch(5)), plan(damaged, Epoch(5))], [None, Some(Repair::Reseed)]);
+        let damaged = Losses { lacks_state: true, epoch_seen: Epoch(4), ..Losses::default() };
+        let replayable = Losses { can_replay_outputs: true, ..damaged };
+        assert_eq!([plan(Losses::default(), Epoch(5)), plan(damaged, Epoch(5))], [None, Some(Repair::Reseed)]);
         assert_eq!([4, 5].map(|epoch| plan(replayable, Epoch(epoch))), [Repair::NewEpoch, Repair::FallBack].map(Some));
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 
 use super::parser::{DEPTH_MAX, number_end};
-use super::{BadJson, DecodeRules, Document, KEPT_NODES_MAX, Kind, Node, Scratch};
+use super::{BadJson, DecodeSettings, Document, KEPT_NODES_MAX, Kind, Node, Scratch};
 use crate::scalar::{self, Decimal};
 use crate::scan::short_text;
 
@@ -128,7 +128,7 @@ impl Builder {
     }
 
     #[inline]
-    pub(crate) fn finish(&mut self, decode: Option<&DecodeRules>) -> Result<Document<'_>, BadJson> {
+    pub(crate) fn finish(&mut self, decode: Option<&DecodeSettings>) -> Result<Document<'_>, BadJson> {
         if self.flat_type.is_none() || self.flat_type != self.last_flat_type {
             self.scratch.pattern.learn_structure(&self.text, &self.scratch.nodes);
             self.last_flat_type = self.flat_type;

@@ -2,7 +2,7 @@
 
 use super::parser::parse_text;
 use super::projection::Projection;
-use super::{BadJson, DecodeRules, Document, Scratch};
+use super::{BadJson, DecodeSettings, Document, Scratch};
 
 /// Buffers that are reused between projected records. Its pattern only keeps the lookups, and is never matched.
 #[derive(Debug, Default)]
@@ -15,7 +15,7 @@ impl Projector {
         &'d mut self,
         bytes: &'d [u8],
         projection: &Projection,
-        decode: Option<&DecodeRules>,
+        decode: Option<&DecodeSettings>,
     ) -> Result<Document<'d>, BadJson> {
         let scratch = &mut self.0;
         let text = scratch.begin(bytes)?;

@@ -1,6 +1,6 @@
 use proptest::prelude::*;
 
-use super::{BadJson, Content, DecodeRules, Document, NodeId, Pointer, Projection, Projector, Scratch};
+use super::{BadJson, Content, DecodeSettings, Document, NodeId, Pointer, Projection, Projector, Scratch};
 
 fn is_json(text: impl AsRef<[u8]>) -> bool {
     Scratch::default().parse(text.as_ref(), None).is_ok()
@@ -12,8 +12,8 @@ fn look(text: &str, decode: Option<&str>, pointer: &str) -> Result<Option<String
     look_in(&mut Scratch::default(), text, decode.as_ref(), &Pointer::parse(pointer).expect("a pointer"))
 }
 
-fn rules(decode: Option<&Pointer>) -> Option<DecodeRules> {
-    decode.map(|pointer| DecodeRules::Embedded { pointer: pointer.clone(), is_base64: false, allows_nan: false })
+fn settings(decode: Option<&Pointer>) -> Option<DecodeSettings> {
+    decode.map(|pointer| DecodeSettings::Embedded { pointer: pointer.clone(), is_base64: false, allows_nan: false })
 }
 
 fn look_in(
@@ -22,7 +22,7 @@ fn look_in(
     decode: Option<&Pointer>,
     pointer: &Pointer,
 ) -> Result<Option<String>, BadJson> {
-    let document = scratch.parse(text.as_bytes(), rules(decode).as_ref())?;
+    let document = scratch.parse(text.as_bytes(), settings(decode).as_ref())?;
     let node_id = document.resolve(NodeId::ROOT, pointer);
     Ok(node_id.map(|node_id| match document.content(node_id) {
         Content::Null => "null".to_owned(),
@@ -171,7 +171,7 @@ fn embedded_json_replaces_its_string() {
 fn an_element_that_was_decoded_is_an_element_still() {
     let (decode, records) = (Pointer::parse("/0").expect("a pointer"), Pointer::parse("").expect("a pointer"));
     let mut scratch = Scratch::default();
-    let document = scratch.parse(br#"["{\"v\":1}",{"v":2}]"#, rules(Some(&decode)).as_ref()).expect("JSON");
+    let document = scratch.parse(br#"["{\"v\":1}",{"v":2}]"#, settings(Some(&decode)).as_ref()).expect("JSON");
     let array = document.resolve(NodeId::ROOT, &records).expect("the root");
     let pointer = Pointer::parse("/v").expect("a pointer");
     let values: Vec<_> = document
@@ -192,7 +192,7 @@ fn an_escaped_string_is_found_after_its_offset_changes() {
 
 /// The content of every node of the document.
 fn contents(scratch: &mut Scratch, text: &str, decode: Option<&Pointer>) -> Result<Vec<String>, BadJson> {
-    let document = scratch.parse(text.as_bytes(), rules(decode).as_ref())?;
+    let document = scratch.parse(text.as_bytes(), settings(decode).as_ref())?;
     Ok((0..document.nodes.len()).map(|at| format!("{:?}", document.content(NodeId(at)))).collect())
 }
 
@@ -292,7 +292,7 @@ proptest! {
     ) {
         let pointers: Vec<_> = pointers.iter().filter_map(|pointer| Pointer::parse(pointer)).collect();
         let projection = Projection::of(&pointers.iter().collect::<Vec<_>>()).expect("a projection");
-        let (decode, mut projector) = (rules(pointers.first().filter(|_| is_decoded)), Projector::default());
+        let (decode, mut projector) = (settings(pointers.first().filter(|_| is_decoded)), Projector::default());
         let find = |document: Document<'_>| -> Vec<_> {
             pointers.iter().map(|pointer| document.resolve(NodeId::ROOT, pointer).map(|found| document.to_json(found))).collect()
         };

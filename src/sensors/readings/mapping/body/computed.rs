@@ -9,7 +9,7 @@ use crate::mapping::scope::{self, BodyScope};
 use crate::mapping::{event_time, explain};
 use crate::outcome::{Outcome, Reason};
 use crate::scalar::Scalar;
-use crate::settings::rules::{Computation, FilterRules, InputRules, NumberRules, Source, TimeSource};
+use crate::settings::compiled::{Computation, FilterSettings, InputSettings, NumberSettings, Source, TimeSource};
 use crate::settings::variable::{Root, Variable};
 use crate::{InputRecord, Switch};
 
@@ -78,7 +78,7 @@ impl<'d> BodyFields<'_, 'd> {
                     scope.value = scope::to_value(content.clone());
                 }
                 (Err(error), Content::Text(text))
-                    if of.rules.has(Switch::ExpressionsSeeAllStrings)
+                    if of.settings.has(Switch::ExpressionsSeeAllStrings)
                         && expression.is_some_and(|it| reads_as_text(it, text, error)) =>
                 {
                     scope.value = Value::text(&**text);
@@ -94,7 +94,7 @@ impl<'d> BodyFields<'_, 'd> {
                 Ok(name) => name,
                 Err(failure) => return self.emit_failure(written, expression.text(), &failure, visit),
             };
-            written.metric = if name.is_empty() { written.metric } else { Metric::of_data(of.rules, &name) };
+            written.metric = if name.is_empty() { written.metric } else { Metric::of_data(of.settings, &name) };
         }
         let Some(expression) = expression else { return self.emit(&written, visit) };
         scope.numbers = Some(written.numbers);
@@ -151,8 +151,8 @@ fn reads_as_text(expression: &Expression<Variable>, text: &str, error: ValueErro
 struct OwnTime<'c, 'a, 'd, B>(&'c BodyContext<'a, 'd, B>, &'c TimeSource);
 
 impl<'d, B: Body<'d>> Sources for OwnTime<'_, '_, 'd, B> {
-    fn rules(&self) -> &InputRules {
-        self.0.rules
+    fn settings(&self) -> &InputSettings {
+        self.0.settings
     }
 
     fn record(&self) -> &InputRecord<'_> {
@@ -175,11 +175,11 @@ impl<'d, B: Body<'d>> Sources for OwnTime<'_, '_, 'd, B> {
         self.0.budget.refunded(|| event_time::raw_time(self.1, self.0))
     }
 
-    fn matches(&self, filter: &FilterRules) -> bool {
+    fn matches(&self, filter: &FilterSettings) -> bool {
         self.0.matches(filter)
     }
 
-    fn read(&self, variable: &Variable, numbers: Option<&NumberRules>, visit: &mut dyn FnMut(&Value<'_>)) {
+    fn read(&self, variable: &Variable, numbers: Option<&NumberSettings>, visit: &mut dyn FnMut(&Value<'_>)) {
         self.0.read(variable, numbers, visit);
     }
 

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use super::{SourceKeys, compile_segment, unsupported};
 use crate::checks::Errors;
 use crate::section::InputSection;
+use crate::settings::compiled::{Computation, NameSettings, NumberSettings, Selector, TimeSource, ValueSettings};
 use crate::settings::format::Layout;
-use crate::settings::rules::{Computation, NameRules, NumberRules, Selector, TimeSource, ValueRules};
 use crate::settings::tables::ValueSection;
 use crate::settings::variable::{Root, Variable};
 
-pub(super) fn compile_values(input: &InputSection, errors: &mut Errors) -> Option<Vec<ValueRules>> {
+pub(super) fn compile_values(input: &InputSection, errors: &mut Errors) -> Option<Vec<ValueSettings>> {
     let sections = input.values();
     let mut values = Vec::with_capacity(sections.len());
     let mut names = BTreeSet::new();
@@ -44,8 +44,8 @@ pub(super) fn compile_values(input: &InputSection, errors: &mut Errors) -> Optio
             None if section.expression.is_some() => None,
             _ => compile_selector(index, section, input, errors),
         };
-        let numbers = number_rules(input, section);
-        values.extend(selector.map(|selector| ValueRules { name: name.to_owned(), selector, numbers, computation }));
+        let numbers = number_settings(input, section);
+        values.extend(selector.map(|selector| ValueSettings { name: name.to_owned(), selector, numbers, computation }));
     }
     if values.len() == sections.len() { Some(values) } else { None }
 }
@@ -120,7 +120,7 @@ fn compile_selector(
     }
     let value = errors.pointer(&key("pointer"), section.pointer.as_deref()?)?;
     Some(match name {
-        Some(source) => Selector::NamedField { value, name: NameRules { source: source?, segment } },
+        Some(source) => Selector::NamedField { value, name: NameSettings { source: source?, segment } },
         None if section.members => Selector::Members(value),
         None => Selector::Field(value),
     })
@@ -131,8 +131,8 @@ fn value_key(index: usize, name: &str) -> String {
 }
 
 /// The number conversion settings of one `[[input.value]]`. Unset ones are inherited from `[input]`.
-pub(super) fn number_rules(input: &InputSection, section: &ValueSection) -> NumberRules {
-    NumberRules {
+pub(super) fn number_settings(input: &InputSection, section: &ValueSection) -> NumberSettings {
+    NumberSettings {
         missing: section.missing.as_ref().unwrap_or(&input.missing).clone(),
         missing_text: section.missing_text.as_ref().unwrap_or(&input.missing_text).clone(),
         booleans: section.booleans.unwrap_or(input.booleans),

@@ -2,7 +2,7 @@
 
 use jiff::civil::Time;
 
-use super::{WindowKind, WindowRules, WindowSection, WindowsSection};
+use super::{WindowKind, WindowSection, WindowSettings, WindowsSection};
 use crate::window::{Calendar, CalendarUnit, Shape};
 use hotspare_readings::canonical::signed;
 use hotspare_readings::checks::Errors;
@@ -17,7 +17,7 @@ const FILLED_MAX: i64 = 20_000;
 const DEFINITIONS_MAX: usize = 16;
 
 /// Returns the window definitions and their common retention in milliseconds.
-pub(crate) fn compile(sections: &WindowsSection, errors: &mut Errors) -> Option<(Vec<WindowRules>, Option<i64>)> {
+pub(crate) fn compile(sections: &WindowsSection, errors: &mut Errors) -> Option<(Vec<WindowSettings>, Option<i64>)> {
     let sections = sections.0.as_slice();
     if sections.is_empty() || sections.len() > DEFINITIONS_MAX {
         errors.add("window", format!("there are {} tables; there must be 1 to {DEFINITIONS_MAX}", sections.len()));
@@ -30,7 +30,7 @@ pub(crate) fn compile(sections: &WindowsSection, errors: &mut Errors) -> Option<
     if compiled.iter().any(|(_, other_ms)| *other_ms != retention_ms) {
         errors.add("window.retention", "must be the same in every [[window]], because a series expires as a whole");
     }
-    Some((compiled.into_iter().map(|(rules, _)| rules).collect(), retention_ms))
+    Some((compiled.into_iter().map(|(window, _)| window).collect(), retention_ms))
 }
 
 /// Checks that the `[[window]]` tables have unique names, if there are several.
@@ -45,7 +45,7 @@ fn check_names(sections: &[WindowSection], errors: &mut Errors) {
     }
 }
 
-fn definition(section: &WindowSection, errors: &mut Errors) -> Option<(WindowRules, Option<i64>)> {
+fn definition(section: &WindowSection, errors: &mut Errors) -> Option<(WindowSettings, Option<i64>)> {
     check_keys(section, errors);
     let shape = match section.kind {
         WindowKind::Tumbling => size_ms(section, errors)
@@ -66,7 +66,7 @@ fn definition(section: &WindowSection, errors: &mut Errors) -> Option<(WindowRul
         errors.add("window.retention", format!("{retention:?} must be at least idle_close, which is {idle_close:?}"));
     }
     let name = section.name.clone();
-    let rules = WindowRules {
+    let window = WindowSettings {
         name,
         fill_ms: fill_ms(section, shape.as_ref()?, errors),
         shape: shape?,
@@ -77,7 +77,7 @@ fn definition(section: &WindowSection, errors: &mut Errors) -> Option<(WindowRul
         idle_close_ms: idle_close_ms?,
         closes_early: section.idle_close_early,
     };
-    Some((rules, retention_ms?))
+    Some((window, retention_ms?))
 }
 
 /// Refuses keys that belong to a different window kind.

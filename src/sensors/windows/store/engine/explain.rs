@@ -117,7 +117,7 @@ impl AppliedCandidate<'_> {
         for definition in Definition::all(self.settings) {
             Placement { definition, series, reading, oldest_end_ms }.for_each_window(|window, late| {
                 let by_idle =
-                    matches!(late, Some(LateReason::FinalOutputs { .. })) && definition.rules.idle_close_ms.is_some();
+                    matches!(late, Some(LateReason::FinalOutputs { .. })) && definition.window.idle_close_ms.is_some();
                 let cause = if by_idle { " (idle_close closes the windows of a silent series)" } else { "" };
                 let reason = late.map(describe_late_reason);
                 refusals.extend(

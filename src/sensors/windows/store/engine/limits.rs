@@ -23,7 +23,7 @@ fn growth_max(settings: &Settings) -> u64 {
         let hops = definition.hops();
         let overlapping = hops.map_or(1, |hops| (hops.size_ms / hops.advance_ms).unsigned_abs() + 1);
         let of_fold = if settings.aggregates().has_timelines() { 2 + overlapping } else { 0 };
-        let bookmarks = [hops.is_some(), settings.emit() == Emit::OnTime, definition.rules.fill_ms.is_some()];
+        let bookmarks = [hops.is_some(), settings.emit() == Emit::OnTime, definition.window.fill_ms.is_some()];
         1 + of_fold + bookmarks.into_iter().map(u64::from).sum::<u64>()
     };
     1 + Definition::all(settings).map(of_definition).sum::<u64>()
@@ -42,7 +42,7 @@ impl Engine {
     /// Evicts dead subjects until the state has less than `factor` times `max_entries`, but no more than a reading can add.
     #[inline]
     fn make_room(&mut self, settings: &Settings, factor: u64) {
-        if let Some(max) = settings.input().rules.entries_max
+        if let Some(max) = settings.input().settings.entries_max
             && let Some(excess) = self.entries_with_dead().checked_sub(factor * u64::from(max))
         {
             self.alarm_runner(settings).evict((excess + 1).min(READING_GROWTH_MAX));
@@ -56,12 +56,17 @@ impl Engine {
     /// The number of entries from which known series can be rejected, if the state has reached it.
     #[inline]
     pub(super) fn exceeded_entries(&self, settings: &Settings) -> Option<u64> {
-        settings.input().rules.entries_max.map(|max| HEADROOM * u64::from(max)).filter(|max| self.entry_count() >= *max)
+        settings
+            .input()
+            .settings
+            .entries_max
+            .map(|max| HEADROOM * u64::from(max))
+            .filter(|max| self.entry_count() >= *max)
     }
 
     /// Whether a limit could apply to a record with this many readings, either now or once the overdue timers have fired.
     pub(super) fn may_reach_limit(&mut self, settings: &Settings, readings: u64, has_new_name: bool) -> bool {
-        let rules = &settings.input().rules;
+        let input = &settings.input().settings;
         let series = self.series_count() + readings;
         let is_covering = self.time.are_subjects_changing() && self.alarm_runner(settings).is_covering();
         let covered = if is_covering { 2 * series } else { 0 };
@@ -71,8 +76,8 @@ impl Engine {
         let entries =
             || self.entries_with_dead() + covered + series * growth_max(settings) + readings * READING_GROWTH_MAX;
         let factor = if has_new_name { 1 } else { HEADROOM };
-        rules.entries_max.is_some_and(|max| entries() >= factor * u64::from(max))
-            || rules.series_max.is_some_and(|max| has_new_name && series.max(subjects / 2) >= u64::from(max))
+        input.entries_max.is_some_and(|max| entries() >= factor * u64::from(max))
+            || input.series_max.is_some_and(|max| has_new_name && series.max(subjects / 2) >= u64::from(max))
     }
 
     /// Decides whether there is room for a reading that some window accepts. `found` is its series, which must be loaded. After
@@ -80,17 +85,17 @@ impl Engine {
     #[inline]
     pub(super) fn admit(&mut self, settings: &Settings, found: Option<SeriesId>, time_ms: i64) -> Result<(), Reason> {
         let known = found.filter(|id| self.open.discarded.is_empty() || !self.open.discarded.contains(id));
-        let rules = &settings.input().rules;
+        let input = &settings.input().settings;
         if let Some(id) = known {
             self.make_room(settings, HEADROOM);
             let is_refused =
                 self.exceeded_entries(settings).is_some_and(|max| self.exceeds_share(settings, id, time_ms, max));
             return if is_refused { Err(Reason::StateFull) } else { Ok(()) };
         }
-        if rules.series_max.is_some_and(|max| self.series_count() >= u64::from(max)) {
+        if input.series_max.is_some_and(|max| self.series_count() >= u64::from(max)) {
             return Err(Reason::TooManySeries);
         }
-        if rules.entries_max.is_some_and(|max| self.entry_count() >= u64::from(max)) {
+        if input.entries_max.is_some_and(|max| self.entry_count() >= u64::from(max)) {
             return Err(Reason::StateFull);
         }
         self.make_room(settings, 1);
@@ -113,10 +118,10 @@ impl Engine {
 
     /// The limit of the state that is nearest to being reached, if any is set.
     pub(crate) fn nearest_limit(&self, settings: &Settings) -> Option<LimitUsage> {
-        let rules = &settings.input().rules;
+        let input = &settings.input().settings;
         let limits = [
-            ("input.limits.max_series", self.series_count(), rules.series_max),
-            ("input.limits.max_entries", self.entry_count(), rules.entries_max),
+            ("input.limits.max_series", self.series_count(), input.series_max),
+            ("input.limits.max_entries", self.entry_count(), input.entries_max),
         ];
         let set = limits.into_iter().filter_map(|(key, used, max)| Some(LimitUsage { key, used, max: max?.into() }));
         set.max_by_key(LimitUsage::percent)

@@ -39,8 +39,8 @@ impl Engine {
     /// Otherwise this changes nothing and returns `false`.
     #[inline(always)]
     fn add_to_open_window(&mut self, id: SeriesId, settings: &Settings, reading: &Reading<'_>) -> bool {
-        let [rules] = settings.windows() else { return false };
-        let Shape::Tumbling { size_ms, offset_ms } = rules.shape else { return false };
+        let [window] = settings.windows() else { return false };
+        let Shape::Tumbling { size_ms, offset_ms } = window.shape else { return false };
         // Without series entries there is no expiry, deduplication or time-ordered aggregate.
         if self.series.has_series_entries()
             || self.record.explained_steps.is_some()
@@ -54,7 +54,7 @@ impl Engine {
         if watermark_ms >= series.due_ms
             || series.has_entry
             || time_ms > self.time.plausible_until_ms()
-            || start_ms <= rules.since_ms.max(reading.since_ms)
+            || start_ms <= window.since_ms.max(reading.since_ms)
             || !series.add_to_existing((Lane::windows(0), start_ms), settings, reading, &mut self.open)
         {
             return false;
@@ -137,10 +137,11 @@ impl Engine {
         let leads_in = |definition: &Definition<'_>| {
             let window = definition.bounds(definition.starts_around(time_ms).1);
             let is_in_order = |series: &Series| {
-                let oldest_ms = series.metadata.watermark_ms.saturating_sub(definition.rules.grace_of(window.start_ms));
+                let oldest_ms =
+                    series.metadata.watermark_ms.saturating_sub(definition.window.grace_of(window.start_ms));
                 time_ms >= oldest_ms.max(series.folded_ms(*definition))
             };
-            window.start_ms <= definition.rules.since_ms.max(reading.since_ms)
+            window.start_ms <= definition.window.since_ms.max(reading.since_ms)
                 && window.end_ms > self.time.oldest_end_ms(settings)
                 && series.is_none_or(is_in_order)
         };

@@ -22,7 +22,7 @@ impl Series {
         self.has_entry = true;
         self.mark_entry_dirty(open);
         // An arrival fact can be a step ahead of the real time.
-        let now_ms = (arrival_ms - Settings::TIME_STEP_MAX_MS).saturating_add(settings.input().rules.time.shift_ms);
+        let now_ms = (arrival_ms - Settings::TIME_STEP_MAX_MS).saturating_add(settings.input().settings.time.shift_ms);
         if self.metadata.watermark_ms == i64::MIN { now_ms } else { now_ms.min(self.newest_ms(settings)) }
     }
 }

@@ -18,7 +18,7 @@ impl Series {
     /// The window that closes next. With `fill`, it may have no reading.
     #[inline]
     pub(crate) fn next_to_close(&self, definition: Definition<'_>) -> Option<Bounds> {
-        if let Some(fill_ms) = definition.rules.fill_ms
+        if let Some(fill_ms) = definition.window.fill_ms
             && let last_ms = self.bookmark_ms(definition.singleton(lane::LAST_READING))
             && last_ms > i64::MIN
             && let (start_ms, _) = definition.starts_around(self.metadata.closed(definition.index).closed_end_ms)
@@ -42,7 +42,7 @@ impl Series {
         window.end_ms == end_ms
             && end_ms > self.metadata.closed(definition.index).closed_end_ms
             && (self.next_window(definition, window.start_ms) == Some(window)
-                || definition.rules.fill_ms.is_some_and(is_filled))
+                || definition.window.fill_ms.is_some_and(is_filled))
     }
 
     /// Closes the windows whose grace the watermark has passed. Returns `false` if the part is full first.
@@ -101,7 +101,7 @@ impl Series {
                 totals = settings.map(|settings| timeline.totals(window, settings).into());
                 last = Some(accumulator.last_point());
             }
-            if definition.rules.fill_ms.is_some() {
+            if definition.window.fill_ms.is_some() {
                 self.set_bookmark(bookmark, accumulator.basic.last_ms, accumulator.labels(), open);
             }
         }

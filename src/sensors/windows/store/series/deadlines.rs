@@ -39,9 +39,9 @@ pub(crate) fn deadlines(
     let is_known = watermark_ms > i64::MIN;
     let definitions = move || Definition::all(settings).filter(move |_| is_known);
     let close = definitions().filter_map(move |definition| {
-        let idle_ms = definition.rules.idle_close_ms?;
+        let idle_ms = definition.window.idle_close_ms?;
         let window = series.next_to_close(definition)?;
-        let due_ms = if definition.rules.closes_early || !settings.has(Switch::IdleCloseAwaitsEnd) {
+        let due_ms = if definition.window.closes_early || !settings.has(Switch::IdleCloseAwaitsEnd) {
             after(idle_ms, window.start_ms)
         } else {
             let wait_ms =
@@ -73,9 +73,9 @@ impl Series {
 
     /// Whether a window is closed although the watermark has not passed its grace.
     pub(crate) fn has_closed_by_silence(&self, settings: &Settings) -> bool {
-        Definition::all(settings).filter(|it| it.rules.idle_close_ms.is_some()).any(|definition| {
+        Definition::all(settings).filter(|it| it.window.idle_close_ms.is_some()).any(|definition| {
             let end_ms = self.metadata.closed(definition.index).closed_end_ms;
-            end_ms.saturating_add(definition.rules.grace_of(end_ms.saturating_sub(1))) > self.metadata.watermark_ms
+            end_ms.saturating_add(definition.window.grace_of(end_ms.saturating_sub(1))) > self.metadata.watermark_ms
         })
     }
 }

@@ -1,7 +1,7 @@
 //! One `[[window]]` table in the context of all settings, and the lanes in which a series keeps its entries.
 
 use crate::aggregates::Bounds;
-use crate::settings::{Settings, Switch, WindowRules};
+use crate::settings::{Settings, Switch, WindowSettings};
 use crate::store::ids::{EntryId, Lane};
 use crate::window::Hops;
 
@@ -26,19 +26,19 @@ pub(crate) mod lane {
 #[derive(Clone, Copy)]
 pub(crate) struct Definition<'a> {
     pub(crate) index: u8,
-    pub(crate) rules: &'a WindowRules,
+    pub(crate) window: &'a WindowSettings,
     pub(crate) settings: &'a Settings,
 }
 
 impl<'a> Definition<'a> {
     #[inline]
     pub(crate) fn all(settings: &'a Settings) -> impl Iterator<Item = Self> {
-        settings.windows().iter().zip(0u8..).map(move |(rules, index)| Self { index, rules, settings })
+        settings.windows().iter().zip(0u8..).map(move |(window, index)| Self { index, window, settings })
     }
 
     #[inline]
     pub(crate) fn at(settings: &'a Settings, index: u8) -> Option<Self> {
-        settings.windows().get(usize::from(index)).map(|rules| Self { index, rules, settings })
+        settings.windows().get(usize::from(index)).map(|window| Self { index, window, settings })
     }
 
     #[inline]
@@ -64,23 +64,23 @@ impl<'a> Definition<'a> {
     /// `None` unless the windows come from panes.
     #[inline]
     pub(crate) fn hops(self) -> Option<Hops> {
-        Hops::of(&self.rules.shape).filter(|_| self.settings.has(Switch::Panes))
+        Hops::of(&self.window.shape).filter(|_| self.settings.has(Switch::Panes))
     }
 
     /// The bounds of a window that is not a session.
     #[inline]
     pub(crate) fn bounds(self, start_ms: i64) -> Bounds {
-        Bounds { start_ms, end_ms: self.rules.shape.end_of(start_ms, start_ms) }
+        Bounds { start_ms, end_ms: self.window.shape.end_of(start_ms, start_ms) }
     }
 
     /// The starts of the first and the last window that contain the time.
     pub(crate) fn starts_around(self, time_ms: i64) -> (i64, i64) {
-        self.rules.starts_around(time_ms)
+        self.window.starts_around(time_ms)
     }
 
     /// The watermark at which a window closes.
     #[inline]
     pub(crate) fn due_ms(self, window: Bounds) -> i64 {
-        self.rules.due_ms(window.start_ms, window.end_ms)
+        self.window.due_ms(window.start_ms, window.end_ms)
     }
 }

@@ -106,7 +106,7 @@ impl<'a> Fold<'a> {
 
     /// The last window start at or before a time.
     fn last_start(self, series: &Series, time_ms: i64) -> i64 {
-        if self.definition.rules.shape.is_session() {
+        if self.definition.window.shape.is_session() {
             return series.last_until(self.definition.windows(), time_ms).unwrap_or(i64::MIN);
         }
         self.definition.starts_around(time_ms).1
@@ -121,7 +121,7 @@ impl<'a> Fold<'a> {
             window.end_ms == time_ms && (window.start_ms..time_ms).contains(&state.subtotal.time_ms)
         };
         definition.settings.has(Switch::EdgeStepWithoutOutput)
-            && !definition.rules.shape.is_session()
+            && !definition.window.shape.is_session()
             && state.subtotal.held.is_some()
             && series.metadata.closed(definition.index).closed_end_ms < time_ms
             && holds_reading()
@@ -198,7 +198,7 @@ impl<'a> Fold<'a> {
     /// not affect any output.
     pub(crate) fn settle(self, series: &mut Series, open: &mut OpenBatch, counters: &mut Counters) {
         let watermark_ms = series.metadata.watermark_ms;
-        let settled_ms = watermark_ms.saturating_sub(self.definition.rules.longest_grace_ms(watermark_ms));
+        let settled_ms = watermark_ms.saturating_sub(self.definition.window.longest_grace_ms(watermark_ms));
         let is_settled = |(_, ahead): &Step| ahead.is_some_and(|it| it.time_ms < settled_ms);
         self.advance(series, is_settled, None, open, counters);
     }
@@ -230,7 +230,7 @@ impl<'a> Fold<'a> {
         open: &mut OpenBatch,
         counters: &mut Counters,
     ) -> Totals {
-        let last_ms = end_ms - i64::from(self.definition.rules.shape.is_session());
+        let last_ms = end_ms - i64::from(self.definition.window.shape.is_session());
         let state = self.advance(series, |(point, _)| point.time_ms <= last_ms, Some(end_ms), open, counters);
         let mut totals = self.totals_at(series, &state, end_ms, state.subtotal.time_ms > end_ms);
         totals.subtract(&self.totals_at(series, &state, start_ms, true));

@@ -46,7 +46,7 @@ impl Placement<'_> {
     /// Whether a window started after the definition and the metric were added.
     #[inline]
     fn exists(&self, start_ms: i64) -> bool {
-        start_ms > self.definition.rules.since_ms.max(self.reading.since_ms)
+        start_ms > self.definition.window.since_ms.max(self.reading.since_ms)
     }
 
     pub(crate) fn has_window(&self) -> bool {
@@ -74,7 +74,7 @@ impl Placement<'_> {
     /// Calls `each` for every window that contains the reading, with a reason if the reading is late for that window.
     #[inline]
     pub(crate) fn for_each_window(&self, mut each: impl FnMut(Bounds, Option<LateReason>)) {
-        self.definition.rules.shape.windows_of(self.reading.time_ms, &mut |start_ms, end_ms| {
+        self.definition.window.shape.windows_of(self.reading.time_ms, &mut |start_ms, end_ms| {
             if self.exists(start_ms) {
                 each(Bounds { start_ms, end_ms }, self.refusal(Bounds { start_ms, end_ms }));
             }
@@ -88,7 +88,7 @@ impl Placement<'_> {
             (series.metadata.watermark_ms, series.metadata.closed(definition.index).closed_end_ms)
         });
         let due_ms = definition.due_ms(window);
-        let is_session = definition.rules.shape.is_session();
+        let is_session = definition.window.shape.is_session();
         let last_ms = if is_session { window.start_ms } else { window.end_ms - 1 };
         let joins = || is_session && series.is_some_and(|series| series.overlapping(definition, window).is_some());
         if watermark_ms >= due_ms && !joins() {
@@ -127,7 +127,7 @@ impl Placement<'_> {
     /// Whether the newest closed window of the reading would take it, if `idle_close` had not closed that window.
     pub(crate) fn is_refused_by_idle_close(&self) -> bool {
         let definition = self.definition;
-        let Some(series) = self.series.filter(|_| definition.rules.idle_close_ms.is_some()) else { return false };
+        let Some(series) = self.series.filter(|_| definition.window.idle_close_ms.is_some()) else { return false };
         let closed_end_ms = series.metadata.closed(definition.index).closed_end_ms;
         if self.reading.time_ms >= closed_end_ms {
             return false;
@@ -156,7 +156,7 @@ impl Placement<'_> {
         // Windows that share panes must agree.
         let start_ms = definition.hops().map_or(start_ms, |hops| hops.newest_start(time_ms));
         definition.settings.aggregates_at(start_ms).ordered(self.reading.metric)?;
-        let grace_ms = definition.rules.grace_of(start_ms);
+        let grace_ms = definition.window.grace_of(start_ms);
         if time_ms < watermark_ms.saturating_sub(grace_ms) {
             return Some(LateReason::Order { watermark_ms, grace_ms });
         }

@@ -20,7 +20,7 @@ impl Series {
 
     /// Whether a window that starts after `time_ms` has been closed.
     pub(crate) fn has_closed_after(&self, settings: &Settings, time_ms: i64) -> bool {
-        Definition::all(settings).filter(|definition| !definition.rules.shape.is_session()).any(|definition| {
+        Definition::all(settings).filter(|definition| !definition.window.shape.is_session()).any(|definition| {
             self.metadata.closed(definition.index).closed_end_ms
                 > definition.bounds(definition.starts_around(time_ms).1).end_ms
         })
@@ -69,13 +69,13 @@ impl Series {
     /// The time up to which windows stay closed, because they start by `to_ms` and may have been published.
     pub(crate) fn closed_end_after_reset(&self, definition: Definition<'_>, to_ms: i64) -> i64 {
         let mut closed_ms = self.metadata.closed(definition.index).closed_end_ms;
-        if definition.rules.shape.is_session() {
+        if definition.window.shape.is_session() {
             return closed_ms.min(to_ms + 1);
         }
         let last = definition.bounds(definition.starts_around(to_ms).1);
         // Without a series entry from the beginning, only the watermark tells which windows have closed.
         if definition.settings.series_since_ms() != Some(i64::MIN) {
-            let passed_ms = self.metadata.watermark_ms.saturating_sub(definition.rules.grace_of(last.start_ms));
+            let passed_ms = self.metadata.watermark_ms.saturating_sub(definition.window.grace_of(last.start_ms));
             let first_open = self.next_window(definition, i64::MIN);
             closed_ms = closed_ms.max(first_open.map_or(passed_ms, |window| passed_ms.min(window.end_ms - 1)));
         }

@@ -116,8 +116,8 @@ pub(crate) fn check_entry<'a>(
         _ => return Ok(None),
     };
     let is_configured = |definition: &Definition<'_>| match kind {
-        lane::WINDOWS => definition.rules.shape.is_start(start_ms),
-        lane::PANES.. => Hops::of(&definition.rules.shape).is_some_and(|hops| {
+        lane::WINDOWS => definition.window.shape.is_start(start_ms),
+        lane::PANES.. => Hops::of(&definition.window.shape).is_some_and(|hops| {
             kind - lane::PANES <= hops.top_level() && hops.pane_of(kind - lane::PANES, start_ms) == start_ms
         }),
         _ => true,
@@ -134,7 +134,7 @@ pub(crate) fn check_entry<'a>(
         (_, None) => None,
         (lane::WINDOWS | lane::PANES.., Some(value)) => {
             let parts = settings.aggregates_at(start_ms).parts_of(metric);
-            Some(decode_window(key, value, start_ms, &definition.rules.shape, parts)?.last_ms())
+            Some(decode_window(key, value, start_ms, &definition.window.shape, parts)?.last_ms())
         }
         (_, Some(value)) => {
             let content = hotspare_machine::changelog::strip_version(key, value, VERSION)?;

@@ -9,7 +9,7 @@ use super::definition::{Definition, lane};
 use super::value::Value;
 use crate::aggregates::{Bounds, Point};
 use crate::changelog::{Bookmark, SeriesKey, last_ms_of};
-use crate::settings::{Settings, Switch, WindowRules};
+use crate::settings::{Settings, Switch, WindowSettings};
 use crate::store::ids::{EntryId, Lane};
 use crate::store::open_batch::OpenBatch;
 use crate::window::{Accumulator, Content, WindowView};
@@ -17,18 +17,18 @@ use hotspare_readings::Reading;
 
 impl Series {
     /// Computes what a freshly loaded series does not store. Without stored metadata, it counts as idle since `since_ms`.
-    pub(crate) fn derive(&mut self, since_ms: i64, rules: &[WindowRules]) {
+    pub(crate) fn derive(&mut self, since_ms: i64, windows: &[WindowSettings]) {
         if self.has_entry {
             self.due_ms = i64::MIN;
             return;
         }
-        for (definition, rules) in (0u8..).zip(rules) {
+        for (definition, window) in (0u8..).zip(windows) {
             let lane = Lane::windows(definition);
             let Some(((_, start_ms), first)) = self.stored.first_from((lane, i64::MIN)).filter(|(id, _)| id.0 == lane)
             else {
                 continue;
             };
-            self.due_ms = self.due_ms.min(rules.due_ms(start_ms, rules.shape.end_of(start_ms, start_ms)));
+            self.due_ms = self.due_ms.min(window.due_ms(start_ms, window.shape.end_of(start_ms, start_ms)));
             let last_ms = if self.stored.ends_with(first) {
                 last_ms_of(first, start_ms)
             } else {
@@ -49,7 +49,7 @@ impl Series {
 
     #[inline]
     pub(crate) fn bounds(&self, definition: Definition<'_>, start_ms: i64) -> Bounds {
-        let shape = &definition.rules.shape;
+        let shape = &definition.window.shape;
         let session = || Some(self.window(definition, start_ms)?.basic.last_ms);
         let last_ms = if shape.is_session() { session().unwrap_or(start_ms) } else { start_ms };
         Bounds { start_ms, end_ms: shape.end_of(start_ms, last_ms) }
@@ -99,7 +99,7 @@ impl Series {
         if let Some(hops) = definition.hops() {
             return self.add_to_hops(definition, hops, start_ms, reading, open);
         }
-        if definition.rules.shape.is_session() {
+        if definition.window.shape.is_session() {
             start_ms = self.merge_sessions(definition, start_ms, open);
         }
         self.add_reading((definition.windows(), start_ms), definition.settings, reading, open);
@@ -191,12 +191,12 @@ impl Series {
             metric,
             topic: source.map(|source| source.topic.as_str()),
             partition: source.map_or(partition, |source| PartitionId(source.partition)),
-            name: definition.rules.name.as_deref(),
+            name: definition.window.name.as_deref(),
             bounds,
             content,
             totals: None,
             aggregates: definition.settings.aggregates_at(bounds.start_ms),
-            has_optional_times: definition.settings.windows().iter().any(|rules| rules.fill_ms.is_some()),
+            has_optional_times: definition.settings.windows().iter().any(|window| window.fill_ms.is_some()),
             is_final: false,
         }
     }

@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use hotspare_types::Offset;
 
 use super::digest::EntryWriter;
-use super::{EntryVisitor, Table};
+use super::{EntryTable, EntryVisitor};
 use crate::changelog::{EntryKey, Fact, OutageKind, Release, TableSwitch, Timestamps, log_time_value};
 use crate::store::open_batch::OpenBatch;
 
@@ -234,7 +234,7 @@ impl Facts {
     }
 }
 
-impl Table for Facts {
+impl EntryTable for Facts {
     fn write_changes(&mut self, writer: &mut EntryWriter<'_>) {
         for (fact, old) in &self.committed {
             writer.change_time(&EntryKey::Fact(*fact), *old, self.get(*fact));

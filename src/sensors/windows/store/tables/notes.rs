@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use hotspare_machine::replay::Destination;
 
 use super::digest::EntryWriter;
-use super::{EntryVisitor, Table};
+use super::{EntryTable, EntryVisitor};
 use crate::changelog::{AlarmKey, EntryKey, NoteKey, RunKey, VERSION, log_time_value};
 use crate::store::open_batch::OpenBatch;
 
@@ -121,7 +121,7 @@ fn alarm_value(event: &[u8]) -> Vec<u8> {
     [&[VERSION], event].concat()
 }
 
-impl Table for Notes {
+impl EntryTable for Notes {
     fn write_changes(&mut self, writer: &mut EntryWriter<'_>) {
         if self.is_local {
             return;

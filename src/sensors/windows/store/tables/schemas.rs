@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use super::digest::EntryWriter;
-use super::{EntryVisitor, Table};
+use super::{EntryTable, EntryVisitor};
 use crate::changelog::EntryKey;
 
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ impl SchemaTable {
     }
 }
 
-impl Table for SchemaTable {
+impl EntryTable for SchemaTable {
     fn write_changes(&mut self, writer: &mut EntryWriter<'_>) {
         for (id, old) in self.committed() {
             writer.change(&EntryKey::Schema(id), old, self.entries.get(id).map(Vec::as_slice));

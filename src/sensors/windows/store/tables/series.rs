@@ -7,15 +7,15 @@ use std::ops::Range;
 
 use hotspare_readings::Identity;
 use hotspare_readings::scan::is_equal;
+use hotspare_types::hash_table::HashTable;
 use hotspare_types::prefetch::prefetch;
-use hotspare_types::table::Table as HashTable;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::identities::Identities;
 use super::storage::SeriesStorage;
 use super::timers::{Timer, Timers};
 use crate::changelog::SeriesKey;
-use crate::settings::{Settings, WindowRules};
+use crate::settings::{Settings, WindowSettings};
 use crate::store::ids::{EntryId, IndexEntry, SeriesId};
 use crate::store::memory::allocator::Backing;
 use crate::store::memory::encoded::{write_entry, write_names};
@@ -290,18 +290,18 @@ impl SeriesTable {
 
     /// Loads a series if necessary, and marks it as accessed by the open batch.
     #[inline]
-    pub(crate) fn load(&mut self, id: SeriesId, rules: &[WindowRules]) -> Option<&mut Series> {
-        self.storage.load(id, rules)
+    pub(crate) fn load(&mut self, id: SeriesId, windows: &[WindowSettings]) -> Option<&mut Series> {
+        self.storage.load(id, windows)
     }
 
     /// Passes a series to the callback without adding it to the open batch.
     pub(crate) fn inspect<T>(
         &mut self,
         id: SeriesId,
-        rules: &[WindowRules],
+        windows: &[WindowSettings],
         read: impl FnOnce(&Series) -> T,
     ) -> Option<T> {
-        self.storage.inspect(id, rules, read)
+        self.storage.inspect(id, windows, read)
     }
 
     /// Returns the working copy of a series, if it has one.
@@ -362,8 +362,8 @@ impl SeriesTable {
     }
 
     /// Returns an independent copy of a series as of the last commit.
-    pub(crate) fn snapshot(&self, slot: u32, rules: &[WindowRules]) -> Option<Series> {
-        self.storage.snapshot(SeriesId(slot), rules)
+    pub(crate) fn snapshot(&self, slot: u32, windows: &[WindowSettings]) -> Option<Series> {
+        self.storage.snapshot(SeriesId(slot), windows)
     }
 
     pub(crate) fn metric_of(&self, slot: u32) -> Option<u32> {
@@ -382,11 +382,11 @@ impl SeriesTable {
     }
 
     /// Calls `each` with every series, in arbitrary order. Includes the open batch.
-    pub(crate) fn for_each_series(&self, rules: &[WindowRules], mut each: impl FnMut(&Series)) {
+    pub(crate) fn for_each_series(&self, windows: &[WindowSettings], mut each: impl FnMut(&Series)) {
         for slot in 0..self.slots() {
             match self.get(SeriesId(slot)) {
                 Some(series) => each(series),
-                None => self.snapshot(slot, rules).iter().for_each(&mut each),
+                None => self.snapshot(slot, windows).iter().for_each(&mut each),
             }
         }
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use hotspare_types::prefetch::prefetch;
 
 use crate::changelog::SeriesKey;
-use crate::settings::WindowRules;
+use crate::settings::WindowSettings;
 use crate::store::ids::{EntryId, FIRST_ID, SeriesId};
 use crate::store::memory::allocator::{Backing, ChunkAllocator};
 use crate::store::memory::arena::{Arena, Location};
@@ -216,10 +216,10 @@ impl SeriesStorage {
 
     /// Loads a series if necessary, and marks it as accessed by the open batch.
     #[inline]
-    pub(crate) fn load(&mut self, id: SeriesId, rules: &[WindowRules]) -> Option<&mut Series> {
+    pub(crate) fn load(&mut self, id: SeriesId, windows: &[WindowSettings]) -> Option<&mut Series> {
         let index = match self.slot(id)? {
             Slot::Free => return None,
-            Slot::Encoded(location) => self.make_copy(id, location, rules)?,
+            Slot::Encoded(location) => self.make_copy(id, location, windows)?,
             Slot::Loaded(index) => index,
         };
         let series = self.copies.get_mut(index as usize)?;
@@ -230,7 +230,7 @@ impl SeriesStorage {
     }
 
     #[inline(never)]
-    fn make_copy(&mut self, id: SeriesId, location: Location, rules: &[WindowRules]) -> Option<u32> {
+    fn make_copy(&mut self, id: SeriesId, location: Location, windows: &[WindowSettings]) -> Option<u32> {
         let index = self.spare.pop().map_or_else(|| u32::try_from(self.copies.len()), Ok).ok()?;
         if index as usize == self.copies.len() {
             self.copies.push(Series::default());
@@ -238,7 +238,7 @@ impl SeriesStorage {
         let (since_ms, series) = (self.since_ms(), &mut self.copies[index as usize]);
         // Register the copy first, so that a rollback after a panic finds the pages.
         (series.id, series.location, self.slots[id.index()]) = (id, location, PackedSlot::loaded(index));
-        series.load(self.arena.get(location), || self.pages.remove(&id), &self.names, since_ms, rules);
+        series.load(self.arena.get(location), || self.pages.remove(&id), &self.names, since_ms, windows);
         Some(index)
     }
 
@@ -246,21 +246,21 @@ impl SeriesStorage {
     pub(crate) fn inspect<T>(
         &mut self,
         id: SeriesId,
-        rules: &[WindowRules],
+        windows: &[WindowSettings],
         read: impl FnOnce(&Series) -> T,
     ) -> Option<T> {
         let Slot::Encoded(location) = self.slot(id)? else { return self.get(id).map(read) };
-        let index = self.make_copy(id, location, rules)?;
+        let index = self.make_copy(id, location, windows)?;
         let result = read(&self.copies[index as usize]);
         self.unload(index);
         Some(result)
     }
 
     /// Returns an independent copy of a series as of the last commit.
-    pub(crate) fn snapshot(&self, id: SeriesId, rules: &[WindowRules]) -> Option<Series> {
+    pub(crate) fn snapshot(&self, id: SeriesId, windows: &[WindowSettings]) -> Option<Series> {
         let mut series = Series::default();
         series.id = id;
-        series.load(self.cell(id)?, || self.pages_of(id).cloned().map(Box::new), &self.names, self.since_ms(), rules);
+        series.load(self.cell(id)?, || self.pages_of(id).cloned().map(Box::new), &self.names, self.since_ms(), windows);
         Some(series)
     }
 

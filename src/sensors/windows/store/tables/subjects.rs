@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use compact_str::CompactString;
 use hotspare_readings::scan::is_equal;
+use hotspare_types::hash_table::HashTable;
 use hotspare_types::prefetch::prefetch;
-use hotspare_types::table::Table as HashTable;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::digest::EntryWriter;
 use super::timers::{Timer, Timers};
-use super::{EntryVisitor, Table};
+use super::{EntryTable, EntryVisitor};
 use crate::alarms::{Subject, SubjectKey};
 use crate::changelog::{EntryKey, write_subject};
 use crate::store::ids::{IndexEntry, SeriesId};
@@ -351,7 +351,7 @@ impl Subjects {
     }
 }
 
-impl Table for Subjects {
+impl EntryTable for Subjects {
     fn write_changes(&mut self, writer: &mut EntryWriter<'_>) {
         let mut encoded = [Vec::new(), Vec::new()];
         for (names, subjects) in self.changes() {

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use super::digest::EntryWriter;
-use super::{EntryVisitor, Table};
+use super::{EntryTable, EntryVisitor};
 use crate::changelog::{EntryKey, UnfinishedRecord};
 
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ impl Unfinished {
     }
 }
 
-impl Table for Unfinished {
+impl EntryTable for Unfinished {
     fn write_changes(&mut self, writer: &mut EntryWriter<'_>) {
         if self.current != self.committed {
             let [old, current] = [&self.committed, &self.current].map(|it| it.as_ref().map(|it| it.encode()));

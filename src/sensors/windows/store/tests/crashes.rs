@@ -223,7 +223,7 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn any_rules() -> impl Strategy<Value = Arc<Settings>> {
+fn any_settings() -> impl Strategy<Value = Arc<Settings>> {
     let windows = prop::sample::select(vec![
         "size = \"1h\"\n",
         "size = \"1h\"\ngrace = \"30m\"\n",
@@ -259,16 +259,16 @@ fn any_rules() -> impl Strategy<Value = Arc<Settings>> {
             "" => format!("[window]\n{window}"),
             other => format!("[[window]]\nname = \"one\"\n{window}[[window]]\nname = \"other\"\n{other}{retention}\n"),
         };
-        let rules = compiled(&format!(
+        let settings = compiled(&format!(
             "{extra}[input.dedup]\nby = \"{dedup}\"\nkeep = \"45m\"\n[input.limits]\nmax_future = \"off\"\n{windows}\
              [output]\nvariance = \"{variance}\"\nemit = \"{emit}\"\n\
              dead_letter = [\"late\", \"rejected\", \"missing\", \"duplicate\", \"null_record\"]\n"
         ));
         let needs_version_2 = emit == "on_time" || window.contains("fill") || extra.contains("restarts");
         if is_old && !needs_version_2 {
-            Arc::new(Arc::unwrap_or_clone(rules).with_rules_version(1).expect("version 1"))
+            Arc::new(Arc::unwrap_or_clone(settings).with_rules_version(1).expect("version 1"))
         } else {
-            rules
+            settings
         }
     })
 }
@@ -278,7 +278,7 @@ proptest! {
 
     #[test]
     fn crashes_failed_transactions_and_restoring_leave_no_trace(
-        rules in any_rules(), mut records in prop::collection::vec(any_record(), 1..80), mut steps in prop::collection::vec(any_step(), 80),
+        settings in any_settings(), mut records in prop::collection::vec(any_record(), 1..80), mut steps in prop::collection::vec(any_step(), 80),
         upgrade_at in 0..60usize, disorder_minutes in prop::sample::select(vec![1, 30, 10_000]),
     ) {
         records.sort_by_key(|record| record.timestamp_ms / (disorder_minutes * MINUTE_MS));
@@ -288,13 +288,13 @@ proptest! {
             Step::UndoAndReplay | Step::RevertAndReplay | Step::Restore => Step::Nothing,
             step => *step,
         };
-        let uninterrupted = Run::new(&rules, &records).all(steps.iter().map(harmless));
-        let interrupted = Run::new(&rules, &records).all(steps.iter().copied());
+        let uninterrupted = Run::new(&settings, &records).all(steps.iter().map(harmless));
+        let interrupted = Run::new(&settings, &records).all(steps.iter().copied());
         prop_assert_eq!(&interrupted, &uninterrupted);
 
         // Batch boundaries may affect only the commit number and the non-final outputs.
         let uncut = steps.iter().map(|step| if *step == Step::Upgrade { Step::Upgrade } else { Step::Nothing });
-        let mut whole = Run::new(&rules, &records).all(uncut);
+        let mut whole = Run::new(&settings, &records).all(uncut);
         let mut cut = uninterrupted;
         for result in [&mut whole, &mut cut] {
             result.outputs.retain(is_final);
@@ -307,9 +307,9 @@ proptest! {
 
     #[test]
     fn a_changed_byte_in_any_entry_is_refused_or_harmless(
-        rules in any_rules(), records in prop::collection::vec(any_record(), 1..10), at in any::<prop::sample::Index>(), byte in any::<u8>()
+        settings in any_settings(), records in prop::collection::vec(any_record(), 1..10), at in any::<prop::sample::Index>(), byte in any::<u8>()
     ) {
-        let (mut active, mut standby) = (store(&rules), store(&rules));
+        let (mut active, mut standby) = (store(&settings), store(&settings));
         records.iter().for_each(|record| active.apply(&record.borrowed(0)));
         active.for_each_entry(|key, value| {
             let mut bytes = [key, value].concat();

@@ -28,10 +28,10 @@ fn keys(batch: &Batch) -> Vec<String> {
 
 #[test]
 fn mass_expiry_in_chunks_gives_the_same_result() {
-    let rules = compiled(
+    let settings = compiled(
         "[input.limits]\nmax_future = \"off\"\n[window]\nidle_close = \"10m\"\nidle_close_early = true\nretention = \"3h\"\n",
     );
-    let (mut whole, mut parts) = (store(&rules), store(&rules));
+    let (mut whole, mut parts) = (store(&settings), store(&settings));
     for store in [&mut whole, &mut parts] {
         for (offset, device) in ["e", "b", "d", "a", "c"].into_iter().enumerate() {
             // Pairs of devices expire at the same log time.
@@ -59,9 +59,9 @@ fn mass_expiry_in_chunks_gives_the_same_result() {
 
 #[test]
 fn a_fact_closes_once_and_is_in_the_state_for_some_days() {
-    let rules =
+    let settings =
         compiled("[input.limits]\nmax_future = \"off\"\n[window]\nidle_close = \"10m\"\nidle_close_early = true\n");
-    let mut store = store(&rules);
+    let mut store = store(&settings);
     store.apply(&at("d", 1, 1).borrowed(0));
     commit(&mut store, 1);
     let later_ms = |minutes: i64| BASE_MS + minutes * MINUTE_MS;
@@ -83,10 +83,10 @@ fn a_fact_closes_once_and_is_in_the_state_for_some_days() {
 
 #[test]
 fn an_undone_rise_of_log_time_is_due_again() {
-    let rules = compiled(
+    let settings = compiled(
         "[input.limits]\nmax_future = \"off\"\n[window]\nidle_close = \"10m\"\nidle_close_early = true\nretention = \"4h\"\n",
     );
-    let mut store = store(&rules);
+    let mut store = store(&settings);
     store.apply(&at("d", 1, 1).borrowed(0));
     commit(&mut store, 1);
     for _ in 0..3 {
@@ -105,9 +105,9 @@ fn an_undone_rise_of_log_time_is_due_again() {
 
 #[test]
 fn state_stays_small_over_very_many_devices_that_are_seen_once() {
-    let rules =
+    let settings =
         compiled("[input.dedup]\nby = \"reading\"\nkeep = \"1m\"\n[window]\nsize = \"1m\"\nretention = \"2m\"\n");
-    let mut store = store(&rules);
+    let mut store = store(&settings);
     let (mut series_max, mut entries_max, mut text) = (0, 0, String::new());
     const DEVICES: i64 = 30_000;
     for device in 0..DEVICES {
@@ -134,5 +134,5 @@ fn state_stays_small_over_very_many_devices_that_are_seen_once() {
     assert!(series_max < 4_000, "{series_max}");
     assert!(entries_max < 10_000, "{entries_max}");
     assert_eq!(store.digest(), store.recompute_digest());
-    let _ = Arc::clone(&rules);
+    let _ = Arc::clone(&settings);
 }

@@ -68,16 +68,16 @@ proptest! {
         steps in prop::collection::vec((prop_oneof![12 => 0..5i64, 1 => 0..200i64], prop_oneof![0..2i64, 0..60i64], -50..50i64), 1..70),
         upgrade_at in prop_oneof![1 => Just(0), 3 => 0..50usize],
     ) {
-        let rules = Arc::new(Arc::unwrap_or_clone(compiled(&settings)).with_rules_version(1).expect("version 1"));
-        let (mut old, mut new, mut minute) = (store(&rules), store(&rules), 0);
+        let settings = Arc::new(Arc::unwrap_or_clone(compiled(&settings)).with_rules_version(1).expect("version 1"));
+        let (mut old, mut new, mut minute) = (store(&settings), store(&settings), 0);
         for (offset, (pause, delay, gauge)) in steps.into_iter().chain([(1000, 0, 0)]).enumerate() {
             // Version 4 counts delayed readings that `retention` used to refuse, so those are compared with version 3.
-            let has_retention = rules.retention_ms().is_some();
+            let has_retention = settings.retention_ms().is_some();
             let delay = if has_retention && upgrade_at > 0 { 0 } else { delay };
             if has_retention && (offset, upgrade_at) == (0, 0) {
-                new = store(&Arc::new(rules.as_ref().clone().with_rules_version(3).expect("version 3")));
+                new = store(&Arc::new(settings.as_ref().clone().with_rules_version(3).expect("version 3")));
             } else if offset == upgrade_at {
-                new.reconfigure(Arc::new(rules.upgraded(new.change_at(Offset(1))).expect("the newest version")));
+                new.reconfigure(Arc::new(settings.upgraded(new.change_at(Offset(1))).expect("the newest version")));
             }
             minute += pause;
             // No reading is on an edge, where the versions differ on purpose.

@@ -42,11 +42,11 @@ fn readings() -> impl Strategy<Value = Vec<(u8, i64, f64)>> {
 /// Applies the readings in batches and then closes all windows. Returns the final outputs and the number of counted
 /// readings.
 fn results(window: &str, readings: &[(u8, i64, f64)], batch: usize) -> (Vec<String>, u64) {
-    let rules = compiled(&format!(
+    let settings = compiled(&format!(
         "[input.limits]\nmax_future = \"off\"\n[window]\n{window}grace = \"{SPREAD}m\"\n[output]\nvariance = \"sample\"\n\
          [output.time_weighted_mean]\nhold = \"50m\"\n[output.increase]\nmax_step = 60\n[output.percentiles]\nof = [10, 50, 100]\n"
     ));
-    let mut store = store(&rules);
+    let mut store = store(&settings);
     let records = readings.iter().map(|(device, time_ms, value)| Record {
         timestamp_ms: BASE_MS,
         value: Some(format!("{{\"device_id\":\"{device}\",\"ts\":{},\"a\":{value:e}}}", BASE_MS + time_ms)),

@@ -12,7 +12,7 @@ use crate::store::ids::{EntryId, Lane};
 use crate::store::open_batch::OpenBatch;
 use crate::store::series::Series;
 use crate::store::series::value::Value;
-use crate::store::tables::Table as _;
+use crate::store::tables::EntryTable as _;
 use crate::store::tables::digest::{Digest, EntryWriter};
 use crate::store::tables::series::SeriesTable;
 use crate::window::Accumulator;

@@ -33,8 +33,8 @@ proptest! {
         keeps: bool,
         windows_max in 1usize..5,
     ) {
-        let rules = compiled(if keeps { "[window]\nretention = \"30d\"\n" } else { "[output]\nemit = \"changes\"\n" });
-        let (mut store, mut committed) = (store(&rules), Vec::new());
+        let settings = compiled(if keeps { "[window]\nretention = \"30d\"\n" } else { "[output]\nemit = \"changes\"\n" });
+        let (mut store, mut committed) = (store(&settings), Vec::new());
         for (offset, (device, minute, act)) in steps.into_iter().enumerate() {
             store.apply(&reading(&format!("d{device}"), minute, "1.5").borrowed(offset));
             match act {
@@ -59,8 +59,8 @@ proptest! {
 
 #[test]
 fn a_query_may_name_a_metric_and_a_cursor_belongs_to_one_state() {
-    let rules = compiled("");
-    let mut here = store(&rules);
+    let settings = compiled("");
+    let mut here = store(&settings);
     let text = format!("{{\"device_id\":\"d\",\"ts\":{BASE_MS},\"a\":1,\"b\":2}}");
     here.apply(&Record { timestamp_ms: BASE_MS, value: Some(text) }.borrowed(0));
     here.batch(Epoch(1), Offset(1));
@@ -73,6 +73,6 @@ fn a_query_may_name_a_metric_and_a_cursor_belongs_to_one_state() {
     let query = Query { windows_max: 1, ..Query::default() };
     let (windows, next) = found(&here, &query);
     assert_eq!((windows.len(), next.is_some()), (1, true));
-    let other = store(&rules);
+    let other = store(&settings);
     assert_eq!(other.find_open(&Query { from: next, ..query }).map(|_| ()), Err(StaleCursor));
 }

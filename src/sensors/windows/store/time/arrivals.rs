@@ -83,7 +83,7 @@ fn is_ahead(settings: &Settings, arrival: Arrival) -> bool {
         && !arrival.is_append_time
         && settings.has(Switch::AheadFacts)
         && ((settings.uses_log_time() && lead_ms > settings.time_step_ms())
-            || settings.input().rules.future_max_ms.is_some_and(|max_ms| lead_ms > max_ms))
+            || settings.input().settings.future_max_ms.is_some_and(|max_ms| lead_ms > max_ms))
 }
 
 #[inline]

@@ -14,7 +14,7 @@ use crate::store::series::value::entry_key;
 use crate::store::tables::digest::EntryWriter;
 use crate::store::tables::identities::Change;
 use crate::store::tables::storage::RestoredEntry;
-use crate::store::tables::{EntryVisitor, Table};
+use crate::store::tables::{EntryTable, EntryVisitor};
 
 impl SeriesTable {
     /// Changes committed entries of one series, and passes each old value to `replaced`. No series may be loaded.
@@ -88,7 +88,7 @@ impl SeriesTable {
     }
 }
 
-impl Table for SeriesTable {
+impl EntryTable for SeriesTable {
     fn write_changes(&mut self, writer: &mut EntryWriter<'_>) {
         self.staged.clear();
         for (number, series) in self.storage.touched().enumerate() {

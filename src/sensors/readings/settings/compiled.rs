@@ -5,22 +5,22 @@ use jiff::tz::TimeZone;
 use crate::Switch;
 use crate::expression::{Expression, Purpose};
 use crate::pointer::Pointer;
-use crate::settings::period::PeriodRules;
+use crate::settings::period::PeriodSettings;
 use crate::settings::tables::{Encoding, Literal, TimeUnit};
 use crate::settings::time_format::TimeFormat;
 use crate::settings::variable::{Root, Variable};
 
 #[derive(Clone, Debug)]
-pub struct InputRules {
+pub struct InputSettings {
     /// The `[[input.value]]` tables. If empty, the format reads all numeric values.
-    pub values: Vec<ValueRules>,
-    pub device: DeviceRules,
-    pub time: TimeRules,
+    pub values: Vec<ValueSettings>,
+    pub device: DeviceSettings,
+    pub time: TimeSettings,
     /// The number conversion for values that no `[[input.value]]` selects.
-    pub other_values: NumberRules,
+    pub other_values: NumberSettings,
     /// `None` if deduplication is off.
-    pub dedup: Option<DedupRules>,
-    pub filters: Vec<FilterRules>,
+    pub dedup: Option<DedupSettings>,
+    pub filters: Vec<FilterSettings>,
     /// Where each `[[input.label]]` is read from, in the order of the output fields.
     pub labels: Vec<Source>,
     /// `None` if `max_future` is off.
@@ -40,7 +40,7 @@ pub struct InputRules {
     pub entries_max: Option<u32>,
 }
 
-impl InputRules {
+impl InputSettings {
     #[inline(always)]
     pub(crate) fn has(&self, switch: Switch) -> bool {
         switch.is_on(self.version)
@@ -64,7 +64,7 @@ impl InputRules {
     }
 
     pub(crate) fn period_pointer(&self) -> Option<&Pointer> {
-        if let Some(PeriodRules::Field(pointer, _)) = &self.time.period { Some(pointer) } else { None }
+        if let Some(PeriodSettings::Field(pointer, _)) = &self.time.period { Some(pointer) } else { None }
     }
 
     pub(crate) fn id_pointer(&self) -> Option<&Pointer> {
@@ -123,7 +123,7 @@ impl InputRules {
         let periods = self.period_pointer().into_iter().flat_map(|it| [(Root::Body, it), (Root::Document, it)]);
         let scalars = sources.chain(periods).chain(self.id_pointer().map(|it| (Root::Body, it)));
         let mut fields: Vec<_> = scalars.map(|(root, pointer)| (root, pointer.clone(), Extent::Scalar)).collect();
-        for ValueRules { selector, numbers, .. } in &self.values {
+        for ValueSettings { selector, numbers, .. } in &self.values {
             let members = Extent::Numbers { booleans: numbers.booleans, strings: numbers.numeric_strings };
             let extent = if matches!(selector, Selector::Members(_)) { members } else { Extent::Scalar };
             fields.extend(selector.pointer().map(|pointer| (Root::Body, pointer.clone(), extent)));
@@ -160,7 +160,7 @@ pub struct ExpressionSetting {
 
 /// One `[[input.keep]]` or `[[input.drop]]` filter.
 #[derive(Clone, Debug)]
-pub struct FilterRules {
+pub struct FilterSettings {
     pub source: Source,
     pub equals: Vec<Literal>,
     /// `true` keeps only matching readings, and `false` drops them.
@@ -198,7 +198,7 @@ impl Source {
 }
 
 #[derive(Clone, Debug)]
-pub struct DeviceRules {
+pub struct DeviceSettings {
     pub source: Source,
     /// Where the remaining parts of a composite device name are read from. The parts are joined with `/`.
     pub more: Vec<Source>,
@@ -215,7 +215,7 @@ pub struct Segment {
 
 /// The location of a metric name.
 #[derive(Clone, Debug)]
-pub struct NameRules {
+pub struct NameSettings {
     pub source: Source,
     pub segment: Option<Segment>,
 }
@@ -227,7 +227,7 @@ pub enum TimeSource {
 }
 
 #[derive(Clone, Debug)]
-pub struct TimeRules {
+pub struct TimeSettings {
     pub source: TimeSource,
     /// Whether a missing time falls back to the Kafka timestamp.
     pub record_time_if_absent: bool,
@@ -236,7 +236,7 @@ pub struct TimeRules {
     /// Whether a time that is written as UTC is a local time of `zone`.
     pub is_local: bool,
     pub shift_ms: i64,
-    pub period: Option<PeriodRules>,
+    pub period: Option<PeriodSettings>,
     pub zone: Option<TimeZone>,
     /// The IANA name of the time zone, for the settings hash.
     pub zone_name: Option<String>,
@@ -245,10 +245,10 @@ pub struct TimeRules {
 
 /// One `[[input.value]]`.
 #[derive(Clone, Debug)]
-pub struct ValueRules {
+pub struct ValueSettings {
     pub name: String,
     pub selector: Selector,
-    pub numbers: NumberRules,
+    pub numbers: NumberSettings,
     pub computation: Option<Box<Computation>>,
 }
 
@@ -272,7 +272,7 @@ pub enum Selector {
     /// One field, with the configured name.
     Field(Pointer),
     /// One field, whose metric name is read from another field. The configured name is the fallback.
-    NamedField { value: Pointer, name: NameRules },
+    NamedField { value: Pointer, name: NameSettings },
     /// Each numeric member of an object, named after its key.
     Members(Pointer),
     /// The values that have this metric name in a format that names its own metrics, such as SenML.
@@ -300,7 +300,7 @@ impl Selector {
 
 /// How values are converted to numbers.
 #[derive(Clone, Debug)]
-pub struct NumberRules {
+pub struct NumberSettings {
     pub missing: Vec<f64>,
     pub missing_text: Vec<String>,
     pub booleans: bool,
@@ -313,7 +313,7 @@ pub struct NumberRules {
     pub since_ms: i64,
 }
 
-impl NumberRules {
+impl NumberSettings {
     /// The conversion of what an expression computes. The other settings have been applied to its fields.
     #[inline]
     pub(crate) fn for_results(&self) -> Self {
@@ -324,7 +324,7 @@ impl NumberRules {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DedupRules {
+pub struct DedupSettings {
     pub by: DedupBy,
     /// How long a deduplication key is kept, in log time; above 0.
     pub keep_ms: i64,

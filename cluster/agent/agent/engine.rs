@@ -1,4 +1,4 @@
-//! The agent's core. It owns the state of the control plane, takes events and returns actions. It does no IO and takes no clock.
+//! The agent's engine. It owns the state of the control plane, takes events and returns actions. It does no IO and takes no clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -41,7 +41,7 @@ const REPORTS_SKIPPED_MAX: usize = 4;
 /// A peer ignores reports until its own connection stands, so all heartbeats have one for this long after a handshake.
 const SETTLED_AFTER: Duration = Duration::from_millis(300);
 
-pub(crate) struct Core {
+pub(crate) struct Engine {
     known: Snapshot,
     actions: Vec<Action>,
     leader: Leader,
@@ -62,7 +62,7 @@ pub(crate) struct Core {
     reported: (bool, Option<NodeId>, u64),
 }
 
-impl Core {
+impl Engine {
     pub(crate) fn new(known: Snapshot) -> Self {
         Self {
             known,

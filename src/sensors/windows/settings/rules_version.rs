@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::window::{WindowRules, ZoneEra};
+use super::window::{WindowSettings, ZoneEra};
 use super::{Change, ReconfigureError, Settings, level_4, zones};
 use crate::alarms::Rule;
 use crate::window::Shape;
@@ -26,7 +26,7 @@ pub fn program_rules() -> String {
 /// The computation version and time zone data, as a commit records them. Commits omit the default value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Rules {
+pub(super) struct RulesVersion {
     version: u32,
     /// The version of the zone database that last changed a zone in use. Empty for the frozen database in
     /// `baseline-zones.txt.gz`.
@@ -35,13 +35,13 @@ pub(super) struct Rules {
     zones: BTreeMap<String, String>,
 }
 
-impl Default for Rules {
+impl Default for RulesVersion {
     fn default() -> Self {
         Self { version: FIRST_RULES_VERSION, tzdb: String::new(), zones: BTreeMap::new() }
     }
 }
 
-impl Rules {
+impl RulesVersion {
     /// Returns this release's computation version, and its data for the time zones that the settings use.
     pub(super) fn of_program(settings: &Settings) -> Self {
         let update = |name: &str| Some((name.to_owned(), zones::bundled_update(name)?));
@@ -74,10 +74,10 @@ impl Rules {
     }
 }
 
-impl WindowRules {
+impl WindowSettings {
     /// Returns the history of time zone data after a switch from `old` to `new`. Windows that started up to `begun_ms` keep the
     /// old data, and so their bounds.
-    pub(super) fn zone_eras_after(&self, old: &Rules, new: &Rules, begun_ms: i64) -> Vec<ZoneEra> {
+    pub(super) fn zone_eras_after(&self, old: &RulesVersion, new: &RulesVersion, begun_ms: i64) -> Vec<ZoneEra> {
         let mut eras = self.zone_eras.clone();
         if let Shape::Calendar(calendar) = &self.shape
             && old.data_of(&calendar.zone) != new.data_of(&calendar.zone)
@@ -102,7 +102,7 @@ impl Settings {
     #[must_use]
     pub fn with_rules_version(self, version: u32) -> Option<Self> {
         self.check_rules_version(version).ok()?;
-        let rules = Rules { version, ..self.rules.clone() };
+        let rules = RulesVersion { version, ..self.rules.clone() };
         self.with_rules(rules)
     }
 
@@ -111,8 +111,8 @@ impl Settings {
         let rules = match rules_version_at(level) {
             RULES_VERSION => return Ok(Arc::clone(self)),
             // Its programs cannot read recorded zone data either.
-            FIRST_RULES_VERSION => Rules::default(),
-            version => Rules { version, ..self.rules.clone() },
+            FIRST_RULES_VERSION => RulesVersion::default(),
+            version => RulesVersion { version, ..self.rules.clone() },
         };
         self.check_rules_version(rules.version)?;
         let baseline = self.without_lineage().and_then(|settings| settings.with_rules(rules));
@@ -155,7 +155,7 @@ impl Settings {
         let mut found = BTreeSet::new();
         found.extend(self.input_key_in_use("max_outage"));
         for own in self.settings_of_topics() {
-            for setting in own.input.rules.expressions() {
+            for setting in own.input.settings.expressions() {
                 found.extend(setting.expression.extension().map(|name| format!("{name} in {}", setting.key)));
             }
             found.extend(own.alarms.rules().iter().flat_map(Rule::extensions));
@@ -190,7 +190,7 @@ impl Settings {
     /// Describes the current rules, such as `rules version 1, zone data 2027a`.
     #[must_use]
     pub fn describe_rules(&self) -> String {
-        let Rules { version, tzdb, .. } = &self.rules;
+        let RulesVersion { version, tzdb, .. } = &self.rules;
         if self.zone_names().next().is_none() {
             return format!("rules version {version}");
         }
@@ -214,7 +214,7 @@ impl Settings {
     /// each older rules version and `baseline-zones.txt.gz`.
     #[must_use]
     pub fn with_hash(self: &Arc<Self>, hash: u64) -> Option<Arc<Self>> {
-        let older = |version| self.without_lineage()?.with_rules(Rules { version, ..Rules::default() });
+        let older = |version| self.without_lineage()?.with_rules(RulesVersion { version, ..RulesVersion::default() });
         let baseline =
             || (FIRST_RULES_VERSION..RULES_VERSION).filter_map(older).find(|it| it.hash == hash).map(Arc::new);
         match self.hashes().position(|known| known == hash) {
@@ -223,8 +223,8 @@ impl Settings {
         }
     }
 
-    fn upgraded_rules(&self) -> Rules {
-        self.rules.upgraded(Rules::of_program(self), zones::bundled_version())
+    fn upgraded_rules(&self) -> RulesVersion {
+        self.rules.upgraded(RulesVersion::of_program(self), zones::bundled_version())
     }
 
     fn zone_names(&self) -> impl Iterator<Item = &str> {
@@ -232,13 +232,13 @@ impl Settings {
             Shape::Calendar(calendar) => Some(&calendar.zone),
             _ => None,
         });
-        let named = self.input.rules.expression_zones.iter().chain(&self.alarms.dialect.zones);
-        calendars.chain(&self.input.rules.time.zone).chain(named).filter_map(zones::name_of)
+        let named = self.input.settings.expression_zones.iter().chain(&self.alarms.dialect.zones);
+        calendars.chain(&self.input.settings.time.zone).chain(named).filter_map(zones::name_of)
     }
 
     /// Replaces the computation version and time zone data of settings without a change history. Returns `None` if this release
     /// does not support `rules`.
-    pub(super) fn with_rules(mut self, rules: Rules) -> Option<Self> {
+    pub(super) fn with_rules(mut self, rules: RulesVersion) -> Option<Self> {
         if rules == self.rules {
             return Some(self);
         }
@@ -249,8 +249,8 @@ impl Settings {
             Shape::Calendar(calendar) => Some(&mut calendar.zone),
             _ => None,
         });
-        let named = self.input.rules.expression_zones.iter_mut().chain(&mut self.alarms.dialect.zones);
-        for zone in calendars.chain(&mut self.input.rules.time.zone).chain(named) {
+        let named = self.input.settings.expression_zones.iter_mut().chain(&mut self.alarms.dialect.zones);
+        for zone in calendars.chain(&mut self.input.settings.time.zone).chain(named) {
             *zone = zones::load(zone, rules.data_of(zone))?;
         }
         self.record_rules(rules);
@@ -258,17 +258,17 @@ impl Settings {
     }
 
     /// Stores `rules`, and updates the hash and the serialized form to match. Only for settings without a change history.
-    pub(super) fn record_rules(&mut self, rules: Rules) {
+    pub(super) fn record_rules(&mut self, rules: RulesVersion) {
         // Partitions must not take each other's settings for their own.
         let own = |source| xxh3_64_with_seed(json!(source).to_string().as_bytes(), self.settings_hash);
         self.hash = self.source.as_ref().map_or(self.settings_hash, own);
-        self.input.rules.version = rules.version;
+        self.input.settings.version = rules.version;
         self.alarms.dialect.rules_version = rules.version;
-        if rules == Rules::default() && self.rules == rules {
+        if rules == RulesVersion::default() && self.rules == rules {
             return;
         }
         let mut text: Value = self.settings_json();
-        if rules != Rules::default() {
+        if rules != RulesVersion::default() {
             let canonical = json!([rules.version, rules.tzdb, rules.zones]).to_string();
             self.hash = xxh3_64_with_seed(canonical.as_bytes(), self.hash);
             text["rules"] = json!(rules);

@@ -17,7 +17,7 @@ use crate::view::Liveness;
 
 /// The leader's current observations of the cluster.
 #[derive(Clone, Debug)]
-pub struct Facts<'a> {
+pub struct Survey<'a> {
     pub now: Moment,
     pub wall: WallTime,
     /// The id of this node, the Raft leader.
@@ -36,7 +36,7 @@ pub struct Facts<'a> {
     pub stuck_after: Duration,
     /// `failover.stalled_after`: how long an active's node may be cut off from Kafka while a standby is not.
     pub stalled_after: Duration,
-    pub nodes: BTreeMap<NodeId, NodeFacts<'a>>,
+    pub nodes: BTreeMap<NodeId, NodeSurvey<'a>>,
     /// The incarnations of the processes that are on probation.
     pub probations: BTreeSet<u64>,
     /// When this leader first saw the newest promotion order of each partition.
@@ -47,7 +47,7 @@ pub struct Facts<'a> {
     pub faulty_since: &'a BTreeMap<(PartitionId, NodeId), Moment>,
 }
 
-impl Facts<'_> {
+impl Survey<'_> {
     /// The report of a live node.
     pub(super) fn report(&self, node: NodeId) -> Option<&NodeReport> {
         self.nodes.get(&node)?.report()
@@ -74,11 +74,11 @@ impl Facts<'_> {
     }
 
     pub(super) fn live_reports(&self) -> impl Iterator<Item = &NodeReport> + Clone {
-        self.nodes.values().filter_map(NodeFacts::report)
+        self.nodes.values().filter_map(NodeSurvey::report)
     }
 
     pub(super) fn aged_reports(&self) -> impl Iterator<Item = AgedReport<'_>> + Clone {
-        self.nodes.values().filter_map(NodeFacts::aged_report)
+        self.nodes.values().filter_map(NodeSurvey::aged_report)
     }
 
     /// Returns `None` for a node that was removed.
@@ -168,7 +168,7 @@ impl Facts<'_> {
 
 /// What the leader knows of one node.
 #[derive(Clone, Debug, Default)]
-pub struct NodeFacts<'a> {
+pub struct NodeSurvey<'a> {
     pub liveness: Liveness,
     /// The incarnation (random process id) of the node's latest known process.
     pub incarnation: Option<u64>,
@@ -212,7 +212,7 @@ pub(super) struct LastKnown {
     pub(super) bytes: u64,
 }
 
-impl<'a> NodeFacts<'a> {
+impl<'a> NodeSurvey<'a> {
     /// The node's report, if the node is live.
     pub fn report(&self) -> Option<&'a NodeReport> {
         if self.liveness == Liveness::Live { self.last_report.0 } else { None }

@@ -12,12 +12,12 @@ use hotspare_readings::{Probe, TimeFallback};
 use hotspare_windows::settings::{Format, InputSection, Settings};
 
 use super::locate::locate;
-use super::replay_time::FileTime;
+use super::playback_time::FileTime;
 use super::{Envelope, Kind, Record, Source};
 use hotspare_advice::sample_file::{self, Entry, FileError, SampleFile, Target};
 
 #[derive(Debug, thiserror::Error)]
-pub enum ReplayError {
+pub enum PlaybackError {
     #[error(transparent)]
     File(#[from] FileError),
     #[error("{} holds no reading with a time. Pass --config, and check the file with hotspare try --explain", path.display())]
@@ -32,7 +32,7 @@ pub enum Pace {
     Rate(f64),
 }
 
-/// The settings by which a replay finds the device and the time of a record.
+/// The settings by which a playback finds the device and the time of a record.
 #[derive(Clone, Debug)]
 pub struct Mapping {
     input: InputSection,
@@ -52,7 +52,7 @@ impl Mapping {
         Self { input: config.input.clone(), settings: Arc::clone(config.settings()) }
     }
 
-    /// Whether event times may come from Kafka timestamps, which a replay must then keep.
+    /// Whether event times may come from Kafka timestamps, which a playback must then keep.
     fn uses_timestamps(&self) -> bool {
         let time = &self.input.time;
         time.from == "record"
@@ -95,7 +95,7 @@ pub struct Readings {
 
 impl Readings {
     /// Loads files. A single file keeps its order; several files are merged by time.
-    pub fn load(paths: &[PathBuf], mapping: &Mapping) -> Result<Self, ReplayError> {
+    pub fn load(paths: &[PathBuf], mapping: &Mapping) -> Result<Self, PlaybackError> {
         let mut readings = Self::default();
         for path in paths {
             readings = readings.with_file(sample_file::open(path)?, mapping)?;
@@ -106,12 +106,16 @@ impl Readings {
         Ok(readings)
     }
 
-    pub fn parse(text: &str, mapping: &Mapping) -> Result<Self, ReplayError> {
+    pub fn parse(text: &str, mapping: &Mapping) -> Result<Self, PlaybackError> {
         let file = SampleFile { path: Path::new("readings"), content: io::Cursor::new(text), timestamp_ms: -1 };
         Self::default().with_file(file, mapping)
     }
 
-    fn with_file(mut self, file: SampleFile<'_, impl BufRead + Seek>, mapping: &Mapping) -> Result<Self, ReplayError> {
+    fn with_file(
+        mut self,
+        file: SampleFile<'_, impl BufRead + Seek>,
+        mapping: &Mapping,
+    ) -> Result<Self, PlaybackError> {
         let (Mapping { input, settings }, path) = (mapping, file.path);
         let (mut probe, mut records) = (Probe::default(), Vec::new());
         let layout = file.read(Some(Target { input, settings }), |entry| {
@@ -126,7 +130,7 @@ impl Readings {
             records.iter_mut().for_each(|(record, _, time_ms)| *time_ms = Some(record.timestamp_ms));
         }
         let mut at_ms =
-            records.iter().find_map(|it| it.2).ok_or_else(|| ReplayError::Empty { path: path.to_owned() })?;
+            records.iter().find_map(|it| it.2).ok_or_else(|| PlaybackError::Empty { path: path.to_owned() })?;
         for (record, device, time_ms) in records {
             at_ms = time_ms.unwrap_or(at_ms);
             let name = device.unwrap_or_else(|| path.file_stem().unwrap_or_default().to_string_lossy().into_owned());
@@ -173,7 +177,7 @@ impl Readings {
     }
 }
 
-pub struct Replay {
+pub struct Playback {
     readings: Readings,
     pace: Pace,
     copies: u32,
@@ -186,20 +190,20 @@ pub struct Replay {
     sent: u64,
 }
 
-impl Replay {
+impl Playback {
     /// Sends each reading `copies` times. With more than one copy, device names get a numeric suffix. An endless replay
     /// loops over the readings and shifts their times forward in each pass.
     #[must_use]
     pub fn new(readings: Readings, pace: Pace, copies: u32, is_endless: bool) -> Self {
         let begin_ms = readings.all.first().map_or(0, |reading| reading.at_ms);
         let span_ms = readings.span_ms();
-        // When the replay loops, leave the average interval between the last reading and the repeated first one.
+        // When the playback loops, leave the average interval between the last reading and the repeated first one.
         let gap_ms = (span_ms / i64::try_from(readings.len().max(1)).unwrap_or(1)).max(1);
         let pass_ms = span_ms + gap_ms;
         Self { readings, pace, copies: copies.max(1), is_endless, begin_ms, pass_ms, position: (0, 0, 0), sent: 0 }
     }
 
-    /// Resumes after the records that an earlier replay has sent.
+    /// Resumes after the records that an earlier playback has sent.
     pub(crate) fn after(mut self, records: u64) -> Self {
         (0..records).for_each(|_| self.step());
         Self { sent: 0, ..self }
@@ -218,7 +222,7 @@ impl Replay {
     }
 }
 
-impl Source for Replay {
+impl Source for Playback {
     fn next(&mut self, record: &mut Record) -> bool {
         let (index, copy, pass) = self.position;
         let Some(reading) = self.readings.all.get(index) else { return false };
@@ -270,15 +274,15 @@ mod tests {
 
     const ARRAY: &str = r#"[{"device_id":"a","ts":1000.5,"v":1}, {"v":2,"ts":1004,"device_id":"b"}]"#;
 
-    fn readings(name: &str, text: &str) -> Result<Readings, ReplayError> {
+    fn readings(name: &str, text: &str) -> Result<Readings, PlaybackError> {
         let file = SampleFile { path: Path::new(name), content: io::Cursor::new(text), timestamp_ms: -1 };
         Readings::default().with_file(file, &Mapping::default())
     }
 
-    fn texts(mut replay: Replay, count: usize) -> Vec<(String, String, u64)> {
+    fn texts(mut playback: Playback, count: usize) -> Vec<(String, String, u64)> {
         let mut record = Record::default();
         let mut all = Vec::new();
-        while all.len() < count && replay.next(&mut record) {
+        while all.len() < count && playback.next(&mut record) {
             let text = String::from_utf8(record.value.clone()).expect("UTF-8");
             all.push((record.device.clone(), text, record.due.as_millis() as u64));
         }
@@ -287,16 +291,16 @@ mod tests {
 
     #[test]
     fn a_file_is_replayed_byte_for_byte_at_its_own_pace() {
-        let replay = Replay::new(readings("x.json", ARRAY).unwrap(), Pace::Speed(2.0), 1, false);
+        let playback = Playback::new(readings("x.json", ARRAY).unwrap(), Pace::Speed(2.0), 1, false);
         let wanted =
             [("a", r#"{"device_id":"a","ts":1000.5,"v":1}"#, 0), ("b", r#"{"v":2,"ts":1004,"device_id":"b"}"#, 1750)];
-        assert_eq!(texts(replay, 9), wanted.map(|(device, text, due)| (device.to_owned(), text.to_owned(), due)));
+        assert_eq!(texts(playback, 9), wanted.map(|(device, text, due)| (device.to_owned(), text.to_owned(), due)));
     }
 
     #[test]
     fn in_a_loop_event_time_goes_on_and_copies_have_names_of_their_own() {
-        let replay = Replay::new(readings("x.json", ARRAY).unwrap(), Pace::Rate(10.0), 2, true);
-        let all = texts(replay, 6);
+        let playback = Playback::new(readings("x.json", ARRAY).unwrap(), Pace::Rate(10.0), 2, true);
+        let all = texts(playback, 6);
         assert_eq!(all[1], ("a-001".to_owned(), r#"{"device_id":"a-001","ts":1000.5,"v":1}"#.to_owned(), 100));
         // One loop over the readings takes 3.5 s, and the gap between loops is 1.75 s.
         assert_eq!(all[4].1, r#"{"device_id":"a-000","ts":1005.75,"v":1}"#);
@@ -309,7 +313,7 @@ mod tests {
         assert_eq!((lines.all[0].name.as_str(), lines.all[1].name.as_str()), ("7", "x"));
         let csv =
             readings("speed_6005.csv", "timestamp,value\n2015-08-31 18:22:00,90\n2015-08-31 18:32:00,80.5\n").unwrap();
-        let all = texts(Replay::new(csv, Pace::Speed(600.0), 1, false), 9);
+        let all = texts(Playback::new(csv, Pace::Speed(600.0), 1, false), 9);
         assert_eq!(all[1].1, r#"{"device_id":"speed_6005","ts":1441045920000,"value":80.5}"#);
         assert_eq!((all[1].0.as_str(), all[1].2), ("speed_6005", 1000));
     }
@@ -318,11 +322,11 @@ mod tests {
     fn an_envelope_is_replayed_as_its_record() {
         let file = r#"{"partition":0,"offset":0,"ts":5,"key":"k","headers":["h","1"],"payload":"{\"ts\":1}"}
             {"partition":0,"offset":1,"ts":6,"value_base64":"AP8="}"#;
-        let mut replay = Replay::new(readings("x.jsonl", file).unwrap(), Pace::Speed(1.0), 1, false);
+        let mut playback = Playback::new(readings("x.jsonl", file).unwrap(), Pace::Speed(1.0), 1, false);
         let (mut record, headers) = (Record::default(), vec![("h".to_owned(), Some(b"1".to_vec()))]);
-        assert!(replay.next(&mut record) && record.value == br#"{"ts":1}"#);
+        assert!(playback.next(&mut record) && record.value == br#"{"ts":1}"#);
         assert_eq!(record.envelope, Envelope { key: Some(b"k".to_vec()), headers, ..Envelope::default() });
-        assert!(replay.next(&mut record) && record.value == [0, 0xff]);
+        assert!(playback.next(&mut record) && record.value == [0, 0xff]);
     }
 
     #[test]

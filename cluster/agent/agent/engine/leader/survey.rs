@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use hotspare_cluster_core::compat;
 use hotspare_cluster_core::detector::{Cause, ms};
 use hotspare_cluster_core::history::Stop;
-use hotspare_cluster_core::planner::{Facts, LastReport, NodeFacts};
+use hotspare_cluster_core::planner::{LastReport, NodeSurvey, Survey};
 use hotspare_cluster_core::probation;
 use hotspare_cluster_core::state::State;
 use hotspare_cluster_core::view::Liveness;
@@ -18,23 +18,23 @@ use crate::agent::snapshot::{Context, Snapshot};
 use crate::transport::Heartbeat;
 
 impl Leader {
-    pub(super) fn with_facts<T>(&self, known: &Snapshot, cx: &Context<'_>, then: impl FnOnce(&Facts<'_>) -> T) -> T {
+    pub(super) fn with_survey<T>(&self, known: &Snapshot, cx: &Context<'_>, then: impl FnOnce(&Survey<'_>) -> T) -> T {
         let own = heartbeat(known, cx);
         let nodes = cx.state.nodes.iter().map(|(id, node)| {
-            let facts = if *id == cx.me() {
-                NodeFacts { incarnation: Some(cx.incarnation), last_heard_ms: Some(0), ..reported_facts(&own) }
+            let survey = if *id == cx.me() {
+                NodeSurvey { incarnation: Some(cx.incarnation), last_heard_ms: Some(0), ..reported_survey(&own) }
             } else {
-                peer_facts(known, cx, *id, &node.slot)
+                peer_survey(known, cx, *id, &node.slot)
             };
             let recent_pause = known.detector.recent_pause(&node.slot, cx.now);
-            (*id, NodeFacts { recent_pause, shut_down: shut_down(known, cx, *id, &node.slot), ..facts })
+            (*id, NodeSurvey { recent_pause, shut_down: shut_down(known, cx, *id, &node.slot), ..survey })
         });
         let nodes = nodes.collect();
         invariants::uphold(invariants::one_active_per_epoch(active_claims(&nodes)), None);
         let reports = known.peers.values().map(|peer| &peer.heartbeat.report).chain([&own.report]);
         let proposed_inputs = reports.clone().map(|report| &report.proposed_inputs[..]).max_by_key(|it| it.len());
         let settings = &cx.options.settings;
-        then(&Facts {
+        then(&Survey {
             now: cx.now,
             wall: cx.wall,
             me: cx.me(),
@@ -67,9 +67,9 @@ fn shut_down(known: &Snapshot, cx: &Context<'_>, id: NodeId, slot: &Slot) -> BTr
     incarnations
 }
 
-/// The facts of a live node that its heartbeat gives.
-fn reported_facts(heartbeat: &Heartbeat) -> NodeFacts<'_> {
-    NodeFacts {
+/// What the heartbeat of a live node says.
+fn reported_survey(heartbeat: &Heartbeat) -> NodeSurvey<'_> {
+    NodeSurvey {
         liveness: Liveness::Live,
         last_report: LastReport::new(&heartbeat.report),
         replicas_here: heartbeat.replicas_here,
@@ -79,11 +79,11 @@ fn reported_facts(heartbeat: &Heartbeat) -> NodeFacts<'_> {
         address: heartbeat.address.clone(),
         zone: heartbeat.zone.clone(),
         format_level: compat::level(heartbeat.format_level),
-        ..NodeFacts::default()
+        ..NodeSurvey::default()
     }
 }
 
-fn peer_facts<'a>(known: &'a Snapshot, cx: &Context<'_>, id: NodeId, slot: &Slot) -> NodeFacts<'a> {
+fn peer_survey<'a>(known: &'a Snapshot, cx: &Context<'_>, id: NodeId, slot: &Slot) -> NodeSurvey<'a> {
     let detector = &known.detector;
     let actives = cx.state.partitions.values().filter(|entry| entry.active == Some(id));
     let incarnations = actives.map(|entry| entry.active_incarnation).chain([0]);
@@ -92,12 +92,12 @@ fn peer_facts<'a>(known: &'a Snapshot, cx: &Context<'_>, id: NodeId, slot: &Slot
     let liveness = detector.liveness(slot);
     let last_heard_ms = detector.age(slot, cx.now).map(ms);
     let Some(peer) = known.peers.get(slot) else {
-        return NodeFacts { liveness, last_heard_ms, verdicts, ..NodeFacts::default() };
+        return NodeSurvey { liveness, last_heard_ms, verdicts, ..NodeSurvey::default() };
     };
     // A different node id in the same slot means that the disk was replaced, so the old node is gone.
     let is_replaced = peer.heartbeat.node_id != id;
     let incarnation = if is_replaced { None } else { detector.incarnation(slot) };
-    NodeFacts {
+    NodeSurvey {
         liveness: if is_replaced && liveness == Liveness::Live { Liveness::Dead } else { liveness },
         incarnation,
         // Ignore a report from the node's previous process.
@@ -110,14 +110,14 @@ fn peer_facts<'a>(known: &'a Snapshot, cx: &Context<'_>, id: NodeId, slot: &Slot
         report_age_ms: peer.report_age_ms(cx.now),
         overdue_ms: last_heard_ms.unwrap_or(0).saturating_sub(ms(cx.options.settings.heartbeat_interval)),
         verdicts,
-        ..reported_facts(&peer.heartbeat)
+        ..reported_survey(&peer.heartbeat)
     }
 }
 
 /// The processes that were counted `before`, or that report all their assigned replicas as restored.
-pub(super) fn counted(facts: &Facts<'_>, state: &State, before: &BTreeSet<u64>) -> BTreeSet<u64> {
+pub(super) fn counted(survey: &Survey<'_>, state: &State, before: &BTreeSet<u64>) -> BTreeSet<u64> {
     let mut counted = BTreeSet::new();
-    for (id, node) in &facts.nodes {
+    for (id, node) in &survey.nodes {
         if let Some(incarnation) = node.incarnation
             && (before.contains(&incarnation) || has_restored_all(state, *id, node))
         {
@@ -127,7 +127,7 @@ pub(super) fn counted(facts: &Facts<'_>, state: &State, before: &BTreeSet<u64>) 
     counted
 }
 
-fn has_restored_all(state: &State, id: NodeId, node: &NodeFacts<'_>) -> bool {
+fn has_restored_all(state: &State, id: NodeId, node: &NodeSurvey<'_>) -> bool {
     let Some(report) = node.report() else { return false };
     let mut assigned =
         state.partitions.iter().filter(|(_, entry)| entry.active == Some(id) || entry.standbys.contains(&id));
@@ -136,10 +136,10 @@ fn has_restored_all(state: &State, id: NodeId, node: &NodeFacts<'_>) -> bool {
 
 /// Lists the partitions and epochs for which each node reports the active role.
 fn active_claims<'a>(
-    nodes: &'a BTreeMap<NodeId, NodeFacts<'_>>,
+    nodes: &'a BTreeMap<NodeId, NodeSurvey<'_>>,
 ) -> impl Iterator<Item = (PartitionId, Epoch, NodeId)> + use<'a> {
-    nodes.iter().flat_map(|(id, facts)| {
-        let replicas = facts.report().into_iter().flat_map(|report| &report.replicas);
+    nodes.iter().flat_map(|(id, survey)| {
+        let replicas = survey.report().into_iter().flat_map(|report| &report.replicas);
         replicas.filter(|r| r.role == Role::Active).map(|r| (r.partition, r.epoch, *id))
     })
 }

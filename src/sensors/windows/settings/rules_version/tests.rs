@@ -10,16 +10,16 @@ const DAYS: &str = "[input]\ntopic = \"readings\"\n[input.time]\nzone = \"Europe
     [window]\nkind = \"calendar\"\nunit = \"day\"\nzone = \"Europe/Berlin\"\n";
 const HOUR_MS: i64 = 3_600_000;
 
-fn days(more: &str, rules: Rules) -> Settings {
+fn days(more: &str, rules: RulesVersion) -> Settings {
     Settings::from_toml(&format!("{DAYS}{more}")).unwrap().with_rules(rules).unwrap()
 }
 
 /// Summer time ends on the first Sunday of October instead of the last.
-fn early_winter() -> Rules {
+fn early_winter() -> RulesVersion {
     let mut tzif = STANDARD.decode(zones::baseline(BERLIN).unwrap()).unwrap();
     tzif.truncate(tzif.strip_suffix(b"M10.5.0/3\n").unwrap().len());
     tzif.extend(b"M10.1.0/3\n");
-    Rules { version: 1, tzdb: "2099a".to_owned(), zones: [(BERLIN.to_owned(), STANDARD.encode(tzif))].into() }
+    RulesVersion { version: 1, tzdb: "2099a".to_owned(), zones: [(BERLIN.to_owned(), STANDARD.encode(tzif))].into() }
 }
 
 fn october(day: i64, hour: i64) -> i64 {
@@ -30,7 +30,7 @@ fn change(newest_ms: i64) -> Change {
     Change { offset: Offset(7), log_time_ms: newest_ms, newest_ms, set_back_ms: None, idle_since_ms: None }
 }
 
-fn switched(from: Settings, to: Rules, day: i64) -> Settings {
+fn switched(from: Settings, to: RulesVersion, day: i64) -> Settings {
     Arc::new(from).followed_by(days("", to), change(october(day, 12))).unwrap()
 }
 
@@ -49,7 +49,7 @@ fn lengths(settings: &Settings) -> Vec<i64> {
 }
 
 fn assert_computes_alike(one: &Settings, other: &Settings) {
-    assert_eq!((&one.windows, &one.input.rules.time.zone), (&other.windows, &other.input.rules.time.zone));
+    assert_eq!((&one.windows, &one.input.settings.time.zone), (&other.windows, &other.input.settings.time.zone));
     assert_eq!((one.series_since_ms, one.expired_until_ms), (other.series_since_ms, other.expired_until_ms));
     assert_eq!(one.input.clone().value_start_times(), other.input.clone().value_start_times());
 }
@@ -62,22 +62,22 @@ fn assert_round_trip(settings: &Settings) {
 
 #[test]
 fn the_baseline_keeps_the_hash_and_the_text_of_format_level_4() {
-    let baseline = days("", Rules::default());
+    let baseline = days("", RulesVersion::default());
     assert_eq!(baseline.hash(), 0xbfc0_2231_9b39_4800, "as release 7219f4c reports it");
     assert!(!baseline.serialized().contains("rules"));
     let newer = Arc::new(days("", early_winter()));
     assert!(newer.hash() != baseline.hash() && newer.settings_hash() == baseline.hash());
-    assert_ne!(newer.input.rules.time.zone, baseline.input.rules.time.zone);
+    assert_ne!(newer.input.settings.time.zone, baseline.input.settings.time.zone);
     assert_computes_alike(&newer.with_hash(baseline.hash()).unwrap(), &baseline);
     assert!(newer.with_hash(7).is_none());
 }
 
 #[test]
 fn open_windows_keep_their_bounds_and_the_next_window_absorbs_the_difference() {
-    let later = switched(days("", Rules::default()), early_winter(), 10);
+    let later = switched(days("", RulesVersion::default()), early_winter(), 10);
     assert_eq!(lengths(&later), [24, 24, 25, 24, 24]);
-    assert_eq!(lengths(&switched(later.clone(), Rules::default(), 10)), [24; 5]);
-    let back = switched(later, Rules::default(), 11);
+    assert_eq!(lengths(&switched(later.clone(), RulesVersion::default(), 10)), [24; 5]);
+    let back = switched(later, RulesVersion::default(), 11);
     assert_eq!(lengths(&back), [24, 24, 25, 23, 24]);
     assert_round_trip(&back);
 }
@@ -86,9 +86,9 @@ fn open_windows_keep_their_bounds_and_the_next_window_absorbs_the_difference() {
 fn neither_an_older_program_nor_a_change_of_settings_takes_zone_data_back() {
     let newer = Arc::new(days("", early_winter()));
     assert_eq!(newer.upgraded_rules().zones, early_winter().zones);
-    assert_eq!(Rules::default().upgraded(early_winter(), "2099a"), early_winter());
-    assert_eq!(Rules::default().upgraded(Rules::default(), "2099a"), Rules::default());
-    let changed = newer.changed(&days("grace = \"1h\"\n", Rules::default()), change(0)).unwrap();
+    assert_eq!(RulesVersion::default().upgraded(early_winter(), "2099a"), early_winter());
+    assert_eq!(RulesVersion::default().upgraded(RulesVersion::default(), "2099a"), RulesVersion::default());
+    let changed = newer.changed(&days("grace = \"1h\"\n", RulesVersion::default()), change(0)).unwrap();
     assert_eq!(changed.without_lineage().unwrap().rules, early_winter());
 }
 
@@ -103,8 +103,8 @@ fn unknown_versions_and_damaged_zone_data_are_refused() {
 
 #[test]
 fn folding_and_rebasing_keep_all_that_is_in_force() {
-    let early_winter = || Rules { version: 4, ..early_winter() };
-    let first = Arc::new(switched(days("", Rules::default()), early_winter(), 10));
+    let early_winter = || RulesVersion { version: 4, ..early_winter() };
+    let first = Arc::new(switched(days("", RulesVersion::default()), early_winter(), 10));
     let (mut folded, mut whole) = (Arc::clone(&first), Arc::clone(&first));
     for step in 0..160 {
         let retention = if step == 3 { "retention = \"1d\"\n" } else { "" };
@@ -191,8 +191,8 @@ fn expressions_use_the_recorded_zone_data() {
         [[alarm]]
         name = "agrees"
         raise = 'time_ms.getHours("Europe/Berlin") == value'"#;
-    for (rules, hour) in [(Rules::default(), 14), (early_winter(), 13)] {
-        let settings = Settings::from_toml(text).unwrap().with_rules(Rules { version: 4, ..rules }).unwrap();
+    for (rules, hour) in [(RulesVersion::default(), 14), (early_winter(), 13)] {
+        let settings = Settings::from_toml(text).unwrap().with_rules(RulesVersion { version: 4, ..rules }).unwrap();
         assert!(settings.describe_rules().contains("zone data"));
         let restored = Settings::from_serialized(&settings.serialized()).unwrap();
         let mut store = crate::store::Store::new(restored.into(), hotspare_types::PartitionId(0));

@@ -45,7 +45,7 @@ impl Leader {
             // Repeating the request of a running drill extends its lease.
             Some(earlier) if earlier.is_running_drill() => Decision::Continue(Vec::new()),
             Some(earlier) => Decision::Break(Ok(OperationResponse::Begun(earlier.id))),
-            None => match self.with_facts(known, cx, |facts| preflight(facts, cx.state, &request.kind)) {
+            None => match self.with_survey(known, cx, |survey| preflight(survey, cx.state, &request.kind)) {
                 Ok(approval) if !request.dry_run => Decision::Continue(approval.steps),
                 checked => Decision::Break(checked.map(|approval| OperationResponse::WouldDo(approval.preflight))),
             },

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hotspare_cluster_core::compat;
 use hotspare_cluster_core::detector::Moment;
-use hotspare_cluster_core::planner::{Facts, NodeFacts, Plan, next_change, plan, shortfall};
+use hotspare_cluster_core::planner::{NodeSurvey, Plan, Survey, next_change, plan, shortfall};
 use hotspare_cluster_core::report::NodeReport;
 use hotspare_cluster_core::state::{Command, NewNode, Partition, Stage, State};
 use hotspare_cluster_core::view::Liveness;
@@ -18,9 +18,9 @@ use crate::agent::heartbeat::heartbeat;
 use crate::agent::messages::Action;
 use crate::agent::snapshot::{Context, Findings, OrderTiming, Snapshot};
 
-mod facts;
 mod operations;
 mod schedule;
+mod survey;
 
 /// A leader reports a missing quorum only after this delay.
 const NO_QUORUM_AFTER: Duration = Duration::from_millis(500);
@@ -148,16 +148,16 @@ impl Leader {
 
     /// Runs the planner, and publishes its findings.
     fn plan(&mut self, known: &mut Snapshot, cx: &Context<'_>, amend: fn(Plan) -> Plan) -> Plan {
-        let (plan, counted, situation) = self.with_facts(known, cx, |facts| {
-            let counted = facts::counted(facts, cx.state, &known.findings.counted);
-            let plan = amend(plan(facts, cx.state, &cx.options.settings));
-            let situation = situation(&plan, facts, cx);
+        let (plan, counted, situation) = self.with_survey(known, cx, |survey| {
+            let counted = survey::counted(survey, cx.state, &known.findings.counted);
+            let plan = amend(plan(survey, cx.state, &cx.options.settings));
+            let situation = situation(&plan, survey, cx);
             (plan, counted, situation)
         });
         self.schedule.on_round(situation, cx.state.partitions.len(), cx.now);
         let shortfall = if plan.commands.is_empty() && cx.now >= self.forecast_at {
             self.forecast_at = cx.now + FORECAST_INTERVAL;
-            self.with_facts(known, cx, |facts| shortfall(facts, cx.state, &cx.options.settings))
+            self.with_survey(known, cx, |survey| shortfall(survey, cx.state, &cx.options.settings))
         } else {
             known.findings.shortfall.clone()
         };
@@ -218,13 +218,13 @@ impl Leader {
     }
 }
 
-fn situation(plan: &Plan, facts: &Facts<'_>, cx: &Context<'_>) -> Situation {
-    let is_troubled = |node: &NodeFacts<'_>| match node.report() {
+fn situation(plan: &Plan, survey: &Survey<'_>, cx: &Context<'_>) -> Situation {
+    let is_troubled = |node: &NodeSurvey<'_>| match node.report() {
         Some(report) => needs_planner(report, &cx.options.settings),
         None => !matches!(node.liveness, Liveness::Dead | Liveness::Stopped),
     };
     let has_operation = cx.state.operations.running().next().is_some();
-    if !plan.withheld.is_empty() || has_operation || facts.nodes.values().any(is_troubled) {
+    if !plan.withheld.is_empty() || has_operation || survey.nodes.values().any(is_troubled) {
         Situation::Waiting
     } else if plan.is_failing_over {
         Situation::FailingOver

@@ -16,19 +16,19 @@ pub trait Entry: Copy {
 
 /// Resolves collisions by linear probing.
 #[derive(Debug)]
-pub struct Table<T> {
+pub struct HashTable<T> {
     /// Ordered by hash. At least one slot is always empty.
     slots: Vec<T>,
     len: usize,
 }
 
-impl<T> Default for Table<T> {
+impl<T> Default for HashTable<T> {
     fn default() -> Self {
         Self { slots: Vec::new(), len: 0 }
     }
 }
 
-impl<T: Entry> Table<T> {
+impl<T: Entry> HashTable<T> {
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -160,7 +160,7 @@ mod tests {
 
     use proptest::prelude::*;
 
-    use super::{Entry, Table};
+    use super::{Entry, HashTable};
 
     #[derive(Clone, Copy, Debug, PartialEq)]
     struct Named(u32, u8);
@@ -185,7 +185,7 @@ mod tests {
             // Use few hashes, including the extremes, to force collisions and wrap-around.
             steps in prop::collection::vec((prop::sample::select(vec![0, 1, 1 << 30, u32::MAX - 1, u32::MAX]), 1u8..20, any::<bool>()), 0..300),
         ) {
-            let (mut table, mut wanted) = (Table::default(), BTreeMap::new());
+            let (mut table, mut wanted) = (HashTable::default(), BTreeMap::new());
             table.reserve(reserved);
             for (hash, name, comes) in steps {
                 let is_match = |entry: &Named| entry.1 == name;

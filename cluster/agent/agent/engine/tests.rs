@@ -36,7 +36,7 @@ fn options() -> Options {
 
 /// Node 1 of three connected voters. Node 2 leads Raft, and each incarnation equals its node id.
 struct World {
-    core: Core,
+    engine: Engine,
     now: Moment,
     raft: RaftStatus,
     state: State,
@@ -63,7 +63,7 @@ impl World {
             voters: [1, 2, 3].map(NodeId).into(),
             ..RaftStatus::default()
         };
-        let mut world = Self { core: Core::new(Snapshot::new(&options())), now: Moment::ZERO, raft, state };
+        let mut world = Self { engine: Engine::new(Snapshot::new(&options())), now: Moment::ZERO, raft, state };
         let Action::SendHeartbeats(Some((_, own))) = world.handle(Event::HeartbeatDue(Vec::new())).remove(0) else {
             panic!("the first heartbeat has no report")
         };
@@ -102,7 +102,7 @@ impl World {
             state: &self.state,
             local: &local,
         };
-        let mut actions = self.core.handle(event, &cx);
+        let mut actions = self.engine.handle(event, &cx);
         actions.retain(|action| !matches!(action, Action::SetConduct(_)));
         actions
     }

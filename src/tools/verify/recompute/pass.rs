@@ -33,7 +33,7 @@ pub(super) enum Event<'a> {
 
 type Sink<'a> = dyn FnMut(Event<'_>) -> Result<(), RecomputeError> + 'a;
 
-pub(super) struct Replay<'a> {
+pub(super) struct Pass<'a> {
     pub(super) store: Store,
     /// The settings that are still to come, newest first.
     pub(super) changes: Vec<Arc<Settings>>,
@@ -46,7 +46,7 @@ pub(super) struct Replay<'a> {
     pub(super) options: &'a Options,
 }
 
-impl<'a> Replay<'a> {
+impl<'a> Pass<'a> {
     pub(super) fn new(store: Store, options: &'a Options) -> Self {
         Self {
             store,
