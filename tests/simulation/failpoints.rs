@@ -32,7 +32,7 @@ pub const OF_OPERATIONS: [&str; 11] = [
     "after_settings_commit",
 ];
 
-/// The steps `form`, `retire` and `forget` need other nodes than these three voters. `tests/process/membership.rs` has them.
+/// The steps `form`, `retire` and `forget` need other nodes than these three voters. `tests/with-kafka/membership.rs` has them.
 const OTHERS: [&str; 24] = [
     "active_turn",
     "after_decode",

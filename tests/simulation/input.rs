@@ -13,7 +13,7 @@ use crate::heartbeats::Heartbeats;
 use crate::kafka::BEGIN_MS;
 use crate::operators::TOKEN;
 use crate::world::{NAMES, Shape, Trial};
-use hotspare_devices::messy::Messy;
+use hotspare_fleet::messy::Messy;
 
 /// The hosts' addresses, in the order of their names.
 pub const ADDRESSES: [&str; 12] = [

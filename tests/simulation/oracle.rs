@@ -10,9 +10,9 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::kafka::BEGIN_MS;
 use crate::topics::Inputs;
-use hotspare_devices::ledger::fleet::Fleet;
-use hotspare_devices::ledger::settings::{DrawnSettings, pick};
-use hotspare_devices::ledger::{Ledger, Stage, alarms};
+use hotspare_fleet::ledger::fleet::Fleet;
+use hotspare_fleet::ledger::settings::{DrawnSettings, pick};
+use hotspare_fleet::ledger::{Ledger, Stage, alarms};
 
 /// How late a timer may fire.
 const TIMER_DELAY_MAX: Duration = Duration::from_secs(3);

@@ -9,8 +9,8 @@ use crate::kafka::{BEGIN_MS, OpenTransaction, topic_config};
 use crate::oracle::Oracle;
 use crate::topics::Inputs;
 use crate::world::{Shape, Trial};
-use hotspare_devices::ledger::Sent;
-use hotspare_devices::ledger::fleet::Reading;
+use hotspare_fleet::ledger::Sent;
+use hotspare_fleet::ledger::fleet::Reading;
 
 const FEED_BEGIN: Duration = Duration::from_secs(1);
 pub const FEED_END: Duration = Duration::from_millis(13_500);

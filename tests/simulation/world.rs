@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use hotspare_cluster_agent::Cluster;
 use hotspare_config::Config;
 use hotspare_delivery::Routes;
-use hotspare_devices::ledger::Stage;
+use hotspare_fleet::ledger::Stage;
 use hotspare_kafka::Log;
 use hotspare_kafka::model::Kafka;
 use hotspare_os::simulation::faults::{Dice, Fault};

@@ -1,7 +1,7 @@
 //! A Kafka in memory, for simulations and tests: deterministic, without threads and without a clock of its own.
 //!
 //! [`Kafka`] is the broker, and [`ModelLog`] implements [`Log`](crate::Log) on it. A [`World`] provides the time and
-//! all random choices. `tests/process/log/` runs the same scenarios on the model and on a real Kafka and requires the same
+//! all random choices. `tests/with-kafka/log/` runs the same scenarios on the model and on a real Kafka and requires the same
 //! trace.
 //!
 //! # What is modelled

@@ -219,7 +219,7 @@ mod tests {
 
     proptest! {
         #![proptest_config(hotspare_types::testing::cases(256))]
-        /// Decodes with an independent implementation. `tests/process/log/` covers a real broker.
+        /// Decodes with an independent implementation. `tests/with-kafka/log/` covers a real broker.
         #[test]
         fn a_batch_is_read_as_it_was_written(
             given in vec((field(), field(), vec(("[a-zé]{0,9}", field()), 0..3)), 1..200)

@@ -1,6 +1,6 @@
 #![no_main]
 
-#[path = "../../../offline/fuzz/targets.rs"]
+#[path = "../../../without-kafka/fuzz/targets.rs"]
 #[allow(dead_code, reason = "it holds all targets")]
 mod targets;
 
