@@ -155,6 +155,18 @@ fn an_installed_program_has_neither_the_simulation_nor_its_deliberate_bugs() {
     assert!(!has_simulation("normal"));
 }
 
+/// A crate that this list lacks or misspells would lose its profile-guided optimisation in the packages, without a warning.
+#[test]
+fn the_packages_optimise_each_crate_that_a_reading_passes_through() {
+    let wrapper = fs::read_to_string(repository_root().join("deploy/rustc-with-profile")).unwrap();
+    let pattern = wrapper.lines().find_map(|line| line.trim().strip_prefix("hotspare | ")?.strip_suffix(')')).unwrap();
+    let listed: BTreeSet<_> = pattern.split(" | ").map(str::to_owned).collect();
+    let is_passed = |it: &Crate| {
+        ["replication", "sensors"].contains(&it.group.as_str()) || ["types", "server"].contains(&it.name.as_str())
+    };
+    assert_eq!(listed, crates().into_iter().filter(is_passed).map(|it| format!("hotspare-{}", it.name)).collect());
+}
+
 #[test]
 fn no_folder_has_an_import_cycle() {
     for Crate { name, folder: source, .. } in crates() {
