@@ -1,8 +1,25 @@
-//! Operating system services: threads, tasks, channels, sockets, locks, atomic files and failpoints.
+//! Operating system services: threads, tasks, channels, sockets, locks, atomic files and failpoints. Linux only.
 //!
 //! Threads, channels and sockets are re-exports of std and tokio. The `simulation` feature wraps them, so that a thread can
 //! run a simulation instead. Clocks and random numbers need no wrapper, because the simulation overrides `clock_gettime` and
 //! `getrandom`.
+//!
+//! ```text
+//! caller --> thread, mpsc, net, disk, spawn_blocking --+--> std and tokio
+//!                                                      +--> simulation/scheduler.rs: one thread, a virtual clock, a seed
+//! ```
+//!
+//! Begin with [`services`], which starts the tasks and threads of a node. If one of them panics, the process ends.
+//! A node that lacks a task would look healthy and stand still, whereas a dead process causes a failover.
+//!
+//! - [`workers`] is a bounded pool of threads with one queue, so a task that computes for long holds up no other task.
+//! - [`task`] has timers and blocking waits for futures that run outside of tokio.
+//! - [`atomic_file`] replaces a file: it writes a temporary file, syncs it, renames it, and syncs the folder.
+//! - [`log_sink`] writes standard error on its own thread, so a stalled reader only costs log lines.
+//! - [`failpoints`] names the points at which a test kills, freezes or disturbs the process.
+//! - [`sync`] has locks without poisoning. [`tls`] has the cryptography provider of the TLS connections.
+//!
+//! `docs/internals/simulation.md` describes the simulation.
 
 #[cfg(not(target_os = "linux"))]
 compile_error!("hotspare needs Linux. On other systems, use a Linux virtual machine or container.");

@@ -1,4 +1,23 @@
 //! The types that the data plane and the control plane share. This crate imports no other hotspare crate.
+//!
+//! Begin with `ids.rs`: [`PartitionId`], [`Offset`], [`Epoch`], [`NodeId`] and [`Slot`] are newtypes, so they cannot be mixed up.
+//! Then read `report.rs`. Replication and the control plane do not import each other, so the messages between them are defined here:
+//!
+//! ```text
+//! replica --> report.rs: role, progress, incidents --> control plane --> planner, status, history
+//! replica <-- operation.rs: an operator's request  <-- control plane
+//! replica <-> chunk.rs: a part of a checkpoint     <-> control plane <-> peer
+//! ```
+//!
+//! - [`sensors`] has what heartbeats and operations say about devices, readings and alarms. The control plane carries these values.
+//! - [`Problem`] lists the problems that nodes report. Clients match on the code, and people read the message.
+//! - [`invariants`] gives each invariant a name and a pure check. The product, the tests and the protocol model share these checks.
+//! - [`metrics`] has the catalogue of all metrics. The exporter and the reference page are derived from the catalogue.
+//! - [`units`] parses and prints durations and sizes. [`WallTime`] is a timestamp in the history and in HTTP responses.
+//! - [`bytes`] has the primitives of the binary encodings. [`hash_table`] and [`prefetch`] speed up lookups among millions of entries.
+//! - [`text_file`] reads hand-edited files. [`printable()`] keeps the names that devices send from controlling a terminal.
+//!
+//! [`FORMAT_LEVEL`] is the version of everything that nodes store and exchange. Its doc lists what each level adds.
 
 mod bugs;
 pub mod bytes;

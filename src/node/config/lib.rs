@@ -1,4 +1,23 @@
 //! Loads the configuration from a TOML file, environment variables and flags, and reports all errors at once.
+//!
+//! A `--set` flag overrides a variable, a variable overrides the file, and the file overrides the default.
+//! Each value keeps its [`Origin`], so an error names the line, the variable or the flag.
+//!
+//! ```text
+//! file, HOTSPARE_* variables, --set --> source.rs --> read.rs --> Sections --+--> validation.rs ------+--> Config
+//!                                       merges        deserializes           +--> Settings::compile --+    or ConfigErrors
+//! ```
+//!
+//! Begin with [`sections`], the only source of the keys, their types and their defaults. Then read [`load`] in this file.
+//! The settings, which define the results, belong to `hotspare-windows` and `hotspare-readings`. [`Config`] holds them compiled.
+//!
+//! - `validation.rs` checks ranges and the relations between keys. `risks.rs` warns of valid values that expose secrets or have no effect.
+//! - `kafka_options.rs` converts the configuration into the options of the Kafka client.
+//! - `http_client.rs` builds the client for an HTTP endpoint, such as a schema registry or a webhook, with TLS and authentication.
+//! - `tables.rs` reads a part of a configuration, for commands that run before there is a cluster.
+//!
+//! The doc comments of the sections are text for users. The tests in `settings_page.rs` and `chart_schema.rs` generate
+//! `docs/reference/settings.md` and the Helm chart's schema from them.
 
 mod error;
 mod http_client;

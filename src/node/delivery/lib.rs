@@ -1,7 +1,24 @@
 //! Delivers committed alarm events to Alertmanager and webhooks. SEMANTICS 11.
 //!
-//! A node runs one `courier` for each receiver. It is a pure core: a `feed` for each active reads the alarm topic, and the outbox of
-//! `alertmanager` or `webhook` decides what to send. The `driver` executes its commands through the `ports`. The node measures the `lag`.
+//! A node runs one courier for each receiver, on a thread of its own, so no commit, heartbeat or other receiver waits for it.
+//! The courier is a pure core: responses go in, and commands come out. `driver.rs` executes the commands through the [`ports`].
+//!
+//! ```text
+//! alarm topic --> feed --> outbox: alertmanager or webhook --> driver --> receiver
+//!                  |         ^                                   |
+//!                  |         +------------- response ------------+
+//!                  +--> position, in the receiver's consumer group
+//! ```
+//!
+//! Begin with `courier.rs` and `messages.rs`. [`Delivery`] is the node's handle.
+//!
+//! - `feed.rs` reads one partition of the alarm topic for each active of this node, up to the active's last commit.
+//! - `position.rs` says how far the events of a partition are delivered. `group.rs` stores the position, so a successor resumes there.
+//! - `lease.rs` decides whether the node knows that its tenure is current. Kafka fences writes, but no receiver fences requests.
+//! - `alertmanager` sends a state: the latest of each alarm, repeatedly, because Alertmanager forgets its alerts in a restart.
+//! - `webhook` sends a log: every event, in order for each subject. Rules take turns, so that no rule waits for another's backlog.
+//! - `lag.rs` compares what the actives have committed with what a receiver has accepted. It needs no working courier.
+//! - `operations.rs` sends a test event, and resolves the alerts of a retired cluster.
 
 mod alert;
 mod alertmanager;

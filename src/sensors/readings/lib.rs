@@ -3,6 +3,23 @@
 //! Decoding is stateless, and uses no Kafka, no clock and no async runtime.
 //! The checks run in the order of SEMANTICS 4, and the first failure decides the outcome.
 //!
+//! ```text
+//! [input] --> section --> Input                                 once, when the settings are compiled
+//!
+//! record --> decode --> Document --> mapping --> Candidate      for each record; a candidate is a Reading or an Outcome
+//! ```
+//!
+//! Begin with [`Reader::read`] in this file, and follow it into `mapping.rs`. Every record gives at least one [`Candidate`].
+//! Only the state shows whether a reading is late or a duplicate, so `hotspare-windows` decides that.
+//!
+//! - `section` validates and compiles `[input]`. `settings` has the parts that all formats share, as written and as compiled.
+//! - `decode` turns JSON, Avro, Protobuf, CBOR, MessagePack and CSV into one kind of document.
+//! - `mapping` finds the readings in a document, in a SenML pack or in a line of the InfluxDB line protocol.
+//! - [`expression`] compiles and evaluates CEL, and `expression/check.rs` is its type pass.
+//!   `settings/variable.rs` and `mapping/scope.rs` give an expression the fields of a record.
+//! - `switches.rs` lists what differs between the rules versions.
+//! - [`inspect`] shows tools how the decoder sees a record. Nodes do not need it.
+//!
 //! To add a format of nested values, write a module in `decode::codec` that fills a `decode::document::Builder`. A format that defines its
 //! own readings implements `InputFormat`, like `mapping/senml.rs`. Both need a [`Format`] and a rejection [`Reason`].
 

@@ -1,4 +1,21 @@
-//! The `hotspare` command: parses arguments, calls the other crates and prints the results.
+//! The `hotspare` command: parses arguments, calls the other crates and prints the results. `src/main.rs` only calls [`main`].
+//!
+//! ```text
+//! command line --> parser.rs --> run --> the command's module --+--> hotspare-server: runs a node
+//!                                                               +--> hotspare-api: sends a request to a node
+//!                                                               +--> hotspare-maintenance, -advice, -verify, -drill
+//! ```
+//!
+//! Begin with `arguments.rs`, the command tree. Its doc comments are the `--help` text. Then read `run` in this file, which passes each
+//! command to its module. Most modules are named after their command. Decisions belong in the other crates.
+//!
+//! - `operate.rs` sends operations to the cluster and prints their progress. Their arguments are the request types of `hotspare-api`.
+//! - `failure.rs` maps the errors of all commands to messages and exit codes.
+//! - `help.rs` groups the commands in `--help`, and adds examples. `hints.rs` corrects a command line that is spelled as in other tools.
+//! - `table.rs` lays out text in columns. `printable.rs` escapes control characters, so that a device name cannot control the terminal.
+//! - `tail.rs` reads the outputs or the alarm events, from Kafka or through a node.
+//!
+//! To add a command, give it a variant in `arguments.rs`, a module, an arm in `run`, and a group and an example in `help.rs`.
 
 mod alarms;
 mod arguments;
