@@ -150,11 +150,16 @@ impl Sizes {
         self.largest_bytes = self.largest_bytes.max(status.state_bytes).max(status.checkpoint_bytes.unwrap_or(0));
     }
 
+    /// Gives the sizes to the thread of [`watch_memory`], which needs them to tell the states from the overhead.
+    pub(crate) fn publish_to_sampler(&self) {
+        SAMPLE.lock().sizes = Some(*self);
+    }
+
     /// The memory that the process needs for its next checkpoint, which copies the state of a partition.
     pub(crate) fn memory_usage(&self) -> Option<LimitUsage> {
-        let (mut sample, next_bytes) = (SAMPLE.lock(), self.largest_bytes.saturating_sub(self.copied_bytes));
-        sample.sizes = Some(*self);
-        sample.memory.map(|memory| LimitUsage { used: memory.used + next_bytes, ..memory })
+        let memory = SAMPLE.lock().memory?;
+        let next_bytes = self.largest_bytes.saturating_sub(self.copied_bytes);
+        Some(LimitUsage { used: memory.used + next_bytes, ..memory })
     }
 
     /// Whether the copies for several checkpoints at a time would take the process near its limit.

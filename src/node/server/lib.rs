@@ -121,6 +121,7 @@ impl Replicas for Reporter {
                 alarm_rules.extend(status.stats.alarms.iter().map(|count| count.rule.to_string()));
             }
         });
+        sizes.publish_to_sampler();
         self.statuses.set_memory_tight(sizes.is_memory_tight());
         let machine = &self.config.node.machine;
         let loaded = self.health.config();

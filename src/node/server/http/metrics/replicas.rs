@@ -109,6 +109,7 @@ fn state(page: &mut Page, scrape: &ScrapeInput<'_>) {
     each(page, scrape, &all::STATE_LIMIT_RATIO, |status| ratio(status.limit));
     let mut sizes = crate::capacity::Sizes::default();
     scrape.replicas.values().for_each(|status| sizes.add(status, std::time::Instant::now()));
+    sizes.publish_to_sampler();
     page.one(&all::MEMORY_LIMIT_RATIO, ratio(sizes.memory_usage()));
     each(page, scrape, &all::CHECKPOINT_LAST, |status| at(status.checkpoint_at));
     each(page, scrape, &all::CHECKPOINT_BYTES, |status| status.checkpoint_bytes.map(number));
