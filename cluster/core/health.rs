@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use crate::blame::own_broken_path;
 use crate::compat::is_too_old;
 use crate::history::CandidateReason;
-use crate::paths::BrokenPath;
 use crate::quorum::are_cut_off;
 use crate::report::NodeReport;
 use crate::view::{Liveness, NodeView, PartitionView, View};
@@ -157,13 +156,14 @@ pub fn network_advice(view: &View, what_to_check: &str) -> String {
 /// Why this node, unlike others, cannot be relied on to commit.
 #[must_use]
 pub fn kafka_obstacle(view: &View, node: &NodeView) -> Option<String> {
-    let BrokenPath { error, for_ms, .. } = own_broken_path(node.report.as_ref()?, &view.aged_reports())?;
+    let path = own_broken_path(node.report.as_ref()?, &view.aged_reports())?;
     let repair =
-        if error.contains("Repair:") { String::new() } else { network_advice(view, "its routes, firewall and MTU") };
+        if path.has_own_repair() { String::new() } else { network_advice(view, "its routes, firewall and MTU") };
     Some(format!(
-        "{} has had a bad path to Kafka for {} s, unlike other nodes: {error}{repair}",
+        "{} has had a bad path to Kafka for {} s, unlike other nodes: {}{repair}",
         node.slot,
-        for_ms / 1000
+        path.for_ms / 1000,
+        path.error
     ))
 }
 

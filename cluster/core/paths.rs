@@ -60,6 +60,11 @@ impl Paths {
 }
 
 impl BrokenPath {
+    /// Among [`Paths::failures`], only a denial names no broker. Its error says which ACL or credentials to correct.
+    pub(crate) fn has_own_repair(&self) -> bool {
+        self.broker.is_none()
+    }
+
     pub(crate) fn covers(&self, partition: PartitionId) -> bool {
         self.partitions.binary_search(&partition).is_ok()
     }

@@ -43,14 +43,7 @@ pub(super) fn report(view: &View, findings: &mut Vec<Finding>) {
     findings.extend(connected.filter_map(|node| path_finding(view, node)));
     let Some(outage) = KafkaOutage::of(view) else { return };
     let text = if let KafkaOutage::Ongoing { for_ms } = outage {
-        let error =
-            view.live_nodes().find_map(|node| node.report.as_ref()?.kafka_problem.as_deref()).unwrap_or("no response");
-        let repair = if error.contains("Repair:") { "" } else { ". Repair: check the brokers and the network" };
-        format!(
-            "no node has reached Kafka for {} s, so all partitions are stalled until it is back: {}{repair}",
-            for_ms / 1000,
-            error.trim_start_matches("kafka: ")
-        )
+        outage_text(view, for_ms)
     } else {
         match view.partitions.iter().filter(|partition| unavailable_for_ms(view, partition).is_some()).count() {
             0 => return,
@@ -60,6 +53,19 @@ pub(super) fn report(view: &View, findings: &mut Vec<Finding>) {
     let is_consequence = |code| SYMPTOMS.contains(&code) || (outage.is_ongoing() && BLOCKED.contains(&code));
     findings.retain(|finding| !finding.code.is_some_and(is_consequence));
     findings.insert(0, Finding { health: HealthState::Outage, ..Finding::new(Problem::KafkaUnreachable, text) });
+}
+
+fn outage_text(view: &View, for_ms: u64) -> String {
+    let mut reports = view.live_nodes().filter_map(|node| node.report.as_ref());
+    let report = reports.find(|report| report.kafka_problem.is_some());
+    let error = report.and_then(|report| report.kafka_problem.as_deref()).unwrap_or("no response");
+    let has_own_repair = report.is_some_and(|report| report.kafka_misconfigured);
+    let repair = if has_own_repair { "" } else { ". Repair: check the brokers and the network" };
+    format!(
+        "no node has reached Kafka for {} s, so all partitions are stalled until it is back: {}{repair}",
+        for_ms / 1000,
+        error.trim_start_matches("kafka: ")
+    )
 }
 
 fn path_finding(view: &View, node: &NodeView) -> Option<Finding> {

@@ -402,6 +402,18 @@ fn a_kafka_outage_is_one_problem() {
 }
 
 #[test]
+fn a_kafka_outage_gets_general_advice_unless_the_node_is_misconfigured() {
+    for is_misconfigured in [false, true] {
+        let status = status_after(|s| {
+            lose_kafka(s, 0..3);
+            s.view.nodes[0].report.as_mut().unwrap().kafka_misconfigured = is_misconfigured;
+        });
+        let has_advice = status.problems[0].contains("Repair: check the brokers and the network");
+        assert_eq!(has_advice, !is_misconfigured, "{:?}", status.problems);
+    }
+}
+
+#[test]
 fn a_cluster_that_refuses_most_of_its_input_is_degraded() {
     let with = |counted, rejected| {
         status_after(|s| {

@@ -40,6 +40,8 @@ struct Known {
     partitions: Option<u32>,
     /// The error of the last poll, or the throttling.
     problem: Option<ProblemReport>,
+    /// Whether `problem` is a [`LogError::Configuration`].
+    is_misconfigured: bool,
     probes: Probes,
 }
 
@@ -99,6 +101,7 @@ impl KafkaWatch {
             kafka_gap_ms: ms(contact.gap.get(now)),
             kafka_problem_code: known.problem.as_ref().map(|problem| problem.code),
             kafka_problem: known.problem.as_ref().map(|problem| problem.text.clone()),
+            kafka_misconfigured: known.is_misconfigured,
             paths: Some(known.probes.report(replicas.iter().map(|replica| replica.partition), &stalled, now)),
             replicas,
             ..NodeReport::default()
@@ -140,6 +143,7 @@ impl KafkaWatch {
         }
         known.partitions = if topic == Topic::Input { count } else { None };
         known.problem = throttling(&self.log.throttled()).map(|text| Problem::KafkaThrottled.report(text));
+        known.is_misconfigured = false;
         Ok(())
     }
 
@@ -150,6 +154,7 @@ impl KafkaWatch {
             tracing::warn!(%error, "kafka does not respond, retrying");
         }
         known.problem = Some(Problem::KafkaError.report(error.to_string()));
+        known.is_misconfigured = matches!(error, LogError::Configuration(_));
     }
 
     fn probe_targets(&self) -> Vec<ProbeTarget> {
