@@ -42,7 +42,10 @@ impl Sample {
     fn record(&mut self, memory: Option<LimitUsage>) {
         self.memory = memory;
         let before = self.limit.take();
-        let Some(memory) = memory.filter(|memory| memory.key != MACHINE) else { return };
+        let Some(memory) = memory else { return };
+        if memory.key == MACHINE {
+            return;
+        }
         let sizes = self.sizes.unwrap_or_default();
         let measured = memory.used.saturating_sub(sizes.stored_bytes + sizes.copied_bytes);
         let overhead_bytes = match before {
@@ -53,8 +56,9 @@ impl Sample {
             _ => measured,
         };
         // The sizes are a little older than the sample, so a rise counts only when the next sample confirms it.
-        let overhead_bytes = overhead_bytes.min(self.last_overhead_bytes.replace(overhead_bytes).unwrap_or(u64::MAX));
-        self.limit = Some(Limit { max_bytes: memory.max, overhead_bytes, ..Limit::default() });
+        let confirmed_bytes = overhead_bytes.min(self.last_overhead_bytes.unwrap_or(u64::MAX));
+        self.last_overhead_bytes = Some(overhead_bytes);
+        self.limit = Some(Limit { max_bytes: memory.max, overhead_bytes: confirmed_bytes, ..Limit::default() });
     }
 }
 
@@ -70,7 +74,8 @@ pub(crate) fn watch_memory() -> io::Result<()> {
             let state_bytes = sizes.state_bytes.cast_signed();
             let excess = resident() - state_bytes;
             // The memory of a dropped replica must not look like overhead, or the planner would drop the next one.
-            let has_dropped = sizes.replicas < std::mem::replace(&mut replicas, sizes.replicas);
+            let has_dropped = sizes.replicas < replicas;
+            replicas = sizes.replicas;
             if has_dropped || excess > trimmed_excess + TRIM_STEP_BYTES {
                 memory::trim_heap();
                 trimmed_excess = resident() - state_bytes;
@@ -100,19 +105,20 @@ fn proc_bytes(root: &Path, file: &str, field: &str) -> Option<u64> {
 /// The smallest memory limit of this process's cgroup and its ancestors, in version 2 or 1.
 fn cgroup_limit(root: &Path) -> Option<u64> {
     let groups = fs::read_to_string(root.join("proc/self/cgroup")).ok()?;
-    let of_line = |line: &str| {
-        let (controller, group) = line.split_once(':')?.1.split_once(":/")?;
-        let file = match controller {
-            "" => "memory.max",
-            "memory" => "memory.limit_in_bytes",
-            _ => return None,
-        };
-        let files = Path::new(group)
-            .ancestors()
-            .map(|group| root.join("sys/fs/cgroup").join(controller).join(group).join(file));
-        files.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse::<u64>().ok()).min()
+    groups.lines().filter_map(|line| hierarchy_limit(root, line)).min()
+}
+
+/// The smallest memory limit in the hierarchy that one line of `/proc/self/cgroup` names.
+fn hierarchy_limit(root: &Path, line: &str) -> Option<u64> {
+    let (controller, group) = line.split_once(':')?.1.split_once(":/")?;
+    let file = match controller {
+        "" => "memory.max",
+        "memory" => "memory.limit_in_bytes",
+        _ => return None,
     };
-    groups.lines().filter_map(of_line).min()
+    let files =
+        Path::new(group).ancestors().map(|group| root.join("sys/fs/cgroup").join(controller).join(group).join(file));
+    files.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse::<u64>().ok()).min()
 }
 
 fn tightest_limit(root: &Path, data_limit: Option<u64>) -> Option<LimitUsage> {
@@ -215,23 +221,27 @@ pub(crate) fn warnings(
     limits: impl Iterator<Item = (PartitionId, LimitUsage)>,
     memory: Option<LimitUsage>,
 ) -> Vec<ProblemReport> {
+    let mut warnings = Vec::new();
     let near = limits.filter(|(_, limit)| limit.percent() >= WARNING_PERCENT);
-    let limit = near.max_by_key(|(_, limit)| limit.percent()).map(|(partition, LimitUsage { key, used, max })| {
+    if let Some((partition, LimitUsage { key, used, max })) = near.max_by_key(|(_, limit)| limit.percent()) {
         let effect = if used >= max { "new series are rejected" } else { "new series will be rejected at the limit" };
-        Problem::StateLimit.report(format!(
+        warnings.push(Problem::StateLimit.report(format!(
             "partition {partition} is at {used} of {key} = {max}: {effect}. Repair: check that device names repeat, then set \
              window.retention or raise the limit with hotspare config apply"
-        ))
-    });
-    let memory = memory.filter(|memory| memory.percent() >= WARNING_PERCENT).map(|LimitUsage { key, used, max }| {
-        Problem::MemoryLow.report(format!(
+        )));
+    }
+    if let Some(memory) = memory
+        && memory.percent() >= WARNING_PERCENT
+    {
+        let LimitUsage { key, used, max } = memory;
+        warnings.push(Problem::MemoryLow.report(format!(
             "{slot} needs {} MiB of memory during a checkpoint, and {key} allows {} MiB. Repair: add memory, or set \
              input.limits.max_series and max_entries with hotspare config apply",
             used >> 20,
             max >> 20
-        ))
-    });
-    limit.into_iter().chain(memory).collect()
+        )));
+    }
+    warnings
 }
 
 #[cfg(test)]

@@ -120,7 +120,10 @@ fn read(value: &[u8]) -> Option<(Series, Box<RawValue>)> {
         None => (output, text),
     };
     let Output { metric, window, is_final, .. } = output;
-    is_final.then_some(((metric?, window), text.to_owned()))
+    if !is_final {
+        return None;
+    }
+    Some(((metric?, window), text.to_owned()))
 }
 
 #[cfg(test)]

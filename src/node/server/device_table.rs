@@ -53,7 +53,7 @@ impl Host for Replicas {
         });
         demand.in_force.sort_unstable();
         demand.in_force.dedup();
-        (has_table || !has_settings).then_some(demand)
+        if has_settings && !has_table { None } else { Some(demand) }
     }
 
     fn create_topic(&self) {

@@ -108,7 +108,9 @@ impl Devices {
         if events.is_empty() {
             return Vec::new();
         }
-        let (partition, mut index, mut found) = (number_of(store.partition()), self.lock(), Vec::new());
+        let partition = number_of(store.partition());
+        let mut index = self.lock();
+        let mut found = Vec::new();
         let devices = events.chunk_by(|one, other| one.device_hash == other.device_hash);
         index.first.reserve(devices.filter(|events| events[0].is_added).count());
         for events in events.chunks(PREFETCH_BATCH) {
@@ -154,8 +156,11 @@ impl Devices {
         let mut named: Vec<_> =
             index.names.keys().filter(|hash| !index.has_moved(**hash)).filter_map(|hash| index.split(*hash)).collect();
         named.sort_by(|a, b| a.device.cmp(&b.device));
-        let moved =
-            if index.released.is_empty() { 0 } else { index.others.keys().filter(|it| index.has_moved(**it)).count() };
+        let moved = if index.released.is_empty() {
+            0
+        } else {
+            index.others.keys().filter(|hash| index.has_moved(**hash)).count()
+        };
         (index.others.len() - moved, named)
     }
 }
@@ -199,9 +204,11 @@ impl DeviceIndex {
     /// Whether all partitions but one have released the device, and only wait for the end of its last windows.
     fn has_moved(&self, hash: u64) -> bool {
         let placements = self.first(hash).into_iter().chain(self.others.get(&hash).into_iter().flatten());
-        let is_home =
-            |partition: &PartitionNumber| !self.released.get(partition).is_some_and(|(_, all)| all.contains(&hash));
-        placements.map(|placement| placement.partition).filter(is_home).count() == 1
+        placements.filter(|placement| !self.has_released(placement.partition, hash)).count() == 1
+    }
+
+    fn has_released(&self, partition: PartitionNumber, hash: u64) -> bool {
+        self.released.get(&partition).is_some_and(|(_, devices)| devices.contains(&hash))
     }
 
     fn placements(&self) -> impl Iterator<Item = &Placement> {
@@ -261,7 +268,9 @@ impl DeviceIndex {
     fn remove_placement(&mut self, hash: u64, partition: PartitionNumber) {
         let mut others = self.others.remove(&hash).unwrap_or_default();
         others.retain(|placement| placement.partition != partition);
-        if let Some(first) = self.first_mut(hash).filter(|first| first.partition == partition) {
+        if let Some(first) = self.first_mut(hash)
+            && first.partition == partition
+        {
             match others.pop() {
                 Some(placement) => *first = placement,
                 None => self.first.remove(hash_prefix(hash), |placement| placement.hash == hash),

@@ -91,11 +91,18 @@ struct Obstacle(Option<(String, Instant)>);
 
 impl Obstacle {
     fn set(&mut self, reason: Option<String>, effective_at: Instant) {
-        self.0 = reason.map(|reason| (reason, self.0.as_ref().map_or(effective_at, |(_, at)| *at)));
+        let effective_at = match &self.0 {
+            Some((_, earlier)) => *earlier,
+            None => effective_at,
+        };
+        self.0 = reason.map(|reason| (reason, effective_at));
     }
 
     fn get(&self, now: Instant) -> Option<String> {
-        self.0.as_ref().filter(|(_, at)| now >= *at).map(|(reason, _)| reason.clone())
+        match &self.0 {
+            Some((reason, effective_at)) if now >= *effective_at => Some(reason.clone()),
+            _ => None,
+        }
     }
 }
 
@@ -227,16 +234,27 @@ impl Health {
         let contact = Contact::of(view);
         state.leader_seen |= view.is_counted;
         state.was_connected |= view.is_counted && contact.missing.is_none();
-        let missing = contact.missing.filter(|_| contact.is_odd_one_out || !state.was_connected);
+        let peer_problem = match contact.missing {
+            Some(peer) if contact.is_odd_one_out || !state.was_connected => {
+                Some(format!("this node and {} do not reach each other", peer.slot))
+            }
+            _ => None,
+        };
         let effective_at = if state.was_connected { now + BAD_LINK_GRACE } else { now };
-        state
-            .peers
-            .set(missing.map(|peer| format!("this node and {} do not reach each other", peer.slot)), effective_at);
+        state.peers.set(peer_problem, effective_at);
         state.kafka_path.set(view.node(view.node_id).and_then(|this| kafka_obstacle(view, this)), effective_at);
-        state.first_committed = state.first_committed.or(view.led_index);
-        state.history_known |= state.first_committed.is_some_and(|first| view.applied_index >= Some(first));
+        if state.first_committed.is_none() {
+            state.first_committed = view.led_index;
+        }
+        if let Some(first) = state.first_committed
+            && let Some(applied) = view.applied_index
+            && applied >= first
+        {
+            state.history_known = true;
+        }
         // A Kafka outage that affects all nodes does not make a ready node unready.
-        if !(state.readiness.result().is_ok() && is_kafka_lost_by_all(view)) {
+        let stays_ready = state.readiness.result().is_ok() && is_kafka_lost_by_all(view);
+        if !stays_ready {
             state.readiness.observe(&lags, limits, now);
         }
         state.state_bytes = replicas.values().map(|status| status.state_bytes).sum();

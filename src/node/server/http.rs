@@ -214,7 +214,8 @@ impl Source for App {
     }
 
     fn settings(&self) -> BoxFuture<'_, Option<Arc<Settings>>> {
-        let (log, config) = (self.log(), Arc::clone(&self.config));
+        let log = self.log();
+        let config = Arc::clone(&self.config);
         let read = tokio::task::spawn_blocking(move || recorded_settings(&*log?, &config, PartitionId(0)).ok());
         Box::pin(async { tokio::time::timeout(SETTINGS_TIMEOUT, read).await.ok()?.ok()? })
     }
@@ -257,7 +258,9 @@ struct Shared {
 impl Shared {
     /// Feeds the current state to the health tracker, which measures how long each condition has lasted.
     fn observe(&self) -> (View, BTreeMap<PartitionId, ReplicaStatus>, Instant) {
-        let (view, replicas, now) = (self.source.view(), self.source.replicas(), Instant::now());
+        let view = self.source.view();
+        let replicas = self.source.replicas();
+        let now = Instant::now();
         self.source.health().observe(&view, &replicas, &self.options.ready, now);
         (view, replicas, now)
     }

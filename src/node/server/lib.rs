@@ -102,8 +102,10 @@ struct Reporter {
 
 impl Replicas for Reporter {
     fn report(&self) -> NodeReport {
-        let (mut replicas, mut limits, mut in_force) = (Vec::new(), Vec::new(), BTreeSet::new());
-        let mut disk_failed = None;
+        let mut replicas = Vec::new();
+        let mut limits = Vec::new();
+        let mut in_force = BTreeSet::new();
+        let mut disk_failed: Option<String> = None;
         let mut sizes = capacity::Sizes::default();
         let now = Instant::now();
         let mut alarm_rules = Vec::new();
@@ -113,9 +115,15 @@ impl Replicas for Reporter {
                 devices_version: status.stats.table.map(|table| table.version),
                 ..status.report(partition, now)
             });
-            limits.extend(status.limit.filter(|_| status.role == Role::Active).map(|limit| (partition, limit)));
+            if status.role == Role::Active
+                && let Some(limit) = status.limit
+            {
+                limits.push((partition, limit));
+            }
             in_force.extend(status.settings_hash);
-            disk_failed = disk_failed.take().or_else(|| status.checkpoint_problem.clone());
+            if disk_failed.is_none() {
+                disk_failed.clone_from(&status.checkpoint_problem);
+            }
             sizes.add(status, now);
             if alarm_rules.is_empty() {
                 alarm_rules.extend(status.stats.alarms.iter().map(|count| count.rule.to_string()));
@@ -196,12 +204,14 @@ async fn run(config: Config, queries: &tokio::runtime::Handle) -> Result<(), Nod
         _ => VersionOverride::default(),
     };
     let config = Arc::new(config);
-    let (mut term, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut term = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     let stop_requested = async move {
         tokio::select! { _ = term.recv() => {}, _ = interrupt.recv() => {} }
     };
     let hangup = signal(SignalKind::hangup())?;
-    let (tls, http_tls) = (hotspare_maintenance::peer_tls::load(&config)?, certificates::http(&config)?);
+    let tls = hotspare_maintenance::peer_tls::load(&config)?;
+    let http_tls = certificates::http(&config)?;
     if tls.is_some() && config.peers.plaintext {
         tracing::warn!("peers without TLS are accepted: remove peers.plaintext when all nodes have certificates");
     }
@@ -265,7 +275,8 @@ async fn start_control_plane(
     version_override: &VersionOverride,
     tls: Option<Arc<PeerTls>>,
 ) -> Result<(SupervisorOptions, Arc<InputWatch>), NodeError> {
-    let (statuses, devices) = (Statuses::default(), devices::Devices::default());
+    let statuses = Statuses::default();
+    let devices = devices::Devices::default();
     let findings: SharedFindings =
         Arc::new(Mutex::new(config.settings().has_several_topics().then(InputFindings::default)));
     health.set_config(LoadedConfig { settings_hash: config.settings().settings_hash(), ..LoadedConfig::default() });
@@ -360,7 +371,8 @@ async fn run_replicas(
             parts.context.checkpoints.age_max = Duration::from_millis(retention_ms);
         }
         let meters = parts.context.statuses.meters().clone();
-        let (config, health) = (Arc::clone(config), Arc::clone(health));
+        let config = Arc::clone(config);
+        let health = Arc::clone(health);
         services::spawn(
             "topic-watch",
             watch::topics::check_topics(

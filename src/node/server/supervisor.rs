@@ -121,8 +121,10 @@ impl Supervisor {
             let now = assignments.borrow_and_update().clone();
             self.reconcile(&now);
         }
-        self.partitions.values().for_each(|it| it.handle.direct(|directive| directive.duty = Duty::ShutDown));
-        while self.partitions.values().any(|it| it.tenure.is_some()) {
+        for supervised in self.partitions.values() {
+            supervised.handle.direct(|directive| directive.duty = Duty::ShutDown);
+        }
+        while self.partitions.values().any(|supervised| supervised.tenure.is_some()) {
             let Some((partition, event)) = self.events.recv().await else { break };
             self.on_event(partition, event);
         }
@@ -134,8 +136,9 @@ impl Supervisor {
         let confirmed = view.partitions.iter().filter(|it| it.confirmed).map(|it| (it.partition, it.epoch)).collect();
         self.outlook = Outlook { dead, confirmed, allows_new_rules: all_nodes_know_rules(&view) };
         let mut last_records_s = BTreeMap::new();
-        for (partition, time_s) in view.live_replicas().filter_map(|it| Some((it.partition, it.last_record_s?))) {
-            let newest_s = last_records_s.entry(view.topic_of(partition)).or_insert(time_s);
+        for replica in view.live_replicas() {
+            let Some(time_s) = replica.last_record_s else { continue };
+            let newest_s = last_records_s.entry(view.topic_of(replica.partition)).or_insert(time_s);
             *newest_s = time_s.max(*newest_s);
         }
         let of_topic = |partition| last_records_s.get(view.topic_of(partition))?.checked_mul(1000);
@@ -156,13 +159,13 @@ impl Supervisor {
             // A task may need the rules that an upgrade has just allowed.
             self.look_out();
         }
-        let is_mine = |it: &Assignment| it.active == Some(self.me) || it.standbys.contains(&self.me);
         for (partition, supervised) in &self.partitions {
-            if !assignments.by_partition.get(partition).is_some_and(is_mine) {
+            if !assignments.by_partition.get(partition).is_some_and(|assignment| self.is_mine(assignment)) {
                 supervised.handle.direct(|directive| directive.duty = Duty::Release);
             }
         }
-        let mut mine: Vec<_> = assignments.by_partition.iter().filter(|(_, it)| is_mine(it)).collect();
+        let mut mine: Vec<_> =
+            assignments.by_partition.iter().filter(|(_, assignment)| self.is_mine(assignment)).collect();
         self.sort_by_urgency(&mut mine);
         // An empty partition chooses its rules by the format level, which may be as new as the assignment.
         self.context.statuses.set_format_level(self.cluster.format_level());
@@ -179,9 +182,12 @@ impl Supervisor {
             self.partitions.entry(*partition).or_insert_with(start).handle.direct(|directive| {
                 directive.duty = duty;
                 directive.takes_checkpoints =
-                    is_active && assignment.standbys.iter().all(|it| self.outlook.dead.contains(it));
+                    is_active && assignment.standbys.iter().all(|standby| self.outlook.dead.contains(standby));
                 directive.allows_new_rules = is_active && self.outlook.allows_new_rules;
-                let task = tasks.remove(partition).filter(|_| is_active).and_then(replica_task).map(Arc::new);
+                let task = match tasks.remove(partition) {
+                    Some(task) if is_active => replica_task(task).map(Arc::new),
+                    _ => None,
+                };
                 // The first copy of a task counts, because it may hold the time.
                 if directive.task != task {
                     directive.task = task;
@@ -191,12 +197,17 @@ impl Supervisor {
         self.keep_warm(assignments);
     }
 
+    fn is_mine(&self, assignment: &Assignment) -> bool {
+        assignment.active == Some(self.me) || assignment.standbys.contains(&self.me)
+    }
+
     /// Tasks run in the order in which they are woken. Actives go first, and among the promotions those that have had input last.
     fn sort_by_urgency(&self, partitions: &mut [(&PartitionId, &Assignment)]) {
         let mut consumed_at = BTreeMap::new();
         self.context.statuses.for_each(|partition, status| _ = consumed_at.insert(partition, status.consumed_at));
-        partitions
-            .sort_by_cached_key(|(partition, it)| Reverse((it.active == Some(self.me), consumed_at.get(partition))));
+        partitions.sort_by_cached_key(|(partition, assignment)| {
+            Reverse((assignment.active == Some(self.me), consumed_at.get(partition)))
+        });
     }
 
     fn duty(&self, partition: PartitionId, assignment: &Assignment, cluster_id: &Arc<str>) -> Duty {
@@ -244,7 +255,8 @@ fn wall_clocks_ms(view: &View, me: NodeId) -> Option<Vec<i64>> {
 
 /// The node that hands the partition over, if the assignment is a switchover.
 fn old_active(assignment: &Assignment) -> Option<NodeId> {
-    assignment.order.as_ref().filter(|order| order.kind == EventKind::Switchover)?.from
+    let order = assignment.order.as_ref()?;
+    if order.kind == EventKind::Switchover { order.from } else { None }
 }
 
 /// Whether actives may switch to this binary's version of the aggregation rules: the cluster's format level permits it, and every

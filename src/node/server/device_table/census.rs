@@ -48,9 +48,11 @@ pub(crate) struct PageQuery {
 
 impl PageQuery {
     pub(crate) fn parse(query: &PeerQuery) -> Option<Self> {
-        let named = query.target.strip_prefix(NAMES_QUERY);
-        let from = named.or(query.target.strip_prefix(HASHES_QUERY))?.parse().ok()?;
-        Some(Self { partition: *query.partitions.first()?, from, has_names: named.is_some() })
+        let (from, has_names) = match query.target.strip_prefix(NAMES_QUERY) {
+            Some(from) => (from, true),
+            None => (query.target.strip_prefix(HASHES_QUERY)?, false),
+        };
+        Some(Self { partition: *query.partitions.first()?, from: from.parse().ok()?, has_names })
     }
 }
 
@@ -88,7 +90,10 @@ impl Census {
 
     /// `None` while a partition is unknown.
     pub(crate) fn into_fleet(self) -> Option<Fleet> {
-        self.unknown.is_empty().then_some(Fleet { hashes: self.hashes, unlisted: self.unlisted })
+        if !self.unknown.is_empty() {
+            return None;
+        }
+        Some(Fleet { hashes: self.hashes, unlisted: self.unlisted })
     }
 
     /// Finds none while a partition is unknown.
@@ -118,7 +123,7 @@ impl NodeTable {
         let table = if query.has_names { Some(self.newest()?) } else { None };
         let read = move |store: &Store| Ok(store.devices(query.from, table.as_ref()));
         let response = self.statuses.query(None, query.partition, read, Duration::MAX).await.ok()?;
-        (response.role == Role::Active).then_some(response.found)
+        if response.role == Role::Active { Some(response.found) } else { None }
     }
 
     async fn pages(
@@ -140,8 +145,8 @@ impl NodeTable {
             let page: DevicesPage = if active.node_id == view.node_id {
                 self.local_page(PageQuery::parse(&query)?).await?
             } else {
-                serde_json::from_str(&timeout(PAGE_TIMEOUT, cluster.query(&active.slot, query)).await.ok()?.ok()?)
-                    .ok()?
+                let body = timeout(PAGE_TIMEOUT, cluster.query(&active.slot, query)).await.ok()?.ok()?;
+                serde_json::from_str(&body).ok()?
             };
             next = page.next;
             pages.push(page);
@@ -165,6 +170,10 @@ impl NodeTable {
         spawn_blocking(|| census.sorted()).await.ok()
     }
 
+    fn has_first_active(&self) -> bool {
+        self.statuses.get(FIRST_PARTITION).is_some_and(|status| status.role == Role::Active)
+    }
+
     /// Keeps the counts of the status up to date, while it is this node's turn.
     pub(crate) async fn count_devices(self: Arc<Self>, cluster: Cluster) -> Infallible {
         let mut pause = Duration::ZERO;
@@ -172,16 +181,16 @@ impl NodeTable {
         let mut counted_for = None;
         loop {
             sleep(TICK).await;
-            let is_first = || self.statuses.get(FIRST_PARTITION).is_some_and(|status| status.role == Role::Active);
             let table = match self.newest() {
-                Some(table) if is_first() => table,
+                Some(table) if self.has_first_active() => table,
                 _ => {
                     *self.counts.lock() = None;
                     continue;
                 }
             };
             let is_current = counted_for == Some(table.id) && self.counts.lock().is_some();
-            if counted_at.elapsed() < if is_current { pause } else { pause / HASTE } {
+            let due_after = if is_current { pause } else { pause / HASTE };
+            if counted_at.elapsed() < due_after {
                 continue;
             }
             let Some(census) = self.census(&cluster, Detail::Hashes).await else { continue };

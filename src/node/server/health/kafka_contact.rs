@@ -33,9 +33,10 @@ impl KafkaContact {
             self.first = at;
         }
         // The first gap starts `LOST_AFTER` before the process did. It counts if the node started during an outage.
-        if std::mem::replace(&mut self.has_responded, true) || gap >= 2 * LOST_AFTER {
+        if self.has_responded || gap >= 2 * LOST_AFTER {
             self.gap.record(at, gap);
         }
+        self.has_responded = true;
         self.last = at;
     }
 

@@ -91,7 +91,6 @@ pub(crate) fn lag_of(status: &ReplicaStatus, now: Instant) -> (Option<u64>, Opti
 /// The lag of each replica that exists on this node or is assigned to it.
 #[must_use]
 pub(super) fn lags(view: &View, replicas: &BTreeMap<PartitionId, ReplicaStatus>, now: Instant) -> Vec<Lag> {
-    let unusable = |role| matches!(role, Role::Restoring | Role::Divergent);
     let mut lags: BTreeMap<PartitionId, Lag> = BTreeMap::new();
     for assigned in &view.partitions {
         if assigned.active == Some(view.node_id) || assigned.standbys.contains(&view.node_id) {
@@ -101,7 +100,8 @@ pub(super) fn lags(view: &View, replicas: &BTreeMap<PartitionId, ReplicaStatus>,
     }
     for (partition, status) in replicas {
         let (records, age) = lag_of(status, now);
-        let age = age.filter(|_| !unusable(status.role));
+        let is_unusable = matches!(status.role, Role::Restoring | Role::Divergent);
+        let age = if is_unusable { None } else { age };
         lags.insert(*partition, Lag { partition: *partition, records, age });
     }
     lags.into_values().collect()
@@ -125,14 +125,7 @@ impl Readiness {
                 self.above_since.entry(lag.partition).or_insert(now);
             }
         }
-        let late = |lag: &&Lag| {
-            let since = self.above_since.get(&lag.partition);
-            since.is_some_and(|since| now.saturating_duration_since(*since) >= limits.unready_after)
-        };
-        let behind = lags.iter().find(|lag| !lag.is_within(1, limits));
-        if let Some(lag) = lags.iter().find(late) {
-            let above =
-                self.above_since.get(&lag.partition).map_or(Duration::ZERO, |at| now.saturating_duration_since(*at));
+        if let Some((lag, above)) = self.first_overdue(lags, limits, now) {
             self.ready = false;
             self.detail = format!(
                 "{lag} > {} records or {:.1} s for {} s",
@@ -140,13 +133,28 @@ impl Readiness {
                 limits.lag.saturating_mul(UNREADY_FACTOR).as_secs_f64(),
                 above.as_secs(),
             );
-        } else if let Some(lag) = behind.filter(|_| !self.ready) {
-            let (records, seconds) = (limits.lag_records, limits.lag.as_secs_f64());
+        } else if !self.ready
+            && let Some(lag) = lags.iter().find(|lag| !lag.is_within(1, limits))
+        {
+            let records = limits.lag_records;
+            let seconds = limits.lag.as_secs_f64();
             self.detail = format!("{lag}; readiness allows at most {records} records and {seconds:.1} s");
         } else {
             self.ready = true;
             self.detail.clear();
         }
+    }
+
+    /// The first replica that has lagged too much for `unready_after`, and for how long it has.
+    fn first_overdue(&self, lags: &[Lag], limits: &ReadyLimits, now: Instant) -> Option<(Lag, Duration)> {
+        for lag in lags {
+            let Some(since) = self.above_since.get(&lag.partition) else { continue };
+            let above = now.saturating_duration_since(*since);
+            if above >= limits.unready_after {
+                return Some((*lag, above));
+            }
+        }
+        None
     }
 
     /// `Ok` if ready; otherwise names the lagging partition, its lag and the limits.

@@ -93,7 +93,9 @@ impl Auth {
         }
         let tokens = self.tokens()?;
         let Some(found) = given.and_then(|given| find(&tokens, given)) else {
-            if let Some(from) = from.filter(|_| given.is_some()) {
+            if given.is_some()
+                && let Some(from) = from
+            {
                 self.record_failure(from);
             }
             let detail = if given.is_some() {

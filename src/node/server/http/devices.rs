@@ -69,11 +69,13 @@ async fn table_of(shared: &Shared) -> Result<(&NodeTable, Arc<Schema>, Option<Ar
 /// Fails instead of returning a table that is known to be replaced.
 async fn newest(table: &NodeTable, view: &View) -> Result<DeviceTable, HttpError> {
     let copied = newest_copy(view).map(|copy| copy.version);
-    let wanted = versions_in_force(view).into_iter().fold(copied, Option::max).unwrap_or(0);
+    let wanted = versions_in_force(view).into_iter().flatten().chain(copied).max().unwrap_or(0);
     let begin = Instant::now();
     table.service.start();
     while begin.elapsed() < LOAD_TIMEOUT {
-        if let Some(found) = table.newest().filter(|found| found.id.version >= wanted) {
+        if let Some(found) = table.newest()
+            && found.id.version >= wanted
+        {
             return Ok(found);
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -95,7 +97,10 @@ async fn compute<T: Send + 'static>(
 
 /// For the history, newest first.
 pub(super) async fn changes(shared: &Shared, view: &View, limit: usize) -> Vec<TableChange> {
-    let Some((table, _)) = shared.source.device_table().zip(newest_copy(view)) else { return Vec::new() };
+    let Some(table) = shared.source.device_table() else { return Vec::new() };
+    if newest_copy(view).is_none() {
+        return Vec::new();
+    }
     if table.service.failure().is_none() {
         // An older list is better than none.
         newest(table, view).await.ok();
@@ -117,9 +122,10 @@ pub(super) async fn export(State(shared): State<Arc<Shared>>, uri: Uri) -> Resul
     let newest = newest(table, &shared.source.view()).await?;
     let log = shared.source.log();
     let write = move || {
-        let Some(version) = version.filter(|version| *version != newest.id.version) else {
+        let version = version.unwrap_or(newest.id.version);
+        if version == newest.id.version {
             return Ok(to_csv(&newest, &schema));
-        };
+        }
         let log = log.ok_or_else(|| unavailable("this node cannot reach Kafka"))?;
         match TableReader::new(&*log).version(Some(version)).map_err(unavailable)? {
             Some(older) => Ok(to_csv(&older, &schema)),

@@ -88,7 +88,9 @@ pub(super) async fn events(
         }
         // The next poll may repeat changes that this snapshot already includes.
         let mut first = vec![encode("status", Some(tracker.ended_up_to), &status)];
-        first.extend(last.map(|last| ReplicatedLog::read(&shared).since(last)).unwrap_or_default());
+        if let Some(last) = last {
+            first.extend(ReplicatedLog::read(&shared).since(last));
+        }
         (first, shared.events.subscribers.subscribe())
     };
     let ended = shared.events.ended.clone();

@@ -34,7 +34,8 @@ pub(super) async fn guard(State(shared): State<Arc<Shared>>, request: Request, n
         Some(error) => error.into_response(),
         None => run(&shared, class, request, next).await.unwrap_or_else(HttpError::into_response),
     };
-    let (meters, code) = (shared.source.meters(), response.status().as_str().to_owned());
+    let meters = shared.source.meters();
+    let code = response.status().as_str().to_owned();
     meters.count(&HTTP_REQUESTS, &[&route, &code]);
     meters.time(&HTTP_REQUEST_SECONDS, &[&route, &code], begin.elapsed());
     let headers = response.headers_mut();
@@ -72,7 +73,8 @@ async fn buffer_body(request: Request, bytes_max: u64) -> Result<Request, HttpEr
         return Ok(request);
     }
     let (parts, mut body) = request.into_parts();
-    let (mut bytes, mut size) = (Vec::new(), body.size_hint().lower());
+    let mut bytes = Vec::new();
+    let mut size = body.size_hint().lower();
     if size <= DRAINED_BYTES_MAX {
         size = 0;
         while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
@@ -142,9 +144,12 @@ fn refusal(request: &Request, class: RequestClass, shared: &Shared) -> Option<Ht
 
 fn wrong_cluster(request: &Request, own: &str) -> Option<HttpError> {
     let named = String::from_utf8_lossy(request.headers().get(CLUSTER_HEADER)?.as_bytes());
+    if named == own {
+        return None;
+    }
     let detail =
         format!("the request is for cluster {named:?}, but this node belongs to another one; nothing was changed");
-    (named != own).then(|| HttpError::new("wrong_cluster", StatusCode::CONFLICT, detail))
+    Some(HttpError::new("wrong_cluster", StatusCode::CONFLICT, detail))
 }
 
 /// Turns `[::1]:7401` into `[::1]`.

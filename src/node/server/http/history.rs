@@ -35,27 +35,22 @@ pub(super) async fn history(
     }
     let name = parameters.text("kind");
     let without_events = matches!(name, Some("incident" | "standstill" | "outage" | "operation"));
-    let kind = name.filter(|_| !without_events).map(parse_kind).transpose()?;
+    let kind = match name {
+        Some(name) if !without_events => Some(parse_kind(name)?),
+        _ => None,
+    };
     // Only events have a sequence number to page by, so the other lists are on the first page.
     let includes = |list| before.is_none() && name.is_none_or(|name| name == list);
-    let (mut events, mut standstills) = (shared.source.history(), shared.source.standstills());
+    let mut events = shared.source.history();
+    let mut standstills = shared.source.standstills();
     let mut outages = Outage::all(&events, &standstills);
     outages.retain(|outage| {
         (includes("outage") || includes(outage.kind.name()))
-            && partition.is_none_or(|it| outage.partitions.contains(&it))
+            && partition.is_none_or(|partition| outage.partitions.contains(&partition))
     });
     let outages = outages.into_iter().rev().take(limit).collect();
     let mut operations = if includes("operation") { shared.source.operations() } else { Vec::new() };
-    operations.retain(|it| {
-        matches!(
-            it.kind,
-            OperationKind::Configure { .. }
-                | OperationKind::AdoptPartitions { .. }
-                | OperationKind::Finalize { .. }
-                | OperationKind::ForgetDevice { .. }
-                | OperationKind::ReleaseDevices { .. }
-        )
-    });
+    operations.retain(|operation| is_in_history(&operation.kind));
     let operations = operations.into_iter().rev().take(limit).collect();
     standstills.retain(|standstill| {
         includes("standstill") && partition.is_none_or(|partition| standstill.partitions.contains(&partition))
@@ -75,7 +70,8 @@ pub(super) async fn history(
     let ongoing = ongoing_outage(&view, WallTime(jiff::Timestamp::now().as_millisecond()));
     Ok(Json(HistoryDoc {
         has_quorum: Some(has_quorum(&view)),
-        ongoing_outage: ongoing.filter(|ongoing| partition.is_none_or(|it| ongoing.partitions.contains(&it))),
+        ongoing_outage: ongoing
+            .filter(|ongoing| partition.is_none_or(|partition| ongoing.partitions.contains(&partition))),
         events: newest.map(HistoryEntry::from).collect(),
         incidents,
         standstills,
@@ -87,6 +83,17 @@ pub(super) async fn history(
             Vec::new()
         },
     }))
+}
+
+fn is_in_history(kind: &OperationKind) -> bool {
+    matches!(
+        kind,
+        OperationKind::Configure { .. }
+            | OperationKind::AdoptPartitions { .. }
+            | OperationKind::Finalize { .. }
+            | OperationKind::ForgetDevice { .. }
+            | OperationKind::ReleaseDevices { .. }
+    )
 }
 
 fn parse_kind(name: &str) -> Result<EventKind, HttpError> {

@@ -74,7 +74,9 @@ pub(super) async fn preflight(
 /// Calls [`Route::resolve`], then checks that this node allows a requested drill and that submitted settings are valid.
 fn resolve(shared: &Shared, route: &Route, body: Body) -> Result<OperationRequest, HttpError> {
     let mut kind = route.resolve(&body, &shared.source.view()).map_err(HttpError::bad_request)?;
-    if let (OperationKind::Drill { .. }, Some(why)) = (&kind, shared.options.drill_refusal) {
+    if matches!(kind, OperationKind::Drill { .. })
+        && let Some(why) = shared.options.drill_refusal
+    {
         return Err(HttpError::refused(why));
     }
     if let OperationKind::Configure { settings, .. } = &mut kind {
@@ -161,7 +163,8 @@ pub(super) async fn show(
     let wait = wait.map_or(Duration::ZERO, Timespan::get).min(WAIT_MAX).min(shared.options.request_timeout / 2);
     let id: OperationId = id.parse().map_err(HttpError::not_found)?;
     let find = || shared.source.operations().into_iter().find(|operation| operation.id == id);
-    let (start, initial) = (Instant::now(), find());
+    let start = Instant::now();
+    let initial = find();
     // Also wait for an unknown id, because a new operation may not have been replicated to this node yet.
     while initial.as_ref().is_none_or(Operation::is_running) && start.elapsed() < wait && find() == initial {
         tokio::time::sleep(POLL_INTERVAL).await;

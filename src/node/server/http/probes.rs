@@ -75,7 +75,8 @@ fn verbose(checks: &[Check], excluded: &[&str]) -> String {
 /// Succeeds if this node is the active of the given partition or, by default, of any partition.
 pub(super) async fn active(State(shared): State<Arc<Shared>>, uri: Uri) -> Result<Response, HttpError> {
     let requested = partition(&Parameters::of(&uri)?)?;
-    let (view, replicas) = (shared.source.view(), shared.source.replicas());
+    let view = shared.source.view();
+    let replicas = shared.source.replicas();
     let mut own = replicas.iter().filter(|(partition, status)| is_active(&view, **partition, status));
     let found = match requested {
         Some(requested) => own.any(|(partition, _)| *partition == requested),

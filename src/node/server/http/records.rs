@@ -94,7 +94,8 @@ impl Poll<'_> {
     }
 
     async fn page(&self, mut next: Vec<Offset>, wait: Duration) -> Result<RecordsDoc, LogError> {
-        let (deadline, mut records) = (Instant::now() + wait, Vec::new());
+        let deadline = Instant::now() + wait;
+        let mut records = Vec::new();
         loop {
             let ends = self.offsets(OffsetSpec::Stable).await?;
             self.read(&mut next, &ends, &mut records).await?;
@@ -115,7 +116,8 @@ impl Poll<'_> {
         if behind.is_empty() {
             return Ok(());
         }
-        let (mut reader, start) = (self.log.reader(self.topic, "records")?, Instant::now());
+        let mut reader = self.log.reader(self.topic, "records")?;
+        let start = Instant::now();
         behind.iter().try_for_each(|partition| reader.assign(**partition, next[partition.0 as usize]))?;
         while behind.iter().any(|it| is_behind(next, it))
             && records.len() < RECORDS_MAX

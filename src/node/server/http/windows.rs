@@ -56,15 +56,15 @@ pub(super) async fn alarms(
 
 fn requested_partitions(request: &WindowsRequest, view: &View) -> Result<Vec<PartitionId>, HttpError> {
     let all = view.partitions.iter().map(|known| known.partition);
+    if view.partitions.is_empty() {
+        return Err(HttpError::unavailable("not_here", "this node does not know the partitions yet: try again"));
+    }
     match request.partition {
-        _ if view.partitions.is_empty() => {
-            Err(HttpError::unavailable("not_here", "this node does not know the partitions yet: try again"))
-        }
-        Some(partition) if all.clone().all(|known| known != partition) => Err(HttpError::not_found(format!(
+        Some(partition) if all.clone().any(|known| known == partition) => Ok(vec![partition]),
+        Some(partition) => Err(HttpError::not_found(format!(
             "there is no partition {partition}; the partition count is {}",
             all.len()
         ))),
-        Some(partition) => Ok(vec![partition]),
         None => Ok(all.filter(|known| *known >= request.first).collect()),
     }
 }
@@ -77,12 +77,14 @@ async fn find(
     uri: &Uri,
 ) -> Result<(WindowsDoc, Counts), HttpError> {
     let view = shared.source.view();
-    let results = requested_partitions(request, &view)?.into_iter().map(|it| (it, Err(QueryError::NotHere))).collect();
+    let partitions = requested_partitions(request, &view)?;
+    let results = partitions.into_iter().map(|partition| (partition, Err(QueryError::NotHere))).collect();
     let forwarded = PeerQuery { target: uri.to_string(), partitions: Vec::new(), token: token_hash(headers) };
     let mut search = Search { shared, request, forwarded, results, peer_error: None };
     search.run().await;
 
-    let (mut document, mut first_error) = (WindowsDoc::default(), None);
+    let mut document = WindowsDoc::default();
+    let mut first_error = None;
     if let Some(end) = page_end(&search.results, request) {
         let following = search.results.split_off(&PartitionId(end.0 + 1)).into_keys().next();
         document.next = following.map(|following| write_cursor(following, None));
@@ -98,21 +100,16 @@ async fn find(
                     && (has_device || !found.windows.is_empty())
                 {
                     let metric = request.query.metric.clone();
-                    let closed = shared
-                        .source
-                        .closed(ClosedQuery {
-                            partition,
-                            device: device.clone(),
-                            metric,
-                            count: request.closed,
-                            deadline,
-                        })
-                        .await;
+                    let query =
+                        ClosedQuery { partition, device: device.clone(), metric, count: request.closed, deadline };
+                    let closed = shared.source.closed(query).await;
                     found.closed = closed.windows;
                     found.closed_is_cut = !closed.is_whole;
                 }
                 document.partitions.push(found);
-                document.next = next.or(document.next);
+                if next.is_some() {
+                    document.next = next;
+                }
             }
             Err(QueryError::OtherState) => return Err(lost_cursor(partition)),
             Err(error) => {
@@ -123,27 +120,31 @@ async fn find(
     }
     document.complete = document.missing.is_empty();
     document.elsewhere = elsewhere(&view, &document.missing, request.only_active);
-    let Some((partition, error)) = first_error.filter(|_| document.partitions.is_empty()) else {
+    if !document.partitions.is_empty() {
         return Ok((document, total));
-    };
-    let advice = match search.peer_error {
-        _ if shared.source.health().is_kafka_silent() && error != QueryError::NotHere => {
-            "this node cannot reach Kafka; raise max_age to read its last known state".to_owned()
-        }
-        _ if !document.elsewhere.is_empty() => format!("ask {}", document.elsewhere.join(" or ")),
-        Some(peer_error) => peer_error,
-        None => "try again".to_owned(),
+    }
+    let Some((partition, error)) = first_error else { return Ok((document, total)) };
+    let advice = if shared.source.health().is_kafka_silent() && error != QueryError::NotHere {
+        "this node cannot reach Kafka; raise max_age to read its last known state".to_owned()
+    } else if !document.elsewhere.is_empty() {
+        format!("ask {}", document.elsewhere.join(" or "))
+    } else {
+        search.peer_error.unwrap_or_else(|| "try again".to_owned())
     };
     Err(query_error(partition, error, request.max_age, &advice).with_elsewhere(document.elsewhere))
 }
 
 /// The HTTP addresses of the nodes that hold missing partitions, but whose version serves no forwarded query.
 fn elsewhere(view: &View, missing: &[PartitionId], only_active: bool) -> Vec<String> {
-    let address = |partition: &PartitionId| {
-        let mut old = holders(view, *partition, only_active).filter(|node| !node.serves_queries());
-        old.find_map(|node| node.report.as_ref().filter(|_| node.node_id != view.node_id)?.http_address.clone())
-    };
-    missing.iter().filter_map(address).collect::<BTreeSet<_>>().into_iter().collect()
+    let mut addresses = BTreeSet::new();
+    for partition in missing {
+        let mut old_peers = holders(view, *partition, only_active)
+            .filter(|node| !node.serves_queries() && node.node_id != view.node_id);
+        if let Some(address) = old_peers.find_map(|node| node.report.as_ref()?.http_address.clone()) {
+            addresses.insert(address);
+        }
+    }
+    addresses.into_iter().collect()
 }
 
 fn lost_cursor(partition: PartitionId) -> HttpError {

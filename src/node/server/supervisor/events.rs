@@ -50,7 +50,8 @@ impl Supervisor {
     }
 
     fn on_tenure_ended(&self, partition: PartitionId, epoch: Epoch, end: TenureEnd, had_lasted: bool) {
-        let (cluster, event_id) = (&self.cluster, EventId(partition, epoch));
+        let cluster = &self.cluster;
+        let event_id = EventId(partition, epoch);
         let report = |result| cluster.report_promotion(PromotionOutcome::new(partition, epoch, result));
         match end {
             TenureEnd::Stopped | TenureEnd::Interrupted(_) => {}

@@ -23,18 +23,23 @@ impl Supervisor {
     /// Asks the old active to stop, or tells the successor that there is nobody to ask.
     pub(super) fn on_ready(&self, partition: PartitionId, epoch: Epoch) {
         let from = self.cluster.assignments().borrow().by_partition.get(&partition).and_then(old_active);
-        match from.filter(|from| !matches!(self.cluster.liveness(*from), Liveness::Dead | Liveness::Stopped)) {
-            Some(from) => {
+        match from {
+            Some(from) if !matches!(self.cluster.liveness(from), Liveness::Dead | Liveness::Stopped) => {
                 self.cluster.send_handover(from, HandoverMessage { partition, epoch, step: HandoverStep::Ready })
             }
-            None => self.tell_successor(partition, epoch, None),
+            _ => self.tell_successor(partition, epoch, None),
         }
     }
 
     fn tell_successor(&self, partition: PartitionId, epoch: Epoch, left: Option<HandoverResult>) {
-        if let Some(held) = self.partitions.get(&partition).filter(|held| held.tenure == Some(epoch)) {
+        if let Some(held) = self.partitions.get(&partition)
+            && held.tenure == Some(epoch)
+        {
             held.handle.direct(|directive| {
-                directive.predecessor = directive.predecessor.filter(|it| it.0 == epoch).or(Some((epoch, left)))
+                let is_known = directive.predecessor.is_some_and(|(known_epoch, _)| known_epoch == epoch);
+                if !is_known {
+                    directive.predecessor = Some((epoch, left));
+                }
             });
         }
     }
@@ -53,8 +58,8 @@ impl Supervisor {
     }
 
     pub(super) fn on_handover_message(&mut self, from: NodeId, message: &HandoverMessage) {
-        let (partition, epoch) = (message.partition, message.epoch);
-        match message.step {
+        let HandoverMessage { partition, epoch, step } = *message;
+        match step {
             HandoverStep::Ready => self.on_successor_ready(from, partition, epoch),
             HandoverStep::Left { next_input, stopped_ms, last_commit_ms } => {
                 let duration = |ms: f64| std::time::Duration::try_from_secs_f64(ms / 1000.0).unwrap_or_default();
@@ -71,7 +76,10 @@ impl Supervisor {
             return self.notify_successor(successor, partition, epoch, None);
         };
         // The successor repeats its message until it has an answer, which may have been lost.
-        let left = held.leaving.filter(|leaving| leaving.epoch == epoch).and_then(|leaving| leaving.left);
+        let left = match held.leaving {
+            Some(leaving) if leaving.epoch == epoch => leaving.left,
+            _ => None,
+        };
         match held.tenure {
             // The message is from a past epoch.
             Some(own) if own >= epoch => {}

@@ -49,7 +49,8 @@ pub(crate) struct InputWatch {
 
 impl InputWatch {
     pub(crate) fn start(self) -> std::io::Result<Arc<Self>> {
-        let (settings, watch) = (Arc::clone(self.config.settings()), Arc::new(self));
+        let settings = Arc::clone(self.config.settings());
+        let watch = Arc::new(self);
         let this = Arc::downgrade(&watch);
         services::spawn_thread("input-watch", move || run(&this, settings))?;
         Ok(watch)
@@ -57,19 +58,23 @@ impl InputWatch {
 
     /// Reads the settings again if no replica has them. The cluster's settings count, not the node's file.
     fn follow_settings(&self, settings: &mut Arc<Settings>) -> Result<(), LogError> {
-        let (mut other, mut is_current) = (None, false);
+        let mut first_with_settings = None;
+        let mut is_current = false;
         self.statuses.for_each(|partition, status| {
             is_current |= status.settings_hash == Some(settings.settings_hash());
-            other = other.or(status.settings_hash.and(Some(partition)));
+            if first_with_settings.is_none() && status.settings_hash.is_some() {
+                first_with_settings = Some(partition);
+            }
         });
-        if let Some(partition) = other.filter(|_| !is_current) {
+        if !is_current && let Some(partition) = first_with_settings {
             *settings = recorded_settings(&*self.log, &self.config, partition)?;
         }
         Ok(())
     }
 
     fn look(&self, settings: &Arc<Settings>, view: &View) -> Result<InputFindings, LogError> {
-        let (input, log) = (settings.input_section(), &*self.log);
+        let input = settings.input_section();
+        let log = &*self.log;
         let assigned: Vec<_> = view.partitions.iter().map(|partition| partition.input.clone()).collect();
         let known = known_inputs(log, &self.config, &assigned)?;
         let found = self.config.find_inputs(&input, |names| log.list_topics(names))?;
@@ -99,11 +104,10 @@ impl InputWatch {
         let plan = adoption::plan(&*self.log, &self.config, || Ok(assigned))?;
         plan.repairs.iter().try_for_each(|repair| hotspare_maintenance::topics::repair(&self.config, repair))?;
         let kind = OperationKind::AdoptPartitions { count: plan.count, inputs: plan.inputs };
-        let (by, reason) = (view.slot.clone(), "input.adopt_automatically".to_owned());
-        let (cluster, request) = (
-            self.cluster.clone(),
-            OperationRequest { kind, by, reason, request_id: None, dry_run: false, changes: Vec::new() },
-        );
+        let by = view.slot.clone();
+        let reason = "input.adopt_automatically".to_owned();
+        let request = OperationRequest { kind, by, reason, request_id: None, dry_run: false, changes: Vec::new() };
+        let cluster = self.cluster.clone();
         // A refused request is repeated after the next look.
         let _context = self.runtime.enter();
         services::spawn("adoption", async move {
@@ -131,29 +135,32 @@ impl InputWatch {
                 .push(Problem::PartitionsNotAdopted.report(format!("automatic adoption has failed: {error}")));
         }
         *self.findings.lock() = Some(findings);
-        Ok(match settings.input_section().topic_pattern {
-            _ if view.partitions.is_empty() => TICK,
-            Some(_) => MATCH_EVERY,
-            None => LIST_EVERY,
-        })
+        if view.partitions.is_empty() {
+            Ok(TICK)
+        } else if settings.input_section().topic_pattern.is_some() {
+            Ok(MATCH_EVERY)
+        } else {
+            Ok(LIST_EVERY)
+        }
     }
 }
 
 fn run(watch: &Weak<InputWatch>, mut settings: Arc<Settings>) {
-    let (mut due_at, mut looked_with) = (Instant::now(), None);
+    let mut due_at = Instant::now();
+    let mut looked_with = None;
     while let Some(watch) = watch.upgrade() {
         let result = watch.follow_settings(&mut settings).and_then(|()| {
             let is_new = looked_with != Some(settings.settings_hash());
-            if settings.has_several_topics() && (is_new || Instant::now() >= due_at) {
+            if !settings.has_several_topics() {
+                *watch.findings.lock() = None;
+            } else if is_new || Instant::now() >= due_at {
                 due_at = Instant::now() + watch.update(&settings)?;
                 looked_with = Some(settings.settings_hash());
-            } else if !settings.has_several_topics() {
-                *watch.findings.lock() = None;
             }
             Ok(())
         });
         // `KafkaWatch` reports an unreachable Kafka.
-        let pause = result.map_or(LIST_EVERY, |()| TICK);
+        let pause = if result.is_ok() { TICK } else { LIST_EVERY };
         drop(watch);
         thread::sleep(pause);
     }
@@ -161,10 +168,13 @@ fn run(watch: &Weak<InputWatch>, mut settings: Arc<Settings>) {
 
 /// Gives the configuration the cluster's settings if these have further topics, because the file may not know of them.
 pub(crate) fn follow_cluster_inputs(log: &dyn Log, config: &mut Config) {
-    let has_further_topics = |settings: &Arc<Settings>| {
-        settings.has_several_topics() || settings.has_alarm_rules() || settings.devices().is_some()
-    };
-    if let Some(settings) = recorded_settings(log, config, PartitionId(0)).ok().filter(has_further_topics) {
+    if let Ok(settings) = recorded_settings(log, config, PartitionId(0))
+        && has_further_topics(&settings)
+    {
         *config = config.with_settings(settings);
     }
+}
+
+fn has_further_topics(settings: &Settings) -> bool {
+    settings.has_several_topics() || settings.has_alarm_rules() || settings.devices().is_some()
 }

@@ -85,7 +85,10 @@ impl KafkaWatch {
         let known = self.known.lock();
         known.count_other_response(self.log.responded_at(), &self.health);
         let mut stalled = Vec::new();
-        for replica in replicas.iter_mut().filter(|it| it.waiting_on.is_some_and(WaitingOn::is_unexplained)) {
+        for replica in &mut replicas {
+            if !replica.waiting_on.is_some_and(WaitingOn::is_unexplained) {
+                continue;
+            }
             if known.has(Problem::KafkaThrottled) {
                 replica.waiting_on = Some(WaitingOn::Quota);
             } else if replica.waiting_ms >= Wait::OUTAGE_MS {
@@ -203,13 +206,14 @@ fn ms(time: Duration) -> u64 {
 
 /// Describes the quota throttling that brokers apply to this node, if any.
 fn throttling(pauses: &BTreeMap<String, Duration>) -> Option<String> {
+    if pauses.is_empty() {
+        return None;
+    }
     let texts: Vec<_> = pauses.iter().map(|(broker, pause)| format!("{broker} {} ms", pause.as_millis())).collect();
-    (!texts.is_empty()).then(|| {
-        format!(
-            "brokers are throttling this client ({}): raise its quota with kafka-configs.sh --entity-type clients",
-            texts.join(", ")
-        )
-    })
+    Some(format!(
+        "brokers are throttling this client ({}): raise its quota with kafka-configs.sh --entity-type clients",
+        texts.join(", ")
+    ))
 }
 
 #[cfg(test)]

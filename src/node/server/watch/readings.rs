@@ -25,26 +25,30 @@ pub(crate) fn start(statuses: Statuses) -> Arc<Mutex<RecentReadings>> {
     let latest = Arc::new(Mutex::new(RecentReadings::default()));
     let shared = Arc::downgrade(&latest);
     services::spawn("reading-watch", async move {
-        let (mut sampler, mut warned_at) = (Sampler::default(), None::<Instant>);
+        let mut sampler = Sampler::default();
+        let mut warned_at: Option<Instant> = None;
         loop {
             tokio::time::sleep(SAMPLE_EVERY).await;
             let Some(latest) = shared.upgrade() else { return };
             let recent = sampler.sample(&statuses.all(), Instant::now());
             // Old refusals of a quiet partition need no further warning.
             if let Some(RefusingPartitions { partitions, sample }) = &recent.refusing
-                && let Some(reason) = sample.leading_reason().filter(|_| recent.current.refused_total() > 0)
+                && let Some(reason) = sample.leading_reason()
+                && recent.current.refused_total() > 0
                 && warned_at.is_none_or(|at| at.elapsed() >= PERIOD)
             {
-                let (refused, total) = (sample.refused_total(), sample.total());
-                let (partitions, repair) = (Vec::from_iter(partitions.iter().map(|it| it.0)), repair(reason));
+                let refused = sample.refused_total();
+                let total = sample.total();
+                let partitions = Vec::from_iter(partitions.iter().map(|partition| partition.0));
+                let repair = repair(reason);
                 tracing::warn!(?partitions, refused, total, reason, repair, "most readings are late or rejected");
                 warned_at = Some(Instant::now());
             }
             let before = std::mem::replace(&mut *latest.lock(), recent.clone());
-            for (rule, failing) in
-                recent.failing_rules.iter().filter(|(rule, _)| !before.failing_rules.contains_key(*rule))
-            {
-                tracing::warn!("{}", failing.describe(rule));
+            for (rule, failing) in &recent.failing_rules {
+                if !before.failing_rules.contains_key(rule) {
+                    tracing::warn!("{}", failing.describe(rule));
+                }
             }
         }
     });
@@ -70,25 +74,28 @@ impl Sampler {
     /// Returns the recent readings of this node's actives.
     fn sample(&mut self, replicas: &BTreeMap<PartitionId, ReplicaStatus>, now: Instant) -> RecentReadings {
         for (partition, samples) in &mut self.partitions {
-            samples.previous.take_if(|_| !replicas.contains_key(partition));
+            if !replicas.contains_key(partition) {
+                samples.previous = None;
+            }
         }
         let mut recent = RecentReadings::default();
         for (partition, status) in replicas.iter().filter(|(_, status)| status.role != Role::Restoring) {
             let Some(progress) = &status.progress else { continue };
             let is_active = matches!(status.role, Role::Active | Role::Promoting);
             // The first active of a partition may have consumed a whole backlog before the first sample.
-            let previous = (status.role == Role::Active && status.epoch == Epoch(1)).then(Counters::default);
-            self.started_at.get_or_insert(if previous.is_some() {
-                now.checked_sub(SAMPLE_EVERY).unwrap_or(now)
-            } else {
-                now
-            });
+            let is_first_active = status.role == Role::Active && status.epoch == Epoch(1);
+            let previous = if is_first_active { Some(Counters::default()) } else { None };
+            let known_since = if is_first_active { now.checked_sub(SAMPLE_EVERY).unwrap_or(now) } else { now };
+            self.started_at.get_or_insert(known_since);
             let samples =
                 self.partitions.entry(*partition).or_insert(PartitionSamples { previous, increases: VecDeque::new() });
             samples.record(progress.counters.clone(), now);
             if is_active {
-                let failing =
-                    status.stats.alarms.iter().filter_map(|it| Some((it.rule.to_string(), it.failing.clone()?)));
+                let failing = status
+                    .stats
+                    .alarms
+                    .iter()
+                    .filter_map(|count| Some((count.rule.to_string(), count.failing.clone()?)));
                 recent.add(&RecentReadings { failing_rules: failing.collect(), ..samples.recent(*partition, now) });
                 recent.device_troubles.merge(&status.stats.device_troubles);
             }
@@ -105,20 +112,26 @@ impl PartitionSamples {
             let sum = if now - *at < PERIOD { &mut recent.current } else { &mut recent.earlier };
             sum.add(counts);
         }
-        let sample = Some(recent.sample()).filter(ReadingCounts::is_mostly_refused);
-        recent.refusing = sample.map(|sample| RefusingPartitions { partitions: [partition].into(), sample });
+        let sample = recent.sample();
+        if sample.is_mostly_refused() {
+            recent.refusing = Some(RefusingPartitions { partitions: [partition].into(), sample });
+        }
         recent
     }
 
     fn record(&mut self, counters: Counters, now: Instant) {
-        if let Some(previous) = self.previous.as_ref().filter(|previous| **previous != counters) {
+        if let Some(previous) = &self.previous
+            && *previous != counters
+        {
             self.increases.push_back((now, increase(previous, &counters)));
         }
         self.previous = Some(counters);
         let mut newer: u64 = self.increases.iter().map(|(_, counts)| counts.total()).sum();
         self.increases.retain(|(at, counts)| {
             newer -= counts.total();
-            now - *at < if counts.total() > 0 && newer < READINGS_SAMPLE_MIN { AGE_MAX } else { PERIOD }
+            let is_in_sample = counts.total() > 0 && newer < READINGS_SAMPLE_MIN;
+            let age_max = if is_in_sample { AGE_MAX } else { PERIOD };
+            now - *at < age_max
         });
     }
 }

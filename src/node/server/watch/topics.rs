@@ -32,9 +32,12 @@ pub(crate) async fn wait_for_topics(
     meters: &Meters,
     partitions: impl Fn() -> u32,
 ) -> Result<TopicsReport, NodeError> {
-    let (mut last_problem, started_at) = (String::new(), Instant::now());
+    let mut last_problem = String::new();
+    let started_at = Instant::now();
     loop {
-        let (log, mut settings, create) = (Arc::clone(log), Config::clone(config), config.topics.create);
+        let log = Arc::clone(log);
+        let mut settings = Config::clone(config);
+        let create = config.topics.create;
         let ensured = tokio::task::spawn_blocking(move || {
             log.check_access().map_err(|error| error.to_string())?;
             check(&*log, &mut settings, create).map_err(|error| error.to_string())
@@ -82,21 +85,30 @@ fn check(log: &dyn Log, config: &mut Config, create_missing: bool) -> Result<Top
     follow_cluster_inputs(log, config);
     let mut report = match topics::ensure(config, create_missing) {
         // The node can work without the device topic.
-        Err(error @ topics::TopicsError::Refused(_)) => {
-            topics::ensure(config, false).ok().filter(TopicsReport::is_usable).ok_or(error)?
-        }
+        Err(error @ topics::TopicsError::Refused(_)) => match topics::ensure(config, false) {
+            Ok(report) if report.is_usable() => report,
+            _ => return Err(error),
+        },
         result => result?,
     };
-    let of_inputs =
-        report.problems.iter_mut().filter(|it| it.role == Role::Input && config.settings().has_several_topics());
-    of_inputs.for_each(|problem| problem.severity = Severity::Warning);
+    for problem in &mut report.problems {
+        if problem.role == Role::Input && config.settings().has_several_topics() {
+            problem.severity = Severity::Warning;
+        }
+    }
     Ok(report)
 }
 
 /// Whether the input has more partitions than the changelog.
 fn has_grown(problem: &TopicProblem) -> bool {
-    let number = |text: &str| text.parse::<u32>().ok();
-    problem.setting == "partitions" && number(&problem.value) < number(&problem.wanted)
+    if problem.setting != "partitions" {
+        return false;
+    }
+    let Ok(wanted) = problem.wanted.parse::<u32>() else { return false };
+    match problem.value.parse::<u32>() {
+        Ok(found) => found < wanted,
+        Err(_) => true,
+    }
 }
 
 /// The problems that prevent work in a cluster of `partitions` partitions (0 if not known yet).
@@ -104,11 +116,13 @@ fn has_grown(problem: &TopicProblem) -> bool {
 /// Partitions added to the input later do not block the others. They are reported but not consumed, because keys that
 /// moved to them would restart their windows from an empty state.
 fn blocking(problems: &[TopicProblem], partitions: u32) -> Vec<&TopicProblem> {
-    let covers =
-        |problem: &TopicProblem| partitions > 0 && problem.value.parse::<u32>().is_ok_and(|found| found >= partitions);
-    let blocks =
-        |problem: &&TopicProblem| problem.severity == Severity::Fatal && !(has_grown(problem) && covers(problem));
-    problems.iter().filter(blocks).collect()
+    problems.iter().filter(|problem| is_blocking(problem, partitions)).collect()
+}
+
+fn is_blocking(problem: &TopicProblem, partitions: u32) -> bool {
+    let covers_cluster = partitions > 0 && problem.value.parse::<u32>().is_ok_and(|found| found >= partitions);
+    let is_harmless_growth = has_grown(problem) && covers_cluster;
+    problem.severity == Severity::Fatal && !is_harmless_growth
 }
 
 /// Checks the topics periodically. Recreates a deleted changelog so that the actives can reseed it.
@@ -120,7 +134,9 @@ pub(crate) async fn check_topics(
     partitions: impl Fn() -> u32,
     mut ended: watch::Receiver<bool>,
 ) {
-    let (interval, mut checked_at, mut was_missing) = (config.topics.check_interval.get(), Instant::now(), false);
+    let interval = config.topics.check_interval.get();
+    let mut checked_at = Instant::now();
+    let mut was_missing = false;
     // Keeps the cluster's settings for the time when the changelog is missing.
     let followed = Arc::new(Mutex::new(Config::clone(&config)));
     loop {
@@ -128,14 +144,18 @@ pub(crate) async fn check_topics(
             _ = ended.wait_for(|set| *set) => return,
             () = tokio::time::sleep(interval.min(CHANGELOG_EVERY)) => {}
         }
-        let (log, asked) = (Arc::clone(&log), Arc::clone(&log));
+        let asked = Arc::clone(&log);
         let is_missing =
             matches!(tokio::task::spawn_blocking(move || asked.partitions(Topic::Changelog)).await, Ok(Ok(None)));
-        if !std::mem::replace(&mut was_missing, is_missing) && !is_missing && checked_at.elapsed() < interval {
+        let is_due = was_missing || is_missing || checked_at.elapsed() >= interval;
+        was_missing = is_missing;
+        if !is_due {
             continue;
         }
         checked_at = Instant::now();
-        let (settings, create) = (Arc::clone(&followed), is_missing && config.topics.create);
+        let log = Arc::clone(&log);
+        let settings = Arc::clone(&followed);
+        let create = is_missing && config.topics.create;
         let ensured = tokio::task::spawn_blocking(move || check(&*log, &mut settings.lock(), create)).await;
         let ensured =
             ensured.map_err(|error| error.to_string()).and_then(|ensured| ensured.map_err(|error| error.to_string()));

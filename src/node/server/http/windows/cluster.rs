@@ -10,7 +10,7 @@ use hotspare_replica::queries::QueryError;
 use hotspare_types::{NodeId, PartitionId};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::local::{self, Results, page_end};
+use super::local::{self, PartitionPage, Results, page_end};
 use super::request::WindowsRequest;
 use crate::http::Shared;
 
@@ -37,9 +37,14 @@ pub(super) struct Search<'a> {
 
 /// The live nodes that have a partition, the active first.
 pub(super) fn holders(view: &View, partition: PartitionId, only_active: bool) -> impl Iterator<Item = &NodeView> {
-    let assigned = view.partitions.iter().find(|known| known.partition == partition).into_iter();
-    let ids = assigned.flat_map(move |it| it.active.iter().chain(it.standbys.iter().filter(move |_| !only_active)));
-    ids.filter_map(|id| view.node(*id)).filter(|node| node.state == Liveness::Live)
+    let mut ids: Vec<NodeId> = Vec::new();
+    if let Some(assigned) = view.partitions.iter().find(|known| known.partition == partition) {
+        ids.extend(assigned.active);
+        if !only_active {
+            ids.extend(&assigned.standbys);
+        }
+    }
+    ids.into_iter().filter_map(|id| view.node(id)).filter(|node| node.state == Liveness::Live)
 }
 
 /// An active serves no query during a commit. If Kafka is down, asking it first would use up the time for its standbys.
@@ -50,12 +55,14 @@ fn is_in_long_commit(view: &View, node: NodeId, partition: PartitionId) -> bool 
 
 impl Search<'_> {
     pub(super) async fn run(&mut self) {
-        let (start, mut asked) = (Instant::now(), BTreeSet::new());
+        let start = Instant::now();
+        let mut asked = BTreeSet::new();
         while start.elapsed() < QUERY_TIMEOUT {
             let view = self.shared.source.view();
             let round = self.next_round(&view, &mut asked);
             if round.is_empty() {
-                let moving: BTreeSet<_> = self.missing().filter(|it| self.may_be_moving(&view, *it)).collect();
+                let moving: BTreeSet<_> =
+                    self.missing().filter(|partition| self.may_be_moving(&view, *partition)).collect();
                 if moving.is_empty() || start.elapsed() >= MOVE_WAIT {
                     return;
                 }
@@ -97,9 +104,12 @@ impl Search<'_> {
             let peers = holders(view, partition, self.request.only_active).filter(|node| node.serves_queries());
             // An active that has been replaced may not know it yet.
             let is_active =
-                view.partitions.iter().any(|it| it.partition == partition && it.active == Some(view.node_id));
-            let this = (is_active || !self.request.only_active).then_some(view.node_id);
-            let mut nodes: Vec<_> = this.into_iter().chain(peers.map(|node| node.node_id)).collect();
+                view.partitions.iter().any(|known| known.partition == partition && known.active == Some(view.node_id));
+            let mut nodes = Vec::new();
+            if is_active || !self.request.only_active {
+                nodes.push(view.node_id);
+            }
+            nodes.extend(peers.map(|node| node.node_id));
             nodes.sort_by_key(|node| is_in_long_commit(view, *node, partition));
             if let Some(node) = nodes.into_iter().find(|node| asked.insert((partition, *node))) {
                 round.entry(node).or_default().push(partition);
@@ -115,7 +125,8 @@ impl Search<'_> {
         partitions: Vec<PartitionId>,
         deadline: Instant,
     ) -> Result<Results, String> {
-        let Some(peer) = view.node(node).filter(|_| node != view.node_id) else {
+        let peer = if node == view.node_id { None } else { view.node(node) };
+        let Some(peer) = peer else {
             let busy = partitions.iter().map(|partition| (*partition, Err(QueryError::Busy))).collect();
             return Ok(timeout_at(deadline, local::query(self.shared, self.request, partitions)).await.unwrap_or(busy));
         };
@@ -128,16 +139,21 @@ impl Search<'_> {
 
     /// Keeps a success, or else the error that says most.
     fn merge(&mut self, results: Results) {
-        let rank = |result: &Result<_, _>| match result {
-            Err(QueryError::NotHere) => 0,
-            Err(QueryError::OtherState) => 1,
-            Err(QueryError::Busy | QueryError::Stale(_)) => 2,
-            Ok(_) => 3,
-        };
         for (partition, result) in results {
-            if let Some(known) = self.results.get_mut(&partition).filter(|known| rank(known) < rank(&result)) {
+            if let Some(known) = self.results.get_mut(&partition)
+                && rank(known) < rank(&result)
+            {
                 *known = result;
             }
         }
+    }
+}
+
+fn rank(result: &Result<PartitionPage, QueryError>) -> u8 {
+    match result {
+        Err(QueryError::NotHere) => 0,
+        Err(QueryError::OtherState) => 1,
+        Err(QueryError::Busy | QueryError::Stale(_)) => 2,
+        Ok(_) => 3,
     }
 }

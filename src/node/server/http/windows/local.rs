@@ -44,11 +44,13 @@ pub(super) fn page_end(results: &Results, request: &WindowsRequest) -> Option<Pa
         return None;
     }
     let mut count = 0;
-    let last = results.values().flatten().find(|page| {
+    for page in results.values().flatten() {
         count += page.found.windows.len();
-        page.next.is_some() || count >= request.query.windows_max
-    });
-    last.map(|page| page.found.partition)
+        if page.next.is_some() || count >= request.query.windows_max {
+            return Some(page.found.partition);
+        }
+    }
+    None
 }
 
 /// Queries the partitions in order, until a page is full.
@@ -140,12 +142,15 @@ async fn serve_peer(shared: &Shared, forwarded: PeerQuery) -> PeerQueryResult {
         return serde_json::to_string(&shared.source.holdings(partition, from).await)
             .map_err(|error| error.to_string());
     }
-    let (options, detail) = (&shared.options, |error: HttpError| error.0.detail);
+    let options = &shared.options;
+    let detail = |error: HttpError| error.0.detail;
     let page = PageQuery::parse(&forwarded);
     if !options.read_open && page.as_ref().is_none_or(|page| page.has_names) {
         shared.auth.check_hash(forwarded.token, None, TokenRole::Read).map_err(detail)?;
     }
-    if let Some((page, table)) = page.zip(shared.source.device_table()) {
+    if let Some(page) = page
+        && let Some(table) = shared.source.device_table()
+    {
         return serde_json::to_string(&table.local_page(page).await).map_err(|error| error.to_string());
     }
     let _permit = shared.permits.try_acquire(RequestClass::Query, options).map_err(detail)?;

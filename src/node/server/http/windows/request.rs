@@ -83,7 +83,7 @@ impl WindowsRequest {
     }
 
     pub(super) fn query(&self, partition: PartitionId) -> Query {
-        let from = self.query.from.filter(|_| partition == self.first);
+        let from = if partition == self.first { self.query.from } else { None };
         Query { from, ..self.query.clone() }
     }
 }
@@ -100,20 +100,15 @@ fn read_label(text: &str) -> Result<(String, String), HttpError> {
     }
 }
 
+fn parse_cursor(text: &str) -> Option<(PartitionId, Option<Cursor>)> {
+    let Some((partition, from)) = text.split_once('-') else { return Some((PartitionId(text.parse().ok()?), None)) };
+    let (state, series) = from.split_once('-')?;
+    let cursor = Cursor { state: u64::from_str_radix(state, 16).ok()?, series: series.parse().ok()? };
+    Some((PartitionId(partition.parse().ok()?), Some(cursor)))
+}
+
 fn read_cursor(text: &str) -> Result<(PartitionId, Option<Cursor>), HttpError> {
-    let read = || {
-        let (partition, from) = text.split_once('-').map_or((text, None), |(partition, from)| (partition, Some(from)));
-        let cursor = |from: &str| {
-            let (state, series) = from.split_once('-')?;
-            Some(Cursor { state: u64::from_str_radix(state, 16).ok()?, series: series.parse().ok()? })
-        };
-        let from = match from {
-            Some(from) => Some(cursor(from)?),
-            None => None,
-        };
-        Some((PartitionId(partition.parse().ok()?), from))
-    };
-    read().ok_or_else(|| {
+    parse_cursor(text).ok_or_else(|| {
         HttpError::bad_request(format!("parameter \"cursor\" is \"{text}\"; pass the \"next\" of the previous page"))
     })
 }

@@ -32,7 +32,8 @@ impl Probes {
         let Some(began_at) = self.began_at else { return true };
         let age = now - began_at;
         let has_new_wait = (RETRY_AFTER..age).contains(&longest_wait);
-        has_new_wait || age >= if self.last.failures.is_empty() { PROBE_EVERY } else { RETRY_AFTER }
+        let pause = if self.last.failures.is_empty() { PROBE_EVERY } else { RETRY_AFTER };
+        has_new_wait || age >= pause
     }
 
     pub(super) fn record(&mut self, round: ProbeRound, begin: Instant, now: Instant) {
@@ -62,12 +63,13 @@ impl Probes {
         let Some(began_at) = self.began_at else {
             return Paths { age_ms: u64::MAX, reached: Some(Vec::new()), ..Paths::default() };
         };
-        let is_steady = |broker: &i32| self.silent_at.get(broker).is_none_or(|at| began_at - *at >= STEADY_AFTER);
         let prompt = self.last.brokers.iter().filter(|(_, response)| **response == BrokerResponse::Prompt);
         let mut paths = Paths {
             age_ms: ms(now - began_at),
-            unproven: held.filter(|it| self.failed_at.contains_key(it) || !self.last.partitions.contains(it)).collect(),
-            reached: Some(prompt.map(|(broker, _)| *broker).filter(is_steady).collect()),
+            unproven: held.filter(|partition| !self.is_proven(*partition)).collect(),
+            reached: Some(
+                prompt.map(|(broker, _)| *broker).filter(|broker| self.is_steady(*broker, began_at)).collect(),
+            ),
             silent: self.silent_at.keys().copied().collect(),
             ..Paths::default()
         };
@@ -96,6 +98,14 @@ impl Probes {
             }
         }
         paths
+    }
+
+    fn is_proven(&self, partition: PartitionId) -> bool {
+        self.last.partitions.contains(&partition) && !self.failed_at.contains_key(&partition)
+    }
+
+    fn is_steady(&self, broker: i32, round_began_at: Instant) -> bool {
+        self.silent_at.get(&broker).is_none_or(|at| round_began_at - *at >= STEADY_AFTER)
     }
 }
 

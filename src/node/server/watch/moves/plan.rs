@@ -58,19 +58,19 @@ impl Planner {
             }
             let count = moves.len();
             for old in holders {
-                let kind = holders.iter().filter_map(|new| release_kind(&old.holding, &new.holding, now_ms)).max();
+                let kinds = holders.iter().filter_map(|new| release_kind(&old.holding, &new.holding, now_ms));
+                let Some(kind) = kinds.max() else { continue };
                 // Without a subject, the first release only records that the device has moved.
-                let kind = kind
-                    .filter(|kind| *kind == ReleaseKind::Series || old.holding.active_ms.is_some() || last.is_none());
-                moves.extend(kind.map(|kind| DeviceMove {
-                    from: old.partition,
-                    name,
-                    kind,
-                    newest_ms: old.holding.newest_ms,
-                }));
+                if kind == ReleaseKind::Series || old.holding.active_ms.is_some() || last.is_none() {
+                    moves.push(DeviceMove { from: old.partition, name, kind, newest_ms: old.holding.newest_ms });
+                }
             }
             if moves.len() > count {
-                self.released.insert(name, (now, last.map_or(BACKOFF_MIN, |(_, pause)| (2 * pause).min(BACKOFF_MAX))));
+                let pause = match last {
+                    Some((_, pause)) => (2 * pause).min(BACKOFF_MAX),
+                    None => BACKOFF_MIN,
+                };
+                self.released.insert(name, (now, pause));
             }
         }
         moves.sort_by_key(|it| it.from);
@@ -83,14 +83,26 @@ fn release_kind(old: &Holding, new: &Holding, now_ms: i64) -> Option<ReleaseKind
     let is_ahead = |holding: &Holding| holding.newest_ms > now_ms + AHEAD_MAX_MS;
     // A backlog makes old readings arrive late, and a wrong clock makes them look new. So both times have to agree.
     let has_moved = match (is_ahead(old), is_ahead(new)) {
-        (true, false) => new.active_ms > old.active_ms,
-        (false, true) if new.active_ms <= old.active_ms => false,
-        _ => new.newest_ms > old.newest_ms && new.active_ms >= old.active_ms,
+        (true, false) => is_more_recently_active(new, old),
+        (false, true) if !is_more_recently_active(new, old) => false,
+        _ => new.newest_ms > old.newest_ms && !is_more_recently_active(old, new),
     };
     // Otherwise a freezer that is still warm would seem to recover for the length of `for`.
     let awaits_alarm = old.has_open_alarm && new.is_raising;
     let has_passed_windows = old.closes_ms.is_some_and(|closes_ms| closes_ms <= new.newest_ms);
-    (has_moved && !awaits_alarm).then_some(if has_passed_windows { ReleaseKind::Series } else { ReleaseKind::Alarms })
+    if !has_moved || awaits_alarm {
+        None
+    } else if has_passed_windows {
+        Some(ReleaseKind::Series)
+    } else {
+        Some(ReleaseKind::Alarms)
+    }
+}
+
+/// A holding without a subject counts as never active.
+fn is_more_recently_active(one: &Holding, other: &Holding) -> bool {
+    let Some(one_ms) = one.active_ms else { return false };
+    other.active_ms.is_none_or(|other_ms| one_ms > other_ms)
 }
 
 #[cfg(test)]
