@@ -1,4 +1,29 @@
-//! A node: wires the replicas, the control plane and the servers together, and shuts them down in order.
+//! Runs one node: connects its replicas, the control plane and the HTTP server, and shuts them down in order.
+//!
+//! Readings do not pass through this crate. Assignments go from the cluster to the replicas, and facts go back:
+//!
+//! ```text
+//! cluster --assignments--> supervisor --directives--> replicas
+//! cluster <---outcomes---- supervisor <----events---- replicas
+//! cluster <--heartbeats--- Reporter <---------------- replica statuses, watchers, health
+//! clients <--responses---- http <-------------------- replica statuses, the cluster's view, health
+//! ```
+//!
+//! Begin with `run` in `lib.rs`, which starts the parts in order. Then read `supervisor.rs`, which gives each partition its directive and
+//! reports the partition's events to the cluster.
+//!
+//! Each watcher keeps one kind of fact current. `health.rs` holds their findings for the probes and the metrics.
+//!
+//! - `watch/kafka.rs` knows whether Kafka works for this node. If it does not, `cluster/core/blame.rs` decides whose fault that is.
+//! - `watch/topics.rs` checks the topics and their settings.
+//! - `watch/config.rs` loads the configuration again, with the files that it names.
+//! - `watch/inputs.rs` finds new and missing topics if the input has several, and proposes the numbering that Raft records.
+//! - `watch/moves.rs` runs on the Raft leader, and finds the devices that have moved within a grown topic.
+//!   `src/sensors/windows/store/releases.rs` removes these devices from their old partitions.
+//! - `watch/readings.rs` samples how many recent readings were counted or refused.
+//!
+//! `http/` has the routes, the metrics and the status page. There, `permits.rs` limits each kind of request, `events.rs` polls once for
+//! all subscribers, and `windows/` forwards queries to peers.
 
 mod alarm_source;
 mod capacity;
