@@ -35,9 +35,11 @@ impl LeaderEpochs {
 
     /// The epoch of the batch before this offset.
     pub(crate) fn before(&self, next: i64) -> Option<i32> {
-        let resumed = self.resumed.filter(|(offset, _)| *offset == next);
-        let found = resumed.or_else(|| self.starts.iter().copied().rfind(|(first, _)| *first < next));
-        found.map(|(_, epoch)| epoch).filter(|epoch| *epoch >= 0)
+        let epoch = match self.resumed {
+            Some((offset, epoch)) if offset == next => epoch,
+            _ => self.starts.iter().rfind(|(first, _)| *first < next)?.1,
+        };
+        if epoch >= 0 { Some(epoch) } else { None }
     }
 
     /// The offset at which the logs diverge, given the last common epoch and its end offset on the leader.

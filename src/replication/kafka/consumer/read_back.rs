@@ -7,7 +7,7 @@ use hotspare_types::Offset;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 
 use crate::error::{LogError, RequestError, check};
 use crate::log::{Chunk, OffsetSpec};
@@ -44,8 +44,10 @@ pub(crate) async fn read_back(
     let merger = if sharing == Sharing::Shared { &brokers.read_backs } else { &own };
     let mut responses = Vec::new();
     for (leader, indexes) in by_leader {
-        let (brokers, positions) = (Arc::clone(brokers), indexes.iter().map(|index| position(&wanted[*index])));
-        responses.push((merger.add(leader.clone(), positions, move |all| fetch(brokers, leader, all)), indexes));
+        let brokers = Arc::clone(brokers);
+        let positions = indexes.iter().map(|index| position(&wanted[*index]));
+        let response = merger.add(leader.clone(), positions, move |all| fetch(brokers, leader, all));
+        responses.push((response, indexes));
     }
     let mut chunks = vec![Chunk::default(); wanted.len()];
     for (response, indexes) in responses {
@@ -85,10 +87,8 @@ async fn fetch(brokers: Arc<Brokers>, leader: String, positions: Vec<FetchPositi
     check("Fetch", &leader, response.error_code)?;
     let mut chunks = BTreeMap::new();
     for found in response.responses {
-        let is_found =
-            |it: &FetchTopic| it.topic == found.topic || (!it.topic_id.is_nil() && it.topic_id == found.topic_id);
-        let Some((requested, (topic, offsets))) = request.topics.iter().zip(&offsets).find(|(it, _)| is_found(it))
-        else {
+        let mut topics = request.topics.iter().zip(&offsets);
+        let Some((requested, (topic, offsets))) = topics.find(|(requested, _)| is_same_topic(requested, &found)) else {
             continue;
         };
         for data in found.partitions {
@@ -100,13 +100,18 @@ async fn fetch(brokers: Arc<Brokers>, leader: String, positions: Vec<FetchPositi
     Ok(Arc::new(chunks))
 }
 
+fn is_same_topic(requested: &FetchTopic, found: &FetchableTopicResponse) -> bool {
+    requested.topic == found.topic || (!requested.topic_id.is_nil() && requested.topic_id == found.topic_id)
+}
+
 async fn decode(brokers: &Arc<Brokers>, topic: &str, from: Offset, data: PartitionData) -> Result<Chunk, LogError> {
     let is_denied = data.error_code == ResponseError::TopicAuthorizationFailed.code();
     let (offsets, next, entries) = if is_denied || data.error_code == ResponseError::OffsetOutOfRange.code() {
         let [start, stable, end] =
             bounds(brokers, topic, data.partition_index, [OffsetSpec::Start, OffsetSpec::Stable, OffsetSpec::End])
                 .await?;
-        ([start, stable, end], if is_denied { end } else { from.0.max(start).min(end) }, Vec::new())
+        let next = if is_denied { end } else { from.0.max(start).min(end) };
+        ([start, stable, end], next, Vec::new())
     } else {
         check("Fetch", topic, data.error_code)?;
         let (entries, next) = Batches::read_uncommitted(data.records.unwrap_or_default(), from.0)

@@ -88,18 +88,29 @@ impl SessionReader {
             partition_bytes_max: limits.partition_bytes,
             linger: Mutex::default(),
         });
-        let (positions, current, next_topic_id) = Default::default();
-        Self { session, inbox, deliveries, progress, positions, current, topic_id, next_topic_id }
+        Self {
+            session,
+            inbox,
+            deliveries,
+            progress,
+            positions: BTreeMap::new(),
+            current: None,
+            topic_id,
+            next_topic_id: None,
+        }
     }
 
     /// Makes the session fetch a partition from its position, and ignores all that it has fetched before.
     fn subscribe(&mut self, partition: PartitionId, after: Duration) {
         let assignment = self.unsubscribe(partition);
         let Some(position) = self.positions.get(&partition) else { return };
-        let (inbox, from) = (Arc::clone(&self.inbox), (position.next, position.epochs.before(position.next)));
+        let inbox = Arc::clone(&self.inbox);
+        let from = (position.next, position.epochs.before(position.next));
         let mut subscription = Subscription::new(assignment, inbox, self.topic_id, partition_index(partition), from);
         subscription.status = Arc::clone(&position.status);
-        subscription.paused = (!after.is_zero()).then(|| (Instant::now() + after, None));
+        if !after.is_zero() {
+            subscription.paused = Some((Instant::now() + after, None));
+        }
         self.session.send(Input::Assign(assignment, Box::new(subscription)));
     }
 
@@ -121,17 +132,23 @@ impl SessionReader {
             self.session.send(Input::Wake);
         }
         let partition = PartitionId(partition.unsigned_abs());
-        let position = self.positions.get_mut(&partition).filter(|position| position.assignment == assignment)?;
+        let position = self.positions.get_mut(&partition)?;
+        if position.assignment != assignment {
+            return None;
+        }
         position.was_polled = true;
         let truncated_at = match result {
             Fetched::Records(records) => {
-                self.topic_id = if self.topic_id.is_nil() { topic_id } else { self.topic_id };
+                if self.topic_id.is_nil() {
+                    self.topic_id = topic_id;
+                }
                 let replaced = records.batches.leader_epochs().find(|(at, epoch)| !position.epochs.push(*at, *epoch));
-                if replaced.is_none() {
+                let Some((offset, _)) = replaced else {
                     position.next = records.batches.end();
                     self.current = Some((partition, assignment, records));
-                }
-                replaced?.0
+                    return None;
+                };
+                offset
             }
             Fetched::Diverged(epoch, end) => {
                 let offset = position.epochs.divergence(epoch, end);
@@ -154,7 +171,8 @@ impl SessionReader {
     }
 
     async fn receive(&mut self, timeout: Duration, pause: &AtomicBool, sink: &mut (impl FnMut(Event<'_>) + ?Sized)) {
-        let (until, mut events) = (Instant::now() + timeout, 0);
+        let until = Instant::now() + timeout;
+        let mut events = 0;
         loop {
             events += self.deliver(EVENTS_MAX - events, pause, sink);
             if events >= EVENTS_MAX || pause.load(Ordering::Relaxed) {
@@ -172,10 +190,12 @@ impl SessionReader {
     /// Passes up to `max` of the current records to the sink, and then their end. Returns the number of events.
     fn deliver(&mut self, max: usize, pause: &AtomicBool, sink: &mut (impl FnMut(Event<'_>) + ?Sized)) -> usize {
         let Some((partition, assignment, mut records)) = self.current.take() else { return 0 };
-        let Some(position) = self.positions.get_mut(&partition).filter(|it| it.assignment == assignment) else {
+        let Some(position) = self.positions.get_mut(&partition) else { return 0 };
+        if position.assignment != assignment {
             return 0;
-        };
-        let mut given = match records.batches.deliver_until(max, pause, &mut |it| sink(Event::Record(partition, it))) {
+        }
+        let delivered = records.batches.deliver_until(max, pause, &mut |record| sink(Event::Record(partition, record)));
+        let mut given = match delivered {
             Ok(given) if given == max || pause.load(Ordering::Relaxed) => {
                 self.current = Some((partition, assignment, records));
                 return given;
@@ -183,21 +203,21 @@ impl SessionReader {
             Ok(given) => given,
             Err(error) => {
                 position.next = records.batches.next();
-                let (name, brokers) = (&self.inbox.topic, &self.session.options.brokers);
+                let name = &self.inbox.topic;
                 sink(Event::Error(partition, LogError::Unavailable(format!("reading \"{name}\": {error}"))));
-                self.subscribe(partition, brokers.timeout);
+                self.subscribe(partition, self.session.options.brokers.timeout);
                 return max;
             }
         };
         let Records { batches, stable, has_undecided, is_rest_hidden } = records;
-        if (batches.next() == stable || is_rest_hidden) && position.reported_end.replace(stable) != Some(stable) {
+        let is_at_end = batches.next() == stable || is_rest_hidden;
+        if is_at_end && position.reported_end != Some(stable) {
+            position.reported_end = Some(stable);
             given += 1;
             sink(Event::End(partition, Offset(stable)));
         }
-        if has_undecided
-            && position.reported_end == Some(stable)
-            && position.reported_undecided.replace(stable) != Some(stable)
-        {
+        if has_undecided && position.reported_end == Some(stable) && position.reported_undecided != Some(stable) {
+            position.reported_undecided = Some(stable);
             given += 1;
             sink(Event::Undecided(partition, Offset(stable)));
         }
@@ -219,13 +239,18 @@ impl Reader for SessionReader {
     }
 
     fn resume(&mut self, partition: PartitionId, next: Offset, leader_epoch: Option<i32>) -> Result<(), LogError> {
-        if let Some(ahead) = self.positions.get_mut(&partition).filter(|it| !it.was_polled && it.next <= next.0) {
+        if let Some(ahead) = self.positions.get_mut(&partition)
+            && !ahead.was_polled
+            && ahead.next <= next.0
+        {
             ahead.epochs.resume(next.0, leader_epoch);
             return Ok(());
         }
         self.unassign(partition)?;
         // Until the caller has been told of a recreated topic, its offsets belong to the old one.
-        self.topic_id = self.next_topic_id.take().unwrap_or(self.topic_id);
+        if let Some(topic_id) = self.next_topic_id.take() {
+            self.topic_id = topic_id;
+        }
         let mut position = Position { assignment: self.session.new_assignment(), next: next.0, ..Position::default() };
         position.epochs.resume(next.0, leader_epoch);
         self.positions.insert(partition, position);
@@ -263,7 +288,8 @@ impl Reader for SessionReader {
     }
 
     fn bounds(&mut self, partition: PartitionId) -> Result<(Offset, Offset), LogError> {
-        let (name, brokers) = (&self.inbox.topic, &self.session.options.brokers);
+        let name = &self.inbox.topic;
+        let brokers = &self.session.options.brokers;
         let [start, stable] =
             task::block_on(bounds(brokers, name, partition_index(partition), [OffsetSpec::Start, OffsetSpec::Stable]))?;
         Ok((Offset(start), Offset(stable)))

@@ -73,7 +73,8 @@ impl Fetch<'_> {
             .with_rack_id(StrBytes::from_string(self.rack.to_owned()))
             .with_topics(topics);
         let address = connection.address().to_owned();
-        connection.send_up_to(if has_ids { i16::MAX } else { BY_NAME }, &request, move |response| {
+        let version_max = if has_ids { i16::MAX } else { BY_NAME };
+        connection.send_up_to(version_max, &request, move |response| {
             done(response.and_then(|response| {
                 check("Fetch", &address, response.error_code)?;
                 let mut partitions = Vec::new();
@@ -121,7 +122,8 @@ impl PartitionResponse {
                 Self::Diverged(found.diverging_epoch.epoch, found.diverging_epoch.end_offset)
             }
             None => {
-                let (aborted, stable) = (found.aborted_transactions.unwrap_or_default(), found.last_stable_offset);
+                let aborted = found.aborted_transactions.unwrap_or_default();
+                let stable = found.last_stable_offset;
                 let batches = Batches::new(found.records.unwrap_or_default(), from, aborted);
                 Self::Records(Records {
                     batches,

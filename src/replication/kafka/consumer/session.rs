@@ -73,7 +73,8 @@ pub(super) enum Input {
 
 impl Session {
     pub(crate) fn start(options: SessionOptions) -> Arc<Self> {
-        let (options, (inputs, receiver)) = (Arc::new(options), unbounded_channel());
+        let options = Arc::new(options);
+        let (inputs, receiver) = unbounded_channel();
         let worker = Worker {
             options: Arc::clone(&options),
             inputs: inputs.clone(),
@@ -173,9 +174,13 @@ impl Worker {
     /// Passes changes of the cached metadata to the subscriptions.
     fn follow_metadata(&mut self) {
         let brokers = &self.options.brokers;
-        let version = Some(brokers.metadata_version());
-        if std::mem::replace(&mut self.metadata_version, version) != version {
-            self.subscriptions.values_mut().for_each(|it| it.metadata = brokers.cached(it.topic()));
+        let version = brokers.metadata_version();
+        if self.metadata_version == Some(version) {
+            return;
+        }
+        self.metadata_version = Some(version);
+        for subscription in self.subscriptions.values_mut() {
+            subscription.metadata = brokers.cached(subscription.topic());
         }
     }
 
@@ -192,7 +197,9 @@ impl Worker {
             let LaneState::InFlight(request) = state else { continue };
             if request.connection.silent_for() > request.wait + LATE_AFTER {
                 self.stale_topics.extend(request.assignments.keys().map(|(topic, _)| Arc::clone(topic)));
-                self.subscriptions.values_mut().for_each(|subscription| _ = subscription.leave_follower(address));
+                for subscription in self.subscriptions.values_mut() {
+                    subscription.leave_follower(address);
+                }
                 request.connection.close_if_silent(request.wait + RESPONSE_TIMEOUT);
             }
         }
@@ -210,13 +217,11 @@ impl Worker {
                 self.stale_topics.insert(Arc::clone(subscription.topic()));
                 continue;
             };
-            let paused = subscription.paused.as_ref();
-            let paused = paused.filter(|(until, at)| *until > now && at.as_ref().is_none_or(|at| at == address));
-            // A request to a former leader does not count.
-            let is_in_flight = subscription.in_flight.as_ref().is_some_and(|(_, to)| to == address);
-            if let Some((until, _)) = paused {
-                self.wake_at = self.wake_at.min(*until);
-            } else if !is_in_flight && subscription.has_room() {
+            if let Some(until) = subscription.paused_until(address)
+                && until > now
+            {
+                self.wake_at = self.wake_at.min(until);
+            } else if !subscription.is_in_flight_to(address) && subscription.has_room() {
                 ready.entry(address).or_default().push(*id);
             }
         }
@@ -231,8 +236,8 @@ impl Worker {
         if let Some(linger) = at_end.iter().map(|id| self.subscriptions[id].linger()).min()
             && let Some(connection) = self.free_connection(&long_poll, now)
         {
-            let at = self.delivered_at.get(address).map_or(now, |at| *at + linger.pause(count));
-            if self.is_due(at, now) {
+            let due_at = self.delivered_at.get(address).map_or(now, |at| *at + linger.pause(count));
+            if self.is_due(due_at, now) {
                 self.send(long_poll.clone(), connection, self.options.wait, &at_end);
             }
             at_end.clear();
@@ -240,7 +245,8 @@ impl Worker {
         for id in at_end {
             let subscription = &self.subscriptions[&id];
             let pause = subscription.linger().pause(count).max(SHORT_POLL_INTERVAL);
-            if self.is_due(subscription.responded_at.map_or(now, |at| at + pause), now) {
+            let due_at = subscription.responded_at.map_or(now, |at| at + pause);
+            if self.is_due(due_at, now) {
                 // Connect only now, because many readers stop at the end.
                 self.connect(&long_poll);
                 urgent.push(id);
@@ -253,14 +259,18 @@ impl Worker {
         let Some(connection) = self.free_connection(&lane, now) else { return self.connect(&lane) };
         // If the broker has records, it responds as soon as it has read them. That takes a while from tiered storage.
         let is_behind = urgent.iter().any(|id| self.subscriptions[id].is_behind());
-        self.send(lane, connection, if is_behind { self.options.wait } else { Duration::ZERO }, &urgent);
+        let wait = if is_behind { self.options.wait } else { Duration::ZERO };
+        self.send(lane, connection, wait, &urgent);
     }
 
     /// The connection of a lane, unless the lane is busy, throttled or not connected.
     fn free_connection(&mut self, lane: &(String, Lane), now: Instant) -> Option<Arc<Connection>> {
         let connection = self.options.brokers.pool.open_connection(&lane.0, lane.1)?;
-        (!self.lanes.contains_key(lane) && self.is_due(connection.throttled_until().unwrap_or(now), now))
-            .then_some(connection)
+        if self.lanes.contains_key(lane) {
+            return None;
+        }
+        let free_at = connection.throttled_until().unwrap_or(now);
+        if self.is_due(free_at, now) { Some(connection) } else { None }
     }
 
     /// Connects in the background, so that a slow broker does not block the others.
@@ -268,7 +278,8 @@ impl Worker {
         let pool = Arc::clone(&self.options.brokers.pool);
         if !self.lanes.contains_key(lane) && pool.open_connection(&lane.0, lane.1).is_none() {
             self.lanes.insert(lane.clone(), LaneState::Connecting);
-            let (inputs, lane) = (self.inputs.clone(), lane.clone());
+            let inputs = self.inputs.clone();
+            let lane = lane.clone();
             spawn_io(async move {
                 let result = pool.connection(&lane.0, lane.1).await.map(drop);
                 drop(inputs.send(Input::Connected(lane, result)));
@@ -278,25 +289,34 @@ impl Worker {
 
     fn send(&mut self, lane: (String, Lane), connection: Arc<Connection>, wait: Duration, ids: &[AssignmentId]) {
         self.requests += 1;
-        let (number, now, options) = (self.requests, Instant::now(), &*self.options);
-        let (mut assignments, mut partitions, mut rack) = (BTreeMap::new(), Vec::new(), options.rack.as_str());
+        let number = self.requests;
+        let now = Instant::now();
+        let mut assignments = BTreeMap::new();
+        let mut partitions = Vec::new();
+        let mut rack = self.options.rack.as_str();
         // The order rotates, because a broker fills the response in order and returns an oversized batch only for the first
         // partition.
         let (last, first) = ids.split_at(usize::try_from(number).unwrap_or(0) % ids.len());
         for id in first.iter().chain(last) {
             let Some(subscription) = self.subscriptions.get_mut(id) else { continue };
+            let topic = Arc::clone(subscription.topic());
+            let topic_id = subscription.metadata.id;
             // A request can name a partition only once. Its second reader waits for the next request.
-            let (topic, topic_id) = (Arc::clone(subscription.topic()), subscription.metadata.id);
-            if assignments.entry((Arc::clone(&topic), subscription.partition)).or_insert((*id, topic_id)).0 != *id {
+            let key = (Arc::clone(&topic), subscription.partition);
+            let (first_reader, _) = *assignments.entry(key).or_insert((*id, topic_id));
+            if first_reader != *id {
                 self.wake_at = now;
                 continue;
             }
             subscription.in_flight = Some((number, lane.0.clone()));
             partitions.push(WantedPartition { topic, topic_id, partition: subscription.request() });
-            rack = if subscription.may_use_follower(now) { rack } else { "" };
+            if !subscription.may_use_follower(now) {
+                rack = "";
+            }
         }
         let fetch = Fetch { wait, bytes_max: self.limit.bytes(), rack, partitions };
-        let (inputs, to) = (self.inputs.clone(), lane.clone());
+        let inputs = self.inputs.clone();
+        let to = lane.clone();
         let sent = fetch.send(&connection, move |result| drop(inputs.send(Input::Response(to, number, result))));
         if let Err(error) = sent {
             drop(self.inputs.send(Input::Response(lane.clone(), number, Err(error))));
@@ -310,7 +330,9 @@ impl Worker {
             return;
         }
         let Some(LaneState::InFlight(request)) = self.lanes.remove(&lane) else { return };
-        let (address, now, SessionOptions { brokers, kind, .. }) = (lane.0, Instant::now(), &*self.options);
+        let (address, _) = lane;
+        let now = Instant::now();
+        let SessionOptions { brokers, kind, .. } = &*self.options;
         let records = result.iter().flatten().filter_map(|(_, found)| found.records.as_ref());
         let pause = request.connection.throttled_until().map(|until| until.saturating_duration_since(now));
         let bytes = records.map(|records| records.len()).sum();
@@ -319,15 +341,17 @@ impl Worker {
         unanswered.retain(|id| {
             let Some(subscription) = self.subscriptions.get_mut(id) else { return false };
             subscription.responded_at = Some(now);
-            subscription.in_flight.take_if(|(requested, _)| *requested == number).is_some()
+            subscription.end_request(number)
         });
         let partitions = result.unwrap_or_else(|error| {
             tracing::debug!(%kind, broker = address, %error, "fetch failed");
             Vec::new()
         });
         for (topic, found) in partitions {
-            let requested = request.assignments.get(&(topic, found.partition_index));
-            let Some(&(id, topic_id)) = requested.filter(|(id, _)| unanswered.remove(id)) else { continue };
+            let Some(&(id, topic_id)) = request.assignments.get(&(topic, found.partition_index)) else { continue };
+            if !unanswered.remove(&id) {
+                continue;
+            }
             let Some(subscription) = self.subscriptions.get_mut(&id) else { continue };
             if found.records.as_ref().is_some_and(|records| !records.is_empty()) {
                 self.delivered_at.insert(address.clone(), now);
@@ -357,9 +381,13 @@ impl Worker {
         self.lanes.remove(lane);
         if let Err(error) = result {
             tracing::debug!(kind = %self.options.kind, %error, "cannot connect to the broker for fetching");
-            for subscription in self.subscriptions.values_mut().filter(|it| it.broker() == Some(&lane.0)) {
-                subscription.leave_follower(&lane.0);
-                subscription.pause(&lane.0);
+            let address = lane.0.as_str();
+            for subscription in self.subscriptions.values_mut() {
+                if subscription.broker() != Some(address) {
+                    continue;
+                }
+                subscription.leave_follower(address);
+                subscription.pause(address);
                 self.stale_topics.insert(Arc::clone(subscription.topic()));
             }
         }
@@ -367,10 +395,13 @@ impl Worker {
 
     /// Requests the metadata of the stale topics. If any topic's is old, the request covers all.
     fn refresh_if_needed(&mut self, now: Instant) {
-        let is_old = |it: &Subscription| it.metadata.refreshed_at.is_none_or(|at| now > at + METADATA_AGE_MAX);
         let is_connecting = self.lanes.values().any(|state| matches!(state, LaneState::Connecting));
-        let needs_all = is_connecting || self.subscriptions.values().any(is_old);
-        if (!needs_all && self.stale_topics.is_empty()) || !self.refresh_at.is_some_and(|at| self.is_due(at, now)) {
+        let needs_all = is_connecting || self.has_old_metadata(now);
+        if !needs_all && self.stale_topics.is_empty() {
+            return;
+        }
+        let Some(refresh_at) = self.refresh_at else { return };
+        if !self.is_due(refresh_at, now) {
             return;
         }
         let stale = std::mem::take(&mut self.stale_topics);
@@ -380,7 +411,8 @@ impl Worker {
             return;
         }
         self.refresh_at = None;
-        let (brokers, inputs) = (Arc::clone(&self.options.brokers), self.inputs.clone());
+        let brokers = Arc::clone(&self.options.brokers);
+        let inputs = self.inputs.clone();
         spawn_io(async move {
             if let Err(error) = brokers.metadata(&Vec::from_iter(topics.iter().map(AsRef::as_ref))).await {
                 tracing::debug!(?topics, %error, "no leaders found");
@@ -389,12 +421,22 @@ impl Worker {
         });
     }
 
+    fn has_old_metadata(&self, now: Instant) -> bool {
+        self.subscriptions
+            .values()
+            .any(|subscription| subscription.metadata.refreshed_at.is_none_or(|at| now > at + METADATA_AGE_MAX))
+    }
+
     fn on_refreshed(&mut self, topics: &Topics) {
         self.stale_topics.retain(|topic| !topics.contains(topic));
         self.refresh_at = Some(Instant::now() + RETRY_BACKOFF);
         self.follow_metadata();
-        for subscription in self.subscriptions.values_mut().filter(|it| topics.contains(it.topic())) {
-            subscription.metadata.error.into_iter().for_each(|error| subscription.report(error));
+        for subscription in self.subscriptions.values_mut() {
+            if topics.contains(subscription.topic())
+                && let Some(error) = subscription.metadata.error
+            {
+                subscription.report(error);
+            }
         }
     }
 }

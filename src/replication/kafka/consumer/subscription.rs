@@ -58,8 +58,12 @@ pub(super) struct Inbox {
 impl Inbox {
     /// Takes bytes off the counts. Returns whether fetching had paused.
     pub(super) fn release(&self, bytes: usize) -> bool {
-        let was_full = |(queued, max): &(Arc<AtomicUsize>, usize)| queued.fetch_sub(bytes, Ordering::AcqRel) >= *max;
-        self.queued_bytes.each_ref().map(was_full).contains(&true)
+        let mut was_full = false;
+        for (queued, max) in &self.queued_bytes {
+            let before = queued.fetch_sub(bytes, Ordering::AcqRel);
+            was_full |= before >= *max;
+        }
+        was_full
     }
 }
 
@@ -107,7 +111,6 @@ impl Subscription {
         partition: i32,
         (next, last_epoch): (i64, Option<i32>),
     ) -> Self {
-        let (end, in_flight, responded_at, paused, follower, leader_only_until, reported_error) = Default::default();
         Self {
             id,
             inbox,
@@ -116,14 +119,14 @@ impl Subscription {
             next,
             last_epoch,
             topic_id,
-            end,
+            end: None,
             hidden_until: 0,
-            in_flight,
-            responded_at,
-            paused,
-            follower,
-            leader_only_until,
-            reported_error,
+            in_flight: None,
+            responded_at: None,
+            paused: None,
+            follower: None,
+            leader_only_until: None,
+            reported_error: None,
             is_stopped: false,
             status: Arc::default(),
         }
@@ -154,9 +157,33 @@ impl Subscription {
         self.leader_only_until.is_none_or(|until| until <= now)
     }
 
+    /// The end of the last pause, if that pause applies to the broker at `address`.
+    pub(super) fn paused_until(&self, address: &str) -> Option<Instant> {
+        let (until, broker) = self.paused.as_ref()?;
+        match broker {
+            Some(broker) if broker != address => None,
+            _ => Some(*until),
+        }
+    }
+
+    /// A request to a former leader does not count.
+    pub(super) fn is_in_flight_to(&self, address: &str) -> bool {
+        self.in_flight.as_ref().is_some_and(|(_, broker)| broker == address)
+    }
+
+    /// Returns false if the subscription does not wait for the request with this number.
+    pub(super) fn end_request(&mut self, number: u64) -> bool {
+        let is_awaited = self.in_flight.as_ref().is_some_and(|(requested, _)| *requested == number);
+        if is_awaited {
+            self.in_flight = None;
+        }
+        is_awaited
+    }
+
     /// Whether fetching may continue. Tells the reader if the topic was recreated, which invalidates its offsets.
     pub(super) fn is_running(&mut self, topic_id: Uuid) -> bool {
-        if !self.is_stopped && !self.topic_id.is_nil() && !topic_id.is_nil() && self.topic_id != topic_id {
+        let is_recreated = !self.topic_id.is_nil() && !topic_id.is_nil() && self.topic_id != topic_id;
+        if is_recreated && !self.is_stopped {
             self.topic_id = topic_id;
             self.stop(Fetched::Error(LogError::TopicRecreated { topic: self.topic().to_string() }));
         }
@@ -166,8 +193,17 @@ impl Subscription {
     /// The broker to fetch from, or `None` if the partition has no leader.
     pub(super) fn broker(&self) -> Option<&str> {
         let leader = self.metadata.leader(self.partition)?;
-        let follower = self.follower.as_ref().filter(|(_, by, at)| by == leader && at.elapsed() < FOLLOWER_AGE_MAX);
-        Some(follower.map_or(leader, |(follower, ..)| follower))
+        if let Some((follower, named_by, named_at)) = &self.follower
+            && named_by == leader
+            && named_at.elapsed() < FOLLOWER_AGE_MAX
+        {
+            return Some(follower.as_str());
+        }
+        Some(leader)
+    }
+
+    fn is_follower(&self, address: &str) -> bool {
+        self.follower.as_ref().is_some_and(|(follower, ..)| follower == address)
     }
 
     pub(super) fn request(&self) -> FetchPartition {
@@ -214,20 +250,23 @@ impl Subscription {
 
     /// Records a successful fetch from the broker at `address`. The next one may take as long as `wait`.
     pub(super) fn on_success(&self, address: &str, observed: ObservedEnd, wait: Duration) {
-        let is_leader = self.follower.as_ref().is_none_or(|(follower, ..)| follower != address);
+        let is_leader = !self.is_follower(address);
         let mut status = self.status.lock();
         let observed = if is_leader { Some(observed) } else { status.and_then(|status| status.observed) };
         *status = Some(FetchStatus { next_due_at: Instant::now() + self.linger().pause(1) + wait, observed });
     }
 
     fn on_records(&mut self, topic_id: Uuid, records: Records) {
-        let (next, end) = (records.batches.end(), Some((records.stable, records.has_undecided)));
-        (self.topic_id, self.reported_error) = (topic_id, None);
+        let next = records.batches.end();
+        let end = Some((records.stable, records.has_undecided));
+        self.topic_id = topic_id;
+        self.reported_error = None;
         if let Some((_, epoch)) = records.batches.leader_epochs().last() {
-            self.last_epoch = Some(epoch).filter(|epoch| *epoch >= 0);
+            self.last_epoch = if epoch >= 0 { Some(epoch) } else { None };
         }
-        if (next, end) != (self.next, self.end) {
-            (self.next, self.end) = (next, end);
+        if next != self.next || end != self.end {
+            self.next = next;
+            self.end = end;
             for (queued, _) in &self.inbox.queued_bytes {
                 queued.fetch_add(records.batches.bytes(), Ordering::AcqRel);
             }
@@ -249,8 +288,9 @@ impl Subscription {
 
     /// Returns to the leader if this broker is the follower in use.
     pub(super) fn leave_follower(&mut self, address: &str) -> bool {
-        let was_follower = self.follower.take_if(|(follower, ..)| follower == address).is_some();
+        let was_follower = self.is_follower(address);
         if was_follower {
+            self.follower = None;
             self.leader_only_until = Some(Instant::now() + LEADER_ONLY);
         }
         was_follower
@@ -263,11 +303,12 @@ impl Subscription {
 
     /// Passes an error to the reader once, unless new metadata will resolve it.
     pub(super) fn report(&mut self, error: ResponseError) {
-        if !self.is_stopped && !is_stale_metadata(error) && self.reported_error.replace(error) != Some(error) {
-            self.deliver(Fetched::Error(
-                RequestError::Refused { what: "Fetch", of: self.topic().to_string(), error }.into(),
-            ));
+        if self.is_stopped || is_stale_metadata(error) || self.reported_error == Some(error) {
+            return;
         }
+        self.reported_error = Some(error);
+        let refused = RequestError::Refused { what: "Fetch", of: self.topic().to_string(), error };
+        self.deliver(Fetched::Error(refused.into()));
     }
 
     fn stop(&mut self, result: Fetched) {
