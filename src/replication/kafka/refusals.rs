@@ -65,8 +65,10 @@ impl Errors {
         if error.is_shared() {
             self.shared_at = Some(now);
         } else {
-            let series = self.unshared.filter(|series| is_recent(series.last_at, now));
-            let since = series.map_or(now, |series| series.since);
+            let since = match self.unshared {
+                Some(series) if is_recent(series.last_at, now) => series.since,
+                _ => now,
+            };
             self.unshared = Some(Unshared { since, last_at: now, code: code.code() });
         }
         match &mut self.last {
@@ -77,14 +79,20 @@ impl Errors {
     }
 
     fn recent(&self, now: Instant) -> Option<Refusal> {
-        let (at, error) = self.last.as_ref().filter(|(at, _)| is_recent(*at, now))?;
+        let (at, error) = self.last.as_ref()?;
+        if !is_recent(*at, now) {
+            return None;
+        }
         let unshared_code = self.unshared_code(now);
         Some(Refusal { at: *at, text: error.to_string(), is_size_limit: error.is_size_limit(), unshared_code })
     }
 
     /// Leaders move at the start and the end of a shared fault, so beside shared errors another one counts only if it persists.
     fn unshared_code(&self, now: Instant) -> Option<i16> {
-        let Unshared { since, last_at, code } = self.unshared.filter(|series| is_recent(series.last_at, now))?;
+        let Unshared { since, last_at, code } = self.unshared?;
+        if !is_recent(last_at, now) {
+            return None;
+        }
         let has_shared_fault = self.shared_at.is_some_and(|at| is_recent(at, now));
         let persists = last_at - since >= Wait::KAFKA_HEALS_WITHIN;
         if persists || !has_shared_fault { Some(code) } else { None }

@@ -80,7 +80,8 @@ impl Coordinator {
         let response = self.call(within, &request, |response| response.error_code).await?;
         if before.is_some() && response.producer_id.0 != id && epoch < LAST_EPOCH {
             // The transactional id had expired, so the coordinator could not know whether this producer was fenced.
-            let (of, error) = (self.transactional_id.clone(), ResponseError::InvalidProducerIdMapping);
+            let of = self.transactional_id.clone();
+            let error = ResponseError::InvalidProducerIdMapping;
             return Err(RequestError::Refused { what: InitProducerIdRequest::NAME, of, error });
         }
         self.unanswered.store(false, Ordering::Relaxed);
@@ -130,7 +131,8 @@ impl Coordinator {
 
     /// Begins a transaction in the background, before its messages are known.
     pub(super) fn begin_early(&self, producer: Producer, topics: Vec<String>, partition: i32) -> EarlyTransaction {
-        let (this, (claim, claimed)) = (self.clone(), oneshot::channel());
+        let this = self.clone();
+        let (claim, claimed) = oneshot::channel();
         let task = spawn_io(async move {
             let topics: Vec<_> = topics.iter().map(String::as_str).collect();
             let is_begun = this.begin(producer, &topics, partition).await.is_ok();
@@ -160,6 +162,19 @@ impl Coordinator {
             || (begin.elapsed() >= LOOK_UP_AFTER && recent.as_deref() != Some(address))
     }
 
+    /// Whether a lookup names another coordinator than `address`. A failed lookup does not count.
+    async fn has_moved(&self, address: &str, begin: Instant) -> bool {
+        if !self.may_have_moved(address, begin) {
+            return false;
+        }
+        matches!(self.find().await, Ok(Ok(current)) if current != address)
+    }
+
+    /// Whether `address` has an open connection and belongs to a current broker.
+    fn is_ready(&self, address: &str) -> bool {
+        self.brokers.pool.open_connection(address, Lane::Coordinator).is_some() && self.brokers.id_of(address).is_some()
+    }
+
     /// Retries while the coordinator is moving, loading or completing another transaction.
     async fn call<R: SupportedRequest>(
         &self,
@@ -167,13 +182,13 @@ impl Coordinator {
         request: &R,
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, RequestError> {
-        let (begin, id, pool) = (Instant::now(), &self.transactional_id, &self.brokers.pool);
+        let begin = Instant::now();
+        let id = &self.transactional_id;
+        let pool = &self.brokers.pool;
         let record_refusal = |what, error| self.record(RequestError::Refused { what, of: id.clone(), error });
         let mut known = self.brokers.cached_coordinator(CoordinatorType::Transactions, id, Duration::MAX);
         loop {
-            let ready = known.take().filter(|address| {
-                pool.open_connection(address, Lane::Coordinator).is_some() && self.brokers.id_of(address).is_some()
-            });
+            let ready = known.take().filter(|address| self.is_ready(address));
             let was_ready = ready.is_some();
             let found = match ready {
                 Some(address) => Ok(address),
@@ -184,23 +199,21 @@ impl Coordinator {
                 Err(error) => error,
                 Ok(address) => {
                     // Stop waiting if another broker has become the coordinator: this one may be dead.
-                    let is_coordinator = || async {
-                        !self.may_have_moved(&address, begin)
-                            || !matches!(self.find().await, Ok(Ok(now)) if now != address)
-                    };
+                    let is_coordinator = || async { !self.has_moved(&address, begin).await };
                     let sent = pool.connection(&address, Lane::Coordinator).await?.send(request);
                     let response = async { sent?.wait_while(self.transaction_timeout, is_coordinator).await }.await;
                     self.unanswered.fetch_or(response.is_err(), Ordering::Relaxed);
                     let response = match response {
                         Ok(response) => response,
-                        Err(error)
-                            if was_ready
-                                || (matches!(error, RequestError::TimedOut(_)) && begin.elapsed() < within) =>
-                        {
+                        Err(error) => {
+                            let may_retry =
+                                was_ready || (matches!(error, RequestError::TimedOut(_)) && begin.elapsed() < within);
+                            if !may_retry {
+                                return Err(error);
+                            }
                             tracing::debug!(%error, "looking up the coordinator again");
                             continue;
                         }
-                        Err(error) => return Err(error),
                     };
                     let error = ResponseError::try_from_code(code(&response));
                     // A proxy may respond with a timeout while the request is still on its way.
@@ -212,7 +225,9 @@ impl Coordinator {
                             error @ (ResponseError::ConcurrentTransactions | ResponseError::CoordinatorLoadInProgress),
                         ) => {
                             // A deposed coordinator that cannot write its log reports this for ever.
-                            known = Some(address).filter(|address| !self.may_have_moved(address, begin));
+                            if !self.may_have_moved(&address, begin) {
+                                known = Some(address);
+                            }
                             error
                         }
                         Some(error) => return Err(record_refusal(what, error)),
@@ -224,8 +239,8 @@ impl Coordinator {
                 record_refusal(what, error);
             }
             if waited > within {
-                let (of, waited_ms) = (id.clone(), waited.as_millis());
-                return Err(RequestError::RetriesExhausted { what, of, waited_ms, error });
+                let waited_ms = waited.as_millis();
+                return Err(RequestError::RetriesExhausted { what, of: id.clone(), waited_ms, error });
             }
             task::sleep(retry_backoff(begin)).await;
         }

@@ -45,9 +45,16 @@ pub(super) struct Leaders {
 
 impl Leaders {
     pub(super) fn new(coordinator: Coordinator, topics: &[&str], partition: i32) -> Self {
-        let (connections, topics) = (vec![None; topics.len()], topics.iter().map(|it| (*it).to_owned()).collect());
-        let (in_flight, may_be_stale, throttle) = Default::default();
-        Self { coordinator, topics, partition, connections, in_flight, may_be_stale, throttle, broker_time: None }
+        Self {
+            coordinator,
+            topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
+            partition,
+            connections: vec![None; topics.len()],
+            in_flight: VecDeque::new(),
+            may_be_stale: false,
+            throttle: Duration::ZERO,
+            broker_time: None,
+        }
     }
 
     /// Adds a topic after checking that it has this partition, and that the client may write to it. Returns its high watermark.
@@ -73,12 +80,17 @@ impl Leaders {
         self.in_flight.clear();
         self.connections.fill(None);
         self.throttle = Duration::ZERO;
-        let brokers = &self.coordinator.brokers;
-        let until =
-            |topic: &String| brokers.pool.throttled_until(brokers.cached(topic).leader(self.partition)?, Lane::Produce);
-        if let Some(until) = self.topics.iter().filter_map(until).max() {
+        let throttled_until = self.topics.iter().filter_map(|topic| self.throttled_until(topic)).max();
+        if let Some(until) = throttled_until {
             task::sleep(until.saturating_duration_since(Instant::now())).await;
         }
+    }
+
+    fn throttled_until(&self, topic: &str) -> Option<Instant> {
+        let brokers = &self.coordinator.brokers;
+        let metadata = brokers.cached(topic);
+        let leader = metadata.leader(self.partition)?;
+        brokers.pool.throttled_until(leader, Lane::Produce)
     }
 
     async fn refresh(&self) -> Result<(), RequestError> {
@@ -91,14 +103,16 @@ impl Leaders {
 
     /// The address of a leader. Fetches metadata unless the cached leader is connected and responsive.
     async fn leader(&mut self, topic: usize, lane: Lane) -> Result<String, RequestError> {
-        let is_ready = |leader: &String| !self.may_be_stale && self.coordinator.brokers.pool.is_ready(leader, lane);
-        if let Some(leader) = self.cached_leader(topic).filter(is_ready) {
+        if let Some(leader) = self.cached_leader(topic)
+            && !self.may_be_stale
+            && self.coordinator.brokers.pool.is_ready(&leader, lane)
+        {
             return Ok(leader);
         }
         self.refresh().await?;
         self.may_be_stale = false;
-        let (name, brokers) = (&self.topics[topic], &self.coordinator.brokers);
-        brokers.cached(name).check(name).map_err(|error| self.coordinator.record(error))?;
+        let name = &self.topics[topic];
+        self.coordinator.brokers.cached(name).check(name).map_err(|error| self.coordinator.record(error))?;
         self.cached_leader(topic).ok_or_else(|| self.coordinator.record(self.no_leader(topic)))
     }
 
@@ -118,7 +132,8 @@ impl Leaders {
         }
         let partitions: Vec<_> = self.topics.iter().map(|topic| (topic.as_str(), self.partition)).collect();
         let send = |spec| OffsetLookup::send(&self.coordinator.brokers, &partitions, spec);
-        let (all, stable) = (send(OffsetSpec::End), send(OffsetSpec::Stable));
+        let all = send(OffsetSpec::End);
+        let stable = send(OffsetSpec::Stable);
         let ends = all.wait_for_all().await?.into_iter().zip(stable.wait_for_all().await?);
         Ok(ends.map(|(high_watermark, stable)| EndOffsets { stable, high_watermark }).collect())
     }
@@ -139,7 +154,8 @@ impl Leaders {
     /// Sends one batch for each topic index, with one request for each leader. Returns the topic indexes of each
     /// request.
     pub(super) async fn send(&mut self, unrouted: Vec<(usize, Bytes)>) -> Result<Vec<Vec<usize>>, RequestError> {
-        let (mut batches, mut requests) = (Vec::new(), Vec::new());
+        let mut batches = Vec::new();
+        let mut requests = Vec::new();
         for (topic, batch) in unrouted {
             batches.push((self.connection(topic).await?, topic, batch));
         }
@@ -170,24 +186,32 @@ impl Leaders {
         let Some(&first) = topics.first() else { return Ok(Vec::new()) };
         let pending = self.in_flight.pop_front().ok_or_else(|| self.no_leader(first))?;
         let connection = Arc::clone(&pending.connection);
-        let is_leader = || async {
-            self.refresh().await.is_err() || self.cached_leader(first).is_none_or(|it| it == connection.address())
-        };
+        let is_leader = || async { !self.has_moved(first, connection.address()).await };
         let response = pending.wait_while(self.coordinator.transaction_timeout, is_leader).await?;
         self.throttle = self.throttle.max(Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0)));
         let appended = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         if let Some(time_ms) = appended.map(|result| result.log_append_time_ms).find(|time_ms| *time_ms > 0) {
             self.broker_time = Some(BrokerTime { time_ms, seen_at: std::time::Instant::now() });
         }
-        let base = |topic: &usize| {
-            let name = &self.topics[*topic];
-            let result = response.responses.iter().find(|found| **found.name == **name);
-            let result = result.and_then(|found| found.partition_responses.first());
-            let result = result.ok_or_else(|| self.no_leader(*topic))?;
-            check("Produce", name, result.error_code).map_err(|error| self.coordinator.record(error))?;
-            Ok(result.base_offset)
+        Ok(topics.iter().map(|topic| self.base_offset(&response, *topic)).collect())
+    }
+
+    /// Whether a lookup names another leader than `address`. A failed lookup does not count.
+    async fn has_moved(&self, topic: usize, address: &str) -> bool {
+        if self.refresh().await.is_err() {
+            return false;
+        }
+        self.cached_leader(topic).is_some_and(|leader| leader != address)
+    }
+
+    fn base_offset(&self, response: &ProduceResponse, topic: usize) -> Result<i64, RequestError> {
+        let name = &self.topics[topic];
+        let found = response.responses.iter().find(|found| **found.name == **name);
+        let Some(result) = found.and_then(|found| found.partition_responses.first()) else {
+            return Err(self.no_leader(topic));
         };
-        Ok(topics.iter().map(base).collect())
+        check("Produce", name, result.error_code).map_err(|error| self.coordinator.record(error))?;
+        Ok(result.base_offset)
     }
 
     fn no_leader(&self, topic: usize) -> RequestError {

@@ -202,7 +202,8 @@ impl TransactionWriter {
     /// Makes the coordinator refuse all earlier requests. Call it only right after a response to `EndTxn`, which shows that this writer
     /// is the newest: a deposed writer gets no epoch, but its request would abort its successor's open transaction.
     async fn bump_epoch(&mut self) -> Result<(), CommitError> {
-        let (producer, timeout) = (self.producer, self.coordinator.transaction_timeout);
+        let producer = self.producer;
+        let timeout = self.coordinator.transaction_timeout;
         self.producer =
             self.retry_until_resolved("new epoch", || self.coordinator.fence(Some(producer), timeout)).await?;
         self.sequences = [0; WRITTEN_TOPICS.len()];
@@ -216,7 +217,8 @@ impl TransactionWriter {
         what: &'static str,
         request: impl Fn() -> F,
     ) -> Result<T, CommitError> {
-        let (begin, mut said) = (Instant::now(), false);
+        let begin = Instant::now();
+        let mut has_logged = false;
         loop {
             let error = match request().await {
                 Ok(done) => return Ok(done),
@@ -233,7 +235,8 @@ impl TransactionWriter {
             if begin.elapsed() > 2 * self.coordinator.transaction_timeout {
                 return Err(CommitError::Fatal(format!("no response to the {what} request: {error}")));
             }
-            if !std::mem::replace(&mut said, true) {
+            if !has_logged {
+                has_logged = true;
                 tracing::warn!(partition = %self.partition, %error, "no response to the {what} request, retrying");
             }
             task::sleep(retry_backoff(begin)).await;
@@ -244,35 +247,36 @@ impl TransactionWriter {
     /// fencing. If no other writer has written since, this writer registers the id again.
     async fn begin(&mut self, topics: &[usize]) -> Result<(), CommitError> {
         if let Some(early) = self.early.take() {
-            match early.claim().await {
-                true if topics.iter().all(|topic| *topic < EARLY_TOPICS) => return Ok(()),
-                false if self.coordinator.has_unanswered() => self.end_aborted().await?,
-                _ => {}
+            let is_open = early.claim().await;
+            if is_open && topics.iter().all(|topic| *topic < EARLY_TOPICS) {
+                return Ok(());
+            }
+            if !is_open && self.coordinator.has_unanswered() {
+                self.end_aborted().await?;
             }
         }
-        let begun = self.add_partitions(topics).await;
-        let is_forgotten = |error: &RequestError| {
-            matches!(error, RequestError::Refused { error: ResponseError::InvalidProducerIdMapping, .. })
+        let error = match self.add_partitions(topics).await {
+            Err(error @ RequestError::Refused { error: ResponseError::InvalidProducerIdMapping, .. }) => error,
+            begun => return Ok(begun?),
         };
-        match begun {
-            Err(error) if is_forgotten(&error) => {
-                let end = self.ends[topic_index(Topic::Changelog)];
-                let has_moved = |ends: Vec<EndOffsets>| ends.first().is_none_or(|now| now.high_watermark != end);
-                // Check for other writers before the fence, to avoid disturbing a successor, and again after it, to
-                // close the race.
-                if has_moved(self.leaders.ends().await?) {
-                    return Err(error.into());
-                }
-                let producer = self.coordinator.fence(None, self.coordinator.transaction_timeout).await?;
-                if has_moved(self.leaders.ends().await?) {
-                    return Err(error.into());
-                }
-                tracing::info!(partition = %self.partition, "the transactional id had expired and was registered again");
-                (self.producer, self.sequences) = (producer, [0; WRITTEN_TOPICS.len()]);
-                Ok(self.add_partitions(topics).await?)
-            }
-            begun => Ok(begun?),
+        // Check for other writers before the fence, to avoid disturbing a successor, and again after it, to close the race.
+        if self.has_changelog_moved().await? {
+            return Err(error.into());
         }
+        let producer = self.coordinator.fence(None, self.coordinator.transaction_timeout).await?;
+        if self.has_changelog_moved().await? {
+            return Err(error.into());
+        }
+        tracing::info!(partition = %self.partition, "the transactional id had expired and was registered again");
+        self.producer = producer;
+        self.sequences = [0; WRITTEN_TOPICS.len()];
+        Ok(self.add_partitions(topics).await?)
+    }
+
+    async fn has_changelog_moved(&mut self) -> Result<bool, RequestError> {
+        let expected = self.ends[topic_index(Topic::Changelog)];
+        let ends = self.leaders.ends().await?;
+        Ok(ends.first().is_none_or(|end| end.high_watermark != expected))
     }
 
     async fn add_partitions(&self, topics: &[usize]) -> Result<(), RequestError> {
@@ -291,8 +295,10 @@ impl TransactionWriter {
             SendState { begin: Instant::now(), first: [0; WRITTEN_TOPICS.len()], next: [None; WRITTEN_TOPICS.len()] };
         for (index, message) in messages.iter().enumerate() {
             let topic = topic_index(message.topic);
-            let max =
-                self.batch_limit.filter(|(batch_limit, _)| *batch_limit == topic).map_or(usize::MAX, |(_, max)| max);
+            let max = match self.batch_limit {
+                Some((limited, max)) if limited == topic => max,
+                _ => usize::MAX,
+            };
             let batch = &self.batches[topic];
             if batch.len() >= max || batch.bytes() + message.bytes() > BATCH_BYTES_MAX {
                 self.send(&mut sending, [topic]).await?;
@@ -432,6 +438,12 @@ impl TransactionWriter {
         self.resend(sending, error).await
     }
 
+    /// Whether no last stable offset is below the end that this writer expects. False if the lookup fails.
+    async fn are_commits_stable(&mut self) -> bool {
+        let Ok(ends) = self.leaders.ends().await else { return false };
+        ends.iter().zip(self.ends).all(|(end, expected)| end.stable >= expected)
+    }
+
     async fn write(&mut self, messages: &[Message<'_>]) -> Result<CommitResult, SendError> {
         let next = self.send_all(messages).await?;
         fail_point!("before_commit");
@@ -452,7 +464,9 @@ impl Writer for TransactionWriter {
         loop {
             let (error, may_retry) = match self.write(messages).await {
                 Ok(committed) => {
-                    self.batch_limit = self.batch_limit.map(|(topic, max)| (topic, max.saturating_mul(2)));
+                    if let Some((_, max)) = &mut self.batch_limit {
+                        *max = max.saturating_mul(2);
+                    }
                     return Ok(committed);
                 }
                 Err(SendError::BatchTooLarge(topic, max)) => {
@@ -460,12 +474,8 @@ impl Writer for TransactionWriter {
                     // Retry with smaller batches only if the last stable offsets show, before and after the abort, that no
                     // earlier commit has lost its marker. Otherwise the caller must first check the log.
                     self.await_responses().await;
-                    let is_stable =
-                        |ends: Vec<EndOffsets>| ends.iter().zip(self.ends).all(|(end, own)| end.stable >= own);
-                    (
-                        CommitError::Aborted("a batch is too large".to_owned()),
-                        self.leaders.ends().await.is_ok_and(is_stable),
-                    )
+                    let may_retry = self.are_commits_stable().await;
+                    (CommitError::Aborted("a batch is too large".to_owned()), may_retry)
                 }
                 Err(SendError::Error(error @ (CommitError::Fenced(_) | CommitError::Fatal(_)))) => return Err(error),
                 Err(SendError::Error(error)) => (error, false),
