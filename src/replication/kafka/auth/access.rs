@@ -122,8 +122,11 @@ impl Settings {
 
     /// The TLS configuration for a new connection; `None` if the listener does not use TLS.
     pub(crate) fn tls(&self) -> Result<Option<Arc<ClientConfig>>, RequestError> {
-        let config = self.has_tls().then(|| self.access.tls.client(&self.properties)).transpose();
-        config.map_err(|error| RequestError::Access(error.to_string()))
+        if !self.has_tls() {
+            return Ok(None);
+        }
+        let config = self.access.tls.client(&self.properties);
+        config.map(Some).map_err(|error| RequestError::Access(error.to_string()))
     }
 
     /// Starts the SASL exchange for a new connection. Blocks if it needs a token and has none.
@@ -166,7 +169,8 @@ impl Settings {
     /// A plaintext connection that fails before its first response has probably reached a TLS listener.
     pub(crate) fn explain_first_response_error(&self, address: &str, error: RequestError) -> RequestError {
         let is_ended = matches!(&error, RequestError::Broken { source, .. } if is_closed_by_peer(source));
-        if self.has_tls() || self.has_worked(address) || !(is_ended || matches!(error, RequestError::Protocol { .. })) {
+        let suggests_tls = is_ended || matches!(error, RequestError::Protocol { .. });
+        if self.has_tls() || self.has_worked(address) || !suggests_tls {
             return error;
         }
         if is_ended {
@@ -267,10 +271,12 @@ fn with_port(server: &str) -> String {
         // An IPv6 address without brackets has more than one colon, and no port.
         None => server.matches(':').count() == 1,
     };
-    match has_port {
-        true => server.to_owned(),
-        false if server.contains(':') && !server.starts_with('[') => format!("[{server}]:{PORT}"),
-        false => format!("{server}:{PORT}"),
+    if has_port {
+        server.to_owned()
+    } else if server.contains(':') && !server.starts_with('[') {
+        format!("[{server}]:{PORT}")
+    } else {
+        format!("{server}:{PORT}")
     }
 }
 

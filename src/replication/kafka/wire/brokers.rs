@@ -85,9 +85,17 @@ pub(crate) fn topic_name(topic: &str) -> TopicName {
 
 impl Brokers {
     pub(crate) fn new(access: Arc<Access>, timeout: Duration) -> Arc<Self> {
-        let (pool, (cache, lookups, offset_lookups, read_backs, round_trips)) =
-            (Pool::new(Arc::clone(&access), timeout), Default::default());
-        Arc::new(Self { access, pool, timeout, cache, lookups, offset_lookups, read_backs, round_trips })
+        let pool = Pool::new(Arc::clone(&access), timeout);
+        Arc::new(Self {
+            access,
+            pool,
+            timeout,
+            cache: Mutex::default(),
+            lookups: Mutex::default(),
+            offset_lookups: Merger::default(),
+            read_backs: Merger::default(),
+            round_trips: Mutex::default(),
+        })
     }
 
     /// All known addresses: the brokers in random order, then the bootstrap servers, then those that fail.
@@ -150,9 +158,14 @@ impl Brokers {
         let (sender, mut receiver) = unbounded_channel();
         let mut errors = Vec::new();
         for address in self.candidates()? {
-            let (this, sender, request) = (Arc::clone(self), sender.clone(), request.clone());
-            // Sending on the channel fails if another broker has already responded.
-            spawn_io(async move { drop(sender.send(this.call(&address, &request).await.map(|it| (address, it)))) });
+            let this = Arc::clone(self);
+            let sender = sender.clone();
+            let request = request.clone();
+            spawn_io(async move {
+                let result = this.call(&address, &request).await;
+                // Sending on the channel fails if another broker has already responded.
+                drop(sender.send(result.map(|response| (address, response))));
+            });
             match task::timeout(HEDGE_AFTER, receiver.recv()).await.flatten() {
                 Some(Ok(response)) => return Ok(response),
                 Some(Err(error)) => errors.push(error),
@@ -180,7 +193,9 @@ impl Brokers {
             Arc::clone(lookups.entry(topics.join(" ")).or_default())
         };
         let mut lookup = lookup.lock().await;
-        if let Some(last) = lookup.as_ref().filter(|last| last.valid_for >= called_at) {
+        if let Some(last) = lookup.as_ref()
+            && last.valid_for >= called_at
+        {
             return last.result.clone();
         }
         let sent_at = Instant::now();
@@ -199,9 +214,11 @@ impl Brokers {
         let (from, response) = self.call_hedged(&request).await?;
         let mut cache = self.cache.lock();
         cache.version += 1;
-        cache.by_id = response.brokers.iter().map(|it| (it.node_id.0, address(&it.host, it.port))).collect();
+        cache.by_id =
+            response.brokers.iter().map(|broker| (broker.node_id.0, address(&broker.host, broker.port))).collect();
         let Cache { by_id, topics: cached, .. } = &mut *cache;
-        for (topic, found) in topics.iter().filter_map(|topic| Some((*topic, topic_metadata(&response, topic)?))) {
+        for &topic in topics {
+            let Some(found) = topic_metadata(&response, topic) else { continue };
             let cached = cached.entry(topic.to_owned()).or_default();
             *cached = Arc::new(cached.merged(found, by_id, |leader| leader == from || self.pool.is_failing(leader)));
         }
@@ -247,9 +264,18 @@ impl Brokers {
             Some(names) => self.metadata(names).await?,
             None => Arc::new(self.call_any(&MetadataRequest::default().with_topics(None)).await?),
         };
-        let found =
-            response.topics.iter().filter(|it| it.error_code == 0 && !it.is_internal && !it.partitions.is_empty());
-        Ok(found.filter_map(|it| Some((it.name.as_ref()?.to_string(), it.partitions.len().try_into().ok()?))).collect())
+        let mut counts = BTreeMap::new();
+        for topic in &response.topics {
+            if topic.error_code != 0 || topic.is_internal || topic.partitions.is_empty() {
+                continue;
+            }
+            if let Some(name) = &topic.name
+                && let Ok(count) = u32::try_from(topic.partitions.len())
+            {
+                counts.insert(name.to_string(), count);
+            }
+        }
+        Ok(counts)
     }
 
     /// Checks that this client may read or write the topics that exist.
@@ -287,7 +313,9 @@ impl Brokers {
 
     /// The address of a partition's leader. Fetches metadata unless the cached leader is connected and responsive.
     pub(crate) async fn leader(self: &Arc<Self>, topic: &str, partition: i32) -> Result<String, RequestError> {
-        if let Some(leader) = self.cached(topic).leader(partition).filter(|it| self.pool.is_ready(it, Lane::Control)) {
+        if let Some(leader) = self.cached(topic).leader(partition)
+            && self.pool.is_ready(leader, Lane::Control)
+        {
             return Ok(leader.to_owned());
         }
         let leader = self.refresh(topic).await?.leader(partition).map(str::to_owned);
@@ -305,8 +333,8 @@ impl Brokers {
 
     /// The coordinator that [`Self::find_coordinator`] found at most `age_max` ago.
     pub(crate) fn cached_coordinator(&self, of: CoordinatorType, key: &str, age_max: Duration) -> Option<String> {
-        let cached = self.cache.lock().coordinators.get(&(of, key.to_owned())).cloned();
-        cached.filter(|(_, at)| at.elapsed() <= age_max).map(|(address, _)| address)
+        let (address, found_at) = self.cache.lock().coordinators.get(&(of, key.to_owned())).cloned()?;
+        if found_at.elapsed() <= age_max { Some(address) } else { None }
     }
 
     /// Like [`Self::find_coordinator`], but accepts a cached coordinator.
@@ -348,18 +376,20 @@ impl Brokers {
         let brokers = self.cache.lock().by_id.clone();
         self.round_trips.lock().retain(|id, _| id.parse().is_ok_and(|id: i32| brokers.contains_key(&id)));
         for (id, address) in brokers {
-            let measure = async {
-                let (connection, begin) = (self.pool.connection(&address, Lane::Control).await?, Instant::now());
-                self.pool.probe(&address);
-                let ping = connection.send(&ping_request())?;
-                ping.wait_while(self.timeout, || async { begin.elapsed() < SHORT_TIMEOUT }).await?;
-                Ok::<_, RequestError>(begin.elapsed())
-            };
-            match measure.await {
+            match self.measure_round_trip(&address).await {
                 Ok(time) => self.round_trips.lock().insert(id.to_string(), time),
                 Err(_) => self.round_trips.lock().remove(&id.to_string()),
             };
         }
+    }
+
+    async fn measure_round_trip(&self, address: &str) -> Result<Duration, RequestError> {
+        let connection = self.pool.connection(address, Lane::Control).await?;
+        let begin = Instant::now();
+        self.pool.probe(address);
+        let ping = connection.send(&ping_request())?;
+        ping.wait_while(self.timeout, || async { begin.elapsed() < SHORT_TIMEOUT }).await?;
+        Ok(begin.elapsed())
     }
 
     /// The last measured round-trip times, by broker id.

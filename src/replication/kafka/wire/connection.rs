@@ -157,8 +157,11 @@ impl Connection {
             if result.is_ok() {
                 shared.settings.record_response();
             }
-            if let Ok(Ok(pause @ 1..)) = result.as_ref().map(|response| u64::try_from(R::throttle_ms(response))) {
-                let pause = Duration::from_millis(pause);
+            if let Ok(response) = &result
+                && let Ok(pause_ms) = u64::try_from(R::throttle_ms(response))
+                && pause_ms > 0
+            {
+                let pause = Duration::from_millis(pause_ms);
                 shared.queue.lock().throttled_until = Some(Instant::now() + pause);
                 shared.settings.record_throttle(&shared.address, pause);
             }
@@ -180,7 +183,8 @@ impl Drop for Connection {
 
 impl Shared {
     async fn start(self: Arc<Self>) -> Result<(), RequestError> {
-        let (address, settings) = (&self.address, &self.settings);
+        let address = &self.address;
+        let settings = &self.settings;
         let (reader, mut writer) = tokio::io::split(stream::connect(address, settings, self.timeout).await?);
         self.run(Arc::clone(&self).read_responses(reader));
         let response = self.call_first(&mut writer, 0, &ApiVersionsRequest::default()).await;

@@ -25,6 +25,13 @@ struct Queue<I, R> {
     hold: Duration,
 }
 
+impl<I, R> Queue<I, R> {
+    fn is_idle(&mut self) -> bool {
+        let Some(newest) = &mut self.newest else { return false };
+        newest.try_recv() == Err(oneshot::error::TryRecvError::Closed)
+    }
+}
+
 impl<K, I, R> Default for Merger<K, I, R> {
     fn default() -> Self {
         Self(Arc::default())
@@ -40,7 +47,8 @@ impl<K: Ord + Clone + Send + 'static, I: Send + 'static, R: Clone + Send + 'stat
         items: impl IntoIterator<Item = I>,
         send: impl FnOnce(Vec<I>) -> F + Send + 'static,
     ) -> oneshot::Receiver<R> {
-        let (mut queues, (caller, response)) = (self.0.lock(), oneshot::channel());
+        let mut queues = self.0.lock();
+        let (caller, response) = oneshot::channel();
         let queue = queues.entry(key.clone()).or_insert_with(|| Queue {
             items: Vec::new(),
             callers: Vec::new(),
@@ -52,8 +60,10 @@ impl<K: Ord + Clone + Send + 'static, I: Send + 'static, R: Clone + Send + 'stat
         if queue.callers.len() > 1 {
             return response;
         }
-        let (queues, (running, ended)) = (Arc::clone(&self.0), oneshot::channel::<()>());
-        let (before, hold) = (queue.newest.replace(ended), queue.hold);
+        let queues = Arc::clone(&self.0);
+        let (running, ended) = oneshot::channel::<()>();
+        let before = queue.newest.replace(ended);
+        let hold = queue.hold;
         spawn_io(async move {
             if let Some(before) = before
                 && task::timeout(hold, before).await.is_none()
@@ -67,10 +77,8 @@ impl<K: Ord + Clone + Send + 'static, I: Send + 'static, R: Clone + Send + 'stat
             // A caller may have given up.
             callers.into_iter().for_each(|caller| drop(caller.send(response.clone())));
             drop(running);
-            let is_idle =
-                |newest: &mut oneshot::Receiver<()>| newest.try_recv() == Err(oneshot::error::TryRecvError::Closed);
             let mut queues = queues.lock();
-            if queues.get_mut(&key).is_some_and(|queue| queue.newest.as_mut().is_some_and(is_idle)) {
+            if queues.get_mut(&key).is_some_and(Queue::is_idle) {
                 queues.remove(&key);
             }
         });

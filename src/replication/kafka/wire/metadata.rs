@@ -50,7 +50,8 @@ impl TopicMetadata {
         brokers: &BTreeMap<i32, String>,
         is_outdated: impl Fn(&str) -> bool,
     ) -> Self {
-        let (refreshed_at, error) = (Some(Instant::now()), ResponseError::try_from_code(found.error_code));
+        let refreshed_at = Some(Instant::now());
+        let error = ResponseError::try_from_code(found.error_code);
         if error.is_some() {
             return Self { leaders: BTreeMap::new(), error, refreshed_at, ..*self };
         }
@@ -59,14 +60,21 @@ impl TopicMetadata {
             return self.clone();
         }
         let is_same = found.topic_id == self.id;
-        let leaders = found.partitions.iter().filter_map(|partition| {
-            let is_newer = |(epoch, address): &&(i32, String)| *epoch > partition.leader_epoch && !is_outdated(address);
-            let cached = self.leaders.get(&partition.partition_index).filter(|_| is_same).filter(is_newer).cloned();
-            let reported = || Some((partition.leader_epoch, brokers.get(&partition.leader_id.0)?.clone()));
-            Some((partition.partition_index, cached.or_else(reported)?))
-        });
+        let mut leaders = BTreeMap::new();
+        for partition in &found.partitions {
+            let index = partition.partition_index;
+            if is_same
+                && let Some((epoch, address)) = self.leaders.get(&index)
+                && *epoch > partition.leader_epoch
+                && !is_outdated(address)
+            {
+                leaders.insert(index, (*epoch, address.clone()));
+            } else if let Some(address) = brokers.get(&partition.leader_id.0) {
+                leaders.insert(index, (partition.leader_epoch, address.clone()));
+            }
+        }
         let former_id = if is_same { self.former_id } else { self.id };
-        Self { id: found.topic_id, former_id, leaders: leaders.collect(), error, refreshed_at }
+        Self { id: found.topic_id, former_id, leaders, error, refreshed_at }
     }
 }
 

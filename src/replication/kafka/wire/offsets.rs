@@ -21,8 +21,9 @@ async fn look_up(brokers: Arc<Brokers>, leader: String, spec: OffsetSpec, partit
     let response = brokers.call(&leader, &request(&brokers, &BTreeSet::from_iter(partitions), spec)).await?;
     let mut offsets = BTreeMap::new();
     for topic in &response.topics {
-        let found = topic.partitions.iter();
-        offsets.extend(found.map(|it| ((topic.name.to_string(), it.partition_index), (it.error_code, it.offset))));
+        for found in &topic.partitions {
+            offsets.insert((topic.name.to_string(), found.partition_index), (found.error_code, found.offset));
+        }
     }
     Ok(Arc::new(offsets))
 }
@@ -44,11 +45,13 @@ impl<'a> OffsetLookup<'a> {
                 by_leader.entry(leader.to_owned()).or_default().push(index);
             }
         }
-        let (mut responses, mut indexes) = (Vec::new(), vec![None; partitions.len()]);
+        let mut responses = Vec::new();
+        let mut indexes = vec![None; partitions.len()];
         for (leader, led) in by_leader {
             led.iter().for_each(|index| indexes[*index] = Some(responses.len()));
             let led = led.into_iter().map(|index| (partitions[index].0.to_owned(), partitions[index].1));
-            let (key, shared) = ((leader.clone(), spec), Arc::clone(brokers));
+            let key = (leader.clone(), spec);
+            let shared = Arc::clone(brokers);
             responses.push(brokers.offset_lookups.add(key, led, move |all| look_up(shared, leader, spec, all)));
         }
         Self { partitions, responses, indexes }
@@ -82,14 +85,16 @@ pub(crate) async fn bounds<const N: usize>(
     partition: i32,
     specs: [OffsetSpec; N],
 ) -> Result<[i64; N], RequestError> {
-    let (begin, partitions) = (Instant::now(), &[(topic, partition)]);
+    let begin = Instant::now();
+    let partitions = &[(topic, partition)];
     let attempt = |is_retry| async move {
         if is_retry {
             brokers.refresh(topic).await?;
         }
         brokers.leader(topic, partition).await?;
         let mut offsets = [0; N];
-        for (offset, lookup) in offsets.iter_mut().zip(specs.map(|it| OffsetLookup::send(brokers, partitions, it))) {
+        let lookups = specs.map(|spec| OffsetLookup::send(brokers, partitions, spec));
+        for (offset, lookup) in offsets.iter_mut().zip(lookups) {
             *offset = lookup.wait_for_all().await?[0];
         }
         Ok::<_, RequestError>(offsets)

@@ -10,7 +10,7 @@ use hotspare_os::sync::Mutex;
 use hotspare_os::task;
 
 use super::connection::{Connection, ping_request};
-use crate::auth::access::Access;
+use crate::auth::access::{Access, Settings};
 use crate::error::RequestError;
 use crate::record::Topic;
 
@@ -100,8 +100,11 @@ impl Broker {
         self.lanes.lock().values().flatten().cloned().collect()
     }
 
+    /// Prefers a connection that is not throttled, and then the one whose throttle ends first.
     fn least_busy(&self, lane: Lane) -> Option<Arc<Connection>> {
-        self.connections(lane).into_iter().min_by_key(|it| (it.throttled_until(), it.in_flight()))
+        self.connections(lane)
+            .into_iter()
+            .min_by_key(|connection| (connection.throttled_until(), connection.in_flight()))
     }
 
     fn add(&self, lane: Lane, connection: Connection) -> Arc<Connection> {
@@ -132,18 +135,19 @@ impl Pool {
 
     /// The least busy connection of a lane. If there is none, waits out the backoff and connects.
     pub(crate) async fn connection(&self, address: &str, lane: Lane) -> Result<Arc<Connection>, RequestError> {
-        let (broker, begin) = (self.broker(address), Instant::now());
+        let broker = self.broker(address);
+        let begin = Instant::now();
         if let Some(connection) = broker.least_busy(lane) {
             return Ok(connection);
         }
         self.waiting.fetch_add(1, Ordering::Relaxed);
         let connecting = broker.connecting.lock().await;
-        let failure = broker.failure.lock().clone().filter(|failure| failure.at >= begin);
+        let failure = broker.failure.lock().clone();
         // Share the result of an attempt that ended while this task waited.
         let result = match (broker.least_busy(lane), failure) {
             (Some(connection), _) => Ok(connection),
-            (None, Some(failure)) => Err(failure.error),
-            (None, None) => self.connect(address, &broker).await.map(|connection| broker.add(lane, connection)),
+            (None, Some(failure)) if failure.at >= begin => Err(failure.error),
+            (None, _) => self.connect(address, &broker).await.map(|connection| broker.add(lane, connection)),
         };
         drop(connecting);
         self.waiting.fetch_sub(1, Ordering::Relaxed);
@@ -152,22 +156,33 @@ impl Pool {
 
     /// The caller holds `broker.connecting`.
     async fn connect(&self, address: &str, broker: &Broker) -> Result<Connection, RequestError> {
-        let (at, backoff) =
-            broker.failure.lock().as_ref().map_or((Instant::now(), Duration::ZERO), |it| (it.at, it.backoff));
-        task::sleep(jittered(backoff).saturating_sub(at.elapsed())).await;
+        let (failed_at, backoff) = match &*broker.failure.lock() {
+            Some(failure) => (failure.at, failure.backoff),
+            None => (Instant::now(), Duration::ZERO),
+        };
+        task::sleep(jittered(backoff).saturating_sub(failed_at.elapsed())).await;
         let settings = self.access.settings()?;
-        let opened = Connection::open(address, &settings, self.timeout).await.map_err(|error| {
-            // An address that worked before, or that fails along with all bootstrap servers, belongs to a stopped broker.
-            let bootstrap = settings.bootstrap().unwrap_or_default();
-            let is_misadvertised = !broker.was_reached.load(Ordering::Relaxed)
-                && !bootstrap.iter().any(|server| server == address)
-                && bootstrap.iter().any(|server| self.broker(server).failure.lock().is_none());
-            if is_misadvertised { error.advertised() } else { error }
-        });
-        let failure = |error| Failure { at: Instant::now(), backoff: next_backoff(backoff, &error), error };
-        *broker.failure.lock() = opened.as_ref().err().cloned().map(failure);
-        broker.was_reached.fetch_or(opened.is_ok(), Ordering::Relaxed);
-        opened
+        match Connection::open(address, &settings, self.timeout).await {
+            Ok(connection) => {
+                *broker.failure.lock() = None;
+                broker.was_reached.store(true, Ordering::Relaxed);
+                Ok(connection)
+            }
+            Err(error) => {
+                let error = if self.is_misadvertised(address, broker, &settings) { error.advertised() } else { error };
+                let backoff = next_backoff(backoff, &error);
+                *broker.failure.lock() = Some(Failure { at: Instant::now(), backoff, error: error.clone() });
+                Err(error)
+            }
+        }
+    }
+
+    /// An address that worked before, or that fails along with all bootstrap servers, belongs to a stopped broker.
+    fn is_misadvertised(&self, address: &str, broker: &Broker, settings: &Settings) -> bool {
+        let bootstrap = settings.bootstrap().unwrap_or_default();
+        !broker.was_reached.load(Ordering::Relaxed)
+            && !bootstrap.iter().any(|server| server == address)
+            && bootstrap.iter().any(|server| self.broker(server).failure.lock().is_none())
     }
 
     /// Whether the last attempt to connect failed, or a quick request is overdue.
@@ -193,7 +208,9 @@ impl Pool {
         if !broker.is_silent(PROBE_AFTER) || broker.is_probed.swap(true, Ordering::AcqRel) {
             return;
         }
-        let (this, address, begin) = (Arc::clone(self), address.to_owned(), Instant::now());
+        let this = Arc::clone(self);
+        let address = address.to_owned();
+        let begin = Instant::now();
         spawn_io(async move {
             let connecting = broker.connecting.lock().await;
             if let Ok(connection) = this.connect(&address, &broker).await
@@ -211,9 +228,11 @@ impl Pool {
     pub(crate) fn lanes_in_use(&self) -> Vec<(String, Lane)> {
         let mut used = Vec::new();
         for (address, broker) in &*self.brokers.lock() {
-            let lanes = broker.lanes.lock();
-            let open = lanes.iter().filter(|(_, connections)| connections.iter().any(|it| it.is_open()));
-            used.extend(open.map(|(lane, _)| (address.clone(), *lane)));
+            for (lane, connections) in &*broker.lanes.lock() {
+                if connections.iter().any(|connection| connection.is_open()) {
+                    used.push((address.clone(), *lane));
+                }
+            }
         }
         used
     }

@@ -55,7 +55,8 @@ async fn connect_to_any<T, F: Future<Output = io::Result<T>>>(
     timeout: Duration,
     mut connect: impl FnMut(SocketAddr, Duration) -> F,
 ) -> io::Result<T> {
-    let (until, mut last) = (Instant::now() + timeout, io::Error::other("the name has no address"));
+    let until = Instant::now() + timeout;
+    let mut last = io::Error::other("the name has no address");
     let share = timeout / u32::try_from(targets.len().max(1)).unwrap_or(u32::MAX);
     while !targets.is_empty() && Instant::now() < until {
         let target = targets.remove(0);

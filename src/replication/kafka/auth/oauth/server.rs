@@ -33,6 +33,16 @@ pub(super) struct CachedToken {
     has_thread: bool,
 }
 
+impl CachedToken {
+    /// A token is usable until it expires, and a failure until the next request is due.
+    fn is_usable(&self) -> bool {
+        match &self.outcome {
+            Ok(token) => is_valid(token),
+            Err(_) => Instant::now() < self.renew_at,
+        }
+    }
+}
+
 fn is_valid(token: &Token) -> bool {
     token.expires_ms > wall_clock_ms()
 }
@@ -41,15 +51,17 @@ fn is_valid(token: &Token) -> bool {
 pub(super) fn token(properties: &Properties) -> Result<Token, SettingError> {
     let mut key = properties.clone();
     key.retain(|name, _| name.starts_with("sasl.oauthbearer.") || name.starts_with("https."));
-    let is_usable = |cached: &&CachedToken| cached.outcome.as_ref().map_or(Instant::now() < cached.renew_at, is_valid);
-    let cached = || CACHE.lock().get(&key).filter(is_usable).map(|cached| cached.outcome.clone());
+    let cached = || CACHE.lock().get(&key).filter(|cached| cached.is_usable()).map(|cached| cached.outcome.clone());
     if let Some(outcome) = cached() {
         return outcome;
     }
     let _waiting = WAITING.lock();
     let token = cached().unwrap_or_else(|| renew(&key, properties))?;
-    if let Some(cached) = CACHE.lock().get_mut(&key).filter(|cached| !cached.has_thread) {
-        let (key, properties) = (key.clone(), properties.clone());
+    if let Some(cached) = CACHE.lock().get_mut(&key)
+        && !cached.has_thread
+    {
+        let key = key.clone();
+        let properties = properties.clone();
         cached.has_thread = spawn_thread("kafka-token", move || keep_renewing(&key, &properties)).is_ok();
     }
     Ok(token)
@@ -74,8 +86,12 @@ fn renew(key: &Properties, properties: &Properties) -> Result<Token, SettingErro
     let life_ms = requested.as_ref().map_or(0, |token| token.expires_ms.saturating_sub(wall_clock_ms()));
     let renew_at = Instant::now() + Duration::from_millis(u64::try_from(life_ms / 2).unwrap_or(0)).max(FAILURE_BACKOFF);
     let mut cache = CACHE.lock();
-    let (old, has_thread) = cache.remove(key).map_or((None, false), |old| (old.outcome.ok(), old.has_thread));
-    let outcome = requested.or_else(|error| old.filter(is_valid).ok_or(error));
+    let old = cache.remove(key);
+    let has_thread = old.as_ref().is_some_and(|old| old.has_thread);
+    let outcome = match (requested, old) {
+        (Err(_), Some(CachedToken { outcome: Ok(token), .. })) if is_valid(&token) => Ok(token),
+        (requested, _) => requested,
+    };
     cache.insert(key.clone(), CachedToken { outcome: outcome.clone(), renew_at, has_thread });
     outcome
 }
@@ -138,7 +154,10 @@ fn request_token(properties: &Properties) -> Result<Token, SettingError> {
 
 /// librdkafka accepts two property names for each credential.
 fn credential<'a>(properties: &'a Properties, name: &'static str, other: &str) -> Result<&'a str, SettingError> {
-    text(properties, other).map_or_else(|| required(properties, name, "sasl.oauthbearer.method=oidc"), Ok)
+    match text(properties, other) {
+        Some(value) => Ok(value),
+        None => required(properties, name, "sasl.oauthbearer.method=oidc"),
+    }
 }
 
 fn agent(properties: &Properties, url: &str) -> Result<ureq::Agent, SettingError> {

@@ -25,12 +25,15 @@ impl Shared {
         let owned = settings.clone();
         let login = task::io().spawn_blocking(move || owned.login()).await;
         let mut login = login.map_err(|error| self.protocol_error(error))??;
-        let (address, wanted) = (&self.address, login.mechanism().to_owned());
+        let address = &self.address;
+        let wanted = login.mechanism().to_owned();
         let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_string(wanted.clone()));
         let response = self.call_first(writer, 1, &request).await?;
         let offered: Vec<_> = response.mechanisms.iter().map(|mechanism| &**mechanism).collect();
         settings.check_mechanism(address, &wanted, response.error_code, &offered)?;
-        let (mut challenge, mut until, begin) = (None, None, Instant::now());
+        let mut challenge = None;
+        let mut until = None;
+        let begin = Instant::now();
         while let Some(message) =
             login.step(challenge.as_deref()).map_err(|error| settings.login_error(address, &error.to_string()))?
         {

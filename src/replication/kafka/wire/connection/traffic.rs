@@ -49,8 +49,16 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn new() -> Self {
-        let (correlation_id, frames, unsent, in_flight, throttled_until, error, tasks) = Default::default();
-        Self { correlation_id, frames, unsent, in_flight, active_at: Instant::now(), throttled_until, error, tasks }
+        Self {
+            correlation_id: 0,
+            frames: BytesMut::new(),
+            unsent: Vec::new(),
+            in_flight: VecDeque::new(),
+            active_at: Instant::now(),
+            throttled_until: None,
+            error: None,
+            tasks: Vec::new(),
+        }
     }
 
     pub(super) fn unanswered(&self) -> usize {
@@ -59,7 +67,9 @@ impl Queue {
 
     /// Returns the correlation id of a new request, unless the connection is closed.
     fn admit(&mut self) -> Result<i32, RequestError> {
-        self.error.clone().map_or(Ok(()), Err)?;
+        if let Some(error) = &self.error {
+            return Err(error.clone());
+        }
         if self.unanswered() == 0 {
             self.active_at = Instant::now();
         }
@@ -71,7 +81,8 @@ impl Queue {
 impl Shared {
     /// Runs a task that closes the connection when it fails, and that ends when the connection is closed.
     pub(super) fn run(self: &Arc<Self>, work: impl Future<Output = Result<(), RequestError>> + Send + 'static) {
-        let (this, mut queue) = (Arc::clone(self), self.queue.lock());
+        let this = Arc::clone(self);
+        let mut queue = self.queue.lock();
         if queue.error.is_none() {
             let task = spawn_io(async move { work.await.map_err(|error| this.close(error)) });
             queue.tasks.push(task.abort_handle());
@@ -83,8 +94,8 @@ impl Shared {
         let mut queue = self.queue.lock();
         let error = queue.error.get_or_insert(error).clone();
         let Queue { in_flight, unsent, tasks, .. } = &mut *queue;
-        let (failed, tasks): (Vec<_>, _) =
-            (in_flight.drain(..).chain(unsent.drain(..)).collect(), std::mem::take(tasks));
+        let failed: Vec<_> = in_flight.drain(..).chain(unsent.drain(..)).collect();
+        let tasks = std::mem::take(tasks);
         drop(queue);
         tasks.iter().for_each(AbortHandle::abort);
         failed.into_iter().for_each(|done| done(Err(error.clone()), self));
@@ -112,7 +123,8 @@ impl Shared {
         version: i16,
         request: &R,
     ) -> Result<R::Response, RequestError> {
-        let (mut frame, (done, response)) = (BytesMut::new(), oneshot::channel());
+        let mut frame = BytesMut::new();
+        let (done, response) = oneshot::channel();
         {
             let mut queue = self.queue.lock();
             let id = queue.admit()?;
@@ -195,7 +207,8 @@ impl Shared {
             let mut response = Buffer::with_length(length);
             self.read_exact(&mut reader, &mut response).await?;
             let done = self.queue.lock().in_flight.pop_front();
-            done.ok_or_else(|| self.protocol_error("no request is in flight"))?(Ok(response.into()), &self);
+            let Some(done) = done else { return Err(self.protocol_error("no request is in flight")) };
+            done(Ok(response.into()), &self);
         }
     }
 
