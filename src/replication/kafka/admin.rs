@@ -165,7 +165,7 @@ impl Admin {
         loop {
             match block_on(groups::fetch(&self.brokers, group, topic)) {
                 Err(error) if error.is_retriable() && Instant::now() < deadline => std::thread::sleep(RETRY_AFTER),
-                result => return Ok(result?.into_iter().map(|(partition, it)| (partition, it.next)).collect()),
+                result => return Ok(result?.into_iter().map(|(partition, offset)| (partition, offset.next)).collect()),
             }
         }
     }

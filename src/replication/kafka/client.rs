@@ -142,8 +142,10 @@ impl KafkaLog {
     }
 
     async fn new_writer(&self, partition: PartitionId, has_alarms: bool) -> Result<TransactionWriter, LogError> {
-        let (options, coordinator) = (&self.clients.options, self.clients.coordinator(partition));
-        let (compressor, within) = (options.compressor()?, options.operation_timeout);
+        let options = &self.clients.options;
+        let coordinator = self.clients.coordinator(partition);
+        let compressor = options.compressor()?;
+        let within = options.operation_timeout;
         Ok(TransactionWriter::fence(coordinator, (&options.topics, has_alarms), partition, compressor, within).await?)
     }
 
@@ -196,7 +198,8 @@ impl KafkaLog {
         let ClientFactory { options, reading, .. } = &*self.clients;
         let (name, number) = options.topics.locate(Topic::Input, partition);
         let input = [(&*name, partition_index(number))];
-        let [start, stable] = [OffsetSpec::Start, OffsetSpec::Stable].map(|it| OffsetLookup::send(reading, &input, it));
+        let [start, stable] =
+            [OffsetSpec::Start, OffsetSpec::Stable].map(|spec| OffsetLookup::send(reading, &input, spec));
         let chunks = read_back(reading, partition_index(partition), &self.named(from), Sharing::Shared).await?;
         let input_bounds = (Offset(start.wait_for_all().await?[0]), Offset(stable.wait_for_all().await?[0]));
         Ok(FirstReads { chunks, input_bounds })
@@ -231,7 +234,9 @@ impl Topics for KafkaLog {
     fn partitions(&self, topic: Topic) -> Result<Option<u32>, LogError> {
         let ClientFactory { options, reading, .. } = &*self.clients;
         let count = block_on(reading.partitions(options.topics.of(topic)))?;
-        if let Some(count) = count.filter(|_| matches!(topic, Topic::Input | Topic::Changelog)) {
+        if let Some(count) = count
+            && matches!(topic, Topic::Input | Topic::Changelog)
+        {
             options.input_partitions.fetch_max(count, Ordering::Relaxed);
         }
         Ok(count)
@@ -255,7 +260,8 @@ impl Log for KafkaLog {
 
     async fn offsets(&self, partitions: &[(Topic, PartitionId)], spec: OffsetSpec) -> Vec<Result<Offset, LogError>> {
         let ClientFactory { options, reading, .. } = &*self.clients;
-        let located: Vec<_> = partitions.iter().map(|(topic, it)| options.topics.locate(*topic, *it)).collect();
+        let located: Vec<_> =
+            partitions.iter().map(|(topic, partition)| options.topics.locate(*topic, *partition)).collect();
         let named: Vec<_> = located.iter().map(|(name, number)| (&**name, partition_index(*number))).collect();
         let offsets = OffsetLookup::send(reading, &named, spec).wait().await;
         if offsets.iter().any(Result::is_err) {
@@ -285,11 +291,13 @@ impl Log for KafkaLog {
         writer.begin_early();
         let (ends, reads) = tokio::join!(writer.refresh_ends(), self.first_reads(partition, from));
         let (fenced, is_unchanged) = self.abort_leftovers(partition, writer, ends?).await?;
-        Ok((fenced, reads.ok().filter(|_| is_unchanged)))
+        let reads = if is_unchanged { reads.ok() } else { None };
+        Ok((fenced, reads))
     }
 
     async fn read_back(&self, partition: PartitionId, from: &[(Topic, Offset)]) -> Result<Vec<Chunk>, LogError> {
-        let (ClientFactory { options, reading, .. }, wanted) = (&*self.clients, self.named(from));
+        let ClientFactory { options, reading, .. } = &*self.clients;
+        let wanted = self.named(from);
         let read = || read_back(reading, partition_index(partition), &wanted, Sharing::Alone);
         if let Ok(chunks) = read().await {
             return Ok(chunks);
@@ -319,10 +327,12 @@ impl Log for KafkaLog {
     fn keep_warm(&self, partitions: &[PartitionId], has_alarms: bool) {
         let mut state = self.warming.lock();
         state.wanted = Some((partitions.to_vec(), has_alarms));
-        if std::mem::replace(&mut state.is_running, true) {
+        if state.is_running {
             return;
         }
-        let (clients, warming) = (Arc::clone(&self.clients), Arc::clone(&self.warming));
+        state.is_running = true;
+        let clients = Arc::clone(&self.clients);
+        let warming = Arc::clone(&self.warming);
         let next = move || {
             let mut state = warming.lock();
             state.is_running = state.wanted.is_some();
@@ -347,8 +357,9 @@ impl Log for KafkaLog {
         let ClientFactory { options, reading, writing, .. } = &*self.clients;
         // One of several input topics stops only its own partitions.
         let is_one_of_several = options.topics.input.is_empty() || !options.topics.inputs.is_empty();
-        let read = [Topic::Input, Topic::Changelog].map(|topic| options.topics.of(topic));
-        block_on(reading.check_access(&read[usize::from(is_one_of_several)..], false))?;
+        let [input, changelog] = [Topic::Input, Topic::Changelog].map(|topic| options.topics.of(topic));
+        let read = if is_one_of_several { vec![changelog] } else { vec![input, changelog] };
+        block_on(reading.check_access(&read, false))?;
         block_on(writing.check_access(&options.topics.written(false), true))?;
         let first = options.transactional_id(PartitionId(0));
         let _coordinator = block_on(writing.find_coordinator(CoordinatorType::Transactions, &first))?;

@@ -210,10 +210,13 @@ pub trait Topics: Send + Sync {
 
     /// Returns a reader for this partition alone.
     fn partition_reader(&self, topic: Topic, partition: PartitionId, name: &str) -> Result<Box<dyn Reader>, LogError> {
-        let Some(input) = self.inputs().get(partition).filter(|_| topic == Topic::Input) else {
-            return self.reader(topic, name);
-        };
-        Ok(Renumbered::wrap(self.input_topic_reader(&input.topic, name)?, partition, PartitionId(input.partition)))
+        if let Some(input) = self.inputs().get(partition)
+            && topic == Topic::Input
+        {
+            let reader = self.input_topic_reader(&input.topic, name)?;
+            return Ok(Renumbered::wrap(reader, partition, PartitionId(input.partition)));
+        }
+        self.reader(topic, name)
     }
 
     /// The log start offset and the last stable offset.

@@ -212,10 +212,12 @@ impl TopicNames {
     /// The topic and the number under which Kafka knows a partition.
     #[must_use]
     pub fn locate(&self, topic: Topic, partition: PartitionId) -> (Cow<'_, str>, PartitionId) {
-        match (topic == Topic::Input).then(|| self.inputs.get(partition)).flatten() {
-            Some(input) => (input.topic.into(), PartitionId(input.partition)),
-            None => (self.of(topic).into(), partition),
+        if topic == Topic::Input
+            && let Some(input) = self.inputs.get(partition)
+        {
+            return (input.topic.into(), PartitionId(input.partition));
         }
+        (self.of(topic).into(), partition)
     }
 
     pub(crate) fn written(&self, has_alarms: bool) -> Vec<&str> {

@@ -91,8 +91,9 @@ impl ClientFactory {
             let progress = std::mem::take(&mut *clients.progress.lock());
             if !progress.is_empty()
                 && let Err(error) = groups::commit(&clients.reading, &clients.options.group_id, &progress).await
-                && !std::mem::replace(&mut has_logged, true)
+                && !has_logged
             {
+                has_logged = true;
                 tracing::info!(%error, "cannot commit input offsets for lag monitoring");
             }
             drop(clients);

@@ -68,7 +68,11 @@ pub(super) async fn probe(clients: &Arc<ClientFactory>, targets: &[ProbeTarget],
         round.add_response(path.id, BrokerResponse::after(took, within));
         for partition in partitions {
             let (topic, _) = clients.options.topics.locate(Topic::Input, partition);
-            if let Some(error) = result.as_ref().map_or_else(Some, |errors| errors.get(&partition)) {
+            let error = match &result {
+                Ok(errors) => errors.get(&partition),
+                Err(error) => Some(error),
+            };
+            if let Some(error) = error {
                 round.add_failure(partition, path.fault(error), path.describe(error, &topic));
             }
         }
@@ -164,7 +168,7 @@ async fn test(
         let ping = ping_request().with_unknown_tagged_field(PADDING_TAG, Bytes::from_static(&PADDING));
         connection.send(&ping)?.close_unless_answered(within).await;
     }
-    connection.is_open().then(PartitionErrors::new).ok_or(RequestError::TimedOut(path.broker))
+    if connection.is_open() { Ok(PartitionErrors::new()) } else { Err(RequestError::TimedOut(path.broker)) }
 }
 
 /// Looks up the log end of each partition, because nodes compare their results by partition. Then fetches one partition of each topic
@@ -182,7 +186,8 @@ async fn fetch_at_end(
     if connection.throttled_until().is_some() {
         return Ok(errors);
     }
-    let located: Vec<_> = partitions.iter().map(|it| clients.options.topics.locate(Topic::Input, *it)).collect();
+    let located: Vec<_> =
+        partitions.iter().map(|partition| clients.options.topics.locate(Topic::Input, *partition)).collect();
     let wanted: Vec<_> = located.iter().map(|(topic, number)| (&**topic, partition_index(*number))).collect();
     let ends = OffsetLookup::send(brokers, &wanted, OffsetSpec::End).wait().await;
     let mut first_of_each = BTreeMap::new();
@@ -221,7 +226,8 @@ async fn fetch_at_end(
 /// Looks up the input's leaders and the coordinators of partitions that have failed, because they may have moved.
 async fn refresh(clients: Arc<ClientFactory>, failed: Vec<ProbeTarget>) -> Result<(), RequestError> {
     let ClientFactory { options, reading, writing, .. } = &*clients;
-    let inputs: BTreeSet<_> = failed.iter().map(|it| options.topics.locate(Topic::Input, it.partition).0).collect();
+    let inputs: BTreeSet<_> =
+        failed.iter().map(|target| options.topics.locate(Topic::Input, target.partition).0).collect();
     reading.metadata(&Vec::from_iter(inputs.iter().map(AsRef::as_ref))).await?;
     // Rounds can fail faster than their lookups end. What is still wrong after those fails the next round too.
     let Ok(_looking_up) = clients.coordinator_lookups.try_lock() else { return Ok(()) };

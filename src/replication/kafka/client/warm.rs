@@ -19,8 +19,8 @@ type Lanes = BTreeSet<(String, Lane)>;
 
 /// Opens the connections that a promotion of this partition needs.
 pub(super) async fn connect(clients: &ClientFactory, partition: PartitionId) -> Result<(), RequestError> {
-    let lanes = [&clients.writing, &clients.reading].into_iter().zip(needed_lanes(clients, &[partition], false).await?);
-    for (brokers, lanes) in lanes {
+    let [writes, reads] = needed_lanes(clients, &[partition], false).await?;
+    for (brokers, lanes) in [(&clients.writing, writes), (&clients.reading, reads)] {
         for (address, lane) in lanes {
             brokers.pool.connection(&address, lane).await?;
         }
@@ -36,7 +36,8 @@ pub(super) async fn maintain(clients: &ClientFactory, partitions: &[PartitionId]
         brokers.pool.keep_alive(2 * options.transaction_timeout.max(options.operation_timeout));
     }
     let lanes = async {
-        let inputs: BTreeSet<_> = partitions.iter().map(|it| options.topics.locate(Topic::Input, *it).0).collect();
+        let inputs: BTreeSet<_> =
+            partitions.iter().map(|partition| options.topics.locate(Topic::Input, *partition).0).collect();
         let inputs = inputs.iter().map(AsRef::as_ref).filter(|topic: &&str| !topic.is_empty());
         reading.metadata(&Vec::from_iter(written.iter().copied().chain(inputs))).await?;
         writing.metadata(&written).await?;
@@ -54,8 +55,9 @@ pub(super) async fn maintain(clients: &ClientFactory, partitions: &[PartitionId]
         for (brokers, lanes) in [(writing, &writes), (reading, &reads)] {
             for (address, lane) in lanes {
                 let is_single = matches!(lane, Lane::Group | Lane::Probe | Lane::Fetch(_) | Lane::LongPoll(_));
+                let wanted = if is_single { 1 } else { count };
                 if !failed.contains(address)
-                    && let Err(error) = brokers.pool.open_spare(address, *lane, if is_single { 1 } else { count }).await
+                    && let Err(error) = brokers.pool.open_spare(address, *lane, wanted).await
                 {
                     tracing::debug!(%error, "not warm yet");
                     failed.insert(address);
@@ -91,7 +93,9 @@ async fn needed_lanes(
         }
         let id = options.transactional_id(*partition);
         let found = writing.coordinator(CoordinatorType::Transactions, &id, COORDINATOR_AGE_MAX).await?;
-        writes.extend(found.ok().map(|address| (address, Lane::Coordinator)));
+        if let Ok(address) = found {
+            writes.insert((address, Lane::Coordinator));
+        }
     }
     Ok([writes, reads])
 }

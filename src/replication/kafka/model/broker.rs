@@ -87,13 +87,20 @@ impl Kafka {
     /// [`Code::TopicAuthorizationFailed`], and retries [`Code::NotLeaderOrFollower`] silently.
     pub fn refuse(&mut self, topic: &str, access: Access, code: Option<Code>) {
         if let Some(topic) = self.topics.get_mut(topic) {
-            topic.refusals.remove(&access);
-            topic.refusals.extend(code.map(|code| (access, code)));
+            match code {
+                Some(code) => topic.refusals.insert(access, code),
+                None => topic.refusals.remove(&access),
+            };
         }
     }
 
     pub(super) fn check_access(&self, topic: &str, access: Access) -> Result<(), Code> {
-        self.topics.get(topic).and_then(|topic| topic.refusals.get(&access)).map_or(Ok(()), |code| Err(*code))
+        if let Some(topic) = self.topics.get(topic)
+            && let Some(code) = topic.refusals.get(&access)
+        {
+            return Err(*code);
+        }
+        Ok(())
     }
 
     /// Creates a topic with a new id.
@@ -305,7 +312,9 @@ impl Kafka {
             self.markers_lost += 1;
         } else if let Ok((log, config)) = self.partition_mut(topic, *partition) {
             log.mark(marker.producer, marker.commit, config, now_ms);
-            log.end += i64::from(hides_offsets && config.compact);
+            if hides_offsets && config.compact {
+                log.end += 1;
+            }
         }
         self.coordinator.marked(marker);
     }

@@ -106,7 +106,8 @@ impl Link {
         unanswered: &AtomicBool,
         request: impl Fn(&mut Kafka, &str) -> Result<T, Code> + Send + Sync + 'static,
     ) -> Result<T, Failure> {
-        let (request, id) = (Arc::new(request), transactional_id.to_owned());
+        let request = Arc::new(request);
+        let id = transactional_id.to_owned();
         let late = Arc::clone(&request);
         let copy = LateRequest { transactional_id: id.clone(), deliver: Arc::new(move |kafka| drop(late(kafka, &id))) };
         let attempt = || async {

@@ -62,7 +62,9 @@ impl ModelLog {
         let written = self.options.topics.written(has_alarms).into_iter();
         let mut routes: Vec<_> = written.map(|topic| Route::to(topic, partition.0, RequestKind::Probe)).collect();
         routes.push(Route::to(&self.options.transactional_id(partition), 0, RequestKind::Probe));
-        routes.extend(has_input.then(|| Route::to(&input, number.0, RequestKind::Fetch)));
+        if has_input {
+            routes.push(Route::to(&input, number.0, RequestKind::Fetch));
+        }
         let mut slowest = Duration::ZERO;
         for route in routes {
             let broker = route.broker.unwrap_or(0).cast_signed();
@@ -136,7 +138,8 @@ impl Topics for ModelLog {
 #[async_trait]
 impl Log for ModelLog {
     async fn input_reader(&self, partition: PartitionId) -> Result<Box<dyn Reader>, LogError> {
-        let (options, (name, number)) = (&self.options, self.options.topics.locate(Topic::Input, partition));
+        let options = &self.options;
+        let (name, number) = options.topics.locate(Topic::Input, partition);
         let found =
             self.link.retry_until_deadline(options.operation_timeout, |kafka| Ok(kafka.describe(&name))).await?;
         let mut reader = ModelReader::new(self.link(Request::InputFetch), name.into_owned(), options.operation_timeout);
@@ -217,8 +220,8 @@ impl Log for ModelLog {
     }
 
     fn throttled(&self) -> BTreeMap<String, Duration> {
-        let pause = Some(self.link.world.throttle()).filter(|pause| !pause.is_zero());
-        pause.map(|pause| ("model".to_owned(), pause)).into_iter().collect()
+        let pause = self.link.world.throttle();
+        if pause.is_zero() { BTreeMap::new() } else { BTreeMap::from([("model".to_owned(), pause)]) }
     }
 
     async fn identity(&self) -> Result<LogIdentity, LogError> {

@@ -116,6 +116,13 @@ pub(super) struct Segment {
     pub(super) entries: Vec<Entry>,
 }
 
+impl Segment {
+    fn should_roll(&self, batch_ms: i64, config: &TopicConfig) -> bool {
+        let is_old = self.first_ms.is_some_and(|first_ms| batch_ms - first_ms > config.segment_ms);
+        !self.entries.is_empty() && (is_old || self.entries.len() >= config.segment_records_max)
+    }
+}
+
 #[derive(Debug, Clone, Copy)]
 struct ProducerState {
     epoch: i16,
@@ -332,11 +339,7 @@ impl Partition {
             Content::Marker { .. } => now_ms,
         };
         let batch_ms = batch.iter().map(time_of).max().unwrap_or(now_ms);
-        let active = self.segments.last().filter(|active| {
-            let is_old = active.first_ms.is_some_and(|first_ms| batch_ms - first_ms > config.segment_ms);
-            !active.entries.is_empty() && (is_old || active.entries.len() >= config.segment_records_max)
-        });
-        if active.is_some() || self.segments.is_empty() {
+        if self.segments.last().is_none_or(|active| active.should_roll(batch_ms, config)) {
             self.segments.push(Segment { base: self.end, ..Segment::default() });
         }
         let Some(active) = self.segments.last_mut() else { return };

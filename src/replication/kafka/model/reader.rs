@@ -81,11 +81,12 @@ impl Position {
                 epochs.iter().find(|(offset, epoch)| !self.epochs.push(*offset, *epoch)).map(|(offset, _)| *offset)
             }
             Response::Diverged(epoch, end) => {
-                let lost_from = Some(self.epochs.divergence(*epoch, *end)).filter(|offset| *offset < self.next);
-                if lost_from.is_none() {
-                    self.epochs = LeaderEpochs::default();
+                let offset = self.epochs.divergence(*epoch, *end);
+                if offset < self.next {
+                    return Some(offset);
                 }
-                lost_from
+                self.epochs = LeaderEpochs::default();
+                None
             }
         }
     }
@@ -99,9 +100,12 @@ fn fetch(
     max: usize,
 ) -> Result<Response, Code> {
     kafka.check_access(topic, Access::Fetch)?;
-    let (log, from) = (kafka.partition(topic, partition.0)?, position.next);
+    let log = kafka.partition(topic, partition.0)?;
+    let from = position.next;
     let last_epoch = if position.has_fetched { position.epochs.before(from) } else { position.first_epoch };
-    if let Some(last_epoch) = last_epoch.filter(|_| from >= log.start) {
+    if let Some(last_epoch) = last_epoch
+        && from >= log.start
+    {
         let (common, end) = log.epoch_end(last_epoch);
         if common < last_epoch || end < from {
             return Ok(Response::Diverged(common, end));
@@ -189,7 +193,9 @@ impl ModelReader {
                 |kafka| {
                     is_append_time = kafka.has_append_time(&self.topic);
                     let (id, _) = kafka.describe(&self.topic).ok_or(Code::UnknownTopicOrPartition)?;
-                    if *position.topic_id.get_or_insert(*self.topic_id.get_or_insert(id)) != id {
+                    let reader_topic_id = *self.topic_id.get_or_insert(id);
+                    let expected_id = *position.topic_id.get_or_insert(reader_topic_id);
+                    if expected_id != id {
                         return Err(Code::UnknownTopicId);
                     }
                     fetch(kafka, &self.topic, partition, position, max)
@@ -209,7 +215,8 @@ impl ModelReader {
             }
             Err(Failure::Refused(Code::NotLeaderOrFollower)) => return 0,
             Err(Failure::Refused(code)) if position.reported_error != Some(code) => {
-                (position.reported_error, position.has_fetched) = (Some(code), true);
+                position.reported_error = Some(code);
+                position.has_fetched = true;
                 let error = match code {
                     Code::OffsetOutOfRange => LogError::OffsetOutOfRange { offset: position.next },
                     Code::UnknownTopicId => {
@@ -228,7 +235,7 @@ impl ModelReader {
         let observed = Some(ObservedEnd { sent_at, end: Offset(end) });
         position.status = Some(FetchStatus { next_due_at: Instant::now() + self.linger, observed });
         let mut events = found.len();
-        self.drained_at = (events > 0 && next == stable).then(Instant::now);
+        self.drained_at = if events > 0 && next == stable { Some(Instant::now()) } else { None };
         for record in found.iter().filter_map(|entry| record(entry, is_append_time)) {
             sink(Event::Record(partition, record));
         }
@@ -272,7 +279,10 @@ impl Reader for ModelReader {
     }
 
     fn resume(&mut self, partition: PartitionId, next: Offset, leader_epoch: Option<i32>) -> Result<(), LogError> {
-        if let Some(ahead) = self.positions.get_mut(&partition).filter(|it| !it.has_fetched && it.next <= next.0) {
+        if let Some(ahead) = self.positions.get_mut(&partition)
+            && !ahead.has_fetched
+            && ahead.next <= next.0
+        {
             ahead.epochs.resume(next.0, leader_epoch);
             return Ok(());
         }

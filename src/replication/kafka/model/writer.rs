@@ -56,20 +56,19 @@ impl ModelWriter {
         has_alarms: bool,
         keeps_epoch: bool,
     ) -> Result<Self, LogError> {
-        let (transactional_id, producer) = (options.transactional_id(partition), Producer::NONE);
-        let (sequences, ends, broken, broker_time, unanswered) = Default::default();
+        let transactional_id = options.transactional_id(partition);
         let mut writer = Self {
             link,
             options,
             partition,
             has_alarms,
             transactional_id,
-            producer,
-            sequences,
-            ends,
-            broken,
-            broker_time,
-            unanswered,
+            producer: Producer::NONE,
+            sequences: ByTopic::default(),
+            ends: ByTopic::default(),
+            broken: None,
+            broker_time: None,
+            unanswered: AtomicBool::new(false),
             keeps_epoch,
         };
         writer.producer = writer.init_producer().await?;
@@ -82,12 +81,8 @@ impl ModelWriter {
             }
             let messages: Vec<_> = open.into_iter().map(Message::to_abort).collect();
             let sent = writer.send(&messages).await;
-            writer
-                .abort()
-                .await
-                .map_err(classify)
-                .and(sent)
-                .map_err(|error| LogError::Unavailable(error.to_string()))?;
+            let aborted = writer.abort().await.map_err(classify);
+            aborted.and(sent).map_err(|error| LogError::Unavailable(error.to_string()))?;
         }
         Err(LogError::Unavailable(format!("a transaction of partition {partition} stays open")))
     }
@@ -137,7 +132,8 @@ impl ModelWriter {
 
     async fn add_partitions(&self, topics: &[Topic]) -> Result<(), Failure> {
         let names: Vec<_> = topics.iter().map(|topic| self.options.topics.of(*topic).to_owned()).collect();
-        let (producer, partition) = (self.producer, self.partition.0);
+        let producer = self.producer;
+        let partition = self.partition.0;
         self.call_coordinator(Request::AddPartitionsToTxn, self.options.transaction_timeout, move |kafka, id| {
             names.iter().try_for_each(|name| kafka.add_partition(id, producer, name, partition))
         })
@@ -147,17 +143,22 @@ impl ModelWriter {
     /// The broker may have forgotten the transactional id. If nobody has written since, this writer registers it again.
     async fn begin(&mut self, topics: &[Topic]) -> Result<(), Failure> {
         let added = self.add_partitions(topics).await;
-        let changelog = index_of(Topic::Changelog);
-        let has_moved = |bounds: Vec<Bounds>| bounds[changelog].end != self.ends[changelog];
-        if added != Err(Failure::Refused(Code::InvalidProducerIdMapping)) || has_moved(self.bounds().await?) {
+        if added != Err(Failure::Refused(Code::InvalidProducerIdMapping)) || self.has_changelog_moved().await? {
             return added;
         }
         let producer = self.init_producer().await?;
-        if has_moved(self.bounds().await?) {
+        if self.has_changelog_moved().await? {
             return added;
         }
-        (self.producer, self.sequences) = (producer, Default::default());
+        self.producer = producer;
+        self.sequences = ByTopic::default();
         self.add_partitions(topics).await
+    }
+
+    async fn has_changelog_moved(&self) -> Result<bool, Failure> {
+        let changelog = index_of(Topic::Changelog);
+        let bounds = self.bounds().await?;
+        Ok(bounds[changelog].end != self.ends[changelog])
     }
 
     /// Writes the messages of one topic, given with their indexes in the transaction, at or after offset `expected`. An oversized
@@ -180,9 +181,12 @@ impl ModelWriter {
         let records: Vec<_> = batch.iter().map(record).collect();
         let sequence = self.sequences[index_of(topic)];
         let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
-        let (producer, to, partition) = (self.producer, name.to_owned(), self.partition.0);
+        let producer = self.producer;
+        let to = name.to_owned();
+        let partition = self.partition.0;
+        let within = self.options.transaction_timeout / 2;
         // The sequence number makes a late copy harmless.
-        let (within, unanswered) = (self.options.transaction_timeout / 2, AtomicBool::default());
+        let unanswered = AtomicBool::default();
         let response = self
             .link
             .to(name, partition, RequestKind::Produce)
@@ -198,7 +202,7 @@ impl ModelWriter {
             Ok(first) => {
                 let kafka = self.link.kafka.lock();
                 let time = BrokerTime { time_ms: kafka.now_ms(), seen_at: std::time::Instant::now() };
-                self.broker_time = kafka.has_append_time(name).then_some(time);
+                self.broker_time = if kafka.has_append_time(name) { Some(time) } else { None };
                 self.sequences[index_of(topic)] = sequence.saturating_add(count);
                 Ok(first + i64::from(count))
             }
@@ -226,20 +230,26 @@ impl ModelWriter {
             let first = self.link.world.choose(Choice::Partition, topics.len());
             topics.rotate_left(first);
         }
-        let (mut next, mut first_error) = (ByTopic::default(), None);
+        let mut next = ByTopic::default();
+        let mut first_error = None;
         for topic in topics {
             let batch: Vec<_> = messages.iter().enumerate().filter(|(_, message)| message.topic == topic).collect();
             match self.produce(topic, &batch, self.ends[index_of(topic)]).await {
                 Ok(offset) => next[index_of(topic)] = Some(offset),
-                Err(error) => first_error = first_error.or(Some(error)),
+                Err(error) if first_error.is_none() => first_error = Some(error),
+                Err(_) => {}
             }
             fail_point!("mid_produce");
         }
-        first_error.map_or(Ok(next), Err)
+        match first_error {
+            Some(error) => Err(error),
+            None => Ok(next),
+        }
     }
 
     async fn end_transaction(&self, commit: bool) -> Result<(), Failure> {
-        let (within, producer) = (2 * self.options.transaction_timeout, self.producer);
+        let within = 2 * self.options.transaction_timeout;
+        let producer = self.producer;
         self.call_coordinator(Request::EndTxn, within, move |kafka, id| kafka.end_transaction(id, producer, commit))
             .await
     }
@@ -255,7 +265,9 @@ impl ModelWriter {
     }
 
     async fn bump_epoch(&mut self) -> Result<(), Failure> {
-        let (within, timeout_ms, before) = (2 * self.options.transaction_timeout, self.timeout_ms(), self.producer);
+        let within = 2 * self.options.transaction_timeout;
+        let timeout_ms = self.timeout_ms();
+        let before = self.producer;
         let bump = move |kafka: &mut Kafka, id: &str| kafka.bump_epoch(id, timeout_ms, before);
         let after = self.call_coordinator(Request::InitProducerId, within, bump).await?;
         if after.id != before.id && before.epoch < LAST_EPOCH {
@@ -323,7 +335,8 @@ impl Writer for ModelWriter {
             let bounds = |kafka: &mut Kafka| kafka.bounds(&self.options.topics.alarms, self.partition.0);
             let link = self.link.clone().sending(Request::ListOffsets);
             let bounds = link.retry_until_deadline(self.options.operation_timeout, bounds).await?;
-            (self.has_alarms, self.ends[index_of(Topic::Alarms)]) = (true, bounds.end);
+            self.has_alarms = true;
+            self.ends[index_of(Topic::Alarms)] = bounds.end;
         }
         Ok(())
     }

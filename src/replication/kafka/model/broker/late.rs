@@ -39,7 +39,9 @@ impl Kafka {
     /// Disabling drops the requests in transit.
     pub fn set_late_requests(&mut self, is_enabled: bool) {
         self.late.is_enabled = is_enabled;
-        self.late.in_transit.retain(|_| is_enabled);
+        if !is_enabled {
+            self.late.in_transit.clear();
+        }
     }
 
     /// How many requests have arrived late.
