@@ -1,6 +1,6 @@
 //! The agent: wires detector, planner, Raft and transport together, behind the handle [`Cluster`].
 //!
-//! `core` owns the state and decides, `runtime` does its IO, and `storage` owns the data folder. All other code sends them messages,
+//! `engine` owns the state and decides, `runtime` does its IO, and `storage` owns the data folder. All other code sends them messages,
 //! and reads what they publish.
 
 use std::collections::BTreeMap;

@@ -50,7 +50,7 @@ pub(crate) struct Node {
 }
 
 /// The engine's ends of the channels of a [`Node`].
-pub(crate) struct CoreEnds {
+pub(crate) struct EngineEnds {
     pub(crate) snapshots: watch::Sender<Arc<Snapshot>>,
     pub(crate) from_peers: mpsc::Receiver<Event>,
     pub(crate) local: mpsc::UnboundedReceiver<Event>,
@@ -62,7 +62,7 @@ impl Node {
         replicas: Arc<dyn Replicas>,
         incarnation: u64,
         restart: Option<Restart>,
-    ) -> (Arc<Self>, CoreEnds) {
+    ) -> (Arc<Self>, EngineEnds) {
         let (publisher, snapshots) = watch::channel(Arc::new(Snapshot::new(&storage.options)));
         let (from_peers, peer_events) = mpsc::channel(PEER_EVENTS_MAX);
         let (local, local_events) = mpsc::unbounded_channel();
@@ -83,7 +83,7 @@ impl Node {
             restart,
             started: Instant::now(),
         };
-        (Arc::new(node), CoreEnds { snapshots: publisher, from_peers: peer_events, local: local_events })
+        (Arc::new(node), EngineEnds { snapshots: publisher, from_peers: peer_events, local: local_events })
     }
 
     /// Time since the start of this process's agent.

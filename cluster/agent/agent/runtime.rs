@@ -12,7 +12,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use super::engine::Engine;
 use super::handler::Server;
 use super::messages::{Action, Audience, Event};
-use super::node::{CoreEnds, Node};
+use super::node::{EngineEnds, Node};
 use super::storage::Job;
 use super::{availability, bootstrap, incidents, last_run, outbox, proposals};
 use crate::raft::StatusWatch;
@@ -30,7 +30,7 @@ struct Runtime {
 }
 
 /// Starts the tasks that run until the agent stops.
-pub(super) fn start(node: &Arc<Node>, ends: CoreEnds, listener: net::Listener) {
+pub(super) fn start(node: &Arc<Node>, ends: EngineEnds, listener: net::Listener) {
     let transport = node.transport_options();
     let (outbox, reports) = mpsc::unbounded_channel();
     node.tasks.spawn("peer-listener", serve_forever(listener, Arc::new(Server(node.clone())), transport.clone()));
@@ -41,7 +41,7 @@ pub(super) fn start(node: &Arc<Node>, ends: CoreEnds, listener: net::Listener) {
 }
 
 impl Runtime {
-    async fn run(self, mut ends: CoreEnds) -> Infallible {
+    async fn run(self, mut ends: EngineEnds) -> Infallible {
         let node = &self.node;
         let mut engine = Engine::new(Arc::unwrap_or_clone(node.snapshot()));
         let begin = Instant::now();

@@ -1,4 +1,4 @@
-//! Verifies that the results in Kafka equal those of an uninterrupted run (the *clean run*). Reads all four topics with
+//! Verifies that the results in Kafka equal those of an uninterrupted run (the *clean run*). Reads all topics with
 //! `read_committed`, recomputes the input in this process, and compares.
 //!
 //! Each final window must appear exactly once, byte for byte. Each change (`emit = "changes"`) must equal its window at
