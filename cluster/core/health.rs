@@ -157,8 +157,7 @@ pub fn network_advice(view: &View, what_to_check: &str) -> String {
 #[must_use]
 pub fn kafka_obstacle(view: &View, node: &NodeView) -> Option<String> {
     let path = own_broken_path(node.report.as_ref()?, &view.aged_reports())?;
-    let repair =
-        if path.has_own_repair() { String::new() } else { network_advice(view, "its routes, firewall and MTU") };
+    let repair = if path.has_repair { String::new() } else { network_advice(view, "its routes, firewall and MTU") };
     Some(format!(
         "{} has had a bad path to Kafka for {} s, unlike other nodes: {}{repair}",
         node.slot,

@@ -32,6 +32,9 @@ pub struct BrokenPath {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub broker: Option<i32>,
     pub error: String,
+    /// Whether `error` names a repair. Older versions never set this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_repair: bool,
     pub for_ms: u64,
     pub partitions: Vec<PartitionId>,
 }
@@ -60,11 +63,6 @@ impl Paths {
 }
 
 impl BrokenPath {
-    /// Among [`Paths::failures`], only a denial names no broker. Its error says which ACL or credentials to correct.
-    pub(crate) fn has_own_repair(&self) -> bool {
-        self.broker.is_none()
-    }
-
     pub(crate) fn covers(&self, partition: PartitionId) -> bool {
         self.partitions.binary_search(&partition).is_ok()
     }

@@ -171,6 +171,25 @@ impl RequestError {
         matches!(self, Self::Access(_)) || self.response_code().is_some_and(is_forbidden)
     }
 
+    /// Whether the message tells the operator what to do.
+    pub(super) fn has_repair(&self) -> bool {
+        match self {
+            Self::Misadvertised { .. }
+            | Self::Versions { .. }
+            | Self::Access(_)
+            | Self::NoCoordinator
+            | Self::NoLeader { .. } => true,
+            Self::Refused { what, of, error } | Self::RefusedWithMessage { what, of, error, .. } => {
+                !repair(what, of, *error).is_empty()
+            }
+            Self::Unreachable { .. }
+            | Self::Broken { .. }
+            | Self::TimedOut(_)
+            | Self::Protocol { .. }
+            | Self::RetriesExhausted { .. } => false,
+        }
+    }
+
     pub(super) fn is_size_limit(&self) -> bool {
         let (Self::Refused { what, error, .. } | Self::RefusedWithMessage { what, error, .. }) = self else {
             return false;

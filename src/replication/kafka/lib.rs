@@ -43,8 +43,8 @@ pub use client::options::KafkaOptions;
 pub use error::{CommitError, LOGIN, LogError, forbidden};
 pub use log::{
     BrokerResponse, BrokerTime, Chunk, CommitResult, Event, FenceResult, FetchStatus, FirstReads, Linger, Log,
-    LogEntry, LogIdentity, NoInput, ObservedEnd, OffsetSpec, ProbeFault, ProbeRound, ProbeTarget, Reader, Sink, Topics,
-    Writer,
+    LogEntry, LogIdentity, NoInput, ObservedEnd, OffsetSpec, ProbeFailure, ProbeFault, ProbeRound, ProbeTarget, Reader,
+    Sink, Topics, Writer,
 };
 pub use properties::{ClientKind, Properties, PropertySource};
 pub use record::{InputMap, Message, OwnedRecord, Producer, Record, Topic, TopicNames};

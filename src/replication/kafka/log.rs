@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use hotspare_os::task::block_on;
 use hotspare_types::{Offset, PartitionId};
 pub use linger::Linger;
-pub use probes::{BrokerResponse, ProbeFault, ProbeRound, ProbeTarget};
+pub use probes::{BrokerResponse, ProbeFailure, ProbeFault, ProbeRound, ProbeTarget};
 pub use readers::NoInput;
 pub(crate) use readers::Renumbered;
 

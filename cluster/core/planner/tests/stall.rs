@@ -87,8 +87,13 @@ fn paths(world: &mut World, node: u64) -> &mut Paths {
 }
 
 fn break_path(world: &mut World, node: u64, for_ms: u64) {
-    let broken =
-        vec![BrokenPath { broker: Some(1), error: "no route".into(), for_ms, partitions: vec![PartitionId(0)] }];
+    let broken = vec![BrokenPath {
+        broker: Some(1),
+        error: "no route".into(),
+        has_repair: false,
+        for_ms,
+        partitions: vec![PartitionId(0)],
+    }];
     *paths(world, node) =
         Paths { unproven: vec![PartitionId(0)], broken, reached: Some(vec![2]), silent: vec![1], ..working() };
 }
@@ -147,8 +152,13 @@ fn a_refused_probe_counts_only_if_it_lasts_and_the_successor_has_succeeded_at_th
     for (broker, for_ms, counts) in
         [(Some(1), 2_000, true), (Some(1), 1_999, false), (Some(7), 2_000, false), (None, 2_000, false)]
     {
-        let refused =
-            vec![BrokenPath { broker, error: "not the leader".into(), for_ms, partitions: vec![PartitionId(0)] }];
+        let refused = vec![BrokenPath {
+            broker,
+            error: "not the leader".into(),
+            has_repair: false,
+            for_ms,
+            partitions: vec![PartitionId(0)],
+        }];
         *paths(&mut world, active) = Paths { unproven: vec![PartitionId(0)], refused, ..working() };
         assert_eq!(failover_of(&world, 0).is_some(), counts, "{broker:?} {for_ms}");
         world.replica(active, 0).waiting_ms = 11_000;

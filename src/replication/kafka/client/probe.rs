@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use super::factory::ClientFactory;
 use crate::consumer::request::{Fetch, WantedPartition};
 use crate::error::{RequestError, check};
-use crate::log::{BrokerResponse, OffsetSpec, ProbeFault, ProbeRound, ProbeTarget};
+use crate::log::{BrokerResponse, OffsetSpec, ProbeFailure, ProbeFault, ProbeRound, ProbeTarget};
 use crate::record::Topic;
 use crate::wire::brokers::{Brokers, CoordinatorType};
 use crate::wire::connection::ping_request;
@@ -39,6 +39,10 @@ struct Path {
 /// The errors of single partitions on a path that works.
 type PartitionErrors = BTreeMap<PartitionId, RequestError>;
 
+fn failure(fault: ProbeFault, error: &RequestError) -> ProbeFailure {
+    ProbeFailure { fault, text: error.to_string(), has_repair: error.has_repair() }
+}
+
 /// See [`Log::probe`](crate::Log::probe).
 pub(super) async fn probe(clients: &Arc<ClientFactory>, targets: &[ProbeTarget], within: Duration) -> ProbeRound {
     let begin = Instant::now();
@@ -49,9 +53,9 @@ pub(super) async fn probe(clients: &Arc<ClientFactory>, targets: &[ProbeTarget],
             match path {
                 Ok(path) => users.entry(path).or_default().push(target.partition),
                 Err(error) if error.is_denial() => {
-                    round.add_failure(target.partition, ProbeFault::Denied, error.to_string())
+                    round.add_failure(target.partition, failure(ProbeFault::Denied, &error))
                 }
-                Err(error) => round.add_failure(target.partition, ProbeFault::Refused(None), error.to_string()),
+                Err(error) => round.add_failure(target.partition, failure(ProbeFault::Refused(None), &error)),
             }
         }
     }
@@ -73,7 +77,8 @@ pub(super) async fn probe(clients: &Arc<ClientFactory>, targets: &[ProbeTarget],
                 Err(error) => Some(error),
             };
             if let Some(error) = error {
-                round.add_failure(partition, path.fault(error), path.describe(error, &topic));
+                let text = path.describe(error, &topic);
+                round.add_failure(partition, ProbeFailure { text, ..failure(path.fault(error), error) });
             }
         }
     }
@@ -81,7 +86,7 @@ pub(super) async fn probe(clients: &Arc<ClientFactory>, targets: &[ProbeTarget],
         && error.is_denial()
     {
         for target in targets {
-            round.add_failure(target.partition, ProbeFault::Denied, error.to_string());
+            round.add_failure(target.partition, failure(ProbeFault::Denied, &error));
         }
     }
     if !round.failures.is_empty() {

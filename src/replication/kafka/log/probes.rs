@@ -38,11 +38,19 @@ impl BrokerResponse {
     }
 }
 
+#[derive(Debug)]
+pub struct ProbeFailure {
+    pub fault: ProbeFault,
+    pub text: String,
+    /// Whether `text` tells the operator what to do.
+    pub has_repair: bool,
+}
+
 /// The results of one round of probes.
 #[derive(Debug, Default)]
 pub struct ProbeRound {
     pub partitions: BTreeSet<PartitionId>,
-    pub failures: BTreeMap<PartitionId, (ProbeFault, String)>,
+    pub failures: BTreeMap<PartitionId, ProbeFailure>,
     /// The worst response of each probed broker, by id.
     pub brokers: BTreeMap<i32, BrokerResponse>,
 }
@@ -57,12 +65,12 @@ impl ProbeRound {
         *worst = response.max(*worst);
     }
 
-    pub fn add_failure(&mut self, partition: PartitionId, fault: ProbeFault, text: String) {
-        if let ProbeFault::Silent(broker) = fault {
+    pub fn add_failure(&mut self, partition: PartitionId, failure: ProbeFailure) {
+        if let ProbeFault::Silent(broker) = failure.fault {
             self.add_response(broker, BrokerResponse::Missing);
         }
-        if self.failures.get(&partition).is_none_or(|(known, _)| *known < fault) {
-            self.failures.insert(partition, (fault, text));
+        if self.failures.get(&partition).is_none_or(|known| known.fault < failure.fault) {
+            self.failures.insert(partition, failure);
         }
     }
 }

@@ -16,8 +16,8 @@ use super::writer::ModelWriter;
 use super::{Access, Bounds, Code, Content, Entry, Kafka, ModelOptions, NewRecord, Request, RequestKind, Route, World};
 use crate::error::LogError;
 use crate::log::{
-    BrokerResponse, Chunk, FenceResult, Log, LogEntry, LogIdentity, OffsetSpec, ProbeFault, ProbeRound, ProbeTarget,
-    Reader, Renumbered, Topics, Writer as _,
+    BrokerResponse, Chunk, FenceResult, Log, LogEntry, LogIdentity, OffsetSpec, ProbeFailure, ProbeFault, ProbeRound,
+    ProbeTarget, Reader, Renumbered, Topics, Writer as _,
 };
 use crate::record::{InputMap, OwnedRecord, Topic};
 use crate::refusals::{Refusal, Refusals};
@@ -89,14 +89,17 @@ impl ModelLog {
                     Failure::Refused(code) if self.link.refusal(code).is_denial() => ProbeFault::Denied,
                     Failure::Refused(_) => ProbeFault::Refused(Some(broker)),
                 };
-                round.add_failure(partition, fault, failure.to_string());
+                round.add_failure(partition, ProbeFailure { fault, text: failure.to_string(), has_repair: false });
             }
         }
         for lookup in [Request::Metadata, Request::FindCoordinator] {
             if let Err(failure @ Failure::Refused(code)) = world.inject(lookup)
                 && self.link.refusal(code).is_denial()
             {
-                round.add_failure(partition, ProbeFault::Denied, failure.to_string());
+                round.add_failure(
+                    partition,
+                    ProbeFailure { fault: ProbeFault::Denied, text: failure.to_string(), has_repair: false },
+                );
             }
         }
         slowest

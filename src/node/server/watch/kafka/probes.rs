@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use hotspare_cluster_core::paths::{BrokenPath, Paths};
-use hotspare_kafka::{BrokerResponse, ProbeFault, ProbeRound};
+use hotspare_kafka::{BrokerResponse, ProbeFailure, ProbeFault, ProbeRound};
 use hotspare_types::{PartitionId, Wait};
 
 use super::ms;
@@ -73,7 +73,7 @@ impl Probes {
             silent: self.silent_at.keys().copied().collect(),
             ..Paths::default()
         };
-        for (partition, (fault, error)) in &self.last.failures {
+        for (partition, ProbeFailure { fault, text: error, has_repair }) in &self.last.failures {
             let since = self.failing_since[partition];
             if since == began_at && !stalled.contains(partition) {
                 continue;
@@ -92,6 +92,7 @@ impl Probes {
                 None => list.push(BrokenPath {
                     broker,
                     error: error.clone(),
+                    has_repair: *has_repair,
                     for_ms: ms(now - since),
                     partitions: vec![*partition],
                 }),
@@ -110,7 +111,7 @@ impl Probes {
 }
 
 fn fault_of(round: &ProbeRound, partition: PartitionId) -> Option<ProbeFault> {
-    round.failures.get(&partition).map(|(fault, _)| *fault)
+    round.failures.get(&partition).map(|failure| failure.fault)
 }
 
 #[cfg(test)]
@@ -133,7 +134,7 @@ mod tests {
                 ..ProbeRound::default()
             };
             if let Some(fault) = fault {
-                round.add_failure(PROBED, *fault, "error".to_owned());
+                round.add_failure(PROBED, ProbeFailure { fault: *fault, text: "error".to_owned(), has_repair: false });
             }
             probes.record(round, now, now);
         }
