@@ -100,7 +100,7 @@ impl Deref for Config {
 }
 
 impl Config {
-    /// The compiled `[input]`, `[window]` and `[output]` settings.
+    /// The compiled `[input]`, `[window]`, `[output]`, `[devices]` and `[[alarm]]`.
     #[must_use]
     pub fn settings(&self) -> &Arc<Settings> {
         &self.settings
@@ -117,7 +117,7 @@ impl Config {
         load_with_validator(self.path(), std::env::vars(), &self.sets, self.validator)
     }
 
-    /// A copy with different compiled `[input]`, `[window]` and `[output]` settings.
+    /// A copy with other [`Self::settings`].
     #[must_use]
     pub fn with_settings(&self, settings: Arc<Settings>) -> Self {
         Self { settings, ..self.clone() }

@@ -4,7 +4,7 @@
 //! A standby applies changelog records. Equal digests prove that both reach the same state.
 //!
 //! From the bottom up: `memory` holds bytes, `series` computes the windows of one series, `tables` hold all entries and can undo a
-//! batch, `time` and `alarms` keep their own rules, and `engine` applies records to them. The other modules are the methods of
+//! batch, `time` and `alarms` keep their own logic, and `engine` applies records to them. The other modules are the methods of
 //! [`Store`].
 
 mod alarms;

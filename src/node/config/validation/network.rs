@@ -1,4 +1,4 @@
-//! Rules about addresses, certificates and tokens.
+//! Validates addresses, certificates and tokens.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
