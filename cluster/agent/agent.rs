@@ -402,7 +402,7 @@ impl Cluster {
 
 fn check_options(options: &Options) -> Result<(), StartError> {
     let bad = |why: String| Err(StartError::Options(why));
-    let s = &options.settings;
+    let s = &options.tuning;
     if options.cluster_name.is_empty() || options.slot.0.is_empty() {
         return bad("cluster.name and node.slot must not be empty".into());
     }

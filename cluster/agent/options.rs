@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use hotspare_cluster_core::settings::Settings;
+use hotspare_cluster_core::tuning::Tuning;
 use hotspare_types::Slot;
 use hotspare_types::metrics::Meters;
 
@@ -29,7 +29,7 @@ pub struct Options {
     pub data_dir: PathBuf,
     /// The desired number of standbys for each partition.
     pub standbys: u32,
-    pub settings: Settings,
+    pub tuning: Tuning,
     /// Whether this node hosts replicas. Otherwise it only votes and confirms failures.
     pub replicas_here: bool,
     /// Whether this node is never promoted automatically.

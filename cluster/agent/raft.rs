@@ -8,8 +8,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use hotspare_cluster_core::raft_status::{Member, RaftStatus};
-use hotspare_cluster_core::settings::Settings;
 use hotspare_cluster_core::state::Batch;
+use hotspare_cluster_core::tuning::Tuning;
 use hotspare_os::atomic_file;
 use hotspare_os::sync::Mutex;
 use hotspare_types::NodeId;
@@ -131,21 +131,21 @@ impl Group {
         transport: Arc<dyn RaftTransport>,
         replicated: Arc<SharedState>,
     ) -> Result<Self, String> {
-        let Options { cluster_name, data_dir, settings, meters, .. } = options;
+        let Options { cluster_name, data_dir, tuning, meters, .. } = options;
         let folder = data_dir.join("raft");
-        let mut log = Log::open(&folder.join("log"), settings.fsync_warn).map_err(|e| e.to_string())?;
+        let mut log = Log::open(&folder.join("log"), tuning.fsync_warn).map_err(|e| e.to_string())?;
         log.file.disk.record_in(meters.clone());
         let machine = StateMachine::open(&folder.join("snapshot"), replicated).map_err(|e| e.to_string())?;
-        let config = config(cluster_name, settings).validate().map_err(|e| e.to_string())?;
-        let backoff = Arc::new(Mutex::new(ElectionBackoff::new(settings.raft_election_timeout_max)));
+        let config = config(cluster_name, tuning).validate().map_err(|e| e.to_string())?;
+        let backoff = Arc::new(Mutex::new(ElectionBackoff::new(tuning.raft_election_timeout_max)));
         log.backoff = Some(backoff.clone());
-        let network = Network { transport, rpc_timeout: settings.rpc_timeout, backoff, is_quiet: Arc::default() };
+        let network = Network { transport, rpc_timeout: tuning.rpc_timeout, backoff, is_quiet: Arc::default() };
         Ok(Self {
             me,
             snapshot_buffer: Arc::default(),
             file: Arc::downgrade(&log.file),
             disk: log.file.disk.clone(),
-            hung_after: HUNG_AFTER_MIN.max(settings.raft_election_timeout_max * HUNG_AFTER_ELECTION_TIMEOUTS),
+            hung_after: HUNG_AFTER_MIN.max(tuning.raft_election_timeout_max * HUNG_AFTER_ELECTION_TIMEOUTS),
             is_quiet: network.is_quiet.clone(),
             prompted: Arc::default(),
             storage_guards: [log.storage_guard(), machine.storage_guard()],
@@ -396,18 +396,18 @@ fn voted(vote: &Vote, granted: bool, last: Option<&LogId>) -> RaftResponse {
     RaftResponse::Voted { vote: vote.into(), granted, last: wire_log_id(last) }
 }
 
-fn config(cluster_name: &str, settings: &Settings) -> openraft::Config {
+fn config(cluster_name: &str, tuning: &Tuning) -> openraft::Config {
     let ms = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
     openraft::Config {
         cluster_name: cluster_name.to_owned(),
-        heartbeat_interval: ms(settings.raft_heartbeat_interval),
-        election_timeout_min: ms(settings.raft_election_timeout_min),
-        election_timeout_max: ms(settings.raft_election_timeout_max),
+        heartbeat_interval: ms(tuning.raft_heartbeat_interval),
+        election_timeout_min: ms(tuning.raft_election_timeout_min),
+        election_timeout_max: ms(tuning.raft_election_timeout_max),
         // This would silence a leader at its first late acknowledgement. See `Conduct::is_quiet` instead.
         quorum_loss_probe_interval: None,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(settings.snapshot_entries.max(1)),
-        replication_lag_threshold: settings.snapshot_entries.max(1) * 2,
-        max_in_snapshot_log_to_keep: settings.snapshot_entries.clamp(1, 1000),
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(tuning.snapshot_entries.max(1)),
+        replication_lag_threshold: tuning.snapshot_entries.max(1) * 2,
+        max_in_snapshot_log_to_keep: tuning.snapshot_entries.clamp(1, 1000),
         install_snapshot_timeout: 10_000,
         // A node restored from an old backup has lost entries that it acknowledged. Without this option, the leader
         // would never resend them.

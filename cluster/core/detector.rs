@@ -11,7 +11,7 @@ use hotspare_types::{Slot, Wait};
 
 use self::timeout::SilenceTimeout;
 use crate::history::{Evidence, Symptom};
-use crate::settings::Settings;
+use crate::tuning::Tuning;
 use crate::view::Liveness;
 
 #[cfg(test)]
@@ -134,7 +134,7 @@ struct Pause {
 #[derive(Clone, Debug)]
 pub struct Detector {
     me: Slot,
-    settings: Settings,
+    tuning: Tuning,
     peers: BTreeMap<Slot, Peer>,
     ticked: Option<Moment>,
     own_pause: Pause,
@@ -142,10 +142,10 @@ pub struct Detector {
 }
 
 impl Detector {
-    pub fn new(me: Slot, settings: Settings) -> Self {
+    pub fn new(me: Slot, tuning: Tuning) -> Self {
         Self {
             me,
-            settings,
+            tuning,
             peers: BTreeMap::new(),
             ticked: None,
             own_pause: Pause::default(),
@@ -158,7 +158,7 @@ impl Detector {
         if *slot == self.me || self.peers.contains_key(slot) {
             return;
         }
-        let grace = self.settings.placement_wait;
+        let grace = self.tuning.placement_wait;
         let peer = Peer {
             incarnation: 0,
             last_heard: now,
@@ -210,7 +210,7 @@ impl Detector {
     fn frozen_since(&self, now: Moment) -> Option<Moment> {
         let unnoticed = Pause { length: now.saturating_sub(self.ticked?), ended_at: now };
         let is_ending =
-            |pause: &Pause| ms(pause.length) >= Wait::OUTAGE_MS && now <= pause.ended_at + self.settings.own_stall_max;
+            |pause: &Pause| ms(pause.length) >= Wait::OUTAGE_MS && now <= pause.ended_at + self.tuning.own_stall_max;
         [self.own_pause, unnoticed].into_iter().find(is_ending).map(|pause| pause.ended_at - pause.length)
     }
 
@@ -259,7 +259,7 @@ impl Detector {
         } else {
             peer.timeout.record_gap(gap, now);
         }
-        if !new_process && gap > self.settings.heartbeat_interval + self.settings.own_stall_max {
+        if !new_process && gap > self.tuning.heartbeat_interval + self.tuning.own_stall_max {
             peer.pause = Pause { length: gap, ended_at: now };
         }
         peer.incarnation = incarnation;
@@ -325,7 +325,7 @@ impl Detector {
         };
         // Two thirds of the timeout is enough to confirm the silence, because the reporting node may have received one or two
         // more heartbeats than this node.
-        let enough = peer.timeout.get(&self.settings, now) * 2 / 3;
+        let enough = peer.timeout.get(&self.tuning, now) * 2 / 3;
         let Status::Suspect { since, refuted, .. } = &mut peer.status else {
             return Vec::new();
         };
@@ -357,7 +357,7 @@ impl Detector {
     pub fn tick(&mut self, now: Moment) -> Vec<Finding> {
         let gap = self.ticked.map_or(Duration::ZERO, |t| now.saturating_sub(t));
         self.ticked = Some(now);
-        let stalled = gap > self.settings.own_stall_max;
+        let stalled = gap > self.tuning.own_stall_max;
         if stalled {
             self.own_pause = Pause { length: gap, ended_at: now };
         }
@@ -368,7 +368,7 @@ impl Detector {
                 peer.silent_from += gap.min(now.saturating_sub(peer.silent_from));
             }
             let silence = now.saturating_sub(peer.silent_from);
-            let timeout = peer.timeout.get(&self.settings, now);
+            let timeout = peer.timeout.get(&self.tuning, now);
             match &mut peer.status {
                 Status::Live if !peer.probed && silence < timeout && silence >= timeout / 2 => {
                     peer.probed = true;
@@ -379,7 +379,7 @@ impl Detector {
                     findings.push(Finding::Confirm(slot.clone()));
                 }
                 Status::Suspect { asked, .. }
-                    if now.saturating_sub(*asked) >= self.settings.confirm_timeout && silence >= timeout =>
+                    if now.saturating_sub(*asked) >= self.tuning.confirm_timeout && silence >= timeout =>
                 {
                     *asked = now;
                     findings.push(Finding::Confirm(slot.clone()));
@@ -438,7 +438,7 @@ impl Detector {
 
     /// How long each peer may currently be silent before it is suspected.
     pub fn timeouts_ms(&self, now: Moment) -> BTreeMap<Slot, u64> {
-        self.peers.iter().map(|(slot, peer)| (slot.clone(), ms(peer.timeout.get(&self.settings, now)))).collect()
+        self.peers.iter().map(|(slot, peer)| (slot.clone(), ms(peer.timeout.get(&self.tuning, now)))).collect()
     }
 
     /// The length of a pause from which a node has resumed within the last `failover.stalled_after`, or zero.
@@ -446,10 +446,10 @@ impl Detector {
         let since_tick = now.saturating_sub(self.ticked.unwrap_or(now));
         let pause = match self.peers.get(slot) {
             Some(peer) => peer.pause,
-            None if since_tick > self.settings.own_stall_max => return since_tick,
+            None if since_tick > self.tuning.own_stall_max => return since_tick,
             None => self.own_pause,
         };
-        if now < pause.ended_at + self.settings.stalled_after { pause.length } else { Duration::ZERO }
+        if now < pause.ended_at + self.tuning.stalled_after { pause.length } else { Duration::ZERO }
     }
 
     /// How often peers have been suspected of failure, by outcome.

@@ -46,6 +46,6 @@ pub mod quorum;
 pub mod raft_status;
 pub mod readings;
 pub mod report;
-pub mod settings;
 pub mod state;
+pub mod tuning;
 pub mod view;

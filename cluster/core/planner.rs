@@ -11,8 +11,8 @@ use strum::AsRefStr;
 
 use crate::detector::{Cause, Moment, Verdict, ms_between};
 use crate::history::{EventKind, Evidence, Phases, Reason, RejectedCandidate};
-use crate::settings::Settings;
 use crate::state::{Command, OrderCommand, Partition, Stage, State};
+use crate::tuning::Tuning;
 use crate::view::Liveness;
 
 mod candidates;
@@ -159,10 +159,10 @@ impl Trigger {
 }
 
 /// Computes the next commands. The result is deterministic.
-pub fn plan(survey: &Survey<'_>, state: &State, settings: &Settings) -> Plan {
+pub fn plan(survey: &Survey<'_>, state: &State, tuning: &Tuning) -> Plan {
     let mut plan = Plan { faulty_standbys: placement::faulty_standbys(survey, state), ..Plan::default() };
     register_nodes(survey, state, &mut plan);
-    place_new_partitions(survey, state, settings, &mut plan);
+    place_new_partitions(survey, state, tuning, &mut plan);
     let mut moves = switchovers_in_progress(state);
     let mut loads = Loads::of(state);
     let is_kafka_down = survey.is_kafka_down();
@@ -173,28 +173,28 @@ pub fn plan(survey: &Survey<'_>, state: &State, settings: &Settings) -> Plan {
         if is_kafka_down || is_wait_shared || promotions::is_starting(survey, *partition, entry, &busy_nodes) {
             plan.timeouts_suspended.push(*partition);
         }
-        let Some(trigger) = find_trigger(survey, state, *partition, entry, is_wait_shared, settings) else {
+        let Some(trigger) = find_trigger(survey, state, *partition, entry, is_wait_shared, tuning) else {
             withhold::clear(*partition, entry, &mut plan);
             continue;
         };
         if trigger.kind == EventKind::Switchover && matches!(trigger.reason, Reason::Drain | Reason::Operator) {
-            if moves >= settings.moves_max {
+            if moves >= tuning.moves_max {
                 continue;
             }
             moves += 1;
         }
         let choice = choose(survey, state, *partition, entry, &trigger, &loads);
-        match withhold::check(survey, state, *partition, &trigger, &choice, settings) {
+        match withhold::check(survey, state, *partition, &trigger, &choice, tuning) {
             Some(withheld) => {
                 operations::expire_step(survey, state, &trigger, &withheld, &mut plan);
-                withhold::record(survey, state, &trigger, &choice, &withheld, settings, &mut plan);
+                withhold::record(survey, state, &trigger, &choice, &withheld, tuning, &mut plan);
                 plan.withheld.push(withheld);
             }
             None => {
                 if let Some(target) = choice.target {
                     loads.move_active(entry.active, target);
                 }
-                order(survey, *partition, entry, trigger, choice, settings, &mut plan);
+                order(survey, *partition, entry, trigger, choice, tuning, &mut plan);
             }
         }
     }
@@ -202,12 +202,12 @@ pub fn plan(survey: &Survey<'_>, state: &State, settings: &Settings) -> Plan {
     operations::expire_drill(survey, state, &mut plan);
     let is_failing_over = promotions::is_failing_over(survey, state, &plan);
     let busy = is_failing_over || plan.commands.iter().any(|c| matches!(c, Command::Order(_)));
-    let paused = settings.observe_only || state.blocking_pause(None, survey.wall).is_some();
+    let paused = tuning.observe_only || state.blocking_pause(None, survey.wall).is_some();
     if !busy && !paused {
-        placement::reconcile(survey, state, settings, &mut plan);
+        placement::reconcile(survey, state, tuning, &mut plan);
     }
     let awaits_protection = state.history.unprotected_from.is_some() && survey.standbys > 0;
-    if awaits_protection && !busy && placement::is_protected(survey, state, settings) {
+    if awaits_protection && !busy && placement::is_protected(survey, state, tuning) {
         // It goes first, because it does not cover a switchover in the same plan.
         plan.commands.insert(0, Command::Protected { at: survey.wall });
     }
@@ -244,13 +244,13 @@ fn register_nodes(survey: &Survey<'_>, state: &State, plan: &mut Plan) {
 }
 
 /// Creates and assigns the partitions of a new cluster, and assigns newly adopted partitions.
-fn place_new_partitions(survey: &Survey<'_>, state: &State, settings: &Settings, plan: &mut Plan) {
+fn place_new_partitions(survey: &Survey<'_>, state: &State, tuning: &Tuning, plan: &mut Plan) {
     let Some(count) = survey.partitions_of_input else {
         return;
     };
     if !state.partitions.is_empty() {
         let new = state.partitions.iter().filter(|(_, entry)| entry.is_new()).map(|(partition, _)| *partition);
-        return placement::initial(survey, state, &Vec::from_iter(new), settings, plan);
+        return placement::initial(survey, state, &Vec::from_iter(new), tuning, plan);
     }
     if count > crate::state::PARTITIONS_MAX {
         let text = format!("the input topic has {count} partitions, more than {}", crate::state::PARTITIONS_MAX);
@@ -258,14 +258,14 @@ fn place_new_partitions(survey: &Survey<'_>, state: &State, settings: &Settings,
         return;
     }
     let all_there = state.nodes.keys().all(|id| survey.nodes.get(id).is_some_and(|n| n.liveness == Liveness::Live));
-    let waited = survey.now.saturating_sub(survey.leader_since) >= settings.placement_wait;
+    let waited = survey.now.saturating_sub(survey.leader_since) >= tuning.placement_wait;
     if count == 0 || !(all_there || waited) {
         return;
     }
     let inputs = survey.proposed_inputs.to_vec();
     let count = if inputs.is_empty() { count } else { u32::try_from(inputs.len()).unwrap_or(count) };
     plan.commands.push(Command::CreatePartitions { count, inputs });
-    placement::initial(survey, state, &Vec::from_iter((0..count).map(PartitionId)), settings, plan);
+    placement::initial(survey, state, &Vec::from_iter((0..count).map(PartitionId)), tuning, plan);
 }
 
 /// Returns the reason why a partition needs a new promotion order, if it does. With `is_wait_shared`, a mere wait is no reason.
@@ -275,7 +275,7 @@ fn find_trigger(
     partition: PartitionId,
     entry: &Partition,
     is_wait_shared: bool,
-    settings: &Settings,
+    tuning: &Tuning,
 ) -> Option<Trigger> {
     if let Some(intent) = operations::failover(state, partition) {
         return Some(Trigger { proved: true, intent, ..Trigger::new(EventKind::Failover, Reason::Operator) });
@@ -303,7 +303,7 @@ fn find_trigger(
                 && silence.cause == Cause::Silent
             {
                 let reason = if was_shut_down { Reason::Shutdown } else { Reason::Silent };
-                let evidence = stall::still_commits(survey, state, partition, entry, silence.last_sign, settings);
+                let evidence = stall::still_commits(survey, state, partition, entry, silence.last_sign, tuning);
                 return Some(Trigger { verdict, evidence, ..Trigger::new(EventKind::Failover, reason) });
             }
             return Some(Trigger { verdict, ..ended });
@@ -327,7 +327,7 @@ fn find_trigger(
         Stage::Failed { .. } => !stall::has_had_attempt(survey, state, partition, entry),
         Stage::Ordered => {
             let since = survey.ordered_at.get(&partition).filter(|(epoch, _)| *epoch == entry.epoch);
-            let over = since.is_some_and(|(_, at)| survey.now.saturating_sub(*at) >= settings.promote_timeout);
+            let over = since.is_some_and(|(_, at)| survey.now.saturating_sub(*at) >= tuning.promote_timeout);
             let replica = seen.report().and_then(|report| report.replica(partition));
             // The report of the outcome may still be on its way.
             let has_committed =
@@ -368,7 +368,7 @@ fn order(
     entry: &Partition,
     trigger: Trigger,
     choice: Choice,
-    settings: &Settings,
+    tuning: &Tuning,
     plan: &mut Plan,
 ) {
     let Some(target) = choice.target else { return };
@@ -402,7 +402,7 @@ fn order(
         phases_ms,
         passed_over: choice.passed_over,
         waited_ms: inherited_wait.map(|wait| wait.for_ms),
-        antiflap_window_ms: millis(settings.antiflap_window),
+        antiflap_window_ms: millis(tuning.antiflap_window),
         operation: trigger.intent.operation,
     })));
 }

@@ -6,7 +6,7 @@ use hotspare_types::WallTime;
 
 use crate::detector::ms;
 use crate::history::{EventResult, History, HistoryEvent, Reason};
-use crate::settings::Settings;
+use crate::tuning::Tuning;
 
 /// Probation lasts `failover.antiflap_max`, and doubles with each further fault, up to this many times.
 const DOUBLINGS_MAX: u32 = 5;
@@ -14,9 +14,9 @@ const DOUBLINGS_MAX: u32 = 5;
 const SAME_FAULT_MS: u64 = 10_000;
 
 /// The incarnations of the processes that are on probation. It ends by itself, or earlier with a successful promotion or a restart.
-pub fn processes(history: &History, now: WallTime, settings: &Settings) -> BTreeSet<u64> {
+pub fn processes(history: &History, now: WallTime, tuning: &Tuning) -> BTreeSet<u64> {
     let age_ms = |event: &HistoryEvent| now.0.abs_diff(event.at.0);
-    let length_ms = |doublings: u32| ms(settings.antiflap_max).saturating_mul(1 << doublings);
+    let length_ms = |doublings: u32| ms(tuning.antiflap_max).saturating_mul(1 << doublings);
     let recent = history.events.iter().rev().take_while(|event| age_ms(event) < length_ms(DOUBLINGS_MAX + 2));
     let mut promoted_at = BTreeMap::new();
     let mut faults: BTreeMap<u64, Vec<&HistoryEvent>> = BTreeMap::new();

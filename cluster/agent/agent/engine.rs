@@ -214,7 +214,7 @@ impl Engine {
         self.reported = urgent;
         self.leader.on_report(&heartbeat.report, cx);
         let audience = if cx.format_level() >= RARE_REPORTS_SINCE && cx.now >= self.settled_at {
-            let is_troubled = shows_trouble(&heartbeat.report, &cx.options.settings) || self.has_troubled_peer(cx);
+            let is_troubled = shows_trouble(&heartbeat.report, &cx.options.tuning) || self.has_troubled_peer(cx);
             self.reporting.audience(&heartbeat, is_troubled, cx.now)
         } else {
             self.reporting.reset();
@@ -226,12 +226,12 @@ impl Engine {
     /// Whether a peer that is not known to be gone reports trouble, has missed a heartbeat, or lacks this node's report.
     fn has_troubled_peer(&self, cx: &Context<'_>) -> bool {
         let detector = &self.known.detector;
-        let settings = &cx.options.settings;
+        let tuning = &cx.options.tuning;
         self.known.peers.iter().any(|(slot, peer)| {
             let report = &peer.heartbeat.report;
-            let is_late = detector.age(slot, cx.now).is_some_and(|age| age > 2 * settings.heartbeat_interval);
+            let is_late = detector.age(slot, cx.now).is_some_and(|age| age > 2 * tuning.heartbeat_interval);
             matches!(detector.liveness(slot), Liveness::Live | Liveness::Suspect)
-                && (is_late || report.unheard.contains(&cx.me()) || shows_trouble(report, settings))
+                && (is_late || report.unheard.contains(&cx.me()) || shows_trouble(report, tuning))
         })
     }
 

@@ -162,7 +162,7 @@ async fn serve_query(node: &Node, query: PeerQuery) -> PeerQueryResult {
     let _ = node.queries.borrow().as_ref().map(|queue| queue.try_send(IncomingQuery { query, respond }));
     let body = response.await.map_err(|_| "the node is busy, or is starting or stopping".to_owned())??;
     // The frame escapes the quotes in the body, which at most doubles its size.
-    let bytes_max = node.options.settings.frame_bytes_max / 2;
+    let bytes_max = node.options.tuning.frame_bytes_max / 2;
     if body.len() >= bytes_max {
         return Err(format!(
             "the response has {} bytes, more than half of peers.frame_bytes_max; lower \"limit\"",
@@ -283,8 +283,8 @@ async fn join(node: &Node, from: &Hello, new: NewNode) -> Response {
         Some((old, _, lost)) => {
             let last = node.snapshot().last_heard.get(&old).copied().unwrap_or_default();
             let silent = node.now().saturating_sub(last);
-            let settings = &node.options.settings;
-            let wanted = if lost { settings.suspect_after } else { settings.slot_takeover_after };
+            let tuning = &node.options.tuning;
+            let wanted = if lost { tuning.suspect_after } else { tuning.slot_takeover_after };
             if silent < wanted {
                 return Response::Wait(format!(
                     "node {old} of {} was last seen {} ms ago; a node with an empty disk can take its slot after {} \

@@ -64,7 +64,7 @@ fn add_disk(cx: &Context<'_>, report: &mut NodeReport) {
     if let Some(why) = cx.raft.storage_problem() {
         report.disk_failed = Some(format!("{RAFT_STOPPED}: {why}"));
         report.disk_problem_code = Some(Problem::RaftStopped);
-    } else if cx.raft.disk.usual_fsync >= cx.options.settings.raft_election_timeout_min {
+    } else if cx.raft.disk.usual_fsync >= cx.options.tuning.raft_election_timeout_min {
         report.warnings.push(Problem::DiskSlow.report(format!(
             "the disk of {} needs {} ms for an fsync of the Raft log, and a failover waits for up to five. Repair: give \
              node.data_dir a faster volume, or accept the delay by raising raft.election_timeout_min above that time",
@@ -75,7 +75,7 @@ fn add_disk(cx: &Context<'_>, report: &mut NodeReport) {
 }
 
 fn add_links(known: &Snapshot, cx: &Context<'_>, report: &mut NodeReport) {
-    let settings = &cx.options.settings;
+    let tuning = &cx.options.tuning;
     let is_heard = |slot: &Slot| {
         known.is_live(slot) && known.peers.get(slot).map(|peer| peer.incarnation) == known.detector.incarnation(slot)
     };
@@ -89,13 +89,13 @@ fn add_links(known: &Snapshot, cx: &Context<'_>, report: &mut NodeReport) {
             }
         };
         // The lease of a Raft leader runs from the time at which its heartbeat was due.
-        if round_trip + settings.raft_heartbeat_interval > settings.raft_election_timeout_max {
+        if round_trip + tuning.raft_heartbeat_interval > tuning.raft_election_timeout_max {
             report.too_distant.push(*id);
         }
         round_trips.push((round_trip, &member.slot));
     }
     if let Some((round_trip, slot)) = round_trips.into_iter().max()
-        && round_trip > settings.raft_heartbeat_interval
+        && round_trip > tuning.raft_heartbeat_interval
     {
         let effect = if report.too_distant.is_empty() { "slows down failovers" } else { "is too long for a quorum" };
         report.warnings.push(Problem::PeerLinkSlow.report(format!(

@@ -137,11 +137,11 @@ impl Node {
     }
 
     pub(crate) fn transport_options(&self) -> TransportOptions {
-        let settings = &self.options.settings;
+        let tuning = &self.options.tuning;
         TransportOptions {
-            probe_timeout: settings.probe_timeout,
-            frame_bytes_max: settings.frame_bytes_max,
-            idle_max: (settings.suspect_after * 4).max(Duration::from_secs(1)),
+            probe_timeout: tuning.probe_timeout,
+            frame_bytes_max: tuning.frame_bytes_max,
+            idle_max: (tuning.suspect_after * 4).max(Duration::from_secs(1)),
             tls: self.options.tls.clone(),
         }
     }

@@ -118,7 +118,7 @@ pub(super) async fn campaign(node: Arc<Node>, dead: Slot, incarnation: u64, vote
     let before = group.status();
     let request = Request::Proof { slot: dead.clone(), incarnation };
     let polls = voters.iter().map(|slot| {
-        let within = node.options.settings.confirm_timeout + node.links.round_trip(slot).unwrap_or_default();
+        let within = node.options.tuning.confirm_timeout + node.links.round_trip(slot).unwrap_or_default();
         node.links.request(slot, &request, within)
     });
     let confirming = join_all(polls).await.into_iter().filter_map(|response| match response {

@@ -45,7 +45,7 @@ impl Runtime {
         let node = &self.node;
         let mut engine = Engine::new(Arc::unwrap_or_clone(node.snapshot()));
         let begin = Instant::now();
-        let [mut ticks, mut heartbeats] = [TICK, node.options.settings.heartbeat_interval].map(|period| {
+        let [mut ticks, mut heartbeats] = [TICK, node.options.tuning.heartbeat_interval].map(|period| {
             // Timers that stay aligned share their wake-ups.
             let mut timer = interval_at(begin, period);
             timer.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -126,7 +126,7 @@ impl Runtime {
 }
 
 async fn probe(node: Arc<Node>, slot: Slot, address: String) {
-    let within = node.options.settings.confirm_timeout + node.links.round_trip(&slot).unwrap_or_default();
+    let within = node.options.tuning.confirm_timeout + node.links.round_trip(&slot).unwrap_or_default();
     if accepts_connections(&address, within).await {
         node.notify(Event::Observed { slot, seen: Observation::Accepts, at: node.now() });
     }
@@ -134,7 +134,7 @@ async fn probe(node: Arc<Node>, slot: Slot, address: String) {
 
 async fn ask_for_view(node: Arc<Node>, about: Slot, reporter: Slot) {
     let asked_at = node.now();
-    let within = node.options.settings.rpc_timeout.max(node.options.settings.confirm_timeout);
+    let within = node.options.tuning.rpc_timeout.max(node.options.tuning.confirm_timeout);
     if let Ok(Response::View(Some(view))) = node.links.request(&reporter, &Request::ViewOf(about.clone()), within).await
     {
         node.notify(Event::PeerView { about, reporter, view, asked_at });

@@ -133,7 +133,7 @@ impl Snapshot {
     pub(crate) fn new(options: &Options) -> Self {
         Self {
             is_stopping: false,
-            detector: Detector::new(options.slot.clone(), options.settings.clone()),
+            detector: Detector::new(options.slot.clone(), options.tuning.clone()),
             peers: BTreeMap::new(),
             last_heard: BTreeMap::new(),
             order_timings: Arc::default(),

@@ -7,8 +7,8 @@ use hotspare_cluster_core::detector::ms;
 use hotspare_cluster_core::history::EventKind;
 use hotspare_cluster_core::planner::failover_backoff;
 use hotspare_cluster_core::raft_status::RaftStatus;
-use hotspare_cluster_core::settings::Settings;
 use hotspare_cluster_core::state::{Stage, State};
+use hotspare_cluster_core::tuning::Tuning;
 use hotspare_cluster_core::view::{Liveness, NodeView, PartitionView, View, WithheldView};
 use hotspare_types::{NodeId, Problem, WallTime};
 
@@ -94,7 +94,7 @@ fn build(known: &Snapshot, cx: &Context<'_>, foreign: Option<&str>) -> View {
         voters: status.voters.iter().copied().collect(),
         partitions_of_input: nodes.iter().filter_map(|node| node.report.as_ref()?.partitions_of_input).max(),
         nodes,
-        partitions: partitions(state, &cx.options.settings, cx.wall),
+        partitions: partitions(state, &cx.options.tuning, cx.wall),
         withheld: withheld.collect(),
         shortfall: leader.and_then(|leader| leader.shortfall.clone()),
         pause: state.paused(None, cx.wall).cloned(),
@@ -174,9 +174,9 @@ fn median(mut all: Vec<i64>) -> i64 {
     all.get(all.len().saturating_sub(1) / 2).copied().unwrap_or_default()
 }
 
-fn partitions(state: &State, settings: &Settings, wall: WallTime) -> Vec<PartitionView> {
+fn partitions(state: &State, tuning: &Tuning, wall: WallTime) -> Vec<PartitionView> {
     let view = |(partition, entry): (&hotspare_types::PartitionId, &hotspare_cluster_core::state::Partition)| {
-        let flap = failover_backoff(state, *partition, entry, wall, settings, true);
+        let flap = failover_backoff(state, *partition, entry, wall, tuning, true);
         let switchover = entry.order.as_ref().filter(|o| o.kind == EventKind::Switchover);
         PartitionView {
             partition: *partition,

@@ -128,7 +128,7 @@ impl Storage {
     ) -> Result<Self, String> {
         let publisher = AssignmentPublisher::new(identity.node_id, incarnation);
         let this = Self {
-            replicated: Arc::new(SharedState::new(publisher, options.settings.history_events_max)),
+            replicated: Arc::new(SharedState::new(publisher, options.tuning.history_events_max)),
             links: Arc::new(Links::new(options.meters.clone())),
             options: Arc::new(options),
             stored: watch::Sender::new(Arc::new(Stored {

@@ -13,7 +13,7 @@ use hotspare_cluster_agent::{Cluster, Options, StartError};
 use hotspare_cluster_core::history::HistoryEvent;
 use hotspare_cluster_core::operation::TokenHash;
 use hotspare_cluster_core::report::{NodeReport, PromotionOutcome, PromotionResult, Replicas};
-use hotspare_cluster_core::settings::Settings;
+use hotspare_cluster_core::tuning::Tuning;
 use hotspare_cluster_core::view::{PartitionView, View};
 use hotspare_types::{Epoch, IncidentReport, NodeId, Offset, PartitionId, PromotionPhases, ReplicaReport, Role, Slot};
 use serde::{Deserialize, Serialize};
@@ -68,13 +68,13 @@ impl ClusterSpec {
             advertise: self.addresses[slot].clone(),
             data_dir: self.data_dir(slot),
             standbys: self.standbys,
-            settings: Settings {
+            tuning: Tuning {
                 slot_takeover_after: Duration::from_millis(500),
                 placement_wait: Duration::from_secs(3),
                 antiflap_base: Duration::from_millis(self.antiflap_base_ms),
-                suspect_after: self.suspect_after.unwrap_or(Settings::default().suspect_after),
+                suspect_after: self.suspect_after.unwrap_or(Tuning::default().suspect_after),
                 is_suspect_after_adaptive: self.suspect_after.is_none(),
-                ..Settings::default()
+                ..Tuning::default()
             },
             meters: Default::default(),
             replicas_here: true,

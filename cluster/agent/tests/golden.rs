@@ -18,7 +18,7 @@ async fn a_node_resumes_from_the_files_of_the_first_release() {
         std::fs::copy(golden.join(from), data.join(to)).unwrap();
     }
     let mut options = spec.options("hotspare-0");
-    options.settings.voters = 1;
+    options.tuning.voters = 1;
     let node = Node::start(options, 2).await.unwrap();
     let actives = wait("both are active again", || Some(node.actives()).filter(|a| a.len() == 2)).await;
     assert_eq!(node.id(), NodeId(1));

@@ -14,7 +14,7 @@ use crate::common::{ALICE, ClusterSpec, Node, settled, wait};
 async fn start(spec: &ClusterSpec, slot: &str, voters: usize) -> Node {
     let mut options = spec.options(slot);
     options.expected_slots.truncate(3);
-    options.settings.voters = voters;
+    options.tuning.voters = voters;
     Node::start(options, spec.partitions).await.unwrap()
 }
 
@@ -159,7 +159,7 @@ async fn a_disk_declared_lost_is_replaced_without_waiting() {
     let mut nodes = Vec::new();
     let patient = |slot: &str| {
         let mut options = spec.options(slot);
-        options.settings.slot_takeover_after = std::time::Duration::from_secs(3600);
+        options.tuning.slot_takeover_after = std::time::Duration::from_secs(3600);
         options
     };
     for slot in spec.addresses.keys() {

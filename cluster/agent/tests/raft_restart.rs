@@ -27,7 +27,7 @@ async fn a_leader_that_cannot_write_a_snapshot_resumes_with_the_state_of_its_pee
     let mut nodes = Vec::new();
     for slot in ["a", "b", "c"] {
         let mut options = spec.options(slot);
-        options.settings.snapshot_entries = 4;
+        options.tuning.snapshot_entries = 4;
         nodes.push(Node::start(options, 1).await.unwrap());
     }
     let leads = |node: &Node| node.view().is_leader && settled(&node.view(), 1, 1);
@@ -81,10 +81,10 @@ async fn a_node_with_an_old_data_folder_does_not_elect_a_node_that_lacks_committ
     let spec = ClusterSpec::new(folder.path(), &["a", "b", "c"], 1);
     // Only `b` will have all entries, and it is the last to start an election.
     let mut slow = spec.options("b");
-    slow.settings.raft_election_timeout_min = Duration::from_secs(1);
-    slow.settings.raft_election_timeout_max = Duration::from_millis(1_500);
-    slow.settings.quorum_loss_probe_interval = Duration::from_secs(3);
-    slow.settings.proof_election = false;
+    slow.tuning.raft_election_timeout_min = Duration::from_secs(1);
+    slow.tuning.raft_election_timeout_max = Duration::from_millis(1_500);
+    slow.tuning.quorum_loss_probe_interval = Duration::from_secs(3);
+    slow.tuning.proof_election = false;
     let (a, b, c) =
         (spec.start("a").await.unwrap(), Node::start(slow, 1).await.unwrap(), spec.start("c").await.unwrap());
     wait("all vote", || {

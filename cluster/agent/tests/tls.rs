@@ -148,8 +148,8 @@ async fn a_plaintext_peer_is_refused() {
 
 /// Shortens the anti-flap backoff, because these tests restart nodes often.
 fn without_backoff(mut options: Options) -> Options {
-    options.settings.antiflap_base = Duration::from_millis(1);
-    options.settings.antiflap_max = Duration::from_millis(1);
+    options.tuning.antiflap_base = Duration::from_millis(1);
+    options.tuning.antiflap_max = Duration::from_millis(1);
     options
 }
 

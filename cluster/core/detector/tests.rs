@@ -9,7 +9,7 @@ fn ms(n: u64) -> Moment {
 }
 
 fn detector() -> Detector {
-    Detector::new(slot("a"), Settings::default())
+    Detector::new(slot("a"), Tuning::default())
 }
 
 /// A detector that connected to `b` (incarnation 7) and `c` (incarnation 8) at time 0.
@@ -197,7 +197,7 @@ fn is_deposed_by_pause(d: &mut Detector, from: u64, pause: u64) -> bool {
 fn a_configured_timeout_never_changes() {
     for (timeout, is_deposed) in [(5_000, false), (300, true)] {
         let mut d = connected();
-        d.settings = Settings { suspect_after: ms(timeout), is_suspect_after_adaptive: false, ..d.settings };
+        d.tuning = Tuning { suspect_after: ms(timeout), is_suspect_after_adaptive: false, ..d.tuning };
         assert_eq!(is_deposed_by_pause(&mut d, 0, 1_500), is_deposed);
         assert_eq!(Vec::from_iter(d.timeouts_ms(ms(12_500)).into_values()), [timeout, timeout]);
     }
@@ -229,7 +229,7 @@ fn a_pause_of_a_peer_or_of_this_node_is_known_for_a_moment() {
 #[test]
 fn a_node_that_stalls_every_second_still_reaches_a_long_timeout() {
     let mut d = connected();
-    d.settings = Settings { suspect_after: ms(5_000), is_suspect_after_adaptive: false, ..d.settings };
+    d.tuning = Tuning { suspect_after: ms(5_000), is_suspect_after_adaptive: false, ..d.tuning };
     let suspects = |second: &u64| {
         run(&mut d, second * 1_000, second * 1_000 + 800, &[("c", 8)]).contains(&Finding::Confirm(slot("b")))
     };

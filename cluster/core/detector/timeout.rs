@@ -5,7 +5,7 @@ use std::time::Duration;
 use hotspare_types::RecentMax;
 
 use super::Moment;
-use crate::settings::Settings;
+use crate::tuning::Tuning;
 
 /// Heartbeats needed before their regularity shortens the timeout.
 const SAMPLES_MIN: u32 = 200;
@@ -41,15 +41,15 @@ impl SilenceTimeout {
         }
     }
 
-    pub(super) fn get(&self, settings: &Settings, now: Moment) -> Duration {
-        if !settings.is_suspect_after_adaptive {
-            return settings.suspect_after;
+    pub(super) fn get(&self, tuning: &Tuning, now: Moment) -> Duration {
+        if !tuning.is_suspect_after_adaptive {
+            return tuning.suspect_after;
         }
         let usual = if self.samples < SAMPLES_MIN {
-            settings.suspect_after
+            tuning.suspect_after
         } else {
-            let by_gaps = 2 * self.gaps.get(now) + settings.heartbeat_interval;
-            by_gaps.max(4 * settings.heartbeat_interval).min(settings.suspect_after)
+            let by_gaps = 2 * self.gaps.get(now) + tuning.heartbeat_interval;
+            by_gaps.max(4 * tuning.heartbeat_interval).min(tuning.suspect_after)
         };
         usual.max(self.tolerated_pauses.get(now) * 3 / 2)
     }

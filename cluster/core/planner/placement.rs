@@ -11,8 +11,8 @@ use self::layout::Layout;
 use super::{Choice, Loads, Plan, Survey, Trigger, order};
 use crate::capacity::{Need, Shortfall};
 use crate::history::{EventKind, Reason};
-use crate::settings::Settings;
 use crate::state::{Partition, Stage, State};
+use crate::tuning::Tuning;
 
 mod balance;
 mod faults;
@@ -22,8 +22,8 @@ mod step;
 mod wanted;
 
 /// Adds the next changes of the placement to the plan.
-pub(super) fn reconcile(survey: &Survey<'_>, state: &State, settings: &Settings, plan: &mut Plan) {
-    let inventory = Inventory::new(survey, state, settings);
+pub(super) fn reconcile(survey: &Survey<'_>, state: &State, tuning: &Tuning, plan: &mut Plan) {
+    let inventory = Inventory::new(survey, state, tuning);
     let may_balance = plan.commands.is_empty() && plan.withheld.is_empty() && inventory.may_balance();
     let current = Layout::current(&inventory);
     let wanted = wanted::layout(&current, may_balance);
@@ -31,11 +31,11 @@ pub(super) fn reconcile(survey: &Survey<'_>, state: &State, settings: &Settings,
 }
 
 /// Gives new partitions an active and standbys.
-pub(super) fn initial(survey: &Survey<'_>, state: &State, new: &[PartitionId], settings: &Settings, plan: &mut Plan) {
+pub(super) fn initial(survey: &Survey<'_>, state: &State, new: &[PartitionId], tuning: &Tuning, plan: &mut Plan) {
     if new.is_empty() {
         return;
     }
-    let inventory = Inventory::new(survey, state, settings);
+    let inventory = Inventory::new(survey, state, tuning);
     let mut layout = Layout::current(&inventory);
     let mut loads = Loads::of(state);
     for &partition in new {
@@ -56,13 +56,13 @@ pub(super) fn initial(survey: &Survey<'_>, state: &State, new: &[PartitionId], s
         let entry = Partition { standbys: holders.followers().collect(), ..Partition::default() };
         let choice =
             Choice { target: holders.active, highest_epoch: survey.highest_epoch(partition), ..Choice::default() };
-        order(survey, partition, &entry, Trigger::new(EventKind::Initial, Reason::Initial), choice, settings, plan);
+        order(survey, partition, &entry, Trigger::new(EventKind::Initial, Reason::Initial), choice, tuning, plan);
     }
 }
 
 /// Whether each partition has an active, and as many standbys that can take over as it should have and the running nodes allow.
-pub(super) fn is_protected(survey: &Survey<'_>, state: &State, settings: &Settings) -> bool {
-    let inventory = Inventory::new(survey, state, settings);
+pub(super) fn is_protected(survey: &Survey<'_>, state: &State, tuning: &Tuning) -> bool {
+    let inventory = Inventory::new(survey, state, tuning);
     let needed = inventory.possible_standbys(inventory.promotable_nodes().count());
     state.partitions.iter().all(|(&partition, entry)| {
         let can_take_over = |node: &&NodeId| {
@@ -75,8 +75,8 @@ pub(super) fn is_protected(survey: &Survey<'_>, state: &State, settings: &Settin
 }
 
 /// The replicas that do not fit now, or else after the worst failure of one machine.
-pub fn shortfall(survey: &Survey<'_>, state: &State, settings: &Settings) -> Option<Shortfall> {
-    let inventory = Inventory::new(survey, state, settings);
+pub fn shortfall(survey: &Survey<'_>, state: &State, tuning: &Tuning) -> Option<Shortfall> {
+    let inventory = Inventory::new(survey, state, tuning);
     if inventory.fits_on_every_node() {
         return None;
     }

@@ -11,8 +11,8 @@ use crate::detector::{Moment, ms, ms_between};
 use crate::health::check_ready;
 use crate::history::{EventKind, Evidence, HistoryEvent, Reason, Symptom};
 use crate::report::{AgedReport, NodeReport};
-use crate::settings::Settings;
 use crate::state::{Partition, Stage, State};
+use crate::tuning::Tuning;
 
 /// A wait is a stall at this many times what is usual, and this many times `stalled_after`. A Kafka leader change blocks a partition
 /// for over a second, because followers retry only after `replica.fetch.backoff.ms`.
@@ -243,10 +243,10 @@ pub(super) fn still_commits(
     partition: PartitionId,
     entry: &Partition,
     last_sign: Moment,
-    settings: &Settings,
+    tuning: &Tuning,
 ) -> Vec<Evidence> {
     // A commit made before the last heartbeat may arrive shortly after it.
-    let after = last_sign + 2 * settings.heartbeat_interval;
+    let after = last_sign + 2 * tuning.heartbeat_interval;
     let seen = |standby: &NodeId| {
         let node = survey.nodes.get(standby)?;
         let replica =

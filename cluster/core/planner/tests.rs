@@ -23,7 +23,7 @@ use crate::state::NewNode;
 /// A simulated cluster of nodes 1, 2, and so on. Node 1 is the Raft leader.
 struct World {
     state: State,
-    settings: Settings,
+    tuning: Tuning,
     nodes: BTreeMap<NodeId, Sim>,
     standbys: u32,
     /// The Raft voters. `None` means that all nodes vote.
@@ -58,7 +58,7 @@ impl World {
     fn new(nodes: u64, partitions: u32, standbys: u32) -> Self {
         let mut world = Self {
             state: State::default(),
-            settings: Settings::default(),
+            tuning: Tuning::default(),
             nodes: BTreeMap::new(),
             standbys,
             voters: None,
@@ -98,7 +98,7 @@ impl World {
     }
 
     fn plan(&self) -> Plan {
-        self.with_survey(|survey| plan(survey, &self.state, &self.settings))
+        self.with_survey(|survey| plan(survey, &self.state, &self.tuning))
     }
 
     fn with_survey<T>(&self, then: impl FnOnce(&Survey<'_>) -> T) -> T {
@@ -136,11 +136,11 @@ impl World {
             proposed_inputs: &[],
             standbys: self.standbys,
             voters: self.voters.clone().unwrap_or_else(|| self.nodes.keys().copied().collect()),
-            promote_retry_after: self.settings.promote_retry_after,
-            stuck_after: self.settings.stuck_after,
-            stalled_after: self.settings.stalled_after,
+            promote_retry_after: self.tuning.promote_retry_after,
+            stuck_after: self.tuning.stuck_after,
+            stalled_after: self.tuning.stalled_after,
             nodes: nodes.collect(),
-            probations: probation::processes(&self.state.history, self.wall, &self.settings),
+            probations: probation::processes(&self.state.history, self.wall, &self.tuning),
             ordered_at: &self.ordered_at,
             withheld_since: &self.withheld_since,
             faulty_since: &self.faulty_since,

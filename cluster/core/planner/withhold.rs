@@ -8,8 +8,8 @@ use hotspare_types::{Epoch, Offset, PartitionId, WallTime};
 use super::candidates::Choice;
 use super::{Plan, Survey, Trigger, Withheld, WithheldReason, millis, timing};
 use crate::history::{EventKind, EventResult, HistoryEvent, Reason, is_automatic};
-use crate::settings::Settings;
 use crate::state::{Command, Partition, State, WithheldCommand};
+use crate::tuning::Tuning;
 
 /// Returns the reason to withhold a change, or `None` if it can proceed.
 pub(super) fn check(
@@ -18,12 +18,12 @@ pub(super) fn check(
     partition: PartitionId,
     trigger: &Trigger,
     choice: &Choice,
-    settings: &Settings,
+    tuning: &Tuning,
 ) -> Option<Withheld> {
     let candidates = choice.passed_over.clone();
     let withheld = |reason, remaining| Withheld { partition, reason, remaining, input_offset: None, candidates };
     let automatic = is_automatic(trigger.kind, trigger.reason);
-    if automatic && settings.observe_only {
+    if automatic && tuning.observe_only {
         return Some(withheld(WithheldReason::ObserveOnly, None));
     }
     if automatic && let Some(pause) = state.blocking_pause(Some(partition), survey.wall) {
@@ -33,7 +33,7 @@ pub(super) fn check(
     if automatic && survey.is_kafka_down() {
         return Some(withheld(WithheldReason::KafkaUnreachable, None));
     }
-    if let Some(remaining) = antiflap(survey, state, partition, trigger, settings) {
+    if let Some(remaining) = antiflap(survey, state, partition, trigger, tuning) {
         let stuck = is_crash_looping(state, partition);
         let reason = if stuck { WithheldReason::SameOffset } else { WithheldReason::Antiflap };
         let input_offset = if stuck { next_input(survey, partition) } else { None };
@@ -52,7 +52,7 @@ pub(super) fn record(
     trigger: &Trigger,
     choice: &Choice,
     withheld: &Withheld,
-    settings: &Settings,
+    tuning: &Tuning,
     plan: &mut Plan,
 ) {
     let partition = withheld.partition;
@@ -67,7 +67,7 @@ pub(super) fn record(
         return;
     }
     let epoch = Epoch(entry.epoch.max(entry.floor).0 + 1);
-    if entry.withheld.is_none() && recently_recorded(state, epoch, trigger, withheld, survey.wall, settings) {
+    if entry.withheld.is_none() && recently_recorded(state, epoch, trigger, withheld, survey.wall, tuning) {
         return;
     }
     let named = |node_id| state.node_ref(node_id);
@@ -115,9 +115,9 @@ fn recently_recorded(
     trigger: &Trigger,
     withheld: &Withheld,
     wall: WallTime,
-    settings: &Settings,
+    tuning: &Tuning,
 ) -> bool {
-    let window_ms = millis(settings.antiflap_window);
+    let window_ms = millis(tuning.antiflap_window);
     let recent = state.history.events.iter().rev().take_while(|event| wall.0.saturating_sub(event.at.0) < window_ms);
     let same = |event: &HistoryEvent| {
         (event.partition, event.epoch, event.reason) == (withheld.partition, epoch, trigger.reason)
@@ -161,7 +161,7 @@ fn antiflap(
     state: &State,
     partition: PartitionId,
     trigger: &Trigger,
-    settings: &Settings,
+    tuning: &Tuning,
 ) -> Option<Duration> {
     if trigger.kind != EventKind::Failover {
         return None;
@@ -169,13 +169,13 @@ fn antiflap(
     let entry = state.partitions.get(&partition)?;
     let Backoff { pause, remaining, .. } = match trigger.reason {
         Reason::ProcessDead | Reason::Silent | Reason::Stuck | Reason::Stalled => {
-            let backoff = failover_backoff(state, partition, entry, survey.wall, settings, is_proved(trigger));
+            let backoff = failover_backoff(state, partition, entry, survey.wall, tuning, is_proved(trigger));
             // A stuck active may have met input that would hang its successor too.
             let may_flap = matches!(trigger.reason, Reason::Silent | Reason::Stalled);
-            let hold_max = if may_flap { FLAP_MAX.max(settings.antiflap_base) } else { Duration::MAX };
+            let hold_max = if may_flap { FLAP_MAX.max(tuning.antiflap_base) } else { Duration::MAX };
             Backoff { pause: backoff.pause.min(hold_max), ..backoff }
         }
-        Reason::PromotionFailed | Reason::EpochJump => promotion_backoff(survey, state, partition, settings),
+        Reason::PromotionFailed | Reason::EpochJump => promotion_backoff(survey, state, partition, tuning),
         _ => return None,
     };
     // The previous failover's timestamp may come from a clock that was ahead, so cap the wait at the backoff.
@@ -197,8 +197,8 @@ const EVENTS_SCANNED_MAX: usize = 2_000;
 
 /// Computes the backoff after consecutive failed or fenced promotions on any node. Immediate retries rarely help and
 /// would flood the history. There is no backoff if Kafka has been down since the last attempt.
-fn promotion_backoff(survey: &Survey<'_>, state: &State, partition: PartitionId, settings: &Settings) -> Backoff {
-    let longest = settings.antiflap_max.saturating_mul(RETRY_BACKOFF_FACTOR);
+fn promotion_backoff(survey: &Survey<'_>, state: &State, partition: PartitionId, tuning: &Tuning) -> Backoff {
+    let longest = tuning.antiflap_max.saturating_mul(RETRY_BACKOFF_FACTOR);
     let events = state.history.events.iter().rev().take(EVENTS_SCANNED_MAX);
     let tenures = events.filter(|event| event.partition == partition && event.result != EventResult::Withheld);
     let mut recent = 0;
@@ -221,7 +221,7 @@ fn promotion_backoff(survey: &Survey<'_>, state: &State, partition: PartitionId,
     if recent < RETRIES_WITHOUT_BACKOFF || heard_ms < passed {
         return Backoff { recent, ..Backoff::default() };
     }
-    let pause = doubled(settings.antiflap_base, recent - RETRIES_WITHOUT_BACKOFF).min(longest);
+    let pause = doubled(tuning.antiflap_base, recent - RETRIES_WITHOUT_BACKOFF).min(longest);
     let remaining = pause.checked_sub(Duration::from_millis(passed)).filter(|left| !left.is_zero());
     Backoff { recent, pause, remaining }
 }
@@ -250,10 +250,10 @@ pub fn failover_backoff(
     partition: PartitionId,
     entry: &Partition,
     wall: WallTime,
-    settings: &Settings,
+    tuning: &Tuning,
     proved: bool,
 ) -> Backoff {
-    let window_ms = millis(settings.antiflap_window);
+    let window_ms = millis(tuning.antiflap_window);
     let recent: Vec<_> = entry.failovers.iter().filter(|t| wall.0.saturating_sub(t.0) < window_ms).collect();
     if recent.is_empty() {
         // Usually there was no recent failover, so skip the scan of the history.
@@ -261,10 +261,10 @@ pub fn failover_backoff(
     }
     let counted = recent.iter().filter(|at| !proved || !entry.unproven_failovers.contains(at));
     let pause = if is_crash_looping(state, partition) {
-        settings.antiflap_max
+        tuning.antiflap_max
     } else {
         let doublings = (counted.clone().count() + usize::from(!proved)).checked_sub(2);
-        doublings.map_or(Duration::ZERO, |times| doubled(settings.antiflap_base, times).min(settings.antiflap_max))
+        doublings.map_or(Duration::ZERO, |times| doubled(tuning.antiflap_base, times).min(tuning.antiflap_max))
     };
     let remaining = counted.map(|t| t.0).max().and_then(|last| {
         let passed = Duration::from_millis(u64::try_from(wall.0.saturating_sub(last)).unwrap_or(0));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hotspare_cluster_agent::Options;
 use hotspare_cluster_agent::tls::PeerTls;
-use hotspare_cluster_core::settings::Settings;
+use hotspare_cluster_core::tuning::Tuning;
 use hotspare_config::Config;
 use hotspare_device_table::{TableGate, TableService};
 use hotspare_kafka::{Log, OffsetSpec, Topic};
@@ -35,7 +35,7 @@ pub(super) fn cluster(
     meters: Meters,
 ) -> Options {
     let (failover, raft, planner) = (&config.failover, &config.raft, &config.planner);
-    let settings = Settings {
+    let tuning = Tuning {
         heartbeat_interval: failover.heartbeat_interval.get(),
         probe_timeout: failover.probe_timeout.get(),
         confirm_timeout: failover.confirm_timeout.get(),
@@ -65,7 +65,7 @@ pub(super) fn cluster(
         voters: config.cluster.voters as usize,
         history_events_max: usize::try_from(config.cluster.history_events_max).unwrap_or(usize::MAX),
         slot_takeover_after: config.cluster.slot_takeover_after.get(),
-        ..Settings::default()
+        ..Tuning::default()
     };
     Options {
         cluster_name: config.cluster.name.clone(),
@@ -77,7 +77,7 @@ pub(super) fn cluster(
         advertise: config.peers.advertise.clone(),
         data_dir: config.node.data_dir.clone(),
         standbys: config.replication.standbys,
-        settings,
+        tuning,
         replicas_here: config.node.replicas,
         nofailover: config.node.nofailover,
         preferred: config.node.preferred,

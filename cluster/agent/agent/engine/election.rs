@@ -34,10 +34,10 @@ impl Elections {
             self.led_term = cx.raft.term;
             self.led_since = cx.now;
         }
-        let settings = &cx.options.settings;
+        let tuning = &cx.options.tuning;
         let age = cx.raft.quorum_age_ms.map_or(cx.now - self.led_since, Duration::from_millis);
-        let Some(overdue) = age.checked_sub(settings.raft_election_timeout_max + QUORUM_PATIENCE) else { return false };
-        let phase = overdue.as_millis().checked_div(settings.quorum_loss_probe_interval.as_millis());
+        let Some(overdue) = age.checked_sub(tuning.raft_election_timeout_max + QUORUM_PATIENCE) else { return false };
+        let phase = overdue.as_millis().checked_div(tuning.quorum_loss_probe_interval.as_millis());
         phase.is_some_and(|phase| phase.is_multiple_of(2))
     }
 
@@ -49,10 +49,10 @@ impl Elections {
         dead: &Slot,
         incarnation: u64,
     ) -> Option<Action> {
-        let settings = &cx.options.settings;
+        let tuning = &cx.options.tuning;
         let leader = cx.state.nodes.get(&cx.raft.leader?)?;
-        let is_allowed = settings.proof_election
-            && self.polled_at.is_none_or(|at| cx.now >= at + settings.proof_election_gap)
+        let is_allowed = tuning.proof_election
+            && self.polled_at.is_none_or(|at| cx.now >= at + tuning.proof_election_gap)
             && cx.raft.voters.contains(&cx.me())
             && may_campaign(known, cx);
         if leader.slot != *dead || !is_allowed {

@@ -59,7 +59,7 @@ impl Leader {
 
     /// Call it with each new report of any node.
     pub(super) fn on_report(&mut self, report: &NodeReport, cx: &Context<'_>) {
-        if self.since.is_some() && needs_planner(report, &cx.options.settings) {
+        if self.since.is_some() && needs_planner(report, &cx.options.tuning) {
             self.schedule.on_trouble();
         }
     }
@@ -87,7 +87,7 @@ impl Leader {
         }
         // Raft accepts proposals only while a quorum has acknowledged the leader recently.
         let quorum_age = cx.raft.quorum_age_ms.map(Duration::from_millis);
-        if quorum_age.is_none_or(|age| age >= cx.options.settings.raft_election_timeout_max) {
+        if quorum_age.is_none_or(|age| age >= cx.options.tuning.raft_election_timeout_max) {
             if quorum_age.unwrap_or(cx.now - since) >= NO_QUORUM_AFTER && !cx.state.cluster_id.is_empty() {
                 let _ = self.plan(known, cx, Plan::without_quorum);
             }
@@ -150,14 +150,14 @@ impl Leader {
     fn plan(&mut self, known: &mut Snapshot, cx: &Context<'_>, amend: fn(Plan) -> Plan) -> Plan {
         let (plan, counted, situation) = self.with_survey(known, cx, |survey| {
             let counted = survey::counted(survey, cx.state, &known.findings.counted);
-            let plan = amend(plan(survey, cx.state, &cx.options.settings));
+            let plan = amend(plan(survey, cx.state, &cx.options.tuning));
             let situation = situation(&plan, survey, cx);
             (plan, counted, situation)
         });
         self.schedule.on_round(situation, cx.state.partitions.len(), cx.now);
         let shortfall = if plan.commands.is_empty() && cx.now >= self.forecast_at {
             self.forecast_at = cx.now + FORECAST_INTERVAL;
-            self.with_survey(known, cx, |survey| shortfall(survey, cx.state, &cx.options.settings))
+            self.with_survey(known, cx, |survey| shortfall(survey, cx.state, &cx.options.tuning))
         } else {
             known.findings.shortfall.clone()
         };
@@ -212,7 +212,7 @@ impl Leader {
             cx.state.nodes.get(&id).is_some_and(|node| known.is_live(&node.slot))
                 && cx.raft.missing_entries.get(&id).is_some_and(|count| *count <= CAUGHT_UP_ENTRIES)
         };
-        let change = next_change(cx.state, &cx.raft, cx.me(), cx.options.settings.voters, is_fit)?;
+        let change = next_change(cx.state, &cx.raft, cx.me(), cx.options.tuning.voters, is_fit)?;
         self.is_changing_members = true;
         Some(Action::ChangeMembers(change))
     }
@@ -220,7 +220,7 @@ impl Leader {
 
 fn situation(plan: &Plan, survey: &Survey<'_>, cx: &Context<'_>) -> Situation {
     let is_troubled = |node: &NodeSurvey<'_>| match node.report() {
-        Some(report) => needs_planner(report, &cx.options.settings),
+        Some(report) => needs_planner(report, &cx.options.tuning),
         None => !matches!(node.liveness, Liveness::Dead | Liveness::Stopped),
     };
     let has_operation = cx.state.operations.running().next().is_some();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use hotspare_cluster_core::detector::{Moment, ms};
 use hotspare_cluster_core::health::{STANDSTILL_MS, WARM_LAG_MS_MAX, has_stopped_following};
 use hotspare_cluster_core::report::NodeReport;
-use hotspare_cluster_core::settings::Settings;
+use hotspare_cluster_core::tuning::Tuning;
 use hotspare_types::{Offset, ReplicaReport, Role};
 
 use crate::agent::messages::Audience;
@@ -93,20 +93,20 @@ fn is_due(last: Option<&Sent>, next: &Sent, audience: Audience) -> bool {
 }
 
 /// Whether a time in this report may soon decide a failover, or count as downtime.
-pub(super) fn shows_trouble(report: &NodeReport, settings: &Settings) -> bool {
-    let wait_max_ms = ms(WAIT_USUAL_MAX.min(settings.stalled_after / 2).min(settings.stuck_after / 2));
+pub(super) fn shows_trouble(report: &NodeReport, tuning: &Tuning) -> bool {
+    let wait_max_ms = ms(WAIT_USUAL_MAX.min(tuning.stalled_after / 2).min(tuning.stuck_after / 2));
     let is_late = |replica: &ReplicaReport| {
         replica.wait().is_some_and(|wait| wait.for_ms > wait_max_ms)
             || (replica.role == Role::Active && replica.loop_age_ms > wait_max_ms)
     };
-    report.kafka_age_ms > ms(KAFKA_AGE_USUAL_MAX.min(settings.stalled_after / 2))
+    report.kafka_age_ms > ms(KAFKA_AGE_USUAL_MAX.min(tuning.stalled_after / 2))
         || report.broken_paths().next().is_some()
         || report.replicas.iter().any(is_late)
 }
 
 /// Whether the planner may soon have to replace an active because of this report.
-pub(super) fn needs_planner(report: &NodeReport, settings: &Settings) -> bool {
-    report.stopping || shows_trouble(report, settings)
+pub(super) fn needs_planner(report: &NodeReport, tuning: &Tuning) -> bool {
+    report.stopping || shows_trouble(report, tuning)
 }
 
 /// Clears what changes in an idle node, and the texts that quote it.
@@ -189,7 +189,7 @@ mod tests {
             heartbeat.report.kafka_age_ms = now_ms % 250;
             heartbeat.report.replicas[0].commit_age_ms = Some(now_ms);
             change(&mut heartbeat.report.replicas[0], now_ms);
-            let is_troubled = shows_trouble(&heartbeat.report, &Settings::default());
+            let is_troubled = shows_trouble(&heartbeat.report, &Tuning::default());
             audiences.extend(reporting.audience(&heartbeat, is_troubled, Duration::from_millis(now_ms)));
         }
         [audiences.len(), audiences.iter().filter(|audience| **audience == Audience::All).count()]

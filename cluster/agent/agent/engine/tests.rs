@@ -1,6 +1,6 @@
 use hotspare_cluster_core::raft_status::RaftStatus;
-use hotspare_cluster_core::settings::Settings;
 use hotspare_cluster_core::state::{NewNode, State};
+use hotspare_cluster_core::tuning::Tuning;
 use hotspare_types::{FORMAT_LEVEL, IncidentKind, IncidentReport, PartitionId, WallTime};
 
 use super::*;
@@ -23,7 +23,7 @@ fn options() -> Options {
         advertise: slot(1).0,
         data_dir: Default::default(),
         standbys: 1,
-        settings: Settings::default(),
+        tuning: Tuning::default(),
         replicas_here: true,
         nofailover: false,
         preferred: false,

@@ -125,8 +125,8 @@ fn effort(layout: &Layout<'_>, partition: PartitionId, from: NodeId, to: NodeId)
 
 /// An active stays while the backoff would hold its failover, because the receiving node may die again.
 fn may_move(inventory: &Inventory<'_>, partition: PartitionId, entry: &Partition) -> bool {
-    let Inventory { survey, state, settings, .. } = inventory;
-    failover_backoff(state, partition, entry, survey.wall, settings, true).remaining.is_none()
+    let Inventory { survey, state, tuning, .. } = inventory;
+    failover_backoff(state, partition, entry, survey.wall, tuning, true).remaining.is_none()
 }
 
 /// The load-balancing weight of each partition: a constant plus a share proportional to its input rate.

@@ -11,8 +11,8 @@ use crate::capacity::{Capacity, Need};
 use crate::detector::ms;
 use crate::planner::{NodeSurvey, Survey};
 use crate::report::NodeReport;
-use crate::settings::Settings;
 use crate::state::{Node, Partition, Stage, State};
+use crate::tuning::Tuning;
 use crate::view::Liveness;
 
 /// A node may hold this much more than its fair share at no cost. Small states are thus placed by their number.
@@ -77,18 +77,18 @@ impl Host<'_> {
 pub(super) struct Inventory<'a> {
     pub(super) survey: &'a Survey<'a>,
     pub(super) state: &'a State,
-    pub(super) settings: &'a Settings,
+    pub(super) tuning: &'a Tuning,
     pub(super) hosts: BTreeMap<NodeId, Host<'a>>,
     sizes: BTreeMap<PartitionId, u64>,
 }
 
 impl<'a> Inventory<'a> {
-    pub(super) fn new(survey: &'a Survey<'a>, state: &'a State, settings: &'a Settings) -> Self {
+    pub(super) fn new(survey: &'a Survey<'a>, state: &'a State, tuning: &'a Tuning) -> Self {
         let mut hosts = BTreeMap::new();
         for (id, node) in &state.nodes {
             let Some(seen) = survey.nodes.get(id) else { continue };
             let host = Host {
-                status: match status(survey, node, seen, settings) {
+                status: match status(survey, node, seen, tuning) {
                     Status::Available if has_only_faulty_standbys(survey, state, *id) => Status::Holding,
                     status => status,
                 },
@@ -102,7 +102,7 @@ impl<'a> Inventory<'a> {
             hosts.insert(*id, host);
         }
         let sizes = state.partitions.iter().map(|(partition, entry)| (*partition, size(survey, *partition, entry)));
-        let mut inventory = Self { survey, state, settings, hosts, sizes: sizes.collect() };
+        let mut inventory = Self { survey, state, tuning, hosts, sizes: sizes.collect() };
         inventory.set_shares();
         inventory
     }
@@ -244,9 +244,9 @@ impl<'a> Inventory<'a> {
 
     /// Whether the cluster is calm enough for moves that only even the load.
     pub(super) fn may_balance(&self) -> bool {
-        let Self { survey, state, settings, .. } = self;
-        settings.rebalance
-            && survey.now.saturating_sub(survey.calm_since) >= settings.rebalance_after
+        let Self { survey, state, tuning, .. } = self;
+        tuning.rebalance
+            && survey.now.saturating_sub(survey.calm_since) >= tuning.rebalance_after
             && state.partitions.values().all(|entry| entry.stage == Stage::Confirmed)
             && survey.kafka_outage().is_none() && !survey.kafka_trouble().blocks_moves()
             // The node's return would undo the moves.
@@ -256,14 +256,14 @@ impl<'a> Inventory<'a> {
     }
 }
 
-fn status(survey: &Survey<'_>, node: &Node, seen: &NodeSurvey<'_>, settings: &Settings) -> Status {
+fn status(survey: &Survey<'_>, node: &Node, seen: &NodeSurvey<'_>, tuning: &Tuning) -> Status {
     if seen.is_witness() {
         return Status::Excluded;
     }
     if node.drain.as_ref().is_some_and(|drain| drain.evacuate) {
         return Status::Evacuating;
     }
-    if down_for(survey, seen).is_some_and(|time| time >= settings.replace_after) {
+    if down_for(survey, seen).is_some_and(|time| time >= tuning.replace_after) {
         return Status::Expired;
     }
     // A leader that has started since the shutdown knows of it only from the replicated state.

@@ -20,14 +20,14 @@ const SMALL_RESTORES_BYTES_MAX: u64 = 64 << 20;
 
 pub(super) fn towards(wanted: &Wanted<'_>, mut current: Layout<'_>, may_balance: bool, plan: &mut Plan) {
     let inventory = current.inventory;
-    let Inventory { survey, state, settings, .. } = inventory;
+    let Inventory { survey, state, tuning, .. } = inventory;
     if let Some(Switchover { partition, to }) = wanted.switchover
         && current.holders(partition).contains(to)
         && inventory.is_warm(partition, to)
     {
         let trigger = Trigger::new(EventKind::Switchover, Reason::Rebalance);
         let choice = Choice { target: Some(to), ..Choice::default() };
-        return order(survey, partition, &state.partitions[&partition], trigger, choice, settings, plan);
+        return order(survey, partition, &state.partitions[&partition], trigger, choice, tuning, plan);
     }
     for &(partition, node) in &wanted.urgent {
         current.add_standby(partition, node);

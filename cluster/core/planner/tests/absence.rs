@@ -101,7 +101,7 @@ fn a_new_leader_waits_for_a_stopped_node_until_replace_after() {
     site.stop(2);
     site.node(2).lacks_heartbeat = true;
     site.node(2).liveness = Liveness::Dead;
-    site.wait(site.world.settings.replace_after - Duration::from_secs(1));
+    site.wait(site.world.tuning.replace_after - Duration::from_secs(1));
     assert_eq!(site.restores, 0);
     site.node(2).lacks_heartbeat = false;
     site.wait(Duration::from_secs(1));
@@ -121,7 +121,7 @@ fn a_partition_whose_standby_is_restarting_gets_an_active_at_once() {
 fn without_standbys_a_stopped_node_loses_its_partitions_after_replace_after() {
     let mut site = Site::of(3, 0, &[1; 3]);
     site.stop(2);
-    site.wait(site.world.settings.rebalance_after);
+    site.wait(site.world.tuning.rebalance_after);
     assert_eq!(site.restores, 0);
     site.rest();
     assert_eq!(site.world.loads()[1], 0);

@@ -102,7 +102,7 @@ fn a_backlog_a_drain_or_a_shared_fault_rebuilds_nothing() {
     ];
     for (index, case) in cases.into_iter().enumerate() {
         let mut site = Site::of(3, 1, &[1; 6]);
-        site.world.settings.rebalance = false;
+        site.world.tuning.rebalance = false;
         case(&mut site);
         site.wait(Duration::from_hours(1));
         assert_eq!(site.restores, 0, "case {index}");
@@ -112,7 +112,7 @@ fn a_backlog_a_drain_or_a_shared_fault_rebuilds_nothing() {
 #[test]
 fn a_partition_that_no_standby_can_follow_gets_one_substitute() {
     let mut site = Site::of(5, 1, &[1; 10]);
-    site.world.settings.rebalance = false;
+    site.world.tuning.rebalance = false;
     for _ in 0..5 {
         for node in site.world.entry(0).standbys.clone() {
             site.world.replica(node.0, 0).standstill_ms = 60_000;

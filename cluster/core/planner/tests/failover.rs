@@ -136,7 +136,7 @@ fn a_partition_whose_actives_die_before_their_first_commit_is_held_and_its_offse
     let plan = world.plan();
     assert!(orders(&plan).is_empty());
     assert_eq!((plan.withheld[0].reason.as_ref(), plan.withheld[0].input_offset), ("same_offset", Some(Offset(4711))));
-    world.pass(world.settings.antiflap_max);
+    world.pass(world.tuning.antiflap_max);
     assert_eq!(orders(&world.plan()).len(), 1, "one try after the longest pause");
 }
 
@@ -174,7 +174,7 @@ fn failovers_that_repeat_are_held_back_longer_and_longer() {
     let mut world = World::settled(3, 1, 2);
     let wall = world.wall;
     world.state.partitions.get_mut(&PartitionId(0)).unwrap().failovers = vec![wall; 9];
-    world.pass(world.settings.antiflap_window);
+    world.pass(world.tuning.antiflap_window);
     let active = world.active(0);
     world.die(active, Cause::ProcessDead);
     assert_eq!(orders(&world.plan()).len(), 1, "old ones are forgotten");
@@ -186,7 +186,7 @@ fn false_failovers_do_not_delay_the_response_to_a_proven_death() {
     for _ in 0..6 {
         let paused = NodeId(world.active(0));
         let before = world.nodes[&paused].clone();
-        world.pass(world.settings.antiflap_max);
+        world.pass(world.tuning.antiflap_max);
         world.die(paused.0, Cause::Silent);
         world.settle();
         world.nodes.insert(paused, before);
@@ -203,7 +203,7 @@ fn the_timeout_of_a_promotion_runs_to_its_first_commit() {
     let mut world = World::settled(3, 1, 2);
     world.die(world.active(0), Cause::ProcessDead);
     world.commit(world.plan());
-    world.pass(world.settings.promote_timeout);
+    world.pass(world.tuning.promote_timeout);
     assert!(orders(&world.plan()).is_empty(), "only the outcome is late");
     world.replica(world.active(0), 0).awaits_first_commit = true;
     assert_eq!(orders(&world.plan())[0].reason, Reason::PromotionFailed);
@@ -217,9 +217,9 @@ fn future_timestamps_do_not_extend_the_backoff() {
     let later = WallTime(world.wall.0 + hour_ms);
     world.state.partitions.get_mut(&PartitionId(0)).unwrap().failovers = vec![later; 2];
     world.die(world.active(0), Cause::ProcessDead);
-    assert_eq!(world.plan().withheld[0].remaining, Some(world.settings.antiflap_base));
+    assert_eq!(world.plan().withheld[0].remaining, Some(world.tuning.antiflap_base));
     world.withheld_since.insert(PartitionId(0), world.now);
-    world.pass(world.settings.antiflap_base - Duration::from_millis(1));
+    world.pass(world.tuning.antiflap_base - Duration::from_millis(1));
     assert_eq!(world.plan().withheld[0].remaining, Some(Duration::from_millis(1)));
     world.pass(Duration::from_millis(1));
     assert_eq!(orders(&world.plan()).len(), 1);
@@ -229,7 +229,7 @@ fn future_timestamps_do_not_extend_the_backoff() {
     world.state.partitions.get_mut(&PartitionId(0)).unwrap().stage = Stage::Failed { at: later };
     assert!(orders(&world.plan()).is_empty());
     world.withheld_since.insert(PartitionId(0), world.now);
-    world.pass(world.settings.promote_retry_after);
+    world.pass(world.tuning.promote_retry_after);
     assert_eq!(orders(&world.plan()).len(), 1);
 }
 
@@ -250,7 +250,7 @@ fn a_failed_promotion_goes_to_the_next_candidate_and_only_then_to_the_same_after
         world.replica(id, 0).role = Role::Restoring;
     }
     assert!(orders(&world.plan()).is_empty());
-    world.pass(world.settings.promote_retry_after);
+    world.pass(world.tuning.promote_retry_after);
     assert_eq!(orders(&world.plan())[0].target, NodeId(first));
 }
 
@@ -309,7 +309,7 @@ fn a_promotion_without_outcome_is_given_to_the_next_after_the_timeout() {
     world.replica(second, 0).role = Role::Promoting;
     world.restart(active);
     world.replica(active, 0).role = Role::Standby;
-    world.pass(world.settings.promote_timeout - Duration::from_millis(1));
+    world.pass(world.tuning.promote_timeout - Duration::from_millis(1));
     assert!(orders(&world.plan()).is_empty());
     world.pass(Duration::from_millis(1));
     let plan = world.plan();
@@ -425,7 +425,7 @@ fn a_drained_node_hands_over_a_few_at_a_time() {
     let mut rounds = 0;
     while world.loads()[2] > 0 {
         let plan = world.plan();
-        assert_eq!(orders(&plan).len(), world.settings.moves_max);
+        assert_eq!(orders(&plan).len(), world.tuning.moves_max);
         assert!(orders(&plan).iter().all(|o| o.reason == Reason::Drain));
         world.commit(plan);
         world.state.partitions.values_mut().for_each(|p| {

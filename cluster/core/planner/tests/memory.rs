@@ -159,7 +159,7 @@ fn small_standbys_stay_on_a_node_that_something_else_fills() {
     let mut site = Site::of(3, 1, &[1; 12]);
     site.set_limit(1, 85);
     site.used_percent = Some(100);
-    site.world.settings.rebalance = false;
+    site.world.tuning.rebalance = false;
     site.settle();
     assert_eq!(site.held(NodeId(1)).len(), 8);
 }

@@ -205,7 +205,7 @@ fn an_intermittent_withheld_failover_is_recorded_once_per_window() {
         world.pass(Duration::from_secs(1));
     }
     assert_eq!(world.state.history.totals.withheld["paused"], 1);
-    world.pass(world.settings.antiflap_window);
+    world.pass(world.tuning.antiflap_window);
     world.replica(active, 0).loop_age_ms = 2_000;
     assert_eq!(world.plan().commands.len(), 1, "told long ago");
 }
@@ -351,7 +351,7 @@ fn a_drain_that_would_leave_a_partition_without_an_active_is_refused() {
 #[test]
 fn a_cluster_that_only_observes_records_what_it_would_do_and_does_what_is_asked() {
     let mut world = World::settled(3, 1, 2);
-    world.settings.observe_only = true;
+    world.tuning.observe_only = true;
     let active = world.active(0);
     world.die(active, Cause::ProcessDead);
     let plan = world.plan();
@@ -360,7 +360,7 @@ fn a_cluster_that_only_observes_records_what_it_would_do_and_does_what_is_asked(
     let event = world.state.history.events.back().unwrap();
     assert_eq!((event.result, event.withheld.as_deref()), (EventResult::Withheld, Some("observe_only")));
     assert_ne!(event.to.node_id, NodeId(active), "who would have taken it");
-    world.pass(world.settings.replace_after + world.settings.rebalance_after);
+    world.pass(world.tuning.replace_after + world.tuning.rebalance_after);
     assert!(world.plan().commands.is_empty(), "nothing more, and not again");
     world.submit(failover()).unwrap();
     world.settle();

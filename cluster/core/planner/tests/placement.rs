@@ -132,7 +132,7 @@ fn a_spare_node_becomes_standby_at_once_and_the_surplus_is_dropped_when_all_is_c
     world.restart(2);
     world.nodes.get_mut(&NodeId(2)).unwrap().report.replicas.iter_mut().for_each(|r| r.role = Role::Standby);
     world.settle();
-    world.pass(world.settings.rebalance_after);
+    world.pass(world.tuning.rebalance_after);
     for _ in 0..30 {
         let plan = world.plan();
         world.commit(plan);
@@ -150,12 +150,12 @@ fn actives_move_one_at_a_time_and_only_to_a_warm_standby_when_all_is_calm() {
     world.restart(2);
     world.nodes.get_mut(&NodeId(2)).unwrap().report.replicas.iter_mut().for_each(|r| r.role = Role::Restoring);
     world.settle();
-    world.pass(world.settings.rebalance_after);
+    world.pass(world.tuning.rebalance_after);
     assert!(orders(&world.plan()).is_empty(), "nothing is warm");
     world.nodes.get_mut(&NodeId(2)).unwrap().report.replicas.iter_mut().for_each(|r| r.role = Role::Standby);
     world.calm = world.now;
     assert!(orders(&world.plan()).is_empty(), "not calm");
-    world.pass(world.settings.rebalance_after);
+    world.pass(world.tuning.rebalance_after);
     let plan = world.plan();
     assert_eq!(orders(&plan).len(), 1);
     assert_eq!((orders(&plan)[0].reason, orders(&plan)[0].target), (Reason::Rebalance, NodeId(2)));
@@ -203,7 +203,7 @@ fn a_standby_that_is_no_node_any_more_is_replaced() {
 
 /// Runs the planner until the cluster is balanced, and returns the number of moves.
 fn rebalance_fully(world: &mut World) -> usize {
-    world.pass(world.settings.rebalance_after);
+    world.pass(world.tuning.rebalance_after);
     let mut moves = 0;
     for _ in 0..100 {
         let plan = world.plan();
@@ -276,7 +276,7 @@ fn actives_live_on_preferred_nodes_and_return_there_when_all_is_calm() {
     world.die(3, Cause::ProcessDead);
     (0..4).for_each(|partition| world.replica(2, partition).lag_ms = 5_000);
     (0..4).for_each(|partition| world.replica(1, partition).applied = Offset(130));
-    world.pass(world.settings.antiflap_max);
+    world.pass(world.tuning.antiflap_max);
     world.settle();
     assert_eq!(world.loads(), [4, 0, 0], "one that is not warm is not preferred");
     (0..4).for_each(|partition| world.replica(2, partition).lag_ms = 0);

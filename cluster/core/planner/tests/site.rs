@@ -111,7 +111,7 @@ impl Site {
     }
 
     pub(super) fn shortfall(&self) -> Option<Shortfall> {
-        self.world.with_survey(|survey| shortfall(survey, &self.world.state, &self.world.settings))
+        self.world.with_survey(|survey| shortfall(survey, &self.world.state, &self.world.tuning))
     }
 
     fn report_usage(&mut self) {
@@ -192,7 +192,7 @@ impl Site {
 
     /// Lets all timers expire, and checks that each partition then has as many copies as it should have and as fit.
     pub(super) fn rest(&mut self) {
-        self.wait(self.world.settings.rebalance_after);
+        self.wait(self.world.tuning.rebalance_after);
         self.wait(Duration::from_mins(15));
         self.wait(Duration::from_mins(15));
         self.assert_protected();

@@ -33,7 +33,7 @@ impl Leader {
         invariants::uphold(invariants::one_active_per_epoch(active_claims(&nodes)), None);
         let reports = known.peers.values().map(|peer| &peer.heartbeat.report).chain([&own.report]);
         let proposed_inputs = reports.clone().map(|report| &report.proposed_inputs[..]).max_by_key(|it| it.len());
-        let settings = &cx.options.settings;
+        let tuning = &cx.options.tuning;
         then(&Survey {
             now: cx.now,
             wall: cx.wall,
@@ -44,11 +44,11 @@ impl Leader {
             partitions_of_input: reports.filter_map(|report| report.partitions_of_input).max(),
             standbys: cx.options.standbys,
             voters: cx.raft.voters.clone(),
-            promote_retry_after: settings.promote_retry_after,
-            stuck_after: settings.stuck_after,
-            stalled_after: settings.stalled_after,
+            promote_retry_after: tuning.promote_retry_after,
+            stuck_after: tuning.stuck_after,
+            stalled_after: tuning.stalled_after,
             nodes,
-            probations: probation::processes(&cx.state.history, cx.wall, settings),
+            probations: probation::processes(&cx.state.history, cx.wall, tuning),
             ordered_at: &self.ordered_at,
             withheld_since: &known.findings.withheld_since,
             faulty_since: &known.findings.faulty_since,
@@ -108,7 +108,7 @@ fn peer_survey<'a>(known: &'a Snapshot, cx: &Context<'_>, id: NodeId, slot: &Slo
         },
         last_heard_ms,
         report_age_ms: peer.report_age_ms(cx.now),
-        overdue_ms: last_heard_ms.unwrap_or(0).saturating_sub(ms(cx.options.settings.heartbeat_interval)),
+        overdue_ms: last_heard_ms.unwrap_or(0).saturating_sub(ms(cx.options.tuning.heartbeat_interval)),
         verdicts,
         ..reported_survey(&peer.heartbeat)
     }

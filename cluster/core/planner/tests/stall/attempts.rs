@@ -41,7 +41,7 @@ fn the_second_attempt_goes_to_the_node_that_has_not_tried() {
 #[test]
 fn a_node_that_has_stalled_gets_no_partition_back_for_a_growing_time() {
     let (mut world, active) = healthy(3);
-    world.settings.rebalance_after = Duration::ZERO;
+    world.tuning.rebalance_after = Duration::ZERO;
     for probation_s in [60, 120, 240] {
         stall(&mut world);
         world.pass(Duration::from_secs(probation_s - 1));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// Timeouts and limits of the control plane.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Settings {
+pub struct Tuning {
     /// `failover.heartbeat_interval`: time between heartbeats to each peer.
     pub heartbeat_interval: Duration,
     /// `failover.probe_timeout`: how long to keep reconnecting rapidly after a peer's connection is reset.
@@ -72,7 +72,7 @@ pub struct Settings {
     pub slot_takeover_after: Duration,
 }
 
-impl Default for Settings {
+impl Default for Tuning {
     fn default() -> Self {
         let ms = Duration::from_millis;
         Self {
