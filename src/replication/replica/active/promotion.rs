@@ -1,4 +1,6 @@
 //! Promotes a replica: checks who owns the changelog, fences, catches up, and positions the input reader.
+//!
+//! The fence is an `InitProducerId` request for the partition's transactional id: `src/replication/kafka/producer/coordinator.rs`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
