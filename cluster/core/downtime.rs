@@ -1,6 +1,6 @@
 //! For how long a partition has been down. Pure: no clock and no IO.
 //!
-//! [`ongoing`] gathers the [`Evidence`] in the nodes' reports, and [`promotion`] that about a finished promotion. [`duration_ms`] weighs
+//! [`ongoing`] gathers the `Evidence` in the nodes' reports, and [`promotion`] that about a finished promotion. `duration_ms` weighs
 //! it. The status and the gauges show the result at once. The history stores it for the counters and the drills; [`tracker`] decides when.
 
 pub mod ongoing;

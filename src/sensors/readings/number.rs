@@ -76,7 +76,7 @@ fn parse_exponent(bytes: &[u8]) -> Option<i64> {
     Some(if negative { -size } else { size })
 }
 
-/// Whether the text matches the grammar of [`Decimal`].
+/// Whether the text matches the grammar of `Decimal`.
 pub fn is_number_text(text: &str) -> bool {
     Decimal::parse(text).is_some()
 }

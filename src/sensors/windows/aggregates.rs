@@ -1,7 +1,7 @@
 //! The aggregates of a window. Each has one module with its settings, validation, state, codec and output fields.
 //!
 //! To add an aggregate, write its module, register it in this file, and give it a key in `settings/output.rs`.
-//! Its state implements [`Part`], or is part of [`Totals`] if it needs the readings in time order. Existing encodings must not change.
+//! Its state implements `Part`, or is part of [`Totals`] if it needs the readings in time order. Existing encodings must not change.
 
 mod basic;
 pub(crate) mod circular_mean;

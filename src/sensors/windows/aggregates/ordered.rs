@@ -117,7 +117,7 @@ impl Totals {
     }
 }
 
-/// The sums of one window, which [`Fold::step`] computes by rules version 1. A disabled aggregate stays at zero.
+/// The sums of one window, which `Fold::step` computes by rules version 1. A disabled aggregate stays at zero.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OrderedTotals {
     mean: Integral,
