@@ -9,10 +9,11 @@ use hotspare_harness::cluster::{ClusterBuilder, TestCluster};
 use hotspare_harness::ports::Port;
 use hotspare_harness::records::{Rec, send};
 use hotspare_harness::relay::{Relay, Request};
+use hotspare_harness::wait_until;
 use hotspare_harness::workload::{MESSY, Workload};
-use hotspare_kafka::{KafkaLog, Log, ProbeTarget, Properties};
+use hotspare_kafka::{Event, KafkaLog, Linger, Log, ProbeTarget, Properties, Reader, Topics as _};
 use hotspare_os::task::block_on;
-use hotspare_types::PartitionId;
+use hotspare_types::{Offset, PartitionId};
 use kafka_protocol::messages::ApiKey;
 use rdkafka::producer::Producer as _;
 
@@ -286,4 +287,30 @@ fn the_open_transaction_of_another_application_does_not_block_a_failover() {
     send(&other, &cluster.output_topic(), &Rec::new(0, "other", "still open"));
     other.flush(WITHIN).and_then(|()| other.abort_transaction(WITHIN)).expect("the transaction was still open");
     cluster.wait_clean();
+}
+
+fn has_record(reader: &mut dyn Reader, timeout: Duration) -> bool {
+    let mut has_record = false;
+    reader.poll(timeout, &mut |event| has_record |= matches!(event, Event::Record(..)));
+    has_record
+}
+
+#[test]
+fn a_reader_that_never_catches_up_does_not_starve_those_at_their_end() {
+    let broker = Broker::shared();
+    let topic = broker.new_topic("lagging", 2);
+    let log = KafkaLog::new(crate::log::real::options_for(broker, &topic)).expect("a log");
+    let [mut lagging, mut current] = ["lagging", "current"].map(|name| log.input_topic_reader(&topic, name).unwrap());
+    broker.produce(&topic, &[Rec::new(0, "key", "old")]);
+    current.set_linger(Linger::AtLeast(Duration::from_secs(1)));
+    current.assign(PartitionId(1), Offset(0)).unwrap();
+    // The first records can come before the long poll has a connection.
+    for _ in 0..4 {
+        broker.produce(&topic, &[Rec::new(1, "key", "new")]);
+        wait_until("the reader at the end has its record", WITHIN, || {
+            lagging.assign(PartitionId(0), Offset(0)).unwrap();
+            has_record(&mut *lagging, Duration::from_millis(100));
+            has_record(&mut *current, Duration::ZERO).then_some(())
+        });
+    }
 }

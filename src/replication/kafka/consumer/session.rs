@@ -128,7 +128,7 @@ struct Worker {
     inputs: UnboundedSender<Input>,
     subscriptions: BTreeMap<AssignmentId, Subscription>,
     lanes: BTreeMap<(String, Lane), LaneState>,
-    /// When each broker last returned records.
+    /// When each broker last returned records to a long poll. The responses to a reader that lags must not put off the next one.
     delivered_at: BTreeMap<String, Instant>,
     limit: ResponseLimit,
     /// The number of requests so far.
@@ -330,6 +330,7 @@ impl Worker {
             return;
         }
         let Some(LaneState::InFlight(request)) = self.lanes.remove(&lane) else { return };
+        let is_long_poll = matches!(lane.1, Lane::LongPoll(_));
         let (address, _) = lane;
         let now = Instant::now();
         let SessionOptions { brokers, kind, .. } = &*self.options;
@@ -353,7 +354,7 @@ impl Worker {
                 continue;
             }
             let Some(subscription) = self.subscriptions.get_mut(&id) else { continue };
-            if found.records.as_ref().is_some_and(|records| !records.is_empty()) {
+            if is_long_poll && found.records.as_ref().is_some_and(|records| !records.is_empty()) {
                 self.delivered_at.insert(address.clone(), now);
             }
             let is_success = found.error_code == 0 && found.diverging_epoch.end_offset < 0 && found.high_watermark >= 0;
