@@ -8,12 +8,11 @@ from typing import NamedTuple
 import json_text
 from alarm_config import AlarmRule
 from conditions import Condition, Value, Variables
+from config import Config
 from decimals import shortest
 from device_table import Rows
 from order import FOLLOWED, Labels, Seen, Unfollowed
 from outages import wait_end
-
-from config import Config
 
 
 class Open(NamedTuple):
