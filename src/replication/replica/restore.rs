@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hotspare_kafka::{LogEntry, LogError, Topic};
-use hotspare_machine::changelog::{PROGRESS_KEY, Progress, ProgressCounters};
+use hotspare_machine::changelog::{Origin, PROGRESS_KEY, Progress, ProgressCounters};
 use hotspare_machine::state_machine::{MachineSettings, StateMachine};
 use hotspare_os::task::{self, block_on};
 use hotspare_os::wall_clock_ms;
@@ -213,7 +213,8 @@ impl<M: StateMachine> Context<M> {
         let partition = expect.partition;
         let load = |mut loaded: CheckpointFile| {
             let is_aborted = || self.is_aborted(&loaded.header);
-            check_commit(&loaded.progress()?, newest, is_aborted).map_err(|reason| loaded.refused(reason))?;
+            let origin = loaded.header.origin.as_ref();
+            check_commit(&loaded.progress()?, origin, newest, is_aborted).map_err(|reason| loaded.refused(reason))?;
             let mut state = M::empty(Arc::clone(settings), partition, &self.storage);
             if let Some(observer) = &self.observer {
                 observer.attach(&mut state);
@@ -254,13 +255,16 @@ impl<M: StateMachine> Context<M> {
 /// this, because a truncated changelog grows again.
 fn check_commit<C: ProgressCounters>(
     progress: &Progress<C>,
+    origin: Option<&Origin>,
     newest: Option<&LastCommit<C>>,
     is_aborted: impl FnOnce() -> bool,
 ) -> Result<(), RefusalReason> {
     let commit = progress.commit;
     let reseeded_at = reseeded_at(newest);
     let newest = newest.map(|it| &it.progress);
-    let problem = if commit < reseeded_at {
+    // A reseed from an older state sets the numbers back, so later commits can reach the checkpoint's number again.
+    let has_missed_reseed = reseeded_at > 0 && origin.is_some_and(|origin| origin.reseeded_at != reseeded_at);
+    let problem = if commit < reseeded_at || has_missed_reseed {
         format!("and the changelog was reseeded at commit {reseeded_at}")
     } else if newest.is_none_or(|newest| commit >= newest.commit && progress != newest) || is_aborted() {
         let newest = newest.map_or(0, |newest| newest.commit);
@@ -344,10 +348,10 @@ mod tests {
         let progress = |commit, digest| Progress { commit, digest, ..empty_progress(0) };
         let problem = |newest: Option<(u64, u128, u64)>, is_aborted| {
             let newest = newest.map(|(commit, digest, reseeded_at)| {
-                let origin = Some(hotspare_machine::changelog::Origin { reseeded_at, ..Default::default() });
+                let origin = Some(Origin { reseeded_at, ..Default::default() });
                 LastCommit { progress: progress(commit, digest), origin, at_ms: 0, is_last: true }
             });
-            check_commit(&progress(7, 1), newest.as_ref(), || is_aborted).err().map(|reason| reason.text)
+            check_commit(&progress(7, 1), None, newest.as_ref(), || is_aborted).err().map(|reason| reason.text)
         };
         assert_eq!([(7, 1, 7), (9, 2, 0)].map(|newest| problem(Some(newest), false)), [None, None]);
         for newest in [Some((6, 1, 0)), Some((7, 2, 0)), None] {
@@ -356,6 +360,15 @@ mod tests {
         }
         assert!(problem(Some((9, 2, 0)), true).unwrap().contains("does not have"));
         assert!(problem(Some((9, 2, 8)), false).unwrap().ends_with("was reseeded at commit 8"));
+    }
+
+    #[test]
+    fn a_checkpoint_from_before_a_reseed_is_refused_even_if_the_commits_have_passed_its_number_again() {
+        let progress = |commit| Progress { commit, ..empty_progress(0) };
+        let origin = |reseeded_at| Origin { reseeded_at, ..Origin::default() };
+        let newest = LastCommit { progress: progress(9), origin: Some(origin(2)), at_ms: 0, is_last: true };
+        let is_accepted = |own| check_commit(&progress(5), Some(&origin(own)), Some(&newest), || false).is_ok();
+        assert_eq!([0, 2, 4].map(is_accepted), [false, true, false]);
     }
 
     #[test]
