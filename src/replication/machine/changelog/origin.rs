@@ -135,6 +135,19 @@ mod tests {
         assert_eq!(read(&vec![(HEADER.to_owned(), Some(b"{".to_vec()))]), None);
     }
 
+    /// Unknown fields are ignored, so a renamed one would be lost without an error.
+    #[test]
+    fn the_stored_names_of_the_fields_stay() {
+        let stored = concat!(
+            r#"{"cluster_id":"7f3c","node":"a","input_topic_id":"4d2a","begun_anew_at":1,"restarted_by":"op-2","semantics":"{}","#,
+            r#""settings_record":{"from":3,"number":4},"input_leader_epoch":5,"reseeded_at":6,"changelog_start":7,"#,
+            r#""receipts":{"output":{"topic_id":"9b","from":8,"records":9,"last_hash":10,"ahead_from":11},"dead_letters":null},"#,
+            r#""format_level":8}"#
+        );
+        let headers = vec![(HEADER.to_owned(), Some(stored.as_bytes().to_vec()))];
+        assert_eq!(read(&headers).unwrap().headers(), headers);
+    }
+
     #[test]
     fn different_ids_are_reported_and_unknown_ids_are_accepted() {
         let origin = origin();
