@@ -102,10 +102,9 @@ pub struct NodeReport {
     /// The code of `kafka_problem`. Version 0.1 sends no code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kafka_problem_code: Option<Problem>,
-    /// Whether `kafka_problem` is about the node's properties, credentials or ACLs. Such an error names its own repair. Older versions
-    /// never set this.
+    /// Whether `kafka_problem` names a repair. Older versions never set this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub kafka_misconfigured: bool,
+    pub kafka_problem_has_repair: bool,
     /// The node's disk write error, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_failed: Option<String>,

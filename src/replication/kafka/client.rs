@@ -168,10 +168,10 @@ impl KafkaLog {
                 return Ok((FenceResult { writer: Box::new(writer), changelog_end }, attempt == 0));
             }
             tracing::warn!(%partition, ?open, "a transaction is still open; it is aborted if it belongs to the old active");
-            ends = writer.abort_leftovers(&open).await.map_err(|error| LogError::Unavailable(error.to_string()))?;
+            ends = writer.abort_leftovers(&open).await.map_err(|error| LogError::unavailable(error.to_string()))?;
         }
         let id = self.clients.options.transactional_id(partition);
-        Err(LogError::Unavailable(format!(
+        Err(LogError::unavailable(format!(
             "fencing {id}: a transaction stays open. Repair: if it does not end, find it with kafka-transactions.sh find-hanging \
              and abort it"
         )))
@@ -310,7 +310,7 @@ impl Log for KafkaLog {
         let begin = Instant::now();
         loop {
             match read_again().await {
-                Err(LogError::Unavailable(_)) if begin.elapsed() < LEADER_KNOWN_WITHIN => {
+                Err(LogError::Unavailable { .. }) if begin.elapsed() < LEADER_KNOWN_WITHIN => {
                     sleep(retry_backoff(begin)).await
                 }
                 result => return result,

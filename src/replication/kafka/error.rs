@@ -13,8 +13,12 @@ pub enum LogError {
     #[error("kafka: {0}")]
     Configuration(String),
     /// A timeout or another retriable error.
-    #[error("kafka: {0}")]
-    Unavailable(String),
+    #[error("kafka: {reason}")]
+    Unavailable {
+        reason: String,
+        /// Whether `reason` says what an operator can do about the brokers.
+        has_repair: bool,
+    },
     #[error("offset {offset} is not in the log any more")]
     OffsetOutOfRange {
         /// The requested offset, or -1 if it is unknown.
@@ -32,11 +36,23 @@ pub enum LogError {
 }
 
 impl LogError {
+    /// A retriable error that needs no advice of its own.
+    #[must_use]
+    pub fn unavailable(reason: String) -> Self {
+        Self::Unavailable { reason, has_repair: false }
+    }
+
+    /// Whether the message says what is to be corrected, so that general advice about the brokers would mislead.
+    #[must_use]
+    pub fn has_repair(&self) -> bool {
+        matches!(self, Self::Configuration(_) | Self::Unavailable { has_repair: true, .. })
+    }
+
     /// The value of the `class` label under which metrics count this error: `retriable` or `fatal`.
     #[must_use]
     pub fn class(&self) -> &'static str {
         match self {
-            Self::Unavailable(_) => "retriable",
+            Self::Unavailable { .. } => "retriable",
             Self::Configuration(_)
             | Self::OffsetOutOfRange { .. }
             | Self::Truncated { .. }
@@ -94,7 +110,7 @@ pub(super) enum RequestError {
         version_repair(address)
     )]
     Versions { address: String, what: &'static str, ours: String, theirs: String },
-    /// An operator must fix a property, a certificate or the credentials.
+    /// An operator must fix a property, a certificate or the credentials. The message says which.
     #[error("{0}")]
     Access(String),
     #[error("no transaction coordinator is known{}", repair("", "", ResponseError::CoordinatorNotAvailable))]
@@ -216,7 +232,7 @@ impl From<RequestError> for LogError {
             {
                 Self::Configuration(error.to_string())
             }
-            _ => Self::Unavailable(error.to_string()),
+            _ => Self::Unavailable { reason: error.to_string(), has_repair: error.has_repair() },
         }
     }
 }
@@ -363,5 +379,16 @@ mod tests {
         assert!(error.contains("kafka-acls.sh") && error.ends_with("--operation Read --topic readings"), "{error}");
         let error = text("Produce", "readings", ResponseError::NotLeaderOrFollower);
         assert!(!error.contains("Repair"), "{error}");
+    }
+
+    #[test]
+    fn an_error_knows_whether_its_message_has_a_repair() {
+        let source = Arc::new(io::ErrorKind::ConnectionRefused.into());
+        let unreachable = RequestError::Unreachable { address: "kafka-0:9092".to_owned(), source };
+        let refusals = (-1..130).filter_map(|code| check("Metadata", "readings", code).err());
+        for error in refusals.chain([unreachable.clone().advertised(), unreachable, RequestError::NoCoordinator]) {
+            let error = LogError::from(error);
+            assert_eq!(error.has_repair(), error.to_string().contains("Repair:"), "{error}");
+        }
     }
 }

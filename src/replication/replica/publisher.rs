@@ -166,7 +166,7 @@ impl TopicPublisher {
         let auditor = with.auditor;
         let fresh = Receipt { topic_id: chunk.topic_id.clone(), from: auditor.writer.end(topic), ..Receipt::default() };
         if chunk.is_denied && chunk.stable < chunk.end {
-            return Err(LogError::Unavailable(format!(
+            return Err(LogError::unavailable(format!(
                 "a transaction in the {topic} topic stays open, and the active lacks permission to identify its \
                  producer. Repair: grant the nodes' principal Read on that topic (docs/operate/kafka.md)"
             )));
@@ -198,7 +198,7 @@ impl TopicPublisher {
             Outcome::Aborted(records) => published.missing(topic, &records),
             Outcome::Lost => self.recover_tail(with).await?,
             Outcome::Open => {
-                return Err(LogError::Unavailable(format!("a transaction in the {topic} topic stays open")));
+                return Err(LogError::unavailable(format!("a transaction in the {topic} topic stays open")));
             }
         };
         if !self.missing.is_empty() {

@@ -55,13 +55,13 @@ pub(crate) async fn read_through(
                 next = next.max(end);
                 ended_at.get_or_insert_with(Instant::now);
             }
-            Event::Error(_, LogError::Unavailable(_)) | Event::Undecided(..) => {}
+            Event::Error(_, LogError::Unavailable { .. }) | Event::Undecided(..) => {}
             Event::Error(_, error) => result = Err(error),
         };
         reader.recv(POLL, &AtomicBool::new(false), &mut sink).await;
         result?;
         if next < range.end && ended_at.is_some_and(|at| at.elapsed() > SHORT_MAX) {
-            return Err(LogError::Unavailable(format!(
+            return Err(LogError::unavailable(format!(
                 "partition {partition} ends at offset {next}, not {}",
                 range.end
             )));
@@ -69,7 +69,7 @@ pub(crate) async fn read_through(
         if next > before {
             moved_at = Instant::now();
         } else if moved_at.elapsed() > stall_timeout {
-            return Err(LogError::Unavailable(format!("partition {partition} returns nothing after offset {next}")));
+            return Err(LogError::unavailable(format!("partition {partition} returns nothing after offset {next}")));
         }
     }
     Ok(())

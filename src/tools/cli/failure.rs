@@ -70,7 +70,7 @@ impl From<BackupError> for Failure {
     fn from(error: BackupError) -> Self {
         match error {
             BackupError::Refused(_) | BackupError::Damaged(_) => Self::new(Exit::Refused, error),
-            BackupError::Log(LogError::Unavailable(_)) | BackupError::Topics(TopicsError::Unreachable { .. }) => {
+            BackupError::Log(LogError::Unavailable { .. }) | BackupError::Topics(TopicsError::Unreachable { .. }) => {
                 Self::new(Exit::Unreachable, error)
             }
             _ => Self::new(Exit::Error, error),

@@ -57,7 +57,7 @@ pub fn run(options: &Options, show: &mut dyn FnMut(&Report)) -> Result<Report, D
         NewTopic { name: options.input(), partitions: options.partitions, replication_factor: 1, settings: vec![] };
     match admin().create(&[input], false).and_then(|results| results.into_iter().collect::<Result<Vec<_>, _>>()) {
         Ok(_) => {}
-        Err(LogError::Unavailable(reason)) => {
+        Err(LogError::Unavailable { reason, .. }) => {
             return Err(DemoError::Unreachable { servers: options.kafka.servers(), reason });
         }
         Err(error) => return Err(DemoError::Kafka(error)),

@@ -313,6 +313,6 @@ fn log_error(error: KafkaError) -> LogError {
         (_, Some(RDKafkaErrorCode::OffsetOutOfRange | RDKafkaErrorCode::AutoOffsetReset)) => {
             LogError::OffsetOutOfRange { offset: -1 }
         }
-        _ => LogError::Unavailable(error.to_string()),
+        _ => LogError::unavailable(error.to_string()),
     }
 }

@@ -271,7 +271,7 @@ impl<'a> Trace<'a> {
             assert!(begin.elapsed() < WITHIN, "no end and no error is told; read: {texts:?}");
             reader.poll(Duration::from_millis(100), &mut |event| {
                 // Retriable errors and reports of open transactions depend on timing, so the trace omits them.
-                if !matches!(event, Event::Error(_, LogError::Unavailable(_)) | Event::Undecided(..)) {
+                if !matches!(event, Event::Error(_, LogError::Unavailable { .. }) | Event::Undecided(..)) {
                     is_over |= !matches!(event, Event::Record(..));
                     texts.push(event_text(&event));
                 }

@@ -59,7 +59,7 @@ fn outage_text(view: &View, for_ms: u64) -> String {
     let mut reports = view.live_nodes().filter_map(|node| node.report.as_ref());
     let report = reports.find(|report| report.kafka_problem.is_some());
     let error = report.and_then(|report| report.kafka_problem.as_deref()).unwrap_or("no response");
-    let has_own_repair = report.is_some_and(|report| report.kafka_misconfigured);
+    let has_own_repair = report.is_some_and(|report| report.kafka_problem_has_repair);
     let repair = if has_own_repair { "" } else { ". Repair: check the brokers and the network" };
     format!(
         "no node has reached Kafka for {} s, so all partitions are stalled until it is back: {}{repair}",

@@ -402,14 +402,14 @@ fn a_kafka_outage_is_one_problem() {
 }
 
 #[test]
-fn a_kafka_outage_gets_general_advice_unless_the_node_is_misconfigured() {
-    for is_misconfigured in [false, true] {
+fn a_kafka_outage_gets_general_advice_unless_its_error_has_a_repair() {
+    for has_repair in [false, true] {
         let status = status_after(|s| {
             lose_kafka(s, 0..3);
-            s.view.nodes[0].report.as_mut().unwrap().kafka_misconfigured = is_misconfigured;
+            s.view.nodes[0].report.as_mut().unwrap().kafka_problem_has_repair = has_repair;
         });
         let has_advice = status.problems[0].contains("Repair: check the brokers and the network");
-        assert_eq!(has_advice, !is_misconfigured, "{:?}", status.problems);
+        assert_eq!(has_advice, !has_repair, "{:?}", status.problems);
     }
 }
 

@@ -145,7 +145,7 @@ impl Link {
     }
 
     async fn call_kafka(&self, call: Call) -> Result<Offset, LogError> {
-        self.call(call).await.map_err(LogError::Unavailable)?;
+        self.call(call).await.map_err(LogError::unavailable)?;
         Ok(Offset(self.state.lock().topic.len() as i64))
     }
 

@@ -133,7 +133,7 @@ impl Step {
     fn await_leaders(&self, log: &dyn Log, deadline: Instant) {
         for topic in Topic::written(false) {
             while Instant::now() < deadline
-                && matches!(log.bounds(*topic, self.partition), Err(LogError::Unavailable(_)))
+                && matches!(log.bounds(*topic, self.partition), Err(LogError::Unavailable { .. }))
             {
                 std::thread::sleep(LEADER_POLL_INTERVAL);
             }

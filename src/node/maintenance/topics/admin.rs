@@ -173,7 +173,7 @@ fn describe_until(
     let deadline = Instant::now() + config.kafka.operation_timeout.get();
     loop {
         let result = describe();
-        let is_final = result.as_ref().map_or_else(|error| !matches!(error, LogError::Unavailable(_)), &is_visible);
+        let is_final = result.as_ref().map_or_else(|error| !matches!(error, LogError::Unavailable { .. }), &is_visible);
         if is_final || Instant::now() >= deadline {
             return result.map_err(|error| TopicsError::new(config, error));
         }

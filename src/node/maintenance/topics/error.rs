@@ -19,7 +19,7 @@ pub enum TopicsError {
 impl TopicsError {
     pub fn new(config: &Config, error: LogError) -> Self {
         match error {
-            LogError::Unavailable(reason) => Self::Unreachable {
+            LogError::Unavailable { reason, .. } => Self::Unreachable {
                 servers: config.kafka.servers(),
                 timeout_ms: config.kafka.operation_timeout.as_ms(),
                 reason,

@@ -40,8 +40,8 @@ struct Known {
     partitions: Option<u32>,
     /// The error of the last poll, or the throttling.
     problem: Option<ProblemReport>,
-    /// Whether `problem` is a [`LogError::Configuration`].
-    is_misconfigured: bool,
+    /// Whether `problem` is an error that names its repair.
+    has_repair: bool,
     probes: Probes,
 }
 
@@ -104,7 +104,7 @@ impl KafkaWatch {
             kafka_gap_ms: ms(contact.gap.get(now)),
             kafka_problem_code: known.problem.as_ref().map(|problem| problem.code),
             kafka_problem: known.problem.as_ref().map(|problem| problem.text.clone()),
-            kafka_misconfigured: known.is_misconfigured,
+            kafka_problem_has_repair: known.has_repair,
             paths: Some(known.probes.report(replicas.iter().map(|replica| replica.partition), &stalled, now)),
             replicas,
             ..NodeReport::default()
@@ -146,7 +146,7 @@ impl KafkaWatch {
         }
         known.partitions = if topic == Topic::Input { count } else { None };
         known.problem = throttling(&self.log.throttled()).map(|text| Problem::KafkaThrottled.report(text));
-        known.is_misconfigured = false;
+        known.has_repair = false;
         Ok(())
     }
 
@@ -157,7 +157,7 @@ impl KafkaWatch {
             tracing::warn!(%error, "kafka does not respond, retrying");
         }
         known.problem = Some(Problem::KafkaError.report(error.to_string()));
-        known.is_misconfigured = matches!(error, LogError::Configuration(_));
+        known.has_repair = error.has_repair();
     }
 
     fn probe_targets(&self) -> Vec<ProbeTarget> {

@@ -199,7 +199,9 @@ impl Settings {
             if matches!(why, rustls::Error::InvalidMessage(_)) {
                 return self.wrong_protocol(address, "does not speak TLS there");
             }
-            let text = tls::explain(why, host).unwrap_or_else(|| why.to_string());
+            let text = tls::explain(why, host).unwrap_or_else(|| {
+                format!("{why}. Repair: check the broker's TLS listener, and the network path to it")
+            });
             return RequestError::Access(format!("TLS with the broker {address}: {text}"));
         }
         if is_closed_by_peer(error) && !self.has_worked(address) {
@@ -236,9 +238,9 @@ impl Settings {
             Some(ResponseError::IllegalSaslState) => {
                 Err(self.wrong_protocol(address, "does not use SASL on this port"))
             }
-            Some(error) => {
-                Err(RequestError::Access(format!("the broker {address} refuses the SASL mechanism {wanted}: {error}")))
-            }
+            Some(error) => Err(RequestError::Access(format!(
+                "the broker {address} refuses the SASL mechanism {wanted}: {error}. Repair: check the broker's SASL listener"
+            ))),
         }
     }
 

@@ -115,7 +115,7 @@ async fn decode(brokers: &Arc<Brokers>, topic: &str, from: Offset, data: Partiti
     } else {
         check("Fetch", topic, data.error_code)?;
         let (entries, next) = Batches::read_uncommitted(data.records.unwrap_or_default(), from.0)
-            .map_err(|error| LogError::Unavailable(format!("reading \"{topic}\": {error}")))?;
+            .map_err(|error| LogError::unavailable(format!("reading \"{topic}\": {error}")))?;
         ([data.log_start_offset, data.last_stable_offset, data.high_watermark], next, entries)
     };
     let [start, stable, end] = offsets.map(Offset);

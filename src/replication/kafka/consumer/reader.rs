@@ -204,7 +204,7 @@ impl SessionReader {
             Err(error) => {
                 position.next = records.batches.next();
                 let name = &self.inbox.topic;
-                sink(Event::Error(partition, LogError::Unavailable(format!("reading \"{name}\": {error}"))));
+                sink(Event::Error(partition, LogError::unavailable(format!("reading \"{name}\": {error}"))));
                 self.subscribe(partition, self.session.options.brokers.timeout);
                 return max;
             }

@@ -16,7 +16,7 @@ impl From<Failure> for LogError {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::Refused(Code::OffsetOutOfRange) => Self::OffsetOutOfRange { offset: -1 },
-            failure => Self::Unavailable(failure.to_string()),
+            failure => Self::unavailable(failure.to_string()),
         }
     }
 }

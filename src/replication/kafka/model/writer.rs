@@ -82,9 +82,9 @@ impl ModelWriter {
             let messages: Vec<_> = open.into_iter().map(Message::to_abort).collect();
             let sent = writer.send(&messages).await;
             let aborted = writer.abort().await.map_err(classify);
-            aborted.and(sent).map_err(|error| LogError::Unavailable(error.to_string()))?;
+            aborted.and(sent).map_err(|error| LogError::unavailable(error.to_string()))?;
         }
-        Err(LogError::Unavailable(format!("a transaction of partition {partition} stays open")))
+        Err(LogError::unavailable(format!("a transaction of partition {partition} stays open")))
     }
 
     fn timeout_ms(&self) -> i64 {

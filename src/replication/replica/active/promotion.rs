@@ -407,7 +407,7 @@ impl<M: StateMachine> Tenure<M> {
             match attempt().await {
                 Ok(done) => return Ok(done),
                 Err(_) if self.ending().is_some() => return Err(TenureEnd::Stopped),
-                Err(error @ (LogError::Unavailable(_) | LogError::Configuration(_))) => {
+                Err(error @ (LogError::Unavailable { .. } | LogError::Configuration(_))) => {
                     self.status.node.meters().count(&KAFKA_ERRORS, &["writer", error.class()]);
                     let error = error.to_string();
                     if self.has_timed_out(begin) {

@@ -168,7 +168,7 @@ impl<M: StateMachine> Tenure<M> {
         let mut is_intact = None;
         let mut sink = |event: Event<'_>| _ = is_intact.get_or_insert(!matches!(event, Event::Error(..)));
         input.recv(self.context.options.promote_timeout, &AtomicBool::new(false), &mut sink).await;
-        is_intact.ok_or_else(|| LogError::Unavailable(format!("the input returns nothing at offset {to}")))
+        is_intact.ok_or_else(|| LogError::unavailable(format!("the input returns nothing at offset {to}")))
     }
 
     /// Continues with the changelog's older state, so that replaying the input computes the lost outputs again. Blocks.

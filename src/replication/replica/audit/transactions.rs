@@ -120,7 +120,7 @@ impl TransactionScan {
         }
         // An empty fetch before the expected end does not prove a loss: the high watermark of a new leader may lag.
         if chunk.next <= start {
-            return Err(LogError::Unavailable(format!("the {topic} topic ends at offset {}, not {end}", chunk.next)));
+            return Err(LogError::unavailable(format!("the {topic} topic ends at offset {}, not {end}", chunk.next)));
         }
         self.chunk_from = start;
         self.unread.start = chunk.next;

@@ -124,7 +124,7 @@ impl Ranges {
             }
             if began_at.elapsed() > self.timeout {
                 return Err(
-                    failure.unwrap_or(LogError::Unavailable("no record within kafka.operation_timeout".to_owned()))
+                    failure.unwrap_or(LogError::unavailable("no record within kafka.operation_timeout".to_owned()))
                 );
             }
             self.reader.poll(POLL_TIMEOUT, &mut |event| match event {
