@@ -32,11 +32,17 @@ pub struct BrokenPath {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub broker: Option<i32>,
     pub error: String,
-    /// Whether `error` names a repair. Older versions never set this.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_repair: bool,
+    /// Whether `error` names a repair. Read it with [`names_repair`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub has_repair: Option<bool>,
     pub for_ms: u64,
     pub partitions: Vec<PartitionId>,
+}
+
+/// Whether the error in a report names a repair. Versions up to 0.5 send no flag, but their wording is fixed.
+#[must_use]
+pub fn names_repair(error: &str, flag: Option<bool>) -> bool {
+    flag.unwrap_or_else(|| error.contains("Repair:"))
 }
 
 /// A report may take this long to arrive.

@@ -102,9 +102,9 @@ pub struct NodeReport {
     /// The code of `kafka_problem`. Version 0.1 sends no code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kafka_problem_code: Option<Problem>,
-    /// Whether `kafka_problem` names a repair. Older versions never set this.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub kafka_problem_has_repair: bool,
+    /// Whether `kafka_problem` names a repair. Read it with [`names_repair`](crate::paths::names_repair).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kafka_problem_has_repair: Option<bool>,
     /// The node's disk write error, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_failed: Option<String>,

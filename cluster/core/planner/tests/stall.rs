@@ -90,7 +90,7 @@ fn break_path(world: &mut World, node: u64, for_ms: u64) {
     let broken = vec![BrokenPath {
         broker: Some(1),
         error: "no route".into(),
-        has_repair: false,
+        has_repair: Some(false),
         for_ms,
         partitions: vec![PartitionId(0)],
     }];
@@ -155,7 +155,7 @@ fn a_refused_probe_counts_only_if_it_lasts_and_the_successor_has_succeeded_at_th
         let refused = vec![BrokenPath {
             broker,
             error: "not the leader".into(),
-            has_repair: false,
+            has_repair: Some(false),
             for_ms,
             partitions: vec![PartitionId(0)],
         }];

@@ -403,10 +403,19 @@ fn a_kafka_outage_is_one_problem() {
 
 #[test]
 fn a_kafka_outage_gets_general_advice_unless_its_error_has_a_repair() {
-    for has_repair in [false, true] {
+    // An older node sends no flag.
+    let cases = [
+        ("refused", Some(false), false),
+        ("refused. Check the file", Some(true), true),
+        ("refused", None, false),
+        ("refused. Repair: check the password", None, true),
+    ];
+    for (error, flag, has_repair) in cases {
         let status = status_after(|s| {
             lose_kafka(s, 0..3);
-            s.view.nodes[0].report.as_mut().unwrap().kafka_problem_has_repair = has_repair;
+            let report = s.view.nodes[0].report.as_mut().unwrap();
+            report.kafka_problem = Some(error.to_owned());
+            report.kafka_problem_has_repair = flag;
         });
         let has_advice = status.problems[0].contains("Repair: check the brokers and the network");
         assert_eq!(has_advice, !has_repair, "{:?}", status.problems);

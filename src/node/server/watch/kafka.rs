@@ -104,7 +104,7 @@ impl KafkaWatch {
             kafka_gap_ms: ms(contact.gap.get(now)),
             kafka_problem_code: known.problem.as_ref().map(|problem| problem.code),
             kafka_problem: known.problem.as_ref().map(|problem| problem.text.clone()),
-            kafka_problem_has_repair: known.has_repair,
+            kafka_problem_has_repair: known.problem.is_some().then_some(known.has_repair),
             paths: Some(known.probes.report(replicas.iter().map(|replica| replica.partition), &stalled, now)),
             replicas,
             ..NodeReport::default()

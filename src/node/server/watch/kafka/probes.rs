@@ -92,7 +92,7 @@ impl Probes {
                 None => list.push(BrokenPath {
                     broker,
                     error: error.clone(),
-                    has_repair: *has_repair,
+                    has_repair: Some(*has_repair),
                     for_ms: ms(now - since),
                     partitions: vec![*partition],
                 }),
