@@ -19,6 +19,7 @@ use hotspare_cluster_core::operation::{
 use hotspare_cluster_core::report::{HandoverMessage, PromotionOutcome, Replicas};
 use hotspare_cluster_core::state::Command;
 use hotspare_cluster_core::view::{Liveness, NodeView, View};
+use hotspare_os::task::BoxFuture;
 use hotspare_types::{CheckpointChunk, ChunkRequest, Epoch, EventId, NodeId, OperationId, PartitionId, Slot};
 use tokio::sync::{broadcast, mpsc, watch};
 
@@ -101,7 +102,11 @@ pub struct Cluster {
 impl Cluster {
     /// Locks the data folder, loads the identity, opens the Raft log and starts serving peers. Does not wait for a
     /// leader.
-    pub async fn start(options: Options, replicas: Arc<dyn Replicas>) -> Result<Cluster, StartError> {
+    pub fn start(options: Options, replicas: Arc<dyn Replicas>) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::open(options, replicas))
+    }
+
+    async fn open(options: Options, replicas: Arc<dyn Replicas>) -> Result<Self, StartError> {
         check_options(&options)?;
         let lock = identity::lock(&options.data_dir)?;
         let identity = identity::load(&options.data_dir, &options.cluster_name, &options.slot)?;

@@ -12,7 +12,8 @@ use std::sync::OnceLock;
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::sync::Mutex;
-use crate::{task, thread};
+use crate::task::{self, BoxFuture};
+use crate::thread;
 
 static EXIT: OnceLock<fn(&str) -> !> = OnceLock::new();
 
@@ -23,7 +24,7 @@ pub fn exit_on_failure(exit: fn(&str) -> !) {
 
 /// Starts a task on the current tokio runtime.
 pub fn spawn<T: Send + 'static>(name: &'static str, task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-    tokio::spawn(supervised(name, task))
+    tokio::spawn(supervised(name, Box::pin(task)))
 }
 
 pub fn spawn_on<T: Send + 'static>(
@@ -31,20 +32,24 @@ pub fn spawn_on<T: Send + 'static>(
     name: &'static str,
     task: impl Future<Output = T> + Send + 'static,
 ) -> JoinHandle<T> {
-    runtime.spawn(supervised(name, task))
+    runtime.spawn(supervised(name, Box::pin(task)))
 }
 
 /// Starts a task of the Kafka client, on [`task::io`].
 pub fn spawn_io<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-    task::io().spawn(supervised("kafka-client", task))
+    task::io().spawn(supervised("kafka-client", Box::pin(task)))
 }
 
 pub fn spawn_thread(name: &'static str, body: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    spawn_boxed_thread(name, Box::new(body))
+}
+
+fn spawn_boxed_thread(name: &'static str, body: Box<dyn FnOnce() + Send>) -> io::Result<()> {
     thread::Builder::new().name(name.to_owned()).spawn(move || run("thread", name, body)).map(drop)
 }
 
-pub(crate) fn supervised<T>(name: &'static str, task: impl Future<Output = T>) -> impl Future<Output = T> {
-    let mut task = Box::pin(task);
+/// Takes a trait object, so that the runtime's code for a task is compiled once for each `T`, and not for each task.
+pub(crate) fn supervised<T>(name: &'static str, mut task: BoxFuture<'static, T>) -> impl Future<Output = T> {
     poll_fn(move |context| run("task", name, || task.as_mut().poll(context)))
 }
 
@@ -85,7 +90,7 @@ impl TaskGroup {
     pub fn spawn<T>(&self, name: &'static str, task: impl Future<Output = T> + Send + 'static) {
         if let Some(tasks) = &mut *self.0.lock() {
             while tasks.try_join_next().is_some() {}
-            tasks.spawn(supervised(name, async move { drop(task.await) }));
+            tasks.spawn(supervised(name, Box::pin(async move { drop(task.await) })));
         }
     }
 

@@ -54,7 +54,7 @@ impl Workers {
 
     /// Starts a task that nobody awaits. Its panic ends the process: see [`services`](crate::services).
     pub fn spawn_service(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        self.spawn(crate::services::supervised(name, task)).detach();
+        self.spawn(crate::services::supervised(name, Box::pin(task))).detach();
     }
 
     /// Runs blocking code within a task. Another thread stands in meanwhile, so callers must limit how many block at a time.
