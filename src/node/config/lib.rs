@@ -48,7 +48,7 @@ pub use http_client::{FileError, HttpClient, read_setting_file};
 pub use sections::{KafkaSection, Properties, Property, SecretError, Sections};
 use serde::Serialize;
 use source::{Sources, path_of};
-pub use tables::parse_tables;
+pub use tables::{parse_settings, parse_settings_file, parse_tables};
 pub use validation::PropertyValidator;
 
 /// The configuration file if `--config` is not given.

@@ -2,10 +2,22 @@
 
 use std::path::Path;
 
+use hotspare_windows::settings::{Settings, SettingsError};
+
 use crate::error::{ConfigError, ConfigErrors};
 use crate::sections::Sections;
 use crate::source::Sources;
 use crate::{read, validation};
+
+/// [`Settings::from_toml`], compiled once for all commands.
+pub fn parse_settings(text: &str) -> Result<Settings, Vec<SettingsError>> {
+    Settings::from_toml(text)
+}
+
+/// [`Settings::from_toml_file`], compiled once for all commands.
+pub fn parse_settings_file(text: &str, file: &Path) -> Result<Settings, Vec<SettingsError>> {
+    Settings::from_toml_file(text, Some(file))
+}
 
 /// Like [`load`](crate::load) for the text of a file, but requires no setting and reports errors only in these tables.
 pub fn parse_tables(

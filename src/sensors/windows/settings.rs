@@ -14,6 +14,7 @@ mod reset;
 mod rules_version;
 mod tables;
 mod timeouts;
+mod toml_text;
 mod topics;
 mod warnings;
 mod window;
@@ -25,12 +26,10 @@ pub use change::{Change, ReconfigureError};
 use compile::Compiler;
 pub use history::Predecessor;
 use hotspare_types::InputPartition;
-use hotspare_types::text_file::quotes_hint;
 pub use output::{DeadLetterOutcome, Emit, OutputSection, OutputSettings};
 pub use reach::Reach;
 pub use reset::DeviceReset;
 pub use rules_version::program_rules;
-use serde::Deserialize;
 pub use tables::Difference;
 pub use window::{WindowKind, WindowSection, WindowSettings, WindowsSection};
 
@@ -97,25 +96,6 @@ impl Settings {
     ) -> Result<Self, Vec<SettingsError>> {
         let (input, window, output, alarm) = (input.clone(), window.clone(), output.clone(), alarm.to_vec());
         tables::Tables { input, window, output, alarm, devices: devices.clone(), source: None }.compile()
-    }
-
-    /// Compiles the tables of a TOML text that determine results, and ignores other tables. A syntax
-    /// error or an unknown setting yields one error with an empty key.
-    pub fn from_toml(text: &str) -> Result<Self, Vec<SettingsError>> {
-        #[derive(Default, Deserialize)]
-        #[serde(default)]
-        struct Sections {
-            input: InputSection,
-            window: WindowsSection,
-            output: OutputSection,
-            alarm: Vec<AlarmSection>,
-            devices: DevicesSection,
-        }
-        let sections: Sections = toml::from_str(text).map_err(|error| {
-            let hint = error.span().map_or("", |span| quotes_hint(text, span.start));
-            vec![SettingsError { key: String::new(), message: format!("{}{hint}", error.to_string().trim_end()) }]
-        })?;
-        Self::compile(&sections.input, &sections.window, &sections.output, &sections.alarm, &sections.devices)
     }
 
     /// With several topics and no [`Self::source`], the first of them.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hotspare_types::{Epoch, Offset, PartitionId};
-use hotspare_windows::settings::{Settings, SettingsError};
+use hotspare_windows::settings::SettingsError;
 use hotspare_windows::store::Store;
 
 use crate::account::Account;
@@ -57,7 +57,7 @@ fn outcomes(toml: &str, sample: &Sample, records_max: usize) -> Result<Outcomes,
     };
     let contents = sample.schema_files.as_ref().and_then(|(_, files)| toml::to_string(&files.contents).ok());
     let contents = contents.map_or_else(String::new, |contents| format!("[input.schema.contents]\n{contents}"));
-    let settings = Arc::new(Settings::from_toml(&format!("{toml}{contents}")).map_err(refused)?);
+    let settings = Arc::new(hotspare_config::parse_settings(&format!("{toml}{contents}")).map_err(refused)?);
     let mut account = Account::new(&settings);
     let mut store = Store::new(settings, PartitionId(0));
     sample.schemas.iter().for_each(|(id, bundle)| store.add_schema(*id, Offset(0), bundle));

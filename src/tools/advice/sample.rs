@@ -137,7 +137,7 @@ enum Kind {
 impl Run {
     fn new(config: &Path, options: Options<'_>) -> Result<Self, TryError> {
         let text = text_file::read(config).map_err(|source| FileError::Read { path: config.to_owned(), source })?;
-        let settings = Settings::from_toml_file(&text, Some(config))
+        let settings = hotspare_config::parse_settings_file(&text, config)
             .map_err(|errors| TryError::Config { path: config.to_path_buf(), errors })?;
         let settings = match (Arc::new(settings), options.topic) {
             (all, Some(topic)) => all.for_input(&InputPartition::new(topic, 0)).map_err(TryError::Topic)?,
@@ -279,7 +279,7 @@ impl Run {
 
     /// Switches a partition to new settings. The inner error says why they were refused.
     fn change(&mut self, id: PartitionId, text: &str) -> io::Result<Result<(), String>> {
-        let wanted = match Settings::from_toml(text) {
+        let wanted = match hotspare_config::parse_settings(text) {
             Ok(wanted) => wanted,
             Err(errors) => return Ok(Err(format!("these settings are refused:{}", list(&errors)))),
         };

@@ -1,7 +1,6 @@
 //! Several input topics: which topics `[input]` selects, and the settings of each.
 
 use regex_lite::Regex;
-use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
 use crate::checks::{Errors, SettingsError};
@@ -69,6 +68,11 @@ impl InputSection {
         self.overrides.get_key_value(topic).or_else(|| self.overrides.iter().find(|(key, _)| matches(key)))
     }
 
+    /// Not generic, so that this large deserializer is compiled only here.
+    pub fn from_json(table: Value) -> serde_json::Result<Self> {
+        serde_json::from_value(table)
+    }
+
     /// The settings of a cluster that reads this topic alone, in the same way.
     pub fn for_topic(&self, topic: &str) -> Result<Self, SettingsError> {
         let Value::Object(mut table) = json!(self) else { return Ok(self.clone()) };
@@ -76,7 +80,7 @@ impl InputSection {
         table.insert("topic".to_owned(), topic.into());
         let (name, own) = self.override_of(topic).unzip();
         table.extend(own.cloned().unwrap_or_default());
-        Self::deserialize(table).map_err(|error| SettingsError {
+        Self::from_json(Value::Object(table)).map_err(|error| SettingsError {
             key: format!("input.override.{}", name.map_or(topic, String::as_str)),
             message: error.to_string(),
         })

@@ -2,12 +2,10 @@
 
 use hotspare_types::InputPartition;
 use hotspare_types::units::Timespan;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
-use super::{
-    AlarmSection, DevicesSection, InputSection, InputStart, OutputSection, Settings, SettingsError, WindowsSection,
-};
+use super::{AlarmSection, DevicesSection, InputSection, InputStart, OutputSection, Settings, WindowsSection};
 
 /// The names of the tables that determine results.
 pub(super) const TABLES: [&str; 5] = ["input", "window", "output", "alarm", "devices"];
@@ -15,6 +13,7 @@ pub(super) const TABLES: [&str; 5] = ["input", "window", "output", "alarm", "dev
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Tables {
+    #[serde(deserialize_with = "input_from_json")]
     pub(super) input: InputSection,
     pub(super) window: WindowsSection,
     pub(super) output: OutputSection,
@@ -25,6 +24,10 @@ pub(super) struct Tables {
     /// With several topics: what the partition with these settings reads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) source: Option<InputPartition>,
+}
+
+fn input_from_json<'de, D: Deserializer<'de>>(table: D) -> Result<InputSection, D::Error> {
+    InputSection::from_json(Value::deserialize(table)?).map_err(serde::de::Error::custom)
 }
 
 /// A setting that differs between two configurations.
@@ -139,25 +142,8 @@ impl Settings {
         Value::Object(text)
     }
 
-    /// The settings, in the form that [`Settings::from_toml`] accepts.
-    pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
-        toml::to_string(&Tables { source: None, ..self.tables() })
-    }
-
     pub(super) fn tables(&self) -> Tables {
         serde_json::from_value(self.settings_json()).unwrap_or_default()
-    }
-
-    /// Like [`Settings::from_toml`], but also reads the schema files that the text of this file names.
-    pub fn from_toml_file(text: &str, file: Option<&std::path::Path>) -> Result<Self, Vec<SettingsError>> {
-        let parsed = text.parse().and_then(|mut table: toml::Table| {
-            table.retain(|name, _| TABLES.contains(&name));
-            table.try_into::<Tables>()
-        });
-        // `from_toml` reports the error with its position.
-        let Ok(mut tables) = parsed else { return Self::from_toml(text) };
-        tables.input.load_schemas(file)?;
-        tables.compile()
     }
 
     /// Lists the differing settings by key.

@@ -41,7 +41,8 @@ pub struct Mapping {
 
 impl Default for Mapping {
     fn default() -> Self {
-        let settings = Settings::from_toml("input = { topic = 't', time.zone = 'UTC' }").expect("valid settings");
+        let settings =
+            hotspare_config::parse_settings("input = { topic = 't', time.zone = 'UTC' }").expect("valid settings");
         Self { input: InputSection::default(), settings: Arc::new(settings) }
     }
 }
