@@ -3,6 +3,7 @@
 mod cluster;
 mod family;
 mod node;
+mod process;
 mod replicas;
 
 #[cfg(test)]
@@ -64,7 +65,7 @@ pub(super) fn text(scrape: &ScrapeInput<'_>) -> prometheus::Result<String> {
         cluster::statistics(&mut page, scrape);
     }
     replicas::export(&mut page, scrape);
-    TextEncoder::new().encode_to_string(&page.into_families(node::process()))
+    TextEncoder::new().encode_to_string(&page.into_families(process::families()))
 }
 
 #[expect(clippy::cast_precision_loss, reason = "Prometheus knows only doubles")]

@@ -119,7 +119,7 @@ impl Page {
         self.families.insert(metric.name, family);
     }
 
-    /// The families of the `process` collector, followed by ours in the order of their names.
+    /// The `process_*` families, followed by ours in the order of their names.
     pub(super) fn into_families(self, mut process: Vec<MetricFamily>) -> Vec<MetricFamily> {
         process.iter_mut().flat_map(MetricFamily::mut_metric).for_each(|series| series.set_label(self.common.to_vec()));
         process.extend(self.families.into_values().filter(|family| !family.get_metric().is_empty()));

@@ -5,7 +5,6 @@ use hotspare_cluster_core::view::Liveness;
 use hotspare_os::log_sink::LogSink;
 use hotspare_types::invariants;
 use hotspare_types::metrics::catalogue as all;
-use prometheus::proto::MetricFamily;
 
 use super::family::Page;
 use super::{ScrapeInput, count, flag, number};
@@ -47,18 +46,4 @@ fn identity(page: &mut Page, scrape: &ScrapeInput<'_>) {
     let own = view.node(view.node_id);
     page.one(&all::NODE_DRAINING, Some(flag(own.is_some_and(|node| node.draining))));
     page.one(&all::NODE_NOFAILOVER, Some(flag(settings.nofailover)));
-}
-
-/// The standard `process_*` metrics.
-#[cfg(target_os = "linux")]
-pub(super) fn process() -> Vec<MetricFamily> {
-    use prometheus::core::Collector as _;
-    use prometheus::process_collector::ProcessCollector;
-    ProcessCollector::for_self().collect()
-}
-
-/// The `process_*` metrics are available only on Linux.
-#[cfg(not(target_os = "linux"))]
-pub(super) fn process() -> Vec<MetricFamily> {
-    Vec::new()
 }
