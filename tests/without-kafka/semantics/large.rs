@@ -26,3 +26,25 @@ fn a_file_of_rejected_records_may_be_larger_than_the_memory() {
     assert!(tried.status.success(), "{err}");
     assert_eq!(out.lines().filter(|line| line.starts_with("{\"dead_letter\":")).count(), 1500);
 }
+
+/// Nodes compile and evaluate on threads with twice this stack. This is no unit test, because those are not optimised.
+#[test]
+fn the_deepest_expressions_fit_a_small_stack() {
+    let config = |expression: &str| {
+        format!("[input]\ntopic = 't'\n[[input.value]]\nname = 'v'\npointer = '/value'\nexpression = '{expression}'\n")
+    };
+    let assert_gives = move |expression: &str, wanted: &str| {
+        let printed = super::tried(&config(expression), r#"{"device_id":"a","ts":1700000000000,"value":21.5}"#);
+        assert!(printed.contains(&format!(r#""count":1,"sum":{wanted},"#)), "{expression}: {printed}");
+    };
+    let test = move || {
+        assert_gives(&["double(value)"; 100].join(" + "), "2150");
+        for (open, close) in [("(", ")"), ("double(", ")"), ("false?value:", ""), ("cel.bind(v,1,", ")")] {
+            assert_gives(&format!("{}value{}", open.repeat(30), "*1".repeat(95) + &close.repeat(30)), "21.5");
+            let too_deep = config(&format!("{}value{}", open.repeat(40), close.repeat(40)));
+            let errors = hotspare_config::parse_settings(&too_deep).expect_err("too deep");
+            assert!(errors[0].message.contains("is too deep"), "{errors:?}");
+        }
+    };
+    std::thread::Builder::new().stack_size(1 << 20).spawn(test).unwrap().join().unwrap();
+}

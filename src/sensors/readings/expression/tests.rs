@@ -94,23 +94,6 @@ fn size_depth_and_work_are_limited() {
     }
 }
 
-/// Nodes compile and evaluate on threads with twice this stack.
-#[test]
-fn the_deepest_expressions_fit_a_small_stack() {
-    let test = || {
-        assert_eq!(result(&["double(x)"; 100].join(" + ")), "2150.0");
-        for (open, close) in [("(", ")"), ("double(", ")"), ("false?x:", ""), ("cel.bind(v,1,", ")")] {
-            assert_eq!(
-                result(&format!("{}x{}", open.repeat(30), "*1".repeat(95) + &close.repeat(30))),
-                "21.5",
-                "{open}"
-            );
-            assert!(result(&format!("{}x{}", open.repeat(40), close.repeat(40))).starts_with("refused: is too deep"));
-        }
-    };
-    std::thread::Builder::new().stack_size(1 << 20).spawn(test).unwrap().join().unwrap();
-}
-
 #[test]
 fn a_mistake_is_shown_under_its_line() {
     let mistake = compile("'é' == s &&\n  y > 1").unwrap_err();
