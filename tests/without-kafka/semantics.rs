@@ -15,6 +15,7 @@ mod propose;
 mod reference;
 
 use hotspare_advice::sample::{Options, Report, Source, TryError};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 /// A path under `tests/`.
@@ -35,7 +36,7 @@ fn explained(config: &str, records: &str) -> String {
 fn with_files(
     config: &str,
     records: &str,
-    run: impl Fn(&Path, Options<'_>, Source<'_>, &mut Vec<u8>) -> Result<Report, TryError>,
+    run: impl Fn(&Path, Options<'_>, Source<'_>, &mut dyn Write) -> Result<Report, TryError>,
 ) -> (String, Report) {
     let folder = tempfile::tempdir().expect("a folder");
     let (config_path, records_path) = (folder.path().join("config.toml"), folder.path().join("records.jsonl"));

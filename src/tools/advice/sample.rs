@@ -66,7 +66,7 @@ pub struct Report {
 /// lines, ordered by partition. Writes nothing unless the whole sample can be read.
 ///
 /// With `emit = "changes"` only final outputs are written, because the others depend on commit timing.
-pub fn run(config: &Path, options: Options<'_>, records: Source<'_>, out: &mut impl Write) -> Result<Report, TryError> {
+pub fn run(config: &Path, options: Options<'_>, records: Source<'_>, out: &mut dyn Write) -> Result<Report, TryError> {
     let mut run = Run::new(config, options)?;
     run.collected.results = Some(Spool::default());
     let report = run.read(config, records, |store, record, between| store.apply_in_steps(record, between))?;
@@ -80,7 +80,7 @@ pub fn explain(
     config: &Path,
     options: Options<'_>,
     records: Source<'_>,
-    out: &mut impl Write,
+    out: &mut dyn Write,
 ) -> Result<Report, TryError> {
     let mut run = Run::new(config, options)?;
     run.read(config, records, |store, record, between| {
@@ -323,7 +323,7 @@ impl Run {
         collected.commit(store, *next_offset)
     }
 
-    fn finish(self, out: &mut impl Write) -> io::Result<()> {
+    fn finish(self, out: &mut dyn Write) -> io::Result<()> {
         self.collected.results.unwrap_or_default().write_to(out)?;
         if self.collected.only_alarms {
             return Ok(());
@@ -379,7 +379,7 @@ impl Collected {
 }
 
 /// Writes a window as one JSON line. Line protocol is wrapped in a JSON string.
-fn write_window(out: &mut impl Write, name: &str, settings: &Settings, window: &[u8]) -> io::Result<()> {
+fn write_window(out: &mut dyn Write, name: &str, settings: &Settings, window: &[u8]) -> io::Result<()> {
     write!(out, "{{\"{name}\":")?;
     match settings.output().format {
         OutputFormat::Influx => {

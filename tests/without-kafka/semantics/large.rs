@@ -1,4 +1,4 @@
-//! A file that is larger than the memory.
+//! Inputs at the limits of the memory and of the stack.
 
 use std::io::Write as _;
 use std::process::Command;

@@ -21,7 +21,7 @@ impl Store {
     /// While [`Store::is_mid_record`], pass the same record again, and commit only with its offset as the next one. The limit does
     /// not affect the final outputs.
     pub fn apply_part(&mut self, record: &InputRecord<'_>, windows_max: u64) {
-        self.apply_watched(record, windows_max, |_| {});
+        self.engine.apply_part(&self.settings, &mut self.reader, record, windows_max, |_| {});
     }
 
     /// Applies a whole record in steps of bounded size, as an active does. Calls `between` after each step but the last, so that
@@ -31,20 +31,20 @@ impl Store {
         record: &InputRecord<'_>,
         between: impl FnMut(&mut Self) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.watch_steps(record, |_| {}, between)
+        self.run_steps(record, |store| store.apply_part(record, WINDOWS_PER_PART), between)
     }
 
-    fn watch_steps<E>(
+    fn run_steps<E>(
         &mut self,
         record: &InputRecord<'_>,
-        mut watch: impl FnMut(AppliedCandidate<'_>),
+        mut apply_part: impl FnMut(&mut Self),
         mut between: impl FnMut(&mut Self) -> Result<(), E>,
     ) -> Result<(), E> {
         while !self.follow_timestamp(record.timestamp_ms, TIMERS_PER_STEP) {
             between(self)?;
         }
         loop {
-            self.apply_watched(record, WINDOWS_PER_PART, &mut watch);
+            apply_part(self);
             if !self.is_mid_record() {
                 return Ok(());
             }
@@ -68,7 +68,8 @@ impl Store {
         between: impl FnMut(&mut Self) -> Result<(), E>,
     ) -> Result<(), E> {
         self.engine.set_explaining(true);
-        let result = self.watch_steps(record, |applied| each(applied.candidate.body, applied.explain()), between);
+        let mut watch = |applied: AppliedCandidate<'_>| each(applied.candidate.body, applied.explain());
+        let result = self.run_steps(record, |store| store.apply_watched(record, &mut watch), between);
         self.engine.set_explaining(false);
         result
     }
@@ -77,12 +78,13 @@ impl Store {
     /// readings because log time closed them too early.
     pub fn apply_audited(&mut self, record: &InputRecord<'_>, arrived_ms: i64) -> Vec<String> {
         let mut windows = Vec::new();
-        self.apply_watched(record, WINDOWS_PER_PART, |applied| windows.extend(applied.window_closed_early(arrived_ms)));
+        self.apply_watched(record, &mut |applied| windows.extend(applied.window_closed_early(arrived_ms)));
         windows
     }
 
-    fn apply_watched(&mut self, record: &InputRecord<'_>, windows_max: u64, watch: impl FnMut(AppliedCandidate<'_>)) {
-        self.engine.apply_part(&self.settings, &mut self.reader, record, windows_max, watch);
+    /// Takes a trait object, so that no caller compiles the decoders once more.
+    fn apply_watched(&mut self, record: &InputRecord<'_>, watch: &mut dyn FnMut(AppliedCandidate<'_>)) {
+        self.engine.apply_part(&self.settings, &mut self.reader, record, WINDOWS_PER_PART, watch);
     }
 
     /// Rejects a record that caused a panic as `internal_error` and creates its dead letter. First call [`Store::undo`]

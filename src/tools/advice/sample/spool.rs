@@ -39,7 +39,7 @@ impl<K: Ord> Spool<K> {
     }
 
     /// Writes the text of all groups in key order.
-    pub(super) fn write_to(mut self, out: &mut impl Write) -> io::Result<()> {
+    pub(super) fn write_to(mut self, out: &mut dyn Write) -> io::Result<()> {
         for piece in self.chunks.values().flatten() {
             self.text.seek(SeekFrom::Start(piece.start))?;
             io::copy(&mut Read::take(&mut self.text, piece.end - piece.start), out)?;
