@@ -8,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use hotspare_cluster_core::assignment::Assignments;
 use hotspare_cluster_core::compat::DOWNTIME_REPORTS_SINCE;
 use hotspare_cluster_core::detector::ms;
@@ -19,7 +20,6 @@ use hotspare_cluster_core::operation::{
 use hotspare_cluster_core::report::{HandoverMessage, PromotionOutcome, Replicas};
 use hotspare_cluster_core::state::Command;
 use hotspare_cluster_core::view::{Liveness, NodeView, View};
-use hotspare_os::task::BoxFuture;
 use hotspare_types::{CheckpointChunk, ChunkRequest, Epoch, EventId, NodeId, OperationId, PartitionId, Slot};
 use tokio::sync::{broadcast, mpsc, watch};
 
@@ -103,6 +103,7 @@ impl Cluster {
     /// Locks the data folder, loads the identity, opens the Raft log and starts serving peers. Does not wait for a
     /// leader.
     pub fn start(options: Options, replicas: Arc<dyn Replicas>) -> BoxFuture<'static, Result<Self, StartError>> {
+        // As a public `async fn`, this would be compiled again in each crate that calls it, with all that it awaits.
         Box::pin(Self::open(options, replicas))
     }
 

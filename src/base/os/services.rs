@@ -9,11 +9,11 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::OnceLock;
 
+use futures_util::future::BoxFuture;
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::sync::Mutex;
-use crate::task::{self, BoxFuture};
-use crate::thread;
+use crate::{task, thread};
 
 static EXIT: OnceLock<fn(&str) -> !> = OnceLock::new();
 

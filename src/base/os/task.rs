@@ -1,6 +1,6 @@
 //! Timers and blocking waits for futures that run outside of tokio, on [`Workers`](crate::workers::Workers) or on a plain thread.
 
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
@@ -8,10 +8,6 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::thread::{self, Thread};
-
-/// What a large asynchronous function returns to other crates. As a public `async fn`, it would be compiled again in each of them, with
-/// all that it awaits.
-pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Name lookups and logins block. Each broker has at most one at a time.
 const BLOCKING_THREADS_MAX: usize = 8;

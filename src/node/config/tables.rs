@@ -16,7 +16,7 @@ pub fn parse_settings(text: &str) -> Result<Settings, Vec<SettingsError>> {
 
 /// [`Settings::from_toml_file`], compiled once for all commands.
 pub fn parse_settings_file(text: &str, file: &Path) -> Result<Settings, Vec<SettingsError>> {
-    Settings::from_toml_file(text, Some(file))
+    Settings::from_toml_file(text, file)
 }
 
 /// Like [`load`](crate::load) for the text of a file, but requires no setting and reports errors only in these tables.

@@ -171,10 +171,11 @@ impl KafkaLog {
             ends = writer.abort_leftovers(&open).await.map_err(|error| LogError::unavailable(error.to_string()))?;
         }
         let id = self.clients.options.transactional_id(partition);
-        Err(LogError::unavailable(format!(
+        let reason = format!(
             "fencing {id}: a transaction stays open. Repair: if it does not end, find it with kafka-transactions.sh find-hanging \
              and abort it"
-        )))
+        );
+        Err(LogError::Unavailable { reason, has_repair: true })
     }
 
     /// Whether the open transactions have no record. In Redpanda, the new writer's own early begin takes an offset.

@@ -166,10 +166,11 @@ impl TopicPublisher {
         let auditor = with.auditor;
         let fresh = Receipt { topic_id: chunk.topic_id.clone(), from: auditor.writer.end(topic), ..Receipt::default() };
         if chunk.is_denied && chunk.stable < chunk.end {
-            return Err(LogError::unavailable(format!(
+            let reason = format!(
                 "a transaction in the {topic} topic stays open, and the active lacks permission to identify its \
                  producer. Repair: grant the nodes' principal Read on that topic (docs/operate/kafka.md)"
-            )));
+            );
+            return Err(LogError::Unavailable { reason, has_repair: true });
         }
         if chunk.is_denied || is_replaced(&self.receipt, &chunk) {
             if chunk.is_denied && !self.is_denied {

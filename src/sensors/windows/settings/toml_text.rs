@@ -40,14 +40,14 @@ impl Settings {
 
     /// Like [`Settings::from_toml`], but also reads the schema files that the text of this file names, and takes times without quotes.
     #[inline]
-    pub fn from_toml_file(text: &str, file: Option<&Path>) -> Result<Self, Vec<SettingsError>> {
+    pub fn from_toml_file(text: &str, file: &Path) -> Result<Self, Vec<SettingsError>> {
         let parsed = DeTable::parse(text).and_then(|mut table| {
             table.get_mut().iter_mut().for_each(|(_, value)| quote_times(value.get_mut()));
             Sections::deserialize(Deserializer::from(table))
         });
         // `from_toml` reports the error with its position.
         let Ok(mut sections) = parsed else { return Self::from_toml(text) };
-        sections.input.load_schemas(file)?;
+        sections.input.load_schemas(Some(file))?;
         sections.compile()
     }
 
@@ -79,7 +79,7 @@ mod tests {
     #[test]
     fn a_time_in_a_file_needs_no_quotes() {
         let text = |time| format!("[input]\ntopic = 't'\nlimits.min_time = {time}\n[http]\nlisten = 1");
-        let bare = Settings::from_toml_file(&text("2020-01-01T00:00:00Z"), None).unwrap();
+        let bare = Settings::from_toml_file(&text("2020-01-01T00:00:00Z"), Path::new("h.toml")).unwrap();
         assert_eq!(bare.hash(), Settings::from_toml(&text("'2020-01-01T00:00:00Z'")).unwrap().hash());
     }
 }

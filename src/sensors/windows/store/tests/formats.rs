@@ -160,10 +160,7 @@ fn the_content_of_a_schema_file_is_part_of_the_settings() {
     let folder = tempfile::tempdir().unwrap();
     let load = |name: &str, text: &str| {
         std::fs::write(folder.path().join(name), text).unwrap();
-        Settings::from_toml_file(
-            &input("avro", &format!("schema.file = '{name}'")),
-            Some(&folder.path().join("h.toml")),
-        )
+        Settings::from_toml_file(&input("avro", &format!("schema.file = '{name}'")), &folder.path().join("h.toml"))
     };
     let settings = load("a", "\"int\"").unwrap();
     assert_eq!(settings.hash(), load("b", "\"int\"\r\n").unwrap().hash());
