@@ -9,9 +9,14 @@ import { chromium } from "playwright-core";
 const WITHIN_MS = 90_000;
 /** Chromium's own calls home, which fail on machines without an internet. */
 const QUIET = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-first-run"];
+/** An emulated GPU costs more than drawing without one. */
+const NO_GPU = ["--disable-gpu", "--disable-software-rasterizer"];
 const AXE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 
-export const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "chromium", args: QUIET });
+export const browser = await chromium.launch({
+  executablePath: process.env.CHROMIUM ?? "chromium",
+  args: [...QUIET, ...NO_GPU],
+});
 
 /** What the browser notes of answers that the page expects: a wrong token, a refusal, no leader just now. */
 const ANSWERS = /status of (401|409|503)/;
