@@ -39,6 +39,7 @@ fn the_deepest_expressions_fit_a_small_stack() {
     };
     let test = move || {
         assert_gives(&["double(value)"; 100].join(" + "), "2150");
+        assert_gives(&format!("double(string(value){})", ".trim()".repeat(120)), "21.5");
         for (open, close) in [("(", ")"), ("double(", ")"), ("false?value:", ""), ("cel.bind(v,1,", ")")] {
             assert_gives(&format!("{}value{}", open.repeat(30), "*1".repeat(95) + &close.repeat(30)), "21.5");
             let too_deep = config(&format!("{}value{}", open.repeat(40), close.repeat(40)));
