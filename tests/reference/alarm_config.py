@@ -29,16 +29,17 @@ class AlarmRule:
     labels: dict[str, str] = field(default_factory=dict)
     summary: str | None = None
     texts: tuple[str | None, ...] = ()  # of its conditions
+    latest: tuple[str, ...] = ()  # the metrics that it reads as `latest`, in order
 
     def kind(self) -> str | int:
         if self.definition is not None:
             return self.definition
-        return "silence" if self.silent_ms else "readings"
+        return "silence" if self.silent_ms else "latest" if self.latest else "readings"
 
     def watches(self, metric: str | None) -> bool:
         """The metric None stands for the device."""
         if self.metrics is None:
-            return (metric is None) == bool(self.silent_ms)
+            return (metric is None) == bool(self.silent_ms or self.latest)
         return metric in self.metrics
 
 
@@ -84,6 +85,11 @@ def _read_conditions(rule: AlarmRule, table: Table, known: set[str], windows: li
     rule.clears = Condition(table.take("clear")) if "clear" in table.content else None
     rule.for_ms = table.duration("for", None) or 0
     names = {*rule.raises.names, *(rule.clears.names if rule.clears else [])}
+    of_latest = {name for name in names if name.startswith("latest.")}
+    rule.latest = tuple(sorted((name.removeprefix("latest.") for name in of_latest), key=str.encode))
+    names -= of_latest
+    if rule.latest and (rule.metrics or any(name.split(".")[0] in ("value", "metric", "previous", "window") for name in names)):
+        table.refuse("a rule with latest cannot have metrics, or use value, metric, previous or window")
     if not names <= known:
         table.refuse(f"unknown: {', '.join(sorted(names - known))}")
     if any(name.startswith("window.") for name in names):

@@ -11,6 +11,7 @@ from conditions import Condition, Value, Variables
 from config import Config
 from decimals import shortest
 from device_table import Rows
+from latest import Latest, steps
 from order import FOLLOWED, Labels, Seen, Unfollowed
 from outages import wait_end
 
@@ -39,6 +40,16 @@ class Subject:
     signs: dict[str, int] = field(default_factory=dict)  # the arrival of the last "any_record" and "counted_reading"
     excluded: set[str] = field(default_factory=set)  # the rules that the device table keeps away
     admitted: dict[str, int] = field(default_factory=dict)  # since when a rule on silence applies again, until the next sign of life
+    latest: Latest | None = None
+    paces: dict[str, tuple[int, int]] = field(default_factory=dict)  # the time and the arrival, for each duration on latest values
+
+    def newest(self, rule: AlarmRule) -> Seen | None:
+        if rule.latest:
+            return self.latest.newest(rule.latest) if self.latest else None
+        return self.followed
+
+    def held(self, rule: AlarmRule) -> dict[str, float]:
+        return {metric: self.latest.values[metric].value for metric in rule.latest} if self.latest else {}
 
     def last_sign(self, kind: str = "any_record") -> int:
         return self.signs.get(kind, self.active_ms)
@@ -57,6 +68,7 @@ class Alarms:
         self.held_ms = float("inf")
         self.events: list[str] = []
         self.rows: Rows = {}
+        self.noted: dict[bytes, list[Seen]] = {}  # the readings of this record for the rules on latest values
 
     def see_record(self, device: bytes, metric: str | None, arrival_ms: int, is_counted: bool) -> None:
         """Any candidate with a device."""
@@ -78,12 +90,49 @@ class Alarms:
 
     def see_reading(self, device: bytes, outcome: str, reading: Seen) -> None:
         """A reading that is not rejected, or only for its time."""
+        is_read = any(reading.metric in rule.latest for rule in self.config.alarms)
+        if is_read and outcome != "duplicate" and not reading.is_missing:
+            self.noted.setdefault(device, []).append(reading)
         for metric in [None] if reading.is_missing else [None, reading.metric]:
-            is_new = self._rules(metric) and (device, metric) not in self.subjects and outcome != "duplicate" and not reading.is_missing
+            is_wanted = any(is_read or not rule.latest for rule in self._rules(metric))
+            is_new = is_wanted and (device, metric) not in self.subjects and outcome != "duplicate" and not reading.is_missing
             if is_new and (outcome not in ("late", "rejected") or self._make_room(reading.arrival_ms)):
                 self._add(Subject(device, metric, reading.arrival_ms, reading.labels))
             if (subject := self.subjects.get((device, metric))) and outcome != "duplicate":
                 self._hear(subject, reading)
+
+    def end_record(self) -> None:
+        for device, readings in sorted(self.noted.items()):
+            if subject := self.subjects.get((device, None)):
+                for step in steps(readings):
+                    self._see_step(subject, step)
+        self.noted = {}
+
+    def _see_step(self, subject: Subject, step: list[Seen]) -> None:
+        latest = subject.latest = subject.latest or Latest()
+        rules = [rule for rule in self.config.alarms if rule.latest]
+        changed: set[str] = set()
+        for reading in step:
+            running = [rule for rule in rules if rule.name in subject.durations]
+            step_ms, replaced = latest.follow(reading, bool(running))
+            for rule in running:
+                subject.durations[rule.name] += step_ms
+                time_ms, arrival_ms = subject.paces[rule.name]
+                subject.paces[rule.name] = time_ms + step_ms, arrival_ms
+                if replaced.keys() & rule.latest and _duration_end(subject, rule) <= reading.time_ms:
+                    self._complete_duration(subject, rule)
+            latest.values |= replaced
+            changed |= replaced.keys()
+        for rule in rules:
+            if changed.intersection(rule.latest) and (newest := subject.newest(rule)):
+                self._judge_values(subject, rule, newest.time_ms, step[0].arrival_ms)
+
+    def _judge_values(self, subject: Subject, rule: AlarmRule, time_ms: int, now_ms: int, written_ms: int | None = None) -> None:
+        """Judges what the subject holds."""
+        pace = subject.paces.get(rule.name) if rule.name in subject.durations else None
+        value = subject.followed and subject.followed.value
+        self._judge(subject, rule, (time_ms, time_ms), value, subject.labels, _held_variables(subject, rule), written_ms)
+        subject.paces[rule.name] = pace if pace and pace[0] >= time_ms else (time_ms, now_ms)
 
     def _add(self, subject: Subject) -> Subject:
         """Returns the existing subject, if there is one."""
@@ -168,12 +217,11 @@ class Alarms:
             subject.clearing_changes.pop(rule.name, None)
 
     def _complete_duration(self, subject: Subject, rule: AlarmRule) -> None:
-        assert subject.followed
-        end_ms = _duration_end(subject, rule)
+        end_ms, value = _duration_end(subject, rule), subject.followed and subject.followed.value
         if rule.name in subject.open:
-            self._clear(subject, rule.name, "condition", end_ms, subject.followed.value, subject.labels)
+            self._clear(subject, rule.name, "condition", end_ms, value, subject.labels)
         else:
-            self._raise(subject, rule, subject.durations[rule.name], end_ms, subject.followed.value, subject.labels)
+            self._raise(subject, rule, subject.durations[rule.name], end_ms, value, subject.labels)
 
     def see_window(self, device: bytes, metric: str, definition: int, fields: dict[str, object], labels: Labels, closed_ms: int) -> None:
         """A final output."""
@@ -191,7 +239,7 @@ class Alarms:
         """Those up to and including this time."""
 
         def is_due(deadline_ms: int, _: Subject, rule: AlarmRule | None) -> bool:
-            return deadline_ms <= (until_ms if rule and rule.kind() == "readings" else min(until_ms, self.held_ms))
+            return deadline_ms <= (until_ms if rule and rule.kind() in ("readings", "latest") else min(until_ms, self.held_ms))
 
         while due := [entry for subject in self.subjects.values() for entry in self._deadlines(subject) if is_due(*entry)]:
             deadline_ms, subject, rule = min(due, key=lambda entry: (entry[0], entry[1].order()))  # of equals the first
@@ -216,10 +264,13 @@ class Alarms:
                 yield wait_end(self.outages, since_ms, rule.silent_ms), subject, rule
             elif rule.kind() == "readings" and rule.name in subject.durations and (last := subject.followed):
                 yield wait_end(self.unreadable, last.arrival_ms, _duration_end(subject, rule) - last.time_ms), subject, rule
+            elif rule.latest and rule.name in subject.durations:
+                time_ms, arrival_ms = subject.paces[rule.name]
+                yield wait_end(self.unreadable, arrival_ms, _duration_end(subject, rule) - time_ms), subject, rule
         longest_ms = max(max(rule.silent_ms, rule.for_ms, rule.clear_for_ms) for rule in self.config.alarms)
         kept_ms = self.config.windows[0].retention_ms or 0
         is_waiting = any(it.kind() == "readings" and it.name in subject.durations for it in self.config.alarms)
-        if not kept_ms or subject.raised or subject.excluded or subject.admitted or is_waiting:
+        if not kept_ms or subject.raised or subject.excluded or subject.admitted or is_waiting or subject.latest:
             kept_ms += self.config.input.alarm_retention_ms + longest_ms
         yield wait_end(self.outages, subject.last_sign(), kept_ms), subject, None
 
@@ -237,6 +288,7 @@ class Alarms:
             for name in sorted(subject.open.keys() - kept):
                 self._clear(subject, name, "rule_removed", max(log_time_ms, subject.active_ms), None, subject.labels)
             subject.durations = {name: since_ms for name, since_ms in subject.durations.items() if name in kept}
+            self._drop_values(subject, {value.name for value in values} if names_all else None, log_time_ms)
             if not self._needs_signs(subject.metric):
                 subject.signs = {}
             self._follow_row(subject, log_time_ms)
@@ -251,15 +303,30 @@ class Alarms:
         for heard_ms, device, name, labels in sorted(known, reverse=True):
             for metric in (None, name):
                 is_gone = names_all and metric not in (None, *(value.name for value in values))
-                if not is_gone and any(it.silent_ms for it in self._rules(metric)) and not any(it.watches(metric) for it in before):
+                had_all = any(it.watches(metric) and not it.latest for it in before)
+                if not is_gone and any(it.silent_ms for it in self._rules(metric)) and not had_all:
                     self._add(Subject(device, metric, log_time_ms, labels, heard_ms=heard_ms))
+
+    def _drop_values(self, subject: Subject, mapped: set[str] | None, now_ms: int) -> None:
+        if not (latest := subject.latest):
+            return
+        rules = [rule for rule in self.config.alarms if rule.latest]
+        unmapped = set() if mapped is None else latest.values.keys() - mapped
+        for metric in unmapped | latest.values.keys() - {metric for rule in rules for metric in rule.latest}:
+            latest.drop(metric)
+        for rule in rules:
+            if unmapped.intersection(rule.latest):
+                self._clear(subject, rule.name, "rule_removed", max(now_ms, subject.active_ms), None, subject.labels)
+            if not subject.newest(rule):
+                subject.durations.pop(rule.name, None)
+                subject.clearing_changes.pop(rule.name, None)
+        subject.latest = latest if rules else None
 
     def _judge_held(self, subject: Subject, rule: AlarmRule, now_ms: int) -> None:
         if not self._selects(rule, subject, subject.labels):
             self._clear(subject, rule.name, "rule_removed", max(now_ms, subject.active_ms), None, subject.labels)
-        elif rule.kind() == "readings" and (held := subject.followed):
-            time_ms = held.time_ms + max(now_ms - held.arrival_ms, 0)
-            self._judge(subject, rule, (time_ms, time_ms), held.value, subject.labels, {"value": held.value, "time_ms": held.time_ms})
+        elif rule.kind() in ("readings", "latest") and (held := subject.newest(rule)):
+            self._judge_values(subject, rule, held.time_ms + max(now_ms - held.arrival_ms, 0), now_ms)
 
     def switch_table(self, rows: Rows, now_ms: int, written_ms: int | None) -> None:
         before, self.rows = self.rows, rows
@@ -303,20 +370,19 @@ class Alarms:
 
     def _judge_by_row(self, subject: Subject, now_ms: int, dated_ms: int | None = None, written_ms: int | None = None) -> None:
         for rule in self._rules(subject.metric):
-            if rule.kind() != "readings" or not subject.followed or not self._reads_table(rule.raises, rule.clears, rule.only):
+            held = subject.newest(rule)
+            if rule.kind() not in ("readings", "latest") or not held or not self._reads_table(rule.raises, rule.clears, rule.only):
                 continue
             if any(name.startswith("previous.") for name in _names(rule.raises, rule.clears)):
                 continue
-            held = subject.followed
-            numbers = {"value": held.value, "time_ms": held.time_ms}
-            raises, clears = _verdict(rule, self._variables(subject, subject.labels) | numbers)
+            raises, clears = _verdict(rule, self._variables(subject, subject.labels) | _held_variables(subject, rule))
             changes = clears if rule.name in subject.open else raises and self._selects(rule, subject, subject.labels)
             if not (changes and rule.name in subject.durations):
                 time_ms = held.time_ms + max(now_ms - held.arrival_ms, 0)
                 number = None
                 if dated_ms is not None and not (rule.clear_for_ms if rule.name in subject.open else rule.for_ms):
                     time_ms, number = dated_ms, written_ms
-                self._judge(subject, rule, (time_ms, time_ms), held.value, subject.labels, numbers, number)
+                self._judge_values(subject, rule, time_ms, now_ms, number)
             if written_ms is not None and rule.name in subject.open and rule.name in subject.durations:
                 subject.clearing_changes.setdefault(rule.name, written_ms)
 
@@ -348,9 +414,10 @@ class Alarms:
         labels: Labels,
         written_ms: int | None = None,
     ) -> None:
-        subject.raised += 1
+        counter = subject.latest if rule.latest and subject.latest else subject
+        counter.raised += 1
         subject.durations.pop(rule.name, None)
-        number = subject.raised if written_ms is None else max(written_ms, 0)
+        number = counter.raised if written_ms is None else max(written_ms, 0)
         identity = json_text.write([rule.name, subject.device.decode(), subject.metric, self.partition, time_ms, number])
         subject.open[rule.name] = Open(sha256(identity.encode()).hexdigest()[:32], since_ms, time_ms, self._all_labels(rule.name, labels))
         self._publish(subject, rule.name, "raised", "silence" if rule.silent_ms else "condition", time_ms, value, labels)
@@ -389,20 +456,29 @@ class Alarms:
             "since_ms": alarm.since_ms,
             "raised_ms": alarm.raised_ms,
             "value": None if value is None or subject.metric is None else json_text.NumberText(shortest(value)),
-            "labels": labels,
         }
+        rule = next((rule for rule in self.config.alarms if rule.name == name), None)
+        if rule and rule.latest and reason == "condition":
+            event["latest"] = {metric: json_text.NumberText(shortest(held)) for metric, held in subject.held(rule).items()}
+        event["labels"] = labels
         if list(labels.items()) != list(alarm.labels.items()):
             event["raised_labels"] = alarm.labels
         if state == "raised" and (cells := self._cells(subject, name)):
             event["row"] = cells
-        summary = next((rule.summary for rule in self.config.alarms if rule.name == name), None)
-        if summary is not None:
-            event["summary"] = summary
+        if rule and rule.summary is not None:
+            event["summary"] = rule.summary
         self.events.append(json_text.write(event))
 
 
 def _duration_end(subject: Subject, rule: AlarmRule) -> int:
     return subject.durations[rule.name] + (rule.clear_for_ms if rule.name in subject.open else rule.for_ms)
+
+
+def _held_variables(subject: Subject, rule: AlarmRule) -> dict[str, Value]:
+    newest = subject.newest(rule)
+    assert newest
+    latest = {f"latest.{name}": value for name, value in subject.held(rule).items()}
+    return {"value": newest.value, "time_ms": newest.time_ms, **latest}
 
 
 def _names(*conditions: Condition | None) -> set[str]:

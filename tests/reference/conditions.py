@@ -49,6 +49,8 @@ def _names(node: ast.expr) -> list[str]:
             return []
         case ast.Name() | ast.Attribute(ast.Name()):
             return [ast.unparse(node)]
+        case ast.Subscript(ast.Name(name), ast.Constant(str() as member)):
+            return [f"{name}.{member}"]
         case ast.UnaryOp(ast.USub() | ast.Invert(), operand):
             return _names(operand)
         case ast.Call(ast.Name("has"), [ast.Attribute()], []) | ast.Call(ast.Name("double"), [_], []):
@@ -84,7 +86,7 @@ def _evaluate(node: ast.expr, variables: Variables) -> Value | None:
             if any(value is deciding for value in values):
                 return deciding
             return not deciding if all(isinstance(value, bool) for value in values) else None
-    return variables.get(ast.unparse(node))
+    return variables.get(_names(node)[0])
 
 
 def _double(value: Value | None) -> float | None:
